@@ -30,7 +30,7 @@ class Commands:
         other = Commands()
         other.all, other.future = self.all, self.future
         other.exceptions = set(self.exceptions)
-        other.first_arguments = {name: list(words) for name, words in self.first_arguments.items()}
+        other.first_arguments = {name: list(args) for name, args in self.first_arguments.items()}
         other.rules = list(self.rules)
         return other
 
@@ -43,7 +43,7 @@ class Commands:
         if not allowed:
             self.all = False
 
-    def note(self, text: bytes, allowed: bool) -> None:
+    def record(self, text: bytes, allowed: bool) -> None:
         """Records a rule for `describe`, replacing the rules that it overrides."""
         kept = [rule for rule in self.rules if rule[1:] != text and not rule[1:].startswith(text + b"|")]
         self.rules = [*kept, (b"+" if allowed else b"-") + text]

@@ -1,8 +1,8 @@
 """Users in files: aclfile, which ACL LOAD reads and ACL SAVE writes, and `user` lines of redis.conf.
 
 A file is loaded as a whole: all its errors are reported together, with line numbers, and then none of it is
-applied. Words are separated by spaces, without quotes. Unlike Redis, we allow comments: lines that start with
-`#`, and anything after a `#` that stands alone. ACL SAVE keeps the comment lines.
+applied. Arguments are separated by spaces, without quotes. Unlike Redis, we allow comments: lines that start
+with `#`, and anything after a `#` that stands alone. ACL SAVE keeps the comment lines.
 
 Source: https://redis.io/docs/management/security/acl/, "Use an external ACL file"
 """
@@ -31,12 +31,12 @@ def read_users(path: str, shown: str, rules: Rules) -> dict[bytes, User]:
     users: dict[bytes, User] = {}
     wrong: list[str] = []
     for number, line in enumerate(text.split(b"\n"), 1):
-        words = [word for word in line.strip(b" \t\r\n").split(b" ") if word]
+        args = [arg for arg in line.strip(b" \t\r\n").split(b" ") if arg]
         if wrong_letter := lookalike(line):
             wrong.append(f"{shown}:{number}: {wrong_letter}.")
-        elif words and words[0][:1] != b"#":
-            words = words[: words.index(b"#")] if b"#" in words else words
-            wrong += _read_line(words, f"{shown}:{number}", number, users, rules)
+        elif args and args[0][:1] != b"#":
+            args = args[: args.index(b"#")] if b"#" in args else args
+            wrong += _read_line(args, f"{shown}:{number}", number, users, rules)
     if wrong:
         raise AclFileError(
             " ".join(wrong)
@@ -50,47 +50,47 @@ def saved_text(old: bytes, users: Iterable[User]) -> bytes:
     comments: dict[bytes, list[bytes]] = {}
     waiting: list[bytes] = []
     for line in old.split(b"\n"):
-        words = line.split(None, 2)
+        args = line.split(None, 2)
         if line.lstrip().startswith(b"#"):
             waiting.append(line)
-        elif len(words) > 1:
-            comments[words[1]], waiting = waiting, []
+        elif len(args) > 1:
+            comments[args[1]], waiting = waiting, []
     lines = [line for user in users for line in (*comments.pop(user.name, ()), user.line())]
     left = [line for several in comments.values() for line in several]
     return b"".join(line + b"\n" for line in (*lines, *left, *waiting))
 
 
 def _read_line(
-    words: list[bytes], place: str, number: int, users: dict[bytes, User], rules: Rules
+    args: list[bytes], location: str, number: int, users: dict[bytes, User], rules: Rules
 ) -> Iterable[str]:
     """Adds the user that a line declares; yields the line's errors."""
-    if words[0] != b"user" or len(words) < 2:
-        yield f"{place} should start with user keyword followed by the username."
+    if args[0] != b"user" or len(args) < 2:
+        yield f"{location} should start with user keyword followed by the username."
         return
-    name = words[1]
+    name = args[1]
     if not valid_name(name):
-        yield f"'{place}: username '{_text(name)}' contains invalid characters."
+        yield f"'{location}: username '{_text(name)}' contains invalid characters."
         return
     if name in users:
         yield f"WARNING: Duplicate user '{_text(name)}' found on line {number}."
         return
     user = users[name] = rules.new_user(name)
     try:
-        changes = merged(words[2:])
+        changes = merged(args[2:])
     except UnmatchedError:
-        yield f"{place}: Unmatched parenthesis in selector definition."
+        yield f"{location}: Unmatched parenthesis in selector definition."
         return
-    told = False
+    has_reported = False
     for rule in changes:
         try:
             rules.apply(user, rule.strip(b"\t\r\n"))
         except UnknownNameError as unknown:
-            yield f"{place}: Error in applying operation '{_text(rule)}': {unknown}."
+            yield f"{location}: Error in applying operation '{_text(rule)}': {unknown}."
         except RuleError as refused:
-            if not told:  # later errors may result from the first
-                yield f"{place}: {refused}."
-            told = True
+            if not has_reported:  # later errors may result from the first
+                yield f"{location}: {refused}."
+            has_reported = True
 
 
-def _text(word: bytes) -> str:
-    return word.decode("utf-8", "backslashreplace")
+def _text(arg: bytes) -> str:
+    return arg.decode("utf-8", "backslashreplace")

@@ -1,6 +1,6 @@
 """Applies rules from ACL SETUSER, aclfile and redis.conf to a user.
 
-    on off nopass >word #hash <word !hash resetpass reset sanitize-payload skip-sanitize-payload
+    on off nopass >pass #hash <pass !hash resetpass reset sanitize-payload skip-sanitize-payload
     ~pattern %R~pattern %W~pattern allkeys resetkeys   &pattern allchannels resetchannels
     db=number,number alldbs resetdbs
     +command -command +command|subcommand +command|argument +@category -@category allcommands nocommands
@@ -60,30 +60,30 @@ def valid_name(name: bytes) -> bool:
 
 
 class UnmatchedError(Exception):
-    """A parenthesis is not closed; `word` is the one that opened it."""
+    """A parenthesis is not closed; `arg` is the one that opened it."""
 
-    def __init__(self, word: bytes) -> None:
-        super().__init__(word)
-        self.word = word
+    def __init__(self, arg: bytes) -> None:
+        super().__init__(arg)
+        self.arg = arg
 
 
-def merged(words: Sequence[bytes]) -> list[bytes]:
-    """Joins each selector that spans several words into one word. Raises UnmatchedError."""
-    whole: list[bytes] = []
+def merged(args: Sequence[bytes]) -> list[bytes]:
+    """Joins each selector that spans several arguments into one argument. Raises UnmatchedError."""
+    merged_args: list[bytes] = []
     opened: list[bytes] = []
-    for word in words:
+    for arg in args:
         if opened:
-            opened.append(word)
-        elif word.startswith(b"(") and not word.endswith(b")"):
-            opened = [word]
+            opened.append(arg)
+        elif arg.startswith(b"(") and not arg.endswith(b")"):
+            opened = [arg]
         else:
-            whole.append(word)
-        if opened and word.endswith(b")"):
-            whole.append(b" ".join(opened))
+            merged_args.append(arg)
+        if opened and arg.endswith(b")"):
+            merged_args.append(b" ".join(opened))
             opened = []
     if opened:
         raise UnmatchedError(opened[0])
-    return whole
+    return merged_args
 
 
 class Rules:
@@ -190,7 +190,7 @@ class Rules:
         members = self._catalog.members(name)
         if members is None:
             raise UnknownNameError
-        commands.note(b"@" + name.lower(), allowed)
+        commands.record(b"@" + name.lower(), allowed)
         for member in members:
             for command in family(member):
                 commands.allow(command, allowed)
@@ -203,7 +203,7 @@ class Rules:
         for each in family(command):
             commands.allow(each, allowed)
         commands.first_arguments.pop(command.name, None)
-        commands.note(command.title, allowed)
+        commands.record(command.title, allowed)
 
     def _allow_part(self, commands: Commands, text: bytes) -> None:
         """`command|subcommand`, or `command|argument` of a command without subcommands."""
@@ -218,10 +218,10 @@ class Rules:
         if command.subcommands is not None:
             self._command(commands, text, allowed=True)
             return
-        words = commands.first_arguments.setdefault(command.name, [])
-        if part.lower() not in words:
-            words.append(part.lower())
-        commands.note(text.lower(), allowed=True)
+        args = commands.first_arguments.setdefault(command.name, [])
+        if part.lower() not in args:
+            args.append(part.lower())
+        commands.record(text.lower(), allowed=True)
 
 
 def _digest(rule: bytes, plain_sign: bytes) -> bytes:
@@ -269,7 +269,7 @@ def _databases(text: bytes) -> frozenset[int]:
     return numbers
 
 
-# One-word rules
+# One-argument rules
 
 
 def _enable(user: User) -> None:

@@ -137,12 +137,12 @@ class Selector:
 
     def describe(self) -> bytes:
         """Omits databases if all are allowed, because Redis does not know `alldbs`."""
-        words = self.describe_channels()
+        args = self.describe_channels()
         if not self.all_channels:
-            words.insert(0, b"resetchannels")
+            args.insert(0, b"resetchannels")
         if self.databases is not None:
-            words.append(self.describe_databases() or b"resetdbs")
-        return b" ".join([*self.describe_keys(), *words, self.commands.describe()])
+            args.append(self.describe_databases() or b"resetdbs")
+        return b" ".join([*self.describe_keys(), *args, self.commands.describe()])
 
 
 def allows_channel(allowed: dict[bytes, Matcher], channel: bytes, is_pattern: bool) -> bool:

@@ -1,9 +1,9 @@
 """Access control: who clients are, and what they may do.
 
 A client always belongs to a user: `default` until it logs in. Most users may do everything, and nothing is
-checked for them. Requests of other users (`client.rights is not None`) are checked in the engine where
-possible (`node.engine.rights`), else against the user's selectors (`Acl.refusal`). Commands from the primary
-and from the AOF belong to no user and are not checked.
+checked for them. Requests of other users (`client.permissions is not None`) are checked in the engine where
+possible (`node.engine.permissions`), else against the user's selectors (`Acl.refusal`). Commands from the
+primary and from the AOF belong to no user and are not checked.
 
 A change to a user takes effect at once: for the next command, for commands queued in a transaction (checked
 again at EXEC) and for a blocked command that is about to be served. Clients are disconnected if their user is
@@ -54,7 +54,7 @@ _NO_FILE = (
 _NOT_SAVED = (
     b"ERR There was an error trying to save the ACLs. Please check the server logs for more information"
 )
-_PLAIN_WORD = re.compile(rb"[!#-&(-~]+")
+_PLAIN_ARG = re.compile(rb"[!#-&(-~]+")
 _BOTH = (
     "The configuration has both users and an ACL file: please define either an ACL file or "
     "declare users directly in the configuration, but not both."
@@ -129,7 +129,7 @@ class Acl:
                 if selector.commands not in again:
                     again[selector.commands] = self.rules.commands_again(selector.commands)
                 selector.commands = again[selector.commands]
-            user.forget_rights()
+            user.forget_permissions()
         self._changed()
 
     def _changed(self) -> None:
@@ -149,7 +149,7 @@ class Acl:
             raise ConfigFileError(_BOTH, lines[0])
         earlier: dict[bytes, str] = {}
         for line in sorted(lines, key=self._weight):
-            name = line.words[1]
+            name = line.args[1]
             if earlier.get(name) == line.source:
                 raise ConfigFileError(
                     f"Error in user declaration '{_text(name)}': Duplicate user found. A user can only be "
@@ -173,10 +173,10 @@ class Acl:
             raise ConfigFileError("Spaces not allowed in ACL usernames", line)
         user = self.rules.new_user(name)
         try:
-            for rule in merged(line.words[2:]):
+            for rule in merged(line.args[2:]):
                 self.rules.apply(user, rule)
         except UnmatchedError as unmatched:
-            raise ConfigFileError(_unmatched(unmatched.word), line) from None
+            raise ConfigFileError(_unmatched(unmatched.arg), line) from None
         except RuleError as refused:
             raise ConfigFileError(f"Error in user declaration '{_text(name)}': {refused}", line) from None
         if not user.enabled:
@@ -219,7 +219,7 @@ class Acl:
         given = password_hash(password)  # for unknown users too, so timing does not reveal which exist
         user = self.users.get(name)
         if user is None or not user.accepts(given):
-            self._note(client, Reason.AUTH, _context(client), command, name)
+            self._log_denial(client, Reason.AUTH, _context(client), command, name)
             return False
         self._become(client, name, logged_in=True)
         if not user.no_password:
@@ -235,14 +235,14 @@ class Acl:
                 self._become(client, name, logged_in=True)
                 return
         if names:
-            self._note(client, Reason.TLS_CERT, Context.TOPLEVEL, b"", names[-1])
+            self._log_denial(client, Reason.TLS_CERT, Context.TOPLEVEL, b"", names[-1])
 
     def _authenticate_node(self, client: Client, secret: bytes, command: bytes) -> bool:
         """A node may do nothing but fetch slots."""
         if self.node_secrets is None:
             raise CommandError(b"ERR Cannot authenticate as an internal connection on non-cluster instances")
         if not sum(compare_digest(secret, known) for known in self.node_secrets()):
-            self._note(client, Reason.AUTH, _context(client), command, INTERNAL_USER)
+            self._log_denial(client, Reason.AUTH, _context(client), command, INTERNAL_USER)
             raise CommandError(b"WRONGPASS invalid internal password")
         self._node_user = self.rules.new_user(INTERNAL_USER)
         for rule in (b"on", b"+cluster|syncslots"):
@@ -264,7 +264,7 @@ class Acl:
 
     def denial(self, client: Client, command: Command, argv: list[bytes]) -> Denial | None:
         """Why `client` may not run a request; None if it may. Logs nothing."""
-        if not client.rights is not None or client.from_primary:
+        if not client.permissions is not None or client.from_primary:
             return None
         return self.denial_of(self._user_of(client), client, command, argv)
 
@@ -283,27 +283,29 @@ class Acl:
 
     def refusal(self, client: Client, command: Command, argv: list[bytes]) -> bytes | None:
         """The error text for a denied request, or None. Adds the denial to the ACL log."""
-        denial = self.noted(client, command, argv, _context(client))
+        denial = self.check_and_log(client, command, argv, _context(client))
         return None if denial is None else b"NOPERM " + denial.text()
 
     def refusal_in_exec(self, client: Client, command: Command, argv: list[bytes]) -> bytes | None:
         """Like `refusal`, for a command that was still allowed when it was queued."""
-        denial = self.noted(client, command, argv, Context.MULTI)
+        denial = self.check_and_log(client, command, argv, Context.MULTI)
         return None if denial is None else _NO_LONGER + _REASONS[denial.reason]
 
     def refusal_of_script(self, client: Client, command: Command, argv: list[bytes]) -> bytes | None:
         """Like `refusal`, for a command called by a script of `client`."""
-        denial = self.noted(client, command, argv, Context.LUA)
+        denial = self.check_and_log(client, command, argv, Context.LUA)
         return None if denial is None else b"NOPERM ACL failure in script: " + denial.text()
 
-    def noted(self, client: Client, command: Command, argv: list[bytes], context: Context) -> Denial | None:
+    def check_and_log(
+        self, client: Client, command: Command, argv: list[bytes], context: Context
+    ) -> Denial | None:
         """Like `denial`, but also adds the denial to the ACL log."""
         denial = self.denial(client, command, argv)
         if denial is not None:
-            self._note(client, denial.reason, context, denial.what, denial.user)
+            self._log_denial(client, denial.reason, context, denial.what, denial.user)
         return denial
 
-    def _note(self, client: Client, reason: Reason, context: Context, what: bytes, user: bytes) -> None:
+    def _log_denial(self, client: Client, reason: Reason, context: Context, what: bytes, user: bytes) -> None:
         self.log.add(reason, context, what, user, self.client_line(client), self._clock.now_ms)
 
     def client_line(self, client: Client) -> bytes:
@@ -312,14 +314,14 @@ class Acl:
 
     # Changes
 
-    def set_user(self, caller: Client, name: bytes, words: Sequence[bytes]) -> None:
+    def set_user(self, caller: Client, name: bytes, args: Sequence[bytes]) -> None:
         """Creates or changes a user, applying all of the rules or none. Raises CommandError."""
         if not valid_name(name):
             raise CommandError(b"ERR Usernames can't contain spaces or null characters")
         try:
-            changes = merged(words)
+            changes = merged(args)
         except UnmatchedError as unmatched:
-            raise CommandError(b"ERR " + _unmatched(unmatched.word).encode()) from None
+            raise CommandError(b"ERR " + _unmatched(unmatched.arg).encode()) from None
         before = self.users.get(name)
         user = self.rules.new_user(name) if before is None else before.copy()
         for rule in changes:
@@ -443,12 +445,12 @@ def _context(client: Client) -> Context:
     return Context.TOPLEVEL if client.transaction is None else Context.MULTI
 
 
-def _unmatched(word: bytes) -> str:
-    return f"Unmatched parenthesis in acl selector starting at '{_text(word)}'."
+def _unmatched(arg: bytes) -> str:
+    return f"Unmatched parenthesis in acl selector starting at '{_text(arg)}'."
 
 
-def _text(word: bytes) -> str:
-    return word.decode("utf-8", "backslashreplace")
+def _text(arg: bytes) -> str:
+    return arg.decode("utf-8", "backslashreplace")
 
 
 def _lost_channels(before: User, user: User) -> dict[bytes, Matcher] | None:
@@ -486,5 +488,5 @@ def _close(client: Client, caller: Client) -> None:
 
 def _config_line(user: User) -> bytes:
     """The user as a redis.conf line, quoted where that syntax requires it."""
-    words = user.line().split(b" ")
-    return b" ".join([word if _PLAIN_WORD.fullmatch(word) else quote(word) for word in words])
+    args = user.line().split(b" ")
+    return b" ".join([arg if _PLAIN_ARG.fullmatch(arg) else quote(arg) for arg in args])

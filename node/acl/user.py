@@ -14,7 +14,7 @@ from typing import NamedTuple
 from node.acl.selector import Selector
 from node.acl.uses import names_databases, needed_of, uses_database
 from node.client.client import Client
-from node.engine.rights import Patterns, Rights
+from node.engine.permissions import Patterns, PermissionCache
 from node.registry.command import Command
 from node.registry.spec import Flag
 
@@ -34,14 +34,15 @@ class Login(NamedTuple):
 
 
 class User:
-    """A new user is disabled and has no rights. The first selector is its own; others are in parentheses.
+    """A new user is disabled and has no permissions. The first selector is its own; others are in
+    parentheses.
 
     `logins` holds the last login with each password, by password hash.
     """
 
     __slots__ = (
         "_is_restricted",
-        "_rights",
+        "_permissions",
         "enabled",
         "logins",
         "name",
@@ -59,7 +60,7 @@ class User:
         self.passwords: list[bytes] = []
         self.logins: dict[bytes, Login] = {}
         self.selectors = [Selector()]
-        self._rights: Rights | None = None
+        self._permissions: PermissionCache | None = None
         self._is_restricted: bool | None = None
 
     def copy(self) -> User:
@@ -70,17 +71,17 @@ class User:
         return other
 
     @property
-    def rights(self) -> Rights:
+    def permissions(self) -> PermissionCache:
         """The cache of this user's permissions; created for its first client."""
-        if self._rights is None:
-            self._rights = Rights(self._allowance, self._reads_every_key)
-        return self._rights
+        if self._permissions is None:
+            self._permissions = PermissionCache(self._allowance, self._reads_every_key)
+        return self._permissions
 
-    def forget_rights(self) -> None:
+    def forget_permissions(self) -> None:
         """Call when the set of commands or the meaning of the rules has changed."""
         self._is_restricted = None
-        if self._rights is not None:
-            self._rights.forget()
+        if self._permissions is not None:
+            self._permissions.forget()
 
     @property
     def own(self) -> Selector:
@@ -94,8 +95,8 @@ class User:
         return self._is_restricted
 
     def _allowance(self, command: Command) -> bool | Patterns:
-        """The entry that `Rights` caches for a command: a plain yes or no, or the databases and keys that
-        this user may run it with.
+        """The entry that `PermissionCache` caches for a command: a plain yes or no, or the databases and keys
+        that this user may run it with.
         """
         allowing = [selector for selector in self.selectors if selector.commands.allows(command)]
         if not allowing:

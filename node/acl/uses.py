@@ -125,10 +125,10 @@ class Request:
             return []
         if name in _ALL_DATABASES:
             return [(0, number) for number in range(self._database_count)]
-        places = _NAMES_DATABASES.get(name, ())
+        positions = _NAMES_DATABASES.get(name, ())
         if name == b"COPY":
-            places = tuple(at + 1 for at in range(3, len(argv) - 1) if argv[at].upper() == b"DB")
-        found = [(at, number) for at in places for number in self._numbered(at)]
+            positions = tuple(at + 1 for at in range(3, len(argv) - 1) if argv[at].upper() == b"DB")
+        found = [(at, number) for at in positions for number in self._numbered(at)]
         return found if name in _ONLY_NAMED else [*found, (0, self._selected)]
 
     def _numbered(self, at: int) -> list[int]:

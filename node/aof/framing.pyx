@@ -33,7 +33,7 @@ cdef class Framer:
     def __init__(self):
         self._parser, self._request = _new_parser(), Request()
 
-    def whole_commands(self, bytearray raw not None, size_t offset):
+    def complete_commands(self, bytearray raw not None, size_t offset):
         """The complete commands at the start of `raw`, which is at `offset` in the file. The next call must start
         after them. Sets `is_damaged` if a malformed command follows them.
         """
@@ -60,7 +60,7 @@ cdef class Framer:
 def part_ends(bytearray raw not None):
     """Where the header and each argument of the command at the start of `raw` end, as far as they can be parsed.
 
-    The parser does not say where an error is. So it is fed only the bytes that it asks for, and its progress is noted.
+    The parser does not say where an error is. So it is fed only the bytes that it asks for, and its progress is recorded.
     """
     cdef Parser parser = _new_parser()
     cdef Request request = Request()

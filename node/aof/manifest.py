@@ -20,7 +20,7 @@ from enum import Enum
 
 from node.base.integers import parse_integer
 from node.base.quoting import quote
-from node.base.tokens import split_words
+from node.base.tokens import split_args
 
 LINE_BYTES_MAX = 1024
 _QUOTED = frozenset(b"\\\"'\n\r\t\a\b \x0b\x0c")
@@ -136,10 +136,10 @@ def parse(data: bytes) -> Manifest:
 def _parse_line(line: bytes) -> AofFile:
     if len(line) > LINE_BYTES_MAX or not line.endswith(b"\n"):
         raise ManifestError("The AOF manifest file contains too long line")
-    words = split_words(line.strip())
-    if not words or len(words) < 6 or len(words) % 2:
+    args = split_args(line.strip())
+    if not args or len(args) < 6 or len(args) % 2:
         raise ManifestError("Invalid AOF manifest file format")
-    fields = {name.lower(): value for name, value in zip(words[::2], words[1::2], strict=True)}
+    fields = {name.lower(): value for name, value in zip(args[::2], args[1::2], strict=True)}
     name = os.fsdecode(fields.get(b"file", b""))
     sequence = parse_integer(fields.get(b"seq", b""))
     letter = fields.get(b"type", b"")[:1]

@@ -127,7 +127,7 @@ class Scanner:
 
     def _batch(self) -> Batch | None:
         """None if the next command is incomplete. Raises AofFormatError."""
-        batch = Batch(self.offset, self._framer.whole_commands(self._raw, self.offset))
+        batch = Batch(self.offset, self._framer.complete_commands(self._raw, self.offset))
         self._drop(len(batch.data))
         if not batch.data and self._framer.is_damaged:
             self.check_rest()
@@ -156,8 +156,8 @@ def ends_in_zeros(path: str, offset: int) -> bool:
         return False
     scanner = Scanner(offset)
     try:
-        whole = list(scanner.feed(stripped))
+        complete = list(scanner.feed(stripped))
         scanner.check_rest()
     except AofFormatError:
         return False
-    return not whole
+    return not complete

@@ -74,9 +74,9 @@ def _load_modules(modules: Modules, lines: Mapping[str, Sequence[Line]]) -> None
     """Must run before users are read, whose rules may name module commands. Raises ConfigFileError."""
     settings = {name.encode(): several[-1] for name, several in lines.items() if "." in name}
     # Skip duplicates: CONFIG REWRITE copies loadmodule from includes and the command line to the main file.
-    for line in {os.path.abspath(line.words[1]): line for line in lines.get("loadmodule", ())}.values():
+    for line in {os.path.abspath(line.args[1]): line for line in lines.get("loadmodule", ())}.values():
         try:
-            modules.load(line.words[1], line.words[2:], lambda name: _settings_of(name, settings))
+            modules.load(line.args[1], line.args[2:], lambda name: _settings_of(name, settings))
         except ModuleError as wrong:
             raise ConfigFileError(f"Can't load module: {wrong}", line) from None
     for name, line in settings.items():
@@ -85,13 +85,13 @@ def _load_modules(modules: Modules, lines: Mapping[str, Sequence[Line]]) -> None
 
 
 def _settings_of(module: bytes, lines: Mapping[bytes, Line]) -> Mapping[bytes, bytes]:
-    return {name: b" ".join(line.words[1:]) for name, line in lines.items() if name.startswith(module + b".")}
+    return {name: b" ".join(line.args[1:]) for name, line in lines.items() if name.startswith(module + b".")}
 
 
 def _rename(table: Table, lines: Sequence[Line]) -> None:
     for line in lines:
         try:
-            _, name, new_name = line.words
+            _, name, new_name = line.args
             rename(table, name, new_name)
         except ValueError:
             raise ConfigFileError("Bad directive or wrong number of arguments", line) from None

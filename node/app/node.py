@@ -26,7 +26,7 @@ class Node(Parts):
         *,
         as_sentinel: bool = False,
     ) -> None:
-        """`lines` holds the configuration lines that are not directives, keyed by their first word.
+        """`lines` holds the configuration lines that are not directives, keyed by their first argument.
 
         Raises ConfigFileError or CannotStartError for errors in those lines or in the ACL file.
         """

@@ -46,7 +46,7 @@ from node.key_migration.service import Moving
 from node.key_migration.targets import Targets
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy
-from node.keyspace.disposal import Disposal
+from node.keyspace.lazyfree import LazyFree
 from node.memory.client_eviction import ClientEviction
 from node.memory.eviction import Eviction
 from node.memory.keysizes import KeySizes
@@ -55,8 +55,8 @@ from node.net.accepting import Admission
 from node.net.io_threads import IoThreads
 from node.net.loop import EventLoop
 from node.observe.access import Accesses
+from node.observe.call_costs import CallCosts
 from node.observe.clients_survey import ClientsSurvey
-from node.observe.closer_look import CloserLook
 from node.observe.commandlog import CommandLog
 from node.observe.commandstats import Timing
 from node.observe.hot_keys import HotKeys
@@ -98,7 +98,7 @@ class Parts:
     def __init__(
         self, config: Config, lines: Mapping[str, Sequence[Line]], *, as_sentinel: bool = False
     ) -> None:
-        """`lines` holds the configuration lines that are not directives, keyed by their first word.
+        """`lines` holds the configuration lines that are not directives, keyed by their first argument.
 
         Raises ConfigFileError or CannotStartError for errors in those lines or in the ACL file.
         """
@@ -142,14 +142,14 @@ class Parts:
             script_flags=self.scripting.flags_of,
             busy_text=self.scripting.runs.busy_text,
             route=self.cluster.router.route if self.cluster else None,
-            holds=[*([self.migrations.gate] if self.migrations else []), self.moving.flight.hindrance],
+            holds=[*([self.migrations.slot_pause] if self.migrations else []), self.moving.flight.hindrance],
             primary=lambda: self.replication.follower.primary,
             relieve_memory=self.eviction.relieve,
             aof_error=lambda: self.aof.writer.error,
         )
         checks = Checks(self.server_state, deps)
         observers = Observers(
-            self.stats, self.timing, self.closer_look, self.slot_counters, self.monitors.clients
+            self.stats, self.timing, self.call_costs, self.slot_counters, self.monitors.clients
         )
         return Dispatcher(self.table, self.stats, self.clients, self.timers, checks, self.effects, observers)
 
@@ -185,9 +185,9 @@ class Parts:
         has_no_other = config[directives.CLUSTER_ENABLED] and len(self.databases) == 1
         for database in self.databases:
             database.databases, database.is_clustered = self.databases, has_no_other
-        self.disposal = Disposal()
+        self.lazyfree = LazyFree()
         self.loop = EventLoop(self.clock)
-        self.timers = Timers(self.clock, self.loop.settle)
+        self.timers = Timers(self.clock, self.loop.end_turn)
         self.faults = Faults(self.timers.after)
         self.identity = Identity(config, self.is_replica, as_sentinel=self.as_sentinel)
         self.tls = Tls(config, self.log)
@@ -222,8 +222,8 @@ class Parts:
         self.slot_counters = SlotCounters()
         self.timing = Timing(config)
         self.command_log = CommandLog(config)
-        self.closer_look = CloserLook(config, self.command_log.hear_large)
-        self.hot_keys = HotKeys(self.clock, self.timers, self.closer_look)
+        self.call_costs = CallCosts(config, self.command_log.hear_large)
+        self.hot_keys = HotKeys(self.clock, self.timers, self.call_costs)
         self.latency = Latency(config)
         self.monitors = Monitors()
         self.info = Info()
@@ -247,8 +247,8 @@ class Parts:
             self.databases,
             self.policy,
             self.apply_changes,
-            self.loop.settle,
-            self.disposal,
+            self.loop.end_turn,
+            self.lazyfree,
         )
 
     def _make_storage(self) -> None:
@@ -272,12 +272,12 @@ class Parts:
         self.cron.due_in_s.append(writer.due_in_s)
         self.saving = Saving(
             config, log, self.clock, self.server_state, self.changes, self.forks, self.snapshots,
-            self.loop.settle, self._snapshot_position, self._has_primary, log.die,
+            self.loop.end_turn, self._snapshot_position, self._has_primary, log.die,
         )  # fmt: skip
-        self.loads = Loads(config, self.clients, self.loop.settle)
+        self.loads = Loads(config, self.clients, self.loop.end_turn)
         self.replication = Replication(
             config, log, self.clock, self.stats, self.server_state, self.clients, self.timers, self.databases,
-            self.changes, self.policy, self.disposal, self.propagation.sinks, self.accesses, self.faults,
+            self.changes, self.policy, self.lazyfree, self.propagation.sinks, self.accesses, self.faults,
             self.tls, self.loop, self.loading, self.snapshots, self.aof, self.loads, self.scripting, stream,
             self.new_client, lambda: self.dispatcher, self.is_importing,
         )  # fmt: skip
@@ -288,7 +288,7 @@ class Parts:
         self.cluster = self._make_cluster(host) if self.config[directives.CLUSTER_ENABLED] else None
         if self.cluster is not None:
             self.migrations = self._make_migrations(self.cluster)
-        self.searches = Searches(self.config, self.clients, self.loop.settle)
+        self.searches = Searches(self.config, self.clients, self.loop.end_turn)
         self.moving = self._make_moving()
         self.cluster_access = ClusterAccess(
             self.config, self.cluster, self.migrations, host, lambda: StateFlag.LOADING in self.server_state
@@ -318,7 +318,7 @@ class Parts:
 
     def _make_eviction(self) -> None:
         self.eviction = Eviction(
-            self.config, self.log, self.stats, self.server_state, self.databases, self.disposal, self.memory,
+            self.config, self.log, self.stats, self.server_state, self.databases, self.lazyfree, self.memory,
             self.accesses, self.timers, self.propagation, self.aof.writer, self.replication, self.migrations,
             self.apply_changes,
         )  # fmt: skip
@@ -336,7 +336,7 @@ class Parts:
                 lambda: self.config[directives.BIND_SOURCE_ADDR], self.faults.may_reach, self.tls.to_node
             ),
             self.apply_changes,
-            self.loop.settle,
+            self.loop.end_turn,
             is_replica=self._has_primary,
             in_cluster=self.cluster is not None,
         )
@@ -438,7 +438,7 @@ class Parts:
             self.hot_keys,
             self.latency,
             self.monitors,
-            self.disposal,
+            self.lazyfree,
             self.policy,
             self.cron,
             self.log,

@@ -105,7 +105,7 @@ class Life:
         """After a MemoryError: logs it, and tries to save as SHUTDOWN does."""
         parts = self._parts
         parts.lifecycle.exit_status = 1
-        used = human(parts.memory.look().used_bytes)
+        used = human(parts.memory.measure().used_bytes)
         parts.log.warning(
             f"Out of memory: the system refused an allocation with {used} in use. Set maxmemory below that."
         )
@@ -130,7 +130,7 @@ class Life:
             await parts.lifecycle.wait()
             self._manager.say_stopping()
             pid_file.remove()
-            parts.loop.settle()
+            parts.loop.end_turn()
             parts.server.stop_listening()
             nursery.cancel_scope.cancel()
         if self._failed is not None:

@@ -48,7 +48,7 @@ class SentinelLife:
                 self._manager.say_stopping()
                 self._sentinels.stop()
                 pid_file.remove()
-                parts.loop.settle()
+                parts.loop.end_turn()
                 parts.server.stop_listening()
                 nursery.cancel_scope.cancel()
         log.warning("Sentinel is now ready to exit, bye bye...")

@@ -45,10 +45,10 @@ def start(argv: list[str]) -> int:
         from node.persistence.aof import check as check_aof  # a running node does not need it
 
         return check_aof.main(argv[1:], print, _agrees)
-    if argv[:1] == ["together"]:
-        from node.app.together import start_together  # for ctl, which starts whole clusters
+    if argv[:1] == ["forkserver"]:
+        from node.app.forkserver import run_forkserver  # for ctl, which starts whole clusters
 
-        return start_together(argv[1:], start)
+        return run_forkserver(argv[1:], start)
     try:
         arguments = parse_arguments(argv)
         if arguments.version:

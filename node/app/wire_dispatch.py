@@ -7,7 +7,7 @@ from functools import partial
 from node.app.parts import Parts
 from node.config import table as directives
 from node.config.limits import COLLECTION_LIMITS, check_sparse_slices, limits_of
-from node.engine.core.disposal import DELETED, EVICTED, EXPIRED, REPLACED, free_later
+from node.engine.core.lazyfree import DELETED, EVICTED, EXPIRED, REPLACED, free_later
 from node.scripting.supervision import ScriptDeps
 
 _LAZY = {

@@ -38,7 +38,7 @@ def observe(parts: Parts) -> Callable[[], Iterator[str]]:
     parts.cron.on_expired.append(lambda took_ms: parts.latency.add(b"expire-cycle", took_ms))
     parts.forks.on_fork.append(lambda took_ms: parts.latency.add(b"fork", took_ms))
     parts.clients.on_removed.append(parts.monitors.remove)
-    _tell_in_info(parts)
+    _add_info(parts)
     _count_by_slot(parts)
     return NodeMetrics(
         parts.info, parts.table, parts.command_log, parts.latency, lambda: _cluster_info(parts)
@@ -51,7 +51,7 @@ def _cluster_info(parts: Parts) -> dict[str, str]:
     return dict(line.split(":", 1) for line in lines)
 
 
-def _tell_in_info(parts: Parts) -> None:
+def _add_info(parts: Parts) -> None:
     """Registers the sources of INFO's fields, in Redis's order."""
     info = parts.info
     clients = parts.clients_survey
@@ -63,7 +63,7 @@ def _tell_in_info(parts: Parts) -> None:
         parts.stats,
         parts.memory,
         parts.databases,
-        parts.disposal,
+        parts.lazyfree,
         parts.table,
         clients,
         parts.clients.blocked,
@@ -110,12 +110,12 @@ def _tell_in_info(parts: Parts) -> None:
     info.add("keysizes", parts.key_sizes.fields)
     info.add("cluster_info", lambda: _cluster_info(parts).items())
     info.add("scriptingengines", lambda: _engines(parts.scripting.memory_bytes()))
-    _tell_of_threads(info, parts.loop.io_threads, parts.stats, clients)
-    _tell_of_cluster(info, parts.cluster, parts.migrations)
+    _add_threads_info(info, parts.loop.io_threads, parts.stats, clients)
+    _add_cluster_info(info, parts.cluster, parts.migrations)
     add_never(info)
     if (sentinels := parts.sentinels) is not None:
         info.add("sentinel", sentinels.info)
-        info.tell_only("server", "clients", "stats", "cpu", "sentinel")
+        info.restrict_to("server", "clients", "stats", "cpu", "sentinel")
 
 
 def _engines(used_bytes: int) -> Fields:
@@ -128,7 +128,7 @@ def _engines(used_bytes: int) -> Fields:
     ]
 
 
-def _tell_of_threads(info: Info, threads: IoThreads | None, stats: Stats, clients: ClientsSurvey) -> None:
+def _add_threads_info(info: Info, threads: IoThreads | None, stats: Stats, clients: ClientsSurvey) -> None:
     if threads is None:
         info.add("server", {"io_threads_active": 0})
         info.add("stats", dict.fromkeys(_THREADED, 0))
@@ -159,7 +159,7 @@ def _thread(number: int, clients: int, reads: int, writes: int) -> tuple[str, st
     return f"io_thread_{number}", f"clients={clients},reads={reads},writes={writes}"
 
 
-def _tell_of_cluster(info: Info, cluster: Cluster | None, migrations: Migrations | None) -> None:
+def _add_cluster_info(info: Info, cluster: Cluster | None, migrations: Migrations | None) -> None:
     if cluster is None or migrations is None:
         info.add("clients", {"cluster_connections": 0})
         info.add(

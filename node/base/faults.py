@@ -42,16 +42,16 @@ class Faults:
         self.join()
         self.cut = peers
         self._timers["cut"] = self._after(for_ms, self.join)
-        for told in self.on_cut:
-            told(peers)
+        for callback in self.on_cut:
+            callback(peers)
 
     def join(self) -> None:
         """Ends the cut-off of all peers."""
         self._forget("cut")
         peers, self.cut = self.cut, frozenset()
         if peers:
-            for told in self.on_healed:
-                told(peers)
+            for callback in self.on_healed:
+                callback(peers)
 
     def slow_down(self, delay_ms: int, for_ms: int) -> None:
         """Delays every sync by `delay_ms`, for `for_ms` or until healed."""

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Quotes an argument as redis-cli prints it, so that `node.base.tokens.split_words` restores it."""
+"""Quotes an argument as redis-cli prints it, so that `node.base.tokens.split_args` restores it."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.string cimport memchr

@@ -1,7 +1,7 @@
 """Timed callbacks, for everything with a deadline: blocked clients, pauses, expiring keys.
 
-One task sleeps until the earliest deadline; scheduling an earlier one wakes it. `settle` is called after each
-batch of due callbacks, so that the replies and propagation they caused are sent at once.
+One task sleeps until the earliest deadline; scheduling an earlier one wakes it. `end_turn` is called after
+each batch of due callbacks, so that the replies and propagation they caused are sent at once.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ def next_second() -> float:
 class Timers(Timetable):
     """Runs callbacks when they are due. Times are steady time in milliseconds (`Clock`)."""
 
-    def __init__(self, clock: Clock, settle: Callable[[], None]) -> None:
+    def __init__(self, clock: Clock, end_turn: Callable[[], None]) -> None:
         super().__init__()
         self._clock = clock
-        self._settle = settle
+        self._end_turn = end_turn
         self._sleep: trio.CancelScope | None = None
 
     def after(self, delay_ms: int, callback: Callable[[], None]) -> Timer:
@@ -51,7 +51,7 @@ class Timers(Timetable):
         """The task; runs until cancelled."""
         while True:
             if self.run_due(self._clock.update_steady()):
-                self._settle()
+                self._end_turn()
             now_ms = self._clock.update_steady()
             wait_s = max(0.0, (self.will_wake(now_ms) - now_ms) / 1000)
             with trio.move_on_after(wait_s) as self._sleep:

@@ -15,18 +15,18 @@ _IN_SINGLE = re.compile(rb"[^'\\]+")
 _HEX = re.compile(rb"\\x([0-9a-fA-F]{2})")
 
 
-def split_words(line: bytes) -> list[bytes] | None:
+def split_args(line: bytes) -> list[bytes] | None:
     r"""Split at blanks, heeding "…" (with \n \r \t \b \a \xHH and \ before any byte) and '…' (with \').
 
     None when a quote is not closed, or something other than a blank follows a closing quote.
     """
-    words: list[bytes] = []
+    args: list[bytes] = []
     at, end = 0, len(line)
     while True:
         while at < end and line[at] in _SPACE:
             at += 1
         if at >= end:
-            return words
+            return args
         parts: list[bytes] = []
         while at < end and line[at] not in b" \n\r\t\0":
             byte = line[at]
@@ -40,9 +40,9 @@ def split_words(line: bytes) -> list[bytes] | None:
             assert run is not None
             parts.append(run.group())
             at = run.end()
-        words.append(b"".join(parts))
+        args.append(b"".join(parts))
         if at < end and line[at] == 0:
-            return words
+            return args
 
 
 def _double(line: bytes, at: int, parts: list[bytes]) -> int | None:

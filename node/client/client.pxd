@@ -11,7 +11,7 @@ from node.client.output cimport Output, iovec
 from node.engine.core.buffer cimport Buffer
 from node.engine.keyspace.changes cimport Changes
 from node.engine.keyspace.database cimport Keyspace
-from node.engine.rights cimport Rights
+from node.engine.permissions cimport PermissionCache
 from node.registry.command cimport Command
 from node.resp.request cimport Parser
 
@@ -65,7 +65,7 @@ cdef class Client:
     cdef readonly object id
     cdef public bytes address, local_address, name, lib_name, lib_version, user, password
     cdef public bint over_tls, authenticated
-    cdef readonly Rights rights  # of a restricted user, else None
+    cdef readonly PermissionCache permissions  # of a restricted user, else None
     cdef public int64_t created_ms, last_seen_ms  # steady time
     cdef public int64_t total_commands
     cdef public Command last_command

@@ -5,7 +5,7 @@ from typing import Any, Protocol
 from node.client.blocks import Block
 from node.client.modes import Subscriptions, Tracked, Transaction, Watch
 from node.engine.events import EventClass
-from node.engine.rights import Rights
+from node.engine.permissions import PermissionCache
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Value
 from node.registry.command import Command
@@ -16,7 +16,7 @@ class _User(Protocol):
     @property
     def is_restricted(self) -> bool: ...
     @property
-    def rights(self) -> Rights: ...
+    def permissions(self) -> PermissionCache: ...
 
 class ReplyMode(IntEnum):
     ON = ...
@@ -45,7 +45,7 @@ class Client:
     password: bytes
     over_tls: bool
     authenticated: bool
-    rights: Rights | None
+    permissions: PermissionCache | None
     created_ms: int
     last_seen_ms: int
     total_commands: int

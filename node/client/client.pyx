@@ -168,7 +168,7 @@ cdef class Client:
 
     def restrict(self, user):
         """Applies the user's current permissions."""
-        self.rights = user.rights if user.is_restricted else None
+        self.permissions = user.permissions if user.is_restricted else None
 
     def trust(self):
         """The client has authenticated, or `moves_slots` now: the tighter bounds on requests are lifted."""

@@ -30,7 +30,7 @@ cdef class Tracked:
     cdef public bint broadcasts, opts_in, opts_out, no_loop, caching, is_broken
     cdef public list prefixes
 
-    cdef inline bint notes_reads(self) noexcept:
+    cdef inline bint tracks_reads(self) noexcept:
         """Whether the keys that the client reads now are remembered."""
         return not self.broadcasts and (self.caching if self.opts_in else not (self.opts_out and self.caching))
 

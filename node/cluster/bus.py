@@ -192,7 +192,7 @@ class Bus:
             except OSError as failed:
                 self._may_accept.release()
                 if not isinstance(failed, BlockingIOError):
-                    self._note("accepting a cluster node's connection", failed.strerror or str(failed))
+                    self._log_failure("accepting a cluster node's connection", failed.strerror or str(failed))
                     await trio.sleep(ACCEPT_PAUSE_MS / 1000)
                 continue
             peer.setblocking(False)
@@ -221,13 +221,13 @@ class Bus:
             raise
         finally:
             self._may_accept.release()
-        self._note(f"accepting a cluster node's connection from {peer_ip}", failure)
+        self._log_failure(f"accepting a cluster node's connection from {peer_ip}", failure)
         if failure:
             peer.close()
         else:
             self._begin(peer, peer_ip, local_ip)
 
-    def _note(self, what: str, failure: str) -> None:
+    def _log_failure(self, what: str, failure: str) -> None:
         """Warns of a failure only if it differs from the last one, since links are retried constantly."""
         if not failure:
             self._warned.pop(what, None)
@@ -277,7 +277,7 @@ class Bus:
         if secured is not None:
             link.socket = secured
             refused = await _shaken(secured)
-            self._note(f"connecting to a cluster node at {ip} port {port}", refused)
+            self._log_failure(f"connecting to a cluster node at {ip} port {port}", refused)
             failure = errno.EPROTO if refused else 0
         return failure
 

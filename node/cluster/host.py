@@ -76,11 +76,10 @@ class DataHost:
 
 def count_keys(client: Client, command: Command, keys: list[bytes]) -> int:
     """How many of a request's keys exist, for routing in a migrating or importing slot."""
-    call = client
     databases = [client.database] * len(keys)
     if isinstance(command, CombinedCommand):  # a transaction may SELECT other databases
         databases = command.databases
     return sum(
-        database.peek(key, key_slot(key), call.now_ms) is not None
+        database.peek(key, key_slot(key), client.now_ms) is not None
         for database, key in zip(databases, keys, strict=True)
     )

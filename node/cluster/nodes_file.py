@@ -10,8 +10,8 @@ little later (`syncing`), so nobody waits milliseconds for the disk. That thread
 since the kernel releases a file only after its pending writes have reached the disk.
 
 When only single slots have changed, one line per slot is appended to the current version (`add`). That takes
-a hundredth of the time and never waits for the disk (`node.cluster.room`). A new version replaces these lines
-before the next sync, or when the node exits.
+a hundredth of the time and never waits for the disk (`node.cluster.reserve`). A new version replaces these
+lines before the next sync, or when the node exits.
 
 Source: redis.conf, cluster-config-file.
 """
@@ -27,7 +27,7 @@ from random import Random
 from gossip import nodes_conf
 from gossip.errors import NodesConfError
 from gossip.state import ClusterState
-from node.cluster.room import Room
+from node.cluster.reserve import Reserve
 
 RETIRED_MAX = 64
 ADDED_MAX = 64
@@ -47,7 +47,7 @@ class NodesFile:
         self.path = path
         self._descriptor = -1
         self._retired: list[int] = []  # descriptors of versions that were replaced
-        self._room: Room | None = None  # preallocated space for lines appended to the current version
+        self._reserve: Reserve | None = None  # preallocated space for lines appended to the current version
         self._before_sync = before_sync  # called in the thread that syncs
 
     def load(self, now_ms: int, rng: Random) -> ClusterState | None:
@@ -99,7 +99,7 @@ class NodesFile:
             _close_all(self._retired)
             self._retired = []
         self._descriptor = descriptor
-        self._leave_room()
+        self._close_reserve()
 
     def add(self, state: ClusterState, slots: Sequence[int]) -> None:
         """Appends the state of these slots, the only changes since `save`, without a sync.
@@ -107,9 +107,9 @@ class NodesFile:
         """
         if len(slots) <= ADDED_MAX:
             with suppress(OSError):
-                if self._room is None:
-                    self._room = Room(self._descriptor)
-                if self._room.add(nodes_conf.added_lines(state, slots)):
+                if self._reserve is None:
+                    self._reserve = Reserve(self._descriptor)
+                if self._reserve.add(nodes_conf.added_lines(state, slots)):
                     return
         self.save(state, fsync=False)  # this raises if a disk error persists
 
@@ -132,19 +132,19 @@ class NodesFile:
         return sync
 
     def _take_in_additions(self, state: ClusterState) -> None:
-        if self._room is not None:
+        if self._reserve is not None:
             self.save(state, fsync=False)
 
-    def _leave_room(self) -> None:
-        if self._room is not None:
-            self._room.close()
-            self._room = None
+    def _close_reserve(self) -> None:
+        if self._reserve is not None:
+            self._reserve.close()
+            self._reserve = None
 
     def close(self, state: ClusterState) -> None:
         if self._descriptor >= 0:
             with suppress(NodesFileError):  # the appended lines then stay, and describe the same state
                 self._take_in_additions(state)
-            self._leave_room()
+            self._close_reserve()
             _close_all([*self._retired, self._descriptor])
             self._retired, self._descriptor = [], -1
 

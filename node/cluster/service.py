@@ -147,7 +147,7 @@ class Cluster:
         )
         config.on_change_of(FOLLOWED, self._settings_changed)
         config.store(directives.CLUSTER_LAST_BACKUP, state.last_backup or ())
-        config.on_change(directives.CLUSTER_LAST_BACKUP, self._note_backup)
+        config.on_change(directives.CLUSTER_LAST_BACKUP, self._record_backup)
         self._state = state
         loop.now_and_then.append(self.wake)
         loop.before_sleep.append(self.end_of_turn)
@@ -217,7 +217,7 @@ class Cluster:
         self._turn_is_open = True
         return self._ask(what)
 
-    def tell_slots(self) -> None:
+    def publish_slots(self) -> None:
         """Announces pending slot changes before a client reads the slot map, as it may ask peers next."""
         if not self.core.slots_concluded:
             self.order(Core.conclude_slots)
@@ -301,9 +301,11 @@ class Cluster:
         self.core.settings = core_settings(self._config, self._bus_port)
         self.carry_out()
 
-    def _note_backup(self, told: tuple[int, ...]) -> None:
-        noted = self.order(lambda core, now_ms: core.note_backup(Backup(*told) if told else None, now_ms))
-        self._config.store(directives.CLUSTER_LAST_BACKUP, noted or ())
+    def _record_backup(self, values: tuple[int, ...]) -> None:
+        recorded = self.order(
+            lambda core, now_ms: core.note_backup(Backup(*values) if values else None, now_ms)
+        )
+        self._config.store(directives.CLUSTER_LAST_BACKUP, recorded or ())
 
     # Carrying out the core's effects
 
@@ -441,8 +443,8 @@ class Cluster:
 
     def endpoint(self, client: Client, member: Member) -> str:
         """The address of a redirect; an empty host means the one that the client already used."""
-        told = audience(self._config, client.address, over_tls=client.over_tls)
-        return f"{told.host(member) or ''}:{told.port(member)}"
+        values = audience(self._config, client.address, over_tls=client.over_tls)
+        return f"{values.host(member) or ''}:{values.port(member)}"
 
 
 _UNSETTLING = (FollowPrimary, BecomePrimary, SlotsLost, FlushAll)

@@ -41,16 +41,16 @@ class Endpoint(NamedTuple):
     metadata: list[tuple[str, str]]
 
 
-def endpoint(member: Member, told: Audience) -> Endpoint:
+def endpoint(member: Member, audience: Audience) -> Endpoint:
     """How clients of an audience find a member."""
     metadata: list[tuple[str, str]] = []
-    if told.kind != "ip":
-        metadata.append(("ip", told.ip(member)))
-    if told.kind != "hostname" and member.hostname:
+    if audience.kind != "ip":
+        metadata.append(("ip", audience.ip(member)))
+    if audience.kind != "hostname" and member.hostname:
         metadata.append(("hostname", member.hostname))
     if member.availability_zone:
         metadata.append(("availability-zone", member.availability_zone))
-    return Endpoint(told.host(member), told.port(member), member.node_id, metadata)
+    return Endpoint(audience.host(member), audience.port(member), member.node_id, metadata)
 
 
 def slot_ranges(cluster: Cluster, own_offset: int) -> Iterable[tuple[int, int, list[Member]]]:
@@ -66,15 +66,15 @@ def slot_ranges(cluster: Cluster, own_offset: int) -> Iterable[tuple[int, int, l
     return sorted(found, key=lambda entry: entry[0])
 
 
-def node_lines(cluster: Cluster, members: Iterable[Member], told: Audience) -> list[str]:
+def node_lines(cluster: Cluster, members: Iterable[Member], audience: Audience) -> list[str]:
     """Lines of CLUSTER NODES. A copy hides the addresses of other nodes, which belong to the real cluster."""
     state, is_copy = cluster.core.state, bool(cluster.core.copies.original)
     lines = []
     for member in members:
         record = replace(
             record_of(state, member),
-            ip=told.ip(member),
-            port=told.port(member),
+            ip=audience.ip(member),
+            port=audience.port(member),
             ping_sent_ms=cluster.unix_ms(member.ping_sent_ms),
             pong_received_ms=cluster.unix_ms(member.pong_received_ms),
         )

@@ -35,8 +35,8 @@ _REASONS = ("database", "command", "key", "auth", "channel", "tls-cert")
 container(b"ACL", group="server", since="6.0.0", summary="Commands that manage users and their permissions.")
 
 
-def _check_at_most(argv: list[bytes], words: int) -> None:
-    if len(argv) > words:
+def _check_at_most(argv: list[bytes], args: int) -> None:
+    if len(argv) > args:
         raise CommandError(
             b"ERR unknown subcommand or wrong number of arguments for '%b'. Try ACL HELP." % argv[1][:128]
         )
@@ -76,7 +76,7 @@ def getuser(acl: Acl, client: Client, argv: list[bytes]) -> bytes:
 
 def _logins(acl: Acl, user: User, client: Client) -> bytes:
     """For each password: the clients logged in with it, and the time and client of the last login."""
-    told = []
+    replies = []
     for password, clients in acl.clients_by_password(user).items():
         last = user.logins.get(password)
         fields = [
@@ -85,8 +85,8 @@ def _logins(acl: Acl, user: User, client: Client) -> bytes:
             (bulk(b"last-login"), number(last.at_ms if last else 0)),
             (bulk(b"last-client"), bulk(acl.client_line(last.client) if last else b"")),
         ]
-        told.append(client.reply.map(fields))
-    return array(told)
+        replies.append(client.reply.map(fields))
+    return array(replies)
 
 
 def _described(user: User, encoder: Encoder, logins: bytes) -> bytes:
@@ -218,10 +218,10 @@ def log(acl: Acl, replies: LongReplies, client: Client, argv: list[bytes]) -> by
         acl.log.entries.clear()
         return OK
     count = max(integer(argv[2]), 0) if len(argv) == 3 else _ENTRIES
-    return replies.array(client, acl.log.entries[:count], lambda entry: _told(entry, client))
+    return replies.array(client, acl.log.entries[:count], lambda entry: _entry_reply(entry, client))
 
 
-def _told(entry: Entry, client: Client) -> bytes:
+def _entry_reply(entry: Entry, client: Client) -> bytes:
     fields = (
         (b"count", number(entry.count)),
         (b"reason", bulk(_REASONS[entry.reason].encode())),

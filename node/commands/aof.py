@@ -96,18 +96,18 @@ class _Wait:
         return array([number(local), number(count)])
 
     def begin(self) -> None:
-        self._aof.writer.on_synced.append(self._look)
-        self._replicas.on_ack.append(self._look)
+        self._aof.writer.on_synced.append(self._recheck)
+        self._replicas.on_ack.append(self._recheck)
         if self._local:
             self._aof.writer.hurry()
         if self._count:
             self._replicas.ask(synced=True)
 
     def end(self) -> None:
-        self._aof.writer.on_synced.remove(self._look)
-        self._replicas.on_ack.remove(self._look)
+        self._aof.writer.on_synced.remove(self._recheck)
+        self._replicas.on_ack.remove(self._recheck)
 
-    def _look(self) -> None:
+    def _recheck(self) -> None:
         if self._local and not self._aof.is_on:
             self._clients.unblock(self._client, error(_NO_AOF))
         elif self.is_over():

@@ -33,10 +33,10 @@ PAUSED_BY_CLIENT = "client"
 container(b"CLIENT", group="connection", since="2.4.0", summary="Commands that manage client connections.")
 
 
-def _on_or_off(word: bytes) -> bool:
-    if word.lower() not in (b"on", b"off"):
+def _on_or_off(arg: bytes) -> bool:
+    if arg.lower() not in (b"on", b"off"):
         raise CommandError(SYNTAX)
-    return word.lower() == b"on"
+    return arg.lower() == b"on"
 
 
 def _too_many_arguments(argv: list[bytes]) -> CommandError:
@@ -153,7 +153,7 @@ def capa(client: Client, argv: list[bytes]) -> bytes:
     With `redirect`, a replica outside a cluster redirects the client to its primary. Unknown capabilities are
     ignored. Source: https://valkey.io/commands/client-capa/
     """
-    if any(word.lower() == b"redirect" for word in argv[2:]):
+    if any(arg.lower() == b"redirect" for arg in argv[2:]):
         client.follows_redirects = True
     return OK
 

@@ -60,28 +60,28 @@ class Chosen(NamedTuple):
     fits: Wanted
 
 
-def chosen(clients: Clients, asked: Asked, words: list[bytes], *, skip_me: bool, not_an_id: bytes) -> Chosen:
-    """Parses the filters in `words`; without any, all clients fit. `skip_me` is the default of SKIPME, and
+def chosen(clients: Clients, asked: Asked, args: list[bytes], *, skip_me: bool, not_an_id: bytes) -> Chosen:
+    """Parses the filters in `args`; without any, all clients fit. `skip_me` is the default of SKIPME, and
     `not_an_id` the error for an invalid id. Raises CommandError.
     """
     wanted: dict[bytes, Wanted] = {}
     ids: dict[bytes, dict[int, None]] = {}
-    place = 0
-    while place < len(words):
-        option = words[place].upper()
-        if place + 1 == len(words):
+    position = 0
+    while position < len(args):
+        option = args[position].upper()
+        if position + 1 == len(args):
             raise CommandError(SYNTAX)
         if option in (b"ID", b"NOT-ID"):
-            place = _read_ids(words, place + 1, ids.setdefault(option, {}), not_an_id)
+            position = _read_ids(args, position + 1, ids.setdefault(option, {}), not_an_id)
             continue
-        value = words[place + 1]
+        value = args[position + 1]
         if option == b"SKIPME":
             if value.lower() not in (b"yes", b"no"):
                 raise CommandError(SYNTAX)
             skip_me = value.lower() == b"yes"
         else:
             wanted[option] = _filter(asked, option, value)
-        place += 2
+        position += 2
     if b"ID" in ids:
         candidates = [clients.by_id[number] for number in ids[b"ID"] if number in clients.by_id]
     else:
@@ -96,19 +96,19 @@ def chosen(clients: Clients, asked: Asked, words: list[bytes], *, skip_me: bool,
     return Chosen(candidates, fits)
 
 
-def _read_ids(words: list[bytes], place: int, ids: dict[int, None], not_an_id: bytes) -> int:
-    """Adds the ids from index `place` on to `ids`; returns the index of the next option."""
-    ids[_id(integer(words[place], not_an_id))] = None
-    place += 1
-    while place < len(words):
-        number = parse_integer(words[place])
+def _read_ids(args: list[bytes], position: int, ids: dict[int, None], not_an_id: bytes) -> int:
+    """Adds the ids from index `position` on to `ids`; returns the index of the next option."""
+    ids[_id(integer(args[position], not_an_id))] = None
+    position += 1
+    while position < len(args):
+        number = parse_integer(args[position])
         if number is None:
-            if words[place].upper() not in _OPTIONS:
+            if args[position].upper() not in _OPTIONS:
                 raise CommandError(not_an_id)
             break
         ids[_id(number)] = None
-        place += 1
-    return place
+        position += 1
+    return position
 
 
 def _id(number: int) -> int:

@@ -93,7 +93,7 @@ def _lines(lines: list[str]) -> bytes:
 def nodes(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns a line for each known node: address, role, epoch and slots."""
     cluster = access.cluster
-    cluster.tell_slots()
+    cluster.publish_slots()
     lines = views.node_lines(cluster, cluster.core.state.members.values(), _audience(access, client))
     return client.reply.verbatim("".join(f"{line}\n" for line in lines).encode())
 
@@ -128,19 +128,21 @@ def myshardid(access: ClusterAccess, _client: Client, _argv: list[bytes]) -> byt
 def slots(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns each range of slots with the nodes that serve it."""
     cluster = access.cluster
-    _refuse_for_copy(cluster)
-    told = _audience(access, client)
+    _check_not_copy(cluster)
+    audience = _audience(access, client)
     entries = []
     shards: dict[str, bytes] = {}  # each shard's nodes, encoded once for all of its ranges
     for first, last, members in views.slot_ranges(cluster, access.host.offset()):
         primary_id = members[0].node_id
         if primary_id not in shards:
-            shards[primary_id] = b"".join(_endpoint(client, views.endpoint(each, told)) for each in members)
+            shards[primary_id] = b"".join(
+                _endpoint(client, views.endpoint(each, audience)) for each in members
+            )
         entries.append(b"*%d\r\n:%d\r\n:%d\r\n%b" % (2 + len(members), first, last, shards[primary_id]))
     return array(entries)
 
 
-def _refuse_for_copy(cluster: Cluster) -> None:
+def _check_not_copy(cluster: Cluster) -> None:
     """Raises CommandError on a copied node: its view would send clients to the original's cluster."""
     if cluster.core.copies.original:
         raise CommandError(copy_error(cluster.core))
@@ -159,7 +161,7 @@ def _endpoint(client: Client, endpoint: views.Endpoint) -> bytes:
 )  # fmt: skip
 def shards(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns each shard with its slots and its nodes."""
-    _refuse_for_copy(access.cluster)
+    _check_not_copy(access.cluster)
     entries = []
     for members in views.shards(access.cluster):
         ranges = [number(bound) for pair in members[0].slots.ranges() for bound in pair]
@@ -174,16 +176,16 @@ def shards(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
 
 
 def _shard_node(access: ClusterAccess, client: Client, member: Member) -> bytes:
-    told = _audience(access, client)
-    host = told.host(member)
-    plain_port, tls_port = told.ports(member)
+    audience = _audience(access, client)
+    host = audience.host(member)
+    plain_port, tls_port = audience.ports(member)
     facts: list[tuple[bytes, bytes]] = [(b"id", bulk(member.node_id.encode()))]
     if plain_port:
         facts.append((b"port", number(plain_port)))
     if tls_port:
         facts.append((b"tls-port", number(tls_port)))
     facts += [
-        (b"ip", bulk(told.ip(member).encode())),
+        (b"ip", bulk(audience.ip(member).encode())),
         (b"endpoint", client.reply.null if host is None else bulk(host.encode())),
     ]
     if member.hostname:

@@ -113,15 +113,15 @@ def failover(access: ClusterAccess, log: Log, client: Client, argv: list[bytes])
     """Lets this replica take the place of its primary."""
     cluster = access.cluster
     mode = FailoverMode.NORMAL
-    words = argv[2:]
-    if words and words[0].upper() in (b"FORCE", b"TAKEOVER"):
-        mode = FailoverMode(words.pop(0).upper().decode())
-    if client.from_primary and len(words) == 2 and words[0].upper() == b"REPLICAID":
+    args = argv[2:]
+    if args and args[0].upper() in (b"FORCE", b"TAKEOVER"):
+        mode = FailoverMode(args.pop(0).upper().decode())
+    if client.from_primary and len(args) == 2 and args[0].upper() == b"REPLICAID":
         # The primary is shutting down and names the replica that takes over: see Replication.hand_over.
-        if words.pop().decode("latin-1") != cluster.core.state.me.node_id:
+        if args.pop().decode("latin-1") != cluster.core.state.me.node_id:
             return OK
-        words.clear()
-    if words:
+        args.clear()
+    if args:
         raise CommandError(SYNTAX)
     try:
         cluster.order(lambda core, now_ms: core.failover(mode, now_ms))

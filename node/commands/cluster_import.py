@@ -46,15 +46,15 @@ def migration(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes
     if what == b"CANCEL":
         why = "Cancelled due to user request"
         return integer(migrations.orders.cancel(name) + migrations.source.cancel_one(name, why))
-    told = []
+    replies = []
     for job in migrations.jobs:
         if name in (None, job.name) and not job.tracking_only:
             pairs = [
                 (bulk(field.encode()), integer(value) if isinstance(value, int) else bulk(value.encode()))
                 for field, value in fields(job)
             ]
-            told.append(client.reply.map(pairs))
-    return array(told)
+            replies.append(client.reply.map(pairs))
+    return array(replies)
 
 
 def _name(argv: list[bytes]) -> bytes | None:

@@ -78,14 +78,14 @@ def _target(access: ClusterAccess, name: bytes) -> str:
 )  # fmt: skip
 def getslotmigrations(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Lists ongoing and recent slot migrations from and to this node."""
-    told = []
+    replies = []
     for job in access.migrations.jobs:
         pairs = [
             (bulk(name.encode()), number(value) if isinstance(value, int) else bulk(value.encode()))
             for name, value in job.fields()
         ]
-        told.append(client.reply.map(pairs))
-    return array(told)
+        replies.append(client.reply.map(pairs))
+    return array(replies)
 
 
 @command(
@@ -107,32 +107,32 @@ def cancelslotmigrations(access: ClusterAccess, _client: Client, argv: list[byte
 )  # fmt: skip
 def syncslots(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
     """An internal command that nodes use during slot migration."""
-    migrations, word = access.migrations, argv[2].upper()
-    if word in _OF_REDIS and not client.from_primary:
+    migrations, arg = access.migrations, argv[2].upper()
+    if arg in _OF_REDIS and not client.from_primary:
         return _of_redis(access, client, argv)
-    if word == b"ESTABLISH":
+    if arg == b"ESTABLISH":
         if client.from_primary:
             migrations.tracking.establish(client, argv)
         else:
             migrations.establish(client, argv)
         return OK
-    if word == b"FINISH":
+    if arg == b"FINISH":
         migrations.tracking.finish(client, argv)
         return OK
     if client.from_primary:
-        if word == b"CONF" and len(argv) == 5 and argv[3].upper() == b"ASM-TASK":
+        if arg == b"CONF" and len(argv) == 5 and argv[3].upper() == b"ASM-TASK":
             migrations.tracking.follow(client)
             migrations.tracking.task(argv)
         return OK
-    if word in _ON_A_LINK:
-        raise CommandError(b"ERR CLUSTER SYNCSLOTS %b should only be used by slot migration clients" % word)
+    if arg in _ON_A_LINK:
+        raise CommandError(b"ERR CLUSTER SYNCSLOTS %b should only be used by slot migration clients" % arg)
     raise CommandError(SYNTAX)
 
 
 def _of_redis(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
     """Handles the subcommands sent by a node that pulls slots from us: see `node.slot_migration.pulled`."""
-    source, word = access.migrations.source, argv[2].upper()
-    if word == b"CONF":
+    source, arg = access.migrations.source, argv[2].upper()
+    if arg == b"CONF":
         if len(argv) % 2 == 0:
             raise CommandError(b"ERR wrong number of arguments for 'cluster|syncslots' command")
         for option, value in zip(argv[3::2], argv[4::2], strict=True):
@@ -141,10 +141,10 @@ def _of_redis(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes
             elif option.upper() != b"CAPA":
                 raise CommandError(b"ERR Unknown option %b" % option)
         return OK
-    if word == b"RDBCHANNEL" and len(argv) == 4:
+    if arg == b"RDBCHANNEL" and len(argv) == 4:
         source.add_channel(client, argv[3])
         return simple(b"SLOTSSNAPSHOT")
-    if word != b"SYNC" or len(argv) < 6 or len(argv) % 2:
+    if arg != b"SYNC" or len(argv) < 6 or len(argv) % 2:
         raise CommandError(SYNTAX)
     slots = read_slots(argv, 4)
     if not source_of(access.cluster, slots).myself:

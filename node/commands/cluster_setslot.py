@@ -57,37 +57,37 @@ def setslot(
     """Starts, completes or abandons the migration of a slot."""
     client, cluster = client, access.cluster
     slot = slot_argument(argv[2])
-    access.migrations.refuse_if_moving(slot)
+    access.migrations.check_not_moving(slot)
     order = _order(client, argv)
     action, node_id = order.action, order.node_id
     if action is SlotAction.IMPORTING:
-        access.migrations.refuse_to_import(slot)
-    told = client.from_primary
-    informed = [] if told or client.in_unit else _informed(replication)
+        access.migrations.check_may_import(slot)
+    from_primary = client.from_primary
+    informed = [] if from_primary or client.in_unit else _informed(replication)
     if informed and replication.primary.offset_held:
         raise CommandError(_FAILING_OVER)
 
-    def tell_replicas() -> None:
+    def propagate_to_replicas() -> None:
         replication.primary.flush()
         replication.stream.feed(client.db.index, bulks(argv[: 4 if action is SlotAction.STABLE else 5]))
         # Orders in quick succession are sent together, at the latest when the core applies their effects.
         replication.primary.flush(with_next=not (order.waits or cluster.core.slots_concluded))
 
     def carry_out(core: Core, now_ms: int) -> None:
-        concerns_shard = core.set_slot(slot, action, node_id, now_ms, told=told, synced=order.waits)
+        concerns_shard = core.set_slot(slot, action, node_id, now_ms, told=from_primary, synced=order.waits)
         if concerns_shard and informed and not order.waits:
-            tell_replicas()  # before any consequence, such as this node becoming a replica
+            propagate_to_replicas()  # before any consequence, such as this node becoming a replica
 
     if not (informed and order.waits):
         cluster.order_slot(slot, carry_out)
         return OK
 
     def go_on() -> None:
-        access.migrations.refuse_if_moving(slot)
+        access.migrations.check_not_moving(slot)
         cluster.order_slot(slot, carry_out)
 
     cluster.order(lambda core, _now_ms: core.check_set_slot(slot, action, node_id))
-    tell_replicas()
+    propagate_to_replicas()
     then = partial(_answer, clients, client, go_on)
     forget = replication.when_acknowledged(replication.stream.offset, len(informed), then)
     return Block(b"wait", order.deadline_ms, lambda: _NO_REPLICAS, forget)

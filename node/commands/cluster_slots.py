@@ -13,9 +13,9 @@ from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_admin import read_ranges, slot_argument
 from node.commands.server import flushes_later
 from node.config.config import Config
-from node.keyspace.changes import EventClass, Told
+from node.keyspace.changes import EventClass, Propagated
 from node.keyspace.database import Database
-from node.keyspace.disposal import Disposal
+from node.keyspace.lazyfree import LazyFree
 from node.registry.args import integer
 from node.registry.spec import ADMIN, NO_ASYNC_LOADING, WRITE, command
 from node.resp.encode import OK
@@ -24,25 +24,25 @@ KEYS_PER_DEL = 128
 
 
 def _drop(
-    client: Client, database: Database, slot: int, event: bytes, disposal: Disposal | None
+    client: Client, database: Database, slot: int, event: bytes, lazyfree: LazyFree | None
 ) -> list[bytes]:
-    """Removes the keys of a slot, and returns them; `disposal` frees their values later."""
+    """Removes the keys of a slot, and returns them; `lazyfree` frees their values later."""
     partition = database.lift_slot(slot)
     if partition is None:
         return []
     keys = list(partition)
     client.changes.log += [(EventClass.GENERIC, event, key, database.index) for key in keys]
-    if disposal is not None:
-        disposal.take([partition])
+    if lazyfree is not None:
+        lazyfree.take([partition])
     return keys
 
 
 @command(
     b"CLUSTER|FLUSHSLOT", arity=-3, group="cluster", since="9.0.0", flags=WRITE | ADMIN | NO_ASYNC_LOADING,
-    categories=("keyspace",), complexity="O(N), N: keys in the slot", needs=(ClusterAccess, Disposal, Config),
+    categories=("keyspace",), complexity="O(N), N: keys in the slot", needs=(ClusterAccess, LazyFree, Config),
 )  # fmt: skip
 def flushslot(
-    access: ClusterAccess, disposal: Disposal, config: Config, client: Client, argv: list[bytes]
+    access: ClusterAccess, lazyfree: LazyFree, config: Config, client: Client, argv: list[bytes]
 ) -> bytes:
     """Removes all keys of a slot from this node."""
     access.require()
@@ -52,21 +52,21 @@ def flushslot(
         )
     slot = slot_argument(argv[2])
     later = flushes_later(config, argv[3:])
-    told: list[Told] = []
+    propagated: list[Propagated] = []
     for database in client.databases:
-        keys = _drop(client, database, slot, b"del", disposal if later else None)
+        keys = _drop(client, database, slot, b"del", lazyfree if later else None)
         batches = (keys[at : at + KEYS_PER_DEL] for at in range(0, len(keys), KEYS_PER_DEL))
-        told += [(database.index, [b"DEL", *batch]) for batch in batches]
-    if told:
-        client.changes.rewritten = told
+        propagated += [(database.index, [b"DEL", *batch]) for batch in batches]
+    if propagated:
+        client.changes.rewritten = propagated
     return OK
 
 
 @command(
     b"TRIMSLOTS", arity=-5, group="server", since="8.4.0", flags=WRITE, categories=("keyspace", "dangerous"),
-    complexity="O(N), N: keys in the slots", needs=(ClusterAccess, Disposal),
+    complexity="O(N), N: keys in the slots", needs=(ClusterAccess, LazyFree),
 )  # fmt: skip
-def trimslots(access: ClusterAccess, disposal: Disposal, client: Client, argv: list[bytes]) -> bytes:
+def trimslots(access: ClusterAccess, lazyfree: LazyFree, client: Client, argv: list[bytes]) -> bytes:
     """Removes leftover keys in slots that other nodes own."""
     access.require()
     if argv[1].upper() != b"RANGES":
@@ -82,5 +82,5 @@ def trimslots(access: ClusterAccess, disposal: Disposal, client: Client, argv: l
                 raise CommandError(b"ERR the slot %d is served by this node" % slot)
     for database in client.databases:
         for slot in slots if database.count else ():
-            _drop(client, database, slot, b"", disposal)
+            _drop(client, database, slot, b"", lazyfree)
     return OK

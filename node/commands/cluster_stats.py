@@ -87,16 +87,16 @@ def _order(argv: list[bytes]) -> tuple[int, bool]:
     position = 4
     seen: set[bytes] = set()
     while position < len(argv):
-        word = argv[position].upper()
-        if word == b"LIMIT" and position + 1 < len(argv):
+        arg = argv[position].upper()
+        if arg == b"LIMIT" and position + 1 < len(argv):
             wrong = b"ERR Limit has to lie in between 1 and 16384 (maximum number of slots)."
             limit = bounded(argv[position + 1], 1, MAX_LIMIT, wrong)
             position += 1
-        elif word in (b"ASC", b"DESC"):
-            descending = word == b"DESC"
+        elif arg in (b"ASC", b"DESC"):
+            descending = arg == b"DESC"
         else:
             raise CommandError(SYNTAX)
-        kind = b"LIMIT" if word == b"LIMIT" else b"DIRECTION"
+        kind = b"LIMIT" if arg == b"LIMIT" else b"DIRECTION"
         if kind in seen:
             raise CommandError(b"ERR Multiple filters of the same type are disallowed.")
         seen.add(kind)

@@ -11,7 +11,7 @@ from node.client.locality import may_use
 from node.client.long_replies import LongReplies
 from node.config.config import Config
 from node.config.table import ENABLE_PROTECTED_CONFIGS
-from node.keyspace.disposal import Disposal
+from node.keyspace.lazyfree import LazyFree
 from node.observe.commandlog import CommandLog
 from node.observe.slot_counters import SlotCounters
 from node.observe.stats import Stats
@@ -72,14 +72,14 @@ def rewrite(config: Config, _client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"CONFIG|RESETSTAT", arity=2, group="server", since="2.0.0", flags=_FLAGS, complexity="O(1)",
-    needs=(Stats, Table, SlotCounters, CommandLog, Disposal), tips=_EVERYWHERE,
+    needs=(Stats, Table, SlotCounters, CommandLog, LazyFree), tips=_EVERYWHERE,
 )  # fmt: skip
 def resetstat(
     stats: Stats,
     table: Table,
     slots: SlotCounters,
     logs: CommandLog,
-    disposal: Disposal,
+    lazyfree: LazyFree,
     client: Client,
     _argv: list[bytes],
 ) -> bytes:
@@ -87,7 +87,7 @@ def resetstat(
     stats.reset()
     slots.reset()
     logs.reset_totals()
-    disposal.reset_freed()
+    lazyfree.reset_freed()
     for database in client.databases:
         database.hits = database.misses = database.expired_total = database.expired_fields_total = 0
     for each in table.walk():

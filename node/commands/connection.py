@@ -21,7 +21,7 @@ from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STA
 from node.resp.encode import OK, RESP2, RESP3, Encoder, bulk, simple
 from node.resp.encode import integer as number
 
-_SESSION = NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | ALLOW_BUSY
+_CONNECTION_FLAGS = NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | ALLOW_BUSY
 _CATEGORIES = ("connection",)
 
 _NO_PASSWORD = (
@@ -37,7 +37,7 @@ _HELLO_NOAUTH = (
 
 
 @command(
-    b"QUIT", arity=-1, group="connection", since="1.0.0", flags=_SESSION, categories=_CATEGORIES,
+    b"QUIT", arity=-1, group="connection", since="1.0.0", flags=_CONNECTION_FLAGS, categories=_CATEGORIES,
     complexity="O(1)", deprecated_since="7.2.0", replaced_by="just closing the connection",
 )  # fmt: skip
 def quit_(client: Client, _argv: list[bytes]) -> bytes:
@@ -47,7 +47,7 @@ def quit_(client: Client, _argv: list[bytes]) -> bytes:
 
 
 @command(
-    b"RESET", arity=1, group="connection", since="6.2.0", flags=_SESSION, categories=_CATEGORIES,
+    b"RESET", arity=1, group="connection", since="6.2.0", flags=_CONNECTION_FLAGS, categories=_CATEGORIES,
     complexity="O(1)", needs=(Acl, Watches, PubSub, Monitors, Tracking),
 )  # fmt: skip
 def reset(
@@ -77,7 +77,7 @@ def reset(
 
 
 @command(
-    b"AUTH", arity=-2, group="connection", since="1.0.0", flags=_SESSION, categories=_CATEGORIES,
+    b"AUTH", arity=-2, group="connection", since="1.0.0", flags=_CONNECTION_FLAGS, categories=_CATEGORIES,
     complexity="O(N), N: passwords of the user", needs=Acl,
 )  # fmt: skip
 def auth(acl: Acl, client: Client, argv: list[bytes]) -> bytes:
@@ -93,7 +93,7 @@ def auth(acl: Acl, client: Client, argv: list[bytes]) -> bytes:
 
 
 @command(
-    b"HELLO", arity=-1, group="connection", since="6.0.0", flags=_SESSION, categories=_CATEGORIES,
+    b"HELLO", arity=-1, group="connection", since="6.0.0", flags=_CONNECTION_FLAGS, categories=_CATEGORIES,
     complexity="O(1)", needs=(Acl, Identity, Modules),
 )  # fmt: skip
 def hello(acl: Acl, identity: Identity, modules: Modules, client: Client, argv: list[bytes]) -> bytes:

@@ -100,7 +100,7 @@ def _digest_of(client: Client, key: bytes) -> bytes:
     value = client.peek(key)
     if value is None:
         return simple(ABSENT.hex().encode())
-    return simple(value_digest(value, expires=client.db.deadline(key) is not None).hex().encode())
+    return simple(value_digest(value, expires=client.db.expiry(key) is not None).hex().encode())
 
 
 @SUBCOMMANDS.add(b"ERROR", arity=3, help=("ERROR <text>", "    Reply with this error."))
@@ -154,7 +154,7 @@ def _object(_deps: DebugDeps, client: Client, argv: list[bytes]) -> bytes:
     ),
 )
 def _reload(deps: DebugDeps, client: Client, argv: list[bytes]) -> bytes:
-    options = [word.upper() for word in argv[2:]]
+    options = [arg.upper() for arg in argv[2:]]
     if any(option not in _RELOAD_OPTIONS for option in options):
         raise CommandError(b"ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options.")
     try:

@@ -99,17 +99,17 @@ def function_list(
 ) -> bytes | Block:
     """Returns the libraries with their functions, and on request their code."""
     with_code, pattern = False, None
-    words = iter(argv[2:])
-    for word in words:
-        option = word.upper()
+    args = iter(argv[2:])
+    for arg in args:
+        option = arg.upper()
         if option == b"WITHCODE" and not with_code:
             with_code = True
         elif option == b"LIBRARYNAME" and pattern is None:
-            pattern = next(words, None)
+            pattern = next(args, None)
             if pattern is None:
                 raise CommandError(b"ERR library name argument was not given")
         else:
-            raise CommandError(b"ERR Unknown argument %b" % word)
+            raise CommandError(b"ERR Unknown argument %b" % arg)
     matches = None if pattern is None else compile_glob(pattern, nocase=True)
     libraries = () if scripting.loaded is None else scripting.libraries.by_name.values()  # starts no Lua
     listed = [library for library in libraries if matches is None or matches(library.name)]

@@ -52,13 +52,13 @@ def _wanted(access: ClusterAccess, argv: list[bytes]) -> Wanted:
     """METRICS is the first option, and the others may come in any order. Raises CommandError."""
     if len(argv) < 4 or argv[2].upper() != b"METRICS":
         raise CommandError(_NO_METRICS)
-    metrics, place = _metrics(argv)
+    metrics, position = _metrics(argv)
     wanted = Wanted(b"CPU" in metrics, b"NET" in metrics)
-    while place < len(argv):
-        option, value = argv[place].upper(), argv[place + 1] if place + 1 < len(argv) else None
+    while position < len(argv):
+        option, value = argv[position].upper(), argv[position + 1] if position + 1 < len(argv) else None
         if value is None:
             raise CommandError(SYNTAX)
-        place += 2
+        position += 2
         if option == b"COUNT":
             wanted = wanted._replace(most=within(value, 1, KEYS_MAX, _COUNT_RANGE))
         elif option == b"DURATION":
@@ -69,8 +69,8 @@ def _wanted(access: ClusterAccess, argv: list[bytes]) -> Wanted:
         elif option == b"SLOTS":
             if wanted.slots is not None:
                 raise CommandError(b"ERR SLOTS parameter already specified")
-            slots = _slots(access, value, argv[place:])
-            place += len(slots)
+            slots = _slots(access, value, argv[position:])
+            position += len(slots)
             wanted = wanted._replace(slots=slots)
         else:
             raise CommandError(SYNTAX)
@@ -92,17 +92,17 @@ def _metrics(argv: list[bytes]) -> tuple[set[bytes], int]:
     return set(found), end
 
 
-def _slots(access: ClusterAccess, count_text: bytes, words: list[bytes]) -> SlotSet:
+def _slots(access: ClusterAccess, count_text: bytes, args: list[bytes]) -> SlotSet:
     """The slots of the SLOTS option; all must belong to this shard. Raises CommandError."""
     if access.installed is None:
         raise CommandError(b"ERR SLOTS parameter cannot be used in non-cluster mode")
     count = within(count_text, 1, SLOT_COUNT, _SLOTS_RANGE)
-    if len(words) < count:
+    if len(args) < count:
         raise CommandError(b"ERR not enough slot numbers provided")
     ours = _own_slots(access)
     found: set[int] = set()
-    for word in words[:count]:
-        slot = within(word, 0, SLOT_COUNT - 1, _WRONG_SLOT)
+    for arg in args[:count]:
+        slot = within(arg, 0, SLOT_COUNT - 1, _WRONG_SLOT)
         if slot not in ours:
             raise CommandError(b"ERR slot %d not handled by this node" % slot)
         if slot in found:

@@ -85,9 +85,9 @@ def histogram(
     table: Table, timing: Timing, replies: LongReplies, client: Client, argv: list[bytes]
 ) -> bytes | Block:
     """Returns the cumulative latency distribution of commands."""
-    told = [each for each in _named(table, argv[2:]) if each.counts.calls and timing.tracking]
-    head = client.reply.map_head(len(told))
-    return replies.each(client, head, told, lambda each: bulk(each.title) + _distribution(client, each))
+    reported = [each for each in _named(table, argv[2:]) if each.counts.calls and timing.tracking]
+    head = client.reply.map_head(len(reported))
+    return replies.each(client, head, reported, lambda each: bulk(each.title) + _distribution(client, each))
 
 
 def _named(table: Table, names: list[bytes]) -> list[Command]:

@@ -35,7 +35,7 @@ def _stats(client: Client, figures: Figures) -> list[tuple[bytes, bytes]]:
             client.reply.map(
                 [
                     (bulk(b"overhead.hashtable.main"), number(each.keys_bytes)),
-                    (bulk(b"overhead.hashtable.expires"), number(each.deadlines_bytes)),
+                    (bulk(b"overhead.hashtable.expires"), number(each.expiries_bytes)),
                 ]
             ),
         )

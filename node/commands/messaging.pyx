@@ -113,7 +113,8 @@ for handler, name, summary, declaration in (
     (server_handler(psubscribe), b"PSUBSCRIBE", "Subscribes to all channels that match some patterns.", JOINS | OF_PATTERNS),
     (server_handler(ssubscribe), b"SSUBSCRIBE", "Subscribes to channels of this shard.", JOINS | OF_SHARD),
     (server_handler(unsubscribe), b"UNSUBSCRIBE", "Unsubscribes from the given channels, or from all channels.", LEAVES | OF_CHANNELS),
-    (server_handler(punsubscribe), b"PUNSUBSCRIBE", "Unsubscribes from the given patterns, or from all patterns.", LEAVES | OF_PATTERNS),
+    (server_handler(punsubscribe), b"PUNSUBSCRIBE", "Unsubscribes from the given patterns, or from all patterns.",
+     LEAVES | OF_PATTERNS),
     (
         server_handler(sunsubscribe), b"SUNSUBSCRIBE", "Unsubscribes from the given shard channels, or from all shard channels.",
         LEAVES | OF_SHARD,

@@ -23,11 +23,11 @@ def _find_keys(argv: list[bytes]) -> list[tuple[int, KeyFlag]]:
     """The keys of either form; empty if the two forms are mixed, which the handler reports."""
     at = 6
     while at < len(argv):
-        word = argv[at].upper()
-        if word == b"KEYS":
+        arg = argv[at].upper()
+        if arg == b"KEYS":
             first = at + 1 if not argv[3] else len(argv)
             return [(position, _FLAGS) for position in range(first, len(argv))]
-        at += 1 + _SKIPPED.get(word, 0)
+        at += 1 + _SKIPPED.get(arg, 0)
     return [(3, _FLAGS)]
 
 
@@ -53,18 +53,18 @@ def _order(argv: list[bytes]) -> Order:
     keys = [argv[3]]
     at = 6
     while at < len(argv):
-        word = argv[at].upper()
-        if word == b"COPY":
+        arg = argv[at].upper()
+        if arg == b"COPY":
             copy = True
-        elif word == b"REPLACE":
+        elif arg == b"REPLACE":
             replace = True
-        elif word in _SKIPPED:
-            count = _SKIPPED[word]
+        elif arg in _SKIPPED:
+            count = _SKIPPED[arg]
             auth = tuple(argv[at + 1 : at + 1 + count])
             if len(auth) < count:
                 raise syntax_error()
             at += count
-        elif word == b"KEYS":
+        elif arg == b"KEYS":
             if argv[3]:
                 raise CommandError(_KEY_AND_KEYS)
             keys = argv[at + 1 :]

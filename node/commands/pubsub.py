@@ -21,7 +21,7 @@ from node.registry.spec import (
 from node.resp.encode import array, bulk, integer
 from node.values.glob import compile_glob
 
-_LOOK = PUBSUB | LOADING | STALE
+_INTROSPECTION = PUBSUB | LOADING | STALE
 
 container(b"PUBSUB", group="pubsub", since="2.8.0", summary="Commands that inspect subscriptions.")
 
@@ -38,7 +38,7 @@ def _matching(names: Iterable[bytes], argv: list[bytes]) -> bytes:
 
 
 @command(
-    b"PUBSUB|CHANNELS", arity=-2, group="pubsub", since="2.8.0", flags=_LOOK, needs=PubSub,
+    b"PUBSUB|CHANNELS", arity=-2, group="pubsub", since="2.8.0", flags=_INTROSPECTION, needs=PubSub,
     complexity="O(N), N: channels with subscribers",
 )  # fmt: skip
 def channels(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
@@ -47,7 +47,7 @@ def channels(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
 
 
 @command(
-    b"PUBSUB|SHARDCHANNELS", arity=-2, group="pubsub", since="7.0.0", flags=_LOOK, needs=PubSub,
+    b"PUBSUB|SHARDCHANNELS", arity=-2, group="pubsub", since="7.0.0", flags=_INTROSPECTION, needs=PubSub,
     complexity="O(N), N: channels with subscribers",
 )  # fmt: skip
 def shardchannels(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
@@ -56,7 +56,7 @@ def shardchannels(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
 
 
 @command(
-    b"PUBSUB|NUMSUB", arity=-2, group="pubsub", since="2.8.0", flags=_LOOK, needs=PubSub,
+    b"PUBSUB|NUMSUB", arity=-2, group="pubsub", since="2.8.0", flags=_INTROSPECTION, needs=PubSub,
     complexity="O(N), N: channels",
 )  # fmt: skip
 def numsub(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
@@ -66,7 +66,7 @@ def numsub(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
 
 
 @command(
-    b"PUBSUB|SHARDNUMSUB", arity=-2, group="pubsub", since="7.0.0", flags=_LOOK, needs=PubSub,
+    b"PUBSUB|SHARDNUMSUB", arity=-2, group="pubsub", since="7.0.0", flags=_INTROSPECTION, needs=PubSub,
     complexity="O(N), N: channels",
 )  # fmt: skip
 def shardnumsub(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
@@ -76,7 +76,7 @@ def shardnumsub(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
 
 
 @command(
-    b"PUBSUB|NUMPAT", arity=2, group="pubsub", since="2.8.0", flags=_LOOK, needs=PubSub,
+    b"PUBSUB|NUMPAT", arity=2, group="pubsub", since="2.8.0", flags=_INTROSPECTION, needs=PubSub,
     complexity="O(1)",
 )  # fmt: skip
 def numpat(pubsub: PubSub, _client: Client, _argv: list[bytes]) -> bytes:

@@ -98,16 +98,16 @@ def _failover_options(argv: list[bytes]) -> FailoverOptions:
     force = False
     at = 1
     while at < len(argv):
-        word, left = argv[at].upper(), len(argv) - at - 1
-        if word == b"TIMEOUT" and left and timeout_ms is None:
+        arg, left = argv[at].upper(), len(argv) - at - 1
+        if arg == b"TIMEOUT" and left and timeout_ms is None:
             timeout_ms = integer(argv[at + 1])
             if timeout_ms <= 0:
                 raise CommandError(b"ERR FAILOVER timeout must be greater than 0")
             at += 2
-        elif word == b"TO" and left >= 2 and target is None:
+        elif arg == b"TO" and left >= 2 and target is None:
             target = argv[at + 1].decode("utf-8", "surrogateescape"), integer(argv[at + 2])
             at += 3
-        elif word == b"FORCE" and not force:
+        elif arg == b"FORCE" and not force:
             force = True
             at += 1
         else:

@@ -9,10 +9,10 @@ from node.client.client import Client
 from node.client.registry import Clients
 from node.config.config import Config
 from node.config.table import CLUSTER_ENABLED, LAZYFREE_LAZY_USER_FLUSH
-from node.engine.core.disposal import drop_all
+from node.engine.core.lazyfree import drop_all
 from node.keyspace.changes import EventClass
 from node.keyspace.database import Database
-from node.keyspace.disposal import Disposal
+from node.keyspace.lazyfree import LazyFree
 from node.persistence.saving import Saving
 from node.registry.args import SYNTAX, int32, integer
 from node.registry.spec import (
@@ -35,41 +35,41 @@ from node.values.shoal_art import draw
 _KEYSPACE = ("keyspace",)
 _DESTRUCTIVE = ("keyspace", "dangerous")
 _SHARDS = ("request_policy:all_shards", "response_policy:all_succeeded")
-_SHUTDOWN_WORDS = frozenset((b"NOSAVE", b"SAVE", b"NOW", b"FORCE", b"SAFE", b"FAILOVER", b"ABORT"))
+_SHUTDOWN_OPTIONS = frozenset((b"NOSAVE", b"SAVE", b"NOW", b"FORCE", b"SAFE", b"FAILOVER", b"ABORT"))
 SHUTDOWN_FAILED = b"ERR Errors trying to SHUTDOWN. Check logs."
 
 
 @command(
     b"FLUSHDB", arity=-1, group="server", since="1.0.0", flags=WRITE, categories=_DESTRUCTIVE, tips=_SHARDS,
-    complexity="O(N), N: keys", needs=(Disposal, Config),
+    complexity="O(N), N: keys", needs=(LazyFree, Config),
 )  # fmt: skip
-def flushdb(disposal: Disposal, config: Config, client: Client, argv: list[bytes]) -> bytes:
+def flushdb(lazyfree: LazyFree, config: Config, client: Client, argv: list[bytes]) -> bytes:
     """Removes all keys from the selected database."""
-    _flush(client, [client.db], argv, disposal, config)
+    _flush(client, [client.db], argv, lazyfree, config)
     return OK
 
 
 @command(
     b"FLUSHALL", arity=-1, group="server", since="1.0.0", flags=WRITE, categories=_DESTRUCTIVE, tips=_SHARDS,
-    complexity="O(N), N: keys", needs=(Disposal, Config, Saving),
+    complexity="O(N), N: keys", needs=(LazyFree, Config, Saving),
 )  # fmt: skip
-def flushall(disposal: Disposal, config: Config, saving: Saving, client: Client, argv: list[bytes]) -> bytes:
+def flushall(lazyfree: LazyFree, config: Config, saving: Saving, client: Client, argv: list[bytes]) -> bytes:
     """Empties every database."""
-    _flush(client, client.databases, argv, disposal, config)
+    _flush(client, client.databases, argv, lazyfree, config)
     saving.flushed()
     return OK
 
 
-def flushes_later(config: Config, words: list[bytes]) -> bool:
-    """Whether to free values lazily. `words` are the command's last arguments: SYNC, ASYNC or nothing."""
-    mode = words[0].upper() if words else b"ASYNC" if config[LAZYFREE_LAZY_USER_FLUSH] else b"SYNC"
-    if len(words) > 1 or mode not in (b"SYNC", b"ASYNC"):
+def flushes_later(config: Config, args: list[bytes]) -> bool:
+    """Whether to free values lazily. `args` are the command's last arguments: SYNC, ASYNC or nothing."""
+    mode = args[0].upper() if args else b"ASYNC" if config[LAZYFREE_LAZY_USER_FLUSH] else b"SYNC"
+    if len(args) > 1 or mode not in (b"SYNC", b"ASYNC"):
         raise CommandError(SYNTAX)
     return mode == b"ASYNC"
 
 
 def _flush(
-    client: Client, databases: list[Database], argv: list[bytes], disposal: Disposal, config: Config
+    client: Client, databases: list[Database], argv: list[bytes], lazyfree: LazyFree, config: Config
 ) -> None:
     """Empties databases. The flush is propagated even if they were already empty."""
     later = flushes_later(config, argv[1:])
@@ -79,7 +79,7 @@ def _flush(
         if database.count:  # most of 16 databases have never held a key
             held = database.clear()
             if later:
-                disposal.take(held)
+                lazyfree.take(held)
             else:
                 drop_all(held)
         client.changes.log.append((EventClass.DATABASE, b"flushdb", b"", database.index))
@@ -112,11 +112,11 @@ def swapdb(config: Config, client: Client, argv: list[bytes]) -> bytes:
 @command(b"LOLWUT", arity=-1, group="server", since="5.0.0", flags=READONLY | FAST)
 def lolwut(client: Client, argv: list[bytes]) -> bytes:
     """Draws a different shoal each time, and shows the version."""
-    words = argv[1:]
-    if len(words) >= 2 and words[0].upper() == b"VERSION":
-        integer(words[1])  # selects the artwork in Redis; we have only one
-        words = words[2:]
-    sizes = [integer(word) for word in words[:2]]
+    args = argv[1:]
+    if len(args) >= 2 and args[0].upper() == b"VERSION":
+        integer(args[1])  # selects the artwork in Redis; we have only one
+        args = args[2:]
+    sizes = [integer(arg) for arg in args[:2]]
     drawing = draw(client.now_ms, *sizes)
     return client.reply.verbatim(
         f"{drawing}\nShoal ver. {SHOAL_VERSION}, Redis ver. {REDIS_VERSION}\n".encode()
@@ -137,18 +137,18 @@ def shutdown(
     argv: list[bytes],
 ) -> bytes | Block:
     """Shuts the server down, or aborts a shutdown that is waiting for replicas."""
-    words = {word.upper() for word in argv[1:]}
-    if not words <= _SHUTDOWN_WORDS or words >= {b"SAVE", b"NOSAVE"}:
+    args = {arg.upper() for arg in argv[1:]}
+    if not args <= _SHUTDOWN_OPTIONS or args >= {b"SAVE", b"NOSAVE"}:
         raise CommandError(SYNTAX)
-    if b"ABORT" in words:
-        if len(words) > 1:
+    if b"ABORT" in args:
+        if len(args) > 1:
             raise CommandError(SYNTAX)
         if not lifecycle.abort():
             raise CommandError(b"ERR No shutdown in progress.")
         return OK
-    if b"FAILOVER" in words and not config[CLUSTER_ENABLED]:
+    if b"FAILOVER" in args and not config[CLUSTER_ENABLED]:
         raise CommandError(b"ERR SHUTDOWN FAILOVER is only supported in cluster mode.")
-    save = True if b"SAVE" in words else False if b"NOSAVE" in words else None
+    save = True if b"SAVE" in args else False if b"NOSAVE" in args else None
     if scripting.runs.current is not None and save is not False:
         raise CommandError(scripting.runs.busy_text())  # half of what the script writes would be saved
 
@@ -159,9 +159,7 @@ def shutdown(
         if answer in lifecycle.on_failure:
             lifecycle.on_failure.remove(answer)
 
-    options = ShutdownOptions(
-        save, b"NOW" in words, b"FORCE" in words, b"SAFE" in words, b"FAILOVER" in words
-    )
+    options = ShutdownOptions(save, b"NOW" in args, b"FORCE" in args, b"SAFE" in args, b"FAILOVER" in args)
     lifecycle.request_shutdown("User requested shutdown...", options=options)
     lifecycle.on_failure.append(answer)
     return Block(b"shutdown", None, lambda: error(SHUTDOWN_FAILED), forget, may_time_out=False)

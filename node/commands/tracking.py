@@ -36,11 +36,11 @@ def tracking(tracking: Tracking, clients: Clients, client: Client, argv: list[by
     return OK
 
 
-def _options(clients: Clients, words: list[bytes]) -> Tracked:
+def _options(clients: Clients, args: list[bytes]) -> Tracked:
     wanted = Tracked()
-    rest = iter(words)
-    for word in rest:
-        option = word.upper()
+    rest = iter(args)
+    for arg in rest:
+        option = arg.upper()
         if option == b"BCAST":
             wanted.broadcasts = True
         elif option == b"OPTIN":

@@ -77,7 +77,7 @@ cdef int _run_all(Dispatcher dispatcher, Call call, Transaction transaction) exc
         at += call.request_bytes
         call.prepare(command)
         start = call.out_bytes
-        if client.rights is not None and not dispatcher.checks.is_permitted(call):
+        if client.permissions is not None and not dispatcher.checks.is_permitted(call):
             if (error := dispatcher.checks.deps.acl.refusal_in_exec(client, command, call.arguments())) is not None:
                 call.reply_bytes(b"-%b\r\n" % error)
                 continue

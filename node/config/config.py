@@ -103,9 +103,9 @@ class Config:
         directives = _settable(pairs, allow_protected, is_loading)
         values: dict[Directive[Any], Any] = {}
         for directive, (name, text) in zip(directives, pairs, strict=True):
-            words = [text] if not directive.kind.multi_arg else text.split(b" ") if text else []
+            args = [text] if not directive.kind.multi_arg else text.split(b" ") if text else []
             try:
-                values[directive] = directive.parse(words, self._values[directive])
+                values[directive] = directive.parse(args, self._values[directive])
             except ConfigError as error:
                 raise _failed(name.lower(), error.reason) from None
         self._apply(
@@ -151,12 +151,12 @@ class Config:
             except ConfigError as error:
                 self.warn(f"Failed applying restored failed CONFIG SET command: {error.reason}")
 
-    def contribute(self, word: str, lines: Callable[[], Iterable[bytes]]) -> None:
-        """Have CONFIG REWRITE replace the lines of a `word` that is not a directive (user, loadmodule).
+    def contribute(self, arg: str, lines: Callable[[], Iterable[bytes]]) -> None:
+        """Have CONFIG REWRITE replace the lines of a `arg` that is not a directive (user, loadmodule).
 
         Such lines are left unchanged if nothing contributes them.
         """
-        self._other_lines[word] = lines
+        self._other_lines[arg] = lines
 
     def leave_out(self, *directives: Directive[Any]) -> None:
         """Have CONFIG REWRITE leave these as they are: they mean nothing to this kind of process."""
@@ -174,8 +174,8 @@ class Config:
         ]
         if everything:
             directives = [(name, [FileLine(line.text, True) for line in lines]) for name, lines in directives]
-        for word, lines in self._other_lines.items():
-            directives.append((word.encode(), [FileLine(line, True) for line in lines()]))
+        for arg, lines in self._other_lines.items():
+            directives.append((arg.encode(), [FileLine(line, True) for line in lines()]))
         return rewritten(old, directives, _full_name)
 
     def _lines(self, directive: Directive[Any]) -> list[FileLine]:
@@ -225,9 +225,9 @@ def _failed(name: bytes, reason: str) -> CommandError:
     )
 
 
-def _full_name(word: bytes) -> bytes | None:
-    directive = BY_NAME.get(word)
+def _full_name(arg: bytes) -> bytes | None:
+    directive = BY_NAME.get(arg)
     if directive is not None:
         return directive.name.encode()
     # A name with a dot belongs to a module.
-    return word if word in FILE_ONLY or b"." in word else None
+    return arg if arg in FILE_ONLY or b"." in arg else None

@@ -32,12 +32,12 @@ class FileLine(NamedTuple):
 class Kind(abc.ABC, Generic[T]):
     """How the values of a directive are read, shown by CONFIG GET and written to a file."""
 
-    multi_arg = False  # takes any number of words; CONFIG SET splits its one argument at spaces
+    multi_arg = False  # takes any number of arguments; CONFIG SET splits its one argument at spaces
     accumulates = False  # several lines in a file add up; otherwise the last one wins
 
     @abc.abstractmethod
-    def parse(self, words: Sequence[bytes], old: T, /) -> T:
-        """Parses `words`; `old` is the previous value. Raises ConfigError."""
+    def parse(self, args: Sequence[bytes], old: T, /) -> T:
+        """Parses `args`; `old` is the previous value. Raises ConfigError."""
 
     @abc.abstractmethod
     def format(self, value: T) -> bytes:
@@ -86,11 +86,9 @@ class Directive(Generic[T]):
     later: str = ""
     check: Callable[[T], None] | None = None  # raises ConfigError
 
-    def parse(self, words: Sequence[bytes | str], old: T | None = None) -> T:
-        """Parses `words`; `old` is the previous value (None: the default). Raises ConfigError."""
-        encoded = [
-            word.encode("utf-8", "surrogateescape") if isinstance(word, str) else word for word in words
-        ]
+    def parse(self, args: Sequence[bytes | str], old: T | None = None) -> T:
+        """Parses `args`; `old` is the previous value (None: the default). Raises ConfigError."""
+        encoded = [arg.encode("utf-8", "surrogateescape") if isinstance(arg, str) else arg for arg in args]
         if not self.kind.multi_arg and len(encoded) != 1:
             raise ConfigError("wrong number of arguments")
         value = self.kind.parse(encoded, self.default if old is None else old)

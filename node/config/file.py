@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 from node.base.quoting import quote
 from node.base.text_files import TextError, decoded
-from node.base.tokens import split_words
+from node.base.tokens import split_args
 from node.config.config import Config
 from node.config.directive import ConfigError, Directive
 from node.config.lines import FILE_ONLY, split_line
@@ -41,12 +41,12 @@ _DEPRECATED = frozenset((b"list-max-ziplist-entries", b"list-max-ziplist-value",
 
 
 class Line(NamedTuple):
-    """A configuration line: its source and `number` (from 1), its text, and its words."""
+    """A configuration line: its source and `number` (from 1), its text, and its arguments."""
 
     source: str
     number: int
     text: bytes
-    words: tuple[bytes, ...] = ()
+    args: tuple[bytes, ...] = ()
 
 
 class ConfigFileError(Exception):
@@ -82,8 +82,8 @@ class Arguments(NamedTuple):
 
 @dataclass(slots=True)
 class Startup:
-    """A loaded configuration. `others` holds the lines that other parts of the node handle, by first word:
-    user, loadmodule, rename-command, sentinel, and module.name.
+    """A loaded configuration. `others` holds the lines that other parts of the node handle, by first
+    argument: user, loadmodule, rename-command, sentinel, and module.name.
     """
 
     config: Config
@@ -105,11 +105,11 @@ def parse_arguments(argv: Sequence[str]) -> Arguments:
     if stdin:
         rest.pop(-1 if rest[-1] == "-" else 0)
     sentinel = "--sentinel" in rest
-    options = _options([word for word in rest if word != "--sentinel"], path)
+    options = _options([arg for arg in rest if arg != "--sentinel"], path)
     return Arguments(path, stdin, options, sentinel)
 
 
-def _options(words: Iterable[str], path: str) -> bytes:
+def _options(args: Iterable[str], path: str) -> bytes:
     """Converts `--name value` options to configuration lines.
 
     An argument with two dashes starts a new option only if the previous option has a value, since a value may
@@ -117,16 +117,16 @@ def _options(words: Iterable[str], path: str) -> bytes:
     """
     lines: list[list[bytes]] = []
     complete = True
-    for word in words:
-        encoded = os.fsencode(word)
-        if lines and lines[-1] == [b"save"] and word.startswith("--"):
+    for arg in args:
+        encoded = os.fsencode(arg)
+        if lines and lines[-1] == [b"save"] and arg.startswith("--"):
             lines[-1].append(b'""')
             complete = True
-        if complete and word.startswith("--"):
+        if complete and arg.startswith("--"):
             lines.append([encoded[2:].strip()])
-            complete = len(split_words(encoded) or ()) != 1
+            complete = len(split_args(encoded) or ()) != 1
         elif not lines:
-            hint = _missing_dashes(word) or _missing_dashes(path)
+            hint = _missing_dashes(arg) or _missing_dashes(path)
             raise ConfigFileError(
                 f"Bad directive or wrong number of arguments{hint}", Line(COMMAND_LINE, 1, encoded)
             )
@@ -185,14 +185,14 @@ class _Reader:
             if not stripped or stripped.startswith(b"#"):
                 continue
             try:
-                words, _ = split_line(stripped)
+                args, _ = split_line(stripped)
             except ConfigError as wrong:
                 raise ConfigFileError(wrong.reason, Line(source, number, stripped)) from wrong
-            if words:
-                self.take(Line(source, number, stripped, (words[0].lower(), *words[1:])))
+            if args:
+                self.take(Line(source, number, stripped, (args[0].lower(), *args[1:])))
 
     def take(self, line: Line) -> None:
-        name, arguments = line.words[0], line.words[1:]
+        name, arguments = line.args[0], line.args[1:]
         directive = BY_NAME.get(name)
         if directive is not None:
             self.assign(directive, arguments, line)
@@ -202,12 +202,12 @@ class _Reader:
             raise ConfigFileError("sentinel directive while not in sentinel mode", line)
         elif arguments and (name in FILE_ONLY - {b"include"} or b"." in name):
             self.startup.others.setdefault(_text(name), []).append(line)
-        elif not (name in _DEPRECATED and len(arguments) == 1) and line.words != (b"sentinel",):
+        elif not (name in _DEPRECATED and len(arguments) == 1) and line.args != (b"sentinel",):
             raise ConfigFileError("Bad directive or wrong number of arguments" + _did_you_mean(name), line)
 
     def assign(self, directive: Directive[Any], arguments: Sequence[bytes], line: Line) -> None:
         if directive.kind.multi_arg and len(arguments) == 1 and arguments[0]:
-            split = split_words(arguments[0])
+            split = split_args(arguments[0])
             if split is None:
                 raise ConfigFileError("Unbalanced quotes in configuration line", line)
             arguments = split

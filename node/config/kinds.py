@@ -31,12 +31,12 @@ _UNITS = {
 }
 
 
-def parse_memory(word: bytes) -> int | None:
+def parse_memory(arg: bytes) -> int | None:
     """Bytes from `512`, `100mb`, `1k` (1000), `1kb` (1024) …, or None. At most 64 bits.
 
     Redis reads a bare `mb` or an empty string as 0, which turns a typo into "no limit"; we refuse them.
     """
-    match = _MEMORY.fullmatch(word)
+    match = _MEMORY.fullmatch(arg)
     if match is None:
         return None
     size_bytes = int(match[1]) * _UNITS[match[2].lower()]
@@ -54,11 +54,11 @@ def format_memory(size_bytes: int) -> bytes:
 class YesNo(Kind[bool]):
     """`yes` or `no`."""
 
-    def parse(self, words: Sequence[bytes], _old: bool, /) -> bool:
-        word = words[0].lower()
-        if word not in (b"yes", b"no"):
+    def parse(self, args: Sequence[bytes], _old: bool, /) -> bool:
+        arg = args[0].lower()
+        if arg not in (b"yes", b"no"):
             raise ConfigError("argument must be 'yes' or 'no'")
-        return word == b"yes"
+        return arg == b"yes"
 
     def format(self, value: bool) -> bytes:
         return b"yes" if value else b"no"
@@ -75,8 +75,8 @@ class Integer(Kind[int]):
         self.high = high
         self.cap = cap
 
-    def parse(self, words: Sequence[bytes], _old: int, /) -> int:
-        number = parse_integer(words[0])
+    def parse(self, args: Sequence[bytes], _old: int, /) -> int:
+        number = parse_integer(args[0])
         if number is None:
             raise ConfigError("argument couldn't be parsed into an integer")
         _check_bounds(number, self.low, self.high)
@@ -99,8 +99,8 @@ class Memory(Kind[int]):
         self.low = low
         self.high = high
 
-    def parse(self, words: Sequence[bytes], _old: int, /) -> int:
-        size_bytes = -1 if (self.low, words[0]) == (-1, b"-1") else parse_memory(words[0])
+    def parse(self, args: Sequence[bytes], _old: int, /) -> int:
+        size_bytes = -1 if (self.low, args[0]) == (-1, b"-1") else parse_memory(args[0])
         if size_bytes is None:
             raise ConfigError("argument must be a memory value")
         _check_bounds(size_bytes, self.low, self.high)
@@ -123,12 +123,12 @@ class Memory(Kind[int]):
 class MemoryOrPercent(Kind[int]):
     """Bytes, or a percentage, which is held as a negative number: -5 is 5 %."""
 
-    def parse(self, words: Sequence[bytes], _old: int, /) -> int:
-        word = words[0]
-        size_bytes = parse_memory(word)
+    def parse(self, args: Sequence[bytes], _old: int, /) -> int:
+        arg = args[0]
+        size_bytes = parse_memory(arg)
         if size_bytes is not None and size_bytes <= LONG_MAX:
             return size_bytes
-        percent = parse_integer(word[:-1]) if word.endswith(b"%") else None
+        percent = parse_integer(arg[:-1]) if arg.endswith(b"%") else None
         if percent is None or percent < 0:
             raise ConfigError("argument must be a memory or percent value")
         if percent > 100:
@@ -152,10 +152,10 @@ class Octal(Kind[int]):
         self.low = low
         self.high = high
 
-    def parse(self, words: Sequence[bytes], _old: int, /) -> int:
-        if not re.fullmatch(rb"-?[0-7]{1,20}", words[0]):
+    def parse(self, args: Sequence[bytes], _old: int, /) -> int:
+        if not re.fullmatch(rb"-?[0-7]{1,20}", args[0]):
             raise ConfigError("argument couldn't be parsed as an octal number")
-        number = int(words[0], 8)
+        number = int(args[0], 8)
         if not self.low <= number <= self.high:
             raise ConfigError(f"argument must be between {self.low:o} and {self.high:o} inclusive")
         return number
@@ -170,22 +170,22 @@ class Octal(Kind[int]):
 class Choice(Kind[str]):
     """One of several words, in any case. A key of `synonyms` is accepted for its value and shown as that."""
 
-    def __init__(self, words: Sequence[str], synonyms: dict[str, str] | None = None) -> None:
-        self.words = tuple(words)
-        self.meaning = {word: (synonyms or {}).get(word, word) for word in words}
-        self._by_lower = {word.lower(): meant for word, meant in self.meaning.items()}
+    def __init__(self, choices: Sequence[str], synonyms: dict[str, str] | None = None) -> None:
+        self.choices = tuple(choices)
+        self.meaning = {choice: (synonyms or {}).get(choice, choice) for choice in choices}
+        self._by_lower = {choice.lower(): meant for choice, meant in self.meaning.items()}
 
-    def parse(self, words: Sequence[bytes], _old: str, /) -> str:
-        word = self._by_lower.get(words[0].lower().decode("latin-1"))
-        if word is None:
+    def parse(self, args: Sequence[bytes], _old: str, /) -> str:
+        arg = self._by_lower.get(args[0].lower().decode("latin-1"))
+        if arg is None:
             raise ConfigError(f"argument(s) must be one of the following: {', '.join(self.meaning)}")
-        return word
+        return arg
 
     def format(self, value: str) -> bytes:
         return value.encode()
 
     def describe(self) -> str:
-        return ", ".join(self.words)
+        return ", ".join(self.choices)
 
 
 class Text(Kind[str]):
@@ -197,10 +197,10 @@ class Text(Kind[str]):
     def __init__(self, *, unset: bool) -> None:
         self.unset = unset
 
-    def parse(self, words: Sequence[bytes], _old: str, /) -> str:
-        if b"\0" in words[0]:
+    def parse(self, args: Sequence[bytes], _old: str, /) -> str:
+        if b"\0" in args[0]:
             raise ConfigError("argument must not contain a null byte")
-        return os.fsdecode(words[0])
+        return os.fsdecode(args[0])
 
     def format(self, value: str) -> bytes:
         return os.fsencode(value)
@@ -218,8 +218,8 @@ class Text(Kind[str]):
 class Secret(Kind[bytes]):
     """A user name or password: any bytes; empty means that it is not set."""
 
-    def parse(self, words: Sequence[bytes], _old: bytes, /) -> bytes:
-        return words[0]
+    def parse(self, args: Sequence[bytes], _old: bytes, /) -> bytes:
+        return args[0]
 
     def format(self, value: bytes) -> bytes:
         return value

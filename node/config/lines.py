@@ -1,4 +1,4 @@
-"""Splits a line of redis.conf into its words and its trailing comment.
+"""Splits a line of redis.conf into its arguments and its trailing comment.
 
 redis-server allows comments only on lines of their own, and treats a trailing `#` and what follows as more
 values. We treat them as a comment where they cannot be meant as values. Where they could be, as in an
@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 
 from node.base.text_files import lookalike
-from node.base.tokens import split_words
+from node.base.tokens import split_args
 from node.config.directive import ConfigError
 from node.config.table import BY_NAME
 
@@ -22,14 +22,14 @@ _lone_hash = re.compile(rb"#[ \t]")
 
 
 def split_line(line: bytes) -> tuple[list[bytes], bytes]:
-    """The words of a line, and its comment (with the `#`; empty if none). Raises ConfigError."""
+    """The arguments of a line, and its comment (with the `#`; empty if none). Raises ConfigError."""
     if b'"' not in line and b"'" not in line and (wrong := lookalike(line)):
         raise ConfigError(wrong)
     for blank in _hash_behind_blank.finditer(line):
-        words = split_words(line[: blank.start()])
-        if words is None or len(words) < 2:
+        args = split_args(line[: blank.start()])
+        if args is None or len(args) < 2:
             continue  # inside quotes, or the first value
-        name, comment = words[0].lower(), line[blank.end() :]
+        name, comment = args[0].lower(), line[blank.end() :]
         if (name in FILE_ONLY or b"." in name) and not _lone_hash.match(comment):
             continue  # ACL password hashes start with `#`, and names may too
         directive = BY_NAME.get(name)
@@ -38,8 +38,8 @@ def split_line(line: bytes) -> tuple[list[bytes], bytes]:
                 "'#' could start a comment or be part of the value: put the comment on its own line, or "
                 "quote the value"
             )
-        return words, comment
-    words = split_words(line)
-    if words is None:
+        return args, comment
+    args = split_args(line)
+    if args is None:
         raise ConfigError("Unbalanced quotes in configuration line")
-    return words, b""
+    return args, b""

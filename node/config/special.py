@@ -18,8 +18,8 @@ Network: TypeAlias = "IPv4Network | IPv6Network"
 _LOOSE_INTEGER = re.compile(rb"[ \t\n\v\f\r]*[+-]?[0-9]{1,19}")
 
 
-def _loose_integer(word: bytes) -> int | None:
-    return int(word) if _LOOSE_INTEGER.fullmatch(word) else None
+def _loose_integer(arg: bytes) -> int | None:
+    return int(arg) if _LOOSE_INTEGER.fullmatch(arg) else None
 
 
 class SavePoint(NamedTuple):
@@ -35,10 +35,10 @@ class SavePoints(Kind[tuple[SavePoint, ...]]):
     multi_arg = True
     accumulates = True
 
-    def parse(self, words: Sequence[bytes], _old: tuple[SavePoint, ...], /) -> tuple[SavePoint, ...]:
-        if list(words) == [b""]:
+    def parse(self, args: Sequence[bytes], _old: tuple[SavePoint, ...], /) -> tuple[SavePoint, ...]:
+        if list(args) == [b""]:
             return ()
-        numbers = [_loose_integer(word) for word in words]
+        numbers = [_loose_integer(arg) for arg in args]
         points: list[SavePoint] = []
         for seconds, changes in zip(numbers[::2], numbers[1::2], strict=False):
             if (
@@ -96,16 +96,16 @@ class OutputBufferLimitsKind(Kind[OutputBufferLimits]):
 
     multi_arg = True
 
-    def parse(self, words: Sequence[bytes], old: OutputBufferLimits, /) -> OutputBufferLimits:
-        if len(words) % 4:
+    def parse(self, args: Sequence[bytes], old: OutputBufferLimits, /) -> OutputBufferLimits:
+        if len(args) % 4:
             raise ConfigError("Wrong number of arguments in buffer limit configuration.")
         limits = old._asdict()
-        for at in range(0, len(words), 4):
-            client_class = words[at].lower().decode("latin-1").replace("slave", "replica")
+        for at in range(0, len(args), 4):
+            client_class = args[at].lower().decode("latin-1").replace("slave", "replica")
             if client_class not in limits:
                 raise ConfigError("Invalid client class specified in buffer limit configuration.")
-            hard, soft = parse_memory(words[at + 1]), parse_memory(words[at + 2])
-            seconds = _loose_integer(words[at + 3])
+            hard, soft = parse_memory(args[at + 1]), parse_memory(args[at + 2])
+            seconds = _loose_integer(args[at + 3])
             if hard is None or soft is None or seconds is None or seconds < 0:
                 raise ConfigError(
                     "Error in hard, soft or soft_seconds setting in buffer limit configuration."
@@ -187,10 +187,10 @@ _OTHER_LETTERS = {
 class KeyspaceEvents(Kind[int]):
     """Letters, held as a union of the NOTIFY_ bits."""
 
-    def parse(self, words: Sequence[bytes], _old: int, /) -> int:
+    def parse(self, args: Sequence[bytes], _old: int, /) -> int:
         bits = {b"A": NOTIFY_ALL} | EVENT_LETTERS | REPLACED_LETTERS | _OTHER_LETTERS
         flags = 0
-        for letter in words[0]:
+        for letter in args[0]:
             bit = bits.get(bytes((letter,)))
             if bit is None:
                 raise ConfigError("Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.")
@@ -219,10 +219,10 @@ class OomScores(Kind[tuple[int, int, int]]):
 
     multi_arg = True
 
-    def parse(self, words: Sequence[bytes], _old: tuple[int, int, int], /) -> tuple[int, int, int]:
-        if len(words) != 3:
+    def parse(self, args: Sequence[bytes], _old: tuple[int, int, int], /) -> tuple[int, int, int]:
+        if len(args) != 3:
             raise ConfigError("wrong number of arguments")
-        scores = [_loose_integer(word) for word in words]
+        scores = [_loose_integer(arg) for arg in args]
         known = [score for score in scores if score is not None and -2000 <= score <= 2000]
         if len(known) != 3:
             raise ConfigError("Invalid oom-score-adj-values, elements must be between -2000 and 2000.")
@@ -241,12 +241,12 @@ class Addresses(Kind[tuple[str, ...]]):
     multi_arg = True
     MOST = 16
 
-    def parse(self, words: Sequence[bytes], _old: tuple[str, ...], /) -> tuple[str, ...]:
-        if len(words) > self.MOST:
+    def parse(self, args: Sequence[bytes], _old: tuple[str, ...], /) -> tuple[str, ...]:
+        if len(args) > self.MOST:
             raise ConfigError("Too many bind addresses specified.")
-        if list(words) == [b""]:
+        if list(args) == [b""]:
             return ()
-        return tuple(os.fsdecode(word) for word in words)
+        return tuple(os.fsdecode(arg) for arg in args)
 
     def format(self, value: tuple[str, ...]) -> bytes:
         return b" ".join(os.fsencode(address) for address in value)
@@ -266,11 +266,11 @@ class Networks(Kind[tuple[Network, ...]]):
 
     multi_arg = True
 
-    def parse(self, words: Sequence[bytes], _old: tuple[Network, ...], /) -> tuple[Network, ...]:
-        if list(words) == [b""]:
+    def parse(self, args: Sequence[bytes], _old: tuple[Network, ...], /) -> tuple[Network, ...]:
+        if list(args) == [b""]:
             return ()
         try:
-            return tuple(ip_network(os.fsdecode(word)) for word in words)
+            return tuple(ip_network(os.fsdecode(arg)) for arg in args)
         except ValueError as error:
             raise ConfigError(str(error)) from error
 
@@ -291,18 +291,18 @@ class PrimaryAddress(Kind[tuple[str, int] | None]):
 
     def parse(
         self,
-        words: Sequence[bytes],
+        args: Sequence[bytes],
         _old: tuple[str, int] | None,
         /,
     ) -> tuple[str, int] | None:
-        if len(words) != 2:
+        if len(args) != 2:
             raise ConfigError("wrong number of arguments")
-        if (words[0].lower(), words[1].lower()) == (b"no", b"one"):
+        if (args[0].lower(), args[1].lower()) == (b"no", b"one"):
             return None
-        port = _loose_integer(words[1])
+        port = _loose_integer(args[1])
         if port is None or not 0 <= port <= 65535:
             raise ConfigError("Invalid master port")
-        return os.fsdecode(words[0]), port
+        return os.fsdecode(args[0]), port
 
     def format(self, value: tuple[str, int] | None) -> bytes:
         return b"" if value is None else b"%s %d" % (os.fsencode(value[0]), value[1])
@@ -321,14 +321,14 @@ class Percentiles(Kind[tuple[float, ...]]):
 
     multi_arg = True
 
-    def parse(self, words: Sequence[bytes], _old: tuple[float, ...], /) -> tuple[float, ...]:
-        if list(words) == [b""]:
+    def parse(self, args: Sequence[bytes], _old: tuple[float, ...], /) -> tuple[float, ...]:
+        if list(args) == [b""]:
             return ()
         values: list[float] = []
-        for word in words:
-            if not re.fullmatch(rb"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]{1,3})?", word):
+        for arg in args:
+            if not re.fullmatch(rb"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]{1,3})?", arg):
                 raise ConfigError("Invalid latency-tracking-info-percentiles parameters")
-            values.append(float(word))
+            values.append(float(arg))
         if not all(0.0 <= value <= 100.0 for value in values):
             raise ConfigError("latency-tracking-info-percentiles parameters should sit between [0.0,100.0]")
         return tuple(values)
@@ -343,9 +343,9 @@ class Percentiles(Kind[tuple[float, ...]]):
         return "percentages"
 
 
-def _flags(words: Sequence[bytes], known: Sequence[str]) -> frozenset[str]:
+def _flags(args: Sequence[bytes], known: Sequence[str]) -> frozenset[str]:
     """One or more of the `known` words, in any case. Raises ConfigError."""
-    flags = frozenset(word.lower().decode("latin-1") for word in words)
+    flags = frozenset(arg.lower().decode("latin-1") for arg in args)
     if not flags or not flags <= set(known):
         raise ConfigError(f"argument(s) must be one of the following: {', '.join(known)}")
     return flags
@@ -357,14 +357,14 @@ class SlotMetrics(Kind[frozenset[str]]):
     multi_arg = True
     WORDS = ("cpu", "net", "mem")
 
-    def parse(self, words: Sequence[bytes], _old: frozenset[str], /) -> frozenset[str]:
-        flags = _flags(words, ("no", "yes", *self.WORDS))
+    def parse(self, args: Sequence[bytes], _old: frozenset[str], /) -> frozenset[str]:
+        flags = _flags(args, ("no", "yes", *self.WORDS))
         return frozenset(self.WORDS) if "yes" in flags else flags - {"no"}
 
     def format(self, value: frozenset[str]) -> bytes:
         if len(value) == len(self.WORDS):
             return b"yes"
-        return " ".join(word for word in self.WORDS if word in value).encode() or b"no"
+        return " ".join(arg for arg in self.WORDS if arg in value).encode() or b"no"
 
     def describe(self) -> str:
         return f"yes, no, or a set of {', '.join(self.WORDS)}"
@@ -376,14 +376,14 @@ class ShutdownFlags(Kind[frozenset[str]]):
     multi_arg = True
     WORDS = ("save", "nosave", "now", "force", "safe", "failover")
 
-    def parse(self, words: Sequence[bytes], _old: frozenset[str], /) -> frozenset[str]:
-        flags = _flags(words, ("default", *self.WORDS))
+    def parse(self, args: Sequence[bytes], _old: frozenset[str], /) -> frozenset[str]:
+        flags = _flags(args, ("default", *self.WORDS))
         if flags >= {"save", "nosave"}:
             raise ConfigError("shutdown options SAVE and NOSAVE can't be used simultaneously")
         return flags - {"default"}
 
     def format(self, value: frozenset[str]) -> bytes:
-        return " ".join(word for word in self.WORDS if word in value).encode() or b"default"
+        return " ".join(arg for arg in self.WORDS if arg in value).encode() or b"default"
 
     def describe(self) -> str:
         return f"default, or a set of {', '.join(self.WORDS)}"
@@ -392,8 +392,8 @@ class ShutdownFlags(Kind[frozenset[str]]):
 class Directory(Kind[str]):
     """An existing directory, held as an absolute path; a relative path starts from the previous value."""
 
-    def parse(self, words: Sequence[bytes], old: str, /) -> str:
-        path = os.path.normpath(os.path.join(old or os.getcwd(), os.fsdecode(words[0])))
+    def parse(self, args: Sequence[bytes], old: str, /) -> str:
+        path = os.path.normpath(os.path.join(old or os.getcwd(), os.fsdecode(args[0])))
         try:
             os.stat(os.path.join(path, "."))  # needs what chdir needs: a directory that may be entered
         except (OSError, ValueError) as error:
@@ -415,12 +415,12 @@ class BackupTime(Kind[tuple[int, ...]]):
 
     multi_arg = True
 
-    def parse(self, words: Sequence[bytes], _old: tuple[int, ...], /) -> tuple[int, ...]:
-        if not any(words):
+    def parse(self, args: Sequence[bytes], _old: tuple[int, ...], /) -> tuple[int, ...]:
+        if not any(args):
             return ()
-        if len(words) != 2 or not all(word.isdigit() and len(word) <= 11 for word in words):
+        if len(args) != 2 or not all(arg.isdigit() and len(arg) <= 11 for arg in args):
             raise ConfigError("argument must be a Unix time and a number of seconds")
-        return tuple(map(int, words))
+        return tuple(map(int, args))
 
     def format(self, value: tuple[int, ...]) -> bytes:
         return b" ".join(b"%d" % number for number in value)

@@ -15,7 +15,7 @@ from node.client.output cimport iovec
 from node.engine.core.buffer cimport append, close, reserve
 from node.engine.core.crc16 cimport slot_of
 from node.engine.core.numbers cimport write_integer
-from node.engine.core.records cimport NOTED, STRING_BYTES_MAX
+from node.engine.core.records cimport HAS_LRU, STRING_BYTES_MAX
 from node.engine.request cimport BULK_FRAME_BYTES, prefetch_records
 from node.engine.core.table cimport hash_of
 from node.registry.command cimport BLOCKING, find_key_range
@@ -83,11 +83,11 @@ cdef class Call(Request):
     cdef int prepare(self, Command command) except -1:
         """Makes the request one of `command`, in the client's current context."""
         cdef Client client = self.client
-        self.command, self.db, self.rights, self.in_unit = command, client.db, client.rights, client.in_unit
+        self.command, self.db, self.permissions, self.in_unit = command, client.db, client.permissions, client.in_unit
         self.now_ms, self.version, self.from_primary = client.now_ms, client.reply_version, client.from_primary
         self.can_wait = command.flags & BLOCKING != 0
         self.tries_again, self.key_count, self.queued_bytes = False, NOT_LOCATED, 0
-        self.noted = NOTED if self.db.uses.observed else 0
+        self.lru_flag = HAS_LRU if self.db.uses.observed else 0
         self.follow(client.changes)
         return 0
 

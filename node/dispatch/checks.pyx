@@ -19,7 +19,7 @@ from node.client.modes cimport NO_SLOT, Transaction
 from node.engine.core.memory cimport counted_bytes
 from node.engine.core.records cimport TIMED, expiry_of
 from node.engine.request cimport Located
-from node.engine.rights cimport Patterns
+from node.engine.permissions cimport Patterns
 from node.engine.core.table cimport record_at
 from node.registry.command cimport (
     ALLOW_BUSY, DENYOOM, EXEC, LOADING, MAY_REPLICATE, MULTI, NO_ASYNC_LOADING, NO_AUTH, NO_MULTI, PING, PUBSUB, READONLY, STALE,
@@ -59,7 +59,7 @@ cdef class Checks:
             return _reject(call, b"NOAUTH Authentication required.")
         if client.transaction is not None and command.flags & NO_MULTI:
             return _reject(call, b"ERR Command not allowed inside a transaction")
-        if client.rights is not None and not self.is_permitted(call):
+        if client.permissions is not None and not self.is_permitted(call):
             if (error := self.deps.acl.refusal(client, command, call.arguments())) is not None:
                 return _reject(call, error)
         if asking and client.transaction is None and command.identity != MULTI:
@@ -127,7 +127,7 @@ cdef class Checks:
         return ADMITTED
 
     cdef bint _lacks_memory(self, Call call) noexcept:
-        """Whether `node.memory.eviction` has to look. It cannot evict while a long script serves others."""
+        """Whether `node.memory.eviction` has to check the memory. It cannot evict while a long script serves others."""
         cdef Py_ssize_t counted = counted_bytes()
         if counted > self.state.memory_alarm_bytes:
             return not self.state.flags & BUSY
@@ -140,7 +140,7 @@ cdef class Checks:
     cdef bint is_permitted(self, Call call) except -1:
         """Whether the cached permissions of a restricted user allow the request. If not, the ACL decides."""
         cdef Client client = call.client
-        cdef object allowance = client.rights.of(call.command)
+        cdef object allowance = client.permissions.of(call.command)
         if allowance is True or allowance is False:
             return allowance
         db = client.db if client.transaction is None or client.transaction.selected is None else client.transaction.selected

@@ -138,7 +138,7 @@ cdef class Dispatcher:
         self.observers.end_run(call)
         call.end_args()
         call.drop_reply(0)
-        call.client = call.command = call.rights = None
+        call.client = call.command = call.permissions = None
         self.depth -= 1
         client.depth -= 1
         if client.deferred is not None and not client.depth:
@@ -314,11 +314,11 @@ cdef class Dispatcher:
                 self.observers.end(call, start_ns, call.reply_end() - end)
             except Exception as failed:  # the command's changes must still be applied
                 self.containment.observer_failed(failed, client)
-        if call.noted and command.notes_use and not has_failed and not client.db.uses.counts_only_writes:
-            effects.note_use(call)
+        if call.lru_flag and command.touches_keys and not has_failed and not client.db.uses.counts_only_writes:
+            effects.touch_keys(call)
         if call.change_count or effects.changes.removals.size or effects.changes.log or effects.changes.rewritten is not None:
             effects.apply(call, client)
-        if client.tracked is not None and command.reads_keys and client.tracked.notes_reads():
+        if client.tracked is not None and command.reads_keys and client.tracked.tracks_reads():
             effects.invalidation.remember(call)
         return 0
 
@@ -327,9 +327,9 @@ cdef class Dispatcher:
         cdef Command command = call.command
         cdef Policy policy = call.db.policy
         cdef size_t start = call.out_bytes
-        cdef bint is_importing = self.checks.state.flags & IMPORT_MODE and not policy.obeys and not command.server_handler
+        cdef bint is_importing = self.checks.state.flags & IMPORT_MODE and not policy.from_primary and not command.server_handler
         if is_importing:
-            policy.obeys = call.client.imports
+            policy.from_primary = call.client.imports
             policy.expires = command.flags & WRITE and policy.would_expire
         try:
             if command.engine_handler != NULL:
@@ -345,7 +345,7 @@ cdef class Dispatcher:
                 self._run_python(call)
         finally:
             if is_importing:
-                policy.obeys = False
+                policy.from_primary = False
                 policy.expires = policy.would_expire and not policy.imports
         return 0
 
@@ -503,7 +503,7 @@ cdef class Dispatcher:
         client.now_ms = self._clock.now_ms
         call.use_args(waiter.args_for(key))
         call.prepare(waiter.command)
-        if client.rights is not None and (error := self.checks.deps.acl.refusal(client, waiter.command, waiter.argv)) is not None:
+        if client.permissions is not None and (error := self.checks.deps.acl.refusal(client, waiter.command, waiter.argv)) is not None:
             return b"-%b\r\n" % error
         call.tries_again = not waiter.first
         call.run(waiter.command.engine_handler)
@@ -517,8 +517,8 @@ cdef class Dispatcher:
             self.effects.changes.total += 1 - call.change_count  # as in Redis, one change for all events
         if is_served and call.out_bytes >= self.observers.large_reply_bytes:
             self.observers.report_large(call, call.out_bytes)
-        if is_served and call.noted and not client.db.uses.counts_only_writes:
-            self.effects.note_use(call)
+        if is_served and call.lru_flag and not client.db.uses.counts_only_writes:
+            self.effects.touch_keys(call)
         self.effects.apply(call, client)
         if call.waits and waiter.claims:
             if waiter.claim_timer is not None:

@@ -33,5 +33,5 @@ cdef class Effects:
     cdef int _call_each(self, list watchers, list changes, Client client) except -1
     cdef int _signal(self, const Change* change, list fields, Client client) except -1
     cdef int _signal_database(self, int db) except -1
-    cdef int _note_modification(self, const Change* change, Client client) except -1
-    cdef int note_use(self, Call call) except -1
+    cdef int _record_modification(self, const Change* change, Client client) except -1
+    cdef int touch_keys(self, Call call) except -1

@@ -21,12 +21,12 @@ from node.dispatch.key_filter cimport may_have
 from node.dispatch.propagation cimport TO_ALL
 from node.engine.core.buffer cimport Buffer, append
 from node.engine.core.crc16 cimport slot_of
-from node.engine.core.disposal cimport EVICTED, may_wait
+from node.engine.core.lazyfree cimport EVICTED, may_wait
 from node.engine.keyspace.changes cimport Removal, next_removal
 from node.engine.keyspace.database cimport Keyspace
-from node.engine.core.records cimport note_of
+from node.engine.core.records cimport lru_of
 from node.engine.request cimport NOT_REWRITTEN, Located
-from node.engine.core.table cimport hash_of, note_at, record_at
+from node.engine.core.table cimport hash_of, set_lru_at, record_at
 from node.registry.command cimport MAY_REPLICATE, WRITE
 
 from node.engine.events import EventClass
@@ -179,7 +179,7 @@ cdef class Effects:
             except Exception as failed:
                 self.on_failure(failed, client)
         if self._uses.counts_only_writes and client is not None:
-            self._note_modification(change, client)
+            self._record_modification(change, client)
         return 0
 
     cdef int _signal_database(self, int db) except -1:
@@ -188,17 +188,17 @@ cdef class Effects:
 
     # The use of keys, for eviction: see node.observe.access
 
-    cdef int _note_modification(self, const Change* change, Client client) except -1:
+    cdef int _record_modification(self, const Change* change, Client client) except -1:
         cdef Keyspace db = self._databases[change.db]
         cdef uint64_t* entry
         if change.kind in b"noc" or strcmp(change.event, b"restore") == 0:
             return 0  # these accompany another change, and RESTORE sets the time itself
         entry = db.entry_of(change.key, change.size, slot_of(change.key, change.size), change.hashed)
         if entry != NULL:
-            note_at(entry, self._uses.made(client.now_ms))
+            set_lru_at(entry, self._uses.made(client.now_ms))
         return 0
 
-    cdef int note_use(self, Call call) except -1:
+    cdef int touch_keys(self, Call call) except -1:
         """Records that a command, which has run, used its keys. MOVE and COPY create one in another database."""
         cdef const Located* key
         cdef const Change* change
@@ -207,23 +207,23 @@ cdef class Effects:
         for number in range(call.key_count):
             arg = call.keys()[number]
             key = call.locate(arg)
-            _note(call, call.db.entry_of(call.argv[arg], call.sizes[arg], key.slot, key.hashed))
+            _touch(call, call.db.entry_of(call.argv[arg], call.sizes[arg], key.slot, key.hashed))
         for number in range(call.change_count):
             change = &call.changes[number]
             if change.db != call.client.db.index:
                 db = <Keyspace> self._databases[change.db]
-                _note(call, db.entry_of(change.key, change.size, slot_of(change.key, change.size), change.hashed))
+                _touch(call, db.entry_of(change.key, change.size, slot_of(change.key, change.size), change.hashed))
         return 0
 
 
-cdef inline void _note(Call call, uint64_t* entry) noexcept:
+cdef inline void _touch(Call call, uint64_t* entry) noexcept:
     cdef uint32_t before, after
     cdef bint touches = not call.client.no_touch or call.command.always_touches
     if entry != NULL:
-        before = note_of(record_at(entry))
+        before = lru_of(record_at(entry))
         after = call.db.uses.used(before, call.now_ms, call.command.flags & WRITE, touches)
         if after != before:
-            note_at(entry, after)
+            set_lru_at(entry, after)
 
 
 cdef tuple _as_tuple(const Change* change):

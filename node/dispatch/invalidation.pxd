@@ -20,7 +20,7 @@ cdef class Invalidation:
     cdef bint concerns(self, const Change* change) except -1
     cpdef bint has_too_many(self) noexcept
     cdef int key_changed(self, bytes key, by) except -1
-    cdef int _note(self, bytes key, by) except -1
+    cdef int _record(self, bytes key, by) except -1
     cdef int remember(self, Call call) except -1
     cdef int broadcast(self) except -1
     cdef int _broadcast(self, dict changed) except -1

@@ -122,7 +122,7 @@ cdef class Invalidation:
         if self.keys.has(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key)):
             self._forget(key, by)
         if PyList_GET_SIZE(self._lengths):
-            self._note(key, by)
+            self._record(key, by)
         return 0
 
     def forget(self, bytes key not None):
@@ -140,7 +140,7 @@ cdef class Invalidation:
             if not tracked.broadcasts and (<object> client is not by or not tracked.no_loop):
                 self._notify(<object> client, push)
 
-    cdef int _note(self, bytes key, by) except -1:
+    cdef int _record(self, bytes key, by) except -1:
         cdef Py_ssize_t length, size = PyBytes_GET_SIZE(key)
         cdef PyObject* found
         cdef bytes prefix

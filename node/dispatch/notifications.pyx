@@ -52,9 +52,9 @@ cdef class Notifications:
         for letter, bit in (special.EVENT_LETTERS | special.REPLACED_LETTERS).items():
             if flags & bit and letter != b"d":  # modules have no events of their own here
                 self.is_on = self.wanted[letter[0]] = True
-        self._changes.notes_new = flags & special.NOTIFY_NEW
-        self._changes.notes_replaced = flags & (special.NOTIFY_OVERWRITTEN | special.NOTIFY_TYPE_CHANGED)
-        self._changes.notes_parts = self._field_channels and flags & special.NOTIFY_HASH
+        self._changes.records_new = flags & special.NOTIFY_NEW
+        self._changes.records_replaced = flags & (special.NOTIFY_OVERWRITTEN | special.NOTIFY_TYPE_CHANGED)
+        self._changes.records_parts = self._field_channels and flags & special.NOTIFY_HASH
         self._changes.on_missed = self._missed if flags & special.NOTIFY_KEY_MISS else None
 
     def _missed(self, bytes key not None, int db):

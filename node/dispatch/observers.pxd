@@ -11,7 +11,7 @@ from node.observe.key_costs cimport KeyCosts
 
 cdef class Observers:
     cdef Counters _stats
-    cdef object _timing, _closer_look, _slot_counters
+    cdef object _timing, _call_costs, _slot_counters
     cdef dict monitors
     cdef bint by_run
     cdef int64_t _slow_ns

@@ -1,6 +1,6 @@
 from node.base.counters import Counters
 from node.client.client import Client
-from node.observe.closer_look import CloserLook
+from node.observe.call_costs import CallCosts
 from node.observe.commandstats import Timing
 from node.observe.slot_counters import SlotCounters
 
@@ -9,7 +9,7 @@ class Observers:
         self,
         stats: Counters,
         timing: Timing,
-        closer_look: CloserLook,
+        call_costs: CallCosts,
         slot_counters: SlotCounters,
         monitors: dict[int, Client],
     ) -> None: ...

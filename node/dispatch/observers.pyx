@@ -30,11 +30,11 @@ cdef frozenset _WITH_SECRETS = frozenset(WITH_SECRETS)
 
 @cython.auto_pickle(False)
 cdef class Observers:
-    def __init__(self, Counters stats not None, timing, closer_look, slot_counters, dict monitors not None):
+    def __init__(self, Counters stats not None, timing, call_costs, slot_counters, dict monitors not None):
         """`monitors` has the clients in MONITOR mode, by id."""
         self._stats, self.monitors = stats, monitors
-        self._timing, self._closer_look, self._slot_counters = timing, closer_look, slot_counters
-        for each in (timing, closer_look, slot_counters):
+        self._timing, self._call_costs, self._slot_counters = timing, call_costs, slot_counters
+        for each in (timing, call_costs, slot_counters):
             each.on_change.append(self._follow)
         self._follow()
 
@@ -42,8 +42,8 @@ cdef class Observers:
         close(&self._line)
 
     def _follow(self):
-        self._slow_ns, self._costs = self._timing.slow_ns, self._closer_look.costs
-        self.large_request_bytes, self.large_reply_bytes = self._closer_look.request_bytes, self._closer_look.reply_bytes
+        self._slow_ns, self._costs = self._timing.slow_ns, self._call_costs.costs
+        self.large_request_bytes, self.large_reply_bytes = self._call_costs.request_bytes, self._call_costs.reply_bytes
         totals = self._totals = self._slot_counters.totals or {}
         self._operations, self._cpu_us = _counts(totals.get("operations")), _counts(totals.get("cpu-usec"))
         self._bytes_in, self._bytes_out = _counts(totals.get("network-bytes-in")), _counts(totals.get("network-bytes-out"))
@@ -81,7 +81,7 @@ cdef class Observers:
         call.repeated, call.repeats = None, 0
 
     cdef int report_large(self, Call call, size_t reply_bytes) except -1:
-        self._closer_look.on_large(call.client, call.command, call.arguments(), call.size_on_wire(), reply_bytes)
+        self._call_costs.on_large(call.client, call.command, call.arguments(), call.size_on_wire(), reply_bytes)
         return 0
 
     cdef int _report_slow(self, Call call, int64_t elapsed_ns) except -1:

@@ -28,10 +28,10 @@ BLOCKED_KIND = b"search"
 class Searches:
     """One per node."""
 
-    def __init__(self, config: Config, clients: Clients, settle: Callable[[], None]) -> None:
+    def __init__(self, config: Config, clients: Clients, end_turn: Callable[[], None]) -> None:
         self._config = config
         self._clients = clients
-        self._settle = settle
+        self._end_turn = end_turn
         self._work: Threads | None = None  # set while `run` is there to collect results
         self._threads: list[Thread] = []  # the peak number of concurrent searches, at most one per core
         self._going: dict[LongSearch, tuple[Client, Block, int]] = {}  # with the protocol's version
@@ -44,7 +44,7 @@ class Searches:
                 await trio.lowlevel.wait_readable(work.alarm)
                 for search in cast("list[LongSearch]", work.done()):
                     self._end(search)
-                self._settle()
+                self._end_turn()
         finally:
             self._work = None
             for search in self._going:

@@ -42,10 +42,11 @@ cdef Request run_args(EngineHandler command, client, list argv):
     cdef Request request = called
     request.set_args(argv)
     request.db, request.now_ms, request.version = client.db, client.now_ms, client.reply.version
-    request.out_bytes, request.from_primary, request.rights, request.in_unit = 0, client.from_primary, client.rights, client.in_unit
+    request.out_bytes, request.in_unit = 0, client.in_unit
+    request.from_primary, request.permissions = client.from_primary, client.permissions
     request.follow(client.changes)
     request.run(command.run)
-    request.db = request.on_missed = request.rights = request.argument_list = None  # their node may shut down
+    request.db = request.on_missed = request.permissions = request.argument_list = None  # their node may shut down
     return request
 
 
@@ -69,18 +70,18 @@ cdef list rewritten_in(Request request, int db):
     """The commands to propagate instead of the request, in the format of node.keyspace.changes."""
     cdef const char* text = request.rewritten.start
     cdef const char* end = text + request.rewritten.size
-    cdef list told = [], words
+    cdef list propagated = [], args
     cdef size_t size
     cdef int _, count
     while text < end:
         count = <int> _length(&text)
-        words = []
+        args = []
         for _ in range(count):
             size = _length(&text)
-            words.append(PyBytes_FromStringAndSize(text, size))
+            args.append(PyBytes_FromStringAndSize(text, size))
             text += size + 2
-        told.append((db, words))
-    return told
+        propagated.append((db, args))
+    return propagated
 
 
 cdef size_t _length(const char** text) noexcept nogil:

@@ -8,7 +8,7 @@ from node.engine.keyspace.changes cimport Changes
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.keyspace.slots cimport Slots
 from node.engine.core.numbers cimport write_integer
-from node.engine.rights cimport Rights
+from node.engine.permissions cimport PermissionCache
 from node.engine.core.table cimport Table
 
 
@@ -68,7 +68,7 @@ cdef class Request:
     cdef Keyspace db
     cdef int64_t now_ms
     cdef int version  # of the protocol
-    cdef Rights rights  # of a restricted user, else None
+    cdef PermissionCache permissions  # of a restricted user, else None
     cdef bint in_unit  # called from a transaction or a script
     cdef bint from_primary  # the primary has already run it, so limits are not checked
     # The reply
@@ -95,10 +95,10 @@ cdef class Request:
     cdef bint tries_again  # a retry for a blocked client: changes nothing if there is still nothing to take
     # Node settings
     cdef uint64_t random
-    cdef int noted  # NOTED while key accesses are recorded, else 0
-    cdef bint notes_new  # also record the creation of a key as a change
-    cdef bint notes_replaced  # also record overwritten values, and the type changes they cause
-    cdef bint notes_parts  # record which parts each change affects
+    cdef int lru_flag  # HAS_LRU while key accesses are recorded, else 0
+    cdef bint records_new  # also record the creation of a key as a change
+    cdef bint records_replaced  # also record overwritten values, and the type changes they cause
+    cdef bint records_parts  # record which parts each change affects
     cdef object on_missed  # called with each missing key and the database's number; may be None
 
     cdef void run(self, int (*handler)(Request request) noexcept nogil) noexcept nogil
@@ -122,7 +122,8 @@ cdef class Request:
     cdef inline void follow(self, Changes changes) noexcept:
         """Takes over what the node wants recorded of changes."""
         self.is_followed, self.on_missed = len(changes.sinks) != 0, changes.on_missed
-        self.notes_new, self.notes_replaced, self.notes_parts = changes.notes_new, changes.notes_replaced, changes.notes_parts
+        self.records_new, self.records_replaced = changes.records_new, changes.records_replaced
+        self.records_parts = changes.records_parts
 
     cdef void prefetch_keys(self, int arg, int step) noexcept nogil
     cdef bint find(self, Key* key, int arg) noexcept nogil
@@ -131,14 +132,14 @@ cdef class Request:
     cdef void put(self, Key* key, int kind, const void* value, size_t size) noexcept nogil
     cdef void drop(self, Key* key) noexcept nogil
     cdef void remove(self, Key* key) noexcept nogil
-    cdef void set_deadline(self, Key* key, int64_t deadline_ms) noexcept nogil
-    cdef bint is_over(self, int64_t deadline_ms) noexcept nogil
+    cdef void set_expiry(self, Key* key, int64_t expire_at_ms) noexcept nogil
+    cdef bint is_over(self, int64_t expire_at_ms) noexcept nogil
     cdef void select(self, int index) noexcept nogil
     cdef Table* table_of(self, int slot) noexcept nogil
     cdef void changed(self, Key* key, char kind, const char* event) noexcept nogil
-    cdef void note_part(self, int arg) noexcept nogil
+    cdef void record_part(self, int arg) noexcept nogil
     cdef const char* type_before(self, const Key* key) noexcept nogil
-    cdef void note_replaced(self, Key* key, const char* type_before) noexcept nogil
+    cdef void record_replaced(self, Key* key, const char* type_before) noexcept nogil
     cdef void rewrite(self, int count) noexcept nogil
     cdef void rewrite_arg(self, const char* text, size_t size) noexcept nogil
     cdef void rewrite_as_del(self, const Key* key) noexcept nogil

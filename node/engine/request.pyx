@@ -26,9 +26,9 @@ from node.engine.core.crc16 cimport slot_of
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, parse_bound, parse_double, write_double
 from node.engine.core.memory cimport allocate, free, prefetch, resized
 from node.engine.core.numbers cimport parse_integer, write_integer
-from node.engine.core.records cimport NOTED, TIMED, expiry_of, free_record, new_record, timed_record
+from node.engine.core.records cimport HAS_LRU, TIMED, expiry_of, free_record, new_record, timed_record
 from node.engine.core.table cimport (
-    Bucket, bucket_of, find as find_entry, hash_of, insert, place_of, prefetch_entry, put_back, record_at, store_at, take,
+    Bucket, bucket_of, find as find_entry, hash_of, insert, home_index, prefetch_entry, put_back, record_at, store_at, take,
 )
 from node.engine.core.values cimport type_name
 
@@ -204,16 +204,16 @@ cdef class Request:
         return False
 
     cdef void put(self, Key* key, int kind, const void* value, size_t size) noexcept nogil:
-        """Stores a value at a looked-up key and clears its deadline. See `new_record` for the parameters."""
+        """Stores a value at a looked-up key and clears its expiry time. See `new_record` for the parameters."""
         cdef const char* type_before
-        kind |= self.noted
+        kind |= self.lru_flag
         if key.record != NULL:
             type_before = self.type_before(key)
-            kind |= key.record[0] & NOTED  # the new value inherits the note
+            kind |= key.record[0] & HAS_LRU  # the new value inherits the LRU/LFU data
             self.db.unindex(key.record, key.slot, key.hashed)
             store_at(key.table, key.entry, key.name, key.size, key.hashed, kind, <const char*> value, size)
             key.record = record_at(key.entry)
-            self.note_replaced(key, type_before)
+            self.record_replaced(key, type_before)
             return
         if key.table == NULL:
             with gil:
@@ -224,7 +224,7 @@ cdef class Request:
         if key.table.count - 1 == self.db.longest:
             with gil:
                 self.db.outgrown(key.slot)
-        if self.notes_new:
+        if self.records_new:
             self.changed(key, c"n", b"new")
 
     cdef void drop(self, Key* key) noexcept nogil:
@@ -239,18 +239,18 @@ cdef class Request:
         self.changed(key, c"g", b"del")
         self.drop(key)
 
-    cdef void set_deadline(self, Key* key, int64_t deadline_ms) noexcept nogil:
-        """Sets the deadline of an existing key; 0 removes the deadline."""
+    cdef void set_expiry(self, Key* key, int64_t expire_at_ms) noexcept nogil:
+        """Sets the expiry time of an existing key; 0 removes the expiry time."""
         if key.record[0] & TIMED:
-            drop_key_expiry(self.db.deadlines, key.slot)
-        key.record = timed_record(key.record, deadline_ms)
+            drop_key_expiry(self.db.expiries, key.slot)
+        key.record = timed_record(key.record, expire_at_ms)
         put_back(key.entry, key.record)
-        if deadline_ms:
-            add_key_expiry(self.db.deadlines, key.slot, key.hashed, deadline_ms)
+        if expire_at_ms:
+            add_key_expiry(self.db.expiries, key.slot, key.hashed, expire_at_ms)
 
-    cdef bint is_over(self, int64_t deadline_ms) noexcept nogil:
-        """Whether setting this deadline should delete the key instead; never on a replica."""
-        return self.db.removes_at(deadline_ms, self.now_ms)
+    cdef bint is_over(self, int64_t expire_at_ms) noexcept nogil:
+        """Whether setting this expiry time should delete the key instead; never on a replica."""
+        return self.db.removes_at(expire_at_ms, self.now_ms)
 
     # Changes to notify and propagate
 
@@ -265,8 +265,8 @@ cdef class Request:
         change.key, change.size, change.hashed = key.name, key.size, key.hashed
         self.change_count += 1
 
-    cdef void note_part(self, int arg) noexcept nogil:
-        """Records that the next change affects the part named in argument `arg`. Only with `notes_parts`."""
+    cdef void record_part(self, int arg) noexcept nogil:
+        """Records that the next change affects the part named in argument `arg`. Only with `records_parts`."""
         if self.part_count == self._parts_capacity:
             self._parts_capacity = max(FIRST_PARTS, self._parts_capacity * 2)
             self.parts = <Part*> resized(self.parts, self._parts_capacity * sizeof(Part))
@@ -274,10 +274,10 @@ cdef class Request:
         self.part_count += 1
 
     cdef const char* type_before(self, const Key* key) noexcept nogil:
-        """The type of a value about to be replaced, for `note_replaced`; NULL if missing or not needed."""
-        return type_name(key.record) if self.notes_replaced and key.record != NULL else NULL
+        """The type of a value about to be replaced, for `record_replaced`; NULL if missing or not needed."""
+        return type_name(key.record) if self.records_replaced and key.record != NULL else NULL
 
-    cdef void note_replaced(self, Key* key, const char* type_before) noexcept nogil:
+    cdef void record_replaced(self, Key* key, const char* type_before) noexcept nogil:
         """Records that the key was overwritten, and any change of type."""
         if type_before != NULL:
             self.changed(key, c"o", b"overwritten")
@@ -534,7 +534,7 @@ cdef void prefetch_records(Slots slots, const int* slot_numbers, const uint64_t*
     for number in range(count):
         if tables[number] != NULL:
             bucket = bucket_of(tables[number], hashes[number])
-            prefetch(&bucket.entries[place_of(hashes[number], bucket.capacity)])
+            prefetch(&bucket.entries[home_index(hashes[number], bucket.capacity)])
     for number in range(count):
         if tables[number] != NULL:
             prefetch_entry(tables[number], hashes[number])

@@ -14,7 +14,7 @@ from node.engine.core.glob cimport matches
 from node.engine.core.memory cimport resized
 from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport MISSING, FAILED
-from node.engine.core.table cimport TAG_SHIFT, Bucket, place_of, record_at
+from node.engine.core.table cimport TAG_SHIFT, Bucket, home_index, record_at
 from node.engine.core.values cimport is_type_name
 
 cdef enum:
@@ -216,14 +216,14 @@ cdef void _add_range(const Bucket* bucket, uint64_t tag, uint64_t end, Records* 
     """Adds the bucket's entries with tags from `tag` up to but not including `end`. Scans from the first
     tag's home position to the first gap after the last tag's, wrapping around as colliding entries do.
     """
-    cdef size_t at = place_of(tag << TAG_SHIFT, bucket.capacity), last = place_of((end - 1) << TAG_SHIFT, bucket.capacity)
+    cdef size_t at = home_index(tag << TAG_SHIFT, bucket.capacity), last = home_index((end - 1) << TAG_SHIFT, bucket.capacity)
     cdef size_t position
     cdef const uint64_t* entry
     while True:
         position = at if at < bucket.capacity else at - bucket.capacity
         entry = &bucket.entries[position]
         if entry[0]:
-            if tag <= entry[0] >> TAG_SHIFT < end and (position < at) == (position < place_of(entry[0], bucket.capacity)):
+            if tag <= entry[0] >> TAG_SHIFT < end and (position < at) == (position < home_index(entry[0], bucket.capacity)):
                 _add(found, record_at(entry))
         elif at >= last:
             return

@@ -23,7 +23,7 @@ from node.engine.command cimport engine_handler
 from node.engine.core.crc16 cimport slot_of
 from node.engine.core.doubles cimport parse_double
 from node.engine.hashes.common cimport find_hash
-from node.engine.hashes.value cimport Field, find_field, is_hash, next_deadline
+from node.engine.hashes.value cimport Field, find_field, is_hash, next_expiry
 from node.engine.lists.chunks cimport BigList, push_item
 from node.engine.lists.runs cimport Item
 from node.engine.lists.value cimport (
@@ -145,7 +145,7 @@ cdef bint _read_options(Request request, Options* options, bint may_store) noexc
             request.reply_syntax_error()
             return False
         at += 1
-    cdef bint is_restricted = request.rights is not None and not request.from_primary
+    cdef bint is_restricted = request.permissions is not None and not request.from_primary
     if options.reaching and is_restricted and not _reads_every_key(request, options, may_store):
         request.reply_error(
             b"ERR BY option of SORT denied due to insufficient ACL permissions." if request.sizes[options.reaching] == 2
@@ -187,7 +187,7 @@ cdef bint _is_of_one_slot(const char* text, size_t size) noexcept nogil:
 
 cdef bint _reads_every_key(Request request, const Options* options, bint may_store) noexcept with gil:
     target = PyBytes_FromStringAndSize(request.argv[options.target], request.sizes[options.target]) if options.target else None
-    return request.rights.reads_every_key(b"SORT" if may_store else b"SORT_RO", request.db.index, target)
+    return request.permissions.reads_every_key(b"SORT" if may_store else b"SORT_RO", request.db.index, target)
 
 
 # Lookups in other keys
@@ -219,7 +219,7 @@ cdef bint _field(Request request, Key* key, const Pattern* pattern, Text* found)
     cdef Field field
     cdef int there
     cdef int64_t hidden_ms
-    if 0 < next_deadline(key.record) <= request.now_ms:
+    if 0 < next_expiry(key.record) <= request.now_ms:
         request.argv[request.argc + 1], request.sizes[request.argc + 1] = pattern.field, pattern.field_size
         request.argc += 2
         there = find_hash(request, key, request.argc - 2)
@@ -228,9 +228,9 @@ cdef bint _field(Request request, Key* key, const Pattern* pattern, Text* found)
             return False
     if not find_field(key.record, pattern.field, pattern.field_size, &field):
         return False
-    if 0 < field.deadline_ms <= request.now_ms:
+    if 0 < field.expire_at_ms <= request.now_ms:
         hidden_ms = request.db.fields_ms(request.now_ms)
-        if field.deadline_ms <= hidden_ms:
+        if field.expire_at_ms <= hidden_ms:
             return False
     found.start, found.size = field.text, field.size
     return True

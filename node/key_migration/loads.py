@@ -31,7 +31,7 @@ COMMANDS = frozenset((b"RESTORE", b"RESTORE-ASKING"))
 
 
 class Loaded(NamedTuple):
-    """A value, and a payload of it that every server can read (without a hash's field deadlines)."""
+    """A value, and a payload of it that every server can read (without a hash's field expiries)."""
 
     value: Value
     payload: bytes
@@ -55,10 +55,10 @@ class _Load:
 class Loads:
     """One per node."""
 
-    def __init__(self, config: Config, clients: Clients, settle: Callable[[], None]) -> None:
+    def __init__(self, config: Config, clients: Clients, end_turn: Callable[[], None]) -> None:
         self._config = config
         self._clients = clients
-        self._settle = settle
+        self._end_turn = end_turn
         self._nursery: trio.Nursery | None = None
         self._made: dict[int, _Load] = {}  # by client id; kept until its command runs again
 
@@ -105,7 +105,7 @@ class Loads:
                 self._made[client.id] = load
                 self._clients.end_block(client)
                 client.resume()
-            self._settle()
+            self._end_turn()
             self._made.pop(client.id, None)  # still there if a check rejected the command
 
     async def _outcome(self, payload: bytes, limits: Limits) -> Loaded | RdbError:

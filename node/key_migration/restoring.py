@@ -6,7 +6,7 @@ from node.base.errors import CommandError
 from node.client.blocks import Block
 from node.client.client import Client
 from node.engine.files.reading import NO_MEMORY
-from node.engine.keys.restoring import restore_with, told_use
+from node.engine.keys.restoring import last_lru_options, restore_with
 from node.key_migration.loads import Loaded, Loads
 from node.observe.access import Accesses
 from node.rdb.errors import DumpFooterError, RdbError, RdbUnsupportedError
@@ -30,7 +30,7 @@ class Restoring:
             if isinstance(loaded, Block):
                 return loaded
             reply = restore_with(self.func, client, argv, loaded.value, loaded.payload)
-        self._accesses.restore(client.db, argv[1], *told_use())
+        self._accesses.restore(client.db, argv[1], *last_lru_options())
         return reply
 
     def _load(self, client: Client, payload: bytes) -> Loaded | Block:

@@ -26,7 +26,7 @@ from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import Clients
 from node.engine.core.crc16 import key_slot
-from node.engine.core.disposal import UNLINKED
+from node.engine.core.lazyfree import UNLINKED
 from node.engine.streams.object import Stream
 from node.key_migration.flight import KeysInFlight
 from node.key_migration.slicing import in_slices
@@ -99,7 +99,7 @@ class Moving:
         flight: KeysInFlight,
         targets: Targets,
         apply_removed: Callable[[], None],
-        settle: Callable[[], None],
+        end_turn: Callable[[], None],
         is_replica: Callable[[], bool],
         in_cluster: bool,
     ) -> None:
@@ -110,7 +110,7 @@ class Moving:
         self.flight = flight
         self.targets = targets
         self._apply_removed = apply_removed
-        self._settle = settle
+        self._end_turn = end_turn
         self._is_replica = is_replica
         self._restore = b"RESTORE-ASKING" if in_cluster else b"RESTORE"
         self._nursery: trio.Nursery | None = None
@@ -147,7 +147,7 @@ class Moving:
                     self.flight.land(job.db.index, key)
             if client.blocked is block:
                 self._clients.unblock(client, reply)
-        self._settle()
+        self._end_turn()
 
     async def _attempts(self, job: _Job) -> bytes:
         """Sends all keys; returns the reply to the client."""
@@ -207,7 +207,7 @@ class Moving:
         if requests:
             await target.send([b"".join(map(encode_command, requests))], job.timeout_s)
             for _ in requests:
-                self._refuse(job, await target.reply(job.timeout_s))
+                self._reject(job, await target.reply(job.timeout_s))
         target.database = order.database if job.refusal is None else -1
         return job.refusal is None
 
@@ -217,8 +217,8 @@ class Moving:
             job.field_expiry = await target.field_expiry(job.timeout_s)
 
     def _is_peculiar(self, db: Database, key: bytes) -> bool:
-        """Whether the key is a stream, or a hash with field deadlines."""
-        return key in db.field_deadlines.at or isinstance(self._peek(db, key), Stream)
+        """Whether the key is a stream, or a hash with field expiries."""
+        return key in db.field_expiries.at or isinstance(self._peek(db, key), Stream)
 
     def _peek(self, db: Database, key: bytes) -> Value | None:
         """No command is running, so an expiry that this finds must be propagated here."""
@@ -227,7 +227,7 @@ class Moving:
             self._apply_removed()
         return value
 
-    def _refuse(self, job: _Job, reply: Reply) -> bool:
+    def _reject(self, job: _Job, reply: Reply) -> bool:
         """Whether a reply is an error; the first one is kept for the client."""
         if not isinstance(reply, ReplyError):
             return False
@@ -264,7 +264,7 @@ class Moving:
                 return []
             payload = await self._payload(job, key, value)
         options = b"$7\r\nREPLACE\r\n" if replace else b""
-        ttl_ms = db.deadline(key) or 0
+        ttl_ms = db.expiry(key) or 0
         is_absolute = ttl_ms > _FAR_MS
         if is_absolute:
             options += b"$6\r\nABSTTL\r\n"
@@ -284,14 +284,14 @@ class Moving:
 
     async def _payload(self, job: _Job, key: bytes, value: Value) -> list[bytes] | None:
         """The value's payload, or None if the value changed while the payload was being built."""
-        place = (job.db.index, key)
+        location = (job.db.index, key)
         try:
             payload = await in_slices(dump_slices(value, job.field_expiry))
         except RuntimeError:
-            if place not in self.flight.changed:
+            if location not in self.flight.changed:
                 raise
             return None
-        return None if place in self.flight.changed else payload
+        return None if location in self.flight.changed else payload
 
     # Answers
 
@@ -302,7 +302,7 @@ class Moving:
             for key in batch:
                 reply = await target.reply(job.timeout_s)
                 job.answered = True
-                if self._refuse(job, reply):
+                if self._reject(job, reply):
                     target.database = -1
                 else:
                     arrived.append(key)
@@ -332,7 +332,7 @@ class Moving:
         for key in keys:
             del job.keys[key]
             self.flight.land(db.index, key)
-        self._settle()
+        self._end_turn()
 
 
 def _joined(pieces: list[bytes]) -> list[bytes]:

@@ -44,16 +44,16 @@ class ReadFailed(WriteFailed):
 
 def field_expiry_of(hello: Reply) -> FieldExpiry:
     """The format that a server reads, from its HELLO reply. Valkey may claim to be Redis 7.2
-    (extended-redis-compatibility), which has no field deadlines. If HELLO is denied or the server is too old
+    (extended-redis-compatibility), which has no field expiries. If HELLO is denied or the server is too old
     for it, the default applies.
     """
     if not isinstance(hello, list):
         return FieldExpiry.REDIS
-    told = dict(zip(hello[::2], hello[1::2], strict=False))
-    version = told.get(b"version")
+    fields = dict(zip(hello[::2], hello[1::2], strict=False))
+    version = fields.get(b"version")
     major, minor = (version.split(b".") + [b"0"])[:2] if isinstance(version, bytes) else (b"0", b"0")
     since = (int(major), int(minor))
-    if told.get(b"server") != b"redis" or since < _REDIS_7_SINCE:
+    if fields.get(b"server") != b"redis" or since < _REDIS_7_SINCE:
         return FieldExpiry.VALKEY
     return FieldExpiry.REDIS if since >= _REDIS_SINCE else FieldExpiry.REDIS_7
 

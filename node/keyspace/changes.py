@@ -12,7 +12,7 @@ Change = tuple[EventClass, bytes, bytes, int]
 reported to clients that watch the key, block on it or subscribe to its notifications.
 """
 
-Told = tuple[int, list[bytes]]
+Propagated = tuple[int, list[bytes]]
 """A command as it is propagated, with its database index."""
 
 

@@ -1,4 +1,4 @@
-"""A database: keys and values by hash slot, and deadlines.
+"""A database: keys and values by hash slot, and expiry times.
 
 Partitioning by slot makes counting, listing, scanning, sampling, migrating and snapshotting a slot cheap. A
 partition is created when its slot gets its first key. It is a table of records
@@ -7,8 +7,9 @@ or as `int` if they are an integer in canonical form, and all other values as en
 here treats an expired key as gone: a primary removes it at once and records that, while a replica only hides
 it, because its primary decides.
 
-Hash fields have deadlines too, which the hash manages itself. `field_deadlines` holds the time to check each
-such key. That time is never after its first field is due, but may be earlier if that field has been removed.
+Hash fields have expiry times too, which the hash manages itself. `field_expiries` holds the time to check
+each such key. That time is never after its first field is due, but may be earlier if that field has been
+removed.
 """
 
 from __future__ import annotations
@@ -23,8 +24,8 @@ from node.engine.core.crc16 import key_slot
 from node.engine.hashes.object import Hash, take_due
 from node.engine.keyspace.database import Keyspace
 from node.engine.keyspace.database import Policy as Policy
-from node.engine.keyspace.field_expiry import Deadlines
-from node.engine.keyspace.key_expiry import KeyDeadlines
+from node.engine.keyspace.field_expiry import FieldExpiries
+from node.engine.keyspace.key_expiry import KeyExpiries
 from node.engine.keyspace.partition import Table
 from node.engine.keyspace.slots import Slots
 from node.keyspace.changes import Changes, EventClass
@@ -61,8 +62,8 @@ class Database(Keyspace):
     def __init__(self, index: int, changes: Changes, policy: Policy) -> None:
         self.index = index
         self.slots = Slots()
-        self.deadlines = KeyDeadlines(self.slots)
-        self.field_deadlines = Deadlines()
+        self.expiries = KeyExpiries(self.slots)
+        self.field_expiries = FieldExpiries()
         self.limits = DEFAULT  # compact-encoding thresholds; kept up to date by node.app
         self.count = 0
         self.hits = 0
@@ -99,14 +100,14 @@ class Database(Keyspace):
         if partition is None:
             return None
         value = partition.get(key)
-        at_ms = self.deadlines.get(key)
+        at_ms = self.expiries.get(key)
         if at_ms is not None and at_ms <= now_ms and self.expire_found(key, slot):
             return None
         return value
 
-    def deadline(self, key: bytes) -> int | None:
+    def expiry(self, key: bytes) -> int | None:
         """When `key` expires, Unix milliseconds; None when it does not."""
-        at_ms: int | None = self.deadlines.get(key)
+        at_ms: int | None = self.expiries.get(key)
         return at_ms
 
     # Writing
@@ -119,32 +120,32 @@ class Database(Keyspace):
         return partition
 
     def put(self, key: bytes, slot: int, value: Value) -> None:
-        """Stores a value and clears the key's deadline, as SET does."""
+        """Stores a value and clears the key's expiry time, as SET does."""
         partition = self.partition(slot)
         before = len(partition)
-        if key in self.deadlines:
-            self.deadlines.forget_one(slot)
+        if key in self.expiries:
+            self.expiries.forget_one(slot)
         partition[key] = value
         if len(partition) != before:
             self.count += 1
             if before == self.longest:
                 self.outgrown(slot)
-            if self.changes.notes_new:
+            if self.changes.records_new:
                 self.changes.log.append((EventClass.NEW, b"new", key, self.index))
-        elif self.field_deadlines.at:
-            self.field_deadlines.discard(key)
+        elif self.field_expiries.at:
+            self.field_expiries.discard(key)
 
-    def adopt(self, key: bytes, slot: int, value: Value, deadline_ms: int | None) -> None:
-        """Stores a value that was made elsewhere (another key, a file), whose fields may have deadlines."""
+    def adopt(self, key: bytes, slot: int, value: Value, expire_at_ms: int | None) -> None:
+        """Stores a value that was made elsewhere (another key, a file), whose fields may expire."""
         self.put(key, slot, value)
-        if deadline_ms is not None:
-            self.set_deadline(key, deadline_ms)
+        if expire_at_ms is not None:
+            self.set_expiry(key, expire_at_ms)
         if type(value) is Hash:
             self._watch_fields(key, value)
 
     def adopt_strings(self, keys: list[bytes], values: list[bytes | int]) -> int:
-        """Stores values without deadlines under keys that should be new; returns how many already existed."""
-        slots, deadlines = self.slots, self.deadlines
+        """Stores values without expiry under keys that should be new; returns how many already existed."""
+        slots, expiries = self.slots, self.expiries
         longest = self.longest
         there = 0
         for key, value, slot in zip(keys, values, map(key_slot, keys), strict=False):
@@ -154,8 +155,8 @@ class Database(Keyspace):
                 partition[key] = value
                 continue
             before = len(partition)
-            if deadlines and key in deadlines:
-                deadlines.forget_one(slot)
+            if expiries and key in expiries:
+                expiries.forget_one(slot)
             partition[key] = value
             if len(partition) == before:
                 there += 1
@@ -175,20 +176,20 @@ class Database(Keyspace):
         self._big_slots.add(slot)
 
     def remove(self, key: bytes, slot: int) -> Value | None:
-        """Removes a key with its deadline; returns its value, None when there was none."""
+        """Removes a key with its expiry time; returns its value, None when there was none."""
         partition = self.slots[slot]
         if partition is None:
             return None
-        was_timed = key in self.deadlines
+        was_timed = key in self.expiries
         value = partition.pop(key, None)
         if value is not None:
             self.forget_removed(key, was_timed)
         return value
 
     def free(self, key: bytes, slot: int, reason: int) -> bool:
-        """Like `remove`, but frees the value: see node.engine.core.disposal. False if the key was missing."""
+        """Like `remove`, but frees the value: see node.engine.core.lazyfree. False if the key was missing."""
         partition = self.slots[slot]
-        was_timed = key in self.deadlines
+        was_timed = key in self.expiries
         if partition is None or not partition.free(key, reason):
             return False
         self.forget_removed(key, was_timed)
@@ -198,9 +199,9 @@ class Database(Keyspace):
         """Call for each key that was removed directly from its partition."""
         self.count -= 1
         if was_timed:
-            self.deadlines.forget_one(key_slot(key))
-        if self.field_deadlines.at:
-            self.field_deadlines.discard(key)
+            self.expiries.forget_one(key_slot(key))
+        if self.field_expiries.at:
+            self.field_expiries.discard(key)
 
     def trim(self, slot: int) -> None:
         """Releases a slot's table if it has no keys left."""
@@ -208,24 +209,24 @@ class Database(Keyspace):
             self.slots[slot] = None
             self._big_slots.discard(slot)
 
-    def set_deadline(self, key: bytes, deadline_ms: int) -> None:
+    def set_expiry(self, key: bytes, expire_at_ms: int) -> None:
         """The key must exist."""
-        self.deadlines.set(key, deadline_ms)
+        self.expiries.set(key, expire_at_ms)
 
     # Key usage, for LRU and LFU
 
-    def note_of(self, key: bytes, slot: int) -> int:
-        """The key's usage note (`node.engine.keyspace.use_clock`); 0 if it has none."""
+    def lru_of(self, key: bytes, slot: int) -> int:
+        """The key's LRU/LFU data (`node.engine.keyspace.use_clock`); 0 if it has none."""
         partition = self.slots[slot]
-        return 0 if partition is None else partition.note_of(key)
+        return 0 if partition is None else partition.lru_of(key)
 
-    def set_note(self, key: bytes, slot: int, note: int) -> None:
+    def set_lru(self, key: bytes, slot: int, lru: int) -> None:
         """Does nothing if the key is missing."""
         partition = self.slots[slot]
         if partition is not None:
-            partition.set_note(key, note)
+            partition.set_lru(key, lru)
 
-    # Deadlines of fields
+    # Expiry times of fields
 
     def expire_fields(
         self, key: bytes, slot: int, now_ms: int, limit: int, named: Iterable[bytes] = ()
@@ -233,9 +234,9 @@ class Database(Keyspace):
         """Removes expired fields of a hash: those in `named` and up to `limit` others. The key is removed
         with its last field. Returns whether any field had expired.
 
-        Called for keys that are due in `field_deadlines`. Nothing is removed on a replica.
+        Called for keys that are due in `field_expiries`. Nothing is removed on a replica.
         """
-        if not self.policy.expires or self.policy.obeys:
+        if not self.policy.expires or self.policy.from_primary:
             return False
         partition: Any = self.slots[slot]
         over = take_due(partition, key, now_ms, limit, named)
@@ -251,18 +252,18 @@ class Database(Keyspace):
         return bool(over)
 
     def _watch_fields(self, key: bytes, value: Hash) -> None:
-        due_ms = value.next_deadline()
+        due_ms = value.next_expiry()
         if due_ms is None:
-            self.field_deadlines.discard(key)
+            self.field_expiries.discard(key)
         else:
-            self.field_deadlines.set(key, due_ms)
+            self.field_expiries.set(key, due_ms)
 
     def clear(self) -> list[Partition]:
-        """Removes all keys; returns their partitions, for `Disposal` to free."""
+        """Removes all keys; returns their partitions, for `LazyFree` to free."""
         partitions = list(self.partitions())
         self.slots.clear()
-        self.deadlines = KeyDeadlines(self.slots)
-        self.field_deadlines = Deadlines()
+        self.expiries = KeyExpiries(self.slots)
+        self.field_expiries = FieldExpiries()
         self.count = 0
         self.longest = _LONGEST_FIRST
         self._big_slots = set()
@@ -276,10 +277,10 @@ class Database(Keyspace):
         self.slots[slot] = None
         self._big_slots.discard(slot)
         self.count -= len(partition)
-        self.deadlines.forget_slot(slot)
-        if self.field_deadlines.at:
+        self.expiries.forget_slot(slot)
+        if self.field_expiries.at:
             for key in partition:
-                self.field_deadlines.discard(key)
+                self.field_expiries.discard(key)
         return partition
 
     def absorb(self, other: Database) -> None:
@@ -292,16 +293,16 @@ class Database(Keyspace):
                 self._big_slots.add(slot)
         self.count += other.count
         self.longest = max(self.longest, other.longest)
-        self.deadlines.absorb(other.deadlines)
-        self.field_deadlines.absorb(other.field_deadlines)
+        self.expiries.absorb(other.expiries)
+        self.field_expiries.absorb(other.field_expiries)
         other.slots.clear()
         other.count = 0
 
     def swap_contents(self, other: Database) -> None:
         """SWAPDB: the two keep their numbers and counters and exchange everything else."""
         self.slots, other.slots = other.slots, self.slots
-        self.deadlines, other.deadlines = other.deadlines, self.deadlines
-        self.field_deadlines, other.field_deadlines = other.field_deadlines, self.field_deadlines
+        self.expiries, other.expiries = other.expiries, self.expiries
+        self.field_expiries, other.field_expiries = other.field_expiries, self.field_expiries
         self.count, other.count = other.count, self.count
         self.longest, other.longest = other.longest, self.longest
         self._big_slots, other._big_slots = other._big_slots, self._big_slots
@@ -355,10 +356,14 @@ class Database(Keyspace):
         """
         slots, longest = self.slots, self.longest
         for _ in range(0 if self.is_sparse else _RANDOM_TRIES):
-            place = rng.random() * SLOT_COUNT
-            slot = int(place)
+            position = rng.random() * SLOT_COUNT
+            slot = int(position)
             partition = slots[slot]
-            if partition and slot not in self._big_slots and int((place - slot) * longest) < len(partition):
+            if (
+                partition
+                and slot not in self._big_slots
+                and int((position - slot) * longest) < len(partition)
+            ):
                 return partition.random_key(rng)
         big = {id(slots[slot]) for slot in self._big_slots}
         for small in self.partitions():
@@ -371,7 +376,7 @@ class Database(Keyspace):
     def expire_due_fields(self, now_ms: int, limit: int) -> int:
         """Removes up to `limit` expired fields from each of up to `limit` hashes; returns the hash count."""
         visited = 0
-        for key in self.field_deadlines.due(now_ms):
+        for key in self.field_expiries.due(now_ms):
             self.expire_fields(key, key_slot(key), now_ms, limit)
             visited += 1
             if visited == limit:
@@ -379,25 +384,23 @@ class Database(Keyspace):
         return visited
 
     def check(self) -> None:
-        """Asserts the invariants: counts, keys in their slots, deadlines only of keys that exist."""
+        """Asserts the invariants: counts, keys in their slots, expiry times only of keys that exist."""
         total = 0
         for _, partition in self.slots.filled():
             for key, value in partition.items():
                 slot = key_slot(key)
                 assert self.slots[slot] is partition
-                assert (
-                    type(value) is not Hash or value.next_deadline() is None or key in self.field_deadlines.at
-                )
+                assert type(value) is not Hash or value.next_expiry() is None or key in self.field_expiries.at
                 total += 1
             partition.check()
             assert slot in self._big_slots or len(partition) <= self.longest <= PARTITION_KEYS
         assert total == self.count
         self.slots.check()
-        self.deadlines.check()
-        for key, due_ms in self.field_deadlines.at.items():
+        self.expiries.check()
+        for key, due_ms in self.field_expiries.at.items():
             held = self.slots[key_slot(key)]
             assert held is not None
             value = held.get(key)
             assert type(value) is Hash
-            assert due_ms <= (value.next_deadline() or due_ms)
-        self.field_deadlines.check()
+            assert due_ms <= (value.next_expiry() or due_ms)
+        self.field_expiries.check()

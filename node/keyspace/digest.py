@@ -23,6 +23,6 @@ def dataset_digest(databases: Iterable[Database]) -> bytes:
         digest = mixed(digest, database.index.to_bytes(4, "big"))
         for partition in database.partitions():
             for key, value in partition.items():
-                one = value_digest(value, expires=key in database.deadlines, start=mixed(ABSENT, key))
+                one = value_digest(value, expires=key in database.expiries, start=mixed(ABSENT, key))
                 digest = xored(digest, one)
     return digest

@@ -112,7 +112,7 @@ cdef class KeyCommands:
             _begin(b"SET", record, 1)
             _put_arg(text.start, text.size)
             return True
-        if hashes.is_hash(record) and not hashes.next_deadline(record):
+        if hashes.is_hash(record) and not hashes.next_expiry(record):
             self._left = hashes.hash_length(record)
             hashes.open_cursor(&self._fields, record, 0)
         elif lists.is_list(record):

@@ -52,15 +52,15 @@ def _claimed(argv: list[bytes]) -> list[bytes]:
         options += [b"RETRYCOUNT", _NO_OTHER]
     at = 4
     while at < len(argv):
-        word = argv[at].upper()
-        if word == b"IDS":
+        arg = argv[at].upper()
+        if arg == b"IDS":
             count = int(argv[at + 1])
             ids = argv[at + 2 : at + 2 + count]
             at += 1 + count
-        elif word == b"RETRYCOUNT":
-            options += [word, argv[at + 1]]
+        elif arg == b"RETRYCOUNT":
+            options += [arg, argv[at + 1]]
             at += 1
         else:
-            options.append(word)
+            options.append(arg)
         at += 1
     return [b"XCLAIM", argv[1], argv[2], b"", b"0", *ids, *options]

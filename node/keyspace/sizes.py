@@ -24,7 +24,7 @@ def table_bytes(database: Database) -> int:
     return sys.getsizeof(database.slots) + database.slots.tables_bytes
 
 
-def deadlines_bytes(database: Database) -> int:
-    """The size of the deadline index."""
-    size: int = database.deadlines.memory_bytes()
+def expiries_bytes(database: Database) -> int:
+    """The size of the expiry index."""
+    size: int = database.expiries.memory_bytes()
     return size

@@ -40,7 +40,7 @@ from node.dispatch.propagation import PropagationLog
 from node.engine.core.memory import counted_bytes
 from node.engine.keyspace.victims import Victims
 from node.keyspace.database import Database
-from node.keyspace.disposal import Disposal
+from node.keyspace.lazyfree import LazyFree
 from node.observe.access import Accesses
 from node.observe.info import Sources
 from node.observe.log import Log
@@ -53,7 +53,7 @@ if TYPE_CHECKING:  # a standalone node does not load it
     from node.slot_migration.service import Migrations
 
 SHARE = 0.005
-DISPOSAL_S = 0.002
+LAZYFREE_S = 0.002
 GROWTH_S = 0.025
 GO_ON_MS = 2
 _SLICE_S = 0.0005
@@ -74,7 +74,7 @@ class Eviction:
         stats: Stats,
         server_state: ServerState,
         databases: list[Database],
-        disposal: Disposal,
+        lazyfree: LazyFree,
         watch: MemoryWatch,
         accesses: Accesses,
         timers: Timers,
@@ -88,7 +88,7 @@ class Eviction:
         self._log = log
         self._stats = stats
         self._server_state = server_state
-        self._disposal = disposal
+        self._lazyfree = lazyfree
         self._watch = watch
         self._accesses = accesses
         self._apply_removed = apply_removed
@@ -135,7 +135,7 @@ class Eviction:
 
     def _follow_limit(self, limit_bytes: int) -> None:
         self._set_limit(limit_bytes)
-        if limit_bytes and (used_bytes := self._watch.look().used_bytes) > limit_bytes:
+        if limit_bytes and (used_bytes := self._watch.measure().used_bytes) > limit_bytes:
             self._left_bytes = used_bytes - limit_bytes
             self._log.warning(
                 f"maxmemory ({limit_bytes} bytes) is below the memory in use ({used_bytes} bytes): keys will "
@@ -178,7 +178,7 @@ class Eviction:
         """Measures now, and returns whether memory use is above the limit."""
         if not self._limit_bytes:
             return False
-        self._watch.look()
+        self._watch.measure()
         is_over = self._over_bytes(self.not_counted_bytes()) > 0
         if is_over:  # the import that asks now fails
             self._spared_until_s = time.monotonic() + _AFTER_IMPORT_S
@@ -205,7 +205,7 @@ class Eviction:
         not_counted_bytes = self.not_counted_bytes()
         over_bytes, is_full = self._over_bytes(not_counted_bytes), False
         if over_bytes > 0 and self.is_allowed():
-            self._watch.look(SHARE)
+            self._watch.measure(SHARE)
             is_full = not self._free(not_counted_bytes)
             not_counted_bytes = self.not_counted_bytes()
             over_bytes = self._over_bytes(not_counted_bytes)
@@ -221,7 +221,7 @@ class Eviction:
 
     def _free(self, not_counted_bytes: int) -> bool:
         """False if more memory is needed and there is nothing left to free."""
-        if not self._disposal.is_idle and self._disposal.work(DISPOSAL_S):  # this may be enough
+        if not self._lazyfree.is_idle and self._lazyfree.work(LAZYFREE_S):  # this may be enough
             self._go_on_soon()
             return True
         over_bytes = self._over_bytes(not_counted_bytes)
@@ -236,7 +236,7 @@ class Eviction:
         if time.monotonic() < self._spared_until_s or (self._evicts and self._evict(over_bytes)):
             return True
         if StateFlag.OUT_OF_MEMORY not in self._server_state:
-            self._watch.look()  # never begin to refuse on an old figure
+            self._watch.measure()  # never begin to refuse on an old figure
         return False
 
     def _evict(self, over_bytes: int) -> bool:
@@ -255,7 +255,7 @@ class Eviction:
                 self._slice_s, GROWTH_S if freed_bytes < growth_bytes else 0
             ):
                 break
-        if count and (freed_bytes < over_bytes or not self._disposal.is_idle):
+        if count and (freed_bytes < over_bytes or not self._lazyfree.is_idle):
             self._go_on_soon()
         return count > 0
 

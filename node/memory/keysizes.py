@@ -76,7 +76,7 @@ class KeySizes:
                 self._counting.append(asked)
                 self._later()
                 return self._block(asked)
-            return self._told(asked)
+            return self._reply(asked)
         if client.in_unit:
             return reply()
         self._next.append(asked)
@@ -90,7 +90,7 @@ class KeySizes:
 
         return Block(POSTPONED, None, lambda: b"", forget, may_time_out=False)
 
-    def _told(self, asked: _Asked) -> bytes:
+    def _reply(self, asked: _Asked) -> bytes:
         """Builds the reply, which reads the counts through `fields`, then discards the counts."""
         try:
             return asked.reply()
@@ -103,8 +103,8 @@ class KeySizes:
             for kind, name in _NAMES.items():
                 bits = sorted(bits for each, bits in sizes if each == kind)
                 if bits:
-                    told = ",".join(f"{_bound(each)}={sizes[kind, each]}" for each in bits)
-                    yield f"db{index}_distrib_{name}", told
+                    text = ",".join(f"{_bound(each)}={sizes[kind, each]}" for each in bits)
+                    yield f"db{index}_distrib_{name}", text
 
     # Counting
 
@@ -134,7 +134,7 @@ class KeySizes:
         for asked in counting:
             self._sizes = sizes
             with self._clients.working_for([asked.client]):
-                self._clients.unblock(asked.client, self._told(asked))
+                self._clients.unblock(asked.client, self._reply(asked))
         self._counting, self._next = self._next, []
         if self._counting:
             self._begin()

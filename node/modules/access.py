@@ -1,7 +1,7 @@
 """The `call` that a module's handler gets, and its databases.
 
 They pass everything on to the node's own, except that values are the collections of `node.modules.values`,
-which stay connected to their keys, and that changes are noted (`node.modules.writes`).
+which stay connected to their keys, and that changes are recorded (`node.modules.writes`).
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class ModuleDatabase:
 
     def deadline(self, key: bytes) -> int | None:
         home = self._empty_home(key)
-        return self._db.deadline(key) if home is None else home.deadline_ms
+        return self._db.expiry(key) if home is None else home.deadline_ms
 
     def _shown(self, key: bytes, slot: int, stored: Value | None) -> Value | None:
         if isinstance(stored, bytes | int):
@@ -108,10 +108,10 @@ class ModuleDatabase:
         else:
             stored = value if isinstance(value, int) and INT64_MIN <= value <= INT64_MAX else as_bytes(value)
         if stored is not None:
-            WRITES.note(self._db, key)
+            WRITES.mark_changed(self._db, key)
             self._db.adopt(key, slot, stored, deadline_ms)
         elif self._db.remove(key, slot) is not None:
-            WRITES.note(self._db, key)
+            WRITES.mark_changed(self._db, key)
 
     def remove(self, key: bytes, slot: int) -> Value | None:
         """Removes a key and returns its value; None if there was none."""
@@ -121,7 +121,7 @@ class ModuleDatabase:
             self._let_go(key, known)
         stored = self._db.remove(key, slot)
         if stored is not None:
-            WRITES.note(self._db, key)
+            WRITES.mark_changed(self._db, key)
         if known is not None:
             return known
         if stored is None or isinstance(stored, bytes | int):
@@ -155,8 +155,8 @@ class ModuleDatabase:
         if deadline_ms is None:
             self._db.adopt(key, slot, partition[key], None)
         else:
-            self._db.set_deadline(key, deadline_ms)
-        WRITES.note(self._db, key)
+            self._db.set_expiry(key, deadline_ms)
+        WRITES.mark_changed(self._db, key)
 
     def set_field_deadline(self, key: bytes, value: Hash, field: bytes, deadline_ms: int) -> None:  # noqa: ARG002
         """The same as `value.set_deadline`."""

@@ -123,7 +123,7 @@ class Collection:
         partition = home.db.slots[home.slot]
         stored = None if partition is None else partition.get(home.key)
         if getattr(stored, "type_name", None) == self.type_name:
-            self._value, home.deadline_ms = stored, home.db.deadline(home.key)
+            self._value, home.deadline_ms = stored, home.db.expiry(home.key)
         elif self._value is not None:
             # A big value may live on under another key, after RENAME or MOVE.
             self._value, self.home = self._value.copy(), None
@@ -170,5 +170,5 @@ class Collection:
                 home.db.remove(home.key, home.slot)
             else:
                 home.db.adopt(home.key, home.slot, self._value, home.deadline_ms)
-            WRITES.note(home.db, home.key)
+            WRITES.mark_changed(home.db, home.key)
         return reply

@@ -34,21 +34,21 @@ class Commands:
         self._title = spec.name.decode()
         self._may_write = bool(spec.flags & Flag.WRITE)
 
-    def call(self, call: ModuleCall, *words: bytes) -> Any:
+    def call(self, call: ModuleCall, *args: bytes) -> Any:
         """Runs a command and returns its reply as a value: bytes, int, None, or a list of these.
 
         Raises CommandError with the text of an error reply, and MisuseError.
         """
         reader = hiredis.Reader()
-        reader.feed(self.reply(call, *words))
+        reader.feed(self.reply(call, *args))
         value = reader.gets()
         if isinstance(value, hiredis.ReplyError):
             raise CommandError(str(value).encode("utf-8", "surrogateescape"))
         return value
 
-    def reply(self, call: ModuleCall, *words: bytes) -> bytes:
+    def reply(self, call: ModuleCall, *args: bytes) -> bytes:
         """Like `call`, but returns the raw RESP2 reply, even an error. Raises MisuseError."""
-        return self._run(call.client, list(words))
+        return self._run(call.client, list(args))
 
     def _run(self, call: Client, argv: list[bytes]) -> bytes:
         WRITES.record(call.changes)
@@ -67,7 +67,7 @@ class Commands:
             call.db, call.slot, call.reply = before
 
     def _found(self, argv: list[bytes]) -> Command:
-        if not argv or not all(type(word) is bytes for word in argv):
+        if not argv or not all(type(arg) is bytes for arg in argv):
             raise MisuseError(f"{self._title} calls a command with arguments that are not bytes")
         command = self._table.lookup(argv[0])
         if command is not None and command.subcommands and len(argv) > 1:

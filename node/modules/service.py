@@ -252,8 +252,8 @@ class Modules:
 
     def _config_lines(self) -> Iterator[bytes]:
         for module in self.by_name.values():
-            words = (word if _PLAIN.fullmatch(word) else quote(word) for word in (module.path, *module.args))
-            yield b" ".join([b"loadmodule", *words])
+            args = (arg if _PLAIN.fullmatch(arg) else quote(arg) for arg in (module.path, *module.args))
+            yield b" ".join([b"loadmodule", *args])
 
 
 def _set(source: Source, settings: Mapping[bytes, bytes]) -> None:

@@ -126,12 +126,12 @@ class Hash(Collection):
 
     def deadline(self, field: bytes) -> int | None:
         value = self.value
-        at_ms: int | None = None if value is None else value.deadline(field)
+        at_ms: int | None = None if value is None else value.expiry(field)
         return at_ms
 
     def next_deadline(self) -> int | None:
         value = self.value
-        at_ms: int | None = None if value is None else value.next_deadline()
+        at_ms: int | None = None if value is None else value.next_expiry()
         return at_ms
 
     def set_deadline(self, field: bytes, deadline_ms: int) -> None:

@@ -44,7 +44,7 @@ class Writes:
         if self._spec is not None and not self._spec.flags & Flag.WRITE:
             raise MisuseError(f"{self._spec.name.decode()} changes a key, but does not declare WRITE")
 
-    def note(self, db: Database, key: bytes) -> None:
+    def mark_changed(self, db: Database, key: bytes) -> None:
         if self._spec is not None:
             self._keys[key, db.index] = None
 

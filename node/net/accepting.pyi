@@ -1,7 +1,7 @@
 from collections.abc import Callable
 
 from node.client.client import Client
-from node.engine.rights import Rights
+from node.engine.permissions import PermissionCache
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database
 from node.net.connections import Connections
@@ -18,7 +18,7 @@ class Admission:
     max_bulk_bytes: int
     is_protected: bool
     needs_login: bool
-    rights: Rights | None
+    permissions: PermissionCache | None
     def __init__(
         self, loop: Connections, databases: list[Database], changes: Changes, served: bytearray
     ) -> None: ...

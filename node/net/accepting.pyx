@@ -10,7 +10,7 @@ from posix.unistd cimport close
 from node.client.client cimport Client
 from node.client.output cimport iovec
 from node.engine.keyspace.changes cimport Changes
-from node.engine.rights cimport Rights
+from node.engine.permissions cimport PermissionCache
 from node.net.connections cimport Connections
 from node.net.system cimport ADDRESS_BYTES_MAX, accept_connection, has_connection, local_address_of, send_parts
 
@@ -51,7 +51,7 @@ def accept(int listener, bytes only_address, int most, accepted not None):
 cdef class Admission:
     """Who may connect, and what a new client starts with. The server keeps the public attributes up to date.
 
-    `rights` are those of the default user, if it is restricted, and `needs_login` says whether it has a password.
+    `permissions` are those of the default user, if it is restricted, and `needs_login` says whether it has a password.
     """
 
     cdef Connections _loop
@@ -61,7 +61,7 @@ cdef class Admission:
     cdef public Py_ssize_t max_clients
     cdef public int64_t max_bulk_bytes
     cdef public bint is_protected, needs_login
-    cdef public Rights rights
+    cdef public PermissionCache permissions
 
     def __init__(self, Connections loop not None, list databases not None, Changes changes not None, bytearray served not None):
         self._loop, self._databases, self._changes, self._served = loop, databases, changes, served
@@ -90,7 +90,7 @@ cdef class Admission:
     cpdef Client connect(self, int fd, socket, bytes address, bytes local_address):
         """Makes the client of a connection: see `Connections.attach`."""
         cdef Client client = Client(next(self._loop.dispatcher.clients.next_ids), self._databases, self._changes, self._served)
-        client.address, client.local_address, client.rights = address, local_address, self.rights
+        client.address, client.local_address, client.permissions = address, local_address, self.permissions
         client.parser.max_bulk_bytes = self.max_bulk_bytes
         client.authenticated = client.parser.is_trusted = not self.needs_login
         try:

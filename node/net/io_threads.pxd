@@ -17,7 +17,7 @@ cdef enum:
     STUCK = 2  # the client is not reading its output
 
 
-cdef struct Note:
+cdef struct Message:
     int fd
     uint32_t generation
     int kind
@@ -27,7 +27,7 @@ cdef struct Note:
 cdef struct Batch:
     Batch* next
     size_t used, capacity
-    char* notes  # each note is followed by its bytes
+    char* messages  # each message is followed by its bytes
 
 
 cdef struct Socket:  # as its thread sees it
@@ -66,7 +66,7 @@ cdef struct Thread:
     Socket* sockets  # by descriptor
     Batch* orders  # the newest first
     Batch* filling  # orders not dispatched yet; owned by the main thread
-    Batch* received  # notes not handed in yet
+    Batch* received  # messages not handed in yet
     Batch* spare
     Office* office
     int64_t clients, reads, writes  # the main thread's counts
@@ -89,7 +89,7 @@ cdef class IoThreads:
     cdef Batch* _spare
     cdef Batch* _pinned
 
-    cdef Note* next_note(self, bint is_within) noexcept
+    cdef Message* next_message(self, bint is_within) noexcept
     cdef void follow(self, int load) noexcept
     cdef bint may_sleep(self) noexcept
     cdef bint holds(self, int fd) noexcept

@@ -10,11 +10,11 @@ input piles up when the main thread is slow. All output of the socket goes throu
 `leave` takes back a connection in any unusual state (blocked, subscribed, tracking keys, not reading its
 output, …), and the event loop then serves it as if there were no threads.
 
-**Communication** is by batches of notes. The sender pushes a filled batch onto the receiver's stack, and the
+**Communication** is by batches of messages. The sender pushes a filled batch onto the receiver's stack, and the
 receiver takes the whole stack: two atomic operations, no locks. An eventfd wakes the receiver, but only if it
-is sleeping in epoll. The receiver keeps a batch it has read and reuses it for its own notes.
+is sleeping in epoll. The receiver keeps a batch it has read and reuses it for its own messages.
 
-**Descriptors are reused** after a close, so notes and events carry the descriptor's generation.
+**Descriptors are reused** after a close, so messages and events carry the descriptor's generation.
 
 A forked child has no I/O threads and touches none of this.
 """
@@ -37,15 +37,15 @@ from node.tls.openssl cimport CAPACITY_BYTES_MIN, receive, send_all
 
 cdef extern from *:
     """
-    #define look_at(place) __atomic_load_n(place, __ATOMIC_SEQ_CST)
-    #define set_to(place, value) __atomic_store_n(place, value, __ATOMIC_SEQ_CST)
-    #define swap(place, value) __atomic_exchange_n(place, value, __ATOMIC_SEQ_CST)
-    #define replace(place, expected, value) \\
-        __atomic_compare_exchange_n(place, expected, value, 0, __ATOMIC_SEQ_CST, __ATOMIC_SEQ_CST)
+    #define load_atomic(address) __atomic_load_n(address, __ATOMIC_SEQ_CST)
+    #define set_to(address, value) __atomic_store_n(address, value, __ATOMIC_SEQ_CST)
+    #define swap(address, value) __atomic_exchange_n(address, value, __ATOMIC_SEQ_CST)
+    #define replace(address, expected, value) \\
+        __atomic_compare_exchange_n(address, expected, value, 0, __ATOMIC_SEQ_CST, __ATOMIC_SEQ_CST)
     """
-    int look_at(int* position) noexcept nogil
-    uint32_t done_of "look_at"(uint32_t* position) noexcept nogil
-    Batch* top_of "look_at"(Batch** position) noexcept nogil
+    int load_atomic(int* position) noexcept nogil
+    uint32_t done_of "load_atomic"(uint32_t* position) noexcept nogil
+    Batch* top_of "load_atomic"(Batch** position) noexcept nogil
     void set_to(int* position, int value) noexcept nogil
     void set_done "set_to"(uint32_t* position, uint32_t value) noexcept nogil
     int swap(int* position, int value) noexcept nogil
@@ -111,7 +111,7 @@ cdef void* _map(size_t size) noexcept nogil:
 # Batches
 
 cdef Batch* _new_batch(Batch** spare, size_t size) noexcept nogil:
-    """An empty batch with capacity for a note of this size; NULL when out of memory."""
+    """An empty batch with capacity for a message of this size; NULL when out of memory."""
     cdef Batch* batch = spare[0]
     cdef size_t capacity = BATCH_BYTES if size <= BATCH_BYTES else size
     if batch != NULL and size <= BATCH_BYTES:
@@ -121,7 +121,7 @@ cdef Batch* _new_batch(Batch** spare, size_t size) noexcept nogil:
         if batch == NULL:
             return NULL
         batch.capacity = capacity
-        batch.notes = <char*> (batch + 1)
+        batch.messages = <char*> (batch + 1)
     batch.next = NULL
     batch.used = 0
     return batch
@@ -166,15 +166,15 @@ cdef Batch* _oldest_first(Batch* batch) noexcept nogil:
     return before
 
 
-cdef inline size_t _note_bytes(size_t size) noexcept nogil:
-    return sizeof(Note) + (size + 7 & ~<size_t> 7)
+cdef inline size_t _message_bytes(size_t size) noexcept nogil:
+    return sizeof(Message) + (size + 7 & ~<size_t> 7)
 
 
-cdef inline Note* _add(Batch* batch, int fd, uint32_t generation, int kind, size_t size) noexcept nogil:
-    cdef Note* note = <Note*> (batch.notes + batch.used)
-    note.fd, note.generation, note.kind, note.size = fd, generation, kind, <uint32_t> size
-    batch.used += _note_bytes(size)
-    return note
+cdef inline Message* _add(Batch* batch, int fd, uint32_t generation, int kind, size_t size) noexcept nogil:
+    cdef Message* message = <Message*> (batch.messages + batch.used)
+    message.fd, message.generation, message.kind, message.size = fd, generation, kind, <uint32_t> size
+    batch.used += _message_bytes(size)
+    return message
 
 
 # A thread
@@ -192,10 +192,10 @@ cdef void* _run(void* given) noexcept nogil:
         orders = _oldest_first(take_all(&thread.orders, NULL))
         timeout_ms = 0
         if orders == NULL:
-            if look_at(&thread.ends):
+            if load_atomic(&thread.ends):
                 break
             set_to(&thread.sleeps, 1)
-            if top_of(&thread.orders) == NULL and not look_at(&thread.ends):
+            if top_of(&thread.orders) == NULL and not load_atomic(&thread.ends):
                 timeout_ms = -1
         while orders != NULL:
             following = orders.next
@@ -224,27 +224,27 @@ cdef void* _run(void* given) noexcept nogil:
 
 cdef void _carry_out(Thread* thread, Batch* orders) noexcept nogil:
     cdef size_t position = 0
-    cdef Note* note
+    cdef Message* message
     cdef Socket* socket
     cdef epoll_event event
     while position < orders.used:
-        note = <Note*> (orders.notes + position)
-        position += _note_bytes(note.size)
-        socket = &thread.sockets[note.fd]
-        if note.kind & JOIN:
-            socket.generation = note.generation
+        message = <Message*> (orders.messages + position)
+        position += _message_bytes(message.size)
+        socket = &thread.sockets[message.fd]
+        if message.kind & JOIN:
+            socket.generation = message.generation
             socket.is_ready = socket.is_ending = socket.is_stuck = socket.may_receive = False
             event.events = EPOLLIN | EPOLLET | EPOLLRDHUP
-            event.data.u64 = <uint64_t> note.generation << 32 | <uint32_t> note.fd
-            if epoll_ctl(thread.epoll, EPOLL_CTL_ADD, note.fd, &event) < 0:
-                _tell(thread, note.fd, socket, -errno)
-        if note.kind & SEND:
-            _send(thread, note.fd, socket, <char*> (note + 1), note.size)
-        if note.kind & NEXT and not socket.is_stuck:
+            event.data.u64 = <uint64_t> message.generation << 32 | <uint32_t> message.fd
+            if epoll_ctl(thread.epoll, EPOLL_CTL_ADD, message.fd, &event) < 0:
+                _report(thread, message.fd, socket, -errno)
+        if message.kind & SEND:
+            _send(thread, message.fd, socket, <char*> (message + 1), message.size)
+        if message.kind & NEXT and not socket.is_stuck:
             socket.may_receive = True
             if socket.is_ready:
-                _receive(thread, note.fd, socket)
-        if note.kind & LEAVE:
+                _receive(thread, message.fd, socket)
+        if message.kind & LEAVE:
             socket.may_receive = False
         set_done(&socket.done, socket.done + 1)
 
@@ -255,20 +255,20 @@ cdef void _receive(Thread* thread, int fd, Socket* socket) noexcept nogil:
     cdef size_t capacity
     cdef ssize_t got
     cdef bint is_drained
-    if batch != NULL and batch.capacity - batch.used < sizeof(Note) + RECEIVE_BYTES_MIN:
+    if batch != NULL and batch.capacity - batch.used < sizeof(Message) + RECEIVE_BYTES_MIN:
         _hand_in(thread)
         batch = NULL
     if batch == NULL:
         batch = thread.received = _new_batch(&thread.spare, BATCH_BYTES)
         if batch == NULL:
             return  # tried again at the next event
-    capacity = min(batch.capacity - batch.used - sizeof(Note), <size_t> RECEIVE_BYTES)
+    capacity = min(batch.capacity - batch.used - sizeof(Message), <size_t> RECEIVE_BYTES)
     if socket.ssl != NULL:
-        got = receive(socket.ssl, fd, batch.notes + batch.used + sizeof(Note), capacity, &is_drained)
+        got = receive(socket.ssl, fd, batch.messages + batch.used + sizeof(Message), capacity, &is_drained)
     else:
-        got = recv(fd, batch.notes + batch.used + sizeof(Note), capacity, MSG_DONTWAIT)
+        got = recv(fd, batch.messages + batch.used + sizeof(Message), capacity, MSG_DONTWAIT)
         if got < 0 and errno == EINTR:
-            got = recv(fd, batch.notes + batch.used + sizeof(Note), capacity, MSG_DONTWAIT)
+            got = recv(fd, batch.messages + batch.used + sizeof(Message), capacity, MSG_DONTWAIT)
         is_drained = got < <ssize_t> capacity
     if got < 0 and (errno == EAGAIN or errno == EINTR):
         socket.is_ready = socket.is_ending
@@ -292,24 +292,24 @@ cdef void _send(Thread* thread, int fd, Socket* socket, const char* data, size_t
         if sent == <ssize_t> size:
             return
         if sent < 0 and errno != EAGAIN and errno != EINTR:
-            _tell(thread, fd, socket, -errno)
+            _report(thread, fd, socket, -errno)
             return
         sent = max(sent, 0)
-        _tell(thread, fd, socket, STUCK)
+        _report(thread, fd, socket, STUCK)
     rest = <char*> realloc(socket.rest, socket.rest_bytes + size - sent)
     if rest == NULL:
-        _tell(thread, fd, socket, -errno)
+        _report(thread, fd, socket, -errno)
         return
     memcpy(rest + socket.rest_bytes, data + sent, size - sent)
     socket.rest = rest
     socket.rest_bytes += size - sent
 
 
-cdef void _tell(Thread* thread, int fd, Socket* socket, int kind) noexcept nogil:
+cdef void _report(Thread* thread, int fd, Socket* socket, int kind) noexcept nogil:
     """Reports a socket that the main thread must handle from now on."""
     socket.is_stuck = True
     socket.may_receive = False
-    if thread.received != NULL and thread.received.capacity - thread.received.used < sizeof(Note):
+    if thread.received != NULL and thread.received.capacity - thread.received.used < sizeof(Message):
         _hand_in(thread)
     if thread.received == NULL:
         thread.received = _new_batch(&thread.spare, BATCH_BYTES)
@@ -421,10 +421,10 @@ cdef class IoThreads:
     def hung_up(self) -> None:
         raise AssertionError("an alarm never hangs up")
 
-    cdef Note* next_note(self, bint is_within) noexcept:
-        """The next note from the threads, or NULL. `is_within`: the previous note is still being served."""
+    cdef Message* next_message(self, bint is_within) noexcept:
+        """The next message from the threads, or NULL. `is_within`: the previous message is still being served."""
         cdef Batch* batch
-        cdef Note* note
+        cdef Message* message
         cdef Line* line
         while self._pinned != NULL and not is_within:
             batch = self._pinned
@@ -446,14 +446,14 @@ cdef class IoThreads:
                 else:
                     _keep(&self._spare, batch)
                 continue
-            note = <Note*> (batch.notes + self._position)
-            self._position += _note_bytes(note.size)
-            line = &self._lines[note.fd]
-            if line.is_threaded and line.generation == note.generation:
+            message = <Message*> (batch.messages + self._position)
+            self._position += _message_bytes(message.size)
+            line = &self._lines[message.fd]
+            if line.is_threaded and line.generation == message.generation:
                 line.is_handed_in = True
-                self.reads += note.kind == RECEIVED
-                self._threads[line.thread].reads += note.kind == RECEIVED
-                return note
+                self.reads += message.kind == RECEIVED
+                self._threads[line.thread].reads += message.kind == RECEIVED
+                return message
 
     cdef void follow(self, int load) noexcept:
         """Activates or deactivates the threads according to `load`, the ready sockets per turn."""
@@ -500,16 +500,16 @@ cdef class IoThreads:
     cdef int _ask(self, int fd, int kind, const char* data, size_t size) except -1:
         cdef Line* line = &self._lines[fd]
         cdef Thread* thread = &self._threads[line.thread]
-        cdef Note* note
-        if thread.filling != NULL and thread.filling.capacity - thread.filling.used < _note_bytes(size):
+        cdef Message* message
+        if thread.filling != NULL and thread.filling.capacity - thread.filling.used < _message_bytes(size):
             _give(thread)
         if thread.filling == NULL:
-            thread.filling = _new_batch(&self._spare, _note_bytes(size))
+            thread.filling = _new_batch(&self._spare, _message_bytes(size))
             if thread.filling == NULL:
                 raise MemoryError
-        note = _add(thread.filling, fd, line.generation, kind, size)
+        message = _add(thread.filling, fd, line.generation, kind, size)
         if size:
-            memcpy(note + 1, data, size)
+            memcpy(message + 1, data, size)
             self.writes += 1
             thread.writes += 1
         line.asked += 1

@@ -165,7 +165,7 @@ class Listener:
         self._release_reserve()
 
     def readable(self) -> bool:
-        """Accepts new connections. They leave nothing to settle."""
+        """Accepts new connections. This needs no `end_turn`."""
         try:
             accept(self.socket.fileno(), self._address, self._accepts_per_turn(), self._accepted)
         except OSError as failed:

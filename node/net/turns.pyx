@@ -20,7 +20,7 @@ from node.base.clock cimport Clock, now_ns, time_of_day, timespec
 from node.client.client cimport READABLE, WRITABLE
 from node.dispatch.dispatcher cimport Dispatcher
 from node.engine.core.memory cimport is_exhausted
-from node.net.io_threads cimport ENDED, LOAD_BITS, RECEIVED, STUCK, IoThreads, Note
+from node.net.io_threads cimport ENDED, LOAD_BITS, RECEIVED, STUCK, IoThreads, Message
 from node.net.system cimport EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP, epoll_wait, poll_for
 
 cdef enum:
@@ -195,22 +195,22 @@ cdef class Turns(Connections):
 
     cdef int _serve_handed_in(self) except -1:
         """Serves the input that I/O threads have received; returns the number of clients."""
-        cdef Note* note
+        cdef Message* message
         cdef Client client
         cdef int count = 0
-        while (note := self.io_threads.next_note(self.is_pumping)) != NULL:
+        while (message := self.io_threads.next_message(self.is_pumping)) != NULL:
             count += 1
-            client = self.sources[note.fd]
+            client = self.sources[message.fd]
             try:
-                if note.kind == RECEIVED:
-                    self.received(client, <char*> (note + 1), note.size)
+                if message.kind == RECEIVED:
+                    self.received(client, <char*> (message + 1), message.size)
                     self._from_threads.append(client)
-                elif note.kind == STUCK:
+                elif message.kind == STUCK:
                     self.watch(client, client.events | WRITABLE)
-                elif note.kind == ENDED:
+                elif message.kind == ENDED:
                     self.disconnect(client, "the client closed the connection")
                 else:
-                    self.disconnect(client, strerror(-note.kind).decode())
+                    self.disconnect(client, strerror(-message.kind).decode())
             except Exception as failed:  # a bug costs only this client
                 self.dispatcher.containment.source_failed(failed, client)
             if now_ns() > self._slice_end_ns and not self.is_pumping:
@@ -229,13 +229,13 @@ cdef class Turns(Connections):
                     self._serve(events[number].data.fd, events[number].events)
             if self.io_threads is not None:
                 self._serve_handed_in()
-            self.settle()
+            self.end_turn()
         finally:
             self.is_pumping = False
 
     # The end of a turn
 
-    def settle(self):
+    def end_turn(self):
         """Ends a turn. A task outside the loop must call it after producing replies or unblocking clients."""
         self.dispatcher.has_run_python = True
         self._end_turn()

@@ -6,7 +6,7 @@ then commands are not slowed. `node.dispatch.effects` does the recording.
 Under an LRM policy (least recently modified) only changes count as use, and OBJECT IDLETIME is the time since
 the last one.
 
-`node.engine.keyspace.use_clock` defines the format of a usage note, which is stored in the key's record.
+`node.engine.keyspace.use_clock` defines the format of the LRU/LFU data, which is stored in the key's record.
 
 Source: https://redis.io/docs/reference/eviction/.
 """
@@ -42,7 +42,7 @@ class Accesses:
 
     @property
     def now_ms(self) -> int:
-        """The timestamp for notes made now."""
+        """The timestamp for accesses now."""
         return self._clock.now_ms
 
     def _follow_pace(self) -> None:
@@ -59,16 +59,18 @@ class Accesses:
     def restore(self, database: Database, name: bytes, idle_s: int | None, frequency: int | None) -> None:
         """Sets a new key's usage from RESTORE or a snapshot; a measure that is not recorded is ignored."""
         if self.uses.observed != NOTHING:
-            told = -1 if idle_s is None else idle_s, -1 if frequency is None else frequency
-            database.set_note(name, key_slot(name), self.uses.made(self.now_ms, *told))
+            usage = -1 if idle_s is None else idle_s, -1 if frequency is None else frequency
+            database.set_lru(name, key_slot(name), self.uses.made(self.now_ms, *usage))
 
     # Snapshots
 
     def usage(self) -> Callable[[int], tuple[int | None, int | None]] | None:
-        """Converts a note to (idle seconds, LFU counter) for snapshots; None if the policy needs neither."""
+        """Converts LRU/LFU data to (idle seconds, LFU counter) for snapshots; None if the policy needs
+        neither.
+        """
         uses, now_ms, policy = self.uses, self.now_ms, self._config[MAXMEMORY_POLICY]
         if policy.endswith("lfu"):
-            return lambda note: (None, uses.frequency(note, now_ms))
+            return lambda lru: (None, uses.frequency(lru, now_ms))
         if policy.endswith(("lru", "lrm")):
-            return lambda note: (uses.idle_ms(note, now_ms) // 1000, None)
+            return lambda lru: (uses.idle_ms(lru, now_ms) // 1000, None)
         return None

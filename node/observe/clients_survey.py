@@ -58,26 +58,26 @@ class ClientsSurvey:
     def __init__(self, clients: Mapping[int, Client], clock: Clock) -> None:
         self._clients = clients
         self._clock = clock
-        self._looked: tuple[int, int] | None = None  # the client count and time of the last survey
+        self._measured: tuple[int, int] | None = None  # the client count and time of the last survey
         self._left: list[Client] = []  # not yet surveyed in the current pass
         self._began_ms = 0  # of the last pass
         self._size = 0  # clients per step
         self._gathered = Buffers()
-        self.told = Buffers()
+        self.totals = Buffers()
 
     def __len__(self) -> int:
         return len(self._clients)
 
-    def look(self) -> Buffers:
+    def measure(self) -> Buffers:
         """The current totals, or totals from within the last second."""
         if len(self._clients) > ASKED_AT_ONCE:
-            return self.told
+            return self.totals
         count, now_ms = len(self._clients), self._clock.steady_ms
-        if self._looked is None or count != self._looked[0] or now_ms - self._looked[1] >= _KEPT_MS:
-            self._looked = count, now_ms
-            self.told = Buffers()
-            self.told.add(self._clients.values(), now_ms)
-        return self.told
+        if self._measured is None or count != self._measured[0] or now_ms - self._measured[1] >= _KEPT_MS:
+            self._measured = count, now_ms
+            self.totals = Buffers()
+            self.totals.add(self._clients.values(), now_ms)
+        return self.totals
 
     def step(self) -> None:
         """Called by the cron in each round."""
@@ -94,7 +94,7 @@ class ClientsSurvey:
         self._gathered.add(self._left[-self._size :], self._clock.steady_ms)
         del self._left[-self._size :]
         if not self._left:
-            self.told = self._gathered
+            self.totals = self._gathered
 
     def due_in_s(self) -> float:
         """Seconds until the next step is due."""

@@ -53,12 +53,12 @@ class CallLog:
         config = self._config
         if command.flags & Flag.SKIP_SLOWLOG:
             return
-        words = shortened(
+        args = shortened(
             redacted(command, argv),
             config[directives.SLOWLOG_ENTRY_MAX_ARGC],
             config[directives.SLOWLOG_ENTRY_MAX_STRING_LEN],
         )
-        entry = LoggedCall(self.next_id, int(time.time()), cost, words, client.address, client.name)
+        entry = LoggedCall(self.next_id, int(time.time()), cost, args, client.address, client.name)
         self._calls.appendleft(entry)
         self.next_id += 1
         while len(self._calls) > config[self._max_len]:
@@ -106,7 +106,7 @@ class CommandLog:
     def hear_large(
         self, client: Client, command: Command, argv: list[bytes], request_bytes: int, reply_bytes: int
     ) -> None:
-        """Called for a call with a large request, reply or both: see node.observe.closer_look."""
+        """Called for a call with a large request, reply or both: see node.observe.call_costs."""
         limit_bytes = self._config[directives.COMMANDLOG_REQUEST_LARGER_THAN]
         if 0 <= limit_bytes <= request_bytes:
             self.large_requests.add(client, command, argv, request_bytes)
@@ -123,15 +123,15 @@ class CommandLog:
         }
 
 
-def shortened(argv: list[bytes], words_max: int, word_bytes_max: int) -> list[bytes]:
-    """At most `words_max` arguments; if some are cut, the last one says how many."""
-    if len(argv) <= words_max:
-        return [_short(word, word_bytes_max) for word in argv]
-    kept = [_short(word, word_bytes_max) for word in argv[: words_max - 1]]
-    return [*kept, b"... (%d more arguments)" % (len(argv) - words_max + 1)]
+def shortened(argv: list[bytes], args_max: int, arg_bytes_max: int) -> list[bytes]:
+    """At most `args_max` arguments; if some are cut, the last one says how many."""
+    if len(argv) <= args_max:
+        return [_short(arg, arg_bytes_max) for arg in argv]
+    kept = [_short(arg, arg_bytes_max) for arg in argv[: args_max - 1]]
+    return [*kept, b"... (%d more arguments)" % (len(argv) - args_max + 1)]
 
 
-def _short(word: bytes, bytes_max: int) -> bytes:
-    if len(word) <= bytes_max:
-        return word
-    return word[:bytes_max] + b"... (%d more bytes)" % (len(word) - bytes_max)
+def _short(arg: bytes, bytes_max: int) -> bytes:
+    if len(arg) <= bytes_max:
+        return arg
+    return arg[:bytes_max] + b"... (%d more bytes)" % (len(arg) - bytes_max)

@@ -75,7 +75,7 @@ class Timing:
 
 def command_lines(table: Table) -> Fields:
     """INFO commandstats."""
-    return [(f"cmdstat_{command.title.decode()}", command.counts.told()) for command in table.called()]
+    return [(f"cmdstat_{command.title.decode()}", command.counts.info_text()) for command in table.called()]
 
 
 def percentile_lines(config: Config, table: Table) -> Fields:

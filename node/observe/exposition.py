@@ -13,27 +13,27 @@ from collections.abc import Iterable
 _ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
 
 
-def gauge(name: str, told: str, value: object) -> str:
-    """`told` is the metric's help text, one sentence."""
-    return f"# HELP {name} {told}\n# TYPE {name} gauge\n{name} {value}\n"
+def gauge(name: str, help_text: str, value: object) -> str:
+    """`help_text` is the metric's help text, one sentence."""
+    return f"# HELP {name} {help_text}\n# TYPE {name} gauge\n{name} {value}\n"
 
 
-def counter(name: str, told: str, value: object) -> str:
-    return f"# HELP {name}_total {told}\n# TYPE {name}_total counter\n{name}_total {value}\n"
+def counter(name: str, help_text: str, value: object) -> str:
+    return f"# HELP {name}_total {help_text}\n# TYPE {name}_total counter\n{name}_total {value}\n"
 
 
-def gauges(name: str, told: str, samples: Iterable[tuple[str, object]]) -> str:
+def gauges(name: str, help_text: str, samples: Iterable[tuple[str, object]]) -> str:
     """One sample for each set of `labels`."""
-    return _family(name, "gauge", told, samples)
+    return _family(name, "gauge", help_text, samples)
 
 
-def counters(name: str, told: str, samples: Iterable[tuple[str, object]]) -> str:
-    return _family(f"{name}_total", "counter", told, samples)
+def counters(name: str, help_text: str, samples: Iterable[tuple[str, object]]) -> str:
+    return _family(f"{name}_total", "counter", help_text, samples)
 
 
-def _family(name: str, kind: str, told: str, samples: Iterable[tuple[str, object]]) -> str:
+def _family(name: str, kind: str, help_text: str, samples: Iterable[tuple[str, object]]) -> str:
     lines = "".join([f"{name}{{{labels}}} {value}\n" for labels, value in samples])
-    return f"# HELP {name} {told}\n# TYPE {name} {kind}\n{lines}"
+    return f"# HELP {name} {help_text}\n# TYPE {name} {kind}\n{lines}"
 
 
 def labels(**words: object) -> str:

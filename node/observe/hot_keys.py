@@ -1,6 +1,6 @@
 """HOTKEYS: finds the keys that cost the node most time and network traffic while tracking is on.
 
-`node.observe.closer_look` reports each call's cost to `node.observe.key_costs`, which accumulates it.
+`node.observe.call_costs` reports each call's cost to `node.observe.key_costs`, which accumulates it.
 Nothing is reported while tracking is off. The results are kept until they are reset or tracking starts again.
 
 Source: https://redis.io/commands/hotkeys-start/, https://redis.io/commands/hotkeys-get/
@@ -15,7 +15,7 @@ from typing import NamedTuple
 from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.clock import Clock
 from node.base.timers import Timer, Timers
-from node.observe.closer_look import CloserLook
+from node.observe.call_costs import CallCosts
 from node.observe.info import Fields
 from node.observe.key_costs import KeyCosts
 
@@ -66,10 +66,10 @@ def _cpu_ms() -> tuple[int, int]:
 class HotKeys:
     """One per node. `last` is the current or most recent tracking client; None if there is none."""
 
-    def __init__(self, clock: Clock, timers: Timers, look: CloserLook) -> None:
+    def __init__(self, clock: Clock, timers: Timers, call_costs: CallCosts) -> None:
         self._clock = clock
         self._timers = timers
-        self._look = look
+        self._call_costs = call_costs
         self._end: Timer | None = None
         self.last: Tracked | None = None
 
@@ -81,7 +81,7 @@ class HotKeys:
         """Tracking must be off."""
         now_ms = self._clock.steady_ms
         self.last = Tracked(wanted, now_ms, self._clock.now_ms)
-        self._look.track(self.last.costs)
+        self._call_costs.track(self.last.costs)
         if wanted.duration_ms is not None:
             self._end = self._timers.at(now_ms + wanted.duration_ms, self.stop)
 
@@ -89,7 +89,7 @@ class HotKeys:
         """Tracking must be on."""
         assert self.last is not None
         self.last.end(self._clock.steady_ms)
-        self._look.track(None)
+        self._call_costs.track(None)
         if self._end is not None:
             self._end.cancel()
             self._end = None

@@ -74,7 +74,7 @@ class Info:
 
     def __init__(self) -> None:
         self._providers: dict[str, list[Provider]] = {}
-        self._told: frozenset[str] | None = None
+        self._only: frozenset[str] | None = None
         self.choices: dict[tuple[bytes, ...], list[_Section]] = {}  # cache: recent arguments → sections
 
     def add(
@@ -85,9 +85,9 @@ class Info:
         self._providers.setdefault(section, []).append(provider)
         self.choices.clear()
 
-    def tell_only(self, *sections: str) -> None:
+    def restrict_to(self, *sections: str) -> None:
         """Shows only these sections; the others do not apply to this kind of process."""
-        self._told = frozenset(sections)
+        self._only = frozenset(sections)
         self.choices.clear()
 
     def fields(self, section: str) -> Fields:
@@ -114,8 +114,8 @@ class Info:
     def _chosen(self, wanted: set[bytes]) -> list[_Section]:
         others = [section for section in self._providers if section not in _ORDER]
         known = [section for section in (*_ORDER, *others) if section in self._providers]
-        if self._told is not None:
-            known = [section for section in known if section in self._told]
+        if self._only is not None:
+            known = [section for section in known if section in self._only]
         return [(_title(each), self._providers[each]) for each in known if _is_wanted(each, wanted)]
 
 

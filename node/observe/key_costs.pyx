@@ -52,7 +52,7 @@ cdef class Heaviest:
         self._floor = totals[KEYS_MAX - KEPT]
         self._weights = {key: weight for key, weight in self._weights.items() if weight.total > self._floor}
 
-    def note(self, bytes key not None, int64_t weight):
+    def record(self, bytes key not None, int64_t weight):
         self.add(key, weight)
 
     def first(self, count: int):
@@ -86,7 +86,7 @@ cdef class KeyCosts:
                 self._add_key(PyBytes_FromStringAndSize(argv[arg], sizes[arg]), elapsed_ns // count, size // count)
         return 0
 
-    def note(self, keys, int64_t elapsed_ns, int64_t size):
+    def record(self, keys, int64_t elapsed_ns, int64_t size):
         """Like `add`, for a call that Python ran."""
         cdef bytes first = keys[0] if keys else None
         if first is not None and self._is_sampled(first, len(first), elapsed_ns, size):

@@ -9,7 +9,7 @@ therefore what has been allocated and not freed, from three sources:
   The library's own statistics walk every free chunk, which takes milliseconds in a fragmented heap.
 - Python's objects of up to 512 bytes: its allocator reports totals only to a C stream, so we give it one in
   memory. It visits each of its pools (16 KB), which takes about a tenth of a millisecond and does not grow
-  with the keys. Frequent callers limit their share of the time (`MemoryWatch.look`).
+  with the keys. Frequent callers limit their share of the time (`MemoryWatch.measure`).
 
 Not counted are the program (the interpreter, libraries and the node's own tables: about 27 MB), OpenSSL's
 buffers, and Lua's heap, most of which is garbage. Counting them would make a small `maxmemory` refuse every
@@ -34,8 +34,8 @@ _TRIM_THRESHOLD, _MMAP_THRESHOLD = -1, -3  # of mallopt(3)
 _OWN_PAGES_FROM_BYTES = 8 << 20  # a larger value gets a mapping of its own
 _KEPT_BYTES = 16 << 20
 _IN_BLOCKS = re.compile(rb"# bytes in allocated blocks += +([0-9,]+)")
-_GLANCE_S = 0.1
-_LOOK_KEPT_S = 2.0  # the cron looks every second
+_ESTIMATE_KEPT_S = 0.1
+_MEASUREMENT_KEPT_S = 2.0  # the cron measures every second
 
 
 class Usage(NamedTuple):
@@ -154,10 +154,10 @@ class MemoryWatch:
         count_python_heap()
         self._scripts_bytes = scripts_bytes
         self._changes = changes
-        self._glanced = (0, -1.0)  # the number of changes at the last glance, and its time
+        self._estimated = (0, -1.0)  # the number of changes at the last estimate, and its time
         self._program = Usage(0, 0)  # the process without data
-        self.cost_s = 0.0  # of the last look; CPU time, so a busy machine does not inflate it
-        self._looked_s = 0.0
+        self.cost_s = 0.0  # of the last measurement; CPU time, so a busy machine does not inflate it
+        self._measured_s = 0.0
         self._last = Usage(0, 0)
         self._objects_bytes = 0
         self._pages = (0, 0)
@@ -175,35 +175,35 @@ class MemoryWatch:
         return self._program.private_bytes + self._scripts_bytes()
 
     def used_bytes(self) -> int:
-        """Without measuring: Python's small objects are those of the last look."""
+        """Without measuring: Python's small objects are those of the last measurement."""
         return self._objects_bytes + memory.counted_bytes() - self._program.used_bytes
 
     def sample(self) -> None:
-        """Called by the cron, to catch a peak between two looks."""
-        self.look(self.SAMPLE_SHARE)
+        """Called by the cron, to catch a peak between two measurements."""
+        self.measure(self.SAMPLE_SHARE)
 
-    def look(self, share: float = 1.0) -> Usage:
+    def measure(self, share: float = 1.0) -> Usage:
         """The usage now, or the previous answer if measuring would take more than `share` of the time."""
-        if share < 1 and time.monotonic() - self._looked_s < self.cost_s / share:
+        if share < 1 and time.monotonic() - self._measured_s < self.cost_s / share:
             return self._last
-        return self._note(self._measure())
+        return self._record(self._measure())
 
-    def glance(self) -> Usage:
+    def estimate(self) -> Usage:
         """The usage, for display. Page counts may be a tenth of a second old, and so may the rest while no
-        key has changed. Python's small objects, which are not data, are those of the last look.
+        key has changed. Python's small objects, which are not data, are those of the last measurement.
         """
         now_s, changes = time.monotonic(), self._changes()
-        before, since_s = self._glanced
-        if now_s - self._looked_s > _LOOK_KEPT_S:
+        before, since_s = self._estimated
+        if now_s - self._measured_s > _MEASUREMENT_KEPT_S:
             self._measure()
-        if now_s - since_s > _GLANCE_S:
+        if now_s - since_s > _ESTIMATE_KEPT_S:
             self._pages, since_s = _pages(), now_s
         elif changes == before:
             return self._last
-        self._glanced = changes, since_s
-        return self._note(_usage(self._objects_bytes, self._pages))
+        self._estimated = changes, since_s
+        return self._record(_usage(self._objects_bytes, self._pages))
 
-    def _note(self, process: Usage) -> Usage:
+    def _record(self, process: Usage) -> Usage:
         self._last = now = process._replace(used_bytes=max(0, process.used_bytes - self._program.used_bytes))
         if now.used_bytes > self.peak_bytes:
             self.peak_bytes, self.peak_s = now.used_bytes, int(time.time())
@@ -213,7 +213,7 @@ class MemoryWatch:
         begin_s = time.thread_time()
         process = usage()
         self.cost_s = time.thread_time() - begin_s
-        self._looked_s = time.monotonic()
+        self._measured_s = time.monotonic()
         self._objects_bytes = process.used_bytes - memory.counted_bytes()
         return process
 

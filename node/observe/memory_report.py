@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 from node.keyspace.database import Database
-from node.keyspace.sizes import deadlines_bytes, table_bytes
+from node.keyspace.sizes import expiries_bytes, table_bytes
 from node.observe.clients_survey import ClientsSurvey
 from node.observe.memory import MemoryWatch
 
@@ -25,7 +25,7 @@ _REPLICA_BYTES = 10 << 20
 class DatabaseTables(NamedTuple):
     database: int
     keys_bytes: int
-    deadlines_bytes: int
+    expiries_bytes: int
 
 
 class Figures(NamedTuple):
@@ -45,7 +45,7 @@ class Figures(NamedTuple):
 
     @property
     def overhead(self) -> int:
-        tables = sum(each.keys_bytes + each.deadlines_bytes for each in self.tables)
+        tables = sum(each.keys_bytes + each.expiries_bytes for each in self.tables)
         return self.backlog + self.replicas + self.clients + self.aof + tables
 
     @property
@@ -71,8 +71,8 @@ class MemoryReport:
         self._aof_bytes = aof_bytes
 
     def figures(self) -> Figures:
-        usage = self._watch.glance()
-        buffers = self._clients.look()
+        usage = self._watch.estimate()
+        buffers = self._clients.measure()
         return Figures(
             peak=self._watch.peak_bytes,
             used=usage.used_bytes,
@@ -85,7 +85,7 @@ class MemoryReport:
             aof=self._aof_bytes(),
             keys=sum(database.count for database in self._databases),
             tables=[
-                DatabaseTables(database.index, table_bytes(database), deadlines_bytes(database))
+                DatabaseTables(database.index, table_bytes(database), expiries_bytes(database))
                 for database in self._databases
                 if database.count
             ],
@@ -96,7 +96,7 @@ class MemoryReport:
         figures = self.figures()
         if figures.used < _WORTH_LOOKING_BYTES:
             return "There is too little data (less than 5 MB) to assess memory use."
-        replicas = self._clients.told.replicas
+        replicas = self._clients.totals.replicas
         clients = len(self._clients) - replicas
         return "\n".join(_findings(figures, clients, replicas)) or "No problem with memory was found."
 

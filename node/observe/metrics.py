@@ -136,10 +136,10 @@ class NodeMetrics:
             yield "".join([write(PREFIX + m, f"INFO's {n}.", _number(fields[n])) for n, m in known])
         about = labels(**{name: fields[name] for name in _INSTANCE})
         yield gauges(PREFIX + "instance_info", "About the node.", [(about, 1)])
-        if told := self._cluster():
+        if reported := self._cluster():
             for name in _CLUSTER:
                 field = f"cluster_{name}"
-                yield gauge(PREFIX + field, f"CLUSTER INFO's {field}.", _number(told[field]))
+                yield gauge(PREFIX + field, f"CLUSTER INFO's {field}.", _number(reported[field]))
         yield from self._commands()
         yield from self._databases()
         yield from _replication(fields)
@@ -165,14 +165,14 @@ class NodeMetrics:
         yield counters(PREFIX + "errors", "INFO errorstats.", errors)
 
     def _databases(self) -> Iterator[str]:
-        rows = [(labels(db=db), told) for db, told in self._info.fields("keyspace")]
+        rows = [(labels(db=db), fields) for db, fields in self._info.fields("keyspace")]
         yield ""
         for metric, part, scale in (
             ("db_keys", "keys", 1),
             ("db_keys_expiring", "expires", 1),
             ("db_avg_ttl_seconds", "avg_ttl", 1000),
         ):
-            values = [(db, float(_part(told, part)) / scale) for db, told in rows]
+            values = [(db, float(_part(fields, part)) / scale) for db, fields in rows]
             yield gauges(PREFIX + metric, "INFO keyspace.", values)
 
     def _slow(self) -> Iterator[str]:
@@ -197,13 +197,17 @@ class NodeMetrics:
 
 
 def _replication(fields: Mapping[str, object]) -> Iterator[str]:
-    replicas = [str(told) for name, told in fields.items() if name.startswith("slave") and name[5:].isdigit()]
+    replicas = [
+        str(reported) for name, reported in fields.items() if name.startswith("slave") and name[5:].isdigit()
+    ]
     named = [
-        (labels(**{f"slave_{part}": _part(told, part) for part in ("ip", "port", "state")}), told)
-        for told in replicas
+        (labels(**{f"slave_{part}": _part(reported, part) for part in ("ip", "port", "state")}), reported)
+        for reported in replicas
     ]
     for metric, part in (("connected_slave_lag_seconds", "lag"), ("connected_slave_offset_bytes", "offset")):
-        yield gauges(PREFIX + metric, "INFO replication.", [(who, _part(told, part)) for who, told in named])
+        yield gauges(
+            PREFIX + metric, "INFO replication.", [(who, _part(reported, part)) for who, reported in named]
+        )
     if "master_host" not in fields:
         return
     primary = labels(master_host=fields["master_host"], master_port=fields["master_port"])
@@ -222,6 +226,6 @@ def _number(value: object) -> str:
     return _WORDS.get(text, text)
 
 
-def _part(told: object, name: str) -> str:
+def _part(fields: object, name: str) -> str:
     """The value of `name` in `a=1,b=2`."""
-    return dict(pair.split("=", 1) for pair in str(told).split(","))[name]
+    return dict(pair.split("=", 1) for pair in str(fields).split(","))[name]

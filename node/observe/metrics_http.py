@@ -28,11 +28,11 @@ async def serve_metrics(
     """Serves the page built by `pieces` on these listening sockets; runs until cancelled. `report` gets
     internal errors.
     """
-    places = trio.CapacityLimiter(CLIENTS_MAX)
+    limiter = trio.CapacityLimiter(CLIENTS_MAX)
 
     async def serve(stream: trio.SocketStream) -> None:
         try:
-            places.acquire_nowait()
+            limiter.acquire_nowait()
         except trio.WouldBlock:
             await stream.aclose()
             return
@@ -44,7 +44,7 @@ async def serve_metrics(
         except Exception as failed:  # noqa: BLE001  a bug costs only this request
             report(failed)
         finally:
-            places.release()
+            limiter.release()
             await trio.aclose_forcefully(stream)
 
     listeners = []

@@ -22,9 +22,9 @@ class PauseInfo:
         self._clock = clock
         self._reason = self._actions = "none"
         self._until_ms = 0
-        clients.on_pause.append(self._look)
+        clients.on_pause.append(self._recheck)
 
-    def _look(self) -> None:
+    def _recheck(self) -> None:
         pauses = self._clients.pauses()
         if not pauses:
             self._reason, self._actions, self._until_ms = "none", "none", 0

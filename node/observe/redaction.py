@@ -34,18 +34,18 @@ def _all_behind_subcommand(argv: list[bytes]) -> Iterable[int]:
 
 
 def _login_of_hello(argv: list[bytes]) -> Iterable[int]:
-    for at, word in enumerate(argv):
-        if word.upper() == b"AUTH":
+    for at, arg in enumerate(argv):
+        if arg.upper() == b"AUTH":
             yield from (at + 1, at + 2)
 
 
 def _login_of_migrate(argv: list[bytes]) -> Iterable[int]:
-    for at, word in enumerate(argv[6:], 6):
-        if word.upper() == b"KEYS":
+    for at, arg in enumerate(argv[6:], 6):
+        if arg.upper() == b"KEYS":
             return
-        if word.upper() == b"AUTH":
+        if arg.upper() == b"AUTH":
             yield at + 1
-        elif word.upper() == b"AUTH2":
+        elif arg.upper() == b"AUTH2":
             yield from (at + 1, at + 2)
 
 

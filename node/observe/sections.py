@@ -17,7 +17,7 @@ from node.client.client import Client
 from node.config import table as directives
 from node.config.config import Config
 from node.keyspace.database import Database
-from node.keyspace.disposal import Disposal
+from node.keyspace.lazyfree import LazyFree
 from node.observe import cpu_times
 from node.observe.clients_survey import Buffers, ClientsSurvey
 from node.observe.commandstats import command_lines, percentile_lines
@@ -62,7 +62,7 @@ class Observed(NamedTuple):
     stats: Stats
     memory: MemoryWatch
     databases: list[Database]
-    disposal: Disposal
+    lazyfree: LazyFree
     table: Table
     clients: ClientsSurvey
     blocked: Mapping[int, Client]
@@ -74,9 +74,9 @@ def add_sections(info: Info, observed: Observed) -> None:
     info.add("server", _server(observed.config, observed.identity))
     info.add("server", lambda: _times(observed.identity.started_s))
     info.add("server", lambda: _listening(observed.config))
-    info.add("clients", _clients(observed), first=observed.clients.look)
+    info.add("clients", _clients(observed), first=observed.clients.measure)
     info.add("memory", lambda: _memory(observed))
-    info.add("memory", _disposal(observed.disposal))
+    info.add("memory", _lazyfree(observed.lazyfree))
     totals = Totals(observed.databases)
     info.add("stats", _stats(observed.stats), first=observed.stats.sample)
     info.add("stats", _keys(totals), first=totals.add_up)
@@ -152,29 +152,29 @@ def _listeners(bind: tuple[str, ...], port: int, unix_path: str, tls_port: int) 
 def _clients(observed: Observed) -> Sources:
     clients, config, blocked = observed.clients, observed.config, observed.blocked
     return {
-        "connected_clients": lambda: len(clients) - clients.told.replicas,
+        "connected_clients": lambda: len(clients) - clients.totals.replicas,
         "maxclients": Item(config.values, directives.MAXCLIENTS),
-        "client_recent_max_input_buffer": Of(clients, "told.longest_input"),
-        "client_recent_max_output_buffer": Of(clients, "told.longest_output"),
+        "client_recent_max_input_buffer": Of(clients, "totals.longest_input"),
+        "client_recent_max_output_buffer": Of(clients, "totals.longest_output"),
         "blocked_clients": Size(blocked),
-        "clients_in_timeout_table": lambda: _with_deadline(blocked) if blocked else 0,
-        "active_clients": Of(clients, "told.active"),
+        "clients_in_timeout_table": lambda: _with_timeout(blocked) if blocked else 0,
+        "active_clients": Of(clients, "totals.active"),
     }
 
 
-def _with_deadline(blocked: Mapping[int, Client]) -> int:
+def _with_timeout(blocked: Mapping[int, Client]) -> int:
     return sum(s.blocked is not None and s.blocked.deadline_ms is not None for s in blocked.values())
 
 
 def _memory(observed: Observed) -> Fields:
     config, watch = observed.config, observed.memory
-    now = watch.glance()
+    now = watch.estimate()
     return _memory_fields(
         now,
         watch.beside_bytes,
         watch.peak_bytes,
         watch.peak_s,
-        observed.clients.look(),
+        observed.clients.measure(),
         observed.backlog_bytes(),
         config[directives.MAXMEMORY],
         config[directives.MAXMEMORY_POLICY],
@@ -229,11 +229,11 @@ def _memory_fields(
     ]
 
 
-def _disposal(disposal: Disposal) -> Sources:
+def _lazyfree(lazyfree: LazyFree) -> Sources:
     return {
         "active_defrag_running": 0,
-        "lazyfree_pending_objects": lambda: disposal.pending,
-        "lazyfreed_objects": lambda: disposal.freed,
+        "lazyfree_pending_objects": lambda: lazyfree.pending,
+        "lazyfreed_objects": lambda: lazyfree.freed,
     }
 
 

@@ -4,8 +4,8 @@
 from libc.stdint cimport int64_t
 
 from node.base.clock cimport time_of_day, timespec
-from node.engine.keyspace.field_expiry cimport Deadlines
-from node.engine.keyspace.key_expiry cimport KeyDeadlines, Sample
+from node.engine.keyspace.field_expiry cimport FieldExpiries
+from node.engine.keyspace.key_expiry cimport KeyExpiries, Sample
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.core.records cimport integer_of
 from node.engine.core.table cimport following
@@ -14,15 +14,15 @@ cdef enum:
     SAMPLES = 100
 
 
-cdef Sample _sample_of_hashes(Deadlines deadlines, int64_t now_ms) noexcept:
-    """Of the first deadlines of their fields, without the mean."""
+cdef Sample _sample_of_hashes(FieldExpiries expiries, int64_t now_ms) noexcept:
+    """Of the first expiry times of their fields, without the mean."""
     cdef size_t index = 0, position = 0
     cdef Sample found = Sample(0, 0, 0)
-    cdef char* record = following(&deadlines.at.data, &index, &position) if deadlines.at.data.count else NULL
+    cdef char* record = following(&expiries.at.data, &index, &position) if expiries.at.data.count else NULL
     while record != NULL and found.looked_at < SAMPLES:
         found.looked_at += 1
         found.over += integer_of(record) <= now_ms
-        record = following(&deadlines.at.data, &index, &position)
+        record = following(&expiries.at.data, &index, &position)
     return found
 
 
@@ -55,10 +55,10 @@ cdef class Totals:
             self.expired_keys += <int64_t> (<object> each).expired_total
             self.expired_fields += <int64_t> (<object> each).expired_fields_total
             if each.count:
-                sample = (<KeyDeadlines> each.deadlines).sample(now_ms)
+                sample = (<KeyExpiries> each.expiries).sample(now_ms)
                 looked_at += sample.looked_at
                 over += sample.over
-                sample = _sample_of_hashes(each.field_deadlines, now_ms)
+                sample = _sample_of_hashes(each.field_expiries, now_ms)
                 hashes += sample.looked_at
                 hashes_over += sample.over
         self.stale_percent = 100.0 * over / max(1, looked_at)
@@ -69,15 +69,15 @@ cdef class Totals:
         cdef int64_t now_ms = _now_ms(), left_ms
         cdef list fields = []
         cdef Keyspace each
-        cdef KeyDeadlines deadlines
-        cdef Deadlines of_fields
+        cdef KeyExpiries expiries
+        cdef FieldExpiries of_fields
         for each in self._databases:
             if each.count:
-                deadlines, of_fields = each.deadlines, each.field_deadlines
-                left_ms = deadlines.sample(now_ms).mean_left_ms
+                expiries, of_fields = each.expiries, each.field_expiries
+                left_ms = expiries.sample(now_ms).mean_left_ms
                 hashes = of_fields.at.data.count  # that have fields which expire
                 fields.append((
                     f"db{each.index}",
-                    f"keys={each.count},expires={deadlines.count},avg_ttl={left_ms},subexpiry={hashes}",
+                    f"keys={each.count},expires={expiries.count},avg_ttl={left_ms},subexpiry={hashes}",
                 ))
         return fields

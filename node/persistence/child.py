@@ -52,12 +52,12 @@ class Reporter:
         """Counts `keys` more keys as written. Raises OSError if the parent has died."""
         self.keys += keys
         if time.monotonic() >= self._next_s:
-            self.tell()
+            self.report()
             self._next_s = time.monotonic() + _REPORT_PERIOD_S
         elif os.getppid() != self._parent:
             raise OSError("the parent process has died")
 
-    def tell(self) -> None:
+    def report(self) -> None:
         with suppress(BlockingIOError):  # a full pipe: the parent has enough unread reports
             os.write(self._pipe, _REPORT.pack(self.keys, unshared_bytes()))
 
@@ -93,10 +93,10 @@ class Child:
         waiting = b""
         while data := await self._pipe.receive_some():
             waiting += data
-            whole = len(waiting) - len(waiting) % _REPORT.size
-            if whole:
-                self._reported(*_REPORT.unpack(waiting[whole - _REPORT.size : whole]))
-                waiting = waiting[whole:]
+            complete = len(waiting) - len(waiting) % _REPORT.size
+            if complete:
+                self._reported(*_REPORT.unpack(waiting[complete - _REPORT.size : complete]))
+                waiting = waiting[complete:]
         status = await self._reap()
         code = os.waitstatus_to_exitcode(status)
         if code < 0:
@@ -188,7 +188,7 @@ class Forks:
 def _report_work(pipe: int, parent: int, work: Callable[[Reporter], None]) -> None:
     reporter = Reporter(pipe, parent)
     work(reporter)
-    reporter.tell()
+    reporter.report()
 
 
 def run_child(pipe: int, work: Callable[[], None], log: Log) -> NoReturn:

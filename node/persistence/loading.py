@@ -80,8 +80,8 @@ class Loading:
         """Records the bytes read from all files so far, and the memory use that the files state, if any."""
         self._loaded_bytes = loaded_bytes
         self._used_memory_bytes = used_memory_bytes
-        for look in self.on_progress:
-            look()
+        for callback in self.on_progress:
+            callback()
 
     def end(self) -> None:
         """Ends the load. Clients are served again, unless the node is still starting."""

@@ -103,13 +103,13 @@ class RdbLoader:
     @property
     def used_memory_bytes(self) -> int:
         """The memory use that the file states for its data; 0 if it states none."""
-        told = self.aux.get(b"used-mem", b"")
-        return int(told) if told.isdigit() else 0
+        text = self.aux.get(b"used-mem", b"")
+        return int(text) if text.isdigit() else 0
 
     def created_s(self) -> int:
         """When the snapshot was made, in Unix seconds; 0 when it does not say."""
-        told = self.aux.get(b"ctime", b"")
-        return int(told) if told.isdigit() else 0
+        text = self.aux.get(b"ctime", b"")
+        return int(text) if text.isdigit() else 0
 
     def position(self) -> StreamPosition | None:
         """The position of the replication stream, if the file has one."""
@@ -263,11 +263,11 @@ class RdbFile:
         self._log.notice(
             f"Done loading RDB, keys loaded: {loader.keys_loaded}, keys expired: {len(loader.expired)}."
         )
-        tell_left_out(loader, self.path, self._log)
+        log_left_out(loader, self.path, self._log)
         self._log.notice(f"DB loaded from disk: {time.monotonic() - start_s:.3f} seconds")
 
 
-def tell_left_out(loader: RdbLoader, path: str, log: Log) -> None:
+def log_left_out(loader: RdbLoader, path: str, log: Log) -> None:
     """Logs the keys that were skipped, and keeps the file if it holds their only copy."""
     for what, count in loader.left_out.items():
         log.warning(f"Not loaded from {path}: {plural(count, 'key')} with {what}.")

@@ -79,7 +79,7 @@ class Saving:
         changes: Changes,
         forks: Forks,
         snapshots: Snapshots,
-        settle: Callable[[], None],
+        end_turn: Callable[[], None],
         position: Callable[[], StreamPosition | None],
         is_replica: Callable[[], bool],
         die: Callable[[str], None],
@@ -91,14 +91,14 @@ class Saving:
         self._changes = changes
         self._forks = forks
         self._snapshots = snapshots
-        self._settle = settle
+        self._end_turn = end_turn
         self._lock = NameLock()
         self._nursery: trio.Nursery | None = None
         self._child: Child | None = None
         self._temporary = ""
         self._keys_total = 0
         self._changes_before = 0  # `Changes.total` at the last save
-        self._changes_looked_at = 0  # `Changes.total` at the last `_mind_the_primary`
+        self._changes_seen = 0  # `Changes.total` at the last `_mind_the_primary`
         self._reminded_s = -REMINDER_PERIOD_S
         self._tried_s = 0.0
         self._last_duration_s = -1
@@ -111,8 +111,10 @@ class Saving:
         self.saves = 0
         self.failures = 0  # in a row
         self.scheduled = False
-        config.on_change_of((directives.SAVE, directives.STOP_WRITES_ON_BGSAVE_ERROR), self._update_guard)
-        config.on_change_of((directives.REPLICA_IGNORE_DISK_WRITE_ERRORS,), self._look_from_here)
+        config.on_change_of(
+            (directives.SAVE, directives.STOP_WRITES_ON_BGSAVE_ERROR), self._update_server_state
+        )
+        config.on_change_of((directives.REPLICA_IGNORE_DISK_WRITE_ERRORS,), self._reset_changes_seen)
 
     @property
     def path(self) -> str:
@@ -195,7 +197,7 @@ class Saving:
         self.last_save_s, self._saved_s = int(time.time()), time.monotonic()
         self.last_ok = True
         self.failures = 0
-        self._update_guard()
+        self._update_server_state()
 
     def save_last(self, wanted: bool | None) -> None:
         """The save before exit. `wanted` forces (True) or skips (False) it; None follows the save points.
@@ -280,7 +282,7 @@ class Saving:
                 self._log.notice("Background saving terminated with success")
                 self._succeeded()
                 self._child_ended(child)
-        self._settle()
+        self._end_turn()
 
     def _child_ended(self, child: Child) -> None:
         self._last_duration_s = int(time.monotonic() - child.started_s)
@@ -291,8 +293,8 @@ class Saving:
         self._log.warning(text)
         self.last_ok = False
         self.failures += 1
-        self._look_from_here()
-        self._update_guard()
+        self._reset_changes_seen()
+        self._update_server_state()
 
     def cancel(self) -> bool:
         """Cancels a background save; False if there is none. Snapshots for replicas continue."""
@@ -313,7 +315,7 @@ class Saving:
             os.unlink(self._temporary)
         self._forks.release()
 
-    def _update_guard(self) -> None:
+    def _update_server_state(self) -> None:
         config = self._config
         stops = config[directives.STOP_WRITES_ON_BGSAVE_ERROR] and bool(config[directives.SAVE])
         self._server_state.set(StateFlag.SAVE_FAILED, stops and not self.last_ok)
@@ -340,13 +342,13 @@ class Saving:
         points = [point.seconds for point in self._config[directives.SAVE] if changes >= point.changes]
         return self._saved_s + min(points) - time.monotonic() if changes and points else math.inf
 
-    def _look_from_here(self) -> None:
+    def _reset_changes_seen(self) -> None:
         """Makes `_mind_the_primary` ignore the changes made so far."""
-        self._changes_looked_at = self._changes.total
+        self._changes_seen = self._changes.total
 
     def _mind_the_primary(self) -> None:
         """While saves fail: a replica exits or warns if its primary has written since the last check."""
-        changes, self._changes_looked_at = self._changes_looked_at, self._changes.total
+        changes, self._changes_seen = self._changes_seen, self._changes.total
         if not self.is_replica() or changes == self._changes.total:
             return
         if not self._config[directives.REPLICA_IGNORE_DISK_WRITE_ERRORS]:

@@ -85,9 +85,9 @@ class Snapshots:
         return sum(database.count for database in self._databases)
 
     @property
-    def has_field_deadlines(self) -> bool:
-        """Whether any hash has field deadlines, which Redis and Valkey encode differently."""
-        return any(database.field_deadlines.at for database in self._databases)
+    def has_field_expiries(self) -> bool:
+        """Whether any hash has field expiries, which Redis and Valkey encode differently."""
+        return any(database.field_expiries.at for database in self._databases)
 
     @property
     def may_fork(self) -> bool:
@@ -115,7 +115,7 @@ class Snapshots:
             compress=compress,
             checksum=checksum,
             field_expiry=field_expiry,
-            has_field_deadlines=with_keys and self.has_field_deadlines,
+            has_field_expiries=with_keys and self.has_field_expiries,
         )
         replication = None if position is None else (position.db, position.replid, position.offset)
         yield writer.begin(
@@ -180,7 +180,7 @@ class Snapshots:
 def _keys(
     database: Database, writer: RdbWriter, usage: Usage | None, wrote: Callable[[int], None]
 ) -> Iterator[bytes]:
-    expire_count = len(database.deadlines)
+    expire_count = len(database.expiries)
     yield writer.select(database.index, key_count=database.count, expire_count=expire_count)
     yield from writer.tables(database.slots, usage, wrote)
 

@@ -90,15 +90,15 @@ class _Check:
             item = next(items, None)
             if item is None:
                 return
-            self._note(item, offset)
+            self._record(item, offset)
 
-    def _note(self, item: Item, offset: int) -> None:
+    def _record(self, item: Item, offset: int) -> None:
         match item:
             case Strings(keys=keys):
                 self._types["string"] += len(keys)
                 self._last_key = keys[-1]
             case Key():
-                self._note_key(item)
+                self._record_key(item)
             case Aux(name=name, value=value):
                 self._say(f"[offset {offset}] AUX FIELD {_shown(name)} = '{_shown(value)}'")
             case SelectDb(db=db):
@@ -122,7 +122,7 @@ class _Check:
                 self._say(f"[offset {offset}] {text}")
                 self._say(f"[offset {self._reader.offset}] RDB looks OK")
 
-    def _note_key(self, item: Key) -> None:
+    def _record_key(self, item: Key) -> None:
         self._types[type_name(cast(Value, item.value)).decode()] += 1
         self._last_key = item.key
         if item.expire_at_ms is not None:

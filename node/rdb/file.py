@@ -195,7 +195,7 @@ class RdbWriter:
     """Makes an RDB file. Every method returns the bytes that come next; `end()` returns the last ones.
 
     `compress` and `checksum` are the directives rdbcompression and rdbchecksum. `field_expiry` names the kind
-    of server that will read the file. With `has_field_deadlines` (some hash has field deadlines), the header
+    of server that will read the file. With `has_field_expiries` (some hash has field expiries), the header
     carries that server's RDB version; otherwise it carries a version that every server reads.
     """
 
@@ -207,9 +207,9 @@ class RdbWriter:
         compress: bool = True,
         checksum: bool = True,
         field_expiry: FieldExpiry = FieldExpiry.REDIS,
-        has_field_deadlines: bool = False,
+        has_field_expiries: bool = False,
     ) -> None:
-        self._version = WRITTEN_VERSIONS[field_expiry] if has_field_deadlines else WRITTEN_VERSION
+        self._version = WRITTEN_VERSIONS[field_expiry] if has_field_expiries else WRITTEN_VERSION
         self._field_expiry = field_expiry
         self._writer = Writer(compress=compress)
         self._checksum = checksum

@@ -11,8 +11,8 @@ from cpython.object cimport PyObject
 from libc.stdint cimport INT64_MIN, int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
-from node.engine.keyspace.field_expiry cimport Deadlines
-from node.engine.keyspace.key_expiry cimport KeyDeadlines
+from node.engine.keyspace.field_expiry cimport FieldExpiries
+from node.engine.keyspace.key_expiry cimport KeyExpiries
 from node.engine.files.listpacks cimport Text
 from node.engine.files.codes cimport OP_EXPIRE_MS, OP_FREQ, OP_IDLE
 from node.engine.keyspace.slots cimport Slots, table_at
@@ -23,50 +23,50 @@ from node.engine.core.crc16 cimport slot_of
 from node.engine.files.reading cimport Input, has, read_length, read_string, read_time
 from node.engine.files.value cimport Content, close_loaded, code_of, drop_content, is_known, load_value
 from node.engine.keyspace.database cimport Keyspace
-from node.engine.core.records cimport NOTED, new_record, write_note
+from node.engine.core.records cimport HAS_LRU, new_record, write_lru
 from node.engine.core.table cimport find, hash_of, insert
 from node.engine.core.values cimport Loaded
 
 
-cdef struct Told:  # the metadata before a key's type
-    int64_t deadline_ms  # 0: none
+cdef struct Metadata:  # the metadata before a key's type
+    int64_t expire_at_ms  # 0: none
     int64_t idle_s, frequency  # -1: not given
 
 
-cdef bint _read_told(Input* data, Told* told) noexcept nogil:
+cdef bint _read_metadata(Input* data, Metadata* metadata) noexcept nogil:
     cdef uint64_t length
-    told.deadline_ms, told.idle_s, told.frequency = 0, -1, -1
+    metadata.expire_at_ms, metadata.idle_s, metadata.frequency = 0, -1, -1
     while has(data, 1):
         if data.at[0] == OP_EXPIRE_MS:
             data.at += 1
-            if not read_time(data, &told.deadline_ms) or not told.deadline_ms:  # 0 means none here
+            if not read_time(data, &metadata.expire_at_ms) or not metadata.expire_at_ms:  # 0 means none here
                 return False
         elif data.at[0] == OP_IDLE:
             data.at += 1
             if not read_length(data, &length):
                 return False
-            told.idle_s = <int64_t> length
+            metadata.idle_s = <int64_t> length
         elif data.at[0] == OP_FREQ:
             data.at += 1
             if not has(data, 1):
                 return False
-            told.frequency = data.at[0]
+            metadata.frequency = data.at[0]
             data.at += 1
         else:
             return True
     return False
 
 
-cdef bint _store(Table table, Text* key, uint64_t hashed, const Content* content, int64_t deadline_ms, uint32_t note) except -1:
-    """Inserts the key; False if it already exists. `note` is its LRU/LFU data, 0 for none."""
+cdef bint _store(Table table, Text* key, uint64_t hashed, const Content* content, int64_t expire_at_ms, uint32_t lru) except -1:
+    """Inserts the key; False if it already exists. `lru` is its LRU/LFU data, 0 for none."""
     cdef char* record
     if find(&table.data, key.start, key.size, hashed) != NULL:
         return False
     record = new_record(
-        key.start, key.size, content.kind | (NOTED if note else 0), content.start, content.size, deadline_ms, NULL
+        key.start, key.size, content.kind | (HAS_LRU if lru else 0), content.start, content.size, expire_at_ms, NULL
     )
-    if note:
-        write_note(record, note)
+    if lru:
+        write_lru(record, lru)
     insert(&table.data, record, hashed)
     return True
 
@@ -88,18 +88,18 @@ def adopt_keys(
     cdef Input at
     cdef Slots slots = database.slots
     cdef PyObject* partition
-    cdef KeyDeadlines deadlines = database.deadlines
-    cdef Deadlines field_deadlines = database.field_deadlines
+    cdef KeyExpiries expiries = database.expiries
+    cdef FieldExpiries field_expiries = database.field_expiries
     cdef Py_ssize_t longest = database.longest, before
     cdef Table table
     cdef Loaded value
     cdef Content content
     cdef Buffer name
     cdef Text key
-    cdef Told told
+    cdef Metadata metadata
     cdef int64_t over_ms = INT64_MIN if now_ms is None else now_ms
-    cdef uint32_t note = 0
-    cdef bint is_noted = uses is not None and uses.observed, is_there = False
+    cdef uint32_t lru = 0
+    cdef bint has_lru = uses is not None and uses.observed, is_there = False
     cdef uint64_t hashed
     cdef int slot, code, count = 0
     memset(&value, 0, sizeof(Loaded))
@@ -107,10 +107,10 @@ def adopt_keys(
     at.end, at.missing, at.wrong = begin + PyBytes_GET_SIZE(data), 0, NULL
     while done < stop:
         at.at = done
-        if not _read_told(&at, &told) or told.deadline_ms and told.deadline_ms < over_ms:
+        if not _read_metadata(&at, &metadata) or metadata.expire_at_ms and metadata.expire_at_ms < over_ms:
             break
-        if is_noted:
-            note = uses.made(used_ms, told.idle_s, told.frequency)
+        if has_lru:
+            lru = uses.made(used_ms, metadata.idle_s, metadata.frequency)
         code = code_of(at.at[0], is_valkeys)
         at.at += 1
         if not is_known(code) or not read_string(&at, &name, &key) or not load_value(&at, code, &database.small, &value, &content):
@@ -123,14 +123,14 @@ def adopt_keys(
         table = <Table> partition
         before = table.data.count
         hashed = hash_of(key.start, key.size)
-        if not _store(table, &key, hashed, &content, told.deadline_ms, note):
+        if not _store(table, &key, hashed, &content, metadata.expire_at_ms, lru):
             drop_content(&content)
             is_there = True
             break
-        if told.deadline_ms:
-            deadlines.add(slot, hashed, told.deadline_ms)
+        if metadata.expire_at_ms:
+            expiries.add(slot, hashed, metadata.expire_at_ms)
         if value.due_ms:
-            field_deadlines.put(key.start, key.size, hashed, value.due_ms)
+            field_expiries.put(key.start, key.size, hashed, value.due_ms)
         done = at.at
         count += 1
         if before == longest:

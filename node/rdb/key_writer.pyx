@@ -16,7 +16,7 @@ from node.engine.files.value cimport STRING_CODE, close_saving, save_value
 from node.engine.files.writing cimport write_length, write_string, write_time
 from node.engine.core.memory cimport prefetch
 from node.engine.core.records cimport (
-    KIND, PACKED, TIMED, big_value, expiry_of, is_big, key_bytes, key_of, note_of, record_bytes,
+    KIND, PACKED, TIMED, big_value, expiry_of, is_big, key_bytes, key_of, lru_of, record_bytes,
 )
 from node.engine.strings.big cimport big_string, is_big_string
 from node.engine.core.table cimport Table as Records
@@ -39,7 +39,7 @@ cdef inline void _put_byte(Buffer* out, int byte) noexcept nogil:
 
 cdef int _put_usage(Buffer* out, const char* record, usage) except -1:
     """Writes a key's idle time or frequency, if known."""
-    idle_s, freq = usage(note_of(record))
+    idle_s, freq = usage(lru_of(record))
     if idle_s is not None:
         _put_byte(out, OP_IDLE)
         write_length(out, idle_s)

@@ -32,7 +32,7 @@ COMPRESS_BYTES_MAX = 1 << 20
 
 
 class FieldExpiry(Enum):
-    """The kind of server that will read the data. It matters for hashes with field deadlines: Redis and
+    """The kind of server that will read the data. It matters for hashes with field expiries: Redis and
     Valkey each have their own type, and neither reads the other's. It also matters for streams with features
     of Redis 8.6 and 8.8: other servers get only the parts they know. Every server can read everything else.
     """
@@ -40,7 +40,7 @@ class FieldExpiry(Enum):
     REDIS = "redis"  # since 8.8
     REDIS_7 = "redis-7"  # 7.4 to 8.4
     VALKEY = "valkey"  # since 9.0
-    APART = "apart"  # any server; the field deadlines are sent separately
+    APART = "apart"  # any server; the field expiries are sent separately
 
     @property
     def reader(self) -> int:

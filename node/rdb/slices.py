@@ -39,9 +39,9 @@ PIECE_BYTES = 256 * 1024
 def portable_slices(payload: bytes, value: Value) -> Steps[bytes]:
     """A payload of `value` that Redis 7.0 and later and Valkey can read: `payload` itself if possible.
 
-    It does not include a hash's field deadlines.
+    It does not include a hash's field expiries.
     """
-    if type(value) is Hash and value.next_deadline() is not None:
+    if type(value) is Hash and value.next_expiry() is not None:
         return b"".join((yield from dump_slices(value, FieldExpiry.APART)))
     if int.from_bytes(payload[-FOOTER_BYTES:-8], "little") <= WRITTEN_VERSION:
         return payload

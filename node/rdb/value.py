@@ -1,7 +1,7 @@
 """One value to bytes and back, by type code; and the payloads of DUMP and RESTORE.
 
 Each type of the engine reads and writes its own bodies. Values are written in RDB version 10 (type codes up
-to 19), so that Redis 7.0 and Valkey load them; only hashes with field deadlines need a type code of Redis 7.4
+to 19), so that Redis 7.0 and Valkey load them; only hashes with field expiries need a type code of Redis 7.4
 or Valkey 9 (`FieldExpiry`). A payload carries the oldest version that knows its type code, so that an older
 server can report a useful error.
 """
@@ -50,7 +50,7 @@ WRITTEN_VERSIONS = {
     FieldExpiry.VALKEY: 80,
     FieldExpiry.APART: WRITTEN_VERSION,
 }
-"""The RDB version written for data that includes a hash with field deadlines."""
+"""The RDB version written for data that includes a hash with field expiries."""
 _VALKEYS_VERSION_MIN = 80
 
 STRING = 0
@@ -85,7 +85,7 @@ TYPE_NAMES = {
     28: "array",
 }
 
-WRITTEN_TYPE_MAX = 19  # except for hashes with field deadlines, and newer types
+WRITTEN_TYPE_MAX = 19  # except for hashes with field expiries, and newer types
 # From 22 on Valkey gives codes other meanings than Redis.
 _VALKEY_TYPE_NAMES = {
     **{code: name for code, name in TYPE_NAMES.items() if code < 22},

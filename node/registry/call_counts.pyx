@@ -70,7 +70,7 @@ cdef class CallCounts:
         """Counts one call."""
         self.count(elapsed_ns, 1)
 
-    def told(self) -> str:
+    def info_text(self) -> str:
         """The counts as formatted in INFO commandstats."""
         cdef char[LINE_BYTES_MAX] line
         cdef double each_us = self.total_ns / 1000.0 / max(1, self.calls)

@@ -65,7 +65,7 @@ cdef class Command:
     cdef readonly int arity, short_args, first_key
     cdef public int flags
     cdef public bint has_keys
-    cdef readonly bint has_one_key, runs_script, reads_keys, notes_use, is_quiet, is_queued, serves_subscribers, always_touches
+    cdef readonly bint has_one_key, runs_script, reads_keys, touches_keys, is_quiet, is_queued, serves_subscribers, always_touches
     cdef public object run, service
     cdef public dict subcommands
     cdef public CommandIndex subcommand_index

@@ -34,7 +34,7 @@ cdef class Command:
     def __init__(self, spec, run):
         self.spec, self.name, self.arity, self.flags, self.run = spec, spec.name, spec.arity, spec.flags, run
         (
-            self.title, self.has_keys, self.has_one_key, self.first_key, self.runs_script, self.reads_keys, self.notes_use,
+            self.title, self.has_keys, self.has_one_key, self.first_key, self.runs_script, self.reads_keys, self.touches_keys,
             self.is_queued, self.serves_subscribers, self.is_quiet, self.short_args,
         ) = spec.traits
         self.always_touches = self.name == b"TOUCH"  # even with CLIENT NO-TOUCH

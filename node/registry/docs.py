@@ -105,8 +105,8 @@ def _docs_fields(command: Command, encoder: Encoder) -> list[tuple[bytes, bytes]
     if spec.deprecated_since:
         fields.insert(-2, (bulk(b"doc_flags"), encoder.set([simple(b"deprecated")])))
     if spec.history:
-        told = [bulks((since.encode(), change.encode())) for since, change in spec.history]
-        fields.append((bulk(b"history"), encoder.set(told)))
+        history = [bulks((since.encode(), change.encode())) for since, change in spec.history]
+        fields.append((bulk(b"history"), encoder.set(history)))
     arguments = arguments_of(command.title.decode())
     if arguments:
         fields.append((bulk(b"arguments"), _arguments(arguments, encoder)))
@@ -131,9 +131,9 @@ def _argument(argument: Argument, encoder: Encoder) -> bytes:
         (argument.multiple, b"multiple"),
         (argument.repeats_token, b"multiple_token"),
     ]
-    told = [simple(flag) for holds, flag in flags if holds]
-    if told:
-        fields.append((bulk(b"flags"), encoder.set(told)))
+    history = [simple(flag) for holds, flag in flags if holds]
+    if history:
+        fields.append((bulk(b"flags"), encoder.set(history)))
     if argument.parts:
         fields.append((bulk(b"arguments"), _arguments(argument.parts, encoder)))
     return encoder.map(fields)

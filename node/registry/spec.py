@@ -116,7 +116,7 @@ class Traits(NamedTuple):
     first_key: int  # the argument that is probably a key
     runs_script: bool
     reads_keys: bool  # and nothing else; a script's own commands do its reading
-    notes_use: bool  # it counts as a use of its keys, for LRU and LFU
+    touches_keys: bool  # it counts as a use of its keys, for LRU and LFU
     is_queued: bool  # inside a transaction
     serves_subscribers: bool  # in RESP2
     is_quiet: bool  # its handler, in Python, leaves nothing for the end of the turn or of the connection
@@ -187,7 +187,7 @@ class CommandSpec:
             first_key=first_key,
             runs_script=runs_script,
             reads_keys=self.names_keys and self.flags & (READONLY | SKIP_MONITOR | PUBSUB) == READONLY,
-            notes_use=self.names_keys and not runs_script and self.name not in _NO_USE,
+            touches_keys=self.names_keys and not runs_script and self.name not in _NO_USE,
             is_queued=self.name not in _AT_ONCE,
             serves_subscribers=self.name in _FOR_SUBSCRIBERS,
             is_quiet=self.name in _QUIET,

@@ -10,7 +10,7 @@ _READS_OF_BITFIELD = {b"GET": 3, b"OVERFLOW": 2}
 
 def flags_of_request(name: bytes, argv: list[bytes], declared: KeyFlag) -> KeyFlag:
     """What a request of command `name` does to a key whose declared flags have VARIABLE_FLAGS."""
-    if name == b"SET" and not any(word.upper() == b"GET" for word in argv[3:]):
+    if name == b"SET" and not any(arg.upper() == b"GET" for arg in argv[3:]):
         return KeyFlag.OW | KeyFlag.UPDATE
     if name == b"BITFIELD" and not _bitfield_writes(argv):
         return KeyFlag.RO | KeyFlag.ACCESS

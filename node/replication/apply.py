@@ -9,8 +9,8 @@ from before it.
 A refused command ends the stream (`node.replication.refusals`). Neither that command, nor later ones, nor the
 rest of its transaction count towards the offset.
 
-The stream's commands see expired keys as alive (`Policy.obeys`): the primary decides when keys expire, and
-its commands rely on the keys it had.
+The stream's commands see expired keys as alive (`Policy.from_primary`): the primary decides when keys expire,
+and its commands rely on the keys it had.
 """
 
 from __future__ import annotations
@@ -143,7 +143,7 @@ class Applier(StreamReader):
                 if self.is_awaited:
                     self.acknowledge()
             finally:
-                self._loop.settle()
+                self._loop.end_turn()
             if is_done:
                 return
             await trio.lowlevel.checkpoint()
@@ -176,11 +176,11 @@ class Applier(StreamReader):
         self.long_restore = None
         if self.client.closing:
             return True
-        self._policy.obeys = True
+        self._policy.from_primary = True
         try:
             reply = self._execute(self.client, request)
         finally:
-            self._policy.obeys = False
+            self._policy.from_primary = False
         self.finish(request[0], reply)
         return False
 

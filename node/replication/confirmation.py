@@ -39,7 +39,7 @@ LATE_MS = 20
 
 
 class Confirmation(ReplyQueue):
-    """One per node. `makes_stream` returns whether the node is a primary. `look_again` is called when
+    """One per node. `makes_stream` returns whether the node is a primary. `recheck` is called when
     replicas turn out to be behind, and must call `update`. `write_out` must be set to `AofWriter.write_out`.
 
     `wanted` replicas must have a write before it is answered, 0 while the mode is off; `required` is the
@@ -56,7 +56,7 @@ class Confirmation(ReplyQueue):
         stream: Stream,
         replicas: Replicas,
         makes_stream: Callable[[], bool],
-        look_again: Callable[[], None],
+        recheck: Callable[[], None],
     ) -> None:
         super().__init__(replicas, stream, clock)
         self._config = config
@@ -66,7 +66,7 @@ class Confirmation(ReplyQueue):
         self._timers = timers
         self._replicas = replicas
         self._makes_stream = makes_stream
-        self._look_again = look_again
+        self._recheck = recheck
         self._spared: HeldReplies | None = None  # timed out, but was given a short extension
         self._not_before_ms = 0
         self._missed_offset = 0  # the last offset that was not acknowledged in time
@@ -92,7 +92,7 @@ class Confirmation(ReplyQueue):
         if self._makes_stream() and self.leads:
             replies.release()
         else:
-            self._refuse([replies])
+            self._reject([replies])
 
     def not_written(self, replies: HeldReplies, why: str) -> None:
         self.unconfirmed += replies.fail(
@@ -130,19 +130,19 @@ class Confirmation(ReplyQueue):
             late.append(held.popleft())
         if late:
             self._missed_offset = late[-1].offset
-            self._look_again()
+            self._recheck()
             self._give_up(late)
         self.watch_time()
 
     def _give_up(self, late: list[HeldReplies]) -> None:
         """Answers writes that were executed but not confirmed, according to the policy."""
         if not self._may_degrade:
-            self._refuse(late)
+            self._reject(late)
             return
         for replies in late:
             replies.release()
 
-    def _refuse(self, late: list[HeldReplies]) -> None:
+    def _reject(self, late: list[HeldReplies]) -> None:
         refusal = error(
             b"UNCONFIRMED The write was made, but fewer than %d replicas have acknowledged it. It may be "
             b"lost in a failover." % self._config[directives.MIN_REPLICAS_TO_ACKNOWLEDGE]
@@ -180,7 +180,7 @@ class Confirmation(ReplyQueue):
     def role_changed(self) -> None:
         """Refuses all held replies: after a role change, no replica will acknowledge them."""
         self._missed_offset = 0
-        self._refuse_all()
+        self._reject_all()
         self.update()
 
     def lead(self, leads: bool) -> None:
@@ -189,13 +189,14 @@ class Confirmation(ReplyQueue):
         """
         self.leads = leads
         if not leads:
-            self._refuse_all()
+            self._reject_all()
 
-    def _refuse_all(self) -> None:
+    def _reject_all(self) -> None:
         if self.held:
             late = list(self.held)
             self.held.clear()
-            self._timers.at(self._clock.steady_ms, lambda: self._refuse(late))  # the caller may not settle
+            # In a timer, since the caller may not end the turn.
+            self._timers.at(self._clock.steady_ms, lambda: self._reject(late))
 
     def _let_all_go(self) -> None:
         while self.held:

@@ -114,7 +114,7 @@ class Failover:
         self._check_target(options.target)
         self._target = options.target
         self.state = FailoverState.WAITING
-        self._primary.replicas.on_ack.append(self._look)
+        self._primary.replicas.on_ack.append(self._recheck)
         if options.timeout_ms is not None:
             end_ms = self._clock.steady_after(options.timeout_ms)
             self._timer = self._timers.at(end_ms, lambda: self._time_out(options.force))
@@ -145,7 +145,7 @@ class Failover:
     # Events
 
     def _begin(self) -> None:
-        self._look()
+        self._recheck()
         if self.state is not FailoverState.WAITING:
             return
         self._primary.offset_held_until_ms = 0
@@ -163,7 +163,7 @@ class Failover:
         """The target answered PSYNC with an error."""
         self._give_up("Failover target rejected psync request")
 
-    def _look(self) -> None:
+    def _recheck(self) -> None:
         """In WAITING: proceeds with the fail-over if a target has caught up."""
         if self.state is not FailoverState.WAITING:
             return
@@ -203,7 +203,7 @@ class Failover:
 
     def _end(self) -> None:
         if self.active:
-            self._primary.replicas.on_ack.remove(self._look)
+            self._primary.replicas.on_ack.remove(self._recheck)
         self.state = FailoverState.NONE
         self._target = None
         if self._timer is not None:

@@ -36,7 +36,7 @@ from node.dispatch.dispatcher import Dispatcher
 from node.key_migration.loads import Loads
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy
-from node.keyspace.disposal import Disposal
+from node.keyspace.lazyfree import LazyFree
 from node.net.loop import EventLoop
 from node.observe.access import Accesses
 from node.observe.log import Log
@@ -105,7 +105,7 @@ class Follower:
         databases: list[Database],
         changes: Changes,
         policy: Policy,
-        disposal: Disposal,
+        lazyfree: LazyFree,
         new_client: Callable[[bytes], Client],
         end_client: Callable[[Client], None],
         flush: Callable[[], None],
@@ -140,7 +140,7 @@ class Follower:
         self._databases = databases
         self._changes = changes
         self._policy = policy
-        self._disposal = disposal
+        self._lazyfree = lazyfree
         self._new_client = new_client
         self._end_client = end_client
         self._flush = flush
@@ -265,22 +265,22 @@ class Follower:
                 self._log.notice("Connection with master lost.")
             except ConnectError as failed:
                 longest_s = UNREACHABLE_S
-                self._tell(f"Error condition on socket for SYNC: {failed}")
+                self._log_failure(f"Error condition on socket for SYNC: {failed}")
             except LinkError as failed:
                 longest_s = REFUSED_S if self.state is LinkState.SYNC else UNREACHABLE_S
-                self._tell(f"Connection with master lost: {failed}")
+                self._log_failure(f"Connection with master lost: {failed}")
             except Refused as refused:
                 longest_s = UNREACHABLE_S if refused.soon else REFUSED_S
-                self._tell(str(refused))
+                self._log_failure(str(refused))
             except PrimaryLostData as empty:
-                self._tell(f"MASTER {host}:{port} {empty}")
+                self._log_failure(f"MASTER {host}:{port} {empty}")
                 self._replace_primary()
             except RdbError as bad:
                 is_useless = True
-                self._tell(f"Failed trying to load the MASTER synchronization DB from socket: {bad}")
+                self._log_failure(f"Failed trying to load the MASTER synchronization DB from socket: {bad}")
             except StreamError as bad:
                 is_useless = True
-                self._tell(f"Cannot apply the replication stream of MASTER {host}:{port}: {bad}")
+                self._log_failure(f"Cannot apply the replication stream of MASTER {host}:{port}: {bad}")
             if self.primary != (host, port):
                 return
             self._set_state(LinkState.CONNECT)
@@ -295,7 +295,7 @@ class Follower:
             with trio.move_on_after(pause_s):
                 await self._hurry.wait()
 
-    def _tell(self, trouble: str) -> None:
+    def _log_failure(self, trouble: str) -> None:
         """Records and logs why there is no link."""
         self.trouble = trouble
         self._log.warning(trouble)
@@ -397,7 +397,7 @@ class Follower:
             rest = await sync.run(float(self._config[directives.REPL_TIMEOUT]))
         finally:
             self.receiver = None
-        self._refuse_data_loss(loader.keys_loaded, answer)
+        self._check_data_loss(loader.keys_loaded, answer)
         self._log.notice("MASTER <-> REPLICA sync: Swapping active DB with loaded DB")
         self._flush()
         self._on_new_history()
@@ -409,10 +409,10 @@ class Follower:
         self._on_replaced()
         self._log.notice(f"MASTER <-> REPLICA sync: Finished with success, {loader.keys_loaded} keys loaded")
         for database in old:
-            self._disposal.take(database.clear())
+            self._lazyfree.take(database.clear())
         return rest
 
-    def _refuse_data_loss(self, keys_loaded: int, answer: FullResync) -> None:
+    def _check_data_loss(self, keys_loaded: int, answer: FullResync) -> None:
         """Raises PrimaryLostData if the primary has lost the data we hold (`node.replication.data_loss`)."""
         held = self.held_keys()
         if self._may_have_lost_data(answer) and is_data_loss(keys_loaded, held):
@@ -439,7 +439,7 @@ class Follower:
         if self._stream.backlog is not None:
             self._stream.close_backlog()
         for database in loader.empty_out():
-            self._disposal.take(database.clear())
+            self._lazyfree.take(database.clear())
 
     def _continue(self, answer: Continue) -> None:
         if answer.replid and answer.replid != self._stream.replid:

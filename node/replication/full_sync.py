@@ -102,7 +102,7 @@ class FullSync:
         try:
             rest = await self.receiver.run(timeout_s)
             if self._spool is not None:
-                await self._spool.look_over(relaxed=self._loader.relaxed)
+                await self._spool.verify(relaxed=self._loader.relaxed)
                 self._loader.trust()
                 await self._from_file(self._spool)
             return rest

@@ -95,11 +95,11 @@ def _of_replicas(replication: Replication, config: Config, now_ms: int) -> Field
     if replication.primary.confirmation.wanted:
         fields += _of_confirmation(replication.primary.confirmation)
     for number, replica in enumerate(replicas):
-        told = (
+        text = (
             f"ip={replica.address.decode()},port={replica.port},state={replica.state.value},"
             f"offset={replica.ack_offset},lag={replica.lag_s(now_ms)}"
         )
-        fields.append((f"slave{number}", told))
+        fields.append((f"slave{number}", text))
     return fields
 
 

@@ -63,8 +63,8 @@ class SnapshotLoader:
     @property
     def stream_db(self) -> int:
         """The database in which the stream continues after the file."""
-        told = self._loader.aux.get(b"repl-stream-db", b"")
-        return int(told) if told.isdigit() else 0
+        text = self._loader.aux.get(b"repl-stream-db", b"")
+        return int(text) if text.isdigit() else 0
 
     @property
     def functions(self) -> list[bytes]:

@@ -57,7 +57,7 @@ class Primary(Sender):
         timers: Timers,
         stream: Stream,
         snapshots: Snapshots,
-        settle: Callable[[], None],
+        end_turn: Callable[[], None],
         spawn: Spawn,
         makes_stream: Callable[[], bool],
         expected: Callable[[], int | None],
@@ -75,7 +75,7 @@ class Primary(Sender):
         self._server_state = server_state
         self._stream = stream
         self._snapshots = snapshots
-        self._settle = settle
+        self._end_turn = end_turn
         self._spawn = spawn
         self._makes_stream = makes_stream
         self._expected = expected
@@ -233,7 +233,7 @@ class Primary(Sender):
             return
         disk_less = self._config[directives.REPL_DISKLESS_SYNC] and all(r.understands_eof for r in waiting)
         directory = None if disk_less else self._config[directives.DIR]
-        transfer = Transfer(self, self._snapshots, self._log, self._settle, waiting, directory)
+        transfer = Transfer(self, self._snapshots, self._log, self._end_turn, waiting, directory)
         if self._spawn(transfer.run):
             self._transfer = transfer
 

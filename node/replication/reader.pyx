@@ -85,7 +85,7 @@ cdef class StreamReader:
         cdef int64_t end_ns = 0
         cdef int status, count = 0
         refused = None
-        self._policy.obeys = True
+        self._policy.from_primary = True
         try:
             while at < size and not client.closing:
                 if start[at] == c"\n" and not client.parser.scanned:  # some primaries send bare newlines as pings
@@ -116,7 +116,7 @@ cdef class StreamReader:
                     if now_ns() > end_ns:
                         return False
         finally:
-            self._policy.obeys, self._run_bytes = False, at
+            self._policy.from_primary, self._run_bytes = False, at
             self._dispatcher.leave(call)
             self._dispatcher.log.drain()
             self._count(applied)

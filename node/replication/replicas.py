@@ -21,7 +21,7 @@ from node.rdb.primitives import FieldExpiry
 from node.replication.links import Link, Links
 
 REPLICA_VERSION = (9, 0, 0)
-"""The Valkey version that Shoal announces to its primary: the first that reads hashes with field deadlines.
+"""The Valkey version that Shoal announces to its primary: the first that reads hashes with field expiries.
 If such a hash exists, Valkey 9 sends no snapshot to older replicas.
 """
 _KNOWS_SETSLOT_SINCE = (8, 0, 0)

@@ -27,7 +27,7 @@ from node.dispatch.dispatcher import Dispatcher
 from node.key_migration.loads import Loads
 from node.keyspace.changes import Changes, Sink
 from node.keyspace.database import Database, Policy
-from node.keyspace.disposal import Disposal
+from node.keyspace.lazyfree import LazyFree
 from node.net.loop import EventLoop
 from node.observe.access import Accesses
 from node.observe.log import Log
@@ -71,7 +71,7 @@ class Replication:
         databases: list[Database],
         changes: Changes,
         policy: Policy,
-        disposal: Disposal,
+        lazyfree: LazyFree,
         sinks: list[Sink],
         accesses: Accesses,
         faults: Faults,
@@ -105,16 +105,16 @@ class Replication:
         self.on_link_client: list[Callable[[Client], None]] = []
         self.stream = stream
         self.primary = Primary(
-            config, log, clock, stats, server_state, timers, stream, snapshots, loop.settle, self._spawn,
+            config, log, clock, stats, server_state, timers, stream, snapshots, loop.end_turn, self._spawn,
             lambda: self.is_primary, lambda: self.expected_replicas(), is_importing,
             lambda: 0 if self.is_primary else self.follower.selected_db,
             self._choose_sink, clients.abort,
         )  # fmt: skip
         self.follower = Follower(
-            config, log, clock, stats, self.stream, databases, changes, policy, disposal,
+            config, log, clock, stats, self.stream, databases, changes, policy, lazyfree,
             self._new_link_client,
             clients.remove, self.primary.flush, loading,
-            self._update_guards, self._data_replaced, self.primary.drop_replicas,
+            self._update_server_state, self._data_replaced, self.primary.drop_replicas,
             accesses, faults, tls, loop, aof, loads, scripting, dispatcher,
         )  # fmt: skip
         self.failover = Failover(config, log, clock, clients, timers, self.stream, self.primary, self)
@@ -125,7 +125,7 @@ class Replication:
         loop.writers.append(self.primary.flush)
         clients.on_removed.append(self.primary.closed)
         config.on_change_of(
-            (directives.REPLICA_READ_ONLY, directives.REPLICA_SERVE_STALE_DATA), self._update_guards
+            (directives.REPLICA_READ_ONLY, directives.REPLICA_SERVE_STALE_DATA), self._update_server_state
         )
 
     # Role and state
@@ -353,15 +353,15 @@ class Replication:
         if not all(replica.node_id for replica in replicas):
             self._log.notice("Unable to perform auto failover on shutdown since there are legacy replicas.")
             return
-        whole = [replica for replica in replicas if replica.ack_offset >= self.stream.data_offset]
-        if not whole:
+        caught_up = [replica for replica in replicas if replica.ack_offset >= self.stream.data_offset]
+        if not caught_up:
             self._log.notice("Unable to find a replica to perform the auto failover on shutdown.")
             return
-        node_id = whole[0].node_id
+        node_id = caught_up[0].node_id
         self._log.notice(f"Perform auto failover to replica {node_id.decode()} on shutdown.")
         self.stream.feed_bare([b"CLUSTER", b"FAILOVER", b"FORCE", b"REPLICAID", node_id])
         self.primary.flush()
-        self._loop.settle()
+        self._loop.end_turn()
 
     # Tasks
 
@@ -390,7 +390,7 @@ class Replication:
         self.primary.confirmation.role_changed()
         self.choose_expiry()
         self._choose_sink()
-        self._update_guards()
+        self._update_server_state()
         for callback in self.on_role_change:
             callback()
 
@@ -405,14 +405,14 @@ class Replication:
         return self.is_primary and not (self.primary.offset_held or StateFlag.PAUSED in self._server_state)
 
     def _choose_sink(self) -> None:
-        tell: Sink = self.stream.feed
+        feed: Sink = self.stream.feed
         wanted = self.stream.is_produced = self.is_primary and self.stream.backlog is not None
-        if wanted and tell not in self._sinks:
-            self._sinks.append(tell)
-        elif not wanted and tell in self._sinks:
-            self._sinks.remove(tell)
+        if wanted and feed not in self._sinks:
+            self._sinks.append(feed)
+        elif not wanted and feed in self._sinks:
+            self._sinks.remove(feed)
 
-    def _update_guards(self) -> None:
+    def _update_server_state(self) -> None:
         config = self._config
         replica = not self.is_primary
         self._server_state.set(StateFlag.REPLICA, replica and config[directives.REPLICA_READ_ONLY])

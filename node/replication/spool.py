@@ -91,7 +91,7 @@ class Spool:
         self._file.writelines(pieces)
         self._file.flush()
 
-    async def look_over(self, *, relaxed: bool = False) -> None:
+    async def verify(self, *, relaxed: bool = False) -> None:
         """Raises RdbError if the file is not an RDB, is damaged, or is too new (unless `relaxed`)."""
         crc, last, head = 0, b"", b""
         summed_bytes = self.size_bytes - _SUM_BYTES  # checksummed bytes that are still to be read
@@ -106,8 +106,8 @@ class Spool:
             pass
         if len(head) < _HEAD_BYTES or self.size_bytes < _HEAD_BYTES + _SUM_BYTES:
             raise RdbError(self.size_bytes, "the file ends too soon")
-        told = int.from_bytes(last, "little")
-        if reader.version >= _FIRST_VERSION_WITH_SUM and told and told != crc:
+        stored_crc = int.from_bytes(last, "little")
+        if reader.version >= _FIRST_VERSION_WITH_SUM and stored_crc and stored_crc != crc:
             raise RdbError(self.size_bytes - _SUM_BYTES, "wrong checksum")
 
     def rewind(self) -> None:

@@ -42,7 +42,7 @@ class Transfer:
         side: Side,
         snapshots: Snapshots,
         log: Log,
-        settle: Callable[[], None],
+        end_turn: Callable[[], None],
         replicas: list[Replica],
         directory: str | None,
     ) -> None:
@@ -50,7 +50,7 @@ class Transfer:
         self._side = side
         self._snapshots = snapshots
         self._log = log
-        self._settle = settle
+        self._end_turn = end_turn
         self._replicas = replicas
         self._directory = directory
         self._gathering = directory is not None
@@ -74,7 +74,7 @@ class Transfer:
             self._side.abort(failed, [replica.client for replica in self._left()])
         finally:
             self._side.transfer_ended()
-            self._settle()
+            self._end_turn()
 
     async def _run(self) -> None:
         self._replicas = self._side.alike(self._left())  # the others wait for the next transfer
@@ -140,7 +140,7 @@ class Transfer:
         """Sends the next bytes to all replicas and waits until every socket has accepted them."""
         for replica in self._left():
             replica.client.send(data)
-        self._settle()
+        self._end_turn()
         for replica in self._left():
             if not await replica.drained(self._side.stall_timeout_s()):
                 self._log.warning(f"Disconnecting timedout replica (full sync): {replica.name}")

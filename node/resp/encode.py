@@ -105,9 +105,9 @@ def format_double(value: float) -> bytes:
     `0.1`, `0.00001`, `1e-7`, `1.2345678901234e+5`, `1e+100`, `inf`, `-0`.
     """
     if -_EXACT_INTEGER_MAX <= value <= _EXACT_INTEGER_MAX:
-        whole = int(value)
-        if whole == value:
-            return b"%d" % whole if whole or math.copysign(1, value) > 0 else b"-0"
+        integral = int(value)
+        if integral == value:
+            return b"%d" % integral if integral or math.copysign(1, value) > 0 else b"-0"
     elif value != value:
         return b"nan"
     elif value in (math.inf, -math.inf):
@@ -125,10 +125,10 @@ def _lay_out(text: str) -> str:
     """
     sign = "-" if text[0] == "-" else ""
     mantissa, _, power = text.removeprefix("-").partition("e")
-    whole, _, part = mantissa.partition(".")
+    integral, _, part = mantissa.partition(".")
     part = part if part != "0" else ""
     shift = int(power or 0) - len(part)
-    digits = (whole + part).lstrip("0")
+    digits = (integral + part).lstrip("0")
     exponent = shift + len(digits) - 1
     if shift >= 0 and abs(exponent) < len(digits) + 7:
         return sign + digits + "0" * shift

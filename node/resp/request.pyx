@@ -17,7 +17,7 @@ from node.engine.core.buffer cimport Buffer, append, clear, close
 from node.engine.core.numbers cimport parse_integer
 
 from node.base.free_memory import can_allocate
-from node.base.tokens import split_words
+from node.base.tokens import split_args
 
 cdef enum:
     LINE_BYTES_MAX = 65536  # of an inline request or a header
@@ -131,7 +131,7 @@ cdef int _parse_inline(Parser* parser, Request request, const char* data, size_t
                 count += 1
             start = at + 1
         elif <unsigned char> data[at] < c" " or data[at] == c'"' or data[at] == c"'":
-            arguments = split_words(data[:end])
+            arguments = split_args(data[:end])
             if arguments is None:
                 return _fail(request, b"unbalanced quotes in request")
             request.set_args(arguments)

@@ -238,9 +238,9 @@ def _root(error: OSError) -> OSError:
     cause = error.__cause__
     causes = cause.exceptions if isinstance(cause, BaseExceptionGroup) else [cause]
     errors = [each for each in causes if isinstance(each, OSError)]
-    telling = [
+    informative = [
         each
         for each in errors
         if each.errno not in (errno.EHOSTUNREACH, errno.ENETUNREACH, errno.EADDRNOTAVAIL)
     ]
-    return (telling or errors or [error])[0]
+    return (informative or errors or [error])[0]

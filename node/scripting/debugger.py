@@ -169,7 +169,7 @@ class Debugger:
             if debugged.keeps:
                 self._clients.unpause(_PAUSE)
             client.close_after_reply()
-            self._loop.settle()
+            self._loop.end_turn()
             with trio.CancelScope(shield=True):
                 await trio.to_thread.run_sync(os.waitpid, pid, 0)
 
@@ -179,15 +179,15 @@ class Debugger:
         changes: list[Change] = []
         with suppress(trio.BrokenResourceError):
             async for data in stream:
-                for told in parser.feed(bytes(data)):
-                    if told[0] == b"change":
-                        changes.append((int(told[1]), told[2:]))
-                    elif told[0] == b"stop":
-                        debugged.run.client.send(told[1])
-                        self._loop.settle()
+                for message in parser.feed(bytes(data)):
+                    if message[0] == b"change":
+                        changes.append((int(message[1]), message[2:]))
+                    elif message[0] == b"stop":
+                        debugged.run.client.send(message[1])
+                        self._loop.end_turn()
                         await stream.send_all(command(await debugged.requests.receive()))
                     else:
-                        return b"".join([told[1], self._keep(debugged, changes) or told[2]])
+                        return b"".join([message[1], self._keep(debugged, changes) or message[2]])
         return _ENDED + error(b"ERR The process that ran the script has ended")
 
     def _keep(self, debugged: _Debugged, changes: list[Change]) -> bytes | None:
@@ -206,9 +206,9 @@ class Debugger:
             return refused.reply
         runs.begin(run)
         try:
-            for db_index, words in changes:
+            for db_index, args in changes:
                 client.db = client.databases[db_index]
-                if (reply := runs.call(words)).startswith(b"-"):
+                if (reply := runs.call(args)).startswith(b"-"):
                     return reply
         finally:
             runs.finish(run)
@@ -225,12 +225,12 @@ class Debugger:
                 pass
             return requests[0]  # the node sends one for each stop
 
-        def tell(db_index: int, commands: bytes) -> None:
+        def propagate(db_index: int, commands: bytes) -> None:
             for argv in RequestParser().feed(commands) if debugged.keeps else ():
                 if argv[0] not in (b"MULTI", b"EXEC"):
                     link.sendall(command([b"change", b"%d" % db_index, *argv]))
 
-        self._propagation.sinks[:] = [tell]
+        self._propagation.sinks[:] = [propagate]
         self._propagation.files.clear()
         stepping = Stepping(debugged.run.argv[1], self._runs, converse)
         try:

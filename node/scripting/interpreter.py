@@ -28,7 +28,9 @@ from node.scripting.lua import api
 from node.scripting.lua.bridge import Bridge, Commands
 
 MEMORY_LIMIT_BYTES = 256 * 1024 * 1024
-_ROOM_BYTES = MEMORY_LIMIT_BYTES - 1024 * 1024  # the limit for values passed in; the rest is for Lua itself
+_CAPACITY_BYTES = (
+    MEMORY_LIMIT_BYTES - 1024 * 1024
+)  # the limit for values passed in; the rest is for Lua itself
 _NO_LIBRARY = -1
 _LUA = Path(__file__).with_name("lua")
 _ALLOWED = {False: 0, True: 1, None: 2}  # the result of `may_call`, as sandbox.lua expects it
@@ -91,7 +93,7 @@ class Interpreter:
             register_builtins=False,
             attribute_filter=_no_attributes,
         )
-        self.bridge = Bridge(commands, surroundings, self.collect, _ROOM_BYTES)
+        self.bridge = Bridge(commands, surroundings, self.collect, _CAPACITY_BYTES)
         thread, shown = runtime.execute(b"local t = coroutine.create(function() end) return {t}, tostring(t)")
         self.bridge.enter(int(shown.split()[1], 16))  # `thread: 0x…`
         del thread
@@ -136,9 +138,9 @@ class Interpreter:
 
     def _fits(self, size: int) -> bool:
         """Whether Lua has memory for a value of `size` bytes."""
-        if self.memory_bytes + size > _ROOM_BYTES:
+        if self.memory_bytes + size > _CAPACITY_BYTES:
             self.collect()
-        return self.memory_bytes + size <= _ROOM_BYTES
+        return self.memory_bytes + size <= _CAPACITY_BYTES
 
     @property
     def memory_bytes(self) -> int:
@@ -162,9 +164,9 @@ class Interpreter:
     def forget(self, name: bytes) -> None:
         self._unlimited(self._forget, name)
 
-    def run_script(self, name: bytes, for_resp3: bool, key_count: int, words: list[bytes]) -> Reply:
-        """Runs a compiled script; `words` are the keys and then the arguments. Raises ScriptMemoryError."""
-        return self.run_function(_NO_LIBRARY, name, for_resp3, key_count, words)
+    def run_script(self, name: bytes, for_resp3: bool, key_count: int, args: list[bytes]) -> Reply:
+        """Runs a compiled script; `args` are the keys and then the arguments. Raises ScriptMemoryError."""
+        return self.run_function(_NO_LIBRARY, name, for_resp3, key_count, args)
 
     def load_library(self, number: int, text: bytes, *, known: bool) -> tuple[list[bytes] | None, bytes]:
         """Runs a library's text. Returns its functions as a flat list of name, flags and description (after a
@@ -173,19 +175,19 @@ class Interpreter:
         A `known` library comes with the data set and may use all globals; the first hidden global that it
         used is returned after the list.
         """
-        functions, told = self._checked(self._load_library, len(text), number, text, known)
-        return None if functions is None else unpacked(functions), told
+        functions, detail = self._checked(self._load_library, len(text), number, text, known)
+        return None if functions is None else unpacked(functions), detail
 
     def drop_library(self, number: int) -> None:
         self._unlimited(self._drop_library, number)
 
     def run_function(
-        self, number: int, name: bytes, for_resp3: bool, key_count: int, words: list[bytes]
+        self, number: int, name: bytes, for_resp3: bool, key_count: int, args: list[bytes]
     ) -> Reply:
         """Runs a function of a library. Raises ScriptMemoryError."""
         version = 3 if for_resp3 else 2
-        size = sum(map(len, words))
-        reply: Reply = self._checked(self.bridge.run, size, number, name, version, key_count, words)
+        size = sum(map(len, args))
+        reply: Reply = self._checked(self.bridge.run, size, number, name, version, key_count, args)
         return reply
 
     def _checked(self, function: Any, size: int, *args: Any) -> Any:
@@ -221,11 +223,11 @@ Reply = tuple[bytes, bool]
 def unpacked(text: bytes) -> list[bytes]:
     """Splits strings that Lua passed as one: their lengths, a line break, and then the strings."""
     stop = text.index(b"\n")
-    words, at = [], stop + 1
+    args, at = [], stop + 1
     for size in map(int, text[:stop].split()):
-        words.append(text[at : at + size])
+        args.append(text[at : at + size])
         at += size
-    return words
+    return args
 
 
 @cache

@@ -117,10 +117,10 @@ class FunctionLibraries:
 
     def _run(self, name: bytes, text: bytes, body: bytes, known: bool) -> Library:
         library = Library(name, text, next(self._numbers))
-        loaded, told = self.interpreter.load_library(library.number, body, known=known)
+        loaded, detail = self.interpreter.load_library(library.number, body, known=known)
         if loaded is None:
-            raise CommandError(b"ERR " + told)
-        library.hidden_global = told
+            raise CommandError(b"ERR " + detail)
+        library.hidden_global = detail
         for at in range(0, len(loaded), 3):
             function_name, flag_names, described = loaded[at : at + 3]
             flags = parse_flags(flag_names)

@@ -26,7 +26,7 @@ cdef class Run:
     cdef public bytes end  # the error to abort it with, or None
     cdef public bint is_slow
     cdef readonly int64_t started_ns
-    cdef public int64_t next_look_ns, next_peers_ns
+    cdef public int64_t next_poll_ns, next_peers_ns
     cdef list _argv
     cdef Call caller  # whose request it is, while `_argv` is None
     cdef int flags

@@ -17,7 +17,7 @@ class Run:
     end: bytes | None
     is_slow: bool
     started_ns: int
-    next_look_ns: int
+    next_poll_ns: int
     next_peers_ns: int
     duration_ms: int
     def __init__(

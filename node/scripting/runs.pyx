@@ -175,7 +175,7 @@ cdef class ScriptCalls(Commands):
         cdef int flags = call.command.flags, state = self._state.flags
         if flags & NOSCRIPT and not self.allows_all:
             return b"ERR This Redis command is not allowed from script"
-        if call.rights is not None and not self._dispatcher.checks.is_permitted(call):
+        if call.permissions is not None and not self._dispatcher.checks.is_permitted(call):
             if (error := self.deps.forbidden(run.client, call.command, call.arguments())) is not None:
                 return error
         if run.read_only and flags & (WRITE | MAY_REPLICATE):

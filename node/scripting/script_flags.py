@@ -11,7 +11,7 @@ from __future__ import annotations
 from enum import IntFlag
 
 from node.base.errors import CommandError
-from node.base.tokens import split_words
+from node.base.tokens import split_args
 
 
 class ScriptFlag(IntFlag):
@@ -30,8 +30,8 @@ FLAGS = {flag.name.lower().replace("_", "-").encode(): flag for flag in ScriptFl
 def parse_flags(text: bytes) -> ScriptFlag | None:
     """Parses comma-separated flags, ignoring case; None if one is unknown."""
     found = ScriptFlag(0)
-    for word in text.split(b",") if text else ():
-        flag = FLAGS.get(word.lower())
+    for arg in text.split(b",") if text else ():
+        flag = FLAGS.get(arg.lower())
         if flag is None:
             return None
         found |= flag
@@ -45,16 +45,16 @@ def shebang(text: bytes) -> tuple[ScriptFlag | None, bytes]:
     line, line_break, rest = text.partition(b"\n")
     if not line_break:
         raise CommandError(b"ERR Invalid script shebang")
-    words = split_words(line)
-    if not words:
+    args = split_args(line)
+    if not args:
         raise CommandError(b"ERR Invalid engine in script shebang")
-    if words[0] != b"#!lua":
-        raise CommandError(b"ERR Unexpected engine in script shebang: %b" % words[0])
+    if args[0] != b"#!lua":
+        raise CommandError(b"ERR Unexpected engine in script shebang: %b" % args[0])
     flags = ScriptFlag(0)
-    for word in words[1:]:
-        if not word.startswith(b"flags="):
-            raise CommandError(b"ERR Unknown lua shebang option: %b" % word)
-        names = word.removeprefix(b"flags=")
+    for arg in args[1:]:
+        if not arg.startswith(b"flags="):
+            raise CommandError(b"ERR Unknown lua shebang option: %b" % arg)
+        names = arg.removeprefix(b"flags=")
         for name in names.split(b",") if names else ():
             if name not in FLAGS:
                 raise CommandError(b"ERR Unexpected flag in script shebang: %b" % name)
@@ -67,16 +67,16 @@ def library_header(text: bytes) -> tuple[bytes, bytes]:
     if not text.startswith(b"#!"):
         raise CommandError(b"ERR Missing library metadata")
     line, line_break, rest = text.partition(b"\n")
-    words = split_words(line) if line_break else None
-    if not words:
+    args = split_args(line) if line_break else None
+    if not args:
         raise CommandError(b"ERR Invalid library metadata")
     name: bytes | None = None
-    for word in words[1:]:
-        if word[:5].lower() != b"name=":
-            raise CommandError(b"ERR Invalid metadata value given: %b" % word)
+    for arg in args[1:]:
+        if arg[:5].lower() != b"name=":
+            raise CommandError(b"ERR Invalid metadata value given: %b" % arg)
         if name is not None:
             raise CommandError(b"ERR Invalid metadata value, name argument was given multiple times")
-        name = word[5:]
+        name = arg[5:]
     if name is None:
         raise CommandError(b"ERR Library name was not given")
     if not name or not name.replace(b"_", b"a").isalnum():
@@ -84,7 +84,7 @@ def library_header(text: bytes) -> tuple[bytes, bytes]:
             b"ERR Library names can only contain letters, numbers, or underscores(_) and must be at least "
             b"one character long"
         )
-    engine = words[0].removeprefix(b"#!")
+    engine = args[0].removeprefix(b"#!")
     if engine.lower() != b"lua":
         raise CommandError(b"ERR Engine '%b' not found" % engine)
     return name, b"\n" + rest

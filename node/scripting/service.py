@@ -123,14 +123,15 @@ class Scripting(Evaluation):
 
     # Functions
 
-    def load_library(self, text: bytes, replace: bool, obeys: bool) -> bytes:
-        """FUNCTION LOAD: returns the library's name. `obeys`: sent by a primary, so there is no time limit.
+    def load_library(self, text: bytes, replace: bool, from_primary: bool) -> bytes:
+        """FUNCTION LOAD: returns the library's name. `from_primary`: sent by a primary, so there is no time
+        limit.
 
         Raises CommandError.
         """
         try:
-            with self.runs.loading(obeys):
-                library = self.libraries.load(text, replace, known=obeys)
+            with self.runs.loading(from_primary):
+                library = self.libraries.load(text, replace, known=from_primary)
         except ScriptMemoryError:
             raise CommandError(NO_MEMORY) from None
         self._warn_of(library)
@@ -162,7 +163,7 @@ class Scripting(Evaluation):
         self.flush_libraries()
         for text in texts:
             try:
-                self.load_library(text, replace=True, obeys=True)
+                self.load_library(text, replace=True, from_primary=True)
             except CommandError as refused:
                 self._log.warning(f"A function library was not loaded: {refused}")
 
@@ -177,11 +178,11 @@ class Scripting(Evaluation):
         out += crc64(out).to_bytes(8, "little")
         return bytes(out)
 
-    def restore(self, payload: bytes, policy: bytes, obeys: bool) -> None:
+    def restore(self, payload: bytes, policy: bytes, from_primary: bool) -> None:
         """FUNCTION RESTORE with a policy: APPEND, REPLACE or FLUSH. Raises CommandError."""
         texts = _texts_of(payload)
         try:
-            with self.runs.loading(obeys):
+            with self.runs.loading(from_primary):
                 self.libraries.join(texts, replace=policy == b"REPLACE", alone=policy == b"FLUSH", known=True)
         except ScriptMemoryError:
             raise CommandError(NO_MEMORY) from None

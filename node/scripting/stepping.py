@@ -19,14 +19,14 @@ from node.scripting.supervision import Runs
 RUNNING_MAX_S = 5.0  # without a stop
 LINES_MAX = 10_000  # buffered until the next stop
 _SHOWN_BYTES, _SHOWN_BYTES_MIN = 256, 60
-_SHOWN_WORDS = 10
+_SHOWN_ARGS = 10
 _AROUND = 5  # lines
 _ABORT = b"aERR script aborted for user request"
 _COMMANDS = (
     b"help", b"step", b"next", b"continue", b"list", b"whole", b"print", b"break", b"trace", b"eval",
     b"redis", b"maxlen", b"abort",
 )  # fmt: skip
-_BY_WORD = {word: name for name in _COMMANDS for word in (name, name[:1])}
+_BY_NAME = {arg: name for name in _COMMANDS for arg in (name, name[:1])}
 _HELP = b"""Debugger commands; the first letter is enough:
 step, next           Run this line, and stop before the next.
 continue             Run until a breakpoint.
@@ -118,8 +118,8 @@ class Stepping:
         self._asks_to_stop = False
         self._lines += [b"* Stopped at %d, stop reason = %b" % (self._line, reason), self._marked(self._line)]
         while True:
-            word, *rest = self._converse(self._take_lines())
-            name = _BY_WORD.get(word.lower())
+            arg, *rest = self._converse(self._take_lines())
+            name = _BY_NAME.get(arg.lower())
             if name in (b"step", b"next", b"continue"):
                 self._steps, self._stop_at_s = name != b"continue", time.monotonic() + RUNNING_MAX_S
                 return
@@ -138,7 +138,7 @@ class Stepping:
 
     def _answer(self, name: bytes | None, rest: list[bytes]) -> None:
         """Handles the commands that do not need Lua."""
-        numbers = [parse_integer(word) or 0 for word in rest]
+        numbers = [parse_integer(arg) or 0 for arg in rest]
         if name == b"help":
             self._lines += _HELP.split(b"\n")
         elif name == b"whole":
@@ -157,16 +157,16 @@ class Stepping:
         else:
             self._lines.append(b"<error> Unknown Redis Lua debugger command or wrong number of arguments.")
 
-    def _break(self, words: list[bytes]) -> None:
+    def _break(self, args: list[bytes]) -> None:
         lines, points = self._lines, self._breakpoints
-        if not words and not points:
+        if not args and not points:
             lines.append(b"No breakpoints set. Use 'b <line>' to add one.")
-        elif not words:
+        elif not args:
             lines += [b"%d breakpoints set:" % len(points), *map(self._marked, points)]
-        for word in words:
-            line = parse_integer(word)
+        for arg in args:
+            line = parse_integer(arg)
             if line is None:
-                lines.append(b"Invalid argument:'%b'" % word)
+                lines.append(b"Invalid argument:'%b'" % arg)
             elif line == 0:
                 points.clear()
                 lines.append(b"All breakpoints removed.")
@@ -182,8 +182,8 @@ class Stepping:
                 self._list(line, 1)
 
     def _call_shown(self, argv: list[bytes]) -> bytes:
-        more = [b"... (%d more)" % (len(argv) - _SHOWN_WORDS)] if len(argv) > _SHOWN_WORDS else []
-        self._show(b" ".join([b"<redis>", *argv[:_SHOWN_WORDS], *more]))
+        more = [b"... (%d more)" % (len(argv) - _SHOWN_ARGS)] if len(argv) > _SHOWN_ARGS else []
+        self._show(b" ".join([b"<redis>", *argv[:_SHOWN_ARGS], *more]))
         reply = self._runs.call(argv)
         if reply.startswith(b"-"):
             self._show(b"<error> " + reply[1:-2])

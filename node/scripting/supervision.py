@@ -34,9 +34,9 @@ from node.resp.encode import RESP2, RESP3
 from node.scripting.runs import ENDED, Run, ScriptCalls
 
 LOAD_TIMEOUT_S = 0.5
-_LOOK_NS = 5_000_000  # between two checks for other clients' requests
+_POLL_NS = 5_000_000  # between two checks for other clients' requests
 _PEERS_FROM_NS = 50_000_000
-_PEERS_LOOK_NS = 20_000_000
+_PEERS_POLL_NS = 20_000_000
 _KILLED = b"ERR Script killed by user with SCRIPT KILL..."
 _LEFT = b"ERR The script was stopped before it wrote anything, because the server was asked to shut down"
 
@@ -74,9 +74,9 @@ class Runs(ScriptCalls):
         self._load_until_s = 0.0
 
     @contextmanager
-    def loading(self, obeys: bool) -> Iterator[None]:
+    def loading(self, from_primary: bool) -> Iterator[None]:
         """Wraps loading a library. Loading is limited to `LOAD_TIMEOUT_S` unless a primary sent it."""
-        self._load_until_s = float("inf") if obeys else time.monotonic() + LOAD_TIMEOUT_S
+        self._load_until_s = float("inf") if from_primary else time.monotonic() + LOAD_TIMEOUT_S
         yield
 
     # What Lua calls
@@ -86,13 +86,13 @@ class Runs(ScriptCalls):
         if run is None:
             return b"ERR FUNCTION LOAD timeout" if time.monotonic() > self._load_until_s else None
         now_ns = time.monotonic_ns()
-        if run.end is not None or now_ns < run.next_look_ns:
+        if run.end is not None or now_ns < run.next_poll_ns:
             return run.end
         if now_ns > max(run.next_peers_ns, run.started_ns + _PEERS_FROM_NS):
             self._propagation.drain()
             self.deps.hear_peers()
-            run.next_peers_ns = now_ns + _PEERS_LOOK_NS
-        run.next_look_ns = now_ns + _LOOK_NS
+            run.next_peers_ns = now_ns + _PEERS_POLL_NS
+        run.next_poll_ns = now_ns + _POLL_NS
         if not run.is_slow:
             threshold_ms = self._config[BUSY_REPLY_THRESHOLD]
             if not threshold_ms or run.duration_ms < threshold_ms:

@@ -29,9 +29,9 @@ class ConfFile:
         if not os.access(config.path, os.W_OK):
             reason = "No such file" if not os.path.exists(config.path) else "it is not writable"
             raise ConfigFileError(f"Sentinel config file {config.path} is not writable: {reason}. Exiting...")
-        words = [[word.decode("utf-8", "surrogateescape") for word in line.words[1:]] for line in lines]
+        args = [[arg.decode("utf-8", "surrogateescape") for arg in line.args[1:]] for line in lines]
         try:
-            self.state, self.settings = read(words, Outside(resolve, self.is_program), rng, now_ms)
+            self.state, self.settings = read(args, Outside(resolve, self.is_program), rng, now_ms)
         except ConfError as wrong:
             raise ConfigFileError(wrong.reason, lines[wrong.line]) from None
         config.contribute("sentinel", self._lines)
@@ -47,7 +47,7 @@ class ConfFile:
         return os.access(path, os.X_OK) and os.path.isfile(path)
 
     def _lines(self) -> Iterable[bytes]:
-        return [_line(words) for words in written(self.state, self.settings)]
+        return [_line(args) for args in written(self.state, self.settings)]
 
     def save(self) -> None:
         """Rewrites the file; it is on disk when this returns. Raises OSError."""
@@ -55,6 +55,6 @@ class ConfFile:
         replace_file(path, self._config.rewritten(read_text(path)))
 
 
-def _line(words: Sequence[str]) -> bytes:
-    encoded = [word.encode("utf-8", "surrogateescape") for word in words]
-    return b" ".join((b"sentinel", *(word if _is_plain(word) else quote(word) for word in encoded)))
+def _line(args: Sequence[str]) -> bytes:
+    encoded = [arg.encode("utf-8", "surrogateescape") for arg in args]
+    return b" ".join((b"sentinel", *(arg if _is_plain(arg) else quote(arg) for arg in encoded)))

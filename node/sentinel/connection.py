@@ -94,9 +94,9 @@ class Connection:
         ip: str = self._plain.getsockname()[0] if self._socket is not None else ""
         return ip
 
-    def request(self, words: Sequence[bytes], on_reply: OnReply) -> None:
+    def request(self, args: Sequence[bytes], on_reply: OnReply) -> None:
         """Replies come in order."""
-        self.send(command(words), on_reply)
+        self.send(command(args), on_reply)
 
     def send(self, request: bytes, on_reply: OnReply) -> None:
         """Like `request`, for an already encoded request."""

@@ -78,7 +78,7 @@ class ServerLink:
         self._to_sentinel = to_sentinel
         self._manners = manners
         self._label = label
-        self._ping = command([self._word("PING")])
+        self._ping = command([self._command_name("PING")])
         self._surroundings = surroundings
         self._events = events
         self._is_open = False
@@ -110,12 +110,12 @@ class ServerLink:
         manners = self._manners
         if manners.password:
             user = [manners.user.encode()] if manners.user else []
-            words = [self._word("AUTH"), *user, manners.password.encode()]
-            connection.request(words, lambda reply: self._check("AUTH", reply))
+            args = [self._command_name("AUTH"), *user, manners.password.encode()]
+            connection.request(args, lambda reply: self._check("AUTH", reply))
         name = f"sentinel-{self._label}-{use}".encode()
-        connection.request([self._word("CLIENT"), b"SETNAME", name], _ignore)
+        connection.request([self._command_name("CLIENT"), b"SETNAME", name], _ignore)
 
-    def _word(self, name: str) -> bytes:
+    def _command_name(self, name: str) -> bytes:
         return self._manners.renamed.get(name, name).encode()
 
     def _check(self, what: str, reply: Any) -> None:
@@ -154,7 +154,7 @@ class ServerLink:
         self._subscription = self._connect(lambda: None, self._unsubscribed, self._heard)
         self._log_in(self._subscription, "pubsub")
         self._subscription.request(
-            [self._word("SUBSCRIBE"), _CHANNEL], lambda reply: self._check("SUBSCRIBE", reply)
+            [self._command_name("SUBSCRIBE"), _CHANNEL], lambda reply: self._check("SUBSCRIBE", reply)
         )
 
     def _unsubscribed(self, _failure: int) -> None:
@@ -171,7 +171,9 @@ class ServerLink:
         if publisher is None:
             publisher = self._publisher = self._connect(lambda: None, self._publisher_ended)
             self._log_in(publisher, "hello")
-        publisher.request([self._word("PUBLISH"), _CHANNEL, self._signed(hello).text().encode()], _ignore)
+        publisher.request(
+            [self._command_name("PUBLISH"), _CHANNEL, self._signed(hello).text().encode()], _ignore
+        )
 
     def _publisher_ended(self, _failure: int) -> None:
         """The next hello opens a new connection."""
@@ -185,7 +187,7 @@ class ServerLink:
             case effects.SendPing():
                 self._commands.send(self._ping, self._pinged)
             case effects.AskInfo():
-                ask([self._word("INFO")], self._informed)
+                ask([self._command_name("INFO")], self._informed)
             case effects.AskOther(master=master, question=question):
                 self._ask_other(master, question)
             case effects.PublishHello(hello=hello):
@@ -193,10 +195,10 @@ class ServerLink:
             case effects.Follow(address=address):
                 self._order(address)
             case effects.HandOver(replica=replica, timeout_ms=timeout_ms):
-                words = [b"TO", replica.ip.encode(), b"%d" % replica.port, b"TIMEOUT", b"%d" % timeout_ms]
-                ask([self._word("FAILOVER"), *words], self._handed_over)
+                args = [b"TO", replica.ip.encode(), b"%d" % replica.port, b"TIMEOUT", b"%d" % timeout_ms]
+                ask([self._command_name("FAILOVER"), *args], self._handed_over)
             case effects.KillScript():
-                ask([self._word("SCRIPT"), b"KILL"], _ignore)
+                ask([self._command_name("SCRIPT"), b"KILL"], _ignore)
 
     def _signed(self, hello: Hello) -> Hello:
         """The hello with our address filled in, as its receivers can reach us."""
@@ -214,18 +216,18 @@ class ServerLink:
     def _order(self, address: Address | None) -> None:
         """Changes the role in one transaction, so that no client can write before it is disconnected."""
         target = [b"NO", b"ONE"] if address is None else [address.ip.encode(), b"%d" % address.port]
-        client = self._word("CLIENT")
-        for words in (
-            [self._word("MULTI")],
-            [self._word("SLAVEOF"), *target],
-            [self._word("CONFIG"), b"REWRITE"],
+        client = self._command_name("CLIENT")
+        for args in (
+            [self._command_name("MULTI")],
+            [self._command_name("SLAVEOF"), *target],
+            [self._command_name("CONFIG"), b"REWRITE"],
             [client, b"KILL", b"TYPE", b"normal"],
             [client, b"KILL", b"TYPE", b"pubsub"],
         ):
-            self._commands.request(words, _ignore)
-        self._commands.request([self._word("EXEC")], self._obeyed)
+            self._commands.request(args, _ignore)
+        self._commands.request([self._command_name("EXEC")], self._on_exec_reply)
 
-    def _obeyed(self, reply: Any) -> None:
+    def _on_exec_reply(self, reply: Any) -> None:
         """Checks only the first reply: CONFIG REWRITE fails on a server without a file, and that is fine."""
         first = reply[0] if isinstance(reply, list) and reply else reply
         self._check("REPLICAOF", first)
@@ -247,10 +249,10 @@ class ServerLink:
                 answer = Answer(reply[0] == 1, "" if leader == "*" else leader, reply[2])
                 self._events.heard_answer(self._id, master, question, answer)
 
-        words: Sequence[str | int] = (
+        args: Sequence[str | int] = (
             "IS-MASTER-DOWN-BY-ADDR", at.ip, at.port, question.epoch, question.candidate or "*",
         )  # fmt: skip
-        self._commands.request([b"SENTINEL", *(str(word).encode() for word in words)], answered)
+        self._commands.request([b"SENTINEL", *(str(arg).encode() for arg in args)], answered)
 
     def _handed_over(self, reply: Any) -> None:
         self._events.handed_over(self._id, reply.text if isinstance(reply, ReplyError) else "")

@@ -74,7 +74,10 @@ class Sentinels:
         self._hellos: dict[bytes, Hello] = {}  # parsed hellos by their text, which rarely changes
         self.info_texts: dict[LinkId, str] = {}  # the last INFO of each server
         self.scripts = Scripts(
-            lambda: self.core.state.periods, self._clock.update_steady, self._tell, self.file.directory
+            lambda: self.core.state.periods,
+            self._clock.update_steady,
+            self._publish_event,
+            self.file.directory,
         )
         self._links: dict[LinkId, ServerLink] = {}
         self._nursery: trio.Nursery | None = None
@@ -109,9 +112,9 @@ class Sentinels:
     def now_ms(self) -> int:
         return self._clock.update_steady()
 
-    def settle(self) -> None:
+    def end_turn(self) -> None:
         """Flushes pending output, for a caller that answers a client outside its turn."""
-        self._loop.settle()
+        self._loop.end_turn()
 
     async def run(self) -> None:
         """The task; runs until cancelled."""
@@ -144,7 +147,7 @@ class Sentinels:
             if now_ms >= self.core.next_deadline_ms():
                 self.core.tick(now_ms)
                 self.carry_out()
-                self._loop.settle()
+                self._loop.end_turn()
 
     def _start(self, task: Callable[..., Awaitable[None]], *args: object) -> None:
         if self._nursery is not None:
@@ -342,7 +345,7 @@ class Sentinels:
         if event.level is Level.WARNING and master is not None and master.settings.notification_script:
             self.scripts.add(master.settings.notification_script, event.type, event.text)
 
-    def _tell(self, type: str, text: str) -> None:
+    def _publish_event(self, type: str, text: str) -> None:
         """Publishes an event about a script."""
         self._publish(Event(Level.WARNING, type, text))
 

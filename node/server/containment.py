@@ -78,7 +78,7 @@ class Containment:
         """Propagates whatever a failed command may have changed, or stops the node."""
         if client.from_primary:
             self._errors.stop(error, "while applying the primary's stream or the append-only file")
-        if (command.is_write and not command.has_keys) or [word.upper() for word in argv[:2]] in _RELOADS:
+        if (command.is_write and not command.has_keys) or [arg.upper() for arg in argv[:2]] in _RELOADS:
             self._errors.stop(error, f"in {command.name.decode()}, which may have changed any data")
         if command.is_write:
             with suppress(ValueError):  # the arguments name no keys, so the handler has changed none
@@ -152,7 +152,7 @@ def _recreating(client: Client, index: int, key: bytes) -> list[bytes]:
     return [
         b"RESTORE",
         key,
-        b"%d" % (database.deadline(key) or 0),
+        b"%d" % (database.expiry(key) or 0),
         dump_payload(value),
         b"REPLACE",
         b"ABSTTL",

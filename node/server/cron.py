@@ -3,7 +3,7 @@
 A round of active expiry takes at most `expire_slice_s` and leaves the rest to the next round, so a million
 keys that expire together delay nobody. When nothing is left, the next round is due when the next key is, but
 keys that expire in quick succession are batched for 50 ms. So an idle server removes a key within 100 ms of
-its deadline.
+its expiry time.
 
 Everything else runs ten times a second while the node is active, and once a second while it is idle. Waking
 a task costs more than most rounds, so the event loop runs them while clients keep it busy (`keep_up`).
@@ -20,7 +20,7 @@ import trio
 from node.base.clock import Clock
 from node.base.timers import next_second
 from node.keyspace.database import Database, Policy
-from node.keyspace.disposal import Disposal
+from node.keyspace.lazyfree import LazyFree
 from node.observe.stats import Stats
 
 ROUND_MS = 100
@@ -43,16 +43,16 @@ class Cron:
         databases: list[Database],
         policy: Policy,
         apply_expired: Callable[[], None],
-        settle: Callable[[], None],
-        disposal: Disposal,
+        end_turn: Callable[[], None],
+        lazyfree: LazyFree,
     ) -> None:
-        self._disposal = disposal
+        self._lazyfree = lazyfree
         self._clock = clock
         self._stats = stats
         self._databases = databases
         self._policy = policy
         self._apply_expired = apply_expired
-        self._settle = settle
+        self._end_turn = end_turn
         self.round_ms = ROUND_MS
         self.expire_slice_s = SLICE_S
         self.paused = False  # by DEBUG PAUSE-CRON
@@ -80,7 +80,9 @@ class Cron:
                 self._sleep.deadline = min(self._sleep.deadline, self._next_round_s)
 
     def keep_up(self) -> None:
-        """Runs a nearly due round instead of the task. Call it only in a turn that will be settled."""
+        """Runs a nearly due round instead of the task. Call it only in a turn that will be ended by
+        `end_turn`.
+        """
         if self._sleep is None or self.paused:
             return
         if trio.current_time() >= self._next_round_s - EARLY * self.round_ms / 1000:
@@ -96,7 +98,7 @@ class Cron:
                 continue
             is_round = trio.current_time() >= self._next_round_s
             more = self._work(is_round)
-            self._settle()
+            self._end_turn()
             self._rests |= is_round
             try:
                 with trio.move_on_after(self._wait_s(more)) as self._sleep:
@@ -111,7 +113,7 @@ class Cron:
         took_ms = (time.monotonic() - start_s) * 1000
         for hear in self.on_expired:
             hear(took_ms)
-        more |= self._disposal.work(FREE_SLICE_S)
+        more |= self._lazyfree.work(FREE_SLICE_S)
         if is_round:
             self._round()
         return more
@@ -138,7 +140,7 @@ class Cron:
             return wait_s
         least_ms = min(EXPIRE_GATHER_MS, max(EXPIRE_PAUSE_MS, self._gather_until_ms - now_ms))
         for database in [each for each in self._databases if each.count]:
-            for due_ms in (database.deadlines.next_ms(), database.field_deadlines.next_ms()):
+            for due_ms in (database.expiries.next_ms(), database.field_expiries.next_ms()):
                 if due_ms is not None:
                     wait_s = min(wait_s, max(least_ms, due_ms - now_ms) / 1000)
         return wait_s
@@ -175,7 +177,7 @@ class Cron:
 
 def _expire_some(database: Database, now_ms: int) -> bool:
     """Removes a batch; False when nothing was due."""
-    found = bool(database.deadlines and database.expire_due(now_ms, EXPIRE_BATCH))
-    if database.field_deadlines.at and database.expire_due_fields(now_ms, EXPIRE_BATCH):
+    found = bool(database.expiries and database.expire_due(now_ms, EXPIRE_BATCH))
+    if database.field_expiries.at and database.expire_due_fields(now_ms, EXPIRE_BATCH):
         found = True
     return found

@@ -87,7 +87,7 @@ class Server:
         admission.max_bulk_bytes = config[directives.PROTO_MAX_BULK_LEN]
         admission.needs_login = self._acl.required
         admission.is_protected = config[directives.PROTECTED_MODE] and not self._acl.required
-        admission.rights = default.rights if default.is_restricted else None
+        admission.permissions = default.permissions if default.is_restricted else None
         self._loop.logs_connections = self._log.verboses
         self._loop.query_limit_bytes = config[directives.CLIENT_QUERY_BUFFER_LIMIT]
 

@@ -29,7 +29,7 @@ from node.persistence.loading import Loading
 from node.persistence.saving import SaveError, Saving
 from node.replication.service import Replication
 
-_LOOK_AGAIN_S = 0.02
+_POLL_S = 0.02
 _REASON = "shutdown"
 FAILED = "Errors trying to shut down the server. Check the logs for more information."
 
@@ -154,7 +154,7 @@ class Lifecycle:
             return
         self._log.notice("Writing initial AOF before shutting down.")
         while self._is_first_file_coming() and not aborted.is_set():
-            with trio.move_on_after(_LOOK_AGAIN_S):
+            with trio.move_on_after(_POLL_S):
                 await aborted.wait()
 
     async def _wait_for_replicas(self, aborted: trio.Event) -> None:
@@ -165,7 +165,7 @@ class Lifecycle:
         self._clients.pause(_REASON, INT64_MAX, all_commands=False)
         with trio.move_on_after(timeout_s):
             while self._replication.lagging() and not aborted.is_set():
-                with trio.move_on_after(_LOOK_AGAIN_S):
+                with trio.move_on_after(_POLL_S):
                     await aborted.wait()
 
     def _prepare(self) -> bool:
@@ -189,5 +189,5 @@ class Lifecycle:
         self._requested, self._aborted = trio.Event(), trio.Event()
         self._clients.unpause(_REASON)
         failed, self.on_failure = self.on_failure, []
-        for tell in failed:
-            tell()
+        for notify in failed:
+            notify()

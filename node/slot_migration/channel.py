@@ -13,11 +13,11 @@ AHEAD_BYTES = 1 << 20  # a sender waits while more than this is unsent
 
 
 class Channel:
-    """Receives all further requests of the client. `settle` flushes the queued output."""
+    """Receives all further requests of the client. `end_turn` flushes the queued output."""
 
-    def __init__(self, client: Client, settle: Callable[[], None]) -> None:
+    def __init__(self, client: Client, end_turn: Callable[[], None]) -> None:
         self._client: Client | None = client
-        self._settle = settle
+        self._end_turn = end_turn
         self._peer = client.address.decode("latin-1")
         self._heard: list[list[bytes]] = []
         self._changed = trio.Event()
@@ -27,8 +27,8 @@ class Channel:
     def is_of(self, client: Client) -> bool:
         return self._client is client
 
-    def _take(self, words: list[bytes]) -> bool:
-        self._heard.append(words)
+    def _take(self, args: list[bytes]) -> bool:
+        self._heard.append(args)
         self._wake()
         return True
 
@@ -56,7 +56,7 @@ class Channel:
         """
         transport = self._open()
         transport.send(data)
-        self._settle()
+        self._end_turn()
         await trio.lowlevel.checkpoint()
         while self._client is not None and transport.output_bytes() > AHEAD_BYTES:
             changed = self._changed
@@ -77,4 +77,4 @@ class Channel:
         """Closes the connection once the pending output is sent."""
         if self._client is not None:
             self._client.close_after_reply()
-            self._settle()
+            self._end_turn()

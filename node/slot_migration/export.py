@@ -334,22 +334,22 @@ class Export:
         raise Failed("Timed out after too long with no interaction")
 
     async def _authenticate(self, stream: BufferedStream) -> None:
-        words = self._node.peers.credentials()
-        if not words:
+        args = self._node.peers.credentials()
+        if not args:
             return
         self._to(State.AUTHENTICATING)
-        await stream.send(command(words))
+        await stream.send(command(args))
         reply = await self._reply(stream)
         if not reply.startswith("+"):
             raise Failed(f"Failed to AUTH to target node: {reply}")
 
     async def _establish(self, stream: BufferedStream) -> None:
         self._to(State.ESTABLISHING)
-        await stream.send(command(protocol.establish_words(self.job)))
+        await stream.send(command(protocol.establish_args(self.job)))
         reply = await self._reply(stream)
         if not reply.startswith("+"):
             raise Failed(f"Received error during handshake to target: {reply}")
-        self._note_contact()
+        self._record_contact()
         self._to(State.WAITING_TO_SNAPSHOT)
         await stream.send(protocol.message(b"ACK") + protocol.message(b"CAPA", protocol.CAPABILITY))
 
@@ -382,11 +382,11 @@ class Export:
             for at in range(0, len(data), SEND_BYTES):
                 await link.send(data[at : at + SEND_BYTES])
                 self._queued_bytes -= min(SEND_BYTES, len(data) - at)
-                self._note_sent()
+                self._record_sent()
                 self._move_on()
             self._count_sent(len(data))
 
-    def _note_sent(self) -> None:
+    def _record_sent(self) -> None:
         """A Valkey target does not report what it has applied, so a full socket is the only sign of lag."""
         if not self._peer_is_ours:
             self._throttle.applied(self._throttle.fed_bytes - self._queued_bytes)
@@ -398,11 +398,11 @@ class Export:
     async def _read(self, _link: Link) -> None:
         """Reads and handles the target's messages."""
         while True:
-            for words in await self._hear():
-                if len(words) < 3 or words[0].upper() != b"CLUSTER" or words[1].upper() != b"SYNCSLOTS":
-                    shown = b" ".join(words)[:64].decode("utf-8", "backslashreplace")
+            for args in await self._hear():
+                if len(args) < 3 or args[0].upper() != b"CLUSTER" or args[1].upper() != b"SYNCSLOTS":
+                    shown = b" ".join(args)[:64].decode("utf-8", "backslashreplace")
                     raise Failed(f"Protocol error from the target: {shown}")
-                self._heard(words[2].upper(), words[3:])
+                self._heard(args[2].upper(), args[3:])
 
     async def _watch_target(self, _link: Link) -> None:
         """Every second: sends our keep-alive, and checks the target for a time-out."""
@@ -415,7 +415,7 @@ class Export:
             if self.job.state is not State.SNAPSHOTTING:
                 self._give_sign()
 
-    def _note_contact(self) -> None:
+    def _record_contact(self) -> None:
         """Restarts the target's time-out. The job's own time is Unix time, which is only shown."""
         self._contact_ms, self.job.acked_ms = self._node.now_ms(), self.job.clock()
 
@@ -424,23 +424,23 @@ class Export:
 
     # The target's messages
 
-    def _heard(self, word: bytes, rest: list[bytes]) -> None:
-        self._note_contact()
+    def _heard(self, arg: bytes, rest: list[bytes]) -> None:
+        self._record_contact()
         state = self.job.state
-        if self.job.ended or word == b"ACK":
+        if self.job.ended or arg == b"ACK":
             self._throttle.applied((parse_integer(rest[0]) or 0) if rest else 0)
-        elif word == b"CAPA":
+        elif arg == b"CAPA":
             self._peer_is_ours |= protocol.CAPABILITY in rest
             return
-        elif word == b"REQUEST-PAUSE" and state in (State.STREAMING, State.SNAPSHOTTING):
+        elif arg == b"REQUEST-PAUSE" and state in (State.STREAMING, State.SNAPSHOTTING):
             self._to(State.WAITING_TO_PAUSE)
-        elif word == b"REQUEST-FAILOVER":
+        elif arg == b"REQUEST-FAILOVER":
             self._failover_requested(rest)
-        elif word == b"DECLINED" and state is State.GRANTED:
+        elif arg == b"DECLINED" and state is State.GRANTED:
             if rest and rest[0] == b"%d" % self._round:
                 self._resume()
-        elif word != b"DECLINED":
-            shown = word.decode("ascii", "backslashreplace")[:64]
+        elif arg != b"DECLINED":
+            shown = arg.decode("ascii", "backslashreplace")[:64]
             raise Failed(f"Unexpected state machine transition: {shown} in state {state.value}")
         self._move_on()
 
@@ -461,12 +461,12 @@ class Export:
         else:
             self._grant(FOREIGN_GRANT_MS, b"FAILOVER-GRANTED")
 
-    def _grant(self, good_ms: float, *words: bytes) -> None:
+    def _grant(self, good_ms: float, *args: bytes) -> None:
         """From here on the target may have taken the slots."""
         self._node.hold(self.job.slots, reads=True)
         self._granted_ms = self._node.now_ms()
         self._good_ms = good_ms
-        self._queue_up(protocol.message(*words))
+        self._queue_up(protocol.message(*args))
         self._to(State.GRANTED)
         self._node.grants_changed()
 

@@ -85,32 +85,32 @@ class Feed:
 
     def take(self, db_index: int, data: bytes) -> None:
         """The sink."""
-        for taker, told in by_taker(data, self._unchecked, self._takers):
+        for taker, taken in by_taker(data, self._unchecked, self._takers):
             if taker is None:
-                self._take_one(db_index, told)
+                self._take_one(db_index, taken)
             else:
                 taker.select(db_index)
-                taker.take(encoded_for_older(told) if taker.is_older else told)
+                taker.take(encoded_for_older(taken) if taker.is_older else taken)
 
-    def _take_one(self, db_index: int, words: list[bytes]) -> None:
+    def _take_one(self, db_index: int, args: list[bytes]) -> None:
         table = self._table()
-        if words[0] in table.of_one_key and len(words) > 1:
-            slot = key_slot(words[1])
+        if args[0] in table.of_one_key and len(args) > 1:
+            slot = key_slot(args[1])
         else:
-            command = table.resolve(words, declared=True)
+            command = table.resolve(args, declared=True)
             if command is None or not command.has_keys:
                 return
             try:
-                keys = command.keys_of(words)
+                keys = command.keys_of(args)
             except ValueError:
                 return
             if not keys:
                 return
-            slot = key_slot(words[keys[0][0]])
+            slot = key_slot(args[keys[0][0]])
         taker = self._takers.get(slot)
         if taker is None:
             return
-        sent = known_to_older(words) if taker.is_older else words
+        sent = known_to_older(args) if taker.is_older else args
         if sent is None:
             return
         if taker.known is not None and sent[0].upper() not in taker.known.names:

@@ -39,14 +39,14 @@ class FlushWatch:
         self._flushed = flushed
 
     def begin(self) -> None:
-        if self._look not in self._watchers:
-            self._watchers.append(self._look)
+        if self._recheck not in self._watchers:
+            self._watchers.append(self._recheck)
 
     def end(self) -> None:
         """Must not be called while the watchers are being called."""
-        if self._look in self._watchers:
-            self._watchers.remove(self._look)
+        if self._recheck in self._watchers:
+            self._watchers.remove(self._recheck)
 
-    def _look(self, log: list[Change]) -> None:
+    def _recheck(self, log: list[Change]) -> None:
         if any(change[0] is EventClass.DATABASE for change in log):
             self._flushed()

@@ -96,11 +96,11 @@ class Import:
         self.heard_ms = self._node.now_ms()
         self._count(encoded_bytes([argv]))
         if argv[0].upper() == b"CLUSTER" and len(argv) > 2 and argv[1].upper() == b"SYNCSLOTS":
-            word = argv[2].upper()
-            if word == b"SNAPSHOT-EOF" and self.staging.count and self._node.out_of_memory():
+            arg = argv[2].upper()
+            if arg == b"SNAPSHOT-EOF" and self.staging.count and self._node.out_of_memory():
                 self.fail(OUT_OF_MEMORY)
             else:
-                self._heard(word, argv[3:])
+                self._heard(arg, argv[3:])
         elif not self.job.ended and self.job.state is not State.CLEANING_UP:
             self._apply(argv)
         return True
@@ -133,29 +133,29 @@ class Import:
         except StagingError as wrong:
             self.fail(f"Failed to process a command from the source: {wrong}")
 
-    def _heard(self, word: bytes, rest: list[bytes]) -> None:
+    def _heard(self, arg: bytes, rest: list[bytes]) -> None:
         state = self.job.state
         if self.job.ended or state is State.CLEANING_UP:
             pass  # the source will notice that the import has ended
-        elif word == b"ACK":
+        elif arg == b"ACK":
             self._acknowledged(rest)
-        elif word == b"CAPA":
+        elif arg == b"CAPA":
             self._peer_is_ours |= protocol.CAPABILITY in rest
-        elif word == b"SNAPSHOT-EOF" and state is State.RECEIVING:
+        elif arg == b"SNAPSHOT-EOF" and state is State.RECEIVING:
             self._say(b"REQUEST-PAUSE")
             self.job.move(State.WAITING_FOR_PAUSED)
-        elif word == b"PAUSED" and state is State.WAITING_FOR_PAUSED:
+        elif arg == b"PAUSED" and state is State.WAITING_FOR_PAUSED:
             self._paused(rest)
-        elif word == b"RESUMED" and state in (State.WAITING_FOR_PAUSED, State.FAILOVER_REQUESTED):
+        elif arg == b"RESUMED" and state in (State.WAITING_FOR_PAUSED, State.FAILOVER_REQUESTED):
             self._waits += 1
             if state is State.FAILOVER_REQUESTED:
                 self.job.move(State.WAITING_FOR_PAUSED)
-        elif word == b"FAILOVER-GRANTED" and state is State.FAILOVER_REQUESTED:
+        elif arg == b"FAILOVER-GRANTED" and state is State.FAILOVER_REQUESTED:
             self._granted(rest)
-        elif word == b"FAILOVER-GRANTED" and state is State.WAITING_FOR_PAUSED and len(rest) == 2:
+        elif arg == b"FAILOVER-GRANTED" and state is State.WAITING_FOR_PAUSED and len(rest) == 2:
             self._say(b"DECLINED", rest[0])
         else:
-            shown = word.decode("ascii", "backslashreplace")[:64]
+            shown = arg.decode("ascii", "backslashreplace")[:64]
             self.fail(f"Unexpected state machine transition: {shown} in state {state.value}")
 
     def _acknowledged(self, rest: list[bytes]) -> None:
@@ -166,9 +166,9 @@ class Import:
         if rest:
             self._say(b"ACK", rest[0])
 
-    def _say(self, *words: bytes) -> None:
+    def _say(self, *args: bytes) -> None:
         if self._client is not None:
-            self._client.send(protocol.message(*words))
+            self._client.send(protocol.message(*args))
 
     def tick(self, silence_max_ms: int) -> None:
         """Called each second."""

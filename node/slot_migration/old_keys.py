@@ -50,7 +50,7 @@ class OldKeys:
         databases: list[Database],
         cleanup: SlotCleanup,
         propagate: Propagate,
-        settle: Callable[[], None],
+        end_turn: Callable[[], None],
     ) -> None:
         self._log = log
         self._cluster = cluster
@@ -58,7 +58,7 @@ class OldKeys:
         self._databases = databases
         self._cleanup = cleanup
         self._propagate = propagate
-        self._settle = settle
+        self._end_turn = end_turn
         self._found = trio.Event()
         self.slots = SlotSet()  # whose keys are still to be compared
         self.written_s = 0.0
@@ -100,12 +100,12 @@ class OldKeys:
 
     async def _compare(self, client: Client, owner: Member, slots: SlotSet) -> None:
         """Raises LinkError, ReplyError; slots that were compared before the error stay done."""
-        is_whole = await self._runs_since(client)
+        is_complete = await self._runs_since(client)
         kept = SlotSet()
         for slot in slots:
             if slot not in self.slots:
                 continue
-            if is_whole or await self._has_all(client, slot):
+            if is_complete or await self._has_all(client, slot):
                 self._cleanup.take([slot])
                 self.slots -= SlotSet([slot])
             else:
@@ -114,9 +114,9 @@ class OldKeys:
 
     async def _runs_since(self, client: Client) -> bool:
         """Whether the owner's process is older than our files."""
-        told = await client.call(b"INFO", b"server")
-        assert isinstance(told, bytes)
-        fields = dict(line.split(b":", 1) for line in told.splitlines() if b":" in line)
+        reply = await client.call(b"INFO", b"server")
+        assert isinstance(reply, bytes)
+        fields = dict(line.split(b":", 1) for line in reply.splitlines() if b":" in line)
         begun_s = time.time() - int(fields.get(b"uptime_in_seconds", b"0"))
         return begun_s + MARGIN_S < self.written_s
 
@@ -137,7 +137,7 @@ class OldKeys:
                 for key in batch:
                     database.remove(key, slot)
                 self._propagate(database.index, [b"DEL", *batch])
-                self._settle()
+                self._end_turn()
                 await trio.sleep(0)
         return False
 

@@ -64,33 +64,33 @@ class Peers:
         port, tls = self.way_to(member)
         local_host = self.local_address()
         client = await Client.connect(member.ip, port, timeout_s=timeout_s, local_host=local_host, tls=tls)
-        if words := self.login(member):
+        if args := self.login(member):
             try:
-                await client.call(*words)
+                await client.call(*args)
             except BaseException:
                 await client.aclose()
                 raise
         return client
 
-    async def ask(self, node_id: str, *words: bytes, timeout_s: float = TIMEOUT_S) -> Reply | None:
+    async def ask(self, node_id: str, *args: bytes, timeout_s: float = TIMEOUT_S) -> Reply | None:
         """A node's reply to a command; None if it is unreachable or returns an error."""
         member = self.member(node_id)
         if member is None or not self.may_reach(member):
             return None
         try:
             async with await self.connect(member, timeout_s) as client:
-                return await client.call(*words)
+                return await client.call(*args)
         except (LinkError, ReplyError):
             return None
 
-    async def _ask_target(self, node_id: str, *words: bytes) -> Reply | None:
+    async def _ask_target(self, node_id: str, *args: bytes) -> Reply | None:
         """Like `ask`, but waits as long as a migration waits for its target."""
-        return await self.ask(node_id, *words, timeout_s=self._config[directives.REPL_TIMEOUT])
+        return await self.ask(node_id, *args, timeout_s=self._config[directives.REPL_TIMEOUT])
 
-    async def _ask_redis(self, node_id: str, *words: bytes) -> Reply | None:
+    async def _ask_redis(self, node_id: str, *args: bytes) -> Reply | None:
         """Like `_ask_target`, but None for Shoal and Valkey, which fail an import that they cannot apply."""
         member = self.member(node_id)
-        return await self._ask_target(node_id, *words) if member is not None and member.secret else None
+        return await self._ask_target(node_id, *args) if member is not None and member.secret else None
 
     async def reader(self, node_id: str) -> FieldExpiry:
         """The format that a node reads. A node that does not say is sent everything, and may refuse it."""
@@ -121,10 +121,10 @@ class Peers:
 
 def _of_myself(text: bytes) -> SlotSet | None:
     for line in text.decode("utf-8", "replace").splitlines():
-        words = line.split(" ")
-        if len(words) < 8 or "myself" not in words[2].split(","):
+        args = line.split(" ")
+        if len(args) < 8 or "myself" not in args[2].split(","):
             continue
-        ranges = [word.partition("-") for word in words[8:] if not word.startswith("[")]
+        ranges = [arg.partition("-") for arg in args[8:] if not arg.startswith("[")]
         try:
             return SlotSet.from_ranges((int(first), int(last or first)) for first, _, last in ranges)
         except ValueError:

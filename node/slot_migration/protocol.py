@@ -45,25 +45,25 @@ from node.slot_migration.job import Job
 
 CAPABILITY = b"shoal-1"
 NAME_BYTES = 40
-_WORDS = [b"CLUSTER", b"SYNCSLOTS"]
+_PREFIX = [b"CLUSTER", b"SYNCSLOTS"]
 
 
-def message(*words: bytes) -> bytes:
+def message(*args: bytes) -> bytes:
     """A SYNCSLOTS message, encoded."""
-    return command([*_WORDS, *words])
+    return command([*_PREFIX, *args])
 
 
-def establish_words(job: Job) -> list[bytes]:
+def establish_args(job: Job) -> list[bytes]:
     """The command that starts an import."""
     bounds = [b"%d" % bound for pair in job.slots.ranges() for bound in pair]
     source = job.source.encode()
-    return [*_WORDS, b"ESTABLISH", b"SOURCE", source, b"NAME", job.name, b"SLOTSRANGE", *bounds]
+    return [*_PREFIX, b"ESTABLISH", b"SOURCE", source, b"NAME", job.name, b"SLOTSRANGE", *bounds]
 
 
-def finish_words(job: Job, *, success: bool) -> list[bytes]:
+def finish_args(job: Job, *, success: bool) -> list[bytes]:
     """The command that tells replicas how an import ended."""
-    words = [*_WORDS, b"FINISH", b"STATE", b"success" if success else b"failed", b"NAME", job.name]
-    return [*words, b"MESSAGE", job.message.encode()] if job.message else words
+    args = [*_PREFIX, b"FINISH", b"STATE", b"success" if success else b"failed", b"NAME", job.name]
+    return [*args, b"MESSAGE", job.message.encode()] if job.message else args
 
 
 def slot_argument(text: bytes) -> int:
@@ -74,7 +74,7 @@ def slot_argument(text: bytes) -> int:
     return slot
 
 
-def read_ranges(words: Sequence[bytes], start: int, check: Callable[[int], None]) -> tuple[SlotSet, int]:
+def read_ranges(args: Sequence[bytes], start: int, check: Callable[[int], None]) -> tuple[SlotSet, int]:
     """Parses slot ranges up to the first non-numeric argument; also returns that argument's index. `check` is
     called for each slot.
 
@@ -82,11 +82,11 @@ def read_ranges(words: Sequence[bytes], start: int, check: Callable[[int], None]
     """
     ranges: list[tuple[int, int]] = []
     at = start
-    while at < len(words) and parse_integer(words[at]) is not None:
-        first = slot_argument(words[at])
-        if at + 1 >= len(words):
+    while at < len(args) and parse_integer(args[at]) is not None:
+        first = slot_argument(args[at])
+        if at + 1 >= len(args):
             raise CommandError(b"ERR No end slot for final slot range")
-        last = slot_argument(words[at + 1])
+        last = slot_argument(args[at + 1])
         if first > last:
             raise CommandError(
                 b"ERR Start slot number %d is greater than end slot number %d." % (first, last)
@@ -113,22 +113,22 @@ class Establish(NamedTuple):
     slots: SlotSet
 
 
-def read_establish(words: Sequence[bytes], check: Callable[[int], None]) -> Establish:
+def read_establish(args: Sequence[bytes], check: Callable[[int], None]) -> Establish:
     """Raises CommandError."""
     source = name = None
     slots = None
     at = 3
-    while at < len(words):
-        option = words[at].upper()
+    while at < len(args):
+        option = args[at].upper()
         if option == b"SLOTSRANGE" and slots is None:
-            slots, at = read_ranges(words, at + 1, check)
+            slots, at = read_ranges(args, at + 1, check)
             continue
-        if at + 1 >= len(words) or len(words[at + 1]) != NAME_BYTES:
+        if at + 1 >= len(args) or len(args[at + 1]) != NAME_BYTES:
             raise CommandError(SYNTAX)
         if option == b"SOURCE" and source is None:
-            source = words[at + 1].decode("latin-1")
+            source = args[at + 1].decode("latin-1")
         elif option == b"NAME" and name is None:
-            name = words[at + 1]
+            name = args[at + 1]
         else:
             raise CommandError(SYNTAX)
         at += 2
@@ -152,7 +152,7 @@ def read_task(text: bytes) -> Task:
     name, *fields = text.decode("latin-1").split(":")
     try:
         source, _, operation, state, ranges = fields[:5]
-        bounds = (word.partition("-") for word in ranges.split())
+        bounds = (arg.partition("-") for arg in ranges.split())
         slots = SlotSet.from_ranges((int(first), int(last or first)) for first, _, last in bounds)
     except ValueError:
         raise CommandError(b"ERR Failed to handle master task: %b" % text) from None
@@ -167,14 +167,14 @@ class Finish(NamedTuple):
     message: str
 
 
-def read_finish(words: Sequence[bytes]) -> Finish:
+def read_finish(args: Sequence[bytes]) -> Finish:
     """Raises CommandError."""
     given: dict[bytes, bytes] = {}
-    for at in range(3, len(words), 2):
-        option = words[at].upper()
-        if option not in (b"STATE", b"NAME", b"MESSAGE") or option in given or at + 1 >= len(words):
+    for at in range(3, len(args), 2):
+        option = args[at].upper()
+        if option not in (b"STATE", b"NAME", b"MESSAGE") or option in given or at + 1 >= len(args):
             raise CommandError(SYNTAX)
-        given[option] = words[at + 1]
+        given[option] = args[at + 1]
     state, name = given.get(b"STATE", b"").lower(), given.get(b"NAME", b"")
     if state not in (b"success", b"failed") or len(name) != NAME_BYTES:
         raise CommandError(SYNTAX)

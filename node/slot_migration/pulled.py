@@ -68,11 +68,11 @@ class PulledExport(Export):
         assert second is not None
         await send_in_time(second, self._functions + command([b"SELECT", b"0"]), self._node.timeout_s())
         await super()._send_snapshot(second)
-        self._note_contact()  # the target had nothing to send until now
+        self._record_contact()  # the target had nothing to send until now
         await second.aclose()
 
     async def _watch_target(self, link: Link) -> None:
-        self._note_contact()
+        self._record_contact()
         while self.job.state in (State.WAITING_TO_SNAPSHOT, State.SNAPSHOTTING):
             await trio.sleep(1)  # a failure shows on the snapshot's own connection
         await super()._watch_target(link)
@@ -80,16 +80,16 @@ class PulledExport(Export):
     def _give_sign(self) -> None:
         """Sends no keep-alive: this stream carries only changes, and silence means that there are none."""
 
-    def _note_sent(self) -> None:
+    def _record_sent(self) -> None:
         """Does nothing: the target reports what it has applied."""
 
-    def _heard(self, word: bytes, rest: list[bytes]) -> None:
-        self._note_contact()
-        if word == b"ACK" and len(rest) == 2:
+    def _heard(self, arg: bytes, rest: list[bytes]) -> None:
+        self._record_contact()
+        if arg == b"ACK" and len(rest) == 2:
             self._throttle.applied(parse_integer(rest[1]) or 0)
             if rest[0].lower() == b"wait-stream-eof" and self.job.state is State.STREAMING:
                 self._to(State.WAITING_TO_PAUSE)
-        elif word == b"FAIL":
+        elif arg == b"FAIL":
             raise Failed(
                 f"The target has failed: {b' '.join(rest)[:256].decode('utf-8', 'backslashreplace')}"
             )

@@ -50,7 +50,7 @@ class Surroundings(importing.Surroundings, Protocol):
     def timeout_s(self) -> float: ...
     def changes_max_bytes(self) -> float: ...
     def my_id(self) -> str: ...
-    def settle(self) -> None: ...
+    def end_turn(self) -> None: ...
     def restore_functions(self, payload: bytes) -> None: ...
 
 
@@ -122,8 +122,8 @@ class Pull(Import):
         self._streams.append(stream)
         if next_state is not None:
             self.job.move(next_state)
-        if words := peers.login(member):
-            await stream.send(command(words))
+        if args := peers.login(member):
+            await stream.send(command(args))
             reply = await self._reply(stream)
             if not reply.startswith("+"):
                 raise Failed(f"Error reply to AUTH from the source: {reply}")
@@ -144,14 +144,14 @@ class Pull(Import):
     def _unapplied_bytes(self) -> int:
         return self._changes_bytes + self._parser.pending_bytes()
 
-    async def _ask(self, stream: BufferedStream, wanted: str, *words: bytes) -> None:
+    async def _ask(self, stream: BufferedStream, wanted: str, *args: bytes) -> None:
         while True:
-            await stream.send(protocol.message(*words))
+            await stream.send(protocol.message(*args))
             reply = await self._reply(stream)
             if reply.startswith(wanted):
                 return
             if not reply.startswith("-NOTREADY"):
-                asked = words[0].decode()
+                asked = args[0].decode()
                 raise Failed(f"Error reply to CLUSTER SYNCSLOTS {asked} from the source: {reply}")
             await trio.sleep(NOT_READY_S)
 
@@ -193,16 +193,16 @@ class Pull(Import):
             if self.job.ended or self.job.state is State.CLEANING_UP:
                 raise Failed(self.job.message)
             if at % _AT_ONCE == _AT_ONCE - 1:
-                self._host.settle()
+                self._host.end_turn()
                 await trio.lowlevel.checkpoint()
         if self._parser.error is not None:
             raise Failed("Protocol error from the source")
-        self._host.settle()
+        self._host.end_turn()
         await trio.lowlevel.checkpoint()
 
     async def _follow(self, stream: BufferedStream) -> None:
         """Applies changes until STREAM-EOF, which the source sends as soon as it has no changes left."""
-        told_ms, heard_ms = -math.inf, self._host.now_ms()
+        acked_ms, heard_ms = -math.inf, self._host.now_ms()
         while True:
             if self._changes:
                 data = self._changes.popleft()
@@ -217,8 +217,8 @@ class Pull(Import):
             now_ms = self._host.now_ms()
             if now_ms - heard_ms > self._host.timeout_s() * 1000:
                 raise Failed("Timed out waiting for changes from the source")
-            if not self._changes or now_ms - told_ms > ACK_S * 1000:
-                self._first_ack_ms, told_ms = min(self._first_ack_ms, now_ms), now_ms
+            if not self._changes or now_ms - acked_ms > ACK_S * 1000:
+                self._first_ack_ms, acked_ms = min(self._first_ack_ms, now_ms), now_ms
                 applied = protocol.message(b"ACK", b"wait-stream-eof", b"%d" % self._applied_bytes)
                 await send_in_time(stream, applied, self._host.timeout_s())
             if not self._changes:
@@ -237,14 +237,14 @@ class Pull(Import):
         elif len(argv) > 2 and argv[1].upper() == b"RESTORE":
             self._host.restore_functions(argv[2])
 
-    def _heard(self, word: bytes, rest: list[bytes]) -> None:
+    def _heard(self, arg: bytes, rest: list[bytes]) -> None:
         state = self.job.state
-        if word == b"SNAPSHOT-EOF" and state is State.RECEIVING:
+        if arg == b"SNAPSHOT-EOF" and state is State.RECEIVING:
             self._has_snapshot = True
-        elif word == b"STREAM-EOF" and state is State.WAITING_FOR_PAUSED:
+        elif arg == b"STREAM-EOF" and state is State.WAITING_FOR_PAUSED:
             self._has_all = True
-        elif word not in (b"CONF", b"ACK"):
-            super()._heard(word, rest)
+        elif arg not in (b"CONF", b"ACK"):
+            super()._heard(arg, rest)
 
     def tick(self, silence_max_ms: int) -> None:
         """Does nothing: each wait for the source has its own time-out."""
@@ -263,11 +263,11 @@ class Pull(Import):
 
     async def _is_awaited(self) -> bool:
         """Whether the source still holds back requests for the slots."""
-        words = (b"CLUSTER", b"MIGRATION", b"STATUS", b"ID", self.job.name)
-        told = await self._host.peers.ask(self.job.source, *words)
-        if not isinstance(told, list) or not told or not isinstance(told[0], list):
+        args = (b"CLUSTER", b"MIGRATION", b"STATUS", b"ID", self.job.name)
+        reply = await self._host.peers.ask(self.job.source, *args)
+        if not isinstance(reply, list) or not reply or not isinstance(reply[0], list):
             return False
-        fields = told[0]
+        fields = reply[0]
         return b"state" in fields and fields[fields.index(b"state") + 1] == b"stream-eof"
 
     def cut_off(self) -> None:

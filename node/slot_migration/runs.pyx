@@ -99,7 +99,7 @@ def run_ordinary(list requests not None, dict of_one_key not None, bytearray ser
         done += 1
         change_count += request.change_count
         if request.change_count and request.is_followed:
-            for db_index, words in [(index, argv)] if request.rewritten_count == NOT_REWRITTEN else rewritten_in(request, index):
-                propagate(db_index, words)
+            for db_index, args in [(index, argv)] if request.rewritten_count == NOT_REWRITTEN else rewritten_in(request, index):
+                propagate(db_index, args)
     client.changes.total += change_count
     return done

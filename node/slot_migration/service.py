@@ -8,7 +8,7 @@
 |                          | `target`   | `pulling.Pull`             | MIGRATION IMPORT (`orders`)        |
 | replica of a target      | `tracking` | `tracking.Tracked`         | ESTABLISH, in our primary's stream |
 
-They share the table of jobs (`jobs`) and the gate that holds requests (`slot_gate`).
+They share the table of jobs (`jobs`) and the pause that holds requests (`slot_pause`).
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ from node.slot_migration.jobs import Jobs
 from node.slot_migration.old_keys import OldKeys
 from node.slot_migration.orders import Orders
 from node.slot_migration.peers import Peers
-from node.slot_migration.slot_gate import SlotGate
+from node.slot_migration.slot_pause import SlotPause
 from node.slot_migration.snapshotter import Snapshotter
 from node.slot_migration.source import Source
 from node.slot_migration.target import Target
@@ -95,25 +95,25 @@ class Migrations:
         self._cluster = cluster
         self._nursery: trio.Nursery | None = None
         propagate = propagation.propagate
-        gate = self._slot_gate = SlotGate(server_state, clients.end_block)
+        slot_pause = self._slot_pause = SlotPause(server_state, clients.end_block)
         cleanup = self._slot_cleanup = SlotCleanup(databases, propagate)
         jobs = self.jobs = Jobs(config, log, clock.update)
         feed = Feed(propagation.sinks, table)
         flushes = Flushes(effects.slot_watchers)
         peers = Peers(config, cluster, tls, faults)
         self.source = Source(
-            config, log, cluster, peers, jobs, gate, feed,
+            config, log, cluster, peers, jobs, slot_pause, feed,
             Snapshotter(log, databases, feed, peers, snapshots),
             flushes.watchers, stats, timers, loop, scripting, self.start,
         )  # fmt: skip
         self.target = Target(
-            config, log, databases, changes, cluster, jobs, gate, cleanup, peers, self.source,
+            config, log, databases, changes, cluster, jobs, slot_pause, cleanup, peers, self.source,
             flushes.watchers, stats, timers, propagate, loop, scripting, replication,
             self.start, table, new_client,
         )  # fmt: skip
         self.orders = Orders(cluster, jobs, self.target)
         self.tracking = Tracking(cluster, jobs, self.target, propagate, timers)
-        self.old_keys = OldKeys(log, cluster, peers, databases, cleanup, propagate, loop.settle)
+        self.old_keys = OldKeys(log, cluster, peers, databases, cleanup, propagate, loop.end_turn)
         changes.on_flush.append(flushes.expect)
         clients.on_removed.extend([self.source.client_closed, self.target.client_closed])
         faults.on_cut.append(self.cut_off)
@@ -135,9 +135,9 @@ class Migrations:
                 await self._slot_cleanup.wanted.wait()
                 self._slot_cleanup.wanted = trio.Event()
                 while self._slot_cleanup.work(SLICE_S):
-                    self._loop.settle()
+                    self._loop.end_turn()
                     await trio.sleep(0)
-                self._loop.settle()
+                self._loop.end_turn()
 
     def start(self, task: Callable[[], Awaitable[None]]) -> None:
         """Starts a task for one migration in this service's nursery."""
@@ -154,27 +154,27 @@ class Migrations:
     @property
     def is_holding(self) -> bool:
         """Whether a slot is changing hands right now, so that its keys must not change."""
-        return self._slot_gate.is_on
+        return self._slot_pause.is_on
 
-    def gate(self, client: Client, command: Command, argv: list[bytes]) -> Block | None:
+    def slot_pause(self, client: Client, command: Command, argv: list[bytes]) -> Block | None:
         """Blocks requests for slots whose owner is about to change."""
-        return self._slot_gate.check(client, command, argv)
+        return self._slot_pause.check(client, command, argv)
 
-    def establish(self, client: Client, words: list[bytes]) -> None:
+    def establish(self, client: Client, args: list[bytes]) -> None:
         """A source wants to send slots. Raises CommandError, also while imports from before the last restart
         are still unresolved.
         """
-        self.tracking.settle_open()
+        self.tracking.resolve_open()
         if self.tracking.is_staging:
             raise CommandError(b"TRYAGAIN Imports from before the restart are still being resolved")
-        self.target.establish(client, words)
+        self.target.establish(client, args)
 
-    def refuse_if_moving(self, slot: int) -> None:
+    def check_not_moving(self, slot: int) -> None:
         """Raises CommandError if the slot is in an atomic migration: a slot moves in one way at a time."""
         if self.source.moves(slot) or self.target.moves(slot):
             raise CommandError(b"ERR Slot %d is being moved by CLUSTER MIGRATESLOTS" % slot)
 
-    def refuse_to_import(self, slot: int) -> None:
+    def check_may_import(self, slot: int) -> None:
         """Raises CommandError while this node still has keys of the slot that may be stale."""
         if slot in self.old_keys.slots:
             raise CommandError(

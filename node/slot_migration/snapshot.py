@@ -37,7 +37,7 @@ def snapshot(databases: Iterable[Database], slots: Iterable[int], reader: FieldE
             if database.index != selected:
                 selected = database.index
                 yield select(selected)
-            for piece, _ in slot_commands(partition, database.deadlines, reader):
+            for piece, _ in slot_commands(partition, database.expiries, reader):
                 yield piece
     if selected:
         yield select(0)

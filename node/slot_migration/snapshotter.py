@@ -35,32 +35,32 @@ class ForkedSnapshot:
 
     def __init__(self, fork: Fork, pieces: Iterator[bytes]) -> None:
         """Raises OSError."""
-        self._told = mmap.mmap(-1, _COW.size)  # shared with the child, whose pipe carries only the keys
-        self.child = fork(self._and_tell(pieces))
+        self._shared = mmap.mmap(-1, _COW.size)  # shared with the child, whose pipe carries only the keys
+        self.child = fork(self._with_cow_report(pieces))
 
-    def _and_tell(self, pieces: Iterator[bytes]) -> Iterator[bytes]:
+    def _with_cow_report(self, pieces: Iterator[bytes]) -> Iterator[bytes]:
         yield from pieces
-        _COW.pack_into(self._told, 0, unshared_bytes())
+        _COW.pack_into(self._shared, 0, unshared_bytes())
 
     @property
     def cow_bytes(self) -> int:
-        return int(_COW.unpack_from(self._told)[0])
+        return int(_COW.unpack_from(self._shared)[0])
 
 
 class Pieces:
     """A snapshot in pieces: a single inline piece, or a child's output. See export.Snapshot."""
 
-    def __init__(self, key_count: int, whole: bytes | None, forked: ForkedSnapshot | None) -> None:
+    def __init__(self, key_count: int, in_memory: bytes | None, forked: ForkedSnapshot | None) -> None:
         self.key_count = key_count
         self.cow_bytes = 0
-        self._whole = whole
+        self._in_memory = in_memory
         self._forked = forked
 
     async def next(self) -> bytes:
         """The next piece, an empty one at the end. Raises Failed."""
-        whole, self._whole = self._whole, None
-        if whole or self._forked is None:
-            return whole or b""
+        in_memory, self._in_memory = self._in_memory, None
+        if in_memory or self._forked is None:
+            return in_memory or b""
         piece = await self._forked.child.read()
         if not piece:
             forked, self._forked = self._forked, None
@@ -102,15 +102,15 @@ class Snapshotter:
         reader = await self._peers.reader(export.job.target)
         names = await self._peers.known_commands(export.job.target)
         async with self._one:
-            whole = forked = None
+            in_memory = forked = None
             if count_in_slots(self._databases, slots) <= INLINE_KEYS_MAX:
-                whole = self._in_line(slots, reader)
-            if whole is None:
+                in_memory = self._in_line(slots, reader)
+            if in_memory is None:
                 while not self._snapshots.may_fork:
                     await trio.sleep(FORK_WAIT_S)
                 forked = self._in_child(export, reader)
             self._feed.begin(slots, export.feed, reader, Known(names, export.lacks) if names else None)
-            pieces = Pieces(count_in_slots(self._databases, slots), whole, forked)
+            pieces = Pieces(count_in_slots(self._databases, slots), in_memory, forked)
             self.has_child = forked is not None
             try:
                 yield pieces

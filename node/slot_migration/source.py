@@ -33,7 +33,7 @@ from node.slot_migration.ownership import owned
 from node.slot_migration.peers import Peers
 from node.slot_migration.protocol import NAME_BYTES
 from node.slot_migration.pulled import PulledExport
-from node.slot_migration.slot_gate import SlotGate
+from node.slot_migration.slot_pause import SlotPause
 from node.slot_migration.snapshotter import Pieces, Snapshotter
 
 
@@ -51,7 +51,7 @@ class Source:
         cluster: Cluster,
         peers: Peers,
         jobs: Jobs,
-        gate: SlotGate,
+        slot_pause: SlotPause,
         feed: Feed,
         snapshotter: Snapshotter,
         watchers: list[Watcher],
@@ -65,7 +65,7 @@ class Source:
         self._log = log
         self._cluster = cluster
         self._jobs = jobs
-        self._gate = gate
+        self._slot_pause = slot_pause
         self._feed = feed
         self._timers = timers
         self._loop = loop
@@ -122,7 +122,7 @@ class Source:
             job.follow(before)
             self._jobs.remove(before)
         functions = command([b"FUNCTION", b"RESTORE", self._scripting.dump(), b"REPLACE"])
-        export = PulledExport(job, self, Channel(client, self._loop.settle), functions)
+        export = PulledExport(job, self, Channel(client, self._loop.end_turn), functions)
         self._start(export)
 
     def unsent_bytes(self) -> int:
@@ -134,7 +134,7 @@ class Source:
         export = self._exports.get(name)
         if not isinstance(export, PulledExport) or not export.waits_for_second:
             raise CommandError(b"ERR No slot migration task in progress")
-        export.add_second(Channel(client, self._loop.settle))
+        export.add_second(Channel(client, self._loop.end_turn))
 
     def client_closed(self, client: Client) -> None:
         """A client is gone."""
@@ -246,8 +246,8 @@ class Source:
         self._exports.pop(export.job.name, None)
         self._cluster.core.slots_stay(export.job.slots)
         self.grants_changed()
-        self._gate.open(export.job.slots)
-        self._gate.unthrottle(export.job.slots)
+        self._slot_pause.open(export.job.slots)
+        self._slot_pause.unthrottle(export.job.slots)
         self._timers.after(0, self._rest)  # the timer also resumes the waiting clients
 
     def _rest(self) -> None:
@@ -256,18 +256,18 @@ class Source:
             self._flushes.end()
 
     def hold(self, slots: SlotSet, *, reads: bool) -> None:
-        self._gate.close(slots, reads=reads)
+        self._slot_pause.close(slots, reads=reads)
 
     def release(self, slots: SlotSet) -> None:
-        self._gate.open(slots)
-        self._loop.settle()
+        self._slot_pause.open(slots)
+        self._loop.end_turn()
 
     def throttle(self, slots: SlotSet) -> None:
-        self._gate.throttle(slots)
+        self._slot_pause.throttle(slots)
 
     def unthrottle(self, slots: SlotSet) -> None:
-        self._gate.unthrottle(slots)
-        self._loop.settle()
+        self._slot_pause.unthrottle(slots)
+        self._loop.end_turn()
 
     # Grants
 

@@ -6,7 +6,7 @@ slots' tables are moved as a whole (`Database.absorb`), in a time that depends o
 keys.
 
 The source's commands run here like a primary's on a replica: a key expires only when the source says so,
-internal forms of commands are accepted, and neither the limits nor the rights of a client apply.
+internal forms of commands are accepted, and neither the limits nor the permissions of a client apply.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class Staging:
     ) -> None:
         policy = Policy()
         policy.expires = policy.active_expiry = False
-        policy.obeys = True
+        policy.from_primary = True
         self.slots = slots
         self.databases = [Database(each.index, changes, policy) for each in live]
         for database in self.databases:
@@ -147,9 +147,9 @@ class Staging:
             changes.clear()
             raise StagingError(f"{command.name.decode()} returned {reply!r}")
         if changes.log:
-            told = changes.rewritten if changes.rewritten is not None else [(client.db.index, argv)]
-            for db_index, words in told:
-                self._propagate(db_index, words)
+            propagated = changes.rewritten if changes.rewritten is not None else [(client.db.index, argv)]
+            for db_index, args in propagated:
+                self._propagate(db_index, args)
         changes.clear()
 
     def publish(self) -> int:

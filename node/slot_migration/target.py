@@ -34,7 +34,7 @@ from node.slot_migration.jobs import Jobs
 from node.slot_migration.ownership import check_can_start, owned
 from node.slot_migration.peers import Peers
 from node.slot_migration.pulling import Pull
-from node.slot_migration.slot_gate import SlotGate
+from node.slot_migration.slot_pause import SlotPause
 from node.slot_migration.source import Source
 from node.slot_migration.staging import Propagate, Staging
 
@@ -58,7 +58,7 @@ class Target:
         changes: Changes,
         cluster: Cluster,
         jobs: Jobs,
-        gate: SlotGate,
+        slot_pause: SlotPause,
         slot_cleanup: SlotCleanup,
         peers: Peers,
         source: Source,
@@ -79,7 +79,7 @@ class Target:
         self._changes = changes
         self._cluster = cluster
         self._jobs = jobs
-        self._gate = gate
+        self._slot_pause = slot_pause
         self._slot_cleanup = slot_cleanup
         self._source = source
         self._timers = timers
@@ -129,11 +129,11 @@ class Target:
     def moves(self, slot: int) -> bool:
         return any(slot in each.job.slots for each in self._imports.values() if not each.job.ended)
 
-    def establish(self, client: Client, words: list[bytes]) -> None:
+    def establish(self, client: Client, args: list[bytes]) -> None:
         """Handles a source's ESTABLISH. Raises CommandError."""
         check_can_start(self._cluster)
         state = self._cluster.core.state
-        order = protocol.read_establish(words, self._check_importable)
+        order = protocol.read_establish(args, self._check_importable)
         source = state.members.get(order.source)
         if source is None:
             raise CommandError(b"ERR Target node does not know the source node")
@@ -146,14 +146,14 @@ class Target:
         self._make_room(order.slots)
         job = self._add(order.name, order.slots, State.WAIT_ACK, source)
         self._imports[job.name] = Import(job, self.new_staging(order.slots), client, self)
-        self._propagate(0, words)
+        self._propagate(0, args)
 
     def pull(self, name: bytes, slots: SlotSet, source: Member) -> Job:
         """IMPORT: starts fetching the slots from `source`. Raises CommandError."""
         self._make_room(slots)
         job = self._add(name, slots, State.CONNECTING, source)
         incoming = self._imports[name] = Pull(job, self.new_staging(slots), self._new_client(0), self)
-        self._propagate(0, protocol.establish_words(job))
+        self._propagate(0, protocol.establish_args(job))
         self._start_task(incoming.run)
         return job
 
@@ -217,19 +217,19 @@ class Target:
         self._start_task(lambda: self._delete(job, staging))
 
     async def _delete(self, job: Job, staging: Staging) -> None:
-        for count, (db_index, words) in enumerate(deletions(staging)):
+        for count, (db_index, args) in enumerate(deletions(staging)):
             if self._replication.is_primary:
-                self._propagate(db_index, words)
+                self._propagate(db_index, args)
             if count % 8 == 7:
-                self._loop.settle()
+                self._loop.end_turn()
                 await trio.sleep(0)
         if self._replication.is_primary:
-            self._propagate(0, protocol.finish_words(job, success=False))
+            self._propagate(0, protocol.finish_args(job, success=False))
         job.finish(State.CANCELLED if job.cancelled else State.FAILED, job.message)
         self._deleting -= 1
         self._imports.pop(job.name, None)
         self._rest()
-        self._loop.settle()
+        self._loop.end_turn()
 
     def _rest(self) -> None:
         if not self._imports:
@@ -255,7 +255,7 @@ class Target:
         for incoming in list(self._imports.values()):
             job = incoming.job
             incoming.close()
-            self._gate.open(job.slots)
+            self._slot_pause.open(job.slots)
             if not job.ended and job.state is not State.CLEANING_UP:
                 job.message = "A failover occurred during slot import"
                 job.move(State.ON_PRIMARY)
@@ -307,9 +307,9 @@ class Target:
     def my_id(self) -> str:
         return self._cluster.core.state.me.node_id
 
-    def settle(self) -> None:
+    def end_turn(self) -> None:
         """Sends the output that has been propagated so far."""
-        self._loop.settle()
+        self._loop.end_turn()
 
     def restore_functions(self, payload: bytes) -> None:
         """Loads a source's libraries, replacing ours of the same names."""
@@ -348,8 +348,8 @@ class Target:
         if source is None or not owned(job.slots, source.slots) or not self._replication.is_primary:
             incoming.fail("Slots are no longer owned by source node")
             return True
-        self._gate.close(job.slots, reads=True)
-        self._propagate(0, protocol.finish_words(job, success=True))
+        self._slot_pause.close(job.slots, reads=True)
+        self._propagate(0, protocol.finish_args(job, success=True))
         self._cluster.order(lambda core, now_ms: core.take_slots(job.slots, above_epoch, now_ms))
         job.keys = self.publish(incoming.staging)
         job.finish(State.SUCCESS)
@@ -366,5 +366,5 @@ class Target:
         job = incoming.job
         if self._imports.pop(job.name, None) is not None:
             self._cluster.order(lambda core, now_ms: core.insist_on(job.slots, job.source, now_ms))
-            self._gate.open(job.slots)
+            self._slot_pause.open(job.slots)
             self._timers.after(0, self._rest)

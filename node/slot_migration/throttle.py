@@ -49,7 +49,7 @@ class Throttle:
     def fed(self, size: int) -> None:
         """Counts a change. It may be called inside a command."""
         self.fed_bytes += size
-        if self.has_snapshot or self.backlog_bytes > self._room_bytes():
+        if self.has_snapshot or self.backlog_bytes > self._capacity_bytes():
             self._debt_bytes += size
             self._hold_if_in_debt()
 
@@ -81,7 +81,7 @@ class Throttle:
             self._held.set()
             self._hold()
 
-    def _room_bytes(self) -> float:
+    def _capacity_bytes(self) -> float:
         """How much the backlog may grow before it reaches the lower of the soft and the hard limit."""
         limit = self._limit()
         return min(limit.soft_bytes or math.inf, limit.hard_bytes or math.inf) - self.backlog_bytes
@@ -89,4 +89,4 @@ class Throttle:
     def _wait_s(self) -> float:
         if self.has_snapshot:
             return WAIT_MAX_S
-        return min(WAIT_MAX_S, FILL_S * self._debt_bytes / max(self._room_bytes(), 1))
+        return min(WAIT_MAX_S, FILL_S * self._debt_bytes / max(self._capacity_bytes(), 1))

@@ -25,7 +25,7 @@ from node.slot_migration.staging import Propagate, Staging, StagingError
 from node.slot_migration.target import Target
 
 CLAIM_GOOD_S = 60
-LOOK_AGAIN_MS = 50
+POLL_MS = 50
 
 
 @dataclass
@@ -78,48 +78,48 @@ class Tracking:
         if self._link is not None:
             self._link.intercept = self._take if self.is_staging else None
 
-    def _take(self, words: list[bytes]) -> bool:
+    def _take(self, args: list[bytes]) -> bool:
         """Stages a request if an import covers its key. Raises CommandError if it cannot be applied."""
         assert self._link is not None
         for tracked in self._tracked.values():
-            if tracked.staging is not None and tracked.staging.owns(words):
+            if tracked.staging is not None and tracked.staging.owns(args):
                 try:
-                    tracked.staging.apply(self._link, words)
+                    tracked.staging.apply(self._link, args)
                 except StagingError as wrong:
                     raise CommandError(b"ERR Slot import: %b" % str(wrong).encode()) from None
                 return True
         return False
 
-    def establish(self, client: Client, words: list[bytes]) -> None:
+    def establish(self, client: Client, args: list[bytes]) -> None:
         """ESTABLISH: our primary starts an import. Raises CommandError."""
-        order = protocol.read_establish(words, lambda _slot: None)
+        order = protocol.read_establish(args, lambda _slot: None)
         job = self._jobs.add(order.name, order.slots, State.ON_PRIMARY, imports=True, source="", target="")
         self.add(job, order.source, self._target.new_staging(order.slots))
         self.follow(client)
-        self._propagate(0, words)
+        self._propagate(0, args)
 
-    def finish(self, client: Client, words: list[bytes]) -> None:
+    def finish(self, client: Client, args: list[bytes]) -> None:
         """FINISH: an import of our primary has ended. Raises CommandError."""
         if not client.from_primary:
             raise CommandError(b"ERR CLUSTER SYNCSLOTS FINISH should only be used by a primary")
-        ended = protocol.read_finish(words)
+        ended = protocol.read_finish(args)
         tracked = self._tracked.get(ended.name)
         if tracked is None or tracked.staging is None:
             raise CommandError(b"ERR No such slot migration job")
         self._end(tracked, success=ended.success, why=ended.message)
-        self._propagate(0, words)
+        self._propagate(0, args)
 
-    def task(self, words: list[bytes]) -> None:
+    def task(self, args: list[bytes]) -> None:
         """CONF ASM-TASK: a Redis 8 primary reports the state of an import. Raises CommandError."""
-        told = protocol.read_task(words[4])
-        tracked = self._tracked.get(told.name)
+        task = protocol.read_task(args[4])
+        tracked = self._tracked.get(task.name)
         if tracked is not None and tracked.staging is not None:
-            if told.state in ("completed", "failed"):
-                self._end(tracked, success=told.state == "completed", why="")
-        elif told.imports and told.state not in ("completed", "failed"):
-            job = self._jobs.add(told.name, told.slots, State.ON_PRIMARY, imports=True, source="", target="")
-            self.add(job, told.source, self._target.new_staging(told.slots))
-        self._propagate(0, words)
+            if task.state in ("completed", "failed"):
+                self._end(tracked, success=task.state == "completed", why="")
+        elif task.imports and task.state not in ("completed", "failed"):
+            job = self._jobs.add(task.name, task.slots, State.ON_PRIMARY, imports=True, source="", target="")
+            self.add(job, task.source, self._target.new_staging(task.slots))
+        self._propagate(0, args)
 
     def add(self, job: Job, source: str, staging: Staging) -> None:
         """Tracks an import whose end the primary will report."""
@@ -149,7 +149,7 @@ class Tracking:
             mine = owned(job.slots, state.me.slots)
             if tracked.staging is not None and mine:
                 self._end(tracked, success=True, why="A failover occurred after the hand-over")
-                self._propagate(0, protocol.finish_words(job, success=True))
+                self._propagate(0, protocol.finish_args(job, success=True))
             elif tracked.staging is not None:
                 job.message = "A failover occurred during slot import"
                 self._target.delete(job, tracked.staging)
@@ -169,11 +169,11 @@ class Tracking:
         """This node has just started as a primary. Imports that its AOF leaves open were interrupted when the
         previous process ended.
         """
-        self.settle_open()
+        self.resolve_open()
         if self.is_staging:
-            self._timers.after(LOOK_AGAIN_MS, self.restarted)
+            self._timers.after(POLL_MS, self.restarted)
 
-    def settle_open(self) -> None:
+    def resolve_open(self) -> None:
         """Resolves open imports after a restart. Their keys can be deleted, unless the process died while
         taking over the slots. In that case other nodes may know of the claim, and the source has deleted its
         keys. Yet our AOF lacks the claim, and so does nodes.conf if the disk lost its last version. So the
@@ -188,7 +188,7 @@ class Tracking:
                 continue
             if owned(job.slots, state.me.slots):
                 self._end(tracked, success=True, why="The process was restarted at the hand-over")
-                self._propagate(0, protocol.finish_words(job, success=True))
+                self._propagate(0, protocol.finish_args(job, success=True))
             elif self._cluster.core.knows_owners(job.slots):
                 job.message = "Process restarted"
                 self._target.delete(job, staging)

@@ -39,16 +39,16 @@ def read_certificate(path: str) -> Certificate:
 
 
 def _read(data: bytes) -> Certificate:
-    _, place, _ = _element(data, 0)
-    _, place, _ = _element(data, place)
-    kind, start, end = _element(data, place)
+    _, offset, _ = _element(data, 0)
+    _, offset, _ = _element(data, offset)
+    kind, start, end = _element(data, offset)
     if kind == _VERSION:
         _, start, end = _element(data, end)
     serial = int.from_bytes(data[start:end], "big")
     for _ in range(2):  # the algorithm, the issuer
         _, _, end = _element(data, end)
-    _, place, _ = _element(data, end)
-    _, _, end = _element(data, place)
+    _, offset, _ = _element(data, end)
+    _, _, end = _element(data, offset)
     kind, start, end = _element(data, end)
     text = data[start:end].decode("ascii")
     if kind == _UTC_TIME:  # a two-digit year, starting at 1950
@@ -58,13 +58,13 @@ def _read(data: bytes) -> Certificate:
     return Certificate(digits.zfill(len(digits) + len(digits) % 2), expires.timestamp())
 
 
-def _element(data: bytes, place: int) -> tuple[int, int, int]:
-    """The tag of the element at offset `place`, and the start and end of its content."""
-    kind, size = data[place], data[place + 1]
-    start = place + 2
+def _element(data: bytes, offset: int) -> tuple[int, int, int]:
+    """The tag of the element at offset `offset`, and the start and end of its content."""
+    kind, size = data[offset], data[offset + 1]
+    start = offset + 2
     if size & 0x80:
         start += size & 0x7F
-        size = int.from_bytes(data[place + 2 : start], "big")
+        size = int.from_bytes(data[offset + 2 : start], "big")
     if start + size > len(data):
         raise IndexError
     return kind, start, start + size

@@ -57,7 +57,7 @@ _FILES = (
     directives.TLS_DH_PARAMS_FILE,
     directives.TLS_CA_CERT_FILE,
 )
-_TOLD = {
+_REPORTED = {
     "server": directives.TLS_CERT_FILE,
     "client": directives.TLS_CLIENT_CERT_FILE,
     "ca": directives.TLS_CA_CERT_FILE,
@@ -98,7 +98,7 @@ class Tls:
     def configure(self) -> None:
         """Builds the contexts; called at start. Raises TlsError."""
         self.contexts = make_contexts(self._config) if self._is_wanted() else None
-        self._files = self._look_at_files()
+        self._files = self._stat_files()
 
     def _is_wanted(self) -> bool:
         config = self._config
@@ -127,7 +127,7 @@ class Tls:
         if not interval_s or self._seconds < interval_s or self.contexts is None:
             return
         self._seconds = 0
-        files = self._look_at_files()
+        files = self._stat_files()
         if files == self._files:
             return
         self._files = files
@@ -140,7 +140,7 @@ class Tls:
         else:
             self._log.notice("TLS materials reloaded successfully")
 
-    def _look_at_files(self) -> list[object]:
+    def _stat_files(self) -> list[object]:
         """A fingerprint of the files, which changes when a file is replaced or a symlink is repointed."""
         paths = [self._config.resolve(path) for each in _FILES if (path := self._config[each])]
         if authorities := self._config[directives.TLS_CA_CERT_DIR]:
@@ -151,7 +151,7 @@ class Tls:
 
     def info(self) -> Fields:
         """The fields of INFO tls, as in Valkey 9.1."""
-        for name, directive in _TOLD.items():
+        for name, directive in _REPORTED.items():
             path = self._config[directive]
             serial, left_s = "none", 0
             if path:

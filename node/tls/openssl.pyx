@@ -118,7 +118,7 @@ cdef class SslHandle:
 cdef ssize_t receive(void* ssl, int fd, char* data, size_t capacity, bint* is_drained) noexcept nogil:
     """Like recv(2): returns the bytes of all complete records, 0 at EOF, or -1 and EAGAIN if there are none.
 
-    `capacity` is at least ROOM_BYTES_MIN. `is_drained` tells whether the socket had no more.
+    `capacity` is at least CAPACITY_BYTES_MIN. `is_drained` tells whether the socket had no more.
     """
     cdef char[RAW_BYTES] raw
     cdef size_t wanted = min(<size_t> RAW_BYTES, capacity - RECORD_BYTES_MAX), total = 0

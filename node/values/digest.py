@@ -47,7 +47,7 @@ def xored(digest: bytes, part: bytes) -> bytes:
 
 
 def value_digest(value: Value, *, expires: bool, start: bytes = ABSENT) -> bytes:
-    """The value's digest. `expires` says whether the key has a deadline; `start` is the digest so far."""
+    """The value's digest. `expires` says whether the key has an expiry time; `start` is the digest so far."""
     kind, ordered, elements = _content(value)
     digest = _mixed(int.from_bytes(start, "big"), [kind.to_bytes(4, "big"), *ordered])
     for element in elements:
@@ -73,15 +73,15 @@ def _content(value: Value) -> tuple[int, Iterable[bytes], Iterable[int]]:
     if isinstance(value, Vectors):
         return _MODULE, (), [_sum(_vectors(value).to_bytes(20, "big"))]
     if isinstance(value, Array):
-        return _ARRAY, _places(value), ()
+        return _ARRAY, _indexed_items(value), ()
     text = b"%d" % value if isinstance(value, int) else bytes(value)  # type: ignore[arg-type]
     return _STRING, [text], ()
 
 
 def _fields(value: Hash) -> Iterable[int]:
-    for field, text, deadline_ms in value.fields():
+    for field, text, expire_at_ms in value.fields():
         digest = _mixed(0, [field, text])
-        if deadline_ms:
+        if expire_at_ms:
             digest ^= _sum(b"!!hexpire!!")
         yield _sum(digest.to_bytes(20, "big"))
 
@@ -101,7 +101,7 @@ def _vectors(value: Vectors) -> int:
     return digest
 
 
-def _places(value: Array) -> Iterable[bytes]:
+def _indexed_items(value: Array) -> Iterable[bytes]:
     """The value at each index. A gap longer than redis-server is likely to be given is replaced by its
     length: redis-server takes a minute for a gap of ten million.
     """

@@ -6,8 +6,8 @@ at most proportional to the product of the two lengths, whereas plain backtracki
 number of stars.
 
 A pattern is parsed once, in linear time. A pattern with few elements becomes a regular expression. Compiling
-a long one would take longer than most searches, so `by_places` searches for its runs instead. A string that
-is too short for the pattern is rejected at no cost.
+a long one would take longer than most searches, so `by_positions` searches for its runs instead. A string
+that is too short for the pattern is rejected at no cost.
 
 Edge cases, as in redis-server (command KEYS):
 - the empty string matches the empty pattern only, not even `*`;
@@ -62,7 +62,7 @@ def _compile(pattern: bytes, nocase: bool) -> Matcher:
     if text is not None:
         return _by_text(*text.groups())
     runs = parse(pattern, nocase)
-    return by_regex(runs) if sum(map(len, runs)) <= _REGEX_ELEMENTS else by_places(runs)
+    return by_regex(runs) if sum(map(len, runs)) <= _REGEX_ELEMENTS else by_positions(runs)
 
 
 _kept = lru_cache(maxsize=512)(_compile)
@@ -150,7 +150,7 @@ def _element_regex(element: Element) -> bytes:
     return b"[%b]" % b"".join(ranges) if ranges else b"(?!)"
 
 
-def by_places(runs: Runs) -> Matcher:
+def by_positions(runs: Runs) -> Matcher:
     """A matcher that tests each run at all positions of a string at once, as the bits of one integer."""
     first, *others = runs
     shortest = sum(map(len, runs))
@@ -178,7 +178,7 @@ def by_places(runs: Runs) -> Matcher:
 
 def _begins(string: bytes, at: int, run: list[Element]) -> bool:
     """Whether a run matches at offset `at`. The string must be long enough."""
-    return all(element >> string[place] & 1 for place, element in enumerate(run, at))
+    return all(element >> string[position] & 1 for position, element in enumerate(run, at))
 
 
 def _find(string: bytes, start: int, run: list[Element], bits: dict[Element, int]) -> int:
@@ -186,12 +186,12 @@ def _find(string: bytes, start: int, run: list[Element], bits: dict[Element, int
     text = _text_of(run)
     if text is not None:
         return string.find(text, start)
-    places = -1 << start
+    positions = -1 << start
     for at, element in enumerate(run):
         if element not in bits:
             table = f"{element:0256b}"[::-1].encode()
             bits[element] = int(string[::-1].translate(table), 2)
-        places &= bits[element] >> at
-        if not places:
+        positions &= bits[element] >> at
+        if not positions:
             return -1
-    return (places & -places).bit_length() - 1
+    return (positions & -positions).bit_length() - 1

@@ -3,8 +3,8 @@
 The judge is Redis 8.8. A test that is marked `judge(program)` has another one: Valkey 9.1 for what it alone
 has, an older redis-server for what such servers must be able to read.
 
-A script is text, a request a line, words quoted as in a shell; a word in single quotes may hold escapes such
-as '\\x00'. A mark before a request says how far the replies may differ:
+A script is text, a request a line, arguments quoted as in a shell; an argument in single quotes may hold
+escapes such as '\\x00'. A mark before a request says how far the replies may differ:
 
     (none)  not at all
     ~       integers in it may differ by up to two seconds or 2000 ms (each server has its own clock)
@@ -14,7 +14,7 @@ as '\\x00'. A mark before a request says how far the replies may differ:
 
 `#` begins a comment. Every script starts with an empty keyspace, in the protocol version under test.
 
-What has been sent to both is counted by command; the run's last lines tell it, with `-v` for each command.
+What has been sent to both is counted by command; the run's last lines report it, with `-v` for each command.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ OURS = "node"
 REDIS, VALKEY = "redis-8/redis-server", "valkey-9/valkey-server"
 
 Request = tuple[str, list[bytes]]
-"""A mark ("" when there is none) and the words."""
+"""A mark ("" when there is none) and the arguments."""
 
 
 class Counts:
@@ -63,10 +63,10 @@ class Counts:
         self._names |= {sub["name"] for command in reference for sub in command.get("subcommands", ())}
         self.by_name: Counter[str] = Counter()
 
-    def add(self, words: list[bytes]) -> None:
-        name = words[0].decode("latin-1").lower()
-        if name in self._containers and len(words) > 1:
-            name += "|" + words[1].decode("latin-1").lower()
+    def add(self, args: list[bytes]) -> None:
+        name = args[0].decode("latin-1").lower()
+        if name in self._containers and len(args) > 1:
+            name += "|" + args[1].decode("latin-1").lower()
         if name in self._names:
             self.by_name[name] += 1
 
@@ -102,13 +102,13 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 def parse_script(text: str) -> list[Request]:
     requests = []
     for line in text.splitlines():
-        words = shlex.split(line, comments=True)
-        if not words:
+        args = shlex.split(line, comments=True)
+        if not args:
             continue
         mark = ""
-        if words[0] in MARKS:
-            mark, *words = words
-        requests.append((mark, [word.encode().decode("unicode_escape").encode("latin-1") for word in words]))
+        if args[0] in MARKS:
+            mark, *args = args
+        requests.append((mark, [arg.encode().decode("unicode_escape").encode("latin-1") for arg in args]))
     return requests
 
 
@@ -149,9 +149,9 @@ class Pair:
 
     def run(self, requests: list[Request]) -> None:
         """Sends each request to both servers and compares; a failure shows what led to it."""
-        for done, (mark, words) in enumerate(requests):
-            self.ours.send([words])
-            self.theirs.send([words])
+        for done, (mark, args) in enumerate(requests):
+            self.ours.send([args])
+            self.theirs.send([args])
             ours, theirs = self.ours.receive(), self.theirs.receive()
             if not agree(mark, ours, theirs):
                 pytest.fail(_report(requests[: done + 1], ours, theirs), pytrace=False)
@@ -163,7 +163,7 @@ class Pair:
     def run_at_once(self, requests: list[Request], protocol: int) -> str | None:
         """The same as one pipeline to each server, which is quicker; returns the first difference."""
         self.start(protocol)
-        sent = [*(words for _, words in requests), [b"PING", SETTLED]]
+        sent = [*(args for _, args in requests), [b"PING", SETTLED]]
         self.ours.send(sent)
         self.theirs.send(sent)
         all_ours, all_theirs = (wire.receive_until(SETTLED_REPLY) for wire in (self.ours, self.theirs))
@@ -190,7 +190,7 @@ class Pair:
 
 
 def _report(requests: list[Request], ours: bytes, theirs: bytes) -> str:
-    lines = [shown(words) for _, words in requests[-12:]]
+    lines = [shown(args) for _, args in requests[-12:]]
     return "\n".join([*lines, f"  ours:   {ours!r}", f"  theirs: {theirs!r}"])
 
 
@@ -270,7 +270,7 @@ class Side:
         each client got because of it.
         """
         for nth, id in enumerate(self._ids):
-            requests = tuple([id if word == b"ID%d" % nth else word for word in each] for each in requests)
+            requests = tuple([id if arg == b"ID%d" % nth else arg for arg in each] for each in requests)
         self.clients[number].send(requests)
         received = []
         for client in [self.clients[number], *self.clients]:

@@ -75,14 +75,14 @@ def requests() -> list[list[bytes]]:
         least = abs(arity) - len(name)
         made += [[*name, *[b"1"] * (least + more)] for more in ((0, 1) if arity < 0 else (0,))]
     careful = [text.split() for line in CAREFUL.splitlines() for text in line.split("|") if text.strip()]
-    return made + [[word.strip("'").encode() for word in words] for words in careful]
+    return made + [[arg.strip("'").encode() for arg in args] for args in careful]
 
 
 def ask(wire: Any, user: bytes, asked: list[list[bytes]]) -> list[bytes]:
     replies = []
     for start in range(0, len(asked), BATCH):
         batch = asked[start : start + BATCH]
-        wire.send([[b"ACL", b"DRYRUN", user, *words] for words in batch])
+        wire.send([[b"ACL", b"DRYRUN", user, *args] for args in batch])
         replies += [wire.receive() for _ in batch]
     return replies
 
@@ -90,18 +90,18 @@ def ask(wire: Any, user: bytes, asked: list[list[bytes]]) -> list[bytes]:
 @pytest.mark.parametrize("rules", USERS)
 def test_every_command_is_allowed_and_denied_as_by_redis(pair: Any, rules: str) -> None:
     asked = requests()
-    words = rules.replace("(", " ( ").replace(")", " ) ").split()
+    args = rules.replace("(", " ( ").replace(")", " ) ").split()
     for wire in (pair.ours, pair.theirs):
         wire.call(b"ACL", b"DELUSER", b"u")
-        assert wire.call(b"ACL", b"SETUSER", b"u", *(word.encode() for word in words)) == b"+OK\r\n"
+        assert wire.call(b"ACL", b"SETUSER", b"u", *(arg.encode() for arg in args)) == b"+OK\r\n"
     ours, theirs = (ask(wire, b"u", asked) for wire in (pair.ours, pair.theirs))
     compared = 0
     wrong = []
-    for words_, a, b in zip(asked, ours, theirs, strict=True):
+    for args_, a, b in zip(asked, ours, theirs, strict=True):
         if a.startswith(b"-ERR Command '") or b.startswith(b"-ERR"):
             continue  # one of them has no such command, or not with that arity
         compared += 1
-        request = b" ".join(words_).decode()
+        request = b" ".join(args_).decode()
         if a != b and request not in OTHERWISE:
             wrong.append(f"{request}: {a!r}, redis-server {b!r}")
     assert compared > 400

@@ -101,21 +101,21 @@ NARROW = {b"LSET": 2}
 """Of this argument Redis and Valkey take the lower 32 bits, and change another element than was asked for."""
 
 COMPARED = {b"XADD *": "-", b"XPENDING": "~", b"SCAN": "*", b"HGETALL": "*"}
-"""How, as the harness's marks say, where the reply tells the time or comes in any order."""
+"""How, as the harness's marks say, where the reply contains the time or comes in any order."""
 
 
 def _cases(group: str) -> list[Request]:
     cases = []
     for line in REQUESTS[group].strip().replace("\n", ";").split(";"):
-        words = line.encode().split()
-        for at in range(1, len(words)):
+        args = line.encode().split()
+        for at in range(1, len(args)):
             for odd in ODD:
-                if at == NARROW.get(words[0]) and odd.lstrip(b"-").isdigit() and abs(int(odd)) >> 31:
+                if at == NARROW.get(args[0]) and odd.lstrip(b"-").isdigit() and abs(int(odd)) >> 31:
                     continue
                 # Redis reads times to wait as C's long double, of which 1e-400 is one.
-                if at != BLOCKING_KEYS.get(words[0]) and (words[0] not in BLOCKING_KEYS or odd != b"1e-400"):
-                    clock = b" *" if odd == b"*" and words[0] == b"XADD" else b""
-                    cases.append((COMPARED.get(words[0] + clock, ""), [*words[:at], odd, *words[at + 1 :]]))
+                if at != BLOCKING_KEYS.get(args[0]) and (args[0] not in BLOCKING_KEYS or odd != b"1e-400"):
+                    clock = b" *" if odd == b"*" and args[0] == b"XADD" else b""
+                    cases.append((COMPARED.get(args[0] + clock, ""), [*args[:at], odd, *args[at + 1 :]]))
     return cases
 
 

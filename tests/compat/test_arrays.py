@@ -93,16 +93,16 @@ def _text(rng: random.Random) -> bytes:
 
 
 def _request(rng: random.Random) -> Request:
-    """One of any kind but ARINFO, which tells what a history has left behind in Redis."""
+    """One of any kind but ARINFO, which reports what a history has left behind in Redis."""
     index, other, texts = _index(rng), _index(rng), [_text(rng) for _ in range(rng.choice([1, 1, 2, 20]))]
     near = max(0, min(index + rng.randrange(-50, 50), LAST))
-    words = [b"a", b"1", b"*1*", b"E", b"disk", b"[0-9]+$"]
+    args = [b"a", b"1", b"*1*", b"E", b"disk", b"[0-9]+$"]
     conditions = [
-        word
+        arg
         for _ in range(rng.randint(1, 3))
-        for word in (rng.choice(["EXACT", "MATCH", "GLOB", "RE"]), rng.choice(words))
+        for arg in (rng.choice(["EXACT", "MATCH", "GLOB", "RE"]), rng.choice(args))
     ]
-    options = [word for word in ("NOCASE", "WITHVALUES", "AND") if rng.random() < 0.3]
+    options = [arg for arg in ("NOCASE", "WITHVALUES", "AND") if rng.random() < 0.3]
     name, *rest = rng.choice(
         [
             ["ARSET", index, *texts], ["ARSET", index, *texts], ["ARMSET", index, texts[0], other, texts[-1]],
@@ -118,8 +118,8 @@ def _request(rng: random.Random) -> Request:
             ["ARGREP", rng.choice(["-", "+", index]), rng.choice(["-", "+", other]), *conditions, *options],
         ]
     )  # fmt: skip
-    words = [name, rng.choice(["a", "b"]), *rest]
-    return "", [word if isinstance(word, bytes) else str(word).encode() for word in words]
+    args = [name, rng.choice(["a", "b"]), *rest]
+    return "", [arg if isinstance(arg, bytes) else str(arg).encode() for arg in args]
 
 
 def _history(seed: int) -> list[Request]:
@@ -143,8 +143,8 @@ def test_a_shape_is_told_as_there(pair: Any) -> None:
 def test_values_go_to_redis_and_come_back(plain: Any) -> None:
     plain.start(2)
     filling = "ARMSET a 0 short 1 long 2 12 9 1.5 10 0.07 1000000000000 -9223372036854775808"
-    for words in (filling.replace("long", "long" * 30).split(), ["ARSEEK", "a", "7"]):
-        plain.ours.call(*(word.encode() for word in words))
+    for args in (filling.replace("long", "long" * 30).split(), ["ARSEEK", "a", "7"]):
+        plain.ours.call(*(arg.encode() for arg in args))
     for source, target in ((plain.ours, plain.theirs), (plain.theirs, plain.ours)):
         payload = source.call(b"DUMP", b"a").split(b"\r\n", 1)[1][:-2]
         assert target.call(b"RESTORE", b"a", b"0", payload, b"REPLACE") == b"+OK\r\n"

@@ -36,11 +36,11 @@ class Side:
         self._control.call(b"FLUSHALL")
         self.ids = [client.call(b"CLIENT", b"ID")[1:-2] for client in self._clients]
 
-    def step(self, number: int, words: list[bytes]) -> dict[int, bytes]:
+    def step(self, number: int, args: list[bytes]) -> dict[int, bytes]:
         """Sends a request and returns the reply of each client that got one."""
         before = len(self.waiting)
         client = self._clients[number]
-        client.send([words])
+        client.send([args])
         replies: dict[int, bytes] = {}
         deadline_s = time.monotonic() + DEADLINE_S
         while number not in replies and self._blocked() <= before - len(replies):
@@ -92,11 +92,11 @@ def run(pair) -> Iterator:
         sides = [Side(wire.again, protocol) for wire in (pair.ours, pair.theirs)]
         try:
             shown: list[str] = []
-            for number, words in steps:
+            for number, args in steps:
                 if number in sides[0].waiting:
                     continue
-                shown.append(f"{number} {b' '.join(words).decode()}")
-                ours, theirs = (side.step(number, words) for side in sides)
+                shown.append(f"{number} {b' '.join(args).decode()}")
+                ours, theirs = (side.step(number, args) for side in sides)
                 if ours != theirs or sides[0].waiting != sides[1].waiting:
                     pytest.fail("\n".join([*shown, f"ours:   {ours}", f"theirs: {theirs}"]), pytrace=False)
                 served += len(ours.keys() - {number})
@@ -112,7 +112,7 @@ def run(pair) -> Iterator:
 
 def script(text: str) -> list[Step]:
     lines = [line.split() for line in text.strip().splitlines()]
-    return [(int(number), [word.encode() for word in words]) for number, *words in lines]
+    return [(int(number), [arg.encode() for arg in args]) for number, *args in lines]
 
 
 SCRIPTS = {

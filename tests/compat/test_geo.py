@@ -1,4 +1,4 @@
-"""The group geo beside Redis 8.8: every option, every error, and random places and searches."""
+"""The group geo beside Redis 8.8: every option, every error, and random locations and searches."""
 
 from __future__ import annotations
 
@@ -261,11 +261,11 @@ def test_replies_are_those_of_redis_server(run_script, name, protocol):
     run_script(SCRIPTS[name], protocol)
 
 
-# Random places and searches
+# Random locations and searches
 
 
 class Generator:
-    """Places in one part of the world, or all over it, and searches of a size that finds some.
+    """Locations in one part of the world, or all over it, and searches of a size that finds some.
 
     Where members are a few cells apart many are equally far from one another. With COUNT, Redis returns such
     in the order that its partial quicksort leaves them in, we in the one in which they were found; so there
@@ -285,16 +285,16 @@ class Generator:
         count = rng.choice([5, 60, 200, 200])
         requests = []
         for start in range(0, count, 20):
-            words = [b"GEOADD", b"g"]
+            args = [b"GEOADD", b"g"]
             for number in range(start, start + 20):
-                words += [*self._place(), b"m%d" % number]
-            requests.append(words)
-        makers = [self._search, self._search, self._store, self._radius, self._look]
+                args += [*self._location(), b"m%d" % number]
+            requests.append(args)
+        makers = [self._search, self._search, self._store, self._radius, self._read]
         requests += [rng.choice(makers)() for _ in range(60)]
         state = [("=", [b"ZRANGE", key, b"0", b"-1", b"WITHSCORES"]) for key in (b"g", b"d")]
-        return [*(("=", words) for words in requests), *state]
+        return [*(("=", args) for args in requests), *state]
 
-    def _place(self) -> list[bytes]:
+    def _location(self) -> list[bytes]:
         longitude, latitude = self._centre
         longitude += self._rng.uniform(-self._spread, self._spread)
         latitude += self._rng.uniform(-self._spread, self._spread) / 2
@@ -312,19 +312,19 @@ class Generator:
 
     def _options(self) -> list[bytes]:
         rng = self._rng
-        words = rng.choice([[], [b"ASC"], [b"DESC"]])
+        args = rng.choice([[], [b"ASC"], [b"DESC"]])
         if self._spread > 0.001 and rng.random() < 0.5:
-            words = rng.choice([[b"COUNT", b"3"], [b"COUNT", b"5", b"ANY"]])
+            args = rng.choice([[b"COUNT", b"3"], [b"COUNT", b"5", b"ANY"]])
         if self._spread > 0.001 and rng.random() < 0.3:
-            words = words + rng.choice([[b"ASC"], [b"DESC"], [b"COUNT", b"%d" % rng.randint(1, 30)]])
-        return words
+            args = args + rng.choice([[b"ASC"], [b"DESC"], [b"COUNT", b"%d" % rng.randint(1, 30)]])
+        return args
 
     def _with(self) -> list[bytes]:
-        return [word for word in (b"WITHDIST", b"WITHHASH", b"WITHCOORD") if self._rng.random() < 0.4]
+        return [arg for arg in (b"WITHDIST", b"WITHHASH", b"WITHCOORD") if self._rng.random() < 0.4]
 
     def _around(self) -> list[bytes]:
         rng = self._rng
-        centre = rng.choice([[b"FROMMEMBER", self._member()], [b"FROMLONLAT", *self._place()]])
+        centre = rng.choice([[b"FROMMEMBER", self._member()], [b"FROMLONLAT", *self._location()]])
         size, unit = self._size()
         other = self._size()[0]
         return centre + rng.choice([[b"BYRADIUS", size, unit], [b"BYBOX", size, other, unit]])
@@ -340,15 +340,15 @@ class Generator:
         rng = self._rng
         head = rng.choice(
             [
-                [b"GEORADIUS", b"g", *self._place()],
-                [b"GEORADIUS_RO", b"g", *self._place()],
+                [b"GEORADIUS", b"g", *self._location()],
+                [b"GEORADIUS_RO", b"g", *self._location()],
                 [b"GEORADIUSBYMEMBER", b"g", self._member()],
                 [b"GEORADIUSBYMEMBER_RO", b"g", self._member()],
             ]
         )
         return [*head, *self._size(), *self._options(), *self._with()]
 
-    def _look(self) -> list[bytes]:
+    def _read(self) -> list[bytes]:
         member, other = self._member(), self._member()
         return self._rng.choice(
             [

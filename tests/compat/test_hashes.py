@@ -261,8 +261,8 @@ def test_replies_are_those_of_redis_server(run_script, script, protocol):
 
 
 def _big(field_bytes: int, value_bytes: int, count: int) -> str:
-    words = " ".join(f"{n:0{field_bytes}d} {'v' * value_bytes}" for n in range(count))
-    return f"HSET h {words}"
+    args = " ".join(f"{n:0{field_bytes}d} {'v' * value_bytes}" for n in range(count))
+    return f"HSET h {args}"
 
 
 @pytest.mark.parametrize("size", [(3, 3, 511), (3, 3, 512), (3, 3, 513), (64, 64, 1), (65, 1, 1), (3, 65, 1)])

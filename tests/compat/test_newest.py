@@ -138,7 +138,7 @@ HGETDEL s FIELDS 0 a
 INFO keyspace
 """
 
-# Sorted sets and places
+# Sorted sets and locations
 
 COUNTED = """
 ZADD a 1 x 2 y 3 z|ZADD b 10 x 20 w|SADD s x y q|ZUNION 3 a b s AGGREGATE COUNT WITHSCORES
@@ -352,7 +352,7 @@ def test_replies_are_those_of_the_judge(pair: Any, script: str, protocol: int) -
 
 
 def _polygons(seed: int) -> list[Request]:
-    """Places far apart and close together, and polygons of every size around them."""
+    """Locations far apart and close together, and polygons of every size around them."""
     rng = random.Random(seed)
     steps = []
     for member in range(150):

@@ -181,8 +181,8 @@ class Connection:
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=DEADLINE_S)
         self._reader = hiredis.Reader()
 
-    def call(self, *words: str | int) -> Any:
-        self.socket.sendall(hiredis.pack_command(tuple(words)))
+    def call(self, *args: str | int) -> Any:
+        self.socket.sendall(hiredis.pack_command(tuple(args)))
         while (reply := self._reader.gets()) is False:
             data = self.socket.recv(1 << 16)
             assert data, "the server has closed the connection"
@@ -206,18 +206,18 @@ class Half:
             nodes = self.call("CLUSTER", "NODES").decode()
             own = next(row for row in nodes.splitlines() if "myself" in row)
             return self._plain(" ".join(own.split()[8:]))
-        words = [_key(word) for word in shlex.split(line)]
-        return self._plain(repr(self.call(*[{"ME": self.me, "YOU": self.you}.get(w, w) for w in words])))
+        args = [_key(arg) for arg in shlex.split(line)]
+        return self._plain(repr(self.call(*[{"ME": self.me, "YOU": self.you}.get(w, w) for w in args])))
 
     def _plain(self, text: str) -> str:
         return text.replace(self.me, "ME").replace(self.you, "YOU")
 
 
-def _key(word: str) -> str:
+def _key(arg: str) -> str:
     """F1 and the like stand for keys of the slot FOREIGN."""
-    if word[:1] == "F" and word[1:].isdigit():
-        return f"{{{_tag_of(FOREIGN)}}}{word[1:]}"
-    return word
+    if arg[:1] == "F" and arg[1:].isdigit():
+        return f"{{{_tag_of(FOREIGN)}}}{arg[1:]}"
+    return arg
 
 
 @functools.cache
@@ -230,9 +230,9 @@ def shoal_port(
     free_port: Callable[[], int], tmp_path: Path, fork_node: Callable[..., ForkedNode]
 ) -> Iterator[int]:
     port = free_port()
-    words = ["--port", str(port), "--bind", "127.0.0.1", "--dir", str(tmp_path), "--cluster-enabled", "yes"]
+    args = ["--port", str(port), "--bind", "127.0.0.1", "--dir", str(tmp_path), "--cluster-enabled", "yes"]
     with (tmp_path / "node.log").open("wb") as log:
-        process = fork_node(words, output=log.fileno(), directory=tmp_path)
+        process = fork_node(args, output=log.fileno(), directory=tmp_path)
 
     def connected() -> Connection:
         assert process.poll() is None, (tmp_path / "node.log").read_text()

@@ -15,11 +15,11 @@ import pytest
 
 def run(ours, theirs, lines: list[str]) -> None:
     for done, line in enumerate(lines):
-        number, *words = shlex.split(line)
-        mark = words.pop(0) if words[0] == "*" else ""
-        requests = [request.split() for request in " ".join(words).encode().split(b" ; ")]
+        number, *args = shlex.split(line)
+        mark = args.pop(0) if args[0] == "*" else ""
+        requests = [request.split() for request in " ".join(args).encode().split(b" ; ")]
         if len(requests) == 1:
-            requests = [[word.encode() for word in words]]
+            requests = [[arg.encode() for arg in args]]
         got = [side.step(int(number), *requests) for side in (ours, theirs)]
         if mark:
             got = [[sorted(b"".join(each).split(b"\r\n")) for each in side] for side in got]
@@ -122,15 +122,15 @@ def test_random_subscriptions(sides, seed):
         number = rng.randrange(2)
         kind = rng.choice(["SUBSCRIBE", "PSUBSCRIBE", "UNSUBSCRIBE", "PUNSUBSCRIBE", "PUBLISH", "PUBLISH"])
         if kind == "PUBLISH":
-            number, words = 2, [kind, rng.choice(NAMES), "message"]
+            number, args = 2, [kind, rng.choice(NAMES), "message"]
         else:
             pool = PATTERNS if kind[0] == "P" else NAMES
-            words = [kind, *rng.sample(pool, rng.randint(1, 3))]
+            args = [kind, *rng.sample(pool, rng.randint(1, 3))]
         ours_got, theirs_got = (
-            list(map(sorted, side.step(number, [word.encode() for word in words]))) for side in (ours, theirs)
+            list(map(sorted, side.step(number, [arg.encode() for arg in args]))) for side in (ours, theirs)
         )
         # A channel's subscribers come first, then patterns, in whatever order the server keeps them.
-        assert ours_got == theirs_got, words
+        assert ours_got == theirs_got, args
 
 
 @pytest.mark.parametrize(
@@ -160,8 +160,8 @@ def test_notifications(sides, changing_commands, classes):
         side.step(1, [b"PSUBSCRIBE", b"__key*", b"__subkey*"])
     try:
         for line in changing_commands:
-            words = [word.encode() for word in shlex.split(line)]
-            got, expected = (side.step(0, words)[2] for side in (ours, theirs))
+            args = [arg.encode() for arg in shlex.split(line)]
+            got, expected = (side.step(0, args)[2] for side in (ours, theirs))
             assert got == expected, line
     finally:
         for side in (ours, theirs):

@@ -271,27 +271,27 @@ def _sequence(seed: int, length: int = 60) -> list[tuple[str, list[bytes]]]:
     requests: list[tuple[str, list[bytes]]] = [
         ("", [b"RPUSH", b"list", *rng.choices(NUMERIC, k=8)]),
         ("", [b"SADD", b"set", *rng.choices(NUMERIC, k=8)]),
-        ("", [b"ZADD", b"zset", *(word for member in NUMERIC for word in (one([b"1", b"2"]), member))]),
+        ("", [b"ZADD", b"zset", *(arg for member in NUMERIC for arg in (one([b"1", b"2"]), member))]),
     ]
     # Weights are all different: those that are equal leave the order open.
     for weight, member in enumerate(rng.sample(NUMERIC, len(NUMERIC))):
         requests.append(("", [b"SET", b"w_" + member, b"%d" % weight]))
         requests.append(("", [b"HSET", b"h_" + member, b"f", b"%d" % (weight * 7 % 11)]))
     for _ in range(length):
-        words = [one([b"SORT", b"SORT", b"SORT_RO"]), one([b"list", b"set", b"zset"])]
+        args = [one([b"SORT", b"SORT", b"SORT_RO"]), one([b"list", b"set", b"zset"])]
         by = rng.random() < 0.5
         if by:
-            words += [b"BY", one([b"w_*", b"h_*->f", b"w_*", b"nosort"])]
-        mark = "*" if words[1] == b"set" and b"nosort" in words else ""
+            args += [b"BY", one([b"w_*", b"h_*->f", b"w_*", b"nosort"])]
+        mark = "*" if args[1] == b"set" and b"nosort" in args else ""
         if rng.random() < 0.4:
-            words += one([[b"ALPHA"], [b"DESC"], [b"ASC"], [b"ALPHA", b"DESC"]])
+            args += one([[b"ALPHA"], [b"DESC"], [b"ASC"], [b"ALPHA", b"DESC"]])
         if rng.random() < 0.4 and not mark:
-            words += [b"LIMIT", b"%d" % rng.randint(-1, 5), b"%d" % rng.randint(-1, 5)]
+            args += [b"LIMIT", b"%d" % rng.randint(-1, 5), b"%d" % rng.randint(-1, 5)]
         for _ in range(one([0, 0, 1, 2])):
-            words += [b"GET", one([b"#", b"w_*", b"h_*->f", b"h_*->g", b"nothing"])]
-        requests.append((mark, words))
-        if words[0] == b"SORT" and rng.random() < 0.3:
-            requests[-1] = ("", [*words, b"STORE", b"stored"])
+            args += [b"GET", one([b"#", b"w_*", b"h_*->f", b"h_*->g", b"nothing"])]
+        requests.append((mark, args))
+        if args[0] == b"SORT" and rng.random() < 0.3:
+            requests[-1] = ("", [*args, b"STORE", b"stored"])
             requests.append(("", [b"LRANGE", b"stored", b"0", b"-1"]))
     return requests
 

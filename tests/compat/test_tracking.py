@@ -1,8 +1,8 @@
-"""Client-side caching beside Redis 8.8: who is told of which keys, and in which order.
+"""Client-side caching beside Redis 8.8: who is notified of which keys, and in which order.
 
-Different on purpose, and so left out here: SWAPDB tells everybody, and NOLOOP does not keep expiry away.
-Without ASYNC, Redis tells who empties a database of that before its reply, Valkey and we behind it.
-What a transaction tells its own client comes behind the transaction's reply.
+Different on purpose, and so left out here: SWAPDB notifies everybody, and NOLOOP does not keep expiry away.
+Without ASYNC, Redis notifies the client that empties a database of that before its reply, Valkey and we
+behind it. What a transaction pushes to its own client comes behind the transaction's reply.
 """
 
 from __future__ import annotations
@@ -22,7 +22,8 @@ KEYS = (
 """Those of changing_commands.txt."""
 
 DIFFERENT = ("SWAPDB", "XGROUP CREATE x")
-"""We tell of a group that is made, in a stream that was there, too: it cannot be told from a stream made."""
+"""We notify of a group that is made, in a stream that was there, too: it cannot be told from a stream made.
+"""
 
 SCRIPT = """
 0 CLIENT TRACKINGINFO
@@ -167,16 +168,16 @@ REDIRECTED = """
 
 def run(ours, theirs, lines: list[str]) -> None:
     for done, line in enumerate(lines):
-        number, *words = shlex.split(line)
+        number, *args = shlex.split(line)
         requests = [[]]
-        for word in words:
-            if word == ";":
+        for arg in args:
+            if arg == ";":
                 requests.append([])
             else:
-                requests[-1].append(word.encode())
+                requests[-1].append(arg.encode())
         got = [side.step(int(number), *requests) for side in (ours, theirs)]
         for received in got:
-            del received[1 + int(number)]  # what is told of a turn may come before or behind the echo
+            del received[1 + int(number)]  # the invalidations of a turn may come before or behind the echo
         assert got[0] == got[1], "\n".join(lines[: done + 1])
 
 
@@ -198,8 +199,8 @@ def test_who_should_hear_is_gone(sides):
         side.step(1, [b"SET", b"a", b"1"])
         received = side.step(0, [b"CLIENT", b"TRACKINGINFO"])[0]
         assert any(b"broken_redirect" in each for each in received)
-        [told] = side.step(1, [b"SET", b"b", b"1"])[1]
-        assert told.startswith(b">2\r\n$21\r\ntracking-redir-broken\r\n:")
+        [notified] = side.step(1, [b"SET", b"b", b"1"])[1]
+        assert notified.startswith(b">2\r\n$21\r\ntracking-redir-broken\r\n:")
 
 
 def _leave(side, number: int) -> None:
@@ -212,34 +213,34 @@ def _leave(side, number: int) -> None:
 
 @pytest.mark.parametrize("mode", [[], [b"BCAST"]])
 def test_what_each_command_changes(sides, changing_commands, mode):
-    """Every key that may have changed is told, and no other."""
+    """Every key that may have changed is invalidated, and no other."""
     ours, theirs = sides([3, 3])
     for side in (ours, theirs):
         side.step(0, [b"CLIENT", b"TRACKING", b"ON", *mode])
     for line in changing_commands:
-        words = [word.encode() for word in shlex.split(line)]
+        args = [arg.encode() for arg in shlex.split(line)]
         if line.startswith(DIFFERENT):
             continue
         for side in (ours, theirs):
             side.step(0, [b"EXISTS", *KEYS])
-        got, expected = (side.step(1, words)[1] for side in (ours, theirs))
+        got, expected = (side.step(1, args)[1] for side in (ours, theirs))
         assert sorted(got) == sorted(expected), line
 
 
-TOLD = b"invalidate\r\n*1\r\n$4\r\nsome\r\n"
+INVALIDATION = b"invalidate\r\n*1\r\n$4\r\nsome\r\n"
 
 
-def _is_told(side, *lines: str, told: bytes = b"") -> bool:
-    """Whether the first client is told of the key `some`, once, because of what the second asks for; `told`
-    is what it has been told before.
+def _is_notified(side, *lines: str, notified: bytes = b"") -> bool:
+    """Whether the first client is notified of the key `some`, once, because of what the second asks for;
+    `notified` is what it has received before.
     """
     for line in (*lines, "PING"):
-        told += b"".join(side.step(1, line.encode().split())[1])
+        notified += b"".join(side.step(1, line.encode().split())[1])
     deadline_s = time.monotonic() + DEADLINE_S
-    while TOLD not in told and time.monotonic() < deadline_s:
+    while INVALIDATION not in notified and time.monotonic() < deadline_s:
         time.sleep(0.005)
-        told += b"".join(side.step(1, [b"PING"])[1])
-    return told.count(TOLD) == 1
+        notified += b"".join(side.step(1, [b"PING"])[1])
+    return notified.count(INVALIDATION) == 1
 
 
 @pytest.mark.parametrize("mode", [[], [b"BCAST"]])
@@ -251,7 +252,7 @@ def test_expiry_is_told(sides, mode):
             ttl_ms *= 2
             side.step(1, [b"SET", b"some", b"value", b"PX", b"%d" % ttl_ms])
             got = b"".join(side.step(0, [b"GET", b"some"])[0])
-        assert _is_told(side, told=got)
+        assert _is_notified(side, notified=got)
 
 
 @pytest.mark.parametrize("mode", [[], [b"BCAST"]])
@@ -261,7 +262,7 @@ def test_eviction_is_told(sides, mode):
         side.step(0, [b"CLIENT", b"TRACKING", b"ON", *mode])
         side.step(0, [b"GET", b"some"])
         try:
-            assert _is_told(side, "CONFIG SET maxmemory-policy allkeys-random", "CONFIG SET maxmemory 1")
+            assert _is_notified(side, "CONFIG SET maxmemory-policy allkeys-random", "CONFIG SET maxmemory 1")
         finally:
             side.step(1, [b"CONFIG", b"SET", b"maxmemory", b"0"])
             side.step(1, [b"CONFIG", b"SET", b"maxmemory-policy", b"noeviction"])
@@ -273,10 +274,10 @@ def test_the_table_is_bounded(sides):
         side.step(1, [b"CONFIG", b"SET", b"tracking-table-max-keys", b"10"])
         try:
             side.step(0, [b"CLIENT", b"TRACKING", b"ON"])
-            told = b""
+            notified = b""
             for nth in range(30):
-                told += b"".join(b"".join(each) for each in side.step(0, [b"GET", b"key:%d" % nth]))
-            assert told.count(b"invalidate") == 20
+                notified += b"".join(b"".join(each) for each in side.step(0, [b"GET", b"key:%d" % nth]))
+            assert notified.count(b"invalidate") == 20
             info = side.step(1, [b"INFO", b"stats"])[0][0]
             assert b"tracking_total_keys:10\r\n" in info
             assert b"tracking_total_items:10\r\n" in info

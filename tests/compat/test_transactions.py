@@ -97,7 +97,7 @@ SCRIPTS = {
 }
 
 # PFCOUNT is left out: where it stores what it counted, Redis takes the key for changed, though it is not.
-WORDS = [
+ARGS = [
     "SET k v", "SET l v", "DEL k", "DEL l", "DEL none", "GET k", "APPEND k x", "EXPIRE k 100", "PERSIST k",
     "RENAME k l", "RENAMENX k l", "COPY k l", "LPUSH q a", "LPOP q", "LREM q 0 a", "LSET q 0 z",
     "LTRIM q 0 -1", "RPOPLPUSH q q", "SADD s a", "SREM s a", "SMOVE s k a", "SPOP s", "SUNIONSTORE s k",
@@ -137,18 +137,17 @@ def test_what_touches_a_watch_does_so_on_both(pair, seed):
     try:
         for _ in range(150):
             watched = rng.sample(KEYS, rng.randint(1, 2))
-            words = [rng.choice(WORDS) for _ in range(rng.randint(1, 2))]
+            args = [rng.choice(ARGS) for _ in range(rng.randint(1, 2))]
             outcomes = []
             for wire, other in zip((pair.ours, pair.theirs), changing, strict=True):
                 assert wire.call(b"WATCH", *(key.encode() for key in watched)) == b"+OK\r\n"
                 replies = [
-                    other.call(*(word.encode() for word in line.replace("''", "").split(" ")))
-                    for line in words
+                    other.call(*(arg.encode() for arg in line.replace("''", "").split(" "))) for line in args
                 ]
                 wire.send([[b"MULTI"], [b"SET", b"mark", b"1"], [b"EXEC"]])
                 assert (wire.receive(), wire.receive()) == (b"+OK\r\n", b"+QUEUED\r\n")
                 outcomes.append((wire.receive(), [reply[:1] for reply in replies]))
-            assert outcomes[0] == outcomes[1], (seed, watched, words)
+            assert outcomes[0] == outcomes[1], (seed, watched, args)
     finally:
         for wire in changing:
             wire.socket.close()

@@ -52,7 +52,7 @@ VREM bits a|EXISTS bits|VADD v VALUES 3 2 2 2 b|VEMB v b|VCARD v
 
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_replies_are_those_of_redis(pair: Any, protocol: int) -> None:
-    filling = [[word if isinstance(word, bytes) else str(word).encode() for word in words] for words in SETS]
+    filling = [[arg if isinstance(arg, bytes) else str(arg).encode() for arg in args] for args in SETS]
     lines = filter(None, REQUESTS.replace("\n", "|").split("|"))
     pair.start(protocol)
-    pair.run([("", words) for words in (*filling, *(line.encode().split() for line in lines))])
+    pair.run([("", args) for args in (*filling, *(line.encode().split() for line in lines))])

@@ -71,7 +71,9 @@ def test_the_node_runs_without_rights_and_is_process_1(stages: list[list[Instruc
     final = stages[1]
     assert texts(final, "USER") == ["shoal"]
     names = [instruction.name for instruction in final]
-    assert names.index("USER") > max(place for place, name in enumerate(names) if name in ("RUN", "COPY"))
+    assert names.index("USER") > max(
+        position for position, name in enumerate(names) if name in ("RUN", "COPY")
+    )
     last = {instruction.name: instruction for instruction in final}
     assert last["ENTRYPOINT"].json == ["start-node"]
     assert last["CMD"].json == ["--protected-mode", "no"]

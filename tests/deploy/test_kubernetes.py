@@ -231,8 +231,8 @@ class Pods:
     def write(self, prefix: str) -> None:
         """As a client that finds the nodes by their names."""
         client = str(Path(__file__).with_name("client.py"))
-        told = self.run("shoal-0", sys.executable, client, "shoal-1.shoal-nodes", "6379", prefix)
-        assert told.split() == [f"{name}.shoal-nodes.default.svc:6379" for name in self.names]
+        reported = self.run("shoal-0", sys.executable, client, "shoal-1.shoal-nodes", "6379", prefix)
+        assert reported.split() == [f"{name}.shoal-nodes.default.svc:6379" for name in self.names]
 
 
 @pytest.fixture

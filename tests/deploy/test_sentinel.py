@@ -72,10 +72,10 @@ class Containers:
         port = int(self.ports[self.services[name]["command"][1]])
         with Redis(port=port, password=self.services[name]["environment"]["SHOAL_PASSWORD"]) as server:
             try:
-                told = server.info("replication")
+                reported = server.info("replication")
             except NotThere:
                 return None
-        return f"{told['role']} {told.get('master_link_status', '')}".strip()
+        return f"{reported['role']} {reported.get('master_link_status', '')}".strip()
 
     def wait(self, roles: dict[str, str]) -> None:
         deadline = time.monotonic() + DEADLINE_S
@@ -132,10 +132,10 @@ def test_a_primary_that_was_replaced_comes_back_as_a_replica(containers: Contain
 def _is_whole(sentinel: Redis) -> bool:
     """It knows two replicas and two others."""
     try:
-        told = sentinel.sentinel_master("mymaster")
+        reported = sentinel.sentinel_master("mymaster")
     except NotThere:
         return False
-    return bool(told["num-slaves"] == 2 and told["num-other-sentinels"] == 2)
+    return bool(reported["num-slaves"] == 2 and reported["num-other-sentinels"] == 2)
 
 
 @pytest.mark.parametrize("words", [[], ["server"], ["sentinel", "1"], ["nonsense", "1", "h", "2"]])

@@ -1,4 +1,4 @@
-"""What pages tell to type."""
+"""What pages say to type."""
 
 from __future__ import annotations
 

@@ -48,9 +48,9 @@ def test_every_line_works_as_typed_under_load(
     script = typed("docs/backups.md")
     [nightly] = (line for line in script.splitlines() if "--keep-daily" in line)
     nights = "\n".join([nightly.replace(" --test-restore", "")] * 4)
-    told = run_typed(f"{BEFORE}{script}\n{nights}\n{AFTER}", tmp_path, private_network)
-    assert len(re.findall("^test restore: ", told, re.MULTILINE)) == 1
+    reported = run_typed(f"{BEFORE}{script}\n{nights}\n{AFTER}", tmp_path, private_network)
+    assert len(re.findall("^test restore: ", reported, re.MULTILINE)) == 1
     # All are of one day: the last three stay, and the one that was tested.
-    assert len(re.findall("^removed ", told, re.MULTILINE)) == 1
-    assert "damaged: shard-01.rdb was changed" in told
-    assert "all is there" in told
+    assert len(re.findall("^removed ", reported, re.MULTILINE)) == 1
+    assert "damaged: shard-01.rdb was changed" in reported
+    assert "all is there" in reported

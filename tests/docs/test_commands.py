@@ -26,10 +26,10 @@ def unknown(page: str) -> list[str]:
     spaces end the command.
     """
     wrong = []
-    for group_name, words in COMMAND.findall((ROOT / page).read_text()):
+    for group_name, args in COMMAND.findall((ROOT / page).read_text()):
         group = cli.commands[group_name]
         assert isinstance(group, click.Group)
-        for one in OTHER_VERB.split(re.split(r"  | -- ", words)[0]):
+        for one in OTHER_VERB.split(re.split(r"  | -- ", args)[0]):
             verb = re.split(r"[^a-z-]", one)[0]
             command = group.get_command(click.Context(group), verb)
             known = {name for option in command.params for name in option.opts} if command else set()

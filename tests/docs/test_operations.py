@@ -1,4 +1,4 @@
-"""docs/operations.md: a cluster of several machines is made, and changed, as the page tells; and one on this
+"""docs/operations.md: a cluster of several machines is made, and changed, as the page says; and one on this
 machine while an application works.
 """
 
@@ -23,7 +23,7 @@ for machine in 1 2 3 4; do
       "dir $machine-$port" "cluster-enabled yes" "requirepass secret" "masterauth secret" >$machine-$port.conf
   done
 done
-python -m node together ?-????.conf >log < <(yes) &
+python -m node forkserver ?-????.conf >log < <(yes) &
 for node in ?-????; do
   until redis-cli -h 10.0.0.${node%-*} -p ${node#*-} PING 2>&1 | grep -q NOAUTH; do sleep 0.05; done
 done
@@ -35,9 +35,9 @@ def test_every_line_for_several_machines_works_as_typed(
 ) -> None:
     """Each machine is an address of a network of the test's own."""
     script = typed("docs/operations.md").replace("SHOAL_PASSWORD=…", "SHOAL_PASSWORD=secret")
-    told = run_typed(f"{MACHINES}{script}\nctl cluster status", tmp_path, private_network)
-    assert "10.0.0.2:7001 is primary in place of 10.0.0.1:7000" in told
-    status = told.rpartition("\ncluster ")[2]
+    reported = run_typed(f"{MACHINES}{script}\nctl cluster status", tmp_path, private_network)
+    assert "10.0.0.2:7001 is primary in place of 10.0.0.1:7000" in reported
+    status = reported.rpartition("\ncluster ")[2]
     assert "4 primaries, 2 replicas" in status  # the replica that was removed has no successor
     assert "10.0.0.4:7000" in status
     assert "10.0.0.1:7000" not in status
@@ -56,8 +56,10 @@ def test_a_cluster_grows_shrinks_and_is_upgraded_under_load(
     application = Application([first, first + 2], {"retry": Retry(ConstantBackoff(0.05), 1000)})
     try:
         with application.at_work():
-            told = run_typed(f"exec < <(yes)\n{script}\nctl cluster upgrade\nctl cluster status", tmp_path)
-        status = told.rpartition("\ncluster ")[2]
+            reported = run_typed(
+                f"exec < <(yes)\n{script}\nctl cluster upgrade\nctl cluster status", tmp_path
+            )
+        status = reported.rpartition("\ncluster ")[2]
         assert status.startswith("ok")
         assert f"127.0.0.1:{first + 6}" in status
         assert f"127.0.0.1:{first + 1} " not in status

@@ -30,9 +30,9 @@ def test_every_line_works_as_typed(
     servers, sentinels = free_port(), free_port()  # each begins a run of four
     script = re.sub(rf"\b{SERVERS}\b", str(servers), script.replace(SENTINELS, str(sentinels)))
     script = f"trap 'ctl sentinel destroy --yes' EXIT\n{script}"  # whichever line fails
-    told = run_typed(script, tmp_path, PORTS=f"--base-port {servers} --sentinel-port {sentinels}")
-    assert re.search(rf"^127\.0\.0\.1\n{servers}$", told, re.MULTILINE)
-    assert re.search(rf"^127\.0\.0\.1:{servers} .* failed: ", told, re.MULTILINE)
-    assert re.search(rf"^127\.0\.0\.1:{servers} +replica .* link up ", told, re.MULTILINE)
-    assert "b'hello'" in told
+    reported = run_typed(script, tmp_path, PORTS=f"--base-port {servers} --sentinel-port {sentinels}")
+    assert re.search(rf"^127\.0\.0\.1\n{servers}$", reported, re.MULTILINE)
+    assert re.search(rf"^127\.0\.0\.1:{servers} .* failed: ", reported, re.MULTILINE)
+    assert re.search(rf"^127\.0\.0\.1:{servers} +replica .* link up ", reported, re.MULTILINE)
+    assert "b'hello'" in reported
     assert not (tmp_path / "data/sentinel").exists()

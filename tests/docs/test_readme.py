@@ -35,8 +35,8 @@ def test_every_line_works_as_typed(
     for line, run in (("make test ", "make --dry-run test "), ("sleep 1 ", f"{ELECTED} ")):
         assert script.count(line) == 1
         script = script.replace(line, run)
-    told = run_typed(script, clone, private_network)
-    assert re.search(r"owned by 127\.0\.0\.1:7002\b", told)
-    assert re.search(r"^hello$", told, re.MULTILINE)
-    assert re.search(r"^127\.0\.0\.1:7002 .* failed: ", told, re.MULTILINE)
-    assert "b'hello from Python'" in told
+    reported = run_typed(script, clone, private_network)
+    assert re.search(r"owned by 127\.0\.0\.1:7002\b", reported)
+    assert re.search(r"^hello$", reported, re.MULTILINE)
+    assert re.search(r"^127\.0\.0\.1:7002 .* failed: ", reported, re.MULTILINE)
+    assert "b'hello from Python'" in reported

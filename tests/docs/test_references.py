@@ -47,8 +47,8 @@ def is_there(name: str) -> bool:
     """Whether a dotted name is a module, or a name that stands in one."""
     parts = name.split(".")
     for length in range(len(parts), 1, -1):
-        place = ROOT.joinpath(*parts[:length])
-        for module in (place.with_suffix(".py"), place.with_suffix(".pyx"), place / "__init__.py"):
+        path = ROOT.joinpath(*parts[:length])
+        for module in (path.with_suffix(".py"), path.with_suffix(".pyx"), path / "__init__.py"):
             if module.exists():
                 return all(re.search(rf"\b{part}\b", module.read_text()) for part in parts[length:])
     return False

@@ -1,4 +1,4 @@
-"""docs/rotation.md: what it tells to type is typed while an application works, and that sees no error."""
+"""docs/rotation.md: what it says to type is typed while an application works, and that sees no error."""
 
 from __future__ import annotations
 
@@ -41,9 +41,9 @@ def test_a_password_is_changed_as_typed(
     try:
         with application.at_work():
             operator.start()
-            told = run_typed(f"exec < <(yes)\n{script}", tmp_path)
+            reported = run_typed(f"exec < <(yes)\n{script}", tmp_path)
             operator.join()
-        assert "the old password" in told
+        assert "the old password" in reported
         assert not takes(first, OLD)
     finally:
         run_typed("ctl cluster destroy --yes", tmp_path)
@@ -87,8 +87,8 @@ def test_certificates_and_their_authority_are_changed_as_typed(
         with application.at_work():
             run_typed(f"{renewal} --yes", tmp_path)
             assert (tmp_path / both).exists() is False
-            told = run_typed(f"{add} --yes", tmp_path)
-            assert f"Have your clients trust both, too: {tmp_path / both}." in told
+            reported = run_typed(f"{add} --yes", tmp_path)
+            assert f"Have your clients trust both, too: {tmp_path / both}." in reported
             application.take_up(login("old", both))
             assert "Give clients new ones, too." in run_typed(change, tmp_path)
             application.take_up(login("next", both))

@@ -1,4 +1,4 @@
-"""docs/sentinel.md: the data of a server that sentinels watch move into a cluster as the page tells."""
+"""docs/sentinel.md: the data of a server that sentinels watch move into a cluster as the page says."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ def test_every_line_from_sentinels_to_a_cluster_works_as_typed(
     typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path, private_network: list[str]
 ) -> None:
     script = typed("docs/sentinel.md", "From sentinels to a cluster")
-    told = run_typed(f"{SERVER}{script}{AFTERWARDS}", tmp_path, private_network)
-    assert "Send clients to the cluster: 127.0.0.1:6379 refuses writes from now on" in told
-    after = told.partition("\nhello\n")[2]
+    reported = run_typed(f"{SERVER}{script}{AFTERWARDS}", tmp_path, private_network)
+    assert "Send clients to the cluster: 127.0.0.1:6379 refuses writes from now on" in reported
+    after = reported.partition("\nhello\n")[2]
     assert after.startswith("NOREPLICAS")
     assert after.endswith("127.0.0.1:6379 accepts writes again\nOK\n")

@@ -31,9 +31,9 @@ def start(
         port = port or free_port()
         directory = tmp_path / str(port)
         directory.mkdir(exist_ok=True)
-        words = ["--port", str(port), "--bind", "127.0.0.1", "--dir", ".", *arguments]
+        args = ["--port", str(port), "--bind", "127.0.0.1", "--dir", ".", *arguments]
         with (directory / "log").open("ab") as log:
-            processes.append(fork_node(words, output=log.fileno(), directory=directory))
+            processes.append(fork_node(args, output=log.fileno(), directory=directory))
         client = redis.Redis(port=port, socket_timeout=DEADLINE_S)
         clients.append(client)
         wait_until(lambda: _answers(client))
@@ -109,12 +109,12 @@ def test_a_replica_and_a_restart_need_no_module(start: Start) -> None:
 def test_settings_that_make_no_sense_end_the_start(
     tmp_path: Path, fork_node: Callable[..., ForkedNode]
 ) -> None:
-    words = ["--port", "0", "--loadmodule", CAS, "--cas.digest-bytes", "99"]
+    args = ["--port", "0", "--loadmodule", CAS, "--cas.digest-bytes", "99"]
     with (tmp_path / "log").open("wb") as log:
-        node = fork_node(words, output=log.fileno(), directory=tmp_path)
+        node = fork_node(args, output=log.fileno(), directory=tmp_path)
     assert node.wait(DEADLINE_S) == 1
-    told = (tmp_path / "log").read_text()
-    assert "on_load raised ValueError: cas.digest-bytes must be between 1 and 64" in told
+    reported = (tmp_path / "log").read_text()
+    assert "on_load raised ValueError: cas.digest-bytes must be between 1 and 64" in reported
 
 
 def test_the_example_of_the_page_works(start: Start, tmp_path: Path) -> None:

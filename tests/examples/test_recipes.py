@@ -95,8 +95,8 @@ def test_client_cache(redis: RedisCluster) -> None:
 
 
 def _times_called(redis: RedisCluster, name: str) -> int:
-    told = redis.info("commandstats", target_nodes=RedisCluster.PRIMARIES)
-    return sum(each[f"cmdstat_{name}"]["calls"] for each in told.values())
+    reported = redis.info("commandstats", target_nodes=RedisCluster.PRIMARIES)
+    return sum(each[f"cmdstat_{name}"]["calls"] for each in reported.values())
 
 
 def test_cache_aside(redis: RedisCluster, source: Source) -> None:
@@ -201,10 +201,10 @@ def test_a_caller_that_gets_the_lock_late_does_not_load_again(redis: RedisCluste
         def __getattr__(self, name: str) -> object:
             return getattr(redis, name)
 
-        def set(self, *words: object, **options: object) -> object:
+        def set(self, *args: object, **options: object) -> object:
             if source.loads == 0:
                 cache.get("late")
-            return redis.set(*words, **options)
+            return redis.set(*args, **options)
 
     assert recipe("stampede_lock").StampedeLock(Late(), source.load).get("late") == b"first"
     assert source.loads == 1

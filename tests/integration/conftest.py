@@ -54,8 +54,8 @@ class RawClient:
             self._reader.feed(data)
         return value
 
-    def call(self, *words: bytes | str | int) -> Any:
-        self.send(hiredis.pack_command(tuple(words)))
+    def call(self, *args: bytes | str | int) -> Any:
+        self.send(hiredis.pack_command(tuple(args)))
         return self.reply()
 
     def lines(self, data: bytes) -> list[Any]:
@@ -140,25 +140,23 @@ class Starter:
         port = self._free_port() if port is None else port
         directory = self._directory / f"node-{port}-{len(self._started)}"
         directory.mkdir()
-        words = [*arguments]
+        args = [*arguments]
         for option, value in (("--port", str(port)), ("--dir", str(directory)), ("--bind", "127.0.0.1")):
             if option not in arguments:
-                words += [option, value]
+                args += [option, value]
         log = directory / "output.log"
         with log.open("wb") as output:
             if self._fork is not None:
-                process = self._fork(words, output=output.fileno(), directory=directory)
+                process = self._fork(args, output=output.fileno(), directory=directory)
             else:
-                process = self._run(words, output.fileno(), directory, limit)
+                process = self._run(args, output.fileno(), directory, limit)
         node = NodeProcess(port, directory, log, process, [])
         self._started.append(node)
         return node
 
     @staticmethod
-    def _run(
-        words: Sequence[str], output: int, directory: Path, limit: int | None
-    ) -> subprocess.Popen[bytes]:
-        command = [sys.executable, "-m", "node", *words]
+    def _run(args: Sequence[str], output: int, directory: Path, limit: int | None) -> subprocess.Popen[bytes]:
+        command = [sys.executable, "-m", "node", *args]
         if limit is not None:
             command = ["sh", "-c", f'ulimit -n {limit}; exec "$@"', "sh", *command]
         environment = {**os.environ, "PYTHONPATH": str(ROOT)}
@@ -215,8 +213,8 @@ def cluster_node(shoal_node: Callable[..., Any], start_peer: Callable[..., Any])
     """Starts a node in cluster mode: Shoal, or the peer that `server` names."""
 
     def start(*arguments: str, server: str = "shoal") -> Node:
-        words = (*OPTIONS, "--enable-debug-command", "yes", *arguments)
-        return node_of(shoal_node(*words) if server == "shoal" else start_peer(server, *words))
+        args = (*OPTIONS, "--enable-debug-command", "yes", *arguments)
+        return node_of(shoal_node(*args) if server == "shoal" else start_peer(server, *args))
 
     return start
 
@@ -257,8 +255,8 @@ def shared_node(module_starter: Starter) -> NodeProcess:
 def ctl(ctl_forks: None) -> Callable[..., str]:
     """Runs `ctl cluster …` in this process, and gives what it printed."""
 
-    def run(*words: str, status: int = 0) -> str:
-        result = CliRunner().invoke(cli, ["cluster", *words])
+    def run(*args: str, status: int = 0) -> str:
+        result = CliRunner().invoke(cli, ["cluster", *args])
         assert result.exit_code == status, result.output
         return result.stdout
 

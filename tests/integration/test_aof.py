@@ -39,7 +39,7 @@ def rewrite(client: Client) -> None:
 
 
 def read_all(client: Client) -> dict[tuple[int, bytes], Any]:
-    """Every key of every database with what is in it, as any server of any version tells it."""
+    """Every key of every database with what is in it, as any server of any version reports it."""
     found: dict[tuple[int, bytes], Any] = {}
     for db in range(16):
         client.call("SELECT", db)

@@ -28,9 +28,9 @@ def wait_for_blocked(client, count):
     wait_until(lambda: wanted in client.call("INFO", "clients"))
 
 
-def start(client, *words):
+def start(client, *args):
     """Sends a request and waits for no reply."""
-    client.send(hiredis.pack_command(words))
+    client.send(hiredis.pack_command(args))
 
 
 def says_nothing(client):
@@ -62,14 +62,14 @@ def test_time_outs_are_never_early_and_hardly_late(node, request_):
 
 def test_requests_behind_one_that_waits_wait_too(node):
     client, other = node.connect(), node.connect()
-    words = [("BLPOP", "a", 0), ("INCR", "n"), ("BLPOP", "b", 0), ("INCR", "n"), ("PING",)]
-    client.send(b"".join(hiredis.pack_command(request) for request in words))
+    args = [("BLPOP", "a", 0), ("INCR", "n"), ("BLPOP", "b", 0), ("INCR", "n"), ("PING",)]
+    client.send(b"".join(hiredis.pack_command(request) for request in args))
     wait_for_blocked(other, 1)
     assert other.call("RPUSH", "b", "2") == 1
     assert other.call("EXISTS", "n") == 0
     assert says_nothing(client)
     other.call("RPUSH", "a", "1")
-    assert [client.reply() for _ in words] == [[b"a", b"1"], 1, [b"b", b"2"], 2, b"PONG"]
+    assert [client.reply() for _ in args] == [[b"a", b"1"], 1, [b"b", b"2"], 2, b"PONG"]
     start(client, "BLPOP", "a", 0)
     wait_for_blocked(other, 1)
     start(client, "INCR", "n")  # sent while it waits

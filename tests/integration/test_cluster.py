@@ -86,10 +86,12 @@ class LocalCluster:
         maps = set()
         for port in self.ports:
             with self.node(port) as node:
-                told = node.execute_command("CLUSTER NODES").values()
-            if not all(each["connected"] and "fail" not in each["flags"] for each in told):
+                reported = node.execute_command("CLUSTER NODES").values()
+            if not all(each["connected"] and "fail" not in each["flags"] for each in reported):
                 return False
-            maps.add(tuple(sorted((each["node_id"], each["master_id"], str(each["slots"])) for each in told)))
+            maps.add(
+                tuple(sorted((each["node_id"], each["master_id"], str(each["slots"])) for each in reported))
+            )
         return len(maps) == 1
 
     def is_healthy(self) -> bool:
@@ -326,11 +328,11 @@ def test_the_links_of_a_peer_stand_together(cluster: LocalCluster) -> None:
     with cluster.node(cluster.ports[0]) as node:
 
         def links() -> list[tuple[str, str]]:
-            told = (
+            reported = (
                 dict(zip(link[::2], link[1::2], strict=True))
                 for link in node.execute_command("CLUSTER LINKS")
             )
-            return [(link["node"], link["direction"]) for link in told]
+            return [(link["node"], link["direction"]) for link in reported]
 
         wait_until(lambda: len(links()) == 2 * (len(cluster.ports) - 1), "all have links to each other")
         found = links()
@@ -395,9 +397,9 @@ def start_at(
 
     def start(old_port: int, port: int) -> None:
         home = own_cluster.directory / str(old_port)
-        words = [str(home / "node.conf"), "--port", str(port), "--daemonize", "no"]
+        args = [str(home / "node.conf"), "--port", str(port), "--daemonize", "no"]
         with (home / "node.log").open("ab") as log:
-            started.append(fork_node(words, output=log.fileno(), directory=home))
+            started.append(fork_node(args, output=log.fileno(), directory=home))
 
     yield start
     for node in started:

@@ -17,10 +17,10 @@ MARK = re.compile(r"^[^-]+-")
 SLOT = key_slot(b"{b}")
 
 
-def call(client: redis.Redis, *words: object) -> Any:
+def call(client: redis.Redis, *args: object) -> Any:
     """The reply; an error as its text."""
     try:
-        return client.execute_command(*words)
+        return client.execute_command(*args)
     except redis.ResponseError as refused:
         return f"{type(refused).__name__}: {refused}"
 
@@ -172,12 +172,12 @@ def test_flushslot_answers_as_valkey_does(
     start_peer: Callable[..., Any], shoal_node: Callable[..., Any]
 ) -> None:
     servers = [connect(start_peer("valkey-9/valkey-server", *CLUSTER)), connect(shoal_node(*CLUSTER))]
-    for words in ("x", "-1", "16384", "0 FOO", "0 SYNC ASYNC", "0 async", "0"):
-        valkey, shoal = (call(server, "CLUSTER FLUSHSLOT", *words.split()) for server in servers)
-        assert shoal == valkey, words
-    for words in ("NO", "NO TWO", "no one", "NO ONE x", "a" * 40):
-        valkey, shoal = (call(server, "CLUSTER REPLICATE", *words.split()) for server in servers)
-        assert shoal == valkey, words
+    for args in ("x", "-1", "16384", "0 FOO", "0 SYNC ASYNC", "0 async", "0"):
+        valkey, shoal = (call(server, "CLUSTER FLUSHSLOT", *args.split()) for server in servers)
+        assert shoal == valkey, args
+    for args in ("NO", "NO TWO", "no one", "NO ONE x", "a" * 40):
+        valkey, shoal = (call(server, "CLUSTER REPLICATE", *args.split()) for server in servers)
+        assert shoal == valkey, args
 
 
 def test_a_replica_of_no_one_is_an_empty_primary(shoal_node: Callable[..., Any]) -> None:

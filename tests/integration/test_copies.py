@@ -43,7 +43,7 @@ class Original:
                 suppress(redis.RedisError, redis.exceptions.RedisClusterException),
                 RedisCluster(startup_nodes=[ClusterNode("127.0.0.1", first)], socket_timeout=5) as client,
             ):
-                for key in (f"new:{number}:{place}" for place in range(CLIENT_WRITES)):
+                for key in (f"new:{number}:{position}" for position in range(CLIENT_WRITES)):
                     if self._ended.wait(PACE_S):
                         return
                     client.set(key, number)
@@ -63,9 +63,9 @@ class Original:
         wait_until(lambda: len(self.written) >= enough, "clients write")
 
 
-def ask(port: int, *words: str) -> Any:
+def ask(port: int, *args: str) -> Any:
     with redis.Redis(port=port, decode_responses=True, retry=Retry(NoBackoff(), 0)) as node:
-        return node.execute_command(*words)
+        return node.execute_command(*args)
 
 
 def copy_whole(directory: Path, copied: Path) -> Path:
@@ -97,12 +97,12 @@ def original(
     request: pytest.FixtureRequest, free_port: Callable[[], int], tmp_path: Path, ctl: Callable[..., str]
 ) -> Iterator[Original]:
     directory = tmp_path / "original"
-    place = ["--dir", str(directory)]
+    position = ["--dir", str(directory)]
     options = f"--base-port {free_port()} --node-option cluster-node-timeout={NODE_TIMEOUT_MS}".split()
     mode = ["--durable"] if request.param == "durable" else []
-    made = json.loads(ctl("create", "--json", "--timeout", "120", *options, *mode, *place))
+    made = json.loads(ctl("create", "--json", "--timeout", "120", *options, *mode, *position))
     yield Original(directory, [int(each["address"].rsplit(":", 1)[1]) for each in made["nodes"]])
-    ctl("destroy", "--yes", "--timeout", "0.5", *place)
+    ctl("destroy", "--yes", "--timeout", "0.5", *position)
 
 
 @pytest.fixture
@@ -146,9 +146,9 @@ def test_clients_of_the_original_write_to_no_copy(
         of = f"127.0.0.1:{port}"
         assert ask(copied, "INFO", "cluster")["cluster_copy_of"] == of
         assert ask(copied, "CLUSTER INFO")["cluster_state"] == "fail"
-        for words in (["CLUSTER SLOTS"], ["GET", "new:0:0"]):  # which would lead to the original
+        for args in (["CLUSTER SLOTS"], ["GET", "new:0:0"]):  # which would lead to the original
             with pytest.raises(redis.RedisError, match=f"This node is a copy of the one at {of}"):
-                ask(copied, *words)
+                ask(copied, *args)
         with pytest.raises(redis.RedisError, match="Can't SYNC with the copy of another node"):
             ask(copied, "PSYNC ? -1")
         assert {address for address in members(copied) if address != ":0"} == {f"127.0.0.1:{copied}"}

@@ -27,15 +27,15 @@ def client(port: int, db: int = 0) -> redis.Redis:
     return redis.Redis(port=port, db=db, protocol=2, decode_responses=True)
 
 
-def order(port: int, *words: object) -> Any:
+def order(port: int, *args: object) -> Any:
     with client(port) as node:
-        return node.execute_command(f"CLUSTER {words[0]}", *words[1:])
+        return node.execute_command(f"CLUSTER {args[0]}", *args[1:])
 
 
 def owners(port: int) -> dict[int, int]:
     """The port of each slot's primary, as a node says."""
-    told = order(port, "SLOTS")
-    return {slot: primary[1] for first, last, primary, *_ in told for slot in range(first, last + 1)}
+    reported = order(port, "SLOTS")
+    return {slot: primary[1] for first, last, primary, *_ in reported for slot in range(first, last + 1)}
 
 
 def by_node(port: int) -> dict[int, list[str]]:
@@ -115,7 +115,7 @@ def test_valkey_cli_moves_all_databases(cluster: dict[int, Any]) -> None:
     first = next(iter(cluster))
     fill(first)
     one, two, _ = sorted(set(owners(first).values()))
-    words = [
+    args = [
         "--cluster-from",
         order(one, "MYID"),
         "--cluster-to",
@@ -123,7 +123,7 @@ def test_valkey_cli_moves_all_databases(cluster: dict[int, Any]) -> None:
         "--cluster-slots",
         "40",
     ]
-    command = [program("valkey-9/valkey-cli"), "--cluster", "reshard", f"127.0.0.1:{first}", *words]
+    command = [program("valkey-9/valkey-cli"), "--cluster", "reshard", f"127.0.0.1:{first}", *args]
     done = subprocess.run(
         [*command, "--cluster-yes"], capture_output=True, text=True, check=False, timeout=300
     )
@@ -190,14 +190,14 @@ def test_keys_of_an_open_slot_are_looked_for_in_their_database(pair: tuple[int, 
             order(target, "SETSLOT", slot, "IMPORTING", order(source, "MYID"))
             order(source, "SETSLOT", slot, "MIGRATING", order(target, "MYID"))
             seen: list[object] = []
-            for node, *words in (
+            for node, *args in (
                 (one, "GET", tag),
                 (zero, "GET", tag),
                 (one, "MOVE", tag, 0),
                 (one, "COPY", tag, tag, "DB", 2),
             ):
                 try:
-                    seen.append(node.execute_command(*words))
+                    seen.append(node.execute_command(*args))
                 except redis.ResponseError as error:
                     seen.append(type(error).__name__)
             with zero.pipeline() as pipe:

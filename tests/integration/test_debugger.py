@@ -33,8 +33,8 @@ TYPED = (
 WRITES = "redis.call('SADD', KEYS[1], 'a', 'b', 'c')\nlocal gone = redis.call('SPOP', KEYS[1])\nreturn gone"
 
 
-def send(client: Any, *words: str | int) -> None:
-    client.send(hiredis.pack_command(words))
+def send(client: Any, *args: str | int) -> None:
+    client.send(hiredis.pack_command(args))
 
 
 def debugging(node: Any, mode: str, script: str) -> Any:
@@ -58,10 +58,10 @@ def test_a_session_of_redis_cli_is_that_with_redis(
     script.write_text(SCRIPT)
     shown = []
     for server in (shoal_node(), start_peer("redis-8/redis-server")):
-        words = [str(find("redis-8/redis-cli")), "-p", str(server.port), option, "--eval", str(script)]
+        args = [str(find("redis-8/redis-cli")), "-p", str(server.port), option, "--eval", str(script)]
         typed = TYPED.replace("|", "\n").replace("error('x')", "\"error('x')\"") + "\n"
         done = subprocess.run(
-            [*words, "k", ",", "v"], input=typed, capture_output=True, text=True, check=True, timeout=60
+            [*args, "k", ",", "v"], input=typed, capture_output=True, text=True, check=True, timeout=60
         )
         shown.append(done.stdout)
         with redis.Redis(port=server.port) as client:

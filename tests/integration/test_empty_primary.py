@@ -131,9 +131,9 @@ def test_in_a_cluster_its_replica_takes_its_place(starter, tmp_path: Path) -> No
     again = shards.restart_first()
     again.wait_for_log("This master was restarted without its data")  # nothing else keeps it from serving
     back = client_of(again.port)
-    for words in (("SET", "{06S}7", "lost"), ("GET", "{06S}7")):
+    for args in (("SET", "{06S}7", "lost"), ("GET", "{06S}7")):
         with pytest.raises(redis.exceptions.ClusterDownError):
-            back.execute_command(*words)
+            back.execute_command(*args)
     sleeper.send_signal(signal.SIGCONT)
     wait_until(lambda: shards.replica.execute_command("ROLE")[0] == b"master", "the replica takes over")
     assert "was restarted without its data: it has" in shards.nodes[3].logged()

@@ -25,8 +25,8 @@ def private_bytes(node: Any) -> int:
 
 def lazyfreed(client: Any) -> tuple[int, int]:
     """Values that wait, and that have waited."""
-    told = client.call("INFO", "memory").decode().split("\r\n")
-    fields = dict(line.split(":", 1) for line in told if ":" in line)
+    reported = client.call("INFO", "memory").decode().split("\r\n")
+    fields = dict(line.split(":", 1) for line in reported if ":" in line)
     return int(fields["lazyfree_pending_objects"]), int(fields["lazyfreed_objects"])
 
 
@@ -48,7 +48,7 @@ def test_memory_comes_back_though_nobody_asks_for_anything_after(
     client = node.connect()
     before = private_bytes(node)
     for start in range(0, 100_000, 1000):
-        client.call("MSET", *(word for at in range(start, start + 1000) for word in (f"key:{at}", "x" * 200)))
+        client.call("MSET", *(arg for at in range(start, start + 1000) for arg in (f"key:{at}", "x" * 200)))
     filled = private_bytes(node) - before
     assert filled > 20 * MB
     client.call("FLUSHALL", mode)

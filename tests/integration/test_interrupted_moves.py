@@ -49,9 +49,9 @@ class Shards(ClusterNodes):
             for key in KEYS:
                 client.set(key, "old")
 
-    def ask(self, port: int, *words: str | int) -> Any:
+    def ask(self, port: int, *args: str | int) -> Any:
         with self.node(port) as node:
-            return node.execute_command(*words)
+            return node.execute_command(*args)
 
     def wait_for_link(self, replica: int) -> None:
         def is_up() -> bool:

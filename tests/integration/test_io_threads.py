@@ -22,7 +22,7 @@ def node(shared):
     assert "Traceback" not in shared.logged()
 
 
-def told(client, section, field):
+def reported(client, section, field):
     lines = client.call("INFO", section).decode().splitlines()
     return int(dict(line.split(":", 1) for line in lines if ":" in line)[field])
 
@@ -31,8 +31,8 @@ def in_thread(node):
     """A client whose socket a thread has."""
     client = node.connect()
     assert client.call("PING") == b"PONG" or True
-    before = told(client, "stats", "io_threaded_reads_processed")
-    wait_until(lambda: told(client, "stats", "io_threaded_reads_processed") > before)
+    before = reported(client, "stats", "io_threaded_reads_processed")
+    wait_until(lambda: reported(client, "stats", "io_threaded_reads_processed") > before)
     return client
 
 
@@ -42,8 +42,8 @@ def pack(*requests):
 
 def test_info_tells_of_their_work(node):
     client = in_thread(node)
-    assert told(client, "server", "io_threads_active") == 1
-    assert told(client, "stats", "io_threaded_writes_processed") > 0
+    assert reported(client, "server", "io_threads_active") == 1
+    assert reported(client, "stats", "io_threaded_writes_processed") > 0
 
 
 @pytest.mark.usefixtures("threaded")
@@ -51,10 +51,10 @@ def test_a_single_client_is_served_without_them(shoal_node):
     client = shoal_node("--io-threads", "2").connect()
     for _ in range(100):
         client.call("PING")
-    assert told(client, "server", "io_threads_active") == 0
-    assert told(client, "stats", "io_threaded_reads_processed") == 0
+    assert reported(client, "server", "io_threads_active") == 0
+    assert reported(client, "stats", "io_threaded_reads_processed") == 0
     client.call("CONFIG", "SET", "events-per-io-thread", 0)
-    wait_until(lambda: told(client, "stats", "io_threaded_reads_processed") > 0)
+    wait_until(lambda: reported(client, "stats", "io_threaded_reads_processed") > 0)
 
 
 def test_requests_that_are_left_for_the_next_turn_are_served(node):
@@ -84,7 +84,7 @@ def test_a_client_that_reads_late_gets_all_in_order(node):
         pack(*[request for number in range(400) for request in (("GET", "k"), ("ECHO", str(number)))])
     )
     other = in_thread(node)
-    wait_until(lambda: told(other, "stats", "total_commands_processed") > 0)
+    wait_until(lambda: reported(other, "stats", "total_commands_processed") > 0)
     for number in range(400):
         assert len(client.reply()) == 50_000
         assert client.reply() == b"%d" % number
@@ -94,7 +94,7 @@ def test_states_in_which_the_reactor_takes_over(node):
     """Each begins and ends with a client that a thread serves."""
     client, other = in_thread(node), in_thread(node)
     client.send(pack(("BLPOP", "l", 0), ("PING",)))
-    wait_until(lambda: told(other, "clients", "blocked_clients") == 1)
+    wait_until(lambda: reported(other, "clients", "blocked_clients") == 1)
     assert other.call("RPUSH", "l", "a") == 1
     assert [client.reply(), client.reply()] == [[b"l", b"a"], b"PONG"]
 
@@ -120,7 +120,7 @@ def test_states_in_which_the_reactor_takes_over(node):
 
 def test_connections_end_from_either_side(node):
     client = in_thread(node)
-    connected = told(client, "clients", "connected_clients")
+    connected = reported(client, "clients", "connected_clients")
     for _ in range(300):  # descriptors are used again and again
         short = node.connect()
         assert short.call("ECHO", "a") == b"a"
@@ -132,7 +132,7 @@ def test_connections_end_from_either_side(node):
     assert killed.is_closed()
     quitting = in_thread(node)
     assert quitting.lines(pack(("PING",), ("QUIT",)))[-1] == b"OK"
-    wait_until(lambda: told(client, "clients", "connected_clients") == connected)
+    wait_until(lambda: reported(client, "clients", "connected_clients") == connected)
 
 
 def test_a_child_saves_while_clients_go_on(node):
@@ -140,9 +140,9 @@ def test_a_child_saves_while_clients_go_on(node):
     client.send(pack(*[("SET", f"k{number}", "v" * 100) for number in range(20_000)]))
     assert {client.reply() for _ in range(20_000)} == {b"OK"}
     client.call("BGSAVE")
-    while told(client, "persistence", "rdb_bgsave_in_progress"):
+    while reported(client, "persistence", "rdb_bgsave_in_progress"):
         assert client.call("GET", "k7") == b"v" * 100
-    assert told(client, "persistence", "rdb_saves") >= 1
+    assert reported(client, "persistence", "rdb_saves") >= 1
 
 
 def test_other_clients_are_answered_during_a_long_script(node):

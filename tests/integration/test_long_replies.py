@@ -35,7 +35,7 @@ def node(shoal_node: Callable[..., Any]) -> Any:
     wait_until(lambda: b"cluster_state:ok" in client.call("CLUSTER", "INFO"))
     client.call("CONFIG", "SET", "slowlog-log-slower-than", 0)
     for number in range(100):
-        client.call("MSET", *[word for nth in range(number % 7 + 1) for word in (f"{{{number}}}{nth}", "v")])
+        client.call("MSET", *[arg for nth in range(number % 7 + 1) for arg in (f"{{{number}}}{nth}", "v")])
         client.call("ACL", "SETUSER", f"user{number}")
         library = f"#!lua name=lib{number}\nredis.register_function('f{number}', function() end)"
         client.call("FUNCTION", "LOAD", library)

@@ -54,11 +54,9 @@ def test_the_reply_is_the_same_for_everybody(filled: Any) -> None:
     client.call("MULTI")
     client.call(*ASKED)
     assert client.call("EXEC") == [expected]
-    for words in (ASKED, ("PING",), ASKED):
-        client.send(b"*%d\r\n" % len(words))
-        client.send(
-            b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in (str(w).encode() for w in words))
-        )
+    for args in (ASKED, ("PING",), ASKED):
+        client.send(b"*%d\r\n" % len(args))
+        client.send(b"".join(b"$%d\r\n%b\r\n" % (len(arg), arg) for arg in (str(w).encode() for w in args)))
     assert [client.reply() for _ in range(3)] == [expected, b"PONG", expected]
     client.close()
 
@@ -67,8 +65,8 @@ def test_who_has_gone_is_not_missed(filled: Any) -> None:
     """The set goes too; nothing of either is left."""
     client, other = filled.connect(), filled.connect()
     other.call("COPY", "v", "copied")
-    words = ["VSIM", "copied", "ELE", "7", "TRUTH", "COUNT", "5"]
-    other.send(b"*7\r\n" + b"".join(b"$%d\r\n%b\r\n" % (len(word), word.encode()) for word in words))
+    args = ["VSIM", "copied", "ELE", "7", "TRUTH", "COUNT", "5"]
+    other.send(b"*7\r\n" + b"".join(b"$%d\r\n%b\r\n" % (len(arg), arg.encode()) for arg in args))
     other.close()
     assert client.call("DEL", "copied") == 1
     wait_until(lambda: b"blocked_clients:0" in client.call("INFO", "clients"), "nobody waits")

@@ -152,14 +152,14 @@ def moving_keys(count: int, prefix: str = "k") -> list[str]:
 def fill_with_every_type(node: redis.Redis) -> list[str]:
     """One key or more of each type, with what a type has beside its elements."""
     keys = moving_keys(14, "type")
-    text, number, changed, small, big, ints, words, scores, hash_, large, entries, empty, due, fields = keys
+    text, number, changed, small, big, ints, args, scores, hash_, large, entries, empty, due, fields = keys
     node.set(text, "x" * 1000)
     node.set(number, -12345)
     node.setrange(changed, 100, "abc")
     node.rpush(small, *range(20))
     node.rpush(big, *[f"item {each}" * 5 for each in range(2000)])
     node.sadd(ints, *range(300))
-    node.sadd(words, *[f"word {each}" for each in range(700)])
+    node.sadd(args, *[f"word {each}" for each in range(700)])
     node.zadd(scores, {f"member {each}": each / 3 for each in range(1000)} | {"inf": float("inf")})
     node.hset(hash_, mapping={"a": "1", "b": "2"})
     for start in range(0, 5000, 500):
@@ -179,7 +179,7 @@ def fill_with_every_type(node: redis.Redis) -> list[str]:
 
 
 def test_every_type_arrives_as_it_was(make_cluster: Callable[..., Cluster]) -> None:
-    """Values, deadlines and consumer groups are the same on the target and its replica; the source and its
+    """Values, expiry times and consumer groups are the same on the target and its replica; the source and its
     replica have them no longer; before the hand-over nobody sees anything on the target.
     """
     cluster = make_cluster(2, 1)
@@ -395,7 +395,7 @@ def test_old_keys_are_kept_when_their_new_owner_has_lost_them(
     source, target = cluster.restart(source), cluster.restart(target)
 
     def sizes() -> list[int]:
-        return [told["keys"] for told in source.redis.info("keyspace").values()]
+        return [reported["keys"] for reported in source.redis.info("keyspace").values()]
 
     wait_until(lambda: sizes() == [lost, lost], "what the new owner has is deleted at the old one")
     address = f"127.0.0.1:{source.port}"
@@ -574,8 +574,8 @@ def test_a_target_with_an_append_only_file(make_cluster: Callable[..., Cluster])
     source.migrate(0, MOVED_SLOTS, target)
     source.reaches("waiting-to-pause")
     target.redis.bgrewriteaof()
-    told = target.redis.info("persistence")
-    assert (told["aof_rewrite_in_progress"], told["aof_rewrite_scheduled"]) == (0, 1)
+    reported = target.redis.info("persistence")
+    assert (reported["aof_rewrite_in_progress"], reported["aof_rewrite_scheduled"]) == (0, 1)
     source.debug("PREVENT-PAUSE", False)
     assert source.reaches("success", "failed")["state"] == "success"
     target.kill()
@@ -658,7 +658,7 @@ def test_what_ends_a_migration_and_what_is_refused(make_cluster: Callable[..., C
     source, target = cluster.primaries
     replica = cluster.replicas[source.port][0]
     order = source.redis.execute_command
-    for words, text in (
+    for args, text in (
         (("SLOTSRANGE", 5, 1, "NODE", target.id), "Start slot number 5 is greater"),
         (("SLOTSRANGE", 1, 16384, "NODE", target.id), "Invalid or out of range slot"),
         (("SLOTSRANGE", 1, 5, "NODE", "x" * 40), "Unknown node name"),
@@ -674,7 +674,7 @@ def test_what_ends_a_migration_and_what_is_refused(make_cluster: Callable[..., C
         (("SLOTSRANGE", 1, 5, "TO", target.id), "syntax error"),
     ):
         with pytest.raises(redis.ResponseError, match=text):
-            order("CLUSTER MIGRATESLOTS", *words)
+            order("CLUSTER MIGRATESLOTS", *args)
     assert source.jobs() == []
     with pytest.raises(redis.ResponseError, match="only be used on primary nodes"):
         replica.redis.execute_command("CLUSTER MIGRATESLOTS SLOTSRANGE 1 5 NODE", target.id)

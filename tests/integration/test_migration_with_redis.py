@@ -41,10 +41,10 @@ def fetch(pair: Pair) -> str:
     return str(pair.target.order("CLUSTER MIGRATION", "IMPORT", SLOT, SLOT))
 
 
-def call(client: redis.Redis, *words: str) -> Any:
+def call(client: redis.Redis, *args: str) -> Any:
     """The reply, an error as its text."""
     try:
-        return client.execute_command(*words)
+        return client.execute_command(*args)
     except redis.ResponseError as refused:
         return str(refused)
 
@@ -212,9 +212,9 @@ x y
 def test_orders_are_answered_as_redis_does(nodes: list[Node]) -> None:
     for node in nodes:
         node.order("CLUSTER ADDSLOTSRANGE", 0, 16383)
-    for words in ERRORS:
-        replies = [call(node.client, "CLUSTER MIGRATION", *words.split()) for node in nodes]
-        assert replies[0] == replies[1], words
+    for args in ERRORS:
+        replies = [call(node.client, "CLUSTER MIGRATION", *args.split()) for node in nodes]
+        assert replies[0] == replies[1], args
 
 
 def test_clients_that_listen_for_moves_follow_by_redirections(pair: Pair) -> None:
@@ -238,9 +238,9 @@ def test_ctl_takes_the_way_that_both_know(pair: Pair, ctl: Callable[..., str]) -
     fill(pair.source, 500)
     for source, target in (pair, pair[::-1]):
         address, to = f"127.0.0.1:{source.server.port}", str(target.server.port)
-        told = json.loads(
+        reported = json.loads(
             ctl("reshard", "--addr", address, "--to", to, "--slot", str(SLOT), "--yes", "--json")
         )
-        assert told["atomic_slots"] == 1, told
+        assert reported["atomic_slots"] == 1, reported
         assert target.keys() == 500
         wait_until(lambda source=source: source.keys() == 0, "the source has deleted its keys")

@@ -16,8 +16,8 @@ Pair = tuple[redis.Redis, redis.Redis]
 SLOT = key_slot(b"{b}")
 
 
-def order(client: redis.Redis, verb: str, *words: object) -> Any:
-    return client.execute_command(f"CLUSTER {verb}", *words)
+def order(client: redis.Redis, verb: str, *args: object) -> Any:
+    return client.execute_command(f"CLUSTER {verb}", *args)
 
 
 def node_id(client: redis.Redis) -> str:
@@ -61,7 +61,7 @@ def migrate(source: redis.Redis, target: redis.Redis) -> None:
 
 
 def test_a_slot_goes_there_and_back(pair: Pair) -> None:
-    """Also a hash whose fields have deadlines, which Valkey sends as HSETEX."""
+    """Also a hash whose fields have expiry times, which Valkey sends as HSETEX."""
     valkey, shoal = pair
     valkey.set("{b}s", "v")
     valkey.rpush("{b}l", *range(300))
@@ -111,14 +111,14 @@ def test_info_tells_what_migrations_take(pair: Pair) -> None:
 
     def has_child_and_changes() -> bool:
         shoal.incr("{b}n")
-        told = shoal.info()
-        return bool(told["slot_migration_fork_in_progress"] and told["mem_cluster_slot_export"])
+        reported = shoal.info()
+        return bool(reported["slot_migration_fork_in_progress"] and reported["mem_cluster_slot_export"])
 
     wait_until(has_child_and_changes, "changes wait behind the snapshot")
     wait_until(lambda: state(shoal) == "success", "the slot has moved")
-    told = shoal.info()
-    assert 30e6 < told["total_net_cluster_slot_export_bytes"] < 31e6
-    assert (told["slot_migration_fork_in_progress"], told["mem_cluster_slot_export"]) == (0, 0)
+    reported = shoal.info()
+    assert 30e6 < reported["total_net_cluster_slot_export_bytes"] < 31e6
+    assert (reported["slot_migration_fork_in_progress"], reported["mem_cluster_slot_export"]) == (0, 0)
     shoal.config_resetstat()
     assert shoal.info()["total_net_cluster_slot_export_bytes"] == 0
 
@@ -134,7 +134,7 @@ def new_stream(client: redis.Redis, key: str) -> None:
     client.execute_command("XNACK", key, "g", "FAIL", "IDS", 1, entries[0][0])
 
 
-def told_of(client: redis.Redis, key: str) -> object:
+def description_of(client: redis.Redis, key: str) -> object:
     pending = client.xpending_range(key, "g", "-", "+", 9)
     return client.xrange(key), [(p["message_id"], p["consumer"], p["times_delivered"]) for p in pending]
 
@@ -154,10 +154,10 @@ def test_valkey_gets_what_it_knows_of_newer_streams(pair: Pair, others: int) -> 
     new_stream(shoal, "{b}later")
     shoal.restore("{b}restored", 0, shoal.dump("{b}later"))
     keys = ["{b}whole", "{b}holed", "{b}later", "{b}restored"]
-    expected = [told_of(shoal, key) for key in keys]
+    expected = [description_of(shoal, key) for key in keys]
     shoal.execute_command("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 0)
     wait_until(lambda: state(shoal) == "success", "the slot has moved")
-    assert [told_of(valkey, key) for key in keys] == expected
+    assert [description_of(valkey, key) for key in keys] == expected
 
 
 @pytest.mark.parametrize("making", ["ARSET {b}k 5 v", "VADD {b}k VALUES 2 1 2 m"])

@@ -48,10 +48,10 @@ def connect(port: int) -> redis.Redis:
     )
 
 
-def ask(port: int, *words: str | int) -> Any:
+def ask(port: int, *args: str | int) -> Any:
     """The reply as it is: redis-py takes apart those of commands of two words in one."""
     with connect(port) as client:
-        return client.execute_command(*str(words[0]).split(), *words[1:])
+        return client.execute_command(*str(args[0]).split(), *args[1:])
 
 
 def join(*ports: int) -> None:
@@ -114,15 +114,15 @@ def test_nodes_of_redis_8_join_and_agree_on_their_secret(
 def test_clients_are_told_the_ports_that_nodes_of_valkey_9_announce(
     shoal_node: Callable[..., Any], start_peer: Callable[..., Any]
 ) -> None:
-    """And those of Valkey tell what we announce."""
+    """And those of Valkey report what we announce."""
     announced = ("--availability-zone", "eu-1a", "--cluster-announce-client-port")
     peer = start_peer(VALKEY, *NODE, *announced, "30001")
     ours = shoal_node(*NODE, *announced, "30002")
     join(ours.port, peer.port)
-    told = [["127.0.0.1", 30002], ["127.0.0.1", 30001]]
+    reported = [["127.0.0.1", 30002], ["127.0.0.1", 30001]]
     for port in (ours.port, peer.port):
         eventually(
-            lambda port=port: [node[:2] for _, _, node in ask(port, "CLUSTER SLOTS")] == told,
+            lambda port=port: [node[:2] for _, _, node in ask(port, "CLUSTER SLOTS")] == reported,
             f"{port} tells the ports for clients",
         )
         assert all(node[3] == {"availability-zone": "eu-1a"} for _, _, node in ask(port, "CLUSTER SLOTS"))
@@ -201,8 +201,8 @@ class Mixed:
     def leads(self, port: int) -> bool:
         """Whether a node is a primary, and its replica gets its stream."""
         with connect(port) as node:
-            told = node.info("replication")
-        return told["role"] == "master" and told.get("slave0", {}).get("state") == "online"
+            reported = node.info("replication")
+        return reported["role"] == "master" and reported.get("slave0", {}).get("state") == "online"
 
     def client(self) -> RedisCluster:
         starts = [ClusterNode("127.0.0.1", port) for port in self.alive]

@@ -74,7 +74,7 @@ def change(client: Any) -> Callable[..., Any]:
 def fill(client: Any, kind: str, size: int) -> str:
     """Creates the key `k`; returns the method that adds an element."""
     name, element, adding = TYPES[kind]
-    client.call(name, "k", *(word for n in range(size) for word in element(n)))
+    client.call(name, "k", *(arg for n in range(size) for arg in element(n)))
     return adding
 
 

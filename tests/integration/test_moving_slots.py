@@ -46,9 +46,9 @@ class Nodes(ClusterNodes):
         file.touch()
         return (str(file), *super().options_of(number))
 
-    def cli(self, *words: str | int, status: int = 0) -> str:
+    def cli(self, *args: str | int, status: int = 0) -> str:
         """Runs a verb of --cluster, and gives what it printed."""
-        command = [*self.command, *map(str, words)]
+        command = [*self.command, *map(str, args)]
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=300)
         assert done.returncode == status, done.stdout + done.stderr
         return done.stdout

@@ -185,8 +185,8 @@ def test_the_last_backup_is_known_after_a_restart(owner, shoal_node):
     owner.exit_status()
     client = shoal_node(*_same_directory(owner)).connect()
     assert client.call("CONFIG", "GET", "cluster-last-backup")[1] == b"1782874800 93600"
-    told = _info(client)
-    assert (told["last_backup_time"], told["last_backup_max_age"]) == ("1782874800", "93600")
+    reported = _info(client)
+    assert (reported["last_backup_time"], reported["last_backup_max_age"]) == ("1782874800", "93600")
     assert client.call("CLUSTER", "RESET") == b"OK"
     assert "last_backup_time" not in _info(client)
     assert client.call("CONFIG", "GET", "cluster-last-backup")[1] == b""

@@ -133,8 +133,8 @@ class TestStart:
 
     def test_directives_that_are_not_served_yet_are_named(self, shoal_node):
         node = shoal_node("--tls-ciphersuites", "TLS_AES_256_GCM_SHA384", "--appendonly", "yes")
-        told = re.findall(r"Directive (\S+) is accepted but not supported yet: (.*)", node.logged())
-        assert told == [("tls-ciphersuites", "Python's ssl module leaves it to OpenSSL")]
+        reported = re.findall(r"Directive (\S+) is accepted but not supported yet: (.*)", node.logged())
+        assert reported == [("tls-ciphersuites", "Python's ssl module leaves it to OpenSSL")]
 
     def test_a_unix_socket(self, shoal_node, tmp_path):
         path = tmp_path / "node.sock"
@@ -167,11 +167,11 @@ class TestOpenFiles:
 
 
 class TestEnd:
-    @pytest.mark.parametrize("words", [b"SHUTDOWN", b"SHUTDOWN NOSAVE NOW", b"shutdown force"])
-    def test_shutdown(self, shoal_node, words):
+    @pytest.mark.parametrize("args", [b"SHUTDOWN", b"SHUTDOWN NOSAVE NOW", b"shutdown force"])
+    def test_shutdown(self, shoal_node, args):
         node = shoal_node()
         client = node.connect()
-        client.send(words + b"\r\n")
+        client.send(args + b"\r\n")
         assert client.is_closed()
         assert node.exit_status() == 0
         assert "User requested shutdown..." in node.logged()
@@ -256,10 +256,10 @@ redis-cli -h 192.0.2.1 PING
 
 
 def test_protected_mode_refuses_other_machines(private_network, tmp_path):
-    told = subprocess.run(
+    reported = subprocess.run(
         [*private_network, program("bash"), "-euo", "pipefail", "-c", _OTHER_MACHINE, sys.executable],
         cwd=tmp_path, capture_output=True, text=True, timeout=_DEADLINE_S, check=True,
     )  # fmt: skip
-    refused, _, allowed, answered = told.stdout.splitlines()
+    refused, _, allowed, answered = reported.stdout.splitlines()
     assert "DENIED Shoal is running in protected mode" in refused
     assert (allowed, answered) == ("OK", "PONG")

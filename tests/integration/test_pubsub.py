@@ -259,8 +259,8 @@ def test_a_slot_that_moves_away_before_exec(cluster: Cluster) -> None:
     with cluster.node(source) as client:
         connection = client.connection_pool.get_connection()
         try:
-            for words in (["MULTI"], ["SET", "{leaving}", "v"]):
-                connection.send_command(*words)
+            for args in (["MULTI"], ["SET", "{leaving}", "v"]):
+                connection.send_command(*args)
                 connection.read_response()
             hand_over(cluster, slot, source, target)
             connection.send_command("EXEC")

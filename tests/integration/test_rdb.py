@@ -34,7 +34,7 @@ def digest(client: redis.Redis) -> str:
 def fill(client: redis.Redis) -> None:
     """Every type in every encoding, with and without expiry, in two databases."""
     rng = random.Random(5)
-    words = [rng.randbytes(rng.randrange(1, 40)) for _ in range(600)]
+    args = [rng.randbytes(rng.randrange(1, 40)) for _ in range(600)]
     pipe = client.pipeline(transaction=False)
     for n, number in enumerate((0, 7, -7, 127, 128, -129, 40_000, 1 << 31, -(1 << 40), (1 << 63) - 1)):
         pipe.set(f"int:{n}", number)
@@ -43,15 +43,15 @@ def fill(client: redis.Redis) -> None:
     pipe.set("compressible", "text and text " * 300).set("long", rng.randbytes(70_000))
     pipe.setbit("bits", 4000, 1)
     pipe.pfadd("hll:sparse", *range(10)).pfadd("hll:dense", *range(5000))
-    pipe.rpush("list:small", *words[:5]).rpush("list:big", *words, *range(300), b"z" * 9000)
-    pipe.sadd("set:ints", *range(50)).sadd("set:listpack", *words[:20]).sadd("set:big", *words, *range(500))
-    pipe.hset("hash:small", mapping={b"f%d" % n: word for n, word in enumerate(words[:20])})
-    pipe.hset("hash:big", mapping={word: b"%d" % n for n, word in enumerate(words)})
+    pipe.rpush("list:small", *args[:5]).rpush("list:big", *args, *range(300), b"z" * 9000)
+    pipe.sadd("set:ints", *range(50)).sadd("set:listpack", *args[:20]).sadd("set:big", *args, *range(500))
+    pipe.hset("hash:small", mapping={b"f%d" % n: arg for n, arg in enumerate(args[:20])})
+    pipe.hset("hash:big", mapping={arg: b"%d" % n for n, arg in enumerate(args)})
     scores = [0.5, -3.25, 1e300, float("inf"), float("-inf"), 0, 17]
     pipe.zadd("zset:small", {b"m%d" % n: score for n, score in enumerate(scores)})
-    pipe.zadd("zset:big", {word: rng.randrange(-4000, 4000) / 8 for word in words})
+    pipe.zadd("zset:big", {arg: rng.randrange(-4000, 4000) / 8 for arg in args})
     for n in range(300):
-        pipe.xadd("stream", {"field": n, f"own{n % 7}": words[n]}, id=f"{n // 3}-{n % 3 + 1}")
+        pipe.xadd("stream", {"field": n, f"own{n % 7}": args[n]}, id=f"{n // 3}-{n % 3 + 1}")
     pipe.xdel("stream", "5-1", "99-3")
     pipe.xgroup_create("stream", "readers", "10-1")
     pipe.xreadgroup("readers", "alice", {"stream": ">"}, count=7)
@@ -91,10 +91,10 @@ def check_rdb(fork_node: Callable[..., ForkedNode], tmp_path: Path) -> Callable[
     """Runs `shoal-node check-rdb`: its status, and what it printed."""
 
     def check(file: Path) -> tuple[int, str]:
-        told = tmp_path / "told"
-        with told.open("wb") as output:
+        reported = tmp_path / "told"
+        with reported.open("wb") as output:
             ended = fork_node(["check-rdb", str(file)], output=output.fileno(), directory=tmp_path)
-        return ended.wait(DEADLINE_S), told.read_text()
+        return ended.wait(DEADLINE_S), reported.read_text()
 
     return check
 
@@ -112,9 +112,9 @@ def test_a_restart_brings_everything_back(shoal, data: Path) -> None:
     end(first)
     second = shoal(data)
     assert (digest(second), second.dbsize()) == (before, size)
-    told = second.info("persistence")
-    assert (told["loading"], told["rdb_changes_since_last_save"]) == (0, 0)
-    assert told["rdb_last_load_keys_loaded"] == size + 1
+    reported = second.info("persistence")
+    assert (reported["loading"], reported["rdb_changes_since_last_save"]) == (0, 0)
+    assert reported["rdb_last_load_keys_loaded"] == size + 1
     assert second.object("encoding", "set:ints") == b"intset"
 
 
@@ -194,9 +194,9 @@ def test_a_damaged_file_ends_the_start_and_is_left_alone(
     assert "at byte" in log
     assert "Traceback" not in log
     assert (data / "dump.rdb").read_bytes() == image
-    status, told = check_rdb(data / "dump.rdb")
+    status, reported = check_rdb(data / "dump.rdb")
     assert status == 1
-    assert "RDB ERROR DETECTED" in told
+    assert "RDB ERROR DETECTED" in reported
 
 
 def test_a_file_that_may_not_be_read_ends_the_start(start_node, data: Path) -> None:
@@ -239,9 +239,9 @@ def test_expired_keys_are_gone_on_a_primary(shoal, data: Path) -> None:
     client.node.process.wait()
     again = shoal(data)
     assert again.keys() == [b"k"]
-    told = again.info("persistence")
-    assert told["rdb_last_load_keys_loaded"] == 1
-    assert told["rdb_last_load_keys_expired"] in (0, 1)
+    reported = again.info("persistence")
+    assert reported["rdb_last_load_keys_loaded"] == 1
+    assert reported["rdb_last_load_keys_expired"] in (0, 1)
 
 
 def test_keys_beyond_the_configured_databases(shoal, start_node, data: Path) -> None:
@@ -321,8 +321,8 @@ def test_each_value_has_the_digest_of_redis_server(shoal, start_redis, data: Pat
         server.zadd("zset:decimal", {"a": 0.1, "b": -1 / 3, "c": 1e-7, "d": 123456789.123})
     keys.append(b"zset:decimal")
     keys.append(b"none")
-    told = [server.execute_command("DEBUG", "DIGEST-VALUE", *keys) for server in (ours, theirs)]
-    assert dict(zip(keys, told[0], strict=True)) == dict(zip(keys, told[1], strict=True))
+    reported = [server.execute_command("DEBUG", "DIGEST-VALUE", *keys) for server in (ours, theirs)]
+    assert dict(zip(keys, reported[0], strict=True)) == dict(zip(keys, reported[1], strict=True))
 
 
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu"])
@@ -351,11 +351,11 @@ def test_check_rdb_counts_by_type(shoal, check_rdb, data: Path) -> None:
     client = shoal(data)
     fill(client)
     client.execute_command("SAVE")
-    status, told = check_rdb(data / "dump.rdb")
+    status, reported = check_rdb(data / "dump.rdb")
     assert status == 0
-    assert "2 of type stream" in told
-    assert "102 keys with an expiry" in told
-    assert "Checksum OK" in told
+    assert "2 of type stream" in reported
+    assert "102 keys with an expiry" in reported
+    assert "Checksum OK" in reported
 
 
 # With replication
@@ -442,10 +442,10 @@ def test_a_background_save_can_be_cancelled(shoal_node):
     assert client.reply() == b"Background saving started"
     assert client.reply() == b"Background saving cancelled"
     assert str(client.reply()) == "ERR Background saving is currently not in progress or scheduled"
-    told = client.call("INFO", "persistence").decode()
-    assert "rdb_bgsave_in_progress:0" in told
-    assert "rdb_last_bgsave_status:ok" in told
-    assert "rdb_changes_since_last_save:1" in told
+    reported = client.call("INFO", "persistence").decode()
+    assert "rdb_bgsave_in_progress:0" in reported
+    assert "rdb_last_bgsave_status:ok" in reported
+    assert "rdb_changes_since_last_save:1" in reported
     assert not list(node.directory.glob("*.rdb"))
     assert client.call("BGSAVE") == b"Background saving started"
     node.wait_for_log("Background saving terminated with success")

@@ -32,15 +32,15 @@ def test_its_session_reaches_the_replica_and_the_append_only_file(
     release: Path, limits: list[str], shoal_node: Callable[..., Any]
 ) -> None:
     options = ["--save", "", "--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0", *limits]
-    options += [word for path in release.glob("modules/*.py") for word in ("--loadmodule", str(path))]
+    options += [arg for path in release.glob("modules/*.py") for arg in ("--loadmodule", str(path))]
     primary = shoal_node(*options, "--appendonly", "yes")
     client = primary.connect()
     replica = shoal_node(*options, "--replicaof", "127.0.0.1", str(primary.port)).connect()
     wait_until(lambda: b"master_link_status:up" in replica.call("INFO", "replication"), "the replica is up")
 
     for line, reply in recorded(release / "session.txt"):
-        words = [(release / word[1:]).read_text() if word[0] == "@" else word for word in shlex.split(line)]
-        assert str(_text(client.call(*words))) == reply, line
+        args = [(release / arg[1:]).read_text() if arg[0] == "@" else arg for arg in shlex.split(line)]
+        assert str(_text(client.call(*args))) == reply, line
 
     digest = client.call("DEBUG", "DIGEST")
     assert client.call("WAIT", 1, 0) == 1

@@ -77,15 +77,15 @@ def start(
 
     def begin(kind: str, *arguments: str, password: str = "") -> Server:
         port = free_port()
-        words = ["--port", str(port), "--bind", "127.0.0.1", "--save", "", *arguments]
+        args = ["--port", str(port), "--bind", "127.0.0.1", "--save", "", *arguments]
         directory = tmp_path / str(port)
         directory.mkdir()
         log = directory / "log"
         with log.open("wb") as out:
             if kind == "shoal":
-                process = fork_node(words, output=out.fileno(), directory=directory)
+                process = fork_node(args, output=out.fileno(), directory=directory)
             else:
-                command = [program("redis-server"), *words]
+                command = [program("redis-server"), *args]
                 process = subprocess.Popen(command, stdout=out, stderr=out, cwd=directory)
         server = Server(port, log, process)
         if password:
@@ -196,7 +196,7 @@ def test_big_data_set_under_load(pair: Pair) -> None:
 
 
 def test_disk_backed_primary(pair: Pair) -> None:
-    """repl-diskless-sync no: the length is told before the snapshot."""
+    """repl-diskless-sync no: the length is sent before the snapshot."""
     primary, replica = pair[0]("--repl-diskless-sync", "no"), pair[1]()
     fill(primary, 15_000)
     replica.follow(primary)

@@ -27,8 +27,8 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Ctl:
     """Runs a verb of `ctl cluster` against a node's cluster, and returns its JSON document."""
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
 
-    def invoke(node: Node, *words: object, status: int = 0) -> dict[str, Any]:
-        result = CliRunner().invoke(cli, ["cluster", *map(str, words), "--addr", node.address, "--json"])
+    def invoke(node: Node, *args: object, status: int = 0) -> dict[str, Any]:
+        result = CliRunner().invoke(cli, ["cluster", *map(str, args), "--addr", node.address, "--json"])
         assert result.exit_code == status, result.output
         return dict(json.loads(result.stdout))
 
@@ -112,15 +112,15 @@ def test_a_full_cache_imports_empty_slots(cluster_node: Start) -> None:
 def test_plans_check_for_room(cluster_node: Start, run: Ctl, server: str) -> None:
     source, target = filled_pair(cluster_node, target_server=server)
     limit(target, 7 * MB)
-    for words in (
+    for args in (
         reshard(target),
         (*reshard(target), "--no-atomic"),
         (*reshard(target), "--dry-run"),
         ("rebalance", "--weight", f"{source.server.port}=0", "--yes"),
         ("remove-node", source.server.port, "--yes"),
     ):
-        refusal = run(source, *words, status=1)
-        assert refusal["error"].startswith(f"{target.address} has no room for about 1"), words
+        refusal = run(source, *args, status=1)
+        assert refusal["error"].startswith(f"{target.address} has no room for about 1"), args
         assert FLAG in refusal["hint"]
     assert_keeps_its_keys(target)
     assert source.keys() == 1600
@@ -212,12 +212,12 @@ def test_loading_keys_stops_before_a_node_evicts(
     limit(target, 7 * MB)
     if verb == "restore":
         run(source, "backup", tmp_path / "backup")
-    words = (verb, tmp_path / "backup" if verb == "restore" else source.address, "--skip-existing", "--yes")
-    refusal = run(target, *words, status=1)
+    args = (verb, tmp_path / "backup" if verb == "restore" else source.address, "--skip-existing", "--yes")
+    refusal = run(target, *args, status=1)
     assert refusal["error"].startswith(f"{target.address} has no room")
     assert FLAG in refusal["hint"]
     assert target.client.info("stats")["evicted_keys"] == 0
-    run(target, *words, FLAG)
+    run(target, *args, FLAG)
     assert target.client.info("stats")["evicted_keys"] > 0
 
 

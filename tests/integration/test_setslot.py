@@ -1,4 +1,4 @@
-"""CLUSTER SETSLOT is told to the replicas first, by real processes."""
+"""CLUSTER SETSLOT is propagated to the replicas first, by real processes."""
 
 from __future__ import annotations
 
@@ -35,8 +35,8 @@ class Shard:
     def map(self) -> str:
         return str(self.primary.call("CLUSTER", "NODES"), "ascii")
 
-    def setslot(self, *words: str | int) -> str:
-        reply = self.primary.call("CLUSTER", "SETSLOT", SLOT, *words)
+    def setslot(self, *args: str | int) -> str:
+        reply = self.primary.call("CLUSTER", "SETSLOT", SLOT, *args)
         return reply.decode() if isinstance(reply, bytes) else str(reply)
 
     def add_replica(self, replica: Any) -> None:
@@ -119,7 +119,7 @@ def test_the_heir_of_a_killed_primary_has_what_was_answered(
 
 
 def test_what_is_no_order(shard: Shard) -> None:
-    for words, error in (
+    for args, error in (
         (("STABLE", "TIMEOUT", "x"), "ERR timeout is not an integer or out of range"),
         (("STABLE", "TIMEOUT", -1), "ERR timeout is negative"),
         (("STABLE", "TIMEOUT"), "ERR Invalid CLUSTER SETSLOT action"),
@@ -127,7 +127,7 @@ def test_what_is_no_order(shard: Shard) -> None:
         (("NODE",), "ERR Invalid CLUSTER SETSLOT action"),
         (("NODE", "f" * 40, "TIMEOUT", 100), "ERR Unknown node"),
     ):
-        assert shard.setslot(*words).startswith(error), words
+        assert shard.setslot(*args).startswith(error), args
 
 
 def test_redis_server_is_not_told(shard: Shard, start_redis: Callable[..., Any]) -> None:

@@ -54,7 +54,7 @@ def test_the_rest_is_counted_while_it_is_enabled(client: Any) -> None:
     assert list(found) == [b"key-count", *COUNTED, b"memory-bytes"]
     requests = [("SET", "{a}", "v"), ("GET", "{a}"), ("MGET", "{a}", "{a}2")]
     assert found[b"operations"] == 3
-    assert found[b"network-bytes-in"] == sum(len(hiredis.pack_command(words)) for words in requests)
+    assert found[b"network-bytes-in"] == sum(len(hiredis.pack_command(args)) for args in requests)
     assert found[b"network-bytes-out"] == len(b"+OK\r\n$1\r\nv\r\n*2\r\n$1\r\nv\r\n$-1\r\n")
     assert _stats(client, B)[b"operations"] == 1
     assert client.call("CONFIG", "RESETSTAT") == b"OK"
@@ -82,8 +82,8 @@ def test_a_slot_that_goes_away_is_forgotten(client: Any) -> None:
 
 
 def test_order(client: Any) -> None:
-    def order(*words: str | int) -> list[int]:
-        return [slot for slot, _ in client.call("CLUSTER", "SLOT-STATS", "ORDERBY", *words)]
+    def order(*args: str | int) -> list[int]:
+        return [slot for slot, _ in client.call("CLUSTER", "SLOT-STATS", "ORDERBY", *args)]
 
     client.call("SET", "{b}1", "v" * 1000)
     client.call("MSET", "{a}1", 1, "{a}2", 2)
@@ -103,7 +103,7 @@ def test_order(client: Any) -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "text"),
+    ("args", "text"),
     [
         (("ORDERBY", "nope"), "ERR Unrecognized sort metric for ORDERBY."),
         (("ORDERBY", "key-count", "LIMIT"), "ERR syntax error"),
@@ -117,8 +117,8 @@ def test_order(client: Any) -> None:
         (("FOO", 0, 1), "ERR syntax error"),
     ],
 )
-def test_errors(client: Any, words: tuple[str | int, ...], text: str) -> None:
-    assert str(client.call("CLUSTER", "SLOT-STATS", *words)) == text
+def test_errors(client: Any, args: tuple[str | int, ...], text: str) -> None:
+    assert str(client.call("CLUSTER", "SLOT-STATS", *args)) == text
 
 
 @pytest.mark.parametrize(

@@ -146,10 +146,10 @@ class TestClients:
         trust = ("--tls", "--cacert", str(certificates / "ca.crt"))
         command = [program("redis-cli"), *trust, "-p", str(node.tls_port)]
         own = ["--cert", str(certificates / "client.crt"), "--key", str(certificates / "client.key")]
-        told = subprocess.run(
+        reported = subprocess.run(
             [*command, *own, "ECHO", "hello"], capture_output=True, check=True, timeout=DEADLINE_S
         )
-        assert told.stdout == b"hello\n"
+        assert reported.stdout == b"hello\n"
         refused = subprocess.run(
             [*command, "ECHO", "hello"], capture_output=True, check=False, timeout=DEADLINE_S
         )
@@ -292,10 +292,10 @@ class TestReplication:
         address = ("--replicaof", f"127.0.0.1 {primary.tls_port}")
         replica = tls_node("--port", "0", "--tls-replication", "yes", *address)
         self.replicates(client(primary.tls_port), client(replica.tls_port))
-        [told] = [
+        [reported] = [
             each for name, each in client(primary.tls_port).info("replication").items() if name == "slave0"
         ]
-        assert told["port"] == replica.tls_port
+        assert reported["port"] == replica.tls_port
 
     def test_a_primary_with_a_certificate_of_somebody_else(self, tls_node, certificates, client):
         """Said in the log; when it has another one, the link comes up."""
@@ -310,8 +310,7 @@ class TestReplication:
             for kind, end in (("cert", "crt"), ("key", "key"))
         }
         assert (
-            primary.connect().call("CONFIG", "SET", *(word for pair in files.items() for word in pair))
-            == b"OK"
+            primary.connect().call("CONFIG", "SET", *(arg for pair in files.items() for arg in pair)) == b"OK"
         )
         self.replicates(client(primary.tls_port), client(replica.tls_port))
 
@@ -361,7 +360,7 @@ class TestCluster:
         self.join(nodes, ports)
         plain = {ours[0].port, ours[1].port, theirs.port}
         for node in ours:
-            eventually(lambda node=node: self.ports_told(node.connect()) == plain)
+            eventually(lambda node=node: self.reported_ports(node.connect()) == plain)
             moved = str(node.connect().call("GET", "key:1" if node is ours[0] else "key:3"))
             assert moved.startswith("MOVED") == (int(moved.rpartition(":")[2] or 0) in plain)
         with RedisCluster(
@@ -379,7 +378,7 @@ class TestCluster:
             assert [cluster.get(f"key:{number}") for number in range(100)] == [b"%d" % n for n in range(100)]
             assert nodes[1].exists(key)
 
-    def ports_told(self, plain: Any) -> set[int]:
+    def reported_ports(self, plain: Any) -> set[int]:
         return {primary[1] for _, _, primary, *_ in plain.call("CLUSTER", "SLOTS")}
 
     def move(self, nodes: list[redis.Redis], ports: list[int], key: str, source: int, target: int) -> None:
@@ -468,7 +467,7 @@ def own_node(own_authority, tmp_path, shoal_node, free_port):
     """A node with a certificate of that authority, which is called `node`."""
     own_authority("node")
     files = {"cert-file": "node.crt", "key-file": "node.key", "ca-cert-file": "ca.crt"}
-    arguments = [word for name, file in files.items() for word in (f"--tls-{name}", str(tmp_path / file))]
+    arguments = [arg for name, file in files.items() for arg in (f"--tls-{name}", str(tmp_path / file))]
     port = free_port()
     node = shoal_node("--tls-port", str(port), *arguments)
     node.tls_port = port

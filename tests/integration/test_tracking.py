@@ -11,14 +11,14 @@ from gossip.slots import key_slot
 from waiting import wait_until
 
 
-def tracker(node: Any, *words: str | int) -> Any:
+def tracker(node: Any, *args: str | int) -> Any:
     client = node.connect()
     client.call("HELLO", 3)
-    assert client.call("CLIENT", "TRACKING", "ON", *words) == b"OK"
+    assert client.call("CLIENT", "TRACKING", "ON", *args) == b"OK"
     return client
 
 
-def told(client: Any) -> Any:
+def pushed(client: Any) -> Any:
     """The keys of the next push."""
     kind, keys = client.reply()
     assert kind == b"invalidate"
@@ -64,16 +64,16 @@ def test_readers_of_a_replica_are_told(shoal_node) -> None:
     reader, listener = tracker(replica), tracker(replica, "BCAST")
     assert reader.call("GET", "k") == b"1"
     writer.call("SET", "k", 2)
-    assert told(reader) == told(listener) == [b"k"]
+    assert pushed(reader) == pushed(listener) == [b"k"]
     assert reader.call("GET", "k") == b"2"
     writer.call("SET", "k", 3, "PX", 1)
-    assert told(reader) == told(listener) == [b"k"]
-    assert told(listener) == [b"k"], "the primary says when a key is over"
+    assert pushed(reader) == pushed(listener) == [b"k"]
+    assert pushed(listener) == [b"k"], "the primary says when a key is over"
     orders.call("REPLICAOF", "NO", "ONE")
     writer.call("SET", "other", 1)
     orders.call("REPLICAOF", "127.0.0.1", shoal_node().port)
-    assert told(reader) is None
-    assert told(listener) is None
+    assert pushed(reader) is None
+    assert pushed(listener) is None
 
 
 def test_slots_that_go_are_told(shoal_node) -> None:
@@ -94,7 +94,7 @@ def test_slots_that_go_are_told(shoal_node) -> None:
     reader.call("GET", "nothing")
     for each in (taker, orders):
         assert each.call("CLUSTER", "SETSLOT", slot, "NODE", taker_id) == b"OK"
-    assert told(reader) == [b"nothing"]
+    assert pushed(reader) == [b"nothing"]
 
     slot = key_slot(b"{moves}")
     orders.call("SET", "{moves}:1", 1)
@@ -102,6 +102,6 @@ def test_slots_that_go_are_told(shoal_node) -> None:
     reader.call("MGET", "{moves}:1", "{moves}:2")
     reader.call("GET", "stays")
     assert orders.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", taker_id) == b"OK"
-    assert sorted(told(reader) + told(reader)) == [b"{moves}:1", b"{moves}:2"]
+    assert sorted(pushed(reader) + pushed(reader)) == [b"{moves}:1", b"{moves}:2"]
     orders.call("SET", "stays", 2)
-    assert told(reader) == [b"stays"], "and nothing else"
+    assert pushed(reader) == [b"stays"], "and nothing else"

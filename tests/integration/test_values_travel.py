@@ -31,8 +31,8 @@ def start(shoal_node: Callable[..., Any], start_peer: Callable[..., Any], tmp_pa
     def begin(name: str, *arguments: str, files: Path | None = None) -> redis.Redis:
         directory = tmp_path / f"home-{len(list(tmp_path.iterdir()))}"
         shutil.copytree(files, directory) if files else directory.mkdir()
-        words = ["--dir", str(directory), *arguments]
-        server = shoal_node(*words, "--save", "") if name == SHOAL else start_peer(name, *words)
+        args = ["--dir", str(directory), *arguments]
+        server = shoal_node(*args, "--save", "") if name == SHOAL else start_peer(name, *args)
         client = redis.Redis(port=server.port, socket_timeout=60, retry=Retry(NoBackoff(), 0))
         wait_until(lambda: client.dbsize() >= 0, "its files are loaded", not_yet=redis.BusyLoadingError)
         client.home, client.server = directory, server  # type: ignore[attr-defined]
@@ -184,10 +184,10 @@ def test_replicas_have_every_value(start: Start, primary: str, replica: str, dis
 
 
 def in_step(source: redis.Redis, target: redis.Redis) -> bool:
-    told = target.info("replication")
+    reported = target.info("replication")
     return (
-        told["master_link_status"] == "up"
-        and told["slave_repl_offset"] == source.info("replication")["master_repl_offset"]
+        reported["master_link_status"] == "up"
+        and reported["slave_repl_offset"] == source.info("replication")["master_repl_offset"]
     )
 
 
@@ -215,7 +215,7 @@ def test_migrate_moves_every_value(start: Start, here: str, there: str) -> None:
     source, target = start(here), start(there)
     fill(source, newest=here == REDIS)
     for key in source.scan_iter():
-        source.persist(key)  # MIGRATE tells how long a key has left, which is a little less when it arrives
+        source.persist(key)  # MIGRATE sends how long a key has left, which is a little less when it arrives
     expected = contents(source)
     port = target.server.port  # type: ignore[attr-defined]
     assert source.migrate("127.0.0.1", port, list(expected), 0, 60_000) == b"OK"
@@ -230,10 +230,7 @@ def vectors_of(server: redis.Redis) -> list[list[Any]]:
     more = {"VEMB": ["RAW"], "VSIM": ["TRUTH", "COUNT", 5]}
     return [
         names,
-        *(
-            [server.execute_command(*words, name, *more.get(words[0], [])) for name in names]
-            for words in asked
-        ),
+        *([server.execute_command(*args, name, *more.get(args[0], [])) for name in names] for args in asked),
     ]
 
 
@@ -253,7 +250,7 @@ def test_vector_sets_travel(start: Start) -> None:
         add(source, range(200))
         replica = start(there, "--replicaof", f"127.0.0.1 {source.server.port}")  # type: ignore[attr-defined]
         wait_until(lambda: in_step(source, replica), "the replica is in step")  # noqa: B023
-        if here == REDIS:  # which tells its replicas nothing of other vectors for members that are there
+        if here == REDIS:  # which propagates nothing for other vectors for members that are there
             add(source, range(200, 300))
         else:
             add(source, range(100, 300), "CAS")

@@ -28,7 +28,7 @@ class Client:
         self._socket = opened.enter_context(socket.create_connection(("127.0.0.1", port), timeout=60))
 
     def send(self, *requests: Request) -> None:
-        self._socket.sendall(b"".join(hiredis.pack_command(tuple(words)) for words in requests))
+        self._socket.sendall(b"".join(hiredis.pack_command(tuple(args)) for args in requests))
 
     def hear(self, *requests: Request) -> bytes:
         """All up to the end of these requests."""

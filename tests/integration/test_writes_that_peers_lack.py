@@ -114,7 +114,7 @@ def test_every_write_that_a_peer_lacks_is_listed(
 
 def run(client: redis.Redis, lines: list[str]) -> None:
     for line in lines:
-        client.execute_command(*(word.strip("'") for word in line.split()))
+        client.execute_command(*(arg.strip("'") for arg in line.split()))
 
 
 def write_examples(client: redis.Redis) -> None:

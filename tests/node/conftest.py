@@ -17,7 +17,7 @@ import unhurried  # noqa: F401
 from node.app.node import Node
 from node.config.config import Config
 from node.config.table import CLUSTER_ENABLED, DIR, SAVE
-from node.engine.core import disposal
+from node.engine.core import lazyfree
 from node.resp.encode import RESP2, Encoder, command
 from peers import NOW_MS, Peer, assert_alike, cut
 from propagated import on_propagated
@@ -50,11 +50,11 @@ class FakeSocket:
 
     def _flush(self) -> None:
         """Ends the turn, and lets the client write as an event of its socket would."""
-        self._node.loop.settle()
+        self._node.loop.end_turn()
         while self.client.is_connected and self.client.output_bytes() and not self.full:
             before = len(self._sent)
             self.client.send(b"")
-            self._node.loop.settle()
+            self._node.loop.end_turn()
             if len(self._sent) == before:
                 break
 
@@ -83,19 +83,19 @@ class LocalClient:
     def __init__(self, node: Node, address: bytes = b"127.0.0.1:1") -> None:
         self.node = node
         self.transport = FakeSocket(node)
-        self.session = self.transport.client = node.admission.connect(
+        self.server_side = self.transport.client = node.admission.connect(
             -1, self.transport, address, b"127.0.0.1:2"
         )
-        self.session.authenticated = True  # as if it had connected before a password was set
-        self.session.trust()
+        self.server_side.authenticated = True  # as if it had connected before a password was set
+        self.server_side.trust()
 
     def feed(self, data: bytes) -> bytes:
         """Sends bytes; returns all that comes back at once."""
         transport = self.transport
         before, transport.sent = transport.sent, b""
         transport.unread += data
-        while transport.unread and self.session.blocked is None and not self.session.closing:
-            self.node.loop.serve_input_of(self.session)
+        while transport.unread and self.server_side.blocked is None and not self.server_side.closing:
+            self.node.loop.serve_input_of(self.server_side)
         answer, transport.sent = transport.sent, before
         return answer
 
@@ -141,16 +141,16 @@ def node() -> Node:
 def nothing_waits() -> None:
     """What other tests have left is freed: all nodes of a process share what frees large values."""
     gc.collect()
-    while disposal.free_for(1):
+    while lazyfree.free_for(1):
         pass
-    disposal.reset_freed()
+    lazyfree.reset_freed()
 
 
 @pytest.fixture
 def little_lua_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     """16 MB in place of 256, for scripts that use up all of it."""
     monkeypatch.setattr("node.scripting.interpreter.MEMORY_LIMIT_BYTES", 16 << 20)
-    monkeypatch.setattr("node.scripting.interpreter._ROOM_BYTES", 15 << 20)
+    monkeypatch.setattr("node.scripting.interpreter._CAPACITY_BYTES", 15 << 20)
 
 
 @pytest.fixture
@@ -160,15 +160,15 @@ def client(node: Node) -> LocalClient:
 
 @pytest.fixture
 def replica(client: LocalClient) -> LocalClient:
-    """That of a second node, which does what `client`'s tells its replicas."""
+    """That of a second node, which applies what `client`'s node propagates."""
     other = LocalClient(_new_node())
-    other.session.from_primary = True
+    other.server_side.from_primary = True
 
-    def obey(_db: int, words: list[bytes]) -> None:
+    def apply(_db: int, args: list[bytes]) -> None:
         other.node.clock.now_ms = client.node.clock.now_ms
-        other.call(*words)
+        other.call(*args)
 
-    on_propagated(client.node, obey)
+    on_propagated(client.node, apply)
     return other
 
 

@@ -83,7 +83,7 @@ def test_nodes_know_their_cluster(folder: Path) -> None:
 
 def _lasting(line: str) -> list[str]:
     """A line without the times of the last PING and PONG, and whether the link is up."""
-    words = line.split()
-    if words[0] == "vars":  # pairs, in any order
-        return sorted(map(" ".join, zip(words[1::2], words[2::2], strict=True)))
-    return words[:4] + words[6:7] + words[8:]
+    args = line.split()
+    if args[0] == "vars":  # pairs, in any order
+        return sorted(map(" ".join, zip(args[1::2], args[2::2], strict=True)))
+    return args[:4] + args[6:7] + args[8:]

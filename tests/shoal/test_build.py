@@ -29,15 +29,15 @@ Build = Callable[..., subprocess.CompletedProcess[str]]
 @pytest.fixture
 def build(tmp_path: Path) -> Build:
     """Builds a package that has these modules alone."""
-    place = tmp_path / "node" / "sample"
-    place.mkdir(parents=True)
+    path = tmp_path / "node" / "sample"
+    path.mkdir(parents=True)
     (tmp_path / ".ci").mkdir()
     for name in ("setup.py", ".ci/translate.py", ".ci/effort.py"):
         shutil.copy(ROOT / name, tmp_path / name)
 
     def run(sources: dict[str, str], *options: str, **environment: str) -> subprocess.CompletedProcess[str]:
         for name, source in sources.items():
-            (place / (name if "." in name else f"{name}.pyx")).write_text(source)
+            (path / (name if "." in name else f"{name}.pyx")).write_text(source)
         command = [sys.executable, "setup.py", "--quiet", "build_ext", *(options or ["--inplace"])]
         return subprocess.run(
             command, cwd=tmp_path, env={**os.environ, "SHOAL_COMPILED": "yes", **environment},

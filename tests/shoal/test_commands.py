@@ -12,12 +12,12 @@ import pytest
 BIN = Path(sys.executable).parent
 
 
-def run(command: str, *words: str, python_path: Path | None = None) -> subprocess.CompletedProcess[str]:
+def run(command: str, *args: str, python_path: Path | None = None) -> subprocess.CompletedProcess[str]:
     environment = dict(os.environ)
     if python_path is not None:
         environment["PYTHONPATH"] = str(python_path)
     return subprocess.run(
-        [BIN / command, *words], env=environment, capture_output=True, text=True, check=False
+        [BIN / command, *args], env=environment, capture_output=True, text=True, check=False
     )
 
 

@@ -1,4 +1,4 @@
-"""What a start costs, told without a clock: the modules that a plain node, and ctl's verbs, do without."""
+"""What a start costs, without using a clock: the modules that a plain node, and ctl's verbs, do without."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-TELL = "import atexit, sys; atexit.register(lambda: print('modules:', *sys.modules))\n"
+REPORT = "import atexit, sys; atexit.register(lambda: print('modules:', *sys.modules))\n"
 NODE = "import node.app.start; from node.commands import load_all; load_all()"
 CTL = "from ctl.cli import cli; cli({!r}, standalone_mode=False)"
 
@@ -22,7 +22,7 @@ STATUS_WITHOUT = "asyncio msgpack node.app node.dispatch node.net node.rdb node.
 
 def imported(code: str) -> set[str]:
     """The names of all modules that are there after `code` was run in a new interpreter."""
-    ran = subprocess.run([sys.executable, "-c", TELL + code], capture_output=True, text=True, check=True)
+    ran = subprocess.run([sys.executable, "-c", REPORT + code], capture_output=True, text=True, check=True)
     return set(ran.stdout.rpartition("modules:")[2].split())
 
 

@@ -19,13 +19,13 @@ DEADLINE_S = 600.0  # a machine may be shared by many
 PIP = ("-m", "pip", "--disable-pip-version-check", "install", "--quiet")
 
 
-def run(*words: str | Path, cwd: Path) -> str:
+def run(*args: str | Path, cwd: Path) -> str:
     """Without what the tests' own environment sets. Output and errors; the command must end well."""
     environment = {
         name: value for name, value in os.environ.items() if name not in ("PYTHONPATH", "VIRTUAL_ENV")
     }
     ended = subprocess.run(
-        words, cwd=cwd, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+        args, cwd=cwd, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
         text=True, timeout=DEADLINE_S, check=False,
     )  # fmt: skip
     assert ended.returncode == 0, ended.stdout
@@ -74,10 +74,10 @@ def test_an_installed_shoal_serves_a_cluster(
     page = "from importlib.resources import files; print((files('ctl.render') / 'page/index.html').is_file())"
     assert run(scratch / "python", "-P", "-c", page, cwd=tmp_path).strip() == "True"
     shape = ("--nodes", "3", "--replicas", "0", "--base-port", str(free_port()), "--yes")
-    told = run(scratch / "shoal", "cluster", "create", *shape, cwd=tmp_path)
+    reported = run(scratch / "shoal", "cluster", "create", *shape, cwd=tmp_path)
     try:
-        assert "cluster ok · 3 primaries" in told
-        port = int(told.partition("127.0.0.1:")[2].split()[0])
+        assert "cluster ok · 3 primaries" in reported
+        port = int(reported.partition("127.0.0.1:")[2].split()[0])
         with RedisCluster(host="127.0.0.1", port=port) as client:
             client.set("greeting", "hello")
             assert client.get("greeting") == b"hello"

@@ -61,8 +61,10 @@ class ClusterNodes:
         maps = []
         for port in self.processes:
             with self.node(port) as node:
-                told = node.cluster("INFO")
-                if told["cluster_state"] != "ok" or int(told["cluster_known_nodes"]) != len(self.processes):
+                reported = node.cluster("INFO")
+                if reported["cluster_state"] != "ok" or int(reported["cluster_known_nodes"]) != len(
+                    self.processes
+                ):
                     return False
                 slots = node.execute_command("CLUSTER SLOTS", NEVER_DECODE=True)
                 maps.append(sorted((first, last, primary[1]) for first, last, primary, *_ in slots))

@@ -188,7 +188,7 @@ def serve(listener: socket.socket) -> int:
     gc.freeze()
     ends: dict[int, int] = {}
 
-    def tell_ended(*_: object) -> None:
+    def report_ended(*_: object) -> None:
         while ends:
             try:
                 pid, status = os.waitpid(-1, os.WNOHANG)
@@ -199,7 +199,7 @@ def serve(listener: socket.socket) -> int:
             with open(ends.pop(pid), "wb") as end:
                 end.write(b"%d" % os.waitstatus_to_exitcode(status))
 
-    signal.signal(signal.SIGCHLD, tell_ended)
+    signal.signal(signal.SIGCHLD, report_ended)
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     links: list[socket.socket] = []
     while True:

@@ -16,11 +16,11 @@ class Maker:
         self._client = self._node.new_client(1)
         self._client.db.limits = Limits(stream_node_max_entries=node_entries)
 
-    def run(self, name: bytes, *words: bytes | int) -> bytes:
+    def run(self, name: bytes, *args: bytes | int) -> bytes:
         """A command whose key is the stream; XGROUP CREATE has it behind its subcommand."""
         command = self._node.table.find(name)
         assert command is not None
-        encoded = [word if isinstance(word, bytes) else b"%d" % word for word in words]
+        encoded = [arg if isinstance(arg, bytes) else b"%d" % arg for arg in args]
         argv = [*name.split(b"|"), b"s", *encoded]
         return self._node.dispatcher.run_within(self._client, command, argv)
 
@@ -28,8 +28,8 @@ class Maker:
         """Delivers entries to a consumer."""
         command = self._node.table.find(b"XREADGROUP")
         assert command is not None
-        words = [b"XREADGROUP", b"GROUP", group, consumer, b"COUNT", b"%d" % count, b"STREAMS", b"s", b">"]
-        self._node.dispatcher.run_within(self._client, command, words)
+        args = [b"XREADGROUP", b"GROUP", group, consumer, b"COUNT", b"%d" % count, b"STREAMS", b"s", b">"]
+        self._node.dispatcher.run_within(self._client, command, args)
 
     @property
     def stream(self) -> Stream:

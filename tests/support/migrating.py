@@ -27,8 +27,8 @@ class Node(NamedTuple):
     def address(self) -> str:
         return f"127.0.0.1:{self.server.port}"
 
-    def order(self, *words: object) -> Any:
-        return self.client.execute_command(*words)
+    def order(self, *args: object) -> Any:
+        return self.client.execute_command(*args)
 
     def task(self) -> dict[str, Any]:
         """The latest migration, as CLUSTER MIGRATION STATUS reports it; empty if there is none."""

@@ -83,14 +83,14 @@ def run_until_idle(node: Node) -> None:
 
 def cut(data: bytes, rng: random.Random) -> list[bytes]:
     """The data in random pieces."""
-    places = sorted(rng.randrange(len(data)) for _ in range(rng.choice([0, 1, 5, 40])))
-    return [data[a:b] for a, b in pairwise([0, *places, len(data)]) if a < b]
+    positions = sorted(rng.randrange(len(data)) for _ in range(rng.choice([0, 1, 5, 40])))
+    return [data[a:b] for a, b in pairwise([0, *positions, len(data)]) if a < b]
 
 
-def notes_of(database: Database) -> dict[bytes, int]:
+def lru_data_of(database: Database) -> dict[bytes, int]:
     """The access time or frequency of each key that has one, in its stored form."""
     keys = list(database.keys())
-    return {key: note for key in keys if (note := database.note_of(key, key_slot(key)))}
+    return {key: lru for key in keys if (lru := database.lru_of(key, key_slot(key)))}
 
 
 def assert_alike(one: Node, other: Node) -> None:
@@ -103,5 +103,5 @@ def assert_alike(one: Node, other: Node) -> None:
     for mine, theirs in zip(one.databases, other.databases, strict=True):
         mine.check()
         assert (mine.count, mine.hits, mine.misses) == (theirs.count, theirs.hits, theirs.misses)
-        assert notes_of(mine) == notes_of(theirs)
+        assert lru_data_of(mine) == lru_data_of(theirs)
     assert dataset_digest(one.databases) == dataset_digest(other.databases)

@@ -1,4 +1,4 @@
-"""The commands of the newest servers, as COMMAND and COMMAND DOCS of the running ones tell them."""
+"""The commands of the newest servers, as COMMAND and COMMAND DOCS of the running ones report them."""
 
 from __future__ import annotations
 

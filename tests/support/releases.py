@@ -50,13 +50,13 @@ def json_fields(document: Any, path: str = "") -> Iterator[str]:
 
 def verbs(command: click.Command, path: str = "ctl") -> Iterator[tuple[str, list[str]]]:
     """Each verb with its flags, their choices and their environment variables."""
-    words: list[str] = []
+    args: list[str] = []
     for option in command.params:
         if isinstance(option, click.Option):
-            words += option.opts + option.secondary_opts + ([f"${option.envvar}"] if option.envvar else [])
+            args += option.opts + option.secondary_opts + ([f"${option.envvar}"] if option.envvar else [])
         if isinstance(option.type, click.Choice):
-            words += [f"{option.opts[-1]}={choice}" for choice in option.type.choices]
-    yield path, words
+            args += [f"{option.opts[-1]}={choice}" for choice in option.type.choices]
+    yield path, args
     if isinstance(command, click.Group):
         context = click.Context(command)
         for name in command.list_commands(context):
@@ -103,8 +103,8 @@ def _interface(port: int) -> dict[str, Any]:
         "commands": " ".join(commands),
         "directives": " ".join(sorted(directives)),
         "module api": " ".join(api.__all__),
-        "ctl": {verb: " ".join(words) for verb, words in verbs(cli)},
-        "gossip.testing": {name: " ".join(words) for name, words in _simulator()},
+        "ctl": {verb: " ".join(args) for verb, args in verbs(cli)},
+        "gossip.testing": {name: " ".join(args) for name, args in _simulator()},
     }
 
 

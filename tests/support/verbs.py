@@ -16,10 +16,10 @@ DEADLINE_S = 120.0  # a machine may be shared by many
 
 
 @contextmanager
-def begun(ctl: Any, *words: str, **env: str) -> Iterator[subprocess.Popen[str]]:
-    """`ctl` is a fixture of tests/ctl/commands, `words` are the verb and its arguments."""
+def begun(ctl: Any, *args: str, **env: str) -> Iterator[subprocess.Popen[str]]:
+    """`ctl` is a fixture of tests/ctl/commands, `args` are the verb and its arguments."""
     with subprocess.Popen(
-        [sys.executable, "-m", "ctl.cli", ctl.group, *words],
+        [sys.executable, "-m", "ctl.cli", ctl.group, *args],
         cwd=ROOT,
         env={"PATH": "/usr/bin:/bin", **reporting(), **ctl.environment, **env},
         stdout=subprocess.PIPE,

@@ -1,4 +1,4 @@
-"""Starts the process that forks nodes (node.app.together) before ctl has imported its own modules.
+"""Starts the process that forks nodes (node.app.forkserver) before ctl has imported its own modules.
 
 Both processes need about as long for their imports, so running them in parallel halves the time. The process
 gets the list of nodes once that is known, and exits by itself if ctl exits without sending one.
@@ -13,7 +13,7 @@ from subprocess import PIPE, Popen
 from typing import NamedTuple
 
 OWN_SERVER = (sys.executable, "-P", "-m", "node")
-_FORKING = (*OWN_SERVER, "together", " " * 1024)  # space in which `ps` shows the arguments of each node
+_FORKING = (*OWN_SERVER, "forkserver", " " * 1024)  # space in which `ps` shows the arguments of each node
 _STARTING = {"cluster create": 1, "sentinel create": 2}
 """The commands that start nodes, and in how many rounds: sentinels start once the servers are ready."""
 _OTHERWISE = {"--help", "-h", "--server"}

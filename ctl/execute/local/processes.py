@@ -40,7 +40,7 @@ def spawn(command: Sequence[str], log: Path) -> Process:
 
 @contextmanager
 def spawn_forks(forking: Forking, nodes: Sequence[Sequence[str]], log: Path) -> Iterator[list[Process]]:
-    """Makes `forking` fork one process for each node's arguments; see node.app.together.
+    """Makes `forking` fork one process for each node's arguments; see node.app.forkserver.
 
     The nodes start when the block ends. They exit instead if the block raises or this process dies, so no
     node runs that the block has not recorded. The standard error of `forking` is appended to `log`.

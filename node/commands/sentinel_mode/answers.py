@@ -165,7 +165,7 @@ def info_cache(sentinels: Sentinels, client: Client, argv: list[bytes]) -> bytes
     """Returns the last INFO of masters and of their replicas, and how old it is."""
     masters = [sentinels.core.state.masters.get(text_of(name)) for name in argv[2:]]
     now_ms = sentinels.now_ms()
-    told = []
+    replies = []
     for each in [master for master in masters if master is not None]:
         cached = []
         for server in (each, *each.replicas.values()):
@@ -174,5 +174,5 @@ def info_cache(sentinels: Sentinels, client: Client, argv: list[bytes]) -> bytes
             cached.append(
                 array([number(age_ms), client.reply.optional(None if text is None else bytes_of(text))])
             )
-        told.append((bulk(bytes_of(each.name)), array(cached)))
-    return client.reply.map(told)
+        replies.append((bulk(bytes_of(each.name)), array(cached)))
+    return client.reply.map(replies)

@@ -79,7 +79,7 @@ def _wait_for_name(sentinels: Sentinels, clients: Clients, client: Client, host:
         if client.blocked is block:
             clients.end_block(client)
             client.resume()
-            sentinels.settle()
+            sentinels.end_turn()
 
     if not sentinels.names.wait(host, go_on):
         raise CommandError(_BAD_HOST)
@@ -132,18 +132,18 @@ def set_(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
     """Changes the configuration of a master: all of the options, or none."""
     before = find_master(sentinels, argv[2]).settings
     settings = replace(before, renamed_commands=dict(before.renamed_commands))
-    words = iter([text_of(word) for word in argv[3:]])
-    told = [_set_one(sentinels, settings, option, words) for option in words]
+    args = iter([text_of(arg) for arg in argv[3:]])
+    descriptions = [_set_one(sentinels, settings, option, args) for option in args]
     with sentinels.order() as now_ms:
-        sentinels.core.set_options(text_of(argv[2]), settings, told, now_ms)
+        sentinels.core.set_options(text_of(argv[2]), settings, descriptions, now_ms)
     return OK
 
 
-def _set_one(sentinels: Sentinels, settings: MasterSettings, name: str, words: Iterator[str]) -> str:
-    """Consumes one option's values from `words`; returns the text of its event. Raises CommandError."""
+def _set_one(sentinels: Sentinels, settings: MasterSettings, name: str, args: Iterator[str]) -> str:
+    """Consumes one option's values from `args`; returns the text of its event. Raises CommandError."""
     option = name.lower()
     count = 2 if option == "rename-command" else 1
-    values = list(islice(words, count))
+    values = list(islice(args, count))
     if len(values) < count:
         raise CommandError(f"ERR Unknown option or number of arguments for SENTINEL SET '{name}'".encode())
     if option in _SCRIPTS and sentinels.core.settings.deny_scripts_reconfig:
@@ -178,7 +178,7 @@ def config(sentinels: Sentinels, directives: Config, client: Client, argv: list[
         found = [(name, value_of(sentinels.core.settings, name)) for name in names]
         return client.reply.map([(bulk(name.encode()), bulk(bytes_of(value))) for name, value in found])
     if what == b"set" and len(argv) > 3 and len(argv) % 2:
-        _set_globals(sentinels, [text_of(word) for word in argv[3:]])
+        _set_globals(sentinels, [text_of(arg) for arg in argv[3:]])
         return OK
     raise CommandError(_CONFIG_USAGE)
 
@@ -188,11 +188,11 @@ def _is_certificate_file(name: bytes) -> bool:
     return name.lower() in _CERTIFICATE_FILES
 
 
-def _set_globals(sentinels: Sentinels, words: list[str]) -> None:
+def _set_globals(sentinels: Sentinels, args: list[str]) -> None:
     """Applies all of the settings or none. Raises CommandError."""
     settings = sentinels.core.settings
     wanted = replace(settings)
-    for name, value in zip(words[::2], words[1::2], strict=True):
+    for name, value in zip(args[::2], args[1::2], strict=True):
         if name.lower() not in GLOBAL_SETTINGS:
             raise CommandError(f"ERR Invalid argument '{name}' to SENTINEL CONFIG SET".encode())
         try:
@@ -214,8 +214,10 @@ def debug(sentinels: Sentinels, client: Client, argv: list[bytes]) -> bytes:
     periods = sentinels.core.state.periods
     names = {field.name.replace("_", "-").encode(): field.name for field in fields(Periods)}
     if len(argv) == 2:
-        told = [(bulk(name.upper()), bulk(b"%d" % getattr(periods, at))) for name, at in names.items()]
-        return client.reply.map(told)
+        descriptions = [
+            (bulk(name.upper()), bulk(b"%d" % getattr(periods, at))) for name, at in names.items()
+        ]
+        return client.reply.map(descriptions)
     wanted: dict[str, int] = {}
     for at in range(2, len(argv), 2):
         name, value = names.get(argv[at].lower()), argv[at + 1 : at + 2]
@@ -239,10 +241,10 @@ def simulate_failure(sentinels: Sentinels, _client: Client, argv: list[bytes]) -
     """Makes this sentinel crash during the next fail-over that it leads."""
     kinds = {failure.name.lower().replace("_", "-").encode(): failure for failure in Failure if failure.name}
     wanted = NO_FAILURE
-    for word in argv[2:]:
-        if word.lower() == b"help":
+    for arg in argv[2:]:
+        if arg.lower() == b"help":
             return array([simple(name) for name in kinds])
-        failure = kinds.get(word.lower())
+        failure = kinds.get(arg.lower())
         if failure is None:
             raise CommandError(b"ERR Unknown failure simulation specified")
         wanted |= failure
@@ -254,14 +256,14 @@ def simulate_failure(sentinels: Sentinels, _client: Client, argv: list[bytes]) -
 def pending_scripts(sentinels: Sentinels, client: Client, _argv: list[bytes]) -> bytes:
     """Lists the running and scheduled scripts."""
     now_ms = sentinels.now_ms()
-    told = []
+    descriptions = []
     for job in sentinels.scripts.jobs:
         runs = job.started_ms != 0
         took_ms = now_ms - job.started_ms if runs else max(0, job.due_ms - now_ms)
-        told.append(
+        descriptions.append(
             client.reply.map(
                 [
-                    (bulk(b"argv"), bulks([bytes_of(word) for word in job.argv])),
+                    (bulk(b"argv"), bulks([bytes_of(arg) for arg in job.argv])),
                     (bulk(b"flags"), bulk(b"running" if runs else b"scheduled")),
                     (bulk(b"pid"), number(job.pid)),
                     (bulk(b"run-time" if runs else b"run-delay"), number(took_ms)),
@@ -269,7 +271,7 @@ def pending_scripts(sentinels: Sentinels, client: Client, _argv: list[bytes]) ->
                 ]
             )
         )
-    return array(told)
+    return array(descriptions)
 
 
 @subcommand(b"HELP", arity=2, since="6.2.0")

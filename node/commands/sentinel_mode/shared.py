@@ -38,8 +38,8 @@ def find_master(sentinels: Sentinels, name: bytes) -> Master:
     return master
 
 
-def text_of(word: bytes) -> str:
-    return word.decode("utf-8", "surrogateescape")
+def text_of(arg: bytes) -> str:
+    return arg.decode("utf-8", "surrogateescape")
 
 
 def bytes_of(value: object) -> bytes:

@@ -51,16 +51,16 @@ cdef struct Number:
 cdef bint _parse_decimal(const char* text, size_t size, long double* value) noexcept nogil:
     """Parses a plain decimal with the same result as `strtold`, which takes several times as long."""
     cdef bint is_negative = text[0] == c"-"
-    cdef size_t at, places = 0
+    cdef size_t at, span = 0
     cdef int64_t number = 0
     if size - is_negative - 1 > EXACT_DIGITS or size - is_negative < 2:
         return parse_long_double(text, size, value)
     for at in range(is_negative, size):
         if text[at] == c".":
-            places = size - at - 1
+            span = size - at - 1
         else:
             number = number * 10 + text[at] - 48
-    value[0] = <long double> number / _powers[places]
+    value[0] = <long double> number / _powers[span]
     if is_negative:
         value[0] = -value[0]
     return True

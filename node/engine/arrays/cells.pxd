@@ -29,11 +29,11 @@ cdef struct Cells:
     size_t bytes  # total size
     size_t width  # bytes per position; 0: positions are consecutive from `first`
     uint64_t first
-    const char* places
+    const char* positions
     Run run
 
 
-cdef struct Words:  # request arguments to be stored at consecutive positions
+cdef struct Args:  # request arguments to be stored at consecutive positions
     const char** texts
     const size_t* sizes
     size_t count
@@ -52,10 +52,10 @@ cdef inline Cells cells_at(const char* start) noexcept nogil:
     memcpy(&bytes, start, 2)
     memcpy(&count, start + 2, 2)
     memcpy(&first, start + 4, 2)
-    cells.bytes, cells.first, cells.places = bytes, first, start + HEAD_BYTES
+    cells.bytes, cells.first, cells.positions = bytes, first, start + HEAD_BYTES
     cells.width = (1 << (count >> WIDTH_SHIFT)) >> 1
     cells.run.count = count & ((1 << WIDTH_SHIFT) - 1)
-    cells.run.sizes = <const unsigned char*> cells.places + cells.run.count * cells.width
+    cells.run.sizes = <const unsigned char*> cells.positions + cells.run.count * cells.width
     cells.run.start = <const char*> cells.run.sizes + cells.run.count
     cells.run.end = start + bytes
     return cells
@@ -68,14 +68,14 @@ cdef inline uint64_t position_at(const Cells* cells, size_t nth) noexcept nogil:
     if not cells.width:
         return cells.first + nth
     if cells.width == 1:
-        return <unsigned char> cells.places[nth]
+        return <unsigned char> cells.positions[nth]
     if cells.width == 2:
-        memcpy(&two, cells.places + nth * 2, 2)
+        memcpy(&two, cells.positions + nth * 2, 2)
         return two
     if cells.width == 4:
-        memcpy(&four, cells.places + nth * 4, 4)
+        memcpy(&four, cells.positions + nth * 4, 4)
         return four
-    memcpy(&eight, cells.places + nth * 8, 8)
+    memcpy(&eight, cells.positions + nth * 8, 8)
     return eight
 
 
@@ -129,12 +129,12 @@ cdef inline void read_cell(Item* item, char* digits) noexcept nogil:
 
 cdef void begin_cells(Draft* draft, char* memory, size_t count, uint64_t first, uint64_t last) noexcept nogil
 cdef void add_cells(Draft* draft, const Cells* cells, size_t start, size_t stop, int64_t moved) noexcept nogil
-cdef void add_args(Draft* draft, uint64_t position, const Words* argv, size_t kept_max) noexcept nogil
+cdef void add_args(Draft* draft, uint64_t position, const Args* argv, size_t kept_max) noexcept nogil
 cdef size_t end_cells(Draft* draft) noexcept nogil
 cdef size_t splice_cells(
-    const Cells* cells, uint64_t low, uint64_t high, const Words* argv, size_t kept_max, char* to
+    const Cells* cells, uint64_t low, uint64_t high, const Args* argv, size_t kept_max, char* to
 ) noexcept nogil
-cdef bint overwrite_cell(const Cells* cells, size_t nth, const Words* arg, size_t kept_max) noexcept nogil
+cdef bint overwrite_cell(const Cells* cells, size_t nth, const Args* arg, size_t kept_max) noexcept nogil
 cdef void read_nth(const Cells* cells, size_t nth, Item* item) noexcept nogil
 cdef void free_far(const Cells* cells, size_t start, size_t stop) noexcept nogil
 cdef void copy_far(const char* start) noexcept nogil

@@ -2,7 +2,7 @@
 """Cells store strings with their positions: a small array, a sparse slice of a big one, or a dense page.
 
     head        2 bytes each: total size, count with the width code, first position (if consecutive)
-    places      the positions in order, each as wide as the last one needs; omitted if consecutive
+    positions   the positions in order, each as wide as the last one needs; omitted if consecutive
     sizes       a byte each
     texts       back to back
 
@@ -174,7 +174,7 @@ cdef void add_cells(Draft* draft, const Cells* cells, size_t start, size_t stop,
         draft.written += stop - start
     elif draft.width == cells.width and not moved:
         memcpy(
-            draft.start + HEAD_BYTES + draft.written * draft.width, cells.places + start * cells.width,
+            draft.start + HEAD_BYTES + draft.written * draft.width, cells.positions + start * cells.width,
             (stop - start) * cells.width
         )
         draft.written += stop - start
@@ -183,7 +183,7 @@ cdef void add_cells(Draft* draft, const Cells* cells, size_t start, size_t stop,
             _put_position(draft, position_at(cells, nth) + moved)
 
 
-cdef void add_args(Draft* draft, uint64_t position, const Words* argv, size_t kept_max) noexcept nogil:
+cdef void add_args(Draft* draft, uint64_t position, const Args* argv, size_t kept_max) noexcept nogil:
     """Adds arguments from position `position` on. Those longer than `kept_max` get their own blocks."""
     cdef char[ITEM_BYTES_MAX] memory
     cdef size_t nth
@@ -203,7 +203,7 @@ cdef size_t end_cells(Draft* draft) noexcept nogil:
 
 
 cdef size_t splice_cells(
-    const Cells* cells, uint64_t low, uint64_t high, const Words* argv, size_t kept_max, char* to
+    const Cells* cells, uint64_t low, uint64_t high, const Args* argv, size_t kept_max, char* to
 ) noexcept nogil:
     """Copies `cells` to `to`, replacing positions `low` to `high` with `argv`.
 
@@ -227,7 +227,7 @@ cdef size_t splice_cells(
     return end_cells(&draft)
 
 
-cdef bint overwrite_cell(const Cells* cells, size_t nth, const Words* arg, size_t kept_max) noexcept nogil:
+cdef bint overwrite_cell(const Cells* cells, size_t nth, const Args* arg, size_t kept_max) noexcept nogil:
     """Overwrites the `nth` string in place; False unless old and new are inline and of equal encoded size."""
     cdef char[ITEM_BYTES_MAX] memory
     cdef Item old, item

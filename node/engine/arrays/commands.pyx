@@ -6,7 +6,7 @@ Source: the pages of these commands; redis-server 8.8 for the order of checks.
 
 from libc.stdint cimport uint64_t
 
-from node.engine.arrays.cells cimport Words
+from node.engine.arrays.cells cimport Args
 from node.engine.arrays.common cimport (
     POSITIONS_MAX, find_array, make_array, read_array, read_index, read_limit, reply_element, reply_index, reply_positions,
 )
@@ -26,7 +26,7 @@ from node.registry.spec import ACCESS, DELETE, DENYOOM, FAST, READONLY, RO, RW, 
 
 cdef int arset(Request request) noexcept nogil:
     cdef Key key
-    cdef Words argv
+    cdef Args argv
     cdef uint64_t index, before
     if not read_index(request, 2, &index):
         return 0
@@ -43,7 +43,7 @@ cdef int arset(Request request) noexcept nogil:
 
 cdef int armset(Request request) noexcept nogil:
     cdef Key key
-    cdef Words arg
+    cdef Args arg
     cdef uint64_t index, before
     cdef int at
     if request.argc & 1:

@@ -7,7 +7,7 @@ from libc.string cimport memcmp, memcpy
 from node.engine.arrays.cells cimport DIGITS_MAX, HEAD_BYTES, NO_CELLS, is_number, is_plain, number_of, read_cell
 from node.engine.arrays.value cimport SMALL_ARRAY, Walk, is_array, next_element, open_walk
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, parse_double, write_double
-from node.engine.core.numbers cimport is_whole, parse_integer
+from node.engine.core.numbers cimport is_integral, parse_integer
 from node.engine.request cimport MISSING, of_type
 from node.engine.streams.ids cimport write_unsigned
 
@@ -144,7 +144,7 @@ cdef bint is_kept_as_double(const Item* text, double* value) noexcept nogil:
 cdef size_t write_decimal(char* text, double value) noexcept nogil:
     """Formats a stored double as Redis does: a whole number gets ".0"."""
     cdef size_t size = write_double(text, value)
-    if is_whole(value):
+    if is_integral(value):
         memcpy(text + size, b".0", 2)
         size += 2
     return size

@@ -13,7 +13,7 @@ from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memcpy, memset
 
 from node.engine.files.listpacks cimport Text
-from node.engine.arrays.cells cimport DIGITS_MAX, Words, read_cell
+from node.engine.arrays.cells cimport DIGITS_MAX, Args, read_cell
 from node.engine.arrays.common cimport is_decimal, is_kept_as_double, write_decimal
 from node.engine.arrays.value cimport (
     NO_INDEX, SMALL_ARRAY, SMALL_CAPACITY, BigArray, Walk, array_count, array_cursor, array_type, new_array, next_element, open_walk,
@@ -92,7 +92,7 @@ cdef bint _read_head(Input* data, uint64_t* count, uint64_t* cursor) noexcept no
     return count[0] > 0 or reply_error(data, b"an array without elements")
 
 
-cdef bint _is_whole(Input data, uint64_t count, Input* told) noexcept nogil:
+cdef bint _is_complete(Input data, uint64_t count, Input* outcome) noexcept nogil:
     """Whether all elements have arrived and look valid, as far as can be checked without decoding them."""
     cdef uint64_t index, code = 0
     cdef bint is_fine = True
@@ -105,7 +105,7 @@ cdef bint _is_whole(Input data, uint64_t count, Input* told) noexcept nogil:
         elif is_fine:
             is_fine = skip_bytes(&data, 1, NUMBER_BYTES) if code in (NUMBER, DECIMAL) else skip_strings(&data, 1)
         count -= 1
-    told.missing, told.wrong = data.missing, data.wrong
+    outcome.missing, outcome.wrong = data.missing, data.wrong
     return is_fine
 
 
@@ -134,10 +134,10 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
     cdef uint64_t count, cursor, index
     cdef BigArray* big
     cdef Buffer capacity
-    cdef Words arg
+    cdef Args arg
     cdef Text text
     cdef size_t size
-    if not _read_head(data, &count, &cursor) or not _is_whole(data[0], count, data):
+    if not _read_head(data, &count, &cursor) or not _is_complete(data[0], count, data):
         return False
     memset(&capacity, 0, sizeof(capacity))
     big = new_array(limits)

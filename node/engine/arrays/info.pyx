@@ -21,7 +21,7 @@ from node.engine.core.limits cimport Limits
 from node.engine.lists.runs cimport Item
 from node.engine.core.records cimport is_big
 from node.engine.request cimport MISSING, FAILED, Key, Request
-from node.engine.streams.order cimport Place, entry_at, move_on, to_first
+from node.engine.streams.order cimport Position, entry_at, move_on, to_first
 
 from node.engine.arrays.commands import OF_ARRAYS, READS
 from node.registry.spec import READONLY, compiled
@@ -34,7 +34,7 @@ cdef enum:
 
 
 cdef struct Shape:
-    uint64_t places  # positions per slice
+    uint64_t span  # positions per slice
     uint64_t dense, sparse  # slices
     uint64_t dense_capacity, dense_count, sparse_capacity  # totals over all dense or all sparse slices
     uint64_t blocks, last  # `last`: the number of the last slice
@@ -54,7 +54,7 @@ cdef void _add_slice(Shape* shape, const Limits* limits, uint64_t number, uint64
     if is_dense:
         shape.dense += 1
         shape.dense_count += count
-        shape.dense_capacity += min(_doubled(DENSE_CAPACITY_MIN, span), shape.places)
+        shape.dense_capacity += min(_doubled(DENSE_CAPACITY_MIN, span), shape.span)
     else:
         shape.sparse += 1
         shape.sparse_capacity += min(_doubled(SPARSE_CAPACITY_MIN, count), max(<uint64_t> limits.array_sparse_max, count))
@@ -67,10 +67,10 @@ cdef uint64_t _span(const Slice* slice) noexcept nogil:
     return (<uint64_t> (slice.pages - 1) << PAGE_BITS) + position_at(&last, last.run.count - 1) - position_at(&first, 0) + 1
 
 
-cdef void _look_at_big(Shape* shape, const Limits* limits, const BigArray* big) noexcept nogil:
+cdef void _measure_big(Shape* shape, const Limits* limits, const BigArray* big) noexcept nogil:
     cdef const Slice* slice
-    cdef Place position
-    shape.places = <uint64_t> 1 << big.bits
+    cdef Position position
+    shape.span = <uint64_t> 1 << big.bits
     to_first(&position)
     while position.chunk < big.slices.size:
         slice = <const Slice*> entry_at(&big.slices, &position)
@@ -80,12 +80,12 @@ cdef void _look_at_big(Shape* shape, const Limits* limits, const BigArray* big) 
         move_on(&big.slices, &position)
 
 
-cdef void _look_at_small(Shape* shape, const Limits* limits, const char* record) noexcept nogil:
+cdef void _measure_small(Shape* shape, const Limits* limits, const char* record) noexcept nogil:
     """Counts the slices that a small array would have if it were big."""
     cdef uint64_t index, first = 0, last = 0, count = 0
     cdef Walk walk
     cdef Item item
-    shape.places = <uint64_t> 1 << limits.array_slice_bits
+    shape.span = <uint64_t> 1 << limits.array_slice_bits
     open_walk(&walk, record, 0, NO_INDEX)
     while next_element(&walk, &index, &item):
         if count and index >> limits.array_slice_bits != last >> limits.array_slice_bits:
@@ -97,12 +97,12 @@ cdef void _look_at_small(Shape* shape, const Limits* limits, const char* record)
     _add_slice(shape, limits, last >> limits.array_slice_bits, count, last - first + 1, count > <uint64_t> limits.array_sparse_max)
 
 
-cdef void _tell(Request request, const char* name, uint64_t value) noexcept nogil:
+cdef void _reply_field(Request request, const char* name, uint64_t value) noexcept nogil:
     request.reply_bulk(name, strlen(name))
     reply_index(request, value)
 
 
-cdef void _tell_mean(Request request, const char* name, uint64_t total, uint64_t count) noexcept nogil:
+cdef void _reply_mean(Request request, const char* name, uint64_t total, uint64_t count) noexcept nogil:
     request.reply_bulk(name, strlen(name))
     request.reply_double(<double> total / count if count else 0)
 
@@ -121,25 +121,25 @@ cdef int arinfo(Request request) noexcept nogil:
         return request.reply_error(b"ERR no such key")
     memset(&shape, 0, sizeof(shape))
     if is_big(key.record):
-        _look_at_big(&shape, &request.db.small, big_array(key.record))
+        _measure_big(&shape, &request.db.small, big_array(key.record))
     else:
-        _look_at_small(&shape, &request.db.small, key.record)
+        _measure_small(&shape, &request.db.small, key.record)
     is_flat = not shape.last >> BLOCK_BITS
     fields = 12 if is_full else 7
     request.reply_length(c"*" if request.version == 2 else c"%", 2 * fields if request.version == 2 else fields)
-    _tell(request, b"count", array_count(key.record))
-    _tell(request, b"len", array_length(key.record))
-    _tell(request, b"next-insert-index", array_cursor(key.record) + 1 if array_cursor(key.record) + 2 else 0)
-    _tell(request, b"slices", shape.dense + shape.sparse)
-    _tell(request, b"directory-size", _doubled(1, shape.last + 1) if is_flat else _doubled(FIRST_BLOCKS, shape.blocks))
-    _tell(request, b"super-dir-entries", 0 if is_flat else shape.blocks)
-    _tell(request, b"slice-size", shape.places)
+    _reply_field(request, b"count", array_count(key.record))
+    _reply_field(request, b"len", array_length(key.record))
+    _reply_field(request, b"next-insert-index", array_cursor(key.record) + 1 if array_cursor(key.record) + 2 else 0)
+    _reply_field(request, b"slices", shape.dense + shape.sparse)
+    _reply_field(request, b"directory-size", _doubled(1, shape.last + 1) if is_flat else _doubled(FIRST_BLOCKS, shape.blocks))
+    _reply_field(request, b"super-dir-entries", 0 if is_flat else shape.blocks)
+    _reply_field(request, b"slice-size", shape.span)
     if is_full:
-        _tell(request, b"dense-slices", shape.dense)
-        _tell(request, b"sparse-slices", shape.sparse)
-        _tell_mean(request, b"avg-dense-size", shape.dense_capacity, shape.dense)
-        _tell_mean(request, b"avg-dense-fill", shape.dense_count, shape.dense_capacity)
-        _tell_mean(request, b"avg-sparse-size", shape.sparse_capacity, shape.sparse)
+        _reply_field(request, b"dense-slices", shape.dense)
+        _reply_field(request, b"sparse-slices", shape.sparse)
+        _reply_mean(request, b"avg-dense-size", shape.dense_capacity, shape.dense)
+        _reply_mean(request, b"avg-dense-fill", shape.dense_count, shape.dense_capacity)
+        _reply_mean(request, b"avg-sparse-size", shape.sparse_capacity, shape.sparse)
     return 0
 
 

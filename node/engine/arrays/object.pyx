@@ -5,7 +5,7 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from libc.stdint cimport uint64_t
 from libc.string cimport memset
 
-from node.engine.arrays.cells cimport DIGITS_MAX, HEAD_BYTES, NO_CELLS, Words, read_cell
+from node.engine.arrays.cells cimport DIGITS_MAX, HEAD_BYTES, NO_CELLS, Args, read_cell
 from node.engine.arrays.value cimport (
     NO_INDEX, SMALL_ARRAY, Walk, array_cursor, array_length, big_array, check_slices, is_array, next_element,
     open_walk, remove_elements, set_cursor, set_elements,
@@ -50,7 +50,7 @@ cdef class Array(Held):
         cdef Limits small = limits_of(limits)
         cdef const char* start = PyBytes_AS_STRING(text)
         cdef size_t size = PyBytes_GET_SIZE(text)
-        cdef Words arg
+        cdef Args arg
         arg.texts, arg.sizes, arg.count = &start, &size, 1
         set_elements(&key, &small, index, &arg, array_cursor(key.record))
         self.record = key.record

@@ -11,7 +11,7 @@ Source: the pages of these commands; redis-server 8.8 for edge cases.
 
 from libc.stdint cimport int64_t, uint64_t
 
-from node.engine.arrays.cells cimport DIGITS_MAX, Words, read_cell
+from node.engine.arrays.cells cimport DIGITS_MAX, Args, read_cell
 from node.engine.arrays.common cimport find_array, make_array, parse_index, read_array, reply_index, reply_positions
 from node.engine.arrays.value cimport (
     NO_INDEX, BigArray, array_count, array_cursor, array_length, find_element, new_array, put_args, set_cursor, set_elements,
@@ -31,7 +31,7 @@ cdef enum:
 
 cdef int arinsert(Request request) noexcept nogil:
     cdef Key key
-    cdef Words argv
+    cdef Args argv
     cdef uint64_t next_index
     if make_array(request, &key, 1) == FAILED:
         return 0
@@ -77,7 +77,7 @@ cdef void _resize_ring(Request request, Key* key, uint64_t size) noexcept nogil:
     cdef uint64_t length = array_length(key.record), cursor = array_cursor(key.record), kept = 0, at, nth
     cdef char[DIGITS_MAX] digits
     cdef BigArray* ring
-    cdef Words arg
+    cdef Args arg
     cdef Item item
     if size == length or (size > length and not 0 < cursor + 1 < length):
         return
@@ -98,7 +98,7 @@ cdef void _resize_ring(Request request, Key* key, uint64_t size) noexcept nogil:
 
 cdef int arring(Request request) noexcept nogil:
     cdef Key key
-    cdef Words argv
+    cdef Args argv
     cdef int64_t size
     cdef uint64_t next_index
     cdef size_t left = request.argc - 3

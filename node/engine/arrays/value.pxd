@@ -3,7 +3,7 @@
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy
 
-from node.engine.arrays.cells cimport Cells, Words, cells_at, position_at
+from node.engine.arrays.cells cimport Cells, Args, cells_at, position_at
 from node.engine.core.limits cimport Limits
 from node.engine.lists.runs cimport Item, read_before, read_text
 from node.engine.core.records cimport KIND, OTHER, TYPE, big_value, is_big, value_bytes, value_of
@@ -89,10 +89,10 @@ cdef bint find_element(const char* record, uint64_t index, Item* item) noexcept 
 cdef uint64_t array_length(const char* record) noexcept nogil
 cdef uint64_t array_cursor(const char* record) noexcept nogil
 cdef void set_cursor(Key* key, uint64_t cursor) noexcept nogil
-cdef void set_elements(Key* key, const Limits* limits, uint64_t index, const Words* argv, uint64_t cursor) noexcept nogil
+cdef void set_elements(Key* key, const Limits* limits, uint64_t index, const Args* argv, uint64_t cursor) noexcept nogil
 cdef uint64_t remove_elements(Key* key, const Limits* limits, uint64_t low, uint64_t high) noexcept nogil
 cdef BigArray* new_array(const Limits* limits) noexcept nogil
-cdef void put_args(BigArray* big, const Limits* limits, uint64_t index, Words argv) noexcept nogil
+cdef void put_args(BigArray* big, const Limits* limits, uint64_t index, Args argv) noexcept nogil
 cdef size_t small_value(const BigArray* big, int part, char* to) noexcept nogil
 cdef void store_array(Key* key, BigArray* big) noexcept nogil
 cdef bint check_slices(const BigArray* big) noexcept nogil

@@ -25,7 +25,7 @@ from node.engine.core.bounds cimport bounded
 from node.engine.core.memory cimport allocate, block_bytes, free, give_block, take_block
 from node.engine.core.records cimport VALUE, changed_record
 from node.engine.streams.order cimport (
-    Place, add_to, close_order, copy_order, entry_at, last_entry, look_up, move_back, move_on, open_order, order_bytes, seek,
+    Position, add_to, close_order, copy_order, entry_at, last_entry, look_up, move_back, move_on, open_order, order_bytes, seek,
     take_from, to_first,
 )
 from node.engine.core.table cimport replace
@@ -87,7 +87,7 @@ cdef inline size_t _end_small(char* value, size_t size, uint64_t cursor) noexcep
     return size + _write_cursor(value + size, cursor)
 
 
-cdef bint _set_small(Key* key, uint64_t index, const Words* argv, uint64_t cursor) noexcept nogil:
+cdef bint _set_small(Key* key, uint64_t index, const Args* argv, uint64_t cursor) noexcept nogil:
     """`set_elements` for a small array; False if the array must become big first."""
     cdef char[SMALL_CAPACITY] value
     cdef Cells cells = cells_at(value_of(key.record))
@@ -115,7 +115,7 @@ cdef void _make_big(Key* key, const Limits* limits) noexcept nogil:
     cdef uint64_t index
     cdef Walk walk
     cdef Item item
-    cdef Words arg
+    cdef Args arg
     big.cursor = array_cursor(key.record)
     arg.texts, arg.sizes, arg.count = &item.text, &item.size, 1
     open_walk(&walk, key.record, 0, NO_INDEX)
@@ -146,7 +146,7 @@ cdef size_t small_value(const BigArray* big, int part, char* to) noexcept nogil:
     cdef size_t size = 0
     cdef Walk walk
     cdef Item item
-    cdef Words arg
+    cdef Args arg
     cdef Draft draft
     if not big.count:
         return _end_small(to, 0, big.cursor)
@@ -197,7 +197,7 @@ cdef void _put_cells(char** memory, const char* cells, size_t size) noexcept nog
         memcpy(bounded(memory[0], _capacity_for(size)), cells, size)
 
 
-cdef size_t _set_cells(char** memory, uint64_t position, const Words* argv) noexcept nogil:
+cdef size_t _set_cells(char** memory, uint64_t position, const Args* argv) noexcept nogil:
     """Stores `argv` in the cells from position `position` on; returns how many positions were empty."""
     cdef char[CELLS_BYTES_MAX] changed
     cdef Cells cells = _cells_in(memory[0])
@@ -214,7 +214,7 @@ cdef size_t _cut_cells(char** memory, uint64_t low, uint64_t high) noexcept nogi
     cdef char[CELLS_BYTES_MAX] changed
     cdef Cells cells = _cells_in(memory[0])
     cdef size_t start = cells_before(&cells, low), stop = cells_before(&cells, high + 1)
-    cdef Words none
+    cdef Args none
     if start == stop:
         return 0
     none.count = 0
@@ -299,7 +299,7 @@ cdef void _make_sparse(Slice* slice) noexcept nogil:
 cdef inline Slice* _slice_at(const BigArray* big, uint64_t number) noexcept nogil:
     """Looks up a slice by number; NULL if missing. Indexes directly if there are no gaps before it."""
     cdef uint64_t chunk = number >> CHUNK_BITS
-    cdef Place position
+    cdef Position position
     cdef Slice* slice
     if chunk < big.slices.size:
         position.chunk, position.at = <uint32_t> chunk, number & ((1 << CHUNK_BITS) - 1)
@@ -310,7 +310,7 @@ cdef inline Slice* _slice_at(const BigArray* big, uint64_t number) noexcept nogi
     return <Slice*> look_up(&big.slices, number)
 
 
-cdef void _set_in_slice(BigArray* big, Slice* slice, const Limits* limits, uint64_t position, Words argv) noexcept nogil:
+cdef void _set_in_slice(BigArray* big, Slice* slice, const Limits* limits, uint64_t position, Args argv) noexcept nogil:
     """Stores `argv` in a slice from position `position` on. All of them must fit in the slice."""
     cdef Cells cells
     cdef uint64_t last = (position + argv.count - 1) >> PAGE_BITS, first = position >> PAGE_BITS
@@ -337,18 +337,18 @@ cdef void _set_in_slice(BigArray* big, Slice* slice, const Limits* limits, uint6
     big.count += new
 
 
-cdef void put_args(BigArray* big, const Limits* limits, uint64_t index, Words argv) noexcept nogil:
+cdef void put_args(BigArray* big, const Limits* limits, uint64_t index, Args argv) noexcept nogil:
     """Stores `argv` in a big array from `index` on."""
-    cdef uint64_t places = <uint64_t> 1 << big.bits
+    cdef uint64_t span = <uint64_t> 1 << big.bits
     cdef size_t left = argv.count
     cdef Slice* slice
     while left:
-        argv.count = min(left, places - (index & (places - 1)))
+        argv.count = min(left, span - (index & (span - 1)))
         slice = _slice_at(big, index >> big.bits)
         if slice == NULL:
             slice = <Slice*> add_to(&big.slices, index >> big.bits)
             slice.memory, slice.count, slice.first, slice.pages = NULL, 0, 0, 0
-        _set_in_slice(big, slice, limits, index & (places - 1), argv)
+        _set_in_slice(big, slice, limits, index & (span - 1), argv)
         left -= argv.count
         index += argv.count
         argv.texts += argv.count
@@ -386,7 +386,7 @@ cdef bint check_slices(const BigArray* big) noexcept nogil:
     cdef uint64_t total = 0
     cdef size_t count, page
     cdef Slice* slice
-    cdef Place position
+    cdef Position position
     to_first(&position)
     while position.chunk < big.slices.size:
         slice = <Slice*> entry_at(&big.slices, &position)
@@ -408,7 +408,7 @@ cdef bint check_slices(const BigArray* big) noexcept nogil:
 # Any array
 
 
-cdef void set_elements(Key* key, const Limits* limits, uint64_t index, const Words* argv, uint64_t cursor) noexcept nogil:
+cdef void set_elements(Key* key, const Limits* limits, uint64_t index, const Args* argv, uint64_t cursor) noexcept nogil:
     """Stores `argv` from `index` on and sets the array's cursor to `cursor`."""
     if not is_big(key.record):
         if _set_small(key, index, argv, cursor):
@@ -436,8 +436,8 @@ cdef uint64_t remove_elements(Key* key, const Limits* limits, uint64_t low, uint
     cdef BigArray* big
     cdef Cells cells
     cdef Slice* slice
-    cdef Place position
-    cdef Words none
+    cdef Position position
+    cdef Args none
     cdef uint64_t removed = 0, number, first
     cdef size_t size
     if not is_big(key.record):
@@ -537,7 +537,7 @@ cdef void _open_big(Walk* walk, const BigArray* big, uint64_t start, uint64_t st
 cdef const char* _cells_from(const BigArray* big, uint64_t index, uint64_t* base, uint64_t* end) noexcept nogil:
     """The first cells that may hold an element at or after `index`. They cover indices `base` to `end`."""
     cdef uint64_t first, page
-    cdef Place position
+    cdef Position position
     cdef Slice* slice
     seek(&big.slices, index >> big.bits, &position)
     while True:
@@ -561,7 +561,7 @@ cdef const char* _cells_from(const BigArray* big, uint64_t index, uint64_t* base
 cdef const char* _cells_up_to(const BigArray* big, uint64_t index, uint64_t* base, uint64_t* end) noexcept nogil:
     """The last cells that may hold an element at or before `index`. They cover indices `base` to `end`."""
     cdef uint64_t first, page
-    cdef Place position
+    cdef Position position
     cdef Slice* slice
     seek(&big.slices, index >> big.bits, &position)
     slice = <Slice*> entry_at(&big.slices, &position)
@@ -646,7 +646,7 @@ cdef size_t _bytes(const Value* value, size_t samples) noexcept nogil:
     cdef const BigArray* big = <const BigArray*> value
     cdef size_t total = 0, seen = 0, page
     cdef Slice* slice
-    cdef Place position
+    cdef Position position
     to_first(&position)
     while seen < big.slices.count and (seen < samples or not samples):
         slice = <Slice*> entry_at(&big.slices, &position)
@@ -679,7 +679,7 @@ cdef Value* _copy(const Value* value) noexcept nogil:
     cdef char** pages
     cdef size_t page
     cdef Slice* slice
-    cdef Place position
+    cdef Position position
     other[0] = big[0]
     other.head.owners = 1
     copy_order(&big.slices, &other.slices)

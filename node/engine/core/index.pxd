@@ -4,20 +4,20 @@ from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy
 
 cdef enum:
-    FEW_POSITIONS = 64
+    FEW_CELLS = 64
 
 
-cdef struct Place:
+cdef struct Cell:
     const char* text  # NULL: the entry is free
     uint32_t size
     uint32_t tag
 
 
 cdef struct Index:
-    Place* places
+    Cell* cells
     size_t mask
     int shift
-    Place[FEW_POSITIONS] few
+    Cell[FEW_CELLS] few
 
 
 cdef uint64_t secret
@@ -52,17 +52,17 @@ cdef inline uint64_t quick_hash(const char* text, size_t size) noexcept nogil:
     return (mixed ^ mixed >> 32) * secret
 
 
-cdef inline Place* find_position(const Index* index, const char* text, size_t size) noexcept nogil:
+cdef inline Cell* find_position(const Index* index, const char* text, size_t size) noexcept nogil:
     """The entry that holds the string, or the free entry to insert it into."""
     cdef uint64_t hashed = quick_hash(text, size)
     cdef size_t at = <size_t> (hashed >> index.shift)
     cdef uint32_t tag = <uint32_t> hashed
-    cdef Place* position = &index.places[at]
+    cdef Cell* position = &index.cells[at]
     while position.text != NULL:
         if position.tag == tag and position.size == size and memcmp(position.text, text, size) == 0:
             return position
         at = (at + 1) & index.mask
-        position = &index.places[at]
+        position = &index.cells[at]
     position.tag = tag
     return position
 
@@ -73,7 +73,7 @@ cdef inline bint is_indexed(const Index* index, const char* text, size_t size) n
 
 cdef inline bint add_new(Index* index, const char* text, size_t size) noexcept nogil:
     """Adds a string, which must not move afterwards; False if an equal one is present."""
-    cdef Place* position = find_position(index, text, size)
+    cdef Cell* position = find_position(index, text, size)
     if position.text != NULL:
         return False
     position.text, position.size = text, <uint32_t> size

@@ -15,16 +15,16 @@ secret = hash_of("elements", 8) | 1  # unpredictable, so clients cannot choose s
 
 cdef void open_index(Index* index, size_t count) noexcept nogil:
     """Initialises an empty index for `count` strings. The index must not move, and must be closed."""
-    cdef size_t places = 8
+    cdef size_t cells = 8
     index.shift = 61
-    while places < 2 * count:
-        places *= 2
+    while cells < 2 * count:
+        cells *= 2
         index.shift -= 1
-    index.mask = places - 1
-    index.places = &index.few[0] if places <= FEW_POSITIONS else <Place*> allocate(places * sizeof(Place))
-    memset(index.places, 0, places * sizeof(Place))
+    index.mask = cells - 1
+    index.cells = &index.few[0] if cells <= FEW_CELLS else <Cell*> allocate(cells * sizeof(Cell))
+    memset(index.cells, 0, cells * sizeof(Cell))
 
 
 cdef void close_index(Index* index) noexcept nogil:
-    if index.places != &index.few[0]:
-        free(index.places)
+    if index.cells != &index.few[0]:
+        free(index.cells)

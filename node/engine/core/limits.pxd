@@ -16,7 +16,7 @@ cdef struct Limits:  # of small collections: number of entries, and bytes per en
     int64_t array_slice_bits  # log2 of the number of positions in a slice
     int64_t array_sparse_max, array_sparse_min  # elements up to which a slice stays, or turns again, sparse
     bint dump_compressed  # whether DUMP compresses strings
-    int dump_reader  # which server's format DUMP uses for hashes with field deadlines: see `Saving`
+    int dump_reader  # which server's format DUMP uses for hashes with field expiries: see `Saving`
 
 
 cdef Limits limits_of(limits)

@@ -69,19 +69,19 @@ cdef bint _write_decimals(char* text, long double value, int* size) noexcept nog
 
     The fraction is treated as an integer of at most 64 bits, divided by a power of two.
     """
-    cdef uint64_t whole, bits, decimals = 0
+    cdef uint64_t integral, bits, decimals = 0
     cdef long double rest
     cdef int exponent, at
     if not value < 9007199254740992.0:
         return False
-    whole = <uint64_t> value
-    rest = frexpl(value - whole, &exponent) * 18446744073709551616.0
+    integral = <uint64_t> value
+    rest = frexpl(value - integral, &exponent) * 18446744073709551616.0
     bits = <uint64_t> rest
     if <long double> bits != rest:
         return False
     if exponent > -63:  # otherwise all 17 decimals are 0
         decimals = decimals_of(bits, 64 - exponent)
-    size[0] = write_integer(text, whole + decimals // TENS)
+    size[0] = write_integer(text, integral + decimals // TENS)
     text[size[0]] = c"."
     decimals %= TENS
     for at in range(DECIMALS, 0, -1):

@@ -51,6 +51,6 @@ cdef inline int write_integer(char* text, int64_t value) noexcept nogil:
     return at
 
 
-cdef inline bint is_whole(double number) noexcept nogil:
+cdef inline bint is_integral(double number) noexcept nogil:
     """Whether it is an integer that a double holds exactly."""
     return -9007199254740992.0 <= number <= 9007199254740992.0 and <double> <int64_t> number == number

@@ -19,7 +19,7 @@ cdef struct Ranking:  # all zeros: empty
     Py_ssize_t count  # of entries
 
 
-cdef struct Place:  # the position of an entry
+cdef struct Position:  # the position of an entry
     Py_ssize_t chunk, at
 
 
@@ -27,11 +27,11 @@ cdef inline Entry* entries_of(const Chunk* chunk) noexcept nogil:
     return chunk.memory + chunk.first
 
 
-cdef inline Entry* entry_in(const Ranking* ranking, const Place* position) noexcept nogil:
+cdef inline Entry* entry_in(const Ranking* ranking, const Position* position) noexcept nogil:
     return entries_of(&ranking.chunks[position.chunk]) + position.at
 
 
-cdef inline void move_on(const Ranking* ranking, Place* position) noexcept nogil:
+cdef inline void move_on(const Ranking* ranking, Position* position) noexcept nogil:
     """Advances to the next entry."""
     position.at += 1
     if position.at == ranking.chunks[position.chunk].count:
@@ -39,7 +39,7 @@ cdef inline void move_on(const Ranking* ranking, Place* position) noexcept nogil
         position.at = 0
 
 
-cdef inline void move_back(const Ranking* ranking, Place* position) noexcept nogil:
+cdef inline void move_back(const Ranking* ranking, Position* position) noexcept nogil:
     """Steps back to the previous entry. Before the first entry, `position` is invalid."""
     if position.at == 0:
         position.chunk -= 1
@@ -52,7 +52,7 @@ cdef void take_entry(Ranking* ranking, const char* record, double score) noexcep
 cdef Entry* entry_of(const Ranking* ranking, const char* record, double score) noexcept nogil
 cdef void take_entries(Ranking* ranking, Py_ssize_t start, Py_ssize_t stop) noexcept nogil
 cdef Py_ssize_t rank_of(const Ranking* ranking, double score, const char* member, size_t size) noexcept nogil
-cdef void locate(const Ranking* ranking, Py_ssize_t rank, Place* position) noexcept nogil
+cdef void locate(const Ranking* ranking, Py_ssize_t rank, Position* position) noexcept nogil
 cdef void fill(Ranking* ranking, const Entry* entries, Py_ssize_t count) noexcept nogil
 cdef void sort_entries(Entry* entries, Py_ssize_t count) noexcept nogil
 cdef bint close_chunks(Ranking* ranking) noexcept nogil

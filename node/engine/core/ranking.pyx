@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""A sorted index of a table's records: a big sorted set's members by score, a big hash's fields by deadline.
+"""A sorted index of a table's records: a big sorted set's members by score, a big hash's fields by expiry time.
 
 An entry is a score and a pointer to a record, so keys are compared only when scores are equal. Keys are not
 duplicated: an entry takes 16 bytes.
@@ -42,7 +42,7 @@ cdef inline bint _is_before(const Entry* entry, double score, const char* member
 
 cdef void add_entry(Ranking* ranking, char* record, double score) noexcept nogil:
     """Adds a record of the table."""
-    cdef Place position
+    cdef Position position
     cdef Entry* entry
     if not ranking.size:
         _new_chunk(ranking, 0, SPARE_ENTRIES)
@@ -63,7 +63,7 @@ cdef void add_entry(Ranking* ranking, char* record, double score) noexcept nogil
 
 cdef void take_entry(Ranking* ranking, const char* record, double score) noexcept nogil:
     """Removes the entry of a record, which must be present with this score."""
-    cdef Place position
+    cdef Position position
     cdef Chunk* chunk
     cdef Entry* entries
     _seek(ranking, score, key_of(record), key_bytes(record), &position)
@@ -82,14 +82,14 @@ cdef void take_entry(Ranking* ranking, const char* record, double score) noexcep
 
 cdef Entry* entry_of(const Ranking* ranking, const char* record, double score) noexcept nogil:
     """The entry of a record that is present with this score. The caller may swap in a record of that name."""
-    cdef Place position
+    cdef Position position
     _seek(ranking, score, key_of(record), key_bytes(record), &position)
     return entry_in(ranking, &position)
 
 
 cdef void take_entries(Ranking* ranking, Py_ssize_t start, Py_ssize_t stop) noexcept nogil:
     """Removes the entries from rank `start`, which must exist, up to but not including `stop`."""
-    cdef Place position
+    cdef Position position
     cdef Chunk* chunk
     cdef Py_ssize_t gone, left = stop - start, at
     locate(ranking, start, &position)
@@ -114,7 +114,7 @@ cdef void take_entries(Ranking* ranking, Py_ssize_t start, Py_ssize_t stop) noex
 
 cdef Py_ssize_t rank_of(const Ranking* ranking, double score, const char* member, size_t size) noexcept nogil:
     """How many entries sort before this score and member, which need not be present."""
-    cdef Place position
+    cdef Position position
     cdef Py_ssize_t rank, at
     if not ranking.count:
         return 0
@@ -130,7 +130,7 @@ cdef Py_ssize_t rank_of(const Ranking* ranking, double score, const char* member
     return rank
 
 
-cdef void locate(const Ranking* ranking, Py_ssize_t rank, Place* position) noexcept nogil:
+cdef void locate(const Ranking* ranking, Py_ssize_t rank, Position* position) noexcept nogil:
     """Finds the position of the entry with this rank, which must exist."""
     cdef Py_ssize_t at = 0, before = 0
     if 2 * rank < ranking.count:
@@ -201,7 +201,7 @@ cdef size_t ranking_bytes(const Ranking* ranking) noexcept nogil:
 # Chunks
 
 
-cdef void _seek(const Ranking* ranking, double score, const char* member, size_t size, Place* position) noexcept nogil:
+cdef void _seek(const Ranking* ranking, double score, const char* member, size_t size, Position* position) noexcept nogil:
     """Finds an entry's position, or where it would be inserted. There must be at least one chunk."""
     cdef Py_ssize_t low = 0, high = ranking.size - 1, middle
     cdef const Chunk* chunk

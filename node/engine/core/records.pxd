@@ -1,8 +1,8 @@
 """A record is one key with its value in one allocation, without a Python object for either.
 
     head        kind and flags, lengths of key and value: 4 bytes, 16 where a length does not fit
-    deadline    8 bytes, Unix milliseconds, only with TIMED
-    note        4 bytes of access data (LRU or LFU), only with NOTED: see use_clock
+    expiry      8 bytes, Unix milliseconds, only with TIMED
+    lru         4 bytes of access data (LRU or LFU), only with HAS_LRU: see use_clock
     key
     value       a string's bytes; 8 bytes of an integer or a double; a small collection; or a reference to a big value
                 (values.pxd), which the record owns
@@ -26,16 +26,16 @@ cdef enum:
     PACKED = 6  # a small collection of strings; TYPE says which
     INTS = 7  # a small set of integers; TYPE says how wide they are
     KIND = 7
-    TIMED = 8  # has a deadline; the flag's value is also the deadline's size
+    TIMED = 8  # has an expiry time; the flag's value is also the expiry time's size
     LONG = 16  # the lengths take 4 and 8 bytes
-    NOTED = 32  # has space for a note (access data)
+    HAS_LRU = 32  # has space for LRU/LFU data
     TYPE = 192
     EDITED = 64  # a STRING that was partly modified; Redis shows this in the encoding
 
     SHORT_HEAD_BYTES = 4
     LONG_HEAD_BYTES = 16
     EXPIRY_BYTES = 8
-    NOTE_BYTES = 4
+    LRU_BYTES = 4
     STRING_BYTES_MAX = 16384  # of a string that is copied into its record
 
 
@@ -60,7 +60,7 @@ cdef inline size_t value_bytes(const char* record) noexcept nogil:
 
 cdef inline const char* key_of(const char* record) noexcept nogil:
     cdef size_t head = LONG_HEAD_BYTES if record[0] & LONG else SHORT_HEAD_BYTES
-    return record + head + (record[0] & TIMED) + ((record[0] & NOTED) >> 3)
+    return record + head + (record[0] & TIMED) + ((record[0] & HAS_LRU) >> 3)
 
 
 cdef inline char* value_of(const char* record) noexcept nogil:
@@ -94,32 +94,32 @@ cdef inline Value* big_value(const char* record) noexcept nogil:
 
 
 cdef inline int64_t expiry_of(const char* record) noexcept nogil:
-    """The deadline of a TIMED record."""
-    cdef int64_t deadline_ms
-    memcpy(&deadline_ms, record + (LONG_HEAD_BYTES if record[0] & LONG else SHORT_HEAD_BYTES), 8)
-    return deadline_ms
+    """The expiry time of a TIMED record."""
+    cdef int64_t expire_at_ms
+    memcpy(&expire_at_ms, record + (LONG_HEAD_BYTES if record[0] & LONG else SHORT_HEAD_BYTES), 8)
+    return expire_at_ms
 
 
-cdef inline uint32_t note_of(const char* record) noexcept nogil:
-    """The record's note (access data), or 0 if it has none."""
-    cdef uint32_t note = 0
-    if record[0] & NOTED:
-        memcpy(&note, key_of(record) - NOTE_BYTES, NOTE_BYTES)
-    return note
+cdef inline uint32_t lru_of(const char* record) noexcept nogil:
+    """The record's LRU/LFU data, or 0 if it has none."""
+    cdef uint32_t lru = 0
+    if record[0] & HAS_LRU:
+        memcpy(&lru, key_of(record) - LRU_BYTES, LRU_BYTES)
+    return lru
 
 
-cdef inline void write_note(char* record, uint32_t note) noexcept nogil:
-    """Sets the note of a NOTED record."""
-    memcpy(<char*> key_of(record) - NOTE_BYTES, &note, NOTE_BYTES)
+cdef inline void write_lru(char* record, uint32_t lru) noexcept nogil:
+    """Sets the LRU/LFU data of a record with HAS_LRU."""
+    memcpy(<char*> key_of(record) - LRU_BYTES, &lru, LRU_BYTES)
 
 
 cdef char* new_record(
-    const char* key, size_t key_size, int kind, const char* value, size_t value_size, int64_t deadline_ms, char* old
+    const char* key, size_t key_size, int kind, const char* value, size_t value_size, int64_t expire_at_ms, char* old
 ) noexcept nogil
 cdef char* changed_record(const char* old, int kind, const char* value, size_t value_size) noexcept nogil
 cdef char* stretched_record(char* old, size_t position, size_t gone, size_t more) noexcept nogil
-cdef char* timed_record(char* old, int64_t deadline_ms) noexcept nogil
-cdef char* noted_record(char* old) noexcept nogil
+cdef char* timed_record(char* old, int64_t expire_at_ms) noexcept nogil
+cdef char* record_with_lru(char* old) noexcept nogil
 cdef size_t record_bytes(const char* record) noexcept nogil
 cdef void share_value(const char* record) noexcept nogil
 cdef void free_record(char* record) noexcept nogil

@@ -20,12 +20,12 @@ cdef size_t record_bytes(const char* record) noexcept nogil:
 
 
 cdef char* _bare_record(
-    const char* key, size_t key_size, int kind, size_t value_size, int64_t deadline_ms, char* old
+    const char* key, size_t key_size, int kind, size_t value_size, int64_t expire_at_ms, char* old
 ) noexcept nogil:
     """Like `new_record`, but leaves the value unwritten."""
     cdef bint is_long = key_size > 255 or value_size > SHORT_VALUE_MAX
     cdef size_t head = LONG_HEAD_BYTES if is_long else SHORT_HEAD_BYTES
-    cdef size_t size = head + (EXPIRY_BYTES if deadline_ms else 0) + ((kind & NOTED) >> 3) + key_size + value_size
+    cdef size_t size = head + (EXPIRY_BYTES if expire_at_ms else 0) + ((kind & HAS_LRU) >> 3) + key_size + value_size
     cdef char* record = old
     cdef uint32_t long_key = <uint32_t> key_size
     if old == NULL or record_bytes(old) != block_bytes(size):
@@ -34,18 +34,18 @@ cdef char* _bare_record(
             give_block(old, record_bytes(old))
     else:
         bounded(record, size)
-    record[0] = <char> (kind | (LONG if is_long else 0) | (TIMED if deadline_ms else 0))
+    record[0] = <char> (kind | (LONG if is_long else 0) | (TIMED if expire_at_ms else 0))
     if is_long:
         memcpy(record + 4, &long_key, 4)
     else:
         record[1] = <char> key_size
     _set_value_bytes(record, value_size)
-    if deadline_ms:
-        memcpy(record + head, &deadline_ms, EXPIRY_BYTES)
+    if expire_at_ms:
+        memcpy(record + head, &expire_at_ms, EXPIRY_BYTES)
         head += EXPIRY_BYTES
-    if kind & NOTED:
-        memset(record + head, 0, NOTE_BYTES)
-        head += NOTE_BYTES
+    if kind & HAS_LRU:
+        memset(record + head, 0, LRU_BYTES)
+        head += LRU_BYTES
     if key_size:
         memcpy(record + head, key, key_size)
     return record
@@ -61,32 +61,32 @@ cdef inline void _set_value_bytes(char* record, size_t size) noexcept nogil:
 
 
 cdef char* new_record(
-    const char* key, size_t key_size, int kind, const char* value, size_t value_size, int64_t deadline_ms, char* old
+    const char* key, size_t key_size, int kind, const char* value, size_t value_size, int64_t expire_at_ms, char* old
 ) noexcept nogil:
-    """Creates a record. `kind` includes the TYPE bits; `deadline_ms` is 0 for no deadline. With NOTED in
-    `kind`, the record gets a note, set to 0.
+    """Creates a record. `kind` includes the TYPE bits; `expire_at_ms` is 0 for no expiry time. With HAS_LRU in
+    `kind`, the record gets LRU/LFU data, set to 0.
 
     The record `old` (may be NULL) is reused if it has the right size, and freed otherwise. It must no longer
     own a big value. `key` and `value` must not point into it, and may be NULL if empty. The record takes over a
     reference in `value`.
     """
-    cdef char* record = _bare_record(key, key_size, kind, value_size, deadline_ms, old)
+    cdef char* record = _bare_record(key, key_size, kind, value_size, expire_at_ms, old)
     if value_size:
         memcpy(value_of(record), value, value_size)
     return record
 
 
 cdef char* changed_record(const char* old, int kind, const char* value, size_t value_size) noexcept nogil:
-    """A new record with the key, deadline and note of `old` and another value; `old` is unchanged.
+    """A new record with the key, expiry time and LRU/LFU data of `old` and another value; `old` is unchanged.
 
     If `value` is NULL, the caller writes the value afterwards.
     """
     cdef char* record = _bare_record(
-        key_of(old), key_bytes(old), kind | (old[0] & NOTED), value_size,
+        key_of(old), key_bytes(old), kind | (old[0] & HAS_LRU), value_size,
         expiry_of(old) if old[0] & TIMED else 0, NULL
     )
-    if record[0] & NOTED:
-        write_note(record, note_of(old))
+    if record[0] & HAS_LRU:
+        write_lru(record, lru_of(old))
     if value != NULL:
         memcpy(value_of(record), value, value_size)
     return record
@@ -113,30 +113,30 @@ cdef char* stretched_record(char* old, size_t position, size_t gone, size_t more
     return record
 
 
-cdef char* timed_record(char* old, int64_t deadline_ms) noexcept nogil:
-    """The record `old` with a new deadline, 0 for none; `old` must not be used again."""
+cdef char* timed_record(char* old, int64_t expire_at_ms) noexcept nogil:
+    """The record `old` with a new expiry time, 0 for none; `old` must not be used again."""
     cdef char* record
-    if old[0] & TIMED and deadline_ms:
-        memcpy(old + (LONG_HEAD_BYTES if old[0] & LONG else SHORT_HEAD_BYTES), &deadline_ms, EXPIRY_BYTES)
+    if old[0] & TIMED and expire_at_ms:
+        memcpy(old + (LONG_HEAD_BYTES if old[0] & LONG else SHORT_HEAD_BYTES), &expire_at_ms, EXPIRY_BYTES)
         return old
     record = new_record(
-        key_of(old), key_bytes(old), old[0] & (KIND | TYPE | NOTED), value_of(old), value_bytes(old), deadline_ms, NULL
+        key_of(old), key_bytes(old), old[0] & (KIND | TYPE | HAS_LRU), value_of(old), value_bytes(old), expire_at_ms, NULL
     )
-    if record[0] & NOTED:
-        write_note(record, note_of(old))
+    if record[0] & HAS_LRU:
+        write_lru(record, lru_of(old))
     give_block(old, record_bytes(old))
     return record
 
 
-cdef char* noted_record(char* old) noexcept nogil:
-    """Adds a note, set to 0, to a record that is not NOTED. Returns the new record and frees `old`."""
+cdef char* record_with_lru(char* old) noexcept nogil:
+    """Adds LRU/LFU data, set to 0, to a record that lacks HAS_LRU. Returns the new record and frees `old`."""
     cdef size_t head = key_of(old) - old, rest = key_bytes(old) + value_bytes(old)
-    cdef char* record = take_block(head + NOTE_BYTES + rest)
+    cdef char* record = take_block(head + LRU_BYTES + rest)
     memcpy(record, old, head)
-    memset(record + head, 0, NOTE_BYTES)
-    memcpy(record + head + NOTE_BYTES, old + head, rest)
+    memset(record + head, 0, LRU_BYTES)
+    memcpy(record + head + LRU_BYTES, old + head, rest)
     give_block(old, record_bytes(old))
-    record[0] |= NOTED
+    record[0] |= HAS_LRU
     return record
 
 

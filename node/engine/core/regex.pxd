@@ -14,7 +14,7 @@ cdef struct Regex:  # the caller closes it
     Buffer steps  # the NFA
     Buffer sets  # of bytes
     Buffer states  # DFA states built so far: each has its NFA steps and a transition for each byte
-    Buffer places  # the steps of these states
+    Buffer state_steps  # the steps of these states
     Buffer marks  # for each step, when it was last reached
     uint32_t first, visit, emitted
     bint has_references  # the pattern has back references, and must not be used for matching

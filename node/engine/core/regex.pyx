@@ -66,7 +66,7 @@ cdef enum:
     LINES = 2
     LITERAL = 4
 
-cdef const char* NO_ROOM = b"Out of memory"
+cdef const char* NO_MEMORY = b"Out of memory"
 cdef const char* BAD_PATTERN = b"Invalid regexp"
 cdef const char* BAD_REPEAT = b"Invalid use of repetition operators"
 cdef const char* BAD_BRACES = b"Invalid contents of {}"
@@ -92,7 +92,7 @@ cdef struct Set:
 
 
 cdef struct State:
-    uint32_t start, count  # the range of its steps in `places`
+    uint32_t start, count  # the range of its steps in `state_steps`
     uint8_t before  # what precedes the position
     uint16_t[BYTES_AND_END] next
 
@@ -215,7 +215,7 @@ cdef inline bint _sees(const Parser* parser, int ahead, char byte) noexcept nogi
     return parser.at + ahead < parser.end and parser.at[ahead] == <unsigned char> byte
 
 
-cdef int _whole(Parser* parser) noexcept nogil:
+cdef int _pattern(Parser* parser) noexcept nogil:
     """Parses branches separated by `|`, up to the end or past the parenthesis that closes a group."""
     cdef int found = _branch(parser)
     while parser.error == NULL and parser.at < parser.end and not parser.options & LITERAL:
@@ -352,7 +352,7 @@ cdef int _atom(Parser* parser) noexcept nogil:
         parser.at += 1
         parser.depth += 1
         parser.groups += 1
-        return _whole(parser)
+        return _pattern(parser)
     if byte == c")" and parser.depth > 0:
         return _node(parser, EMPTY, 0, 0)
     if byte == c"[":
@@ -417,7 +417,7 @@ cdef int _extension(Parser* parser) noexcept nogil:
         elif byte != c"r" and byte != c"U":  # these affect only how a match is reported
             return _failed(parser, BAD_PATTERN)
     parser.options = options
-    found = _whole(parser)
+    found = _pattern(parser)
     parser.options = before
     return found
 
@@ -629,7 +629,7 @@ cdef const char* open_regex(Regex* regex, const char* pattern, size_t size, bint
     parser.regex, parser.at, parser.end = regex, <const unsigned char*> pattern, <const unsigned char*> pattern + size
     parser.options, parser.depth, parser.groups, parser.reference = NOCASE if nocase else 0, 0, 0, -1
     parser.error, parser.allows_errors = NULL, False
-    root = _whole(&parser)
+    root = _pattern(&parser)
     if parser.error == NULL and parser.depth > 0:
         parser.error = b"Missing ')'"
     if parser.error == NULL and parser.reference >= 0 and parser.allows_errors:
@@ -643,7 +643,7 @@ cdef const char* open_regex(Regex* regex, const char* pattern, size_t size, bint
         regex.first = _take(regex, root, found)
         regex.first = _fork(regex, regex.first, _pass(regex, root, found))
         if _is_too_big(regex):
-            parser.error = NO_ROOM
+            parser.error = NO_MEMORY
         reserve(&regex.marks, regex.steps.size // sizeof(Step) * sizeof(uint32_t))
         memset(regex.marks.start, 0, regex.marks.capacity)
     return parser.error
@@ -654,7 +654,7 @@ cdef void close_regex(Regex* regex) noexcept nogil:
     close(&regex.steps)
     close(&regex.sets)
     close(&regex.states)
-    close(&regex.places)
+    close(&regex.state_steps)
     close(&regex.marks)
 
 
@@ -687,12 +687,12 @@ cdef int _state(Regex* regex, const uint32_t* steps, uint32_t count, int before)
     cdef State state
     for at in range(size):
         if states[at].count == count and states[at].before == before and memcmp(
-            <uint32_t*> regex.places.start + states[at].start, steps, count * sizeof(uint32_t)
+            <uint32_t*> regex.state_steps.start + states[at].start, steps, count * sizeof(uint32_t)
         ) == 0:
             return at
     memset(&state, 0, sizeof(state))
-    state.start, state.count, state.before = <uint32_t> (regex.places.size // sizeof(uint32_t)), count, <uint8_t> before
-    append(&regex.places, steps, count * sizeof(uint32_t))
+    state.start, state.count, state.before = <uint32_t> (regex.state_steps.size // sizeof(uint32_t)), count, <uint8_t> before
+    append(&regex.state_steps, steps, count * sizeof(uint32_t))
     append(&regex.states, &state, sizeof(state))
     return size
 
@@ -706,7 +706,7 @@ cdef int _lead(Regex* regex, int* at, int byte) noexcept nogil:
     cdef State state = (<State*> regex.states.start)[at[0]]
     cdef uint32_t left = state.count, count = 0, step
     cdef int behind = TEXT_EDGE if byte == END else _side(byte), found = UNKNOWN
-    memcpy(open_steps + 1, <uint32_t*> regex.places.start + state.start, left * sizeof(uint32_t))
+    memcpy(open_steps + 1, <uint32_t*> regex.state_steps.start + state.start, left * sizeof(uint32_t))
     open_steps[0] = regex.first  # a match may begin anywhere
     left += 1
     regex.visit += 1
@@ -733,8 +733,8 @@ cdef int _lead(Regex* regex, int* at, int byte) noexcept nogil:
         found = MATCHES if found == MATCHES else NOTHING
     elif found == UNKNOWN:
         if regex.states.size >= STATES_MAX * sizeof(State):
-            memcpy(open_steps, <uint32_t*> regex.places.start + state.start, state.count * sizeof(uint32_t))
-            regex.states.size = regex.places.size = 0
+            memcpy(open_steps, <uint32_t*> regex.state_steps.start + state.start, state.count * sizeof(uint32_t))
+            regex.states.size = regex.state_steps.size = 0
             at[0] = _state(regex, open_steps, state.count, state.before)
         found = FIRST_STATE + _state(regex, reached, count, _side(byte))
     (<State*> regex.states.start)[at[0]].next[byte] = <uint16_t> found

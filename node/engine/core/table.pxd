@@ -60,7 +60,7 @@ cdef inline void replace(uint64_t* entry, char* record) noexcept nogil:
     free_record(old)
 
 
-cdef inline size_t place_of(uint64_t entry, uint32_t capacity) noexcept nogil:
+cdef inline size_t home_index(uint64_t entry, uint32_t capacity) noexcept nogil:
     """Where an entry stands in a bucket, or behind."""
     return <size_t> ((entry >> TAG_SHIFT) * capacity >> 16)
 
@@ -72,7 +72,7 @@ cdef inline Bucket* bucket_of(const Table* table, uint64_t hashed) noexcept nogi
 cdef inline void prefetch_entry(const Table* table, uint64_t hashed) noexcept nogil:
     """Brings the record that is probably the key's into the processor's cache."""
     cdef Bucket* bucket = bucket_of(table, hashed)
-    prefetch(record_at(&bucket.entries[place_of(hashed, bucket.capacity)]))
+    prefetch(record_at(&bucket.entries[home_index(hashed, bucket.capacity)]))
 
 
 cdef void open_table(Table* table) noexcept nogil
@@ -87,7 +87,7 @@ cdef bint store_at(
     size_t value_size
 ) noexcept nogil
 cdef char* take(Table* table, const char* key, size_t size, uint64_t hashed) noexcept nogil
-cdef void note_at(uint64_t* entry, uint32_t note) noexcept nogil
+cdef void set_lru_at(uint64_t* entry, uint32_t lru) noexcept nogil
 cdef char* following(const Table* table, size_t* index, size_t* position) noexcept nogil
 cdef char* random_record(const Table* table, uint64_t* random) noexcept nogil
 cdef void absorb(Table* table, Table* other) noexcept nogil

@@ -5,7 +5,7 @@ Keys lie in *buckets* by the low bits of their hash: a directory says which buck
 split in two by one bit more, two that have become small are joined, so nothing ever costs more than a bucket of a thousand
 keys, and SCAN can walk over hashes.
 
-Within a bucket an entry stands at the place that the 16 highest bits of the hash give it, or behind. These bits are kept in the
+Within a bucket an entry is at the index that the 16 highest bits of the hash give it, or behind. These bits are kept in the
 entry above the record's address, so a record is seldom looked at in vain, and growing or removing looks at none.
 """
 
@@ -15,7 +15,7 @@ from libc.string cimport memcmp, memcpy, memset
 from node.engine.core.memory cimport allocate, allocated_bytes, prefetch_block, free
 from node.engine.core.random cimport below
 from node.engine.core.records cimport (
-    NOTED, free_record, is_big, key_bytes, key_of, new_record, note_of, noted_record, record_bytes, write_note,
+    HAS_LRU, free_record, is_big, key_bytes, key_of, new_record, lru_of, record_with_lru, record_bytes, write_lru,
 )
 
 
@@ -26,7 +26,7 @@ cdef enum:
     FIRST_POSITIONS = 4
     HEAD_BYTES = 16  # of a bucket
     DEPTH_MAX = 24  # keys whose hashes share more bits than this are left together
-    AHEAD = 8  # places whose records a walk fetches from memory before it comes to them
+    AHEAD = 8  # cells whose records a walk fetches from memory before it comes to them
 
 BUCKET_KEYS = SPLIT_KEYS
 
@@ -55,8 +55,8 @@ cdef Bucket* _new_bucket(Table* table, uint32_t capacity, uint32_t depth) noexce
 
 
 cdef inline uint64_t* _put(Bucket* bucket, uint64_t entry) noexcept nogil:
-    """There must be room. Returns where it stands."""
-    cdef size_t at = place_of(entry, bucket.capacity)
+    """The bucket must have spare capacity. Returns where it stands."""
+    cdef size_t at = home_index(entry, bucket.capacity)
     while bucket.entries[at]:
         at += 1
         if at == bucket.capacity:
@@ -67,7 +67,7 @@ cdef inline uint64_t* _put(Bucket* bucket, uint64_t entry) noexcept nogil:
 
 
 cdef Bucket* _resized(Table* table, Bucket* bucket, uint32_t capacity) noexcept nogil:
-    """The same entries in as many places; the bucket is freed."""
+    """The same entries in as many cells; the bucket is freed."""
     cdef Bucket* other = _new_bucket(table, capacity, bucket.depth)
     cdef size_t at
     for at in range(bucket.capacity):
@@ -78,7 +78,7 @@ cdef Bucket* _resized(Table* table, Bucket* bucket, uint32_t capacity) noexcept 
 
 
 cdef void _remove(Bucket* bucket, size_t gap) noexcept nogil:
-    """Empties a place, and moves up what stands behind only because it was taken."""
+    """Empties a cell, and moves up what stands behind only because it was taken."""
     cdef size_t at = gap, home
     while True:
         at += 1
@@ -86,7 +86,7 @@ cdef void _remove(Bucket* bucket, size_t gap) noexcept nogil:
             at = 0
         if not bucket.entries[at]:
             break
-        home = place_of(bucket.entries[at], bucket.capacity)
+        home = home_index(bucket.entries[at], bucket.capacity)
         if (gap < home <= at) if gap < at else (gap < home or home <= at):
             continue
         bucket.entries[gap] = bucket.entries[at]
@@ -110,7 +110,7 @@ cdef void open_table(Table* table) noexcept nogil:
 
 
 cdef void expect_keys(Table* table, size_t count) noexcept nogil:
-    """Gives a new table room for so many keys, so that it need not grow while they come."""
+    """Gives a new table capacity for so many keys, so that it need not grow while they come."""
     cdef size_t index
     while count >> table.depth > EXPECTED_KEYS and table.depth < DEPTH_MAX:
         table.depth += 1
@@ -207,17 +207,17 @@ cdef bint store_at(
     Table* table, uint64_t* entry, const char* key, size_t key_size, uint64_t hashed, int kind, const char* value,
     size_t value_size
 ) noexcept nogil:
-    """Gives a key a value, and no deadline; whether the key is new. `entry` is what `find` said of it; see `new_record` for
-    `value`. Its note is kept only with NOTED beside the kind.
+    """Gives a key a value, and no expiry time; whether the key is new. `entry` is what `find` said of it; see `new_record` for
+    `value`. Its LRU/LFU data is kept only with HAS_LRU beside the kind.
     """
     cdef char* old
     cdef char* record
-    cdef uint32_t note
+    cdef uint32_t lru
     if entry == NULL:
         insert(table, new_record(key, key_size, kind, value, value_size, 0, NULL), hashed)
         return 1
     old = record_at(entry)
-    note = note_of(old)
+    lru = lru_of(old)
     if is_big(old):
         record = new_record(key, key_size, kind, value, value_size, 0, NULL)
         entry[0] = <uint64_t> record | (hashed >> TAG_SHIFT << TAG_SHIFT)
@@ -225,8 +225,8 @@ cdef bint store_at(
     else:
         record = new_record(key, key_size, kind, value, value_size, 0, old)
         entry[0] = <uint64_t> record | (hashed >> TAG_SHIFT << TAG_SHIFT)
-    if kind & NOTED:
-        write_note(record, note)
+    if kind & HAS_LRU:
+        write_lru(record, lru)
     return 0
 
 
@@ -266,19 +266,19 @@ cdef char* following(const Table* table, size_t* index, size_t* position) noexce
     return NULL
 
 
-cdef void note_at(uint64_t* entry, uint32_t note) noexcept nogil:
-    """Notes the use of a key whose entry was found."""
+cdef void set_lru_at(uint64_t* entry, uint32_t lru) noexcept nogil:
+    """Sets the LRU/LFU data of a key whose entry was found."""
     cdef char* record = record_at(entry)
-    if not record[0] & NOTED:
-        record = noted_record(record)
+    if not record[0] & HAS_LRU:
+        record = record_with_lru(record)
         put_back(entry, record)
-    write_note(record, note)
+    write_lru(record, lru)
 
 
 cdef char* random_record(const Table* table, uint64_t* random) noexcept nogil:
     """A record, each with the same chance. There must be one.
 
-    Drawn are an entry of the directory and a place, each place of the largest bucket with the same chance. It counts when a
+    Drawn are an entry of the directory and a cell, each cell of the largest bucket with the same chance. It counts when a
     record is there and the entry is the first of those that lead to its bucket.
     """
     cdef size_t index, position

@@ -7,12 +7,12 @@ A small collection is stored in its record. For a big one, the record points to 
 from libc.stdint cimport int32_t, int64_t, uint64_t
 
 from node.engine.core.buffer cimport Buffer
-from node.engine.core.disposal cimport Free, let_go
+from node.engine.core.lazyfree cimport Free, let_go
 from node.engine.files.reading cimport Input
 from node.engine.core.limits cimport Limits
 
 cdef enum:
-    # The target server for hashes with field deadlines: `node.rdb.primitives.FieldExpiry`
+    # The target server for hashes with field expiries: `node.rdb.primitives.FieldExpiry`
     FOR_REDIS = 0
     FOR_VALKEY = 1
     FOR_ALL = 2
@@ -27,7 +27,7 @@ cdef struct Type:
     # These take a record with a value of this type, small or big
     const char* (*encoding)(const char* record) noexcept nogil  # as OBJECT ENCODING reports it
     size_t (*length)(const char* record) noexcept nogil  # elements, members, fields, entries
-    int64_t (*due_ms)(const char* record) noexcept nogil  # the earliest deadline of a part, 0: none; NULL: parts have none
+    int64_t (*due_ms)(const char* record) noexcept nogil  # the earliest expiry time of a part, 0: none; NULL: parts have none
     # These take a big value
     size_t (*bytes)(const Value* value, size_t samples) noexcept nogil  # estimated from samples; 0: use all
     Value* (*copy)(const Value* value) noexcept nogil
@@ -56,12 +56,12 @@ cdef struct Saving:  # state for serialising values; initially zeros, apart from
 cdef struct Loaded:  # a loaded value, ready for a record; initially zeros, reusable for the next value
     int kind  # including the TYPE bits
     Buffer bytes  # for a big value: its address
-    int64_t due_ms  # the earliest deadline of a part; 0: none
+    int64_t due_ms  # the earliest expiry time of a part; 0: none
     # For a big value that is read over several calls
     bint in_steps  # whether that is allowed
     Value* draft  # the partly built value, or NULL
     uint64_t left  # how much is left to read, in elements or a unit of the type's choice; 0: complete
-    int64_t since_ms  # the base of relative deadlines
+    int64_t since_ms  # the base of relative expiry times
     # Scratch space, for decompressing strings and other temporary data
     Buffer pack, name, text, more, seen
 

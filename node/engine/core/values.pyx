@@ -77,7 +77,7 @@ cdef size_t big_bytes(const char* record) noexcept nogil:
 
 
 cdef int64_t part_due_ms(const char* record) noexcept nogil:
-    """The earliest deadline of any part of the value; 0 if no part has one."""
+    """The earliest expiry time of any part of the value; 0 if no part has one."""
     cdef const Type* type = type_of(record)
     return 0 if type == NULL or type.due_ms == NULL else type.due_ms(record)
 

@@ -25,12 +25,12 @@ cdef struct Elements:
     size_t before  # size of the previous entry, in a ziplist
 
 
-cdef uint64_t NOT_TOLD
+cdef uint64_t UNKNOWN_COUNT
 
 
 cdef bint open_elements(Elements* elements, Input* data, int form, int width, Buffer* capacity) noexcept nogil
 cdef void rewind(Elements* elements) noexcept nogil
-cdef bint are_whole(Input* data, uint64_t count, int strings, size_t size) noexcept nogil
+cdef bint are_complete(Input* data, uint64_t count, int strings, size_t size) noexcept nogil
 cdef bint next_packed(Elements* elements, Input* data, Text* text) noexcept nogil
 
 

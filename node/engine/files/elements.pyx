@@ -32,7 +32,7 @@ cdef enum:
     ZIPLIST_HEADER_BYTES = 10
     LONG_LENGTH = 254
 
-NOT_TOLD = <uint64_t> -1
+UNKNOWN_COUNT = <uint64_t> -1
 
 
 cdef bint open_elements(Elements* elements, Input* data, int form, int width, Buffer* capacity) noexcept nogil:
@@ -52,9 +52,9 @@ cdef bint open_elements(Elements* elements, Input* data, int form, int width, Bu
     if not _is_framed(elements, text.size):
         return reply_error(data, b"a packed collection with a wrong length or end marker")
     rewind(elements)
-    if elements.at == elements.end and elements.count in (0, NOT_TOLD):
+    if elements.at == elements.end and elements.count in (0, UNKNOWN_COUNT):
         return reject_empty(data)
-    return not elements.count % width or elements.count == NOT_TOLD or reply_error(data, b"an incomplete element")
+    return not elements.count % width or elements.count == UNKNOWN_COUNT or reply_error(data, b"an incomplete element")
 
 
 cdef bint _is_framed(Elements* elements, size_t size) noexcept nogil:
@@ -71,9 +71,9 @@ cdef bint _is_framed(Elements* elements, size_t size) noexcept nogil:
     else:
         if size < 2:
             return False
-        elements.count = 2 * start[0] if start[0] < LONG_LENGTH else NOT_TOLD
+        elements.count = 2 * start[0] if start[0] < LONG_LENGTH else UNKNOWN_COUNT
     if elements.form != ZIPMAP and elements.count == COUNT_UNKNOWN:
-        elements.count = NOT_TOLD
+        elements.count = UNKNOWN_COUNT
     return start[size - 1] == PACK_END
 
 
@@ -83,7 +83,7 @@ cdef void rewind(Elements* elements) noexcept nogil:
     elements.at, elements.number, elements.before = elements.start + head, 0, 0
 
 
-cdef bint are_whole(Input* data, uint64_t count, int strings, size_t size) noexcept nogil:
+cdef bint are_complete(Input* data, uint64_t count, int strings, size_t size) noexcept nogil:
     """Whether `data` holds `count` complete elements, each made of `strings` strings and `size` more bytes.
 
     Checked before a big value is read. Otherwise half a value would be built and discarded again and again
@@ -109,7 +109,7 @@ cdef bint next_packed(Elements* elements, Input* data, Text* text) noexcept nogi
         if elements.form == ZIPLIST:
             return _next_in_ziplist(elements, text) or reply_error(data, b"a corrupt ziplist entry")
         return _next_in_zipmap(elements, text) or reply_error(data, b"a corrupt zipmap pair")
-    if elements.at < elements.end or elements.count not in (elements.number, NOT_TOLD):
+    if elements.at < elements.end or elements.count not in (elements.number, UNKNOWN_COUNT):
         reply_error(data, b"a packed collection with a wrong entry count")
     elif elements.form == ZIPMAP and elements.number & 1:
         reply_error(data, b"a zipmap with an incomplete pair")

@@ -1,1 +1,1 @@
-"""Hashes: fields with values. Each field may have its own deadline."""
+"""Hashes: fields with values. Each field may have its own expiry time."""

@@ -11,10 +11,10 @@ from libc.string cimport memcpy, memset
 
 from node.engine.command cimport engine_handler
 from node.engine.core.counts cimport signed_count
-from node.engine.hashes.common cimport create_hash, drop_if_empty, find_hash, note_expiries, read_hash, rewrite_expiry
+from node.engine.hashes.common cimport create_hash, drop_if_empty, find_hash, update_expiry_index, read_hash, rewrite_expiry
 from node.engine.hashes.value cimport (
     COUNT_BYTES, SMALL_HASH, Cursor, Field, big_hash, due_count, find_field, find_name, hash_length, make_big,
-    next_deadline, next_field, open_cursor, remove_field, set_field,
+    next_expiry, next_field, open_cursor, remove_field, set_field,
 )
 from node.engine.core.items cimport item_bytes, write_item
 from node.engine.core.long_doubles cimport LONG_DOUBLE_BYTES_MAX, is_finite, parse_long_double, write_long_double
@@ -71,22 +71,22 @@ cdef int _set(Request request, const char* wrong_count) noexcept nogil:
         create_hash(request, &key, longest, pairs)
     elif pairs > request.db.small.hash_entries and not is_big(key.record):
         make_big(&key)  # more fields are coming than a small hash may hold
-    due_ms = next_deadline(key.record)
+    due_ms = next_expiry(key.record)
     for arg in range(2, request.argc, 2):
         added += set_field(
             &key, &request.db.small, request.argv[arg], request.sizes[arg], request.argv[arg + 1],
             request.sizes[arg + 1], False
         )
-    note_expiries(request, &key, due_ms)
+    update_expiry_index(request, &key, due_ms)
     _changed(request, &key)
     return added
 
 
 cdef inline void _changed(Request request, Key* key) noexcept nogil:
     cdef int arg
-    if request.notes_parts:
+    if request.records_parts:
         for arg in range(2, request.argc, 2):
-            request.note_part(arg)
+            request.record_part(arg)
     request.changed(key, c"h", b"hset")
 
 
@@ -125,12 +125,12 @@ cdef int hmset(Request request) noexcept nogil:
 
 
 cdef void _store(Request request, Key* key, const char* text, size_t size) noexcept nogil:
-    """Sets the value of the field in argument 2, keeping its deadline."""
+    """Sets the value of the field in argument 2, keeping its expiry time."""
     if key.record == NULL:
         create_hash(request, key, max(size, request.sizes[2]), 1)
     set_field(key, &request.db.small, request.argv[2], request.sizes[2], text, size, True)
-    if request.notes_parts:
-        request.note_part(2)
+    if request.records_parts:
+        request.record_part(2)
 
 
 cdef int hsetnx(Request request) noexcept nogil:
@@ -153,14 +153,14 @@ cdef int hdel(Request request) noexcept nogil:
     if found == FAILED:
         return 0
     if found:
-        due_ms = next_deadline(key.record)
+        due_ms = next_expiry(key.record)
         for arg in range(2, request.argc):
             if remove_field(&key, request.argv[arg], request.sizes[arg]):
                 removed += 1
-                if request.notes_parts:
-                    request.note_part(arg)
+                if request.records_parts:
+                    request.record_part(arg)
         if removed:
-            note_expiries(request, &key, due_ms)
+            update_expiry_index(request, &key, due_ms)
             request.changed(&key, c"h", b"hdel")
             drop_if_empty(request, &key)
     return request.reply_integer(removed)
@@ -204,7 +204,7 @@ cdef int hincrbyfloat(Request request) noexcept nogil:
     found = find_hash(request, &key, 1)
     if found == FAILED:
         return 0
-    field.deadline_ms = 0
+    field.expire_at_ms = 0
     if found and find_field(key.record, request.argv[2], request.sizes[2], &field):
         if not parse_long_double(field.text, field.size, &number):
             return request.reply_error(b"ERR hash value is not a float")
@@ -219,8 +219,8 @@ cdef int hincrbyfloat(Request request) noexcept nogil:
     request.rewrite_arg(key.name, key.size)
     request.rewrite_arg(request.argv[2], request.sizes[2])
     request.rewrite_arg(total, size)
-    if field.deadline_ms:  # HSET clears the deadline, so restore it
-        rewrite_expiry(request, &key, field.deadline_ms, 1)
+    if field.expire_at_ms:  # HSET clears the expiry time, so restore it
+        rewrite_expiry(request, &key, field.expire_at_ms, 1)
         request.rewrite_arg(request.argv[2], request.sizes[2])
     return request.reply_bulk(total, size)
 
@@ -232,7 +232,7 @@ cdef inline bint _get(Request request, const Key* key, int arg, int64_t hidden_m
     """Looks up the field in argument `arg`; False if it is missing or hidden."""
     return (
         key.record != NULL and find_field(key.record, request.argv[arg], request.sizes[arg], field)
-        and not 0 < field.deadline_ms <= hidden_ms
+        and not 0 < field.expire_at_ms <= hidden_ms
     )
 
 

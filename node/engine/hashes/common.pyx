@@ -8,7 +8,7 @@ then. For a write command, all expired fields that it names are removed first, h
 
 A replica removes nothing itself. It hides expired fields from clients, but not from its primary's commands.
 
-For each hash with field deadlines, `db.field_deadlines` holds the earliest one, or a slightly earlier time.
+For each hash with field expiries, `db.field_expiries` holds the earliest one, or a slightly earlier time.
 """
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
@@ -44,7 +44,7 @@ cdef int find_hash(Request request, Key* key, int arg) noexcept nogil:
 
 cdef inline int _live(Request request, Key* key, int arg, int64_t* hidden_ms) noexcept nogil:
     cdef int found = of_type(request, key, is_hash)
-    if found == FOUND and 0 < next_deadline(key.record) <= request.now_ms:
+    if found == FOUND and 0 < next_expiry(key.record) <= request.now_ms:
         return _expire(request, key, arg, hidden_ms)
     return found
 
@@ -63,7 +63,7 @@ cdef int _expire(Request request, Key* key, int arg, int64_t* hidden_ms) noexcep
         hidden_ms[0] = request.db.fields_ms(request.now_ms)
     if not request.find(key, arg):
         return MISSING
-    if hidden_ms != NULL and not 0 < next_deadline(key.record) <= hidden_ms[0]:
+    if hidden_ms != NULL and not 0 < next_expiry(key.record) <= hidden_ms[0]:
         hidden_ms[0] = 0
     return FOUND
 
@@ -84,21 +84,21 @@ cdef void drop_if_empty(Request request, Key* key) noexcept nogil:
         request.remove(key)
 
 
-cdef void note_expiry(Request request, Key* key, int64_t before_ms) noexcept nogil:
+cdef void reindex_expiry(Request request, Key* key, int64_t before_ms) noexcept nogil:
     """Updates the time at which background expiry visits the hash."""
-    cdef int64_t due_ms = next_deadline(key.record)
+    cdef int64_t due_ms = next_expiry(key.record)
     if due_ms and (not before_ms or due_ms < before_ms):
-        put_expiry(request.db.field_deadlines, key.name, key.size, key.hashed, due_ms)
+        put_expiry(request.db.field_expiries, key.name, key.size, key.hashed, due_ms)
     elif not due_ms:
-        take_expiry(request.db.field_deadlines, key.name, key.size, key.hashed)
+        take_expiry(request.db.field_expiries, key.name, key.size, key.hashed)
 
 
-cdef void rewrite_expiry(Request request, const Key* key, int64_t deadline_ms, int count) noexcept nogil:
+cdef void rewrite_expiry(Request request, const Key* key, int64_t expire_at_ms, int count) noexcept nogil:
     """Starts propagating an HPEXPIREAT for `count` fields; the caller adds their names."""
     cdef char[20] digits
     request.rewrite(5 + count)
     request.rewrite_arg(b"HPEXPIREAT", 10)
     request.rewrite_arg(key.name, key.size)
-    request.rewrite_arg(digits, write_integer(digits, deadline_ms))
+    request.rewrite_arg(digits, write_integer(digits, expire_at_ms))
     request.rewrite_arg(b"FIELDS", 6)
     request.rewrite_arg(digits, write_integer(digits, count))

@@ -3,8 +3,8 @@
 
 Each takes FIELDS, a count and the fields, and replies with one element per field.
 
-Propagation: fields that got a deadline as HPEXPIREAT without the condition, removed fields as HDEL, and
-deadlines cleared by HGETEX as HPERSIST. Not all replicas know HSETEX, so it becomes HSET followed by these.
+Propagation: fields that got an expiry time as HPEXPIREAT without the condition, removed fields as HDEL, and
+expiry times cleared by HGETEX as HPERSIST. Not all replicas know HSETEX, so it becomes HSET followed by these.
 
 Redis 8 and Valkey 9 differ in details of HSETEX and HGETEX. As in Redis, options may come before or after the
 fields, and the errors are Redis's. HSETEX also accepts Valkey's conditions on the key.
@@ -16,9 +16,9 @@ from libc.stdint cimport INT32_MAX, int64_t
 
 from node.engine.command cimport engine_handler
 from node.engine.hashes.common cimport (
-    create_hash, drop_if_empty, find_hash, note_expiries, read_hash, rewrite_expiry,
+    create_hash, drop_if_empty, find_hash, update_expiry_index, read_hash, rewrite_expiry,
 )
-from node.engine.hashes.value cimport Field, find_field, next_deadline, remove_field, set_field, set_field_expiry
+from node.engine.hashes.value cimport Field, find_field, next_expiry, remove_field, set_field, set_field_expiry
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer, write_integer
 from node.engine.request cimport MISSING, FAILED, Key, Request
@@ -33,14 +33,14 @@ cdef enum:  # on its own, or clang makes all other constants unsigned too
 cdef enum:
     ON_STACK = 64
 
-    # Conditions on a field's old deadline
+    # Conditions on a field's old expiry time
     ANY
     NX
     XX
     GT
     LT
 
-    # What happens to deadlines
+    # What happens to expiry times
     GONE  # cleared: HSETEX's default, and HGETEX's PERSIST
     KEPT
     GIVEN
@@ -50,19 +50,19 @@ cdef enum:
 
 
 cdef bint _expiry(
-    Request request, int arg, int64_t unit_ms, bint from_now, const char* invalid, int64_t* deadline_ms
+    Request request, int arg, int64_t unit_ms, bint from_now, const char* invalid, int64_t* expire_at_ms
 ) noexcept nogil:
     """Converts the time in argument `arg` to Unix milliseconds; False if the request is refused."""
     cdef int64_t base_ms = request.now_ms if from_now else 0
-    if not request.integer(arg, deadline_ms):
+    if not request.integer(arg, expire_at_ms):
         return False
-    if deadline_ms[0] < 0:
+    if expire_at_ms[0] < 0:
         request.reply_error(b"ERR invalid expire time, must be >= 0")
         return False
-    if deadline_ms[0] > (<int64_t> EXPIRY_MAX_MS - base_ms) // unit_ms:
+    if expire_at_ms[0] > (<int64_t> EXPIRY_MAX_MS - base_ms) // unit_ms:
         request.reply_error(invalid)
         return False
-    deadline_ms[0] = deadline_ms[0] * unit_ms + base_ms
+    expire_at_ms[0] = expire_at_ms[0] * unit_ms + base_ms
     return True
 
 
@@ -116,9 +116,9 @@ cdef void _rewrite_args(Request request, const Chosen* chosen) noexcept nogil:
 
 cdef void _changed(Request request, Key* key, const Chosen* chosen, const char* event) noexcept nogil:
     cdef int at
-    if request.notes_parts:
+    if request.records_parts:
         for at in range(chosen.count):
-            request.note_part(chosen.args[at])
+            request.record_part(chosen.args[at])
     request.changed(key, c"h", event)
 
 
@@ -127,7 +127,7 @@ cdef void _end(Chosen* chosen) noexcept nogil:
         free(chosen.args)
 
 
-cdef void _note_removed(Request request, Key* key, const Chosen* chosen) noexcept nogil:
+cdef void _record_removed(Request request, Key* key, const Chosen* chosen) noexcept nogil:
     """Notifies and propagates the removal of fields."""
     request.rewrite(2 + chosen.count)
     request.rewrite_arg(b"HDEL", 4)
@@ -137,22 +137,22 @@ cdef void _note_removed(Request request, Key* key, const Chosen* chosen) noexcep
     drop_if_empty(request, key)
 
 
-cdef void _note_given(Request request, Key* key, const Chosen* chosen, int64_t deadline_ms, bint is_over) noexcept nogil:
-    """Notifies and propagates the fields' new deadline, or their removal if it has passed."""
+cdef void _record_given(Request request, Key* key, const Chosen* chosen, int64_t expire_at_ms, bint is_over) noexcept nogil:
+    """Notifies and propagates the fields' new expiry time, or their removal if it has passed."""
     if is_over:
-        _note_removed(request, key, chosen)
+        _record_removed(request, key, chosen)
         return
-    rewrite_expiry(request, key, deadline_ms, chosen.count)
+    rewrite_expiry(request, key, expire_at_ms, chosen.count)
     _rewrite_args(request, chosen)
     _changed(request, key, chosen, b"hexpire")
 
 
-cdef inline void _give(Request request, Key* key, int arg, int64_t deadline_ms, bint is_over) noexcept nogil:
-    """Sets the deadline of the existing field in argument `arg`, or removes the field if `is_over`."""
+cdef inline void _give(Request request, Key* key, int arg, int64_t expire_at_ms, bint is_over) noexcept nogil:
+    """Sets the expiry time of the existing field in argument `arg`, or removes the field if `is_over`."""
     if is_over:
         remove_field(key, request.argv[arg], request.sizes[arg])
     else:
-        set_field_expiry(key, request.argv[arg], request.sizes[arg], max(deadline_ms, 1))
+        set_field_expiry(key, request.argv[arg], request.sizes[arg], max(expire_at_ms, 1))
 
 
 # The HEXPIRE family
@@ -169,7 +169,7 @@ cdef int _condition(Request request, int arg) noexcept nogil:
 
 
 cdef bint _allows(int condition, int64_t old_ms, int64_t new_ms) noexcept nogil:
-    """Whether the condition allows the new deadline. No deadline counts as later than any."""
+    """Whether the condition allows the new expiry time. No expiry time counts as later than any."""
     if not old_ms:
         return condition in (ANY, NX, LT)
     if condition == NX:
@@ -212,30 +212,30 @@ cdef int _expire(Request request, int64_t unit_ms, bint from_now, const char* in
     cdef Key key
     cdef Field field
     cdef Chosen chosen
-    cdef int64_t deadline_ms, due_ms
+    cdef int64_t expire_at_ms, due_ms
     cdef int found = find_hash(request, &key, 1), condition, first, end, arg
     cdef bint is_over
-    if found == FAILED or not _expiry(request, 2, unit_ms, from_now, invalid, &deadline_ms):
+    if found == FAILED or not _expiry(request, 2, unit_ms, from_now, invalid, &expire_at_ms):
         return 0
     if not _read_condition_and_fields(request, &condition, &first, &end):
         return 0
     if found == MISSING:
         return _reply_each(request, end - first, -2)
-    is_over, due_ms = request.is_over(deadline_ms), next_deadline(key.record)
+    is_over, due_ms = request.is_over(expire_at_ms), next_expiry(key.record)
     _begin(&chosen, end - first)
     request.reply_length(c"*", end - first)
     for arg in range(first, end):
         if not find_field(key.record, request.argv[arg], request.sizes[arg], &field):
             request.reply_integer(-2)
-        elif not _allows(condition, field.deadline_ms, deadline_ms):
+        elif not _allows(condition, field.expire_at_ms, expire_at_ms):
             request.reply_integer(0)
         else:
-            _give(request, &key, arg, deadline_ms, is_over)
+            _give(request, &key, arg, expire_at_ms, is_over)
             _choose(&chosen, arg)
             request.reply_integer(2 if is_over else 1)
     if chosen.count:
-        note_expiries(request, &key, due_ms)
-        _note_given(request, &key, &chosen, deadline_ms, is_over)
+        update_expiry_index(request, &key, due_ms)
+        _record_given(request, &key, &chosen, expire_at_ms, is_over)
     _end(&chosen)
     return 0
 
@@ -269,20 +269,20 @@ cdef int hpersist(Request request) noexcept nogil:
         return 0
     if found == MISSING:
         return _reply_each(request, request.argc - first, -2)
-    due_ms = next_deadline(key.record)
+    due_ms = next_expiry(key.record)
     _begin(&chosen, request.argc - first)
     request.reply_length(c"*", request.argc - first)
     for arg in range(first, request.argc):
         if not find_field(key.record, request.argv[arg], request.sizes[arg], &field):
             request.reply_integer(-2)
-        elif not field.deadline_ms:
+        elif not field.expire_at_ms:
             request.reply_integer(-1)
         else:
             set_field_expiry(&key, request.argv[arg], request.sizes[arg], 0)
             _choose(&chosen, arg)
             request.reply_integer(1)
     if chosen.count:
-        note_expiries(request, &key, due_ms)
+        update_expiry_index(request, &key, due_ms)
         _changed(request, &key, &chosen, b"hpersist")
     _end(&chosen)
     return 0
@@ -307,13 +307,13 @@ cdef int _time_left(Request request, int64_t unit_ms, bint from_now) noexcept no
     for arg in range(first, request.argc):
         if (
             not find_field(key.record, request.argv[arg], request.sizes[arg], &field)
-            or 0 < field.deadline_ms <= hidden_ms
+            or 0 < field.expire_at_ms <= hidden_ms
         ):
             request.reply_integer(-2)
-        elif not field.deadline_ms:
+        elif not field.expire_at_ms:
             request.reply_integer(-1)
         else:
-            request.reply_integer((field.deadline_ms - base_ms + unit_ms - 1) // unit_ms)
+            request.reply_integer((field.expire_at_ms - base_ms + unit_ms - 1) // unit_ms)
     return 0
 
 
@@ -338,8 +338,8 @@ cdef int hpexpiretime(Request request) noexcept nogil:
 
 cdef struct Options:
     int first, count  # the range of arguments with the fields (for HSETEX, fields and values)
-    int deadlines  # GONE, KEPT or GIVEN
-    int64_t deadline_ms
+    int expiries  # GONE, KEPT or GIVEN
+    int64_t expire_at_ms
     int key, fields  # ANY, NX or XX
 
 
@@ -359,7 +359,7 @@ cdef bint _read_options(Request request, int step, const char* invalid, Options*
         b"ERR Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified" if sets
         else b"ERR Only one of EX, PX, EXAT, PXAT or PERSIST arguments can be specified"
     )
-    options.first, options.deadlines, options.key, options.fields = 0, 0, ANY, ANY
+    options.first, options.expiries, options.key, options.fields = 0, 0, ANY, ANY
     while arg < request.argc:
         if sets and (request.arg_is(arg, b"nx") or request.arg_is(arg, b"xx")):
             if options.key != ANY:
@@ -370,18 +370,18 @@ cdef bint _read_options(Request request, int step, const char* invalid, Options*
                 return request.reply_error(b"ERR Only one of FXX or FNX arguments can be specified")
             options.fields = NX if request.arg_is(arg, b"fnx") else XX
         elif request.arg_is(arg, b"keepttl" if sets else b"persist"):
-            if options.deadlines:
+            if options.expiries:
                 return request.reply_error(one_expiry)
-            options.deadlines = KEPT if sets else GONE
+            options.expiries = KEPT if sets else GONE
         elif _unit(request, arg, &unit_ms, &from_now):
-            if options.deadlines:
+            if options.expiries:
                 return request.reply_error(one_expiry)
             arg += 1
             if arg == request.argc:
                 return request.reply_error(b"ERR missing expire time")
-            if not _expiry(request, arg, unit_ms, from_now, invalid, &options.deadline_ms):
+            if not _expiry(request, arg, unit_ms, from_now, invalid, &options.expire_at_ms):
                 return False
-            options.deadlines = GIVEN
+            options.expiries = GIVEN
         elif request.arg_is(arg, b"fields"):
             if options.first:
                 return request.reply_error(b"ERR FIELDS keyword specified multiple times")
@@ -402,8 +402,8 @@ cdef bint _read_options(Request request, int step, const char* invalid, Options*
         arg += 1
     if not options.first:
         return request.reply_error(b"ERR missing FIELDS argument")
-    if not options.deadlines:
-        options.deadlines = GONE if sets else KEPT
+    if not options.expiries:
+        options.expiries = GONE if sets else KEPT
     return True
 
 
@@ -441,10 +441,10 @@ cdef int hsetex(Request request) noexcept nogil:
         for arg in range(options.first, options.first + options.count):
             longest = max(longest, request.sizes[arg])
         create_hash(request, &key, longest, options.count // 2)
-    due_ms = next_deadline(key.record)
-    if request.notes_parts:
+    due_ms = next_expiry(key.record)
+    if request.records_parts:
         for arg in range(options.first, options.first + options.count, 2):
-            request.note_part(arg)
+            request.record_part(arg)
     request.changed(&key, c"h", b"hset")
     request.rewrite(2 + options.count)
     request.rewrite_arg(b"HSET", 4)
@@ -454,24 +454,24 @@ cdef int hsetex(Request request) noexcept nogil:
     for arg in range(options.first, options.first + options.count, 2):
         set_field(
             &key, &request.db.small, request.argv[arg], request.sizes[arg], request.argv[arg + 1],
-            request.sizes[arg + 1], options.deadlines == KEPT
+            request.sizes[arg + 1], options.expiries == KEPT
         )
-    if options.deadlines == GIVEN:
-        is_over = request.is_over(options.deadline_ms)
+    if options.expiries == GIVEN:
+        is_over = request.is_over(options.expire_at_ms)
         _begin(&chosen, options.count // 2)
         for arg in range(options.first, options.first + options.count, 2):
-            _give(request, &key, arg, options.deadline_ms, is_over)
+            _give(request, &key, arg, options.expire_at_ms, is_over)
             _choose(&chosen, arg)
-        note_expiries(request, &key, due_ms)
-        _note_given(request, &key, &chosen, options.deadline_ms, is_over)
+        update_expiry_index(request, &key, due_ms)
+        _record_given(request, &key, &chosen, options.expire_at_ms, is_over)
         _end(&chosen)
         return request.reply_integer(1)
     for arg in range(options.first, options.first + options.count, 2):
         find_field(key.record, request.argv[arg], request.sizes[arg], &field)
-        if field.deadline_ms:  # HSET clears the deadline, so restore it
-            rewrite_expiry(request, &key, field.deadline_ms, 1)
+        if field.expire_at_ms:  # HSET clears the expiry time, so restore it
+            rewrite_expiry(request, &key, field.expire_at_ms, 1)
             request.rewrite_arg(field.name, field.name_size)
-    note_expiries(request, &key, due_ms)
+    update_expiry_index(request, &key, due_ms)
     return request.reply_integer(1)
 
 
@@ -485,9 +485,9 @@ cdef int hgetex(Request request) noexcept nogil:
     cdef bint is_over
     if found == FAILED or not _read_options(request, 1, b"ERR invalid expire time in 'hgetex' command", &options):
         return 0
-    is_over = options.deadlines == GIVEN and request.is_over(options.deadline_ms)
+    is_over = options.expiries == GIVEN and request.is_over(options.expire_at_ms)
     if found:
-        due_ms = next_deadline(key.record)
+        due_ms = next_expiry(key.record)
     _begin(&chosen, options.count)
     request.reply_length(c"*", options.count)
     for arg in range(options.first, options.first + options.count):
@@ -495,24 +495,24 @@ cdef int hgetex(Request request) noexcept nogil:
             request.reply_null()
             continue
         request.reply_bulk(field.text, field.size)
-        if options.deadlines == GIVEN:
-            _give(request, &key, arg, options.deadline_ms, is_over)
+        if options.expiries == GIVEN:
+            _give(request, &key, arg, options.expire_at_ms, is_over)
             _choose(&chosen, arg)
-        elif options.deadlines == GONE and field.deadline_ms:
+        elif options.expiries == GONE and field.expire_at_ms:
             set_field_expiry(&key, request.argv[arg], request.sizes[arg], 0)
             _choose(&chosen, arg)
     if chosen.count:
-        note_expiries(request, &key, due_ms)
-        if options.deadlines == GIVEN:
-            _note_given(request, &key, &chosen, options.deadline_ms, is_over)
+        update_expiry_index(request, &key, due_ms)
+        if options.expiries == GIVEN:
+            _record_given(request, &key, &chosen, options.expire_at_ms, is_over)
         else:
-            _note_persisted(request, &key, &chosen)
+            _record_persisted(request, &key, &chosen)
     _end(&chosen)
     return 0
 
 
-cdef void _note_persisted(Request request, Key* key, const Chosen* chosen) noexcept nogil:
-    """Notifies and propagates that fields lost their deadline."""
+cdef void _record_persisted(Request request, Key* key, const Chosen* chosen) noexcept nogil:
+    """Notifies and propagates that fields lost their expiry time."""
     cdef char[20] digits
     request.rewrite(4 + chosen.count)
     request.rewrite_arg(b"HPERSIST", 8)
@@ -535,7 +535,7 @@ cdef int hgetdel(Request request) noexcept nogil:
     if not first:
         return 0
     if found:
-        due_ms = next_deadline(key.record)
+        due_ms = next_expiry(key.record)
     _begin(&chosen, request.argc - first)
     request.reply_length(c"*", request.argc - first)
     for arg in range(first, request.argc):
@@ -546,8 +546,8 @@ cdef int hgetdel(Request request) noexcept nogil:
         remove_field(&key, request.argv[arg], request.sizes[arg])
         _choose(&chosen, arg)
     if chosen.count:
-        note_expiries(request, &key, due_ms)
-        _note_removed(request, &key, &chosen)
+        update_expiry_index(request, &key, due_ms)
+        _record_removed(request, &key, &chosen)
     _end(&chosen)
     return 0
 

@@ -1,10 +1,10 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Hashes in RDB files: fields with their values, one by one or packed.
 
-Redis and Valkey store field deadlines differently. Redis writes the earliest deadline first. Each field is
-then preceded by its own deadline, as an offset from the earliest minus one, 0 for none; in a packed hash the
-absolute deadline follows the value instead. Valkey writes each deadline after its value, -1 for none. A
-reader that knows neither format gets the fields without deadlines.
+Redis and Valkey store field expiries differently. Redis writes the earliest expiry time first. Each field is
+then preceded by its own expiry time, as an offset from the earliest minus one, 0 for none; in a packed hash the
+absolute expiry time follows the value instead. Valkey writes each expiry time after its value, -1 for none. A
+reader that knows neither format gets the fields without expiry times.
 
 Source: rdb.c of Redis 2.4 to 8.8 and of Valkey 9.0.
 """
@@ -16,13 +16,14 @@ from libc.string cimport memcpy
 from node.engine.files.listpacks cimport Text, begin_listpack, end_listpack, put_entry, put_integer
 from node.engine.core.buffer cimport Buffer, append, reserve
 from node.engine.files.elements cimport (
-    LISTPACK, NOT_TOLD, ONE_BY_ONE, ZIPLIST, ZIPMAP, Elements, are_whole, expect_elements, is_new, next_element, open_elements, rewind,
+    LISTPACK, UNKNOWN_COUNT, ONE_BY_ONE, ZIPLIST, ZIPMAP, Elements, are_complete, expect_elements, is_new, next_element,
+    open_elements, rewind,
 )
 from node.engine.files.filling cimport Filling, begin_filling, end_filling, fill_in
 from node.engine.files.reading cimport TIME_BYTES, Input, read_length, read_time, reply_error, skip_lengths, skip_strings
 from node.engine.files.writing cimport write_length, write_string, write_time
 from node.engine.hashes.value cimport (
-    COUNT_BYTES, HAS_DEADLINES, SMALL_HASH, BigHash, Cursor, Field, hash_length, hash_type, new_hash, next_deadline, next_field,
+    COUNT_BYTES, HAS_EXPIRIES, SMALL_HASH, BigHash, Cursor, Field, hash_length, hash_type, new_hash, next_expiry, next_field,
     open_cursor, order_expiries,
 )
 from node.engine.core.items cimport item_bytes, write_item
@@ -38,8 +39,8 @@ cdef enum:
     HASH_ZIPMAP = 9
     HASH_ZIPLIST = 13
     HASH_LISTPACK = 16
-    EARLY_TIMED_HASH = 22  # from a pre-release: deadlines count from 0
-    EARLY_TIMED_LISTPACK = 23  # from a pre-release: without the earliest deadline
+    EARLY_TIMED_HASH = 22  # from a pre-release: expiry times count from 0
+    EARLY_TIMED_LISTPACK = 23  # from a pre-release: without the earliest expiry time
     TIMED_HASH = 24
     TIMED_LISTPACK = 25
     VALKEY_HASH = VALKEYS | 22
@@ -51,8 +52,8 @@ cdef enum:
 
 
 cdef int _earlier(const void* one, const void* other) noexcept nogil:
-    """Orders fields by deadline; fields without one come last."""
-    cdef uint64_t first = (<const Field*> one).deadline_ms - 1, second = (<const Field*> other).deadline_ms - 1
+    """Orders fields by expiry time; fields without one come last."""
+    cdef uint64_t first = (<const Field*> one).expire_at_ms - 1, second = (<const Field*> other).expire_at_ms - 1
     if first == second:
         return -1 if (<const Field*> one).name < (<const Field*> other).name else 1
     return -1 if first < second else 1
@@ -81,7 +82,7 @@ cdef void _save_packed_by_time(const char* record, Saving* to) noexcept nogil:
     for rank in range(count):
         put_entry(&to.pack, fields[rank].name, fields[rank].name_size)
         put_entry(&to.pack, fields[rank].text, fields[rank].size)
-        put_integer(&to.pack, fields[rank].deadline_ms)
+        put_integer(&to.pack, fields[rank].expire_at_ms)
     end_listpack(&to.pack, 3 * count)
     free(fields)
 
@@ -100,18 +101,18 @@ cdef void _save_fields(const char* record, Saving* to, int code, int64_t earlies
             to.goes_on = False
             break
         if code == TIMED_HASH:
-            write_length(&to.out, field.deadline_ms - earliest_ms + 1 if field.deadline_ms else 0)
+            write_length(&to.out, field.expire_at_ms - earliest_ms + 1 if field.expire_at_ms else 0)
         write_string(&to.out, field.name, field.name_size, to.compresses)
         write_string(&to.out, field.text, field.size, to.compresses)
         if code == VALKEY_HASH:
-            write_time(&to.out, field.deadline_ms or -1)
+            write_time(&to.out, field.expire_at_ms or -1)
         left -= 1
     to.goes_on = to.goes_on and in_steps
     to.bucket, to.position = cursor.bucket, cursor.position
 
 
 cdef int _save(const char* record, Saving* to) noexcept nogil:
-    cdef int64_t earliest_ms = next_deadline(record) if to.reader != FOR_ALL else 0
+    cdef int64_t earliest_ms = next_expiry(record) if to.reader != FOR_ALL else 0
     cdef int code = HASH if not earliest_ms else VALKEY_HASH if to.reader == FOR_VALKEY else TIMED_HASH
     if not is_big(record) and code != VALKEY_HASH:
         if earliest_ms:
@@ -144,27 +145,27 @@ cdef inline int _width_of(int code) noexcept nogil:
     return 3 if code in (TIMED_LISTPACK, EARLY_TIMED_LISTPACK) else 2
 
 
-cdef bint _is_whole(Input* data, int code, uint64_t fields) noexcept nogil:
+cdef bint _is_complete(Input* data, int code, uint64_t fields) noexcept nogil:
     cdef Input ahead = data[0]
     if code not in (TIMED_HASH, EARLY_TIMED_HASH):
-        return are_whole(data, fields, 2, TIME_BYTES if code == VALKEY_HASH else 0)
+        return are_complete(data, fields, 2, TIME_BYTES if code == VALKEY_HASH else 0)
     while fields and skip_lengths(&ahead, 1) and skip_strings(&ahead, 2):
         fields -= 1
     data.missing, data.wrong = ahead.missing, ahead.wrong
     return not fields
 
 
-cdef bint _check_expiry(Input* data, Field* field, int64_t deadline_ms) noexcept nogil:
-    field.deadline_ms = deadline_ms
-    return 0 <= deadline_ms <= <int64_t> TIME_MAX_MS or reply_error(data, b"a field with an invalid expiry time")
+cdef bint _check_expiry(Input* data, Field* field, int64_t expire_at_ms) noexcept nogil:
+    field.expire_at_ms = expire_at_ms
+    return 0 <= expire_at_ms <= <int64_t> TIME_MAX_MS or reply_error(data, b"a field with an invalid expiry time")
 
 
 cdef bint _read_field(Elements* fields, Input* data, int code, Loaded* value, Field* field, Text* name, Text* text) noexcept nogil:
     """Reads the next field; False at the end, or on an error that `data` records."""
     cdef uint64_t after
-    cdef int64_t deadline_ms
-    cdef Text deadline
-    field.deadline_ms = 0
+    cdef int64_t expire_at_ms
+    cdef Text expiry
+    field.expire_at_ms = 0
     if code in (TIMED_HASH, EARLY_TIMED_HASH) and fields.number < fields.count:
         if not read_length(data, &after):
             return False
@@ -176,19 +177,19 @@ cdef bint _read_field(Elements* fields, Input* data, int code, Loaded* value, Fi
         return False if data.wrong != NULL or data.missing else reply_error(data, b"a field without a value")
     field.name, field.name_size, field.text, field.size = name.start, name.size, text.start, text.size
     if code == VALKEY_HASH:
-        if not read_time(data, &deadline_ms):
+        if not read_time(data, &expire_at_ms):
             return False
-        return deadline_ms == -1 or _check_expiry(data, field, deadline_ms or 1)
+        return expire_at_ms == -1 or _check_expiry(data, field, expire_at_ms or 1)
     if _width_of(code) == 3:
-        if not next_element(fields, data, &value.more, &deadline) or not parse_integer(deadline.start, deadline.size, &deadline_ms):
+        if not next_element(fields, data, &value.more, &expiry) or not parse_integer(expiry.start, expiry.size, &expire_at_ms):
             return reply_error(data, b"a field whose expiry time is not an integer")
-        return _check_expiry(data, field, deadline_ms)
+        return _check_expiry(data, field, expire_at_ms)
     return True
 
 
-cdef inline void _note_expiry(Loaded* value, int64_t deadline_ms) noexcept nogil:
-    if deadline_ms and (not value.due_ms or deadline_ms < value.due_ms):
-        value.due_ms = deadline_ms
+cdef inline void _record_expiry(Loaded* value, int64_t expire_at_ms) noexcept nogil:
+    if expire_at_ms and (not value.due_ms or expire_at_ms < value.due_ms):
+        value.due_ms = expire_at_ms
 
 
 cdef bint _read_small(Elements* fields, Input* data, int code, const Limits* limits, Loaded* value) noexcept nogil:
@@ -196,8 +197,8 @@ cdef bint _read_small(Elements* fields, Input* data, int code, const Limits* lim
     cdef Field field
     cdef Text name, text
     cdef uint32_t count = 0
-    cdef Buffer* deadlines = &value.more
-    deadlines.size = 0
+    cdef Buffer* expiries = &value.more
+    expiries.size = 0
     expect_elements(&value.seen, fields.count // _width_of(code))
     reserve(&value.bytes, COUNT_BYTES)
     value.bytes.size = COUNT_BYTES
@@ -208,14 +209,14 @@ cdef bint _read_small(Elements* fields, Input* data, int code, const Limits* lim
         value.bytes.size += item_bytes(field.name_size)
         write_item(reserve(&value.bytes, item_bytes(field.size)), field.text, field.size)
         value.bytes.size += item_bytes(field.size)
-        append(deadlines, &field.deadline_ms, TIME_BYTES)
-        _note_expiry(value, field.deadline_ms)
+        append(expiries, &field.expire_at_ms, TIME_BYTES)
+        _record_expiry(value, field.expire_at_ms)
         count += 1
     if data.wrong != NULL or data.missing:
         return False
     if value.due_ms:
-        count |= HAS_DEADLINES
-        append(&value.bytes, deadlines.start, deadlines.size)
+        count |= HAS_EXPIRIES
+        append(&value.bytes, expiries.start, expiries.size)
         append(&value.bytes, &value.due_ms, TIME_BYTES)
     memcpy(value.bytes.start, &count, COUNT_BYTES)
     value.kind = SMALL_HASH
@@ -225,14 +226,14 @@ cdef bint _read_small(Elements* fields, Input* data, int code, const Limits* lim
 cdef bint _read_big(Elements* fields, Input* data, int code, Loaded* value) noexcept nogil:
     """Continues reading, to the end or for one step."""
     cdef BigHash* hash = <BigHash*> value.draft
-    cdef uint64_t stop = 2 * STEP_ELEMENTS if value.in_steps and fields.form == ONE_BY_ONE else NOT_TOLD
+    cdef uint64_t stop = 2 * STEP_ELEMENTS if value.in_steps and fields.form == ONE_BY_ONE else UNKNOWN_COUNT
     cdef Field field
     cdef Text name, text
     cdef Filling filling
     begin_filling(&filling, &hash.table)
     while fields.number < stop and _read_field(fields, data, code, value, &field, &name, &text):
-        fill_in(&filling, new_record(field.name, field.name_size, STRING, field.text, field.size, field.deadline_ms, NULL))
-        _note_expiry(value, field.deadline_ms)
+        fill_in(&filling, new_record(field.name, field.name_size, STRING, field.text, field.size, field.expire_at_ms, NULL))
+        _record_expiry(value, field.expire_at_ms)
     if not end_filling(&filling):
         return reply_error(data, b"a duplicate field")
     if data.wrong != NULL or data.missing:
@@ -259,7 +260,7 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
         value.since_ms -= 1
     if not open_elements(&fields, data, _form_of(code), _width_of(code), &value.pack):
         return False
-    if fields.form == ONE_BY_ONE and not value.in_steps and not _is_whole(data, code, fields.count // 2):
+    if fields.form == ONE_BY_ONE and not value.in_steps and not _is_complete(data, code, fields.count // 2):
         return False
     start = data.at
     if fields.count // _width_of(code) <= <uint64_t> limits.hash_entries:

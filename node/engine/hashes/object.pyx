@@ -8,7 +8,7 @@ from libc.string cimport memset
 from node.engine.keyspace.partition cimport Table as Partition
 from node.engine.hashes.value cimport (
     COUNT_BYTES, SMALL_HASH, Cursor, Field, due_count, find_field, hash_length, is_hash, make_big,
-    next_deadline, next_due, next_field, open_cursor, remove_field, set_field, set_field_expiry,
+    next_expiry, next_due, next_field, open_cursor, remove_field, set_field, set_field_expiry,
 )
 from node.engine.core.limits cimport Limits, limits_of
 from node.engine.core.records cimport is_big, new_record
@@ -24,7 +24,7 @@ cdef enum:
 
 
 cdef class Steps:
-    """Iterates over a hash in steps, each a list of a few hundred (name, value, deadline or 0) tuples.
+    """Iterates over a hash in steps, each a list of a few hundred (name, value, expiry time or 0) tuples.
 
     Raises RuntimeError if the number of fields changes during iteration, or a small hash changes at all.
     """
@@ -45,7 +45,7 @@ cdef class Steps:
         while len(found) < STEP_FIELDS and next_field(&self._cursor, &field):
             found.append((
                 PyBytes_FromStringAndSize(field.name, field.name_size), PyBytes_FromStringAndSize(field.text, field.size),
-                field.deadline_ms
+                field.expire_at_ms
             ))
         if not found:
             raise StopIteration
@@ -73,7 +73,7 @@ cdef class Hash(Held):
         return walk
 
     def fields(self, int64_t now_ms=0):
-        """All fields: name, value and deadline (Unix milliseconds, 0 for none) each."""
+        """All fields: name, value and expiry time (Unix milliseconds, 0 for none) each."""
         return [field for step in self.steps(now_ms) for field in step]
 
     def pairs(self, int64_t now_ms=0):
@@ -86,18 +86,18 @@ cdef class Hash(Held):
     def get(self, bytes field not None, int64_t now_ms=0):
         """The value of a field, None when there is none."""
         cdef Field found
-        if not find_field(self.record, field, len(field), &found) or 0 < found.deadline_ms <= now_ms:
+        if not find_field(self.record, field, len(field), &found) or 0 < found.expire_at_ms <= now_ms:
             return None
         return PyBytes_FromStringAndSize(found.text, found.size)
 
-    def deadline(self, bytes field not None):
+    def expiry(self, bytes field not None):
         """When a field expires, Unix milliseconds; None when it does not."""
         cdef Field found
-        return (find_field(self.record, field, len(field), &found) and found.deadline_ms) or None
+        return (find_field(self.record, field, len(field), &found) and found.expire_at_ms) or None
 
-    def next_deadline(self):
-        """The earliest deadline of a field, Unix milliseconds; None without any."""
-        return next_deadline(self.record) or None
+    def next_expiry(self):
+        """The earliest expiry time of a field, Unix milliseconds; None without any."""
+        return next_expiry(self.record) or None
 
     # Writing
 
@@ -110,7 +110,7 @@ cdef class Hash(Held):
         return key
 
     def set_many(self, pairs not None, limits):
-        """Sets the values of fields and clears their deadlines."""
+        """Sets the values of fields and clears their expiry times."""
         cdef uint64_t entry
         cdef Key key = self._key(&entry)
         cdef Limits small = limits_of(limits)
@@ -124,26 +124,26 @@ cdef class Hash(Held):
             )
         self.record = key.record
 
-    def set_deadline(self, bytes field not None, int64_t deadline_ms):
-        """Sets the deadline of an existing field, in Unix milliseconds above 0."""
+    def set_expiry(self, bytes field not None, int64_t expire_at_ms):
+        """Sets the expiry time of an existing field, in Unix milliseconds above 0."""
         cdef uint64_t entry
         cdef Key key = self._key(&entry)
         cdef Field found
-        assert deadline_ms > 0
+        assert expire_at_ms > 0
         assert find_field(self.record, field, len(field), &found)
-        set_field_expiry(&key, field, len(field), deadline_ms)
+        set_field_expiry(&key, field, len(field), expire_at_ms)
         self.record = key.record
 
     def check(self):
         """Asserts the invariants."""
         cdef list fields = self.fields()
-        cdef list deadlines = sorted(deadline_ms for _, _, deadline_ms in fields if deadline_ms)
+        cdef list expiries = sorted(expire_at_ms for _, _, expire_at_ms in fields if expire_at_ms)
         assert is_hash(self.record)
         assert len({name for name, _, _ in fields}) == len(fields) == len(self)
         assert all(self.get(name) == text for name, text, _ in fields)
-        assert self.next_deadline() == (deadlines[0] if deadlines else None)
-        for at in deadlines:
-            assert due_count(self.record, at) == <size_t> len([other for other in deadlines if other <= at])
+        assert self.next_expiry() == (expiries[0] if expiries else None)
+        for at in expiries:
+            assert due_count(self.record, at) == <size_t> len([other for other in expiries if other <= at])
 
 
 def take_due(Partition partition not None, bytes name not None, int64_t now_ms, Py_ssize_t limit, named=()):
@@ -160,7 +160,7 @@ def take_due(Partition partition not None, bytes name not None, int64_t now_ms, 
         raise KeyError(name)
     key.record = record_at(key.entry)
     for each in named:
-        if find_field(key.record, each, len(each), &field) and 0 < field.deadline_ms <= now_ms:
+        if find_field(key.record, each, len(each), &field) and 0 < field.expire_at_ms <= now_ms:
             remove_field(&key, each, len(each))
             taken.append(each)
     limit += len(taken)

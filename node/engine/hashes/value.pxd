@@ -18,13 +18,13 @@ cdef enum:
 
     COUNT_BYTES = 4
     EXPIRY_BYTES = 8
-    HAS_DEADLINES = 0x80000000  # in the count of a small hash
+    HAS_EXPIRIES = 0x80000000  # in the count of a small hash
 
 
 cdef struct BigHash:
     Value head
     Table table  # fields to strings; the record of a field that expires is TIMED
-    Ranking expiring  # the fields that expire, by deadline
+    Ranking expiring  # the fields that expire, by expiry time
 
 
 cdef struct Field:
@@ -32,7 +32,7 @@ cdef struct Field:
     size_t name_size
     const char* text  # its value
     size_t size
-    int64_t deadline_ms  # Unix time, 0: none
+    int64_t expire_at_ms  # Unix time, 0: none
 
 
 cdef struct Cursor:  # iterates over fields
@@ -41,7 +41,7 @@ cdef struct Cursor:  # iterates over fields
     size_t bucket, position
     const char* item
     const char* end
-    const char* deadlines  # NULL: there are none
+    const char* expiries  # NULL: there are none
 
 
 cdef Type hash_type
@@ -66,11 +66,11 @@ cdef inline uint32_t count_arg(const char* record) noexcept nogil:
 
 
 cdef inline size_t small_count(const char* record) noexcept nogil:
-    return count_arg(record) & ~<uint32_t> HAS_DEADLINES
+    return count_arg(record) & ~<uint32_t> HAS_EXPIRIES
 
 
 cdef inline bint has_small_expiries(const char* record) noexcept nogil:
-    return count_arg(record) & HAS_DEADLINES != 0
+    return count_arg(record) & HAS_EXPIRIES != 0
 
 
 cdef inline const char* first_item(const char* record) noexcept nogil:
@@ -78,15 +78,15 @@ cdef inline const char* first_item(const char* record) noexcept nogil:
 
 
 cdef inline const char* items_end(const char* record) noexcept nogil:
-    """The end of the last value. The deadlines, if any, start there."""
+    """The end of the last value. The expiry times, if any, start there."""
     cdef const char* end = value_of(record) + value_bytes(record)
     return end - EXPIRY_BYTES * (small_count(record) + 1) if has_small_expiries(record) else end
 
 
-cdef inline int64_t expiry_at(const char* deadlines, size_t position) noexcept nogil:
-    cdef int64_t deadline_ms
-    memcpy(&deadline_ms, deadlines + EXPIRY_BYTES * position, EXPIRY_BYTES)
-    return deadline_ms
+cdef inline int64_t expiry_at(const char* expiries, size_t position) noexcept nogil:
+    cdef int64_t expire_at_ms
+    memcpy(&expire_at_ms, expiries + EXPIRY_BYTES * position, EXPIRY_BYTES)
+    return expire_at_ms
 
 
 cdef inline const char* find_name(const char* item, const char* end, const char* name, size_t size, size_t* position) noexcept nogil:
@@ -121,8 +121,8 @@ cdef inline Py_ssize_t hash_length(const char* record) noexcept nogil:
     return big_hash(record).table.count if is_big(record) else <Py_ssize_t> small_count(record)
 
 
-cdef inline int64_t next_deadline(const char* record) noexcept nogil:
-    """The earliest deadline of any field, 0 if there is none."""
+cdef inline int64_t next_expiry(const char* record) noexcept nogil:
+    """The earliest expiry time of any field, 0 if there is none."""
     if is_big(record):
         return <int64_t> entries_of(&big_hash(record).expiring.chunks[0])[0].score if big_hash(record).expiring.count else 0
     return expiry_at(value_of(record) + value_bytes(record) - EXPIRY_BYTES, 0) if has_small_expiries(record) else 0
@@ -132,7 +132,7 @@ cdef inline bint next_field(Cursor* cursor, Field* field) noexcept nogil:
     """Reads the next field and advances the cursor; False at the end."""
     cdef const char* record
     while True:
-        field.deadline_ms = 0
+        field.expire_at_ms = 0
         if cursor.table != NULL:
             record = following(cursor.table, &cursor.bucket, &cursor.position)
             if record == NULL:
@@ -140,15 +140,15 @@ cdef inline bint next_field(Cursor* cursor, Field* field) noexcept nogil:
             field.name, field.name_size = key_of(record), key_bytes(record)
             field.text, field.size = value_of(record), value_bytes(record)
             if record[0] & TIMED:
-                field.deadline_ms = expiry_of(record)
+                field.expire_at_ms = expiry_of(record)
         else:
             if cursor.item == cursor.end:
                 return False
             cursor.item = read_item(read_item(cursor.item, &field.name, &field.name_size), &field.text, &field.size)
-            if cursor.deadlines != NULL:
-                field.deadline_ms = expiry_at(cursor.deadlines, 0)
-                cursor.deadlines += EXPIRY_BYTES
-        if not 0 < field.deadline_ms <= cursor.hidden_ms:
+            if cursor.expiries != NULL:
+                field.expire_at_ms = expiry_at(cursor.expiries, 0)
+                cursor.expiries += EXPIRY_BYTES
+        if not 0 < field.expire_at_ms <= cursor.hidden_ms:
             return True
 
 
@@ -161,7 +161,7 @@ cdef bint set_field(
     Key* key, const Limits* limits, const char* name, size_t size, const char* text, size_t text_size, bint keeps_expiry
 ) noexcept nogil
 cdef bint remove_field(Key* key, const char* name, size_t size) noexcept nogil
-cdef void set_field_expiry(Key* key, const char* name, size_t size, int64_t deadline_ms) noexcept nogil
+cdef void set_field_expiry(Key* key, const char* name, size_t size, int64_t expire_at_ms) noexcept nogil
 cdef void make_big(Key* key) noexcept nogil
 
 cdef BigHash* new_hash() noexcept nogil

@@ -1,15 +1,15 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Hashes: fields with values, each of which may have a deadline.
+"""Hashes: fields with values, each of which may have an expiry time.
 
 A small hash is stored in its record:
 
-    count       4 bytes; the highest bit says that there are deadlines
+    count       4 bytes; the highest bit says that there are expiry times
     fields      in insertion order (items.pxd), each followed by its value
-    deadlines   only if some field has one: 8 bytes per field, 0 for none, then the earliest of them
+    expiry times   only if some field has one: 8 bytes per field, 0 for none, then the earliest of them
 
-A big hash has a table, whose records hold the deadlines, and a ranking of the fields that have one. As in
+A big hash has a table, whose records hold the expiry times, and a ranking of the fields that have one. As in
 Redis, it never becomes small again. The limits are Redis's too: OBJECT ENCODING reports listpack, listpackex
-(with deadlines) or hashtable.
+(with expiry times) or hashtable.
 
 An expired field stays until it is removed. Readers pass a time, and fields that expire by then are hidden:
 see common.pyx.
@@ -40,23 +40,23 @@ from node.engine.core.ranking cimport (
 
 cdef void open_cursor(Cursor* cursor, const char* record, int64_t hidden_ms) noexcept nogil:
     """Puts a cursor before the first field. The hash must not change while it is used."""
-    cursor.hidden_ms, cursor.table, cursor.deadlines = hidden_ms, NULL, NULL
+    cursor.hidden_ms, cursor.table, cursor.expiries = hidden_ms, NULL, NULL
     cursor.bucket = cursor.position = 0
     if is_big(record):
         cursor.table = &big_hash(record).table
         return
     cursor.item, cursor.end = first_item(record), items_end(record)
     if has_small_expiries(record):
-        cursor.deadlines = cursor.end
+        cursor.expiries = cursor.end
 
 
 cdef bint find_field(const char* record, const char* name, size_t size, Field* field) noexcept nogil:
-    """Looks up a field's value and deadline; False if the field is missing."""
+    """Looks up a field's value and expiry time; False if the field is missing."""
     cdef uint64_t* entry
     cdef const char* item
     cdef const char* end
     cdef size_t position
-    field.name, field.name_size, field.deadline_ms = name, size, 0
+    field.name, field.name_size, field.expire_at_ms = name, size, 0
     if is_big(record):
         entry = find(&big_hash(record).table, name, size, hash_of(name, size))
         if entry == NULL:
@@ -69,40 +69,40 @@ cdef bint find_field(const char* record, const char* name, size_t size, Field* f
         return False
     read_item(skip_item(item), &field.text, &field.size)
     if has_small_expiries(record):
-        field.deadline_ms = expiry_at(end, position)
+        field.expire_at_ms = expiry_at(end, position)
     return True
 
 
 cdef inline void _read(const char* record, Field* field) noexcept nogil:
     field.name, field.name_size = key_of(record), key_bytes(record)
     field.text, field.size = value_of(record), value_bytes(record)
-    field.deadline_ms = expiry_of(record) if record[0] & TIMED else 0
+    field.expire_at_ms = expiry_of(record) if record[0] & TIMED else 0
 
 
 cdef size_t due_count(const char* record, int64_t now_ms) noexcept nogil:
     """The number of expired fields."""
-    cdef const char* deadlines
+    cdef const char* expiries
     cdef size_t position, count = 0
     if is_big(record):
         return rank_of(&big_hash(record).expiring, <double> (now_ms + 1), b"", 0)
     if has_small_expiries(record):
-        deadlines = items_end(record)
+        expiries = items_end(record)
         for position in range(small_count(record)):
-            count += 0 < expiry_at(deadlines, position) <= now_ms
+            count += 0 < expiry_at(expiries, position) <= now_ms
     return count
 
 
 cdef bint next_due(const char* record, int64_t now_ms, Field* field) noexcept nogil:
     """Finds an expired field (in a big hash, the earliest); False if there is none."""
     cdef Cursor cursor
-    if not 0 < next_deadline(record) <= now_ms:
+    if not 0 < next_expiry(record) <= now_ms:
         return False
     if is_big(record):
         _read(entries_of(&big_hash(record).expiring.chunks[0])[0].record, field)
         return True
     open_cursor(&cursor, record, 0)
     while next_field(&cursor, field):
-        if 0 < field.deadline_ms <= now_ms:
+        if 0 < field.expire_at_ms <= now_ms:
             return True
     return False
 
@@ -117,37 +117,37 @@ cdef void _stretch(Key* key, const char* at, size_t gone, size_t more) noexcept 
 
 
 cdef inline void _set_count(char* record, size_t count, bint has_expiries) noexcept nogil:
-    cdef uint32_t arg = <uint32_t> count | (HAS_DEADLINES if has_expiries else 0)
+    cdef uint32_t arg = <uint32_t> count | (HAS_EXPIRIES if has_expiries else 0)
     memcpy(value_of(record), &arg, COUNT_BYTES)
 
 
-cdef void _time_small(Key* key, size_t position, int64_t deadline_ms) noexcept nogil:
-    """Sets a field's deadline, 0 for none. The array of deadlines exists only while some field has one."""
+cdef void _time_small(Key* key, size_t position, int64_t expire_at_ms) noexcept nogil:
+    """Sets a field's expiry time, 0 for none. The array of expiry times exists only while some field has one."""
     cdef size_t count = small_count(key.record), other, end
     cdef int64_t found, old, earliest
-    cdef char* deadlines
+    cdef char* expiries
     if not has_small_expiries(key.record):
-        if not deadline_ms:
+        if not expire_at_ms:
             return
         end = value_bytes(key.record)
         _stretch(key, value_of(key.record) + end, 0, EXPIRY_BYTES * (count + 1))
         _set_count(key.record, count, True)
         memset(value_of(key.record) + end, 0, EXPIRY_BYTES * (count + 1))
-    deadlines = <char*> items_end(key.record)
-    old, earliest = expiry_at(deadlines, position), expiry_at(deadlines, count)
-    memcpy(deadlines + EXPIRY_BYTES * position, &deadline_ms, EXPIRY_BYTES)
-    if deadline_ms and (not earliest or deadline_ms < earliest):
-        earliest = deadline_ms
+    expiries = <char*> items_end(key.record)
+    old, earliest = expiry_at(expiries, position), expiry_at(expiries, count)
+    memcpy(expiries + EXPIRY_BYTES * position, &expire_at_ms, EXPIRY_BYTES)
+    if expire_at_ms and (not earliest or expire_at_ms < earliest):
+        earliest = expire_at_ms
     elif old == earliest:
         earliest = 0
         for other in range(count):
-            found = expiry_at(deadlines, other)
+            found = expiry_at(expiries, other)
             if found and (not earliest or found < earliest):
                 earliest = found
     if earliest:
-        memcpy(deadlines + EXPIRY_BYTES * count, &earliest, EXPIRY_BYTES)
+        memcpy(expiries + EXPIRY_BYTES * count, &earliest, EXPIRY_BYTES)
     else:
-        _stretch(key, deadlines, EXPIRY_BYTES * (count + 1), 0)
+        _stretch(key, expiries, EXPIRY_BYTES * (count + 1), 0)
         _set_count(key.record, count, False)
 
 
@@ -186,7 +186,7 @@ cdef void _remove_small(Key* key, const char* item, size_t position) noexcept no
 cdef bint set_field(
     Key* key, const Limits* limits, const char* name, size_t size, const char* text, size_t text_size, bint keeps_expiry
 ) noexcept nogil:
-    """Sets a field's value, and clears its deadline unless `keeps_expiry`. Returns whether it is new.
+    """Sets a field's value, and clears its expiry time unless `keeps_expiry`. Returns whether it is new.
 
     A hash that exceeds the limits becomes a big one.
     """
@@ -219,16 +219,16 @@ cdef bint _set_big(
 ) noexcept nogil:
     cdef uint64_t hashed = hash_of(name, size)
     cdef uint64_t* entry = find(&hash.table, name, size, hashed)
-    cdef int64_t deadline_ms
+    cdef int64_t expire_at_ms
     cdef char* record
     if entry == NULL or not record_at(entry)[0] & TIMED:
         return store_at(&hash.table, entry, name, size, hashed, STRING, text, text_size)
-    deadline_ms = expiry_of(record_at(entry))
-    take_entry(&hash.expiring, record_at(entry), <double> deadline_ms)
-    record = new_record(name, size, STRING, text, text_size, deadline_ms if keeps_expiry else 0, NULL)
+    expire_at_ms = expiry_of(record_at(entry))
+    take_entry(&hash.expiring, record_at(entry), <double> expire_at_ms)
+    record = new_record(name, size, STRING, text, text_size, expire_at_ms if keeps_expiry else 0, NULL)
     replace(entry, record)
     if keeps_expiry:
-        add_entry(&hash.expiring, record, <double> deadline_ms)
+        add_entry(&hash.expiring, record, <double> expire_at_ms)
     return False
 
 
@@ -255,27 +255,27 @@ cdef bint remove_field(Key* key, const char* name, size_t size) noexcept nogil:
     return True
 
 
-cdef void set_field_expiry(Key* key, const char* name, size_t size, int64_t deadline_ms) noexcept nogil:
-    """Sets the deadline of an existing field; 0 removes the deadline."""
+cdef void set_field_expiry(Key* key, const char* name, size_t size, int64_t expire_at_ms) noexcept nogil:
+    """Sets the expiry time of an existing field; 0 removes the expiry time."""
     cdef size_t position = 0
     cdef uint64_t* entry
     cdef char* record
     cdef BigHash* hash
     if not is_big(key.record):
         find_name(first_item(key.record), items_end(key.record), name, size, &position)
-        _time_small(key, position, deadline_ms)
+        _time_small(key, position, expire_at_ms)
         return
     hash = big_hash(key.record)
     entry = find(&hash.table, name, size, hash_of(name, size))
     record = record_at(entry)
     if record[0] & TIMED:
         take_entry(&hash.expiring, record, <double> expiry_of(record))
-    elif not deadline_ms:
+    elif not expire_at_ms:
         return
-    record = timed_record(record, deadline_ms)
+    record = timed_record(record, expire_at_ms)
     put_back(entry, record)
-    if deadline_ms:
-        add_entry(&hash.expiring, record, <double> deadline_ms)
+    if expire_at_ms:
+        add_entry(&hash.expiring, record, <double> expire_at_ms)
 
 
 cdef void make_big(Key* key) noexcept nogil:
@@ -305,12 +305,12 @@ cdef BigHash* new_hash() noexcept nogil:
 
 
 cdef bint put_new_field(BigHash* hash, const Field* field) noexcept nogil:
-    """Adds a field and its deadline to the table, but not to the ranking. False, unchanged, if it exists."""
+    """Adds a field and its expiry time to the table, but not to the ranking. False, unchanged, if it exists."""
     cdef uint64_t hashed = hash_of(field.name, field.name_size)
     if find(&hash.table, field.name, field.name_size, hashed) != NULL:
         return False
     insert(
-        &hash.table, new_record(field.name, field.name_size, STRING, field.text, field.size, field.deadline_ms, NULL), hashed
+        &hash.table, new_record(field.name, field.name_size, STRING, field.text, field.size, field.expire_at_ms, NULL), hashed
     )
     return True
 
@@ -378,5 +378,5 @@ hash_type.length = _length
 hash_type.bytes = _bytes
 hash_type.copy = _copy
 hash_type.free = _free
-hash_type.due_ms = next_deadline
+hash_type.due_ms = next_expiry
 register_type(&hash_type, SMALL_HASH)

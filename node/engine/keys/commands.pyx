@@ -9,9 +9,9 @@ from libc.string cimport memcmp, strlen
 
 from node.engine.keyspace.use_clock cimport FREQUENCIES, NOTHING
 from node.engine.command cimport engine_handler
-from node.engine.core.disposal cimport DELETED, UNLINKED, because
+from node.engine.core.lazyfree cimport DELETED, UNLINKED, because
 from node.engine.keys.value cimport adopt, encoding_of
-from node.engine.core.records cimport note_of
+from node.engine.core.records cimport lru_of
 from node.engine.request cimport FAILED, Key, Request
 from node.engine.core.values cimport big_bytes, type_name
 
@@ -96,7 +96,7 @@ cdef int idletime(Request request) noexcept nogil:
     if request.db.uses.observed == NOTHING:
         with gil:
             request.db.uses.on_asked()
-    return request.reply_integer(request.db.uses.idle_ms(note_of(key.record), request.now_ms) // 1000)
+    return request.reply_integer(request.db.uses.idle_ms(lru_of(key.record), request.now_ms) // 1000)
 
 
 cdef int freq(Request request) noexcept nogil:
@@ -105,7 +105,7 @@ cdef int freq(Request request) noexcept nogil:
         return request.reply_null()
     if request.db.uses.observed != FREQUENCIES:
         return request.reply_error(IS_NOT_LFU)
-    return request.reply_integer(request.db.uses.frequency(note_of(key.record), request.now_ms))
+    return request.reply_integer(request.db.uses.frequency(lru_of(key.record), request.now_ms))
 
 
 cdef int _rename(Request request, bint replace) noexcept nogil:
@@ -127,7 +127,7 @@ cdef int _rename(Request request, bint replace) noexcept nogil:
     request.drop(&source)
     request.changed(&source, c"g", b"rename_from")
     request.changed(&target, c"g", b"rename_to")
-    request.note_replaced(&target, type_before)
+    request.record_replaced(&target, type_before)
     return True
 
 
@@ -207,7 +207,7 @@ cdef int copy(Request request) noexcept nogil:
             request.drop(&target)
         adopt(request, &target, source.record, True)
         request.changed(&target, c"g", b"copy_to")
-        request.note_replaced(&target, type_before)
+        request.record_replaced(&target, type_before)
     request.select(index)
     return request.reply_integer(is_done)
 

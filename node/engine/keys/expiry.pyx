@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Generic commands for times to live.
 
-The resulting deadline is propagated as PEXPIREAT, or as DEL if it is not in the future.
+The resulting expiry time is propagated as PEXPIREAT, or as DEL if it is not in the future.
 
 Source: the pages of these commands; expire.c of Redis 7.2 for the order of checks.
 """
@@ -9,7 +9,7 @@ Source: the pages of these commands; expire.c of Redis 7.2 for the order of chec
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t
 
 from node.engine.command cimport engine_handler
-from node.engine.core.disposal cimport EXPIRED
+from node.engine.core.lazyfree cimport EXPIRED
 from node.engine.keys.removal cimport rewrite_lazy_removal
 from node.engine.core.numbers cimport write_integer
 from node.engine.core.records cimport TIMED, expiry_of
@@ -52,7 +52,7 @@ cdef bint _conditions(Request request, int* given) noexcept nogil:
 
 
 cdef bint _allowed(int given, const char* record, int64_t new_ms) noexcept nogil:
-    """Whether the conditions allow the new deadline. No deadline counts as later than any."""
+    """Whether the conditions allow the new expiry time. No expiry time counts as later than any."""
     cdef int64_t old_ms
     if not record[0] & TIMED:
         return not given & (XX | GT)
@@ -63,25 +63,25 @@ cdef bint _allowed(int given, const char* record, int64_t new_ms) noexcept nogil
 cdef int _expire(Request request, int64_t unit_ms, int64_t base_ms, const char* refusal) noexcept nogil:
     cdef Key key
     cdef char[20] text
-    cdef int64_t amount, deadline_ms
+    cdef int64_t amount, expire_at_ms
     cdef int given, arg
     if not _conditions(request, &given) or not request.integer(2, &amount):
         return 0
     if not INT64_MIN // unit_ms <= amount <= (INT64_MAX - base_ms) // unit_ms:
         return request.reply_error(refusal)
-    deadline_ms = amount * unit_ms + base_ms
-    if not request.find(&key, 1) or not _allowed(given, key.record, deadline_ms):
+    expire_at_ms = amount * unit_ms + base_ms
+    if not request.find(&key, 1) or not _allowed(given, key.record, expire_at_ms):
         return request.reply_integer(0)
-    if request.is_over(deadline_ms):
+    if request.is_over(expire_at_ms):
         request.remove(&key)
         rewrite_lazy_removal(request, &key, EXPIRED)
         return request.reply_integer(1)
-    request.set_deadline(&key, deadline_ms)
+    request.set_expiry(&key, expire_at_ms)
     request.changed(&key, c"g", b"expire")
     request.rewrite(request.argc)
     request.rewrite_arg(b"PEXPIREAT", 9)
     request.rewrite_arg(key.name, key.size)
-    request.rewrite_arg(text, write_integer(text, deadline_ms))
+    request.rewrite_arg(text, write_integer(text, expire_at_ms))
     for arg in range(3, request.argc):
         request.rewrite_arg(request.argv[arg], request.sizes[arg])
     return request.reply_integer(1)
@@ -107,7 +107,7 @@ cdef int persist(Request request) noexcept nogil:
     cdef Key key
     if not request.find(&key, 1) or not key.record[0] & TIMED:
         return request.reply_integer(0)
-    request.set_deadline(&key, 0)
+    request.set_expiry(&key, 0)
     request.changed(&key, c"g", b"persist")
     return request.reply_integer(1)
 
@@ -141,7 +141,7 @@ cdef int pexpiretime(Request request) noexcept nogil:
 
 _OF_KEYS = {"group": "generic", "categories": ["keyspace"], "complexity": "O(1)"}
 _CHANGES = {"arity": -3, "flags": WRITE | FAST, "keys": [key_at(1, RW | UPDATE)], **_OF_KEYS}
-_TELLS = {"arity": 2, "flags": READONLY | FAST, "keys": [key_at(1, RO | ACCESS)], **_OF_KEYS}
+_READS_EXPIRY = {"arity": 2, "flags": READONLY | FAST, "keys": [key_at(1, RO | ACCESS)], **_OF_KEYS}
 
 compiled(engine_handler(expire), b"EXPIRE", "Sets the time to live of a key in seconds.", since="1.0.0", **_CHANGES)
 compiled(engine_handler(pexpire), b"PEXPIRE", "Sets the time to live of a key in milliseconds.", since="2.6.0", **_CHANGES)
@@ -153,17 +153,17 @@ compiled(
 )
 compiled(
     engine_handler(ttl), b"TTL", "Returns the time to live of a key in seconds; -1 when it has none, -2 when there is no key.",
-    since="1.0.0", tips=["nondeterministic_output"], **_TELLS,
+    since="1.0.0", tips=["nondeterministic_output"], **_READS_EXPIRY,
 )
 compiled(
     engine_handler(pttl), b"PTTL", "Returns the time to live of a key in milliseconds; -1 when it has none, -2 when there is no key.",
-    since="2.6.0", tips=["nondeterministic_output"], **_TELLS,
+    since="2.6.0", tips=["nondeterministic_output"], **_READS_EXPIRY,
 )
 compiled(
     engine_handler(expiretime), b"EXPIRETIME",
-    "Returns when a key expires, as Unix time in seconds; -1 for never, -2 when there is no key.", since="7.0.0", **_TELLS,
+    "Returns when a key expires, as Unix time in seconds; -1 for never, -2 when there is no key.", since="7.0.0", **_READS_EXPIRY,
 )
 compiled(
     engine_handler(pexpiretime), b"PEXPIRETIME",
-    "Returns when a key expires, as Unix time in milliseconds; -1 for never, -2 when there is no key.", since="7.0.0", **_TELLS,
+    "Returns when a key expires, as Unix time in milliseconds; -1 for never, -2 when there is no key.", since="7.0.0", **_READS_EXPIRY,
 )

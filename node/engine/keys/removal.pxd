@@ -1,6 +1,6 @@
 """Propagates a key's removal as DEL or UNLINK, depending on a lazyfree-lazy-… directive."""
 
-from node.engine.core.disposal cimport may_wait
+from node.engine.core.lazyfree cimport may_wait
 from node.engine.request cimport Key, Request
 
 

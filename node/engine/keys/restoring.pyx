@@ -6,7 +6,7 @@ The handler itself reads only short, ordinary payloads. For any other it changes
 passes the value back with `restore_with`.
 
 Replicas and the append-only file get a portable payload, never one of a newer version: a replica that could
-not read it would continue without the key. The deadlines of hash fields follow as separate commands.
+not read it would continue without the key. The expiry times of hash fields follow as separate commands.
 
 Source: https://redis.io/commands/restore/; the order of checks in cluster.c of Redis 7.2.
 """
@@ -19,7 +19,7 @@ from node.engine.files.crc64 cimport sum_of
 from node.engine.keyspace.field_expiry cimport put_expiry
 from node.engine.core.buffer cimport Buffer, append, reserve
 from node.engine.command cimport engine_handler
-from node.engine.core.disposal cimport REPLACED
+from node.engine.core.lazyfree cimport REPLACED
 from node.engine.files.reading cimport Input, unsigned_at
 from node.engine.files.value cimport (
     CODE_MAX, FOOTER_BYTES, PORTABLE_VERSION, STRING_CODE, Content, append_footer, close_loaded, close_saving, code_of,
@@ -58,12 +58,12 @@ cdef struct Ready:  # a value passed to `restore_with`
 
 
 cdef Ready _ready
-cdef Options _told  # the options of the last request
+cdef Options _last_options  # the options of the last request
 
 
 cdef bint _read_options(Request request, Options* options) noexcept nogil:
     """Parses the options after the payload; False if the request is refused."""
-    global _told
+    global _last_options
     cdef int arg = 4
     options.replaces = options.is_absolute = False
     options.idle_s = options.frequency = -1
@@ -87,18 +87,18 @@ cdef bint _read_options(Request request, Options* options) noexcept nogil:
         else:
             return request.reply_syntax_error()
         arg += 1
-    _told = options[0]
+    _last_options = options[0]
     return True
 
 
-cdef bint _read_expiry(Request request, const Options* options, int64_t* deadline_ms) noexcept nogil:
-    """Converts the TTL argument to a deadline, 0 for none; False if the request is refused."""
-    if not request.integer(2, deadline_ms):
+cdef bint _read_expiry(Request request, const Options* options, int64_t* expire_at_ms) noexcept nogil:
+    """Converts the TTL argument to an expiry time, 0 for none; False if the request is refused."""
+    if not request.integer(2, expire_at_ms):
         return False
-    if deadline_ms[0] < 0 or (not options.is_absolute and deadline_ms[0] > INT64_MAX - request.now_ms):
+    if expire_at_ms[0] < 0 or (not options.is_absolute and expire_at_ms[0] > INT64_MAX - request.now_ms):
         return request.reply_error(b"ERR Invalid TTL value, must be >= 0")
-    if deadline_ms[0] and not options.is_absolute:
-        deadline_ms[0] += request.now_ms
+    if expire_at_ms[0] and not options.is_absolute:
+        expire_at_ms[0] += request.now_ms
     return True
 
 
@@ -127,7 +127,7 @@ cdef bint _load(Request request, Loaded* value, Content* content) noexcept nogil
 cdef void _put(Request request, Key* key, const Content* content, int64_t due_ms) noexcept nogil:
     request.put(key, content.kind, content.start, content.size)
     if due_ms:
-        put_expiry(request.db.field_deadlines, key.name, key.size, key.hashed, due_ms)
+        put_expiry(request.db.field_expiries, key.name, key.size, key.hashed, due_ms)
 
 
 cdef bint _make_portable(Request request, const Key* key, bint has_expiries, Saving* to) noexcept nogil:
@@ -148,15 +148,17 @@ cdef bint _make_portable(Request request, const Key* key, bint has_expiries, Sav
     return True
 
 
-cdef void _rewrite(Request request, const Key* key, const Options* options, int64_t deadline_ms, const Buffer* payload) noexcept nogil:
+cdef void _rewrite(
+    Request request, const Key* key, const Options* options, int64_t expire_at_ms, const Buffer* payload
+) noexcept nogil:
     """Propagates the request with an absolute time and this payload."""
     cdef char[20] digits
-    cdef bint adds = deadline_ms and not options.is_absolute
+    cdef bint adds = expire_at_ms and not options.is_absolute
     cdef int arg
     request.rewrite(request.argc + adds)
     request.rewrite_arg(request.argv[0], request.sizes[0])
     request.rewrite_arg(key.name, key.size)
-    request.rewrite_arg(digits, write_integer(digits, deadline_ms))
+    request.rewrite_arg(digits, write_integer(digits, expire_at_ms))
     request.rewrite_arg(payload.start, payload.size)
     for arg in range(4, request.argc):
         request.rewrite_arg(request.argv[arg], request.sizes[arg])
@@ -165,17 +167,17 @@ cdef void _rewrite(Request request, const Key* key, const Options* options, int6
 
 
 cdef void _rewrite_fields(Request request, const Key* key) noexcept nogil:
-    """Propagates the deadlines of the hash's fields."""
+    """Propagates the expiry times of the hash's fields."""
     cdef Cursor cursor
     cdef Field field
     open_cursor(&cursor, key.record, 0)
     while next_field(&cursor, &field):
-        if field.deadline_ms:
-            rewrite_expiry(request, key, field.deadline_ms, 1)
+        if field.expire_at_ms:
+            rewrite_expiry(request, key, field.expire_at_ms, 1)
             request.rewrite_arg(field.name, field.name_size)
 
 
-cdef void _tell(Request request, const Key* key, const Options* options, int64_t deadline_ms, bint has_expiries) noexcept nogil:
+cdef void _propagate(Request request, const Key* key, const Options* options, int64_t expire_at_ms, bint has_expiries) noexcept nogil:
     """Rewrites the request for propagation, unless it can be propagated as it is."""
     cdef Saving saving
     cdef Buffer payload
@@ -188,8 +190,8 @@ cdef void _tell(Request request, const Key* key, const Options* options, int64_t
         payload = saving.out
         if not is_other:
             payload.start, payload.size = <char*> request.argv[3], request.sizes[3]
-    if is_other or (deadline_ms and not options.is_absolute):
-        _rewrite(request, key, options, deadline_ms, &payload)
+    if is_other or (expire_at_ms and not options.is_absolute):
+        _rewrite(request, key, options, expire_at_ms, &payload)
         if has_expiries:
             _rewrite_fields(request, key)
     close_saving(&saving)
@@ -201,21 +203,21 @@ cdef int restore(Request request) noexcept nogil:
     cdef Content content
     cdef Key key
     cdef const char* type_before
-    cdef int64_t deadline_ms, due_ms = 0
+    cdef int64_t expire_at_ms, due_ms = 0
     cdef bint is_there, is_ready = _ready.record != NULL
     if not _read_options(request, &options):
         return 0
     is_there = request.find(&key, 1)
     if is_there and not options.replaces:
         return request.reply_error(b"BUSYKEY Target key name already exists.")
-    if not _read_expiry(request, &options, &deadline_ms):
+    if not _read_expiry(request, &options, &expire_at_ms):
         return 0
     memset(&value, 0, sizeof(Loaded))
-    if not is_ready and (request.noted or not _load(request, &value, &content)):
+    if not is_ready and (request.lru_flag or not _load(request, &value, &content)):
         close_loaded(&value)
         request.waits = True
         return 0
-    if deadline_ms and request.is_over(deadline_ms):
+    if expire_at_ms and request.is_over(expire_at_ms):
         if not is_ready:
             drop_content(&content)
         if is_there:
@@ -231,12 +233,12 @@ cdef int restore(Request request) noexcept nogil:
         else:
             due_ms = value.due_ms
             _put(request, &key, &content, due_ms)
-        if deadline_ms:
-            request.set_deadline(&key, deadline_ms)
+        if expire_at_ms:
+            request.set_expiry(&key, expire_at_ms)
         request.changed(&key, c"g", b"restore")
-        request.note_replaced(&key, type_before)
+        request.record_replaced(&key, type_before)
         if request.is_followed:
-            _tell(request, &key, &options, deadline_ms, due_ms != 0)
+            _propagate(request, &key, &options, expire_at_ms, due_ms != 0)
     close_loaded(&value)
     return request.reply(b"+OK\r\n", 5)
 
@@ -273,9 +275,9 @@ def restore_with(run, client, list argv not None, value not None, bytes portable
         _ready.record = NULL
 
 
-def told_use():
+def last_lru_options():
     """The IDLETIME (seconds) and FREQ options of the last request; None for one that was not given."""
-    return None if _told.idle_s < 0 else _told.idle_s, None if _told.frequency < 0 else _told.frequency
+    return None if _last_options.idle_s < 0 else _last_options.idle_s, None if _last_options.frequency < 0 else _last_options.frequency
 
 
 for _name, _group, _since, _flags in (

@@ -19,7 +19,7 @@ from node.registry.spec import READONLY, RO, compiled
 
 cdef enum:
     SAMPLES_USUAL = 5
-    DUE_BYTES = 10  # per entry in the index of deadlines, including spare capacity
+    DUE_BYTES = 10  # per entry in the index of expiry times, including spare capacity
 
 
 cdef size_t _position_bytes(const Table* table, uint64_t hashed) noexcept nogil:

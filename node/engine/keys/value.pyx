@@ -25,8 +25,8 @@ cdef const char* encoding_of(const char* record) noexcept nogil:
 
 
 cdef void adopt(Request request, Key* key, const char* record, bint copies) noexcept nogil:
-    """Gives the key the value and deadline of another record. A big value is shared, unless `copies`."""
-    cdef int64_t deadline_ms = expiry_of(record) if record[0] & TIMED else 0, due_ms = part_due_ms(record)
+    """Gives the key the value and expiry time of another record. A big value is shared, unless `copies`."""
+    cdef int64_t expire_at_ms = expiry_of(record) if record[0] & TIMED else 0, due_ms = part_due_ms(record)
     cdef int kind = record[0] & (KIND | TYPE)
     cdef Value* copied
     if copies and is_big(record):
@@ -35,7 +35,7 @@ cdef void adopt(Request request, Key* key, const char* record, bint copies) noex
     else:
         share_value(record)
         request.put(key, kind, value_of(record), value_bytes(record))
-    if deadline_ms:
-        request.set_deadline(key, deadline_ms)
+    if expire_at_ms:
+        request.set_expiry(key, expire_at_ms)
     if due_ms:
-        put_expiry(request.db.field_deadlines, key.name, key.size, key.hashed, due_ms)
+        put_expiry(request.db.field_expiries, key.name, key.size, key.hashed, due_ms)

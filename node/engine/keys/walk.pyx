@@ -44,7 +44,7 @@ cdef enum:
 
 
 cdef bint _is_over(Request request, const char* record) noexcept nogil:
-    """Whether the record's deadline has passed."""
+    """Whether the record's expiry time has passed."""
     return record[0] & TIMED and expiry_of(record) <= request.now_ms
 
 
@@ -235,7 +235,7 @@ cdef int clusterscan(Request request) noexcept nogil:
 
 cdef int keys(Request request) noexcept nogil:
     cdef const char* pattern = request.argv[1]
-    cdef size_t size = request.sizes[1], index, place, begin = request.out_bytes
+    cdef size_t size = request.sizes[1], index, offset, begin = request.out_bytes
     cdef int only = _only_slot(pattern, size)
     cdef int slot = _next_slot(request, max(only, 0), SLOTS), end = only + 1 if only >= 0 else SLOTS
     cdef bint wants_all = size == 1 and pattern[0] == c"*"
@@ -243,9 +243,9 @@ cdef int keys(Request request) noexcept nogil:
     cdef int64_t count = 0, now_ms
     now_ms = request.db.fields_ms(request.now_ms)  # 0 for the primary's commands, which see all keys
     while slot < end:
-        index = place = 0
+        index = offset = 0
         while True:
-            record = following(request.table_of(slot), &index, &place)
+            record = following(request.table_of(slot), &index, &offset)
             if record == NULL:
                 break
             if record[0] & TIMED and expiry_of(record) <= now_ms:

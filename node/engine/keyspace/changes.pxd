@@ -9,7 +9,7 @@ cdef struct Removal:  # followed by the key, padded to a multiple of 8 bytes
     uint64_t hashed
     size_t size
     int db
-    int reason  # EXPIRED or EVICTED: see node.engine.core.disposal
+    int reason  # EXPIRED or EVICTED: see node.engine.core.lazyfree
 
 
 cdef class Changes:
@@ -19,7 +19,7 @@ cdef class Changes:
     cdef readonly dict parts
     cdef readonly list sinks, on_flush
     cdef public int64_t total
-    cdef public bint notes_new, notes_replaced, notes_parts
+    cdef public bint records_new, records_replaced, records_parts
     cdef public object on_missed
 
     cdef void removed(self, int db, const char* key, size_t size, uint64_t hashed, int reason) noexcept nogil

@@ -11,9 +11,9 @@ class Changes:
     sinks: list[Callable[[int, bytes], None]]
     on_flush: list[Callable[[], None]]
     total: int
-    notes_new: bool
-    notes_replaced: bool
-    notes_parts: bool
+    records_new: bool
+    records_replaced: bool
+    records_parts: bool
     on_missed: Callable[[bytes, int], None] | None
     def __bool__(self) -> bool: ...
     def clear(self) -> None: ...

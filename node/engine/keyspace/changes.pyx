@@ -58,7 +58,7 @@ cdef class Changes:
 
         One HDEL propagates both, because a replica also removes the key with its last field.
         """
-        if self.notes_parts:
+        if self.records_parts:
             self.parts[len(self.log)] = fields
         self.log.append((EventClass.HASH, b"hexpired", key, db_index))
         if was_last:

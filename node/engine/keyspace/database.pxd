@@ -12,7 +12,7 @@ cdef class Policy:
     cdef public bint expires  # False on replicas: expired keys are hidden, not removed
     cdef public bint would_expire  # what `expires` is outside import mode
     cdef public bint active_expiry  # False after DEBUG SET-ACTIVE-EXPIRE 0: keys expire when they are touched
-    cdef public bint obeys  # while a command from the primary runs: no key counts as expired then
+    cdef public bint from_primary  # while a command from the primary runs: no key counts as expired then
     cdef public bint imports  # another server decides when keys expire: see node.server.importing
     cdef public bint is_replica
     cdef readonly UseClock uses
@@ -29,7 +29,7 @@ cdef class Keyspace:
     cdef public Changes changes
     cdef public Policy policy
     cdef public Py_ssize_t longest  # upper bound on the keys in any slot not known to be big
-    cdef public object deadlines, field_deadlines
+    cdef public object expiries, field_expiries
     cdef public UseClock uses  # of the node
     cdef Limits small
     cdef object _limits
@@ -38,5 +38,5 @@ cdef class Keyspace:
     cdef void unindex(self, const char* record, int slot, uint64_t hashed) noexcept nogil
     cdef void remove_for(self, int reason, const char* record, int slot, uint64_t hashed) noexcept nogil
     cdef bint expire(self, const char* record, int slot, uint64_t hashed) noexcept nogil
-    cdef bint removes_at(self, int64_t deadline_ms, int64_t now_ms) noexcept nogil
+    cdef bint removes_at(self, int64_t expire_at_ms, int64_t now_ms) noexcept nogil
     cdef int64_t fields_ms(self, int64_t now_ms) noexcept nogil

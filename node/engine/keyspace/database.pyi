@@ -9,7 +9,7 @@ class Policy:
     expires: bool
     would_expire: bool
     active_expiry: bool
-    obeys: bool
+    from_primary: bool
     imports: bool
     is_replica: bool
     uses: UseClock
@@ -27,10 +27,10 @@ class Keyspace:
     hits: int
     misses: int
     longest: int
-    deadlines: Any
-    field_deadlines: Any
+    expiries: Any
+    field_expiries: Any
     uses: UseClock
     limits: Limits
     def expire_found(self, key: bytes, slot: int) -> bool: ...
     def expire_due(self, now_ms: int, limit: int) -> int: ...
-    def is_over(self, deadline_ms: int, now_ms: int) -> bool: ...
+    def is_over(self, expire_at_ms: int, now_ms: int) -> bool: ...

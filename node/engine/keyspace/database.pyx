@@ -4,9 +4,9 @@
 from cpython.object cimport PyObject
 
 from node.engine.core.crc16 cimport slot_of
-from node.engine.core.disposal cimport EXPIRED, because
+from node.engine.core.lazyfree cimport EXPIRED, because
 from node.engine.keyspace.field_expiry cimport take_expiry
-from node.engine.keyspace.key_expiry cimport KeyDeadlines, drop_key_expiry
+from node.engine.keyspace.key_expiry cimport KeyExpiries, drop_key_expiry
 from node.engine.keyspace.partition cimport Table
 from node.engine.keyspace.slots cimport table_at
 from node.engine.core.limits cimport limits_of
@@ -45,9 +45,9 @@ cdef class Keyspace:
     cdef void unindex(self, const char* record, int slot, uint64_t hashed) noexcept nogil:
         """Removes a key from the indexes of key and field expiry times."""
         if record[0] & TIMED:
-            drop_key_expiry(self.deadlines, slot)
+            drop_key_expiry(self.expiries, slot)
         if record[0] & KIND >= VALUE and part_due_ms(record):
-            take_expiry(self.field_deadlines, key_of(record), key_bytes(record), hashed)
+            take_expiry(self.field_expiries, key_of(record), key_bytes(record), hashed)
 
     cdef void remove_for(self, int reason, const char* record, int slot, uint64_t hashed) noexcept nogil:
         """Removes a key that is EXPIRED or EVICTED, and records that."""
@@ -62,7 +62,7 @@ cdef class Keyspace:
 
     cdef bint expire(self, const char* record, int slot, uint64_t hashed) noexcept nogil:
         """Handles a key past its expiry time; returns whether it is now removed or hidden."""
-        if self.policy.obeys:
+        if self.policy.from_primary:
             return False
         if self.policy.expires:
             self.remove_for(EXPIRED, record, slot, hashed)
@@ -76,21 +76,21 @@ cdef class Keyspace:
 
     def expire_due(self, int64_t now_ms, int limit):
         """Removes up to `limit` expired keys; returns how many."""
-        cdef KeyDeadlines deadlines = self.deadlines
+        cdef KeyExpiries expiries = self.expiries
         cdef const char* record
         cdef int removed = 0
-        while removed < limit and (record := deadlines._first()) != NULL and expiry_of(record) <= now_ms:
+        while removed < limit and (record := expiries._first()) != NULL and expiry_of(record) <= now_ms:
             self.expire(record, slot_of(key_of(record), key_bytes(record)), hash_of(key_of(record), key_bytes(record)))
             removed += 1
         return removed
 
-    def is_over(self, int64_t deadline_ms, int64_t now_ms):
-        return self.removes_at(deadline_ms, now_ms)
+    def is_over(self, int64_t expire_at_ms, int64_t now_ms):
+        return self.removes_at(expire_at_ms, now_ms)
 
-    cdef bint removes_at(self, int64_t deadline_ms, int64_t now_ms) noexcept nogil:
+    cdef bint removes_at(self, int64_t expire_at_ms, int64_t now_ms) noexcept nogil:
         """Whether setting this expiry time now should remove the key instead; never true on a replica."""
-        return deadline_ms <= now_ms and self.policy.expires and not self.policy.imports
+        return expire_at_ms <= now_ms and self.policy.expires and not self.policy.imports
 
     cdef int64_t fields_ms(self, int64_t now_ms) noexcept nogil:
         """The time by which a replica hides expired fields; 0, which hides none, while the primary's commands run."""
-        return 0 if self.policy.obeys else now_ms
+        return 0 if self.policy.from_primary else now_ms

@@ -18,13 +18,13 @@ cdef struct Due:
     uint64_t hashed  # of the key
 
 
-cdef class Deadlines:
+cdef class FieldExpiries:
     cdef readonly Table at  # key to Unix time in milliseconds
     cdef Due* _heap
     cdef size_t _size
     cdef size_t _capacity
 
-    cdef void put(self, const char* key, size_t size, uint64_t hashed, int64_t deadline_ms) noexcept nogil
+    cdef void put(self, const char* key, size_t size, uint64_t hashed, int64_t expire_at_ms) noexcept nogil
     cdef bint remove(self, const char* key, size_t size, uint64_t hashed) noexcept nogil
     cdef void _push(self, int64_t ms, uint64_t hashed) noexcept nogil
     cdef void _reserve(self, size_t capacity) noexcept nogil
@@ -34,10 +34,10 @@ cdef class Deadlines:
     cdef char* _top(self) noexcept
 
 
-cdef inline void put_expiry(object deadlines, const char* key, size_t size, uint64_t hashed, int64_t deadline_ms) noexcept nogil:
-    """Calls `Deadlines.put` on an untyped object, without needing the GIL."""
-    (<Deadlines> _borrowed(deadlines)).put(key, size, hashed, deadline_ms)
+cdef inline void put_expiry(object expiries, const char* key, size_t size, uint64_t hashed, int64_t expire_at_ms) noexcept nogil:
+    """Calls `FieldExpiries.put` on an untyped object, without needing the GIL."""
+    (<FieldExpiries> _borrowed(expiries)).put(key, size, hashed, expire_at_ms)
 
 
-cdef inline void take_expiry(object deadlines, const char* key, size_t size, uint64_t hashed) noexcept nogil:
-    (<Deadlines> _borrowed(deadlines)).remove(key, size, hashed)
+cdef inline void take_expiry(object expiries, const char* key, size_t size, uint64_t hashed) noexcept nogil:
+    (<FieldExpiries> _borrowed(expiries)).remove(key, size, hashed)

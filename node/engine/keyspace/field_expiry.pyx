@@ -1,10 +1,10 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Deadlines stored outside the records: when to check a hash whose fields expire.
+"""Expiry times stored outside the records: when to check a hash whose fields expire.
 
 Key expiry is in key_expiry.pyx. The cron takes the due keys from `due`, a bounded number at a time.
 
-A table maps each key to its deadline. A heap orders the deadlines; each 16-byte entry has the key's hash, to
-find its record. A changed or removed deadline leaves a stale entry in the heap, which is dropped when it
+A table maps each key to its expiry time. A heap orders the expiry times; each 16-byte entry has the key's hash, to
+find its record. A changed or removed expiry time leaves a stale entry in the heap, which is dropped when it
 comes due and no record matches it. The heap is rebuilt when most of its entries are stale.
 """
 
@@ -22,7 +22,7 @@ cdef enum:
     STALE_MIN = 64  # a smaller heap is never worth rebuilding
 
 
-cdef class Deadlines:
+cdef class FieldExpiries:
     """Key → Unix time in milliseconds (`at`, for reading), with an index by time."""
 
     def __cinit__(self):
@@ -34,19 +34,19 @@ cdef class Deadlines:
     def __len__(self):
         return self.at.data.count
 
-    def set(self, bytes key not None, int64_t deadline_ms):
-        self.put(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key), deadline_ms)
+    def set(self, bytes key not None, int64_t expire_at_ms):
+        self.put(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key), expire_at_ms)
 
-    cdef void put(self, const char* key, size_t size, uint64_t hashed, int64_t deadline_ms) noexcept nogil:
+    cdef void put(self, const char* key, size_t size, uint64_t hashed, int64_t expire_at_ms) noexcept nogil:
         cdef uint64_t* entry = find(&self.at.data, key, size, hashed)
         if entry != NULL:
-            memcpy(value_of(record_at(entry)), &deadline_ms, 8)
+            memcpy(value_of(record_at(entry)), &expire_at_ms, 8)
         else:
-            insert(&self.at.data, new_record(key, size, INTEGER, <const char*> &deadline_ms, 8, 0, NULL), hashed)
-        self._push(deadline_ms, hashed)
+            insert(&self.at.data, new_record(key, size, INTEGER, <const char*> &expire_at_ms, 8, 0, NULL), hashed)
+        self._push(expire_at_ms, hashed)
 
     def discard(self, bytes key not None):
-        """Forgets the deadline of `key`; False when it had none."""
+        """Forgets the expiry time of `key`; False when it had none."""
         return self.remove(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
 
     cdef bint remove(self, const char* key, size_t size, uint64_t hashed) noexcept nogil:
@@ -56,8 +56,8 @@ cdef class Deadlines:
         free_record(record)
         return True
 
-    def absorb(self, Deadlines other not None):
-        """Moves all deadlines out of `other`, which must have different keys."""
+    def absorb(self, FieldExpiries other not None):
+        """Moves all expiry times out of `other`, which must have different keys."""
         cdef size_t at
         self.at.absorb(other.at)
         self._reserve(self._size + other._size)
@@ -73,7 +73,7 @@ cdef class Deadlines:
         self._size = 0
 
     def due(self, int64_t now_ms):
-        """Removes and yields the keys whose deadline has passed; the caller may stop at any point."""
+        """Removes and yields the keys whose expiry time has passed; the caller may stop at any point."""
         cdef char* record
         while self._size and self._heap[0].ms <= now_ms:
             record = self._top()
@@ -86,7 +86,7 @@ cdef class Deadlines:
             yield key
 
     def next_ms(self):
-        """When the next key is due, None without deadlines."""
+        """When the next key is due, None without expiry times."""
         while self._size and self._top() == NULL:
             self._pop()
         return self._heap[0].ms + 1 if self._size else None
@@ -94,7 +94,7 @@ cdef class Deadlines:
     # The heap
 
     cdef char* _top(self) noexcept:
-        """The record of the top entry; NULL if its deadline was changed or removed."""
+        """The record of the top entry; NULL if its expiry time was changed or removed."""
         cdef char* record = find_hashed(&self.at.data, self._heap[0].hashed)
         return NULL if record == NULL or integer_of(record) != self._heap[0].ms else record
 
@@ -159,7 +159,7 @@ cdef class Deadlines:
         return self._capacity * sizeof(Due)
 
     def check(self):
-        """Asserts the heap order, and that every deadline is in the heap."""
+        """Asserts the heap order, and that every expiry time is in the heap."""
         cdef size_t at
         cdef set filed = set()
         for at in range(self._size):

@@ -1,4 +1,4 @@
-"""The keys of a database that have a deadline, ordered by it: see key_expiry.pyx."""
+"""The keys of a database that have an expiry time, ordered by it: see key_expiry.pyx."""
 
 from cpython.object cimport PyObject
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -15,7 +15,7 @@ cdef extern from *:
 
 
 cdef struct Heap:  # one per slot
-    size_t keys  # keys with a deadline
+    size_t keys  # keys with an expiry time
     uint32_t size, capacity
     uint64_t entries[1]  # allocated with capacity `capacity`
 
@@ -23,7 +23,7 @@ cdef struct Heap:  # one per slot
 cdef struct Page:
     size_t keys
     uint64_t firsts[PAGE_SLOTS]  # the first entry of each heap
-    Heap* heaps[PAGE_SLOTS]  # NULL: no key of the slot has a deadline
+    Heap* heaps[PAGE_SLOTS]  # NULL: no key of the slot has an expiry time
 
 
 cdef struct Directory:
@@ -37,13 +37,13 @@ cdef struct Sample:
     int64_t mean_left_ms
 
 
-cdef class KeyDeadlines:
+cdef class KeyExpiries:
     cdef Slots _slots
-    cdef Directory* _directory  # NULL until a key gets a deadline
+    cdef Directory* _directory  # NULL until a key gets an expiry time
     cdef Py_ssize_t count
     cdef size_t _heaps_bytes
 
-    cdef void add(self, int slot, uint64_t hashed, int64_t deadline_ms) noexcept nogil
+    cdef void add(self, int slot, uint64_t hashed, int64_t expire_at_ms) noexcept nogil
     cdef void drop(self, int slot) noexcept nogil
     cdef Sample sample(self, int64_t now_ms) noexcept
     cdef size_t count_in(self, int slot) noexcept nogil
@@ -57,10 +57,10 @@ cdef class KeyDeadlines:
     cdef const char* _first(self) noexcept
 
 
-cdef inline void add_key_expiry(object deadlines, int slot, uint64_t hashed, int64_t deadline_ms) noexcept nogil:
-    """Calls `KeyDeadlines.add` on an untyped object, without needing the GIL."""
-    (<KeyDeadlines> _borrowed(deadlines)).add(slot, hashed, deadline_ms)
+cdef inline void add_key_expiry(object expiries, int slot, uint64_t hashed, int64_t expire_at_ms) noexcept nogil:
+    """Calls `KeyExpiries.add` on an untyped object, without needing the GIL."""
+    (<KeyExpiries> _borrowed(expiries)).add(slot, hashed, expire_at_ms)
 
 
-cdef inline void drop_key_expiry(object deadlines, int slot) noexcept nogil:
-    (<KeyDeadlines> _borrowed(deadlines)).drop(slot)
+cdef inline void drop_key_expiry(object expiries, int slot) noexcept nogil:
+    (<KeyExpiries> _borrowed(expiries)).drop(slot)

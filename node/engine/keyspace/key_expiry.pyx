@@ -1,11 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""The keys of a database that have a deadline, ordered by it.
+"""The keys of a database that have an expiry time, ordered by it.
 
 Expiry is lazy and active. Lazy: a key is checked when a command touches it. Active: the cron removes the keys
 that are due first, a bounded number at a time. Keys that are not due are never visited.
 
-The deadline itself is in the key's record. Each slot has a heap of 8-byte entries: a time, and enough of the
-key's hash to find the record in the slot's table. A changed or removed deadline leaves a stale entry, which
+The expiry time itself is in the key's record. Each slot has a heap of 8-byte entries: a time, and enough of the
+key's hash to find the record in the slot's table. A changed or removed expiry time leaves a stale entry, which
 matches no record. It is dropped when it reaches the top, or when most entries of its heap are stale. A
 two-level index of minimum entries leads to the slot that is due first.
 
@@ -23,25 +23,25 @@ from node.engine.core.crc16 cimport slot_of
 from node.engine.core.memory cimport allocate, free, resized
 from node.engine.core.random cimport below as random_below
 from node.engine.core.records cimport TIMED, expiry_of, key_bytes, key_of
-from node.engine.core.table cimport Bucket, find, following, hash_of, place_of, record_at
+from node.engine.core.table cimport Bucket, find, following, hash_of, home_index, record_at
 
 cdef enum:
     HIGH_BITS = 11  # hash bits that select the position in a bucket
     LOW_BITS = 11  # hash bits that select the bucket, or a few buckets in a slot with millions of keys
     TIME_SHIFT = HIGH_BITS + LOW_BITS
     STALE_MIN = 8  # fewer are not worth removing
-    DENSE = 4  # if one key in this many has a deadline, scanning the slot is the cheapest way to rebuild
+    DENSE = 4  # if one key in this many has an expiry time, scanning the slot is the cheapest way to rebuild
     SAMPLES = 64
 
 cdef uint64_t NEVER = UINT64_MAX
-cdef int64_t LAST_MS = (NEVER >> TIME_SHIFT) - 1  # in the year 2109; entries of later deadlines are clamped
+cdef int64_t LAST_MS = (NEVER >> TIME_SHIFT) - 1  # in the year 2109; entries of later expiry times are clamped
 
 
 # Entries
 
 
-cdef inline uint64_t _entry_for(int64_t deadline_ms, uint64_t hashed) noexcept nogil:
-    cdef uint64_t time = min(max(deadline_ms, 0), LAST_MS)
+cdef inline uint64_t _entry_for(int64_t expire_at_ms, uint64_t hashed) noexcept nogil:
+    cdef uint64_t time = min(max(expire_at_ms, 0), LAST_MS)
     return time << TIME_SHIFT | hashed >> (64 - HIGH_BITS) << LOW_BITS | hashed & ((1 << LOW_BITS) - 1)
 
 
@@ -59,9 +59,9 @@ cdef const char* _record_for(const Table* table, uint64_t entry, size_t skipped)
     while index < <size_t> 1 << table.depth:
         bucket = table.directory[index]
         if index == first or not index >> bucket.depth:
-            at = place_of(high, bucket.capacity)
+            at = home_index(high, bucket.capacity)
             # The number of possible home positions; the record is at or after one of them.
-            homes = place_of(high | NEVER >> HIGH_BITS, bucket.capacity) - at + 1
+            homes = home_index(high | NEVER >> HIGH_BITS, bucket.capacity) - at + 1
             while homes > 0 or bucket.entries[at]:
                 record = record_at(&bucket.entries[at])
                 if record != NULL and not (bucket.entries[at] ^ high) >> (64 - HIGH_BITS):
@@ -78,8 +78,8 @@ cdef const char* _record_for(const Table* table, uint64_t entry, size_t skipped)
 # The heap of a slot
 
 
-cdef inline size_t _heap_bytes(size_t room) noexcept nogil:
-    return sizeof(Heap) + (room - 1) * sizeof(uint64_t)
+cdef inline size_t _heap_bytes(size_t capacity) noexcept nogil:
+    return sizeof(Heap) + (capacity - 1) * sizeof(uint64_t)
 
 
 cdef void _push(Heap* heap, uint64_t entry) noexcept nogil:
@@ -139,10 +139,10 @@ cdef inline int _least(const uint64_t* entries, int count) noexcept nogil:
     return found
 
 
-cdef class KeyDeadlines:
+cdef class KeyExpiries:
     """Key → Unix time in milliseconds, for the keys in `slots`.
 
-    Code that sets or removes a record's deadline must report it here.
+    Code that sets or removes a record's expiry time must report it here.
     """
 
     def __init__(self, Slots slots not None):
@@ -164,7 +164,7 @@ cdef class KeyDeadlines:
         return self._timed(key) != NULL
 
     def get(self, bytes key not None):
-        """None for a key without a deadline."""
+        """None for a key without an expiry time."""
         cdef const char* record = self._timed(key)
         return None if record == NULL else expiry_of(record)
 
@@ -186,25 +186,25 @@ cdef class KeyDeadlines:
                     skipped += 1
             yield from keys
 
-    def set(self, bytes key not None, int64_t deadline_ms):
-        """Sets the deadline of an existing key."""
+    def set(self, bytes key not None, int64_t expire_at_ms):
+        """Sets the expiry time of an existing key."""
         cdef int slot = slot_of(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key))
         if self._timed(key) != NULL:
             self.drop(slot)
-        deadline_ms = deadline_ms or -1  # in a record, 0 means no deadline
-        self._slots[slot].set_deadline(key, deadline_ms)
-        self.add(slot, hash_of(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key)), deadline_ms)
+        expire_at_ms = expire_at_ms or -1  # in a record, 0 means no expiry time
+        self._slots[slot].set_expiry(key, expire_at_ms)
+        self.add(slot, hash_of(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key)), expire_at_ms)
 
     def forget_one(self, int slot):
-        """Reports that a key with a deadline in this slot was deleted or overwritten."""
+        """Reports that a key with an expiry time in this slot was deleted or overwritten."""
         self.drop(slot)
 
     def forget_slot(self, int slot):
         """Reports that the slot's table was removed."""
         free(self._take_heap(slot))
 
-    def absorb(self, KeyDeadlines other not None):
-        """Takes over the deadlines of another database, whose slots were moved here."""
+    def absorb(self, KeyExpiries other not None):
+        """Takes over the expiry times of another database, whose slots were moved here."""
         cdef int slot
         cdef Page* page
         cdef Heap* heap
@@ -219,12 +219,12 @@ cdef class KeyDeadlines:
                 self._directory.firsts[slot >> PAGE_BITS] = 0
 
     def next_ms(self):
-        """When the next key is due, None without deadlines."""
+        """When the next key is due, None without expiry times."""
         cdef const char* record = self._first()
         return None if record == NULL else min(expiry_of(record), LAST_MS) + 1
 
     def memory_bytes(self):
-        """Memory of the index; the deadlines themselves are in the records."""
+        """Memory of the index; the expiry times themselves are in the records."""
         cdef size_t total = sizeof(Directory) + self._heaps_bytes
         cdef int slot
         if self._directory == NULL:
@@ -234,7 +234,7 @@ cdef class KeyDeadlines:
         return total
 
     def check(self):
-        """Asserts the heap order, and that every record with a deadline has an entry."""
+        """Asserts the heap order, and that every record with an expiry time has an entry."""
         cdef int slot
         cdef size_t index, at, keys, total = 0, heaps_bytes = 0
         cdef Heap* heap
@@ -255,8 +255,8 @@ cdef class KeyDeadlines:
         assert total == <size_t> self.count
         assert heaps_bytes == self._heaps_bytes
 
-    cdef void add(self, int slot, uint64_t hashed, int64_t deadline_ms) noexcept nogil:
-        """Registers a record's new deadline. Any previous deadline must have been dropped."""
+    cdef void add(self, int slot, uint64_t hashed, int64_t expire_at_ms) noexcept nogil:
+        """Registers a record's new expiry time. Any previous expiry time must have been dropped."""
         cdef Page* page = self._page_for(slot)
         cdef Heap* heap = page.heaps[slot % PAGE_SLOTS]
         if heap == NULL:
@@ -265,7 +265,7 @@ cdef class KeyDeadlines:
             self._heaps_bytes += _heap_bytes(1)
         elif heap.size == heap.capacity:
             heap = self._fitted(heap)
-        _push(heap, _entry_for(deadline_ms, hashed))
+        _push(heap, _entry_for(expire_at_ms, hashed))
         heap.keys += 1
         page.keys += 1
         self.count += 1
@@ -275,7 +275,7 @@ cdef class KeyDeadlines:
         self._directory.firsts[slot >> PAGE_BITS] = min(self._directory.firsts[slot >> PAGE_BITS], heap.entries[0])
 
     cdef void drop(self, int slot) noexcept nogil:
-        """Reports that a record of the slot loses its deadline."""
+        """Reports that a record of the slot loses its expiry time."""
         cdef Heap* heap = self._heap_of(slot)
         if heap.keys == 1:
             free(self._take_heap(slot))
@@ -285,7 +285,7 @@ cdef class KeyDeadlines:
             self.count -= 1
 
     cdef Sample sample(self, int64_t now_ms) noexcept:
-        """Samples the deadlines of the first slots that have any."""
+        """Samples the expiry times of the first slots that have any."""
         cdef Sample found = Sample(0, 0, 0)
         cdef double left_ms = 0
         cdef int slot = 0
@@ -363,7 +363,7 @@ cdef class KeyDeadlines:
         return &(<Partition> table_at(self._slots, slot)).data
 
     cdef const char* _timed(self, bytes key) noexcept:
-        """The key's record if it has a deadline, else NULL."""
+        """The key's record if it has an expiry time, else NULL."""
         cdef const char* name = PyBytes_AS_STRING(key)
         cdef size_t size = PyBytes_GET_SIZE(key)
         cdef int slot = slot_of(name, size)
@@ -373,7 +373,7 @@ cdef class KeyDeadlines:
         return record_at(entry) if entry != NULL and record_at(entry)[0] & TIMED else NULL
 
     cdef const char* _first(self) noexcept:
-        """The record with the earliest deadline, or NULL. Drops the stale entries before it."""
+        """The record with the earliest expiry time, or NULL. Drops the stale entries before it."""
         cdef int number, at
         cdef Page* page
         cdef Heap* heap

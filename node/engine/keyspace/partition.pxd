@@ -12,7 +12,7 @@ cdef class Table:
     cdef int store(
         self, const char* key, size_t key_size, uint64_t hashed, int kind, const char* value, size_t value_size
     ) except -1
-    cdef int _note_at(self, uint64_t* entry, uint32_t note) except -1
+    cdef int _set_lru_at(self, uint64_t* entry, uint32_t lru) except -1
     cdef dict _items_in(self, size_t index)
     cdef list _keys_in(self, size_t index)
     cdef int _has_still(self, Py_ssize_t count) except -1

@@ -10,18 +10,18 @@ import sys
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport int64_t, uint32_t, uint64_t
-from node.engine.core.disposal cimport because, let_go
+from node.engine.core.lazyfree cimport because, let_go
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.records cimport (
-    DOUBLE, INTEGER, KIND, NOTED, STRING, STRING_BYTES_MAX, TRUE, TYPE, VALUE, big_value, free_record,
-    is_big, key_bytes, key_of, note_of, record_bytes, share_value, timed_record,
+    DOUBLE, INTEGER, KIND, HAS_LRU, STRING, STRING_BYTES_MAX, TRUE, TYPE, VALUE, big_value, free_record,
+    is_big, key_bytes, key_of, lru_of, record_bytes, share_value, timed_record,
     value_bytes, value_object, value_of,
 )
 from node.engine.strings.big cimport new_string
 from node.engine.core.values cimport Held, held, type_of
 from node.engine.core.table cimport (
     TAG_SHIFT,
-    Bucket, absorb, close_some, close_table, find, hash_of, note_at, open_table, put_back,
+    Bucket, absorb, close_some, close_table, find, hash_of, set_lru_at, open_table, put_back,
     record_at, store_at, table_bytes, take,
 )
 
@@ -66,10 +66,10 @@ cdef class Table:
     cdef int store(
         self, const char* key, size_t key_size, uint64_t hashed, int kind, const char* value, size_t value_size
     ) except -1:
-        """Sets a key's value, without a deadline; 1 if the key is new. See `new_record` for `value`."""
+        """Sets a key's value, without an expiry time; 1 if the key is new. See `new_record` for `value`."""
         cdef uint64_t* entry = find(&self.data, key, key_size, hashed)
         if entry != NULL:
-            kind |= record_at(entry)[0] & NOTED
+            kind |= record_at(entry)[0] & HAS_LRU
         return store_at(&self.data, entry, key, key_size, hashed, kind, value, value_size)
 
     # As a mapping
@@ -143,7 +143,7 @@ cdef class Table:
         return value
 
     def free(self, bytes key not None, int reason):
-        """Removes a key and frees its value, now or later: see node.engine.core.disposal. False when it is not there."""
+        """Removes a key and frees its value, now or later: see node.engine.core.lazyfree. False when it is not there."""
         cdef char* record = take(&self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
         cdef int before
         if record == NULL:
@@ -225,29 +225,29 @@ cdef class Table:
             other.put(key, value)
         return other
 
-    def set_deadline(self, bytes key not None, deadline_ms):
+    def set_expiry(self, bytes key not None, expire_at_ms):
         """Sets a key's expiry in Unix milliseconds, None for never. Does nothing if the key is missing."""
         cdef uint64_t hashed = <uint64_t> <Py_hash_t> hash(key)
         cdef uint64_t* entry = find(&self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), hashed)
         if entry != NULL:
-            record = timed_record(record_at(entry), deadline_ms or 0)
+            record = timed_record(record_at(entry), expire_at_ms or 0)
             put_back(entry, record)
 
-    def note_of(self, bytes key not None):
+    def lru_of(self, bytes key not None):
         """A key's LRU/LFU data, 0 if it has none."""
         cdef uint64_t* entry = find(&self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
-        return 0 if entry == NULL else note_of(record_at(entry))
+        return 0 if entry == NULL else lru_of(record_at(entry))
 
-    def set_note(self, bytes key not None, uint32_t note):
+    def set_lru(self, bytes key not None, uint32_t lru):
         """Sets a key's LRU/LFU data. Does nothing if the key is missing."""
         cdef uint64_t hashed = <uint64_t> <Py_hash_t> hash(key)
         cdef uint64_t* entry = find(&self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), hashed)
         if entry != NULL:
-            self._note_at(entry, note)
+            self._set_lru_at(entry, lru)
 
-    cdef int _note_at(self, uint64_t* entry, uint32_t note) except -1:
-        """Like `set_note`, for an entry that was already looked up."""
-        note_at(entry, note)
+    cdef int _set_lru_at(self, uint64_t* entry, uint32_t lru) except -1:
+        """Like `set_lru`, for an entry that was already looked up."""
+        set_lru_at(entry, lru)
         return 0
 
     # Random keys
@@ -258,16 +258,16 @@ cdef class Table:
         Draws a directory entry and a position up to the largest bucket's capacity. The draw is accepted if a
         record is at that position and the entry is the first one that points to its bucket.
         """
-        cdef size_t size = <size_t> 1 << self.data.depth, index, place
+        cdef size_t size = <size_t> 1 << self.data.depth, index, position
         cdef double drawn
         cdef Bucket* bucket
         while True:
             drawn = rng.random() * size
             index = <size_t> drawn
-            place = <size_t> ((drawn - index) * self.data.positions_max)
+            position = <size_t> ((drawn - index) * self.data.positions_max)
             bucket = self.data.directory[index]
-            if index >> bucket.depth == 0 and place < bucket.capacity and bucket.entries[place]:
-                return record_at(&bucket.entries[place])
+            if index >> bucket.depth == 0 and position < bucket.capacity and bucket.entries[position]:
+                return record_at(&bucket.entries[position])
 
     def random_key(self, rng):
         """A uniformly random key. The table must not be empty."""

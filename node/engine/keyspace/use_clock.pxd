@@ -20,8 +20,8 @@ cdef class UseClock:
     cdef uint64_t _chance
 
     cpdef uint32_t made(self, int64_t now_ms, int64_t idle_s=*, int64_t frequency=*) noexcept
-    cpdef uint32_t used(self, uint32_t note, int64_t now_ms, bint creates, bint touches) noexcept
-    cpdef int64_t idle_ms(self, uint32_t note, int64_t now_ms) noexcept nogil
-    cpdef int64_t frequency(self, uint32_t note, int64_t now_ms) noexcept nogil
-    cpdef int64_t rank(self, uint32_t note, int64_t now_ms) noexcept
+    cpdef uint32_t used(self, uint32_t lru, int64_t now_ms, bint creates, bint touches) noexcept
+    cpdef int64_t idle_ms(self, uint32_t lru, int64_t now_ms) noexcept nogil
+    cpdef int64_t frequency(self, uint32_t lru, int64_t now_ms) noexcept nogil
+    cpdef int64_t rank(self, uint32_t lru, int64_t now_ms) noexcept
     cdef bint _grows(self, int64_t counter) noexcept

@@ -1,16 +1,16 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""A key's LRU/LFU data, called its note: 32 bits that say when it was last used, or how often.
+"""A key's LRU/LFU data: 32 bits that say when it was last used, or how often.
 
-The upper 3 bits number the observation period, and each policy change starts a new period. A note from
-another period is ignored, so old notes need not be cleared. (Numbers repeat after seven changes; the note of
-a key that was unused all that time may then count again.) A note of 0 is ignored too.
+The upper 3 bits number the observation period, and each policy change starts a new period. A value from
+another period is ignored, so old values need not be cleared. (Numbers repeat after seven changes; the value of
+a key that was unused all that time may then count again.) A value of 0 is ignored too.
 
 For LRU, the other 29 bits are the time of last use in tenths of a second. For LFU they are the minute of last
 use, and a counter in the low 8 bits. The counter grows with a probability that falls with its value, and
 drops by one every `lfu-decay-time` minutes. Times wrap around, and half of the range counts as past: 310 days
 for LRU, two years for LFU.
 
-A key without a note counts as unused since the period started (or has the frequency of a new key), so an idle
+A key without a value counts as unused since the period started (or has the frequency of a new key), so an idle
 time is never overstated.
 
 Source: https://redis.io/docs/reference/eviction/, "The new LFU mode".
@@ -35,7 +35,7 @@ cdef int64_t _stepped_ms = 0  # one wall clock serves the whole process
 
 
 def follow_step(int64_t stepped_ms):
-    """Takes `Clock.stepped_ms`. Callers pass Unix time, and notes hold steady time."""
+    """Takes `Clock.stepped_ms`. Callers pass Unix time, and values hold steady time."""
     global _stepped_ms
     _stepped_ms = stepped_ms
 
@@ -48,7 +48,7 @@ cdef inline int64_t _passed(int64_t since, int64_t now, int64_t ring) noexcept n
 
 @cython.final
 cdef class UseClock:
-    """Creates and reads notes. `observed` says what they track."""
+    """Creates and reads LRU/LFU values. `observed` says what they track."""
 
     def __init__(self, rng):
         self._chance = rng.getrandbits(64) | 1
@@ -64,7 +64,7 @@ cdef class UseClock:
         self._log_factor, self._decay_minutes = log_factor, decay_minutes
 
     cpdef uint32_t made(self, int64_t now_ms, int64_t idle_s=-1, int64_t frequency=-1) noexcept:
-        """The note for a key created now, optionally with an idle time or counter from elsewhere.
+        """The LRU/LFU value for a key created now, optionally with an idle time or counter from elsewhere.
 
         A negative value means not given. The value that is not being tracked is ignored.
         """
@@ -76,19 +76,19 @@ cdef class UseClock:
         ticks = now_ms // MINUTE_MS & (MINUTES - 1)
         return self._number << NUMBER_SHIFT | <uint32_t> (ticks << 8 | (INITIAL if frequency < 0 else frequency))
 
-    cpdef uint32_t used(self, uint32_t note, int64_t now_ms, bint creates, bint touches) noexcept:
-        """The note of a key after a command on it.
+    cpdef uint32_t used(self, uint32_t lru, int64_t now_ms, bint creates, bint touches) noexcept:
+        """The LRU/LFU value of a key after a command on it.
 
-        With `creates`, a key without a note counts as new. Without `touches`, other keys keep their note.
+        With `creates`, a key without a value counts as new. Without `touches`, other keys keep their value.
         """
         cdef int64_t counter
-        if creates and note >> NUMBER_SHIFT != self._number:
+        if creates and lru >> NUMBER_SHIFT != self._number:
             return self.made(now_ms)
         if not touches:
-            return note
+            return lru
         if self.observed == TIMES:
             return self.made(now_ms)
-        counter = self.frequency(note, now_ms)
+        counter = self.frequency(lru, now_ms)
         return self.made(now_ms, -1, counter + self._grows(counter))
 
     cdef bint _grows(self, int64_t counter) noexcept:
@@ -101,27 +101,27 @@ cdef class UseClock:
         self._chance ^= self._chance << 17
         return (self._chance >> 11) * (1.0 / (<uint64_t> 1 << 53)) * ((counter - INITIAL) * self._log_factor + 1) < 1
 
-    cpdef int64_t idle_ms(self, uint32_t note, int64_t now_ms) noexcept nogil:
+    cpdef int64_t idle_ms(self, uint32_t lru, int64_t now_ms) noexcept nogil:
         """How long a key has been unused. Valid while times are tracked."""
         now_ms -= _stepped_ms
-        if note >> NUMBER_SHIFT != self._number:
+        if lru >> NUMBER_SHIFT != self._number:
             return max(now_ms - self._since_ms, 0)
-        return _passed(note & (TICKS - 1), now_ms // TICK_MS, TICKS) * TICK_MS
+        return _passed(lru & (TICKS - 1), now_ms // TICK_MS, TICKS) * TICK_MS
 
-    cpdef int64_t frequency(self, uint32_t note, int64_t now_ms) noexcept nogil:
+    cpdef int64_t frequency(self, uint32_t lru, int64_t now_ms) noexcept nogil:
         """A key's current counter, 0 to 255. Valid while frequencies are tracked."""
         cdef int64_t counter = INITIAL, minute = self._since_ms // MINUTE_MS
-        if note >> NUMBER_SHIFT == self._number:
-            counter, minute = note & 255, note >> 8
+        if lru >> NUMBER_SHIFT == self._number:
+            counter, minute = lru & 255, lru >> 8
         if not self._decay_minutes:
             return counter
         return max(counter - _passed(minute, (now_ms - _stepped_ms) // MINUTE_MS, MINUTES) // self._decay_minutes, 0)
 
-    cpdef int64_t rank(self, uint32_t note, int64_t now_ms) noexcept:
+    cpdef int64_t rank(self, uint32_t lru, int64_t now_ms) noexcept:
         """A key's eviction priority: higher the longer it is unused, or the less often it is used.
 
         Ranks computed at different times are comparable.
         """
         if self.observed == TIMES:
-            return self.idle_ms(note, now_ms) - (now_ms - _stepped_ms)
-        return -self.frequency(note, now_ms)
+            return self.idle_ms(lru, now_ms) - (now_ms - _stepped_ms)
+        return -self.frequency(lru, now_ms)

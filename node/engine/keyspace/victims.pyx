@@ -23,14 +23,14 @@ from cpython.object cimport PyObject
 from libc.stdint cimport INT64_MAX, int64_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memmove
 
-from node.engine.core.disposal cimport EVICTED
+from node.engine.core.lazyfree cimport EVICTED
 from node.engine.keyspace.database cimport Keyspace
-from node.engine.keyspace.key_expiry cimport KeyDeadlines
+from node.engine.keyspace.key_expiry cimport KeyExpiries
 from node.engine.keyspace.partition cimport Table
 from node.engine.keyspace.slots cimport PAGE_BITS, PAGE_SLOTS, SLOTS, table_at
 from node.engine.core.memory cimport free, prefetch, resized
 from node.engine.core.random cimport below, next_random
-from node.engine.core.records cimport TIMED, big_value, expiry_of, is_big, key_bytes, key_of, note_of, record_bytes
+from node.engine.core.records cimport TIMED, big_value, expiry_of, is_big, key_bytes, key_of, lru_of, record_bytes
 from node.engine.core.table cimport Bucket, bucket_of, find_hashed, hash_of, record_at
 
 cdef enum:
@@ -115,7 +115,7 @@ cdef class Victims:
         return count, freed
 
     cdef Py_ssize_t _candidates_in(self, Keyspace db) noexcept:
-        return (<KeyDeadlines> db.deadlines).count if self._volatile else db.count
+        return (<KeyExpiries> db.expiries).count if self._volatile else db.count
 
     cdef Py_ssize_t _remove(self, const Candidate* best) except -1:
         """Returns the bytes freed; 0 if the key is gone or may not be evicted."""
@@ -177,7 +177,7 @@ cdef class Victims:
         cdef PyObject* table = table_at(db.slots, slot)
         cdef size_t keys = 0
         if table != NULL:
-            keys = (<KeyDeadlines> db.deadlines).count_in(slot) if self._volatile else <size_t> (<Table> table).data.count
+            keys = (<KeyExpiries> db.expiries).count_in(slot) if self._volatile else <size_t> (<Table> table).data.count
         return max(keys, <size_t> self._samples) if keys else 0
 
     cdef void _deal(self, Keyspace db, Lottery lottery) noexcept:
@@ -227,7 +227,7 @@ cdef class Victims:
 
     cdef int _draw_timed(self, Keyspace db, int slot, const char** records) noexcept:
         """From the table if that finds any, which takes fewer accesses to memory than the index."""
-        cdef KeyDeadlines deadlines = db.deadlines
+        cdef KeyExpiries expiries = db.expiries
         cdef size_t _
         cdef int number, count = 0
         for number in range(self._draw(db, slot, records)):
@@ -236,8 +236,8 @@ cdef class Victims:
                 count += 1
         if count:
             return count
-        for _ in range(min(<size_t> self._samples, deadlines.count_in(slot))):
-            records[count] = deadlines.random_in(slot, &self._random)
+        for _ in range(min(<size_t> self._samples, expiries.count_in(slot))):
+            records[count] = expiries.random_in(slot, &self._random)
             count += 1
         return count
 
@@ -265,5 +265,5 @@ cdef class Victims:
 
     cdef int64_t _rank(self, const char* record) noexcept:
         if self._order == BY_USE:
-            return (<Keyspace> self._databases[0]).uses.rank(note_of(record), self._now_ms)
+            return (<Keyspace> self._databases[0]).uses.rank(lru_of(record), self._now_ms)
         return -expiry_of(record) if self._order == BY_EXPIRY else <int64_t> (next_random(&self._random) & INT64_MAX)

@@ -10,7 +10,7 @@ cdef struct Chunk:  # consecutive strings of a list
     char* memory  # space for their sizes, then for their text
     int64_t number  # of its first string; a list's strings are numbered consecutively, from any base
     uint32_t capacity, start, end  # the text area's capacity, and the range in use
-    uint8_t places, first, count  # the size array's capacity, and the range in use
+    uint8_t slots, first, count  # the size array's capacity, and the range in use
 
 
 cdef struct BigList:
@@ -22,7 +22,7 @@ cdef struct BigList:
     bint is_quick
 
 
-cdef struct Place:  # the position of a string
+cdef struct Position:  # the position of a string
     Py_ssize_t chunk, at
 
 
@@ -32,16 +32,16 @@ cdef inline Chunk* chunks_of(const BigList* big) noexcept nogil:
 
 cdef inline Run run_in(const Chunk* chunk) noexcept nogil:
     cdef Run run
-    cdef const char* text = chunk.memory + chunk.places
+    cdef const char* text = chunk.memory + chunk.slots
     run.sizes, run.count = <const unsigned char*> chunk.memory + chunk.first, chunk.count
     run.start, run.end = text + chunk.start, text + chunk.end
     return run
 
 
-cdef void locate(const BigList* big, Py_ssize_t index, Place* position) noexcept nogil
+cdef void locate(const BigList* big, Py_ssize_t index, Position* position) noexcept nogil
 cdef void push_item(BigList* big, const Item* item, bint left) noexcept nogil
 cdef void drop_items(BigList* big, Py_ssize_t count, bint left) noexcept nogil
-cdef void put_item(BigList* big, const Place* position, size_t gone, const Item* item) noexcept nogil
+cdef void put_item(BigList* big, const Position* position, size_t gone, const Item* item) noexcept nogil
 cdef size_t remove_equal(BigList* big, const Item* unwanted, size_t limit, bint from_end) noexcept nogil
 cdef void copy_chunks(const BigList* big, BigList* other) noexcept nogil
 cdef bint close_chunks(BigList* big) noexcept nogil

@@ -30,7 +30,7 @@ cdef enum:
     BLOCK_BYTES = 8  # the allocator's overhead per block
 
 
-cdef void locate(const BigList* big, Py_ssize_t index, Place* position) noexcept nogil:
+cdef void locate(const BigList* big, Py_ssize_t index, Position* position) noexcept nogil:
     """Finds the position of the string at an index, which must exist."""
     cdef const Chunk* chunks = chunks_of(big)
     cdef Py_ssize_t low = 0, high = big.size - 1, middle
@@ -60,16 +60,16 @@ cdef void push_item(BigList* big, const Item* item, bint left) noexcept nogil:
         chunk = _begin_chunk(big, text, left)
     elif left and (not chunk.first or chunk.start < text):
         _widen(chunk, text, left, big.size == 1)
-    elif not left and (chunk.first + chunk.count == chunk.places or chunk.capacity - chunk.end < text):
+    elif not left and (chunk.first + chunk.count == chunk.slots or chunk.capacity - chunk.end < text):
         _widen(chunk, text, left, big.size == 1)
     sizes = <unsigned char*> chunk.memory
     if left:
         chunk.first -= 1
         chunk.start -= text
         chunk.number -= 1
-        write_text(sizes + chunk.first, chunk.memory + chunk.places + chunk.start, item)
+        write_text(sizes + chunk.first, chunk.memory + chunk.slots + chunk.start, item)
     else:
-        write_text(sizes + chunk.first + chunk.count, chunk.memory + chunk.places + chunk.end, item)
+        write_text(sizes + chunk.first + chunk.count, chunk.memory + chunk.slots + chunk.end, item)
         chunk.end += text
     chunk.count += 1
     big.count += 1
@@ -80,16 +80,16 @@ cdef Chunk* _begin_chunk(BigList* big, uint32_t text, bint left) noexcept nogil:
     cdef Chunk* chunk = _open(big, 0 if left else big.size, 1)
     cdef Chunk* neighbour
     cdef uint32_t capacity = text + SPARE_BYTES
-    cdef uint8_t places = SPARE_ITEMS
+    cdef uint8_t slots = SPARE_ITEMS
     chunk.number = 0
     if big.size > 1:
         neighbour = chunk + 1 if left else chunk - 1
         chunk.number = neighbour.number + (0 if left else neighbour.count)
         _fit(neighbour)
-        places, capacity = LIKELY_ITEMS, capacity + (min(neighbour.capacity, <uint32_t> CHUNK_BYTES) >> 3)
-    chunk.memory = <char*> allocate(places + capacity)
-    chunk.places, chunk.capacity, chunk.count = places, capacity, 0
-    chunk.first = places if left else 0
+        slots, capacity = LIKELY_ITEMS, capacity + (min(neighbour.capacity, <uint32_t> CHUNK_BYTES) >> 3)
+    chunk.memory = <char*> allocate(slots + capacity)
+    chunk.slots, chunk.capacity, chunk.count = slots, capacity, 0
+    chunk.first = slots if left else 0
     chunk.start = chunk.end = capacity if left else 0
     return chunk
 
@@ -110,18 +110,18 @@ cdef void _widen(Chunk* chunk, uint32_t text, bint left, bint is_alone) noexcept
 cdef void _fit(Chunk* chunk) noexcept nogil:
     """Shrinks a chunk to fit its content."""
     cdef uint32_t used = chunk.end - chunk.start
-    if chunk.places + chunk.capacity != chunk.count + used:
+    if chunk.slots + chunk.capacity != chunk.count + used:
         _move(chunk, chunk.count, 0, used, 0)
 
 
-cdef void _move(Chunk* chunk, uint8_t places, uint8_t first, uint32_t capacity, uint32_t start) noexcept nogil:
+cdef void _move(Chunk* chunk, uint8_t slots, uint8_t first, uint32_t capacity, uint32_t start) noexcept nogil:
     """Moves a chunk's content to a new allocation with this layout."""
-    cdef char* memory = <char*> allocate(places + capacity)
+    cdef char* memory = <char*> allocate(slots + capacity)
     cdef uint32_t used = chunk.end - chunk.start
     memcpy(memory + first, chunk.memory + chunk.first, chunk.count)
-    memcpy(memory + places + start, chunk.memory + chunk.places + chunk.start, used)
+    memcpy(memory + slots + start, chunk.memory + chunk.slots + chunk.start, used)
     free(chunk.memory)
-    chunk.memory, chunk.places, chunk.first = memory, places, first
+    chunk.memory, chunk.slots, chunk.first = memory, slots, first
     chunk.capacity, chunk.start, chunk.end = capacity, start, start + used
 
 
@@ -160,12 +160,12 @@ cdef void _splice(Chunk* to, const Run* run, Cut cut, const Item* item) noexcept
     """Builds a chunk from a run, with the cut replaced by `item` (NULL: by nothing)."""
     cdef size_t text = spliced_text(run, &cut, item), count = run.count - cut.count + (item != NULL)
     to.memory = <char*> allocate(max(count + text, <size_t> 1))
-    to.places, to.first, to.count = <uint8_t> count, 0, <uint8_t> count
+    to.slots, to.first, to.count = <uint8_t> count, 0, <uint8_t> count
     to.capacity, to.start, to.end = <uint32_t> text, 0, <uint32_t> text
     write_spliced(run, &cut, item, <unsigned char*> to.memory, to.memory + count)
 
 
-cdef void put_item(BigList* big, const Place* position, size_t gone, const Item* item) noexcept nogil:
+cdef void put_item(BigList* big, const Position* position, size_t gone, const Item* item) noexcept nogil:
     """Inserts a string before the one at `position`, or replaces that one if `gone` is 1."""
     cdef Chunk* chunk = chunks_of(big) + position.chunk
     cdef char* old = chunk.memory
@@ -200,7 +200,7 @@ cdef size_t remove_equal(BigList* big, const Item* unwanted, size_t limit, bint 
         there = count_equal(&run, unwanted)
         if there:
             gone = min(there, limit - removed)
-            text = chunks[at].memory + chunks[at].places
+            text = chunks[at].memory + chunks[at].slots
             chunks[at].end = <uint32_t> (write_without(
                 &run, unwanted, there - gone if from_end else 0, gone, <unsigned char*> run.sizes, <char*> run.start
             ) - text)
@@ -251,7 +251,7 @@ cdef void _join(Chunk* chunk, const Chunk* other) noexcept nogil:
     cdef uint32_t used = chunk.end - chunk.start, more = other.end - other.start
     _move(chunk, chunk.count + other.count, 0, used + more, 0)
     memcpy(chunk.memory + chunk.count, other.memory + other.first, other.count)
-    memcpy(chunk.memory + chunk.places + used, other.memory + other.places + other.start, more)
+    memcpy(chunk.memory + chunk.slots + used, other.memory + other.slots + other.start, more)
     free(other.memory)
     chunk.count += other.count
     chunk.end += more
@@ -345,5 +345,5 @@ cdef size_t chunks_bytes(const BigList* big) noexcept nogil:
     cdef size_t total = big.capacity * sizeof(Chunk)
     cdef Py_ssize_t at
     for at in range(big.size):
-        total += chunks_of(big)[at].places + chunks_of(big)[at].capacity + BLOCK_BYTES
+        total += chunks_of(big)[at].slots + chunks_of(big)[at].capacity + BLOCK_BYTES
     return total

@@ -9,7 +9,7 @@ from libc.string cimport memcpy, memmove
 
 from node.engine.files.listpacks cimport Text, begin_listpack, end_listpack, put_entry
 from node.engine.core.buffer cimport reserve
-from node.engine.files.elements cimport LISTPACK, ZIPLIST, Elements, are_whole, next_element, open_elements
+from node.engine.files.elements cimport LISTPACK, ZIPLIST, Elements, are_complete, next_element, open_elements
 from node.engine.files.reading cimport EMPTY, Input, read_length, read_string, reply_error, reject_empty, skip_lengths, skip_strings
 from node.engine.files.writing cimport write_length, write_string
 from node.engine.core.limits cimport Limits
@@ -117,10 +117,10 @@ cdef int _save(const char* record, Saving* to) noexcept nogil:
 # Loading
 
 
-cdef bint _is_whole(Input* data, int code, uint64_t nodes) noexcept nogil:
+cdef bint _is_complete(Input* data, int code, uint64_t nodes) noexcept nogil:
     cdef Input ahead = data[0]
     if code != LIST_NODES:
-        return are_whole(data, nodes, 1, 0)
+        return are_complete(data, nodes, 1, 0)
     while nodes and skip_lengths(&ahead, 1) and skip_strings(&ahead, 1):
         nodes -= 1
     data.missing, data.wrong = ahead.missing, ahead.wrong
@@ -192,7 +192,7 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
         value.left = 1
         if code != LIST_ZIPLIST and not read_length(data, &value.left):
             return False
-        if not value.in_steps and not _is_whole(data, code, value.left):
+        if not value.in_steps and not _is_complete(data, code, value.left):
             return False
         if code == LIST_NODES and value.left == 1 and data.at < data.end and data.at[0] == PACKED_STRINGS:
             start = data.at

@@ -85,7 +85,7 @@ cdef class List(Held):
         assert 0 <= big.first and big.first + big.size <= big.capacity
         for at in range(big.size):
             chunk, run = chunks_of(big) + at, run_in(chunks_of(big) + at)
-            assert chunk.count and chunk.first + chunk.count <= chunk.places
+            assert chunk.count and chunk.first + chunk.count <= chunk.slots
             assert chunk.start <= chunk.end <= chunk.capacity
             assert text_at(&run, run.count) == run.end
             assert chunk.number == chunks_of(big).number + count

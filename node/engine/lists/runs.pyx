@@ -44,13 +44,13 @@ cdef const char* find_equal(const Run* run, size_t* position, const char* at, co
     """Advances `position` (which starts at `at`) to the next match or to the end; returns where that starts."""
     cdef const unsigned char* size = run.sizes + position[0]
     cdef const unsigned char* end = run.sizes + run.count
-    cdef unsigned char told = <unsigned char> min(wanted.size, <size_t> LONG_SIZE)
+    cdef unsigned char size_byte = <unsigned char> min(wanted.size, <size_t> LONG_SIZE)
     cdef const char* text = wanted.text
     cdef char first = text[0] if wanted.size else 0
     cdef Item item
     while size < end:
-        if size[0] == told and (told == LONG_SIZE or not told or at[0] == first):
-            read_text(told, at, &item)
+        if size[0] == size_byte and (size_byte == LONG_SIZE or not size_byte or at[0] == first):
+            read_text(size_byte, at, &item)
             if item.size == wanted.size and memcmp(item.text, text, item.size) == 0:
                 break
         if size[0] == LONG_SIZE:

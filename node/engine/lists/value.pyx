@@ -29,7 +29,7 @@ from libc.string cimport memcpy, memmove
 from node.engine.files.listpacks cimport entry_bytes
 from node.engine.core.buffer cimport append, reserve
 from node.engine.lists.chunks cimport (
-    Place, chunks_bytes, close_chunks, copy_chunks, drop_items, locate, push_item, put_item, remove_equal,
+    Position, chunks_bytes, close_chunks, copy_chunks, drop_items, locate, push_item, put_item, remove_equal,
 )
 from node.engine.lists.runs cimport (
     Cut, count_equal, cut_of, find_equal, spliced_text, text_at, text_bytes, write_spliced, write_text, write_without,
@@ -53,7 +53,7 @@ cdef enum:
 
 cdef void open_cursor(Cursor* cursor, const char* record, Py_ssize_t index, size_t left) noexcept nogil:
     """Puts a cursor before `index` (may be the length), to read `left` existing strings either way."""
-    cdef Place position
+    cdef Position position
     cursor.left, cursor.big, cursor.chunk = left, NULL, 0
     if not left:
         return
@@ -128,7 +128,7 @@ cdef inline void _count_packed(BigList* big, const Item* item, int sign) noexcep
         big.packed_bytes += sign * <int64_t> entry_bytes(item.text, item.size)
 
 
-cdef void settle(BigList* big, const Limits* limits) noexcept nogil:
+cdef void convert_if_small(BigList* big, const Limits* limits) noexcept nogil:
     """Turns a quicklist back into a listpack if it is within the limits for shrunk lists."""
     cdef int64_t text = 0, bytes_max = limits.list_shrunk_bytes
     cdef Py_ssize_t chunk
@@ -154,7 +154,7 @@ cdef void shrink(Key* key, const Limits* limits) noexcept nogil:
     if not is_big(key.record):
         return
     big = big_list(key.record)
-    settle(big, limits)
+    convert_if_small(big, limits)
     if fits_record(big, SMALL_BYTES_MAX // 2):
         record = changed_record(key.record, SMALL_LIST, NULL, small_bytes(big))
         write_small(value_of(record), big)
@@ -224,13 +224,13 @@ cdef char* _fitting_small(const Key* key, size_t text, size_t count) noexcept no
 cdef void _put_small(Key* key, char* record, size_t text, size_t count) noexcept nogil:
     """Writes the trailer of a filled record, and makes it the key's record."""
     cdef char* end = value_of(record) + value_bytes(record) - COUNT_BYTES
-    cdef uint16_t told = <uint16_t> count
+    cdef uint16_t header = <uint16_t> count
     cdef uint16_t spare = <uint16_t> (end - value_of(record) - text - count)
     if spare:
-        told |= HAS_SPARE
+        header |= HAS_SPARE
         spare -= SPARE_BYTES
         memcpy(end - SPARE_BYTES, &spare, SPARE_BYTES)
-    memcpy(end, &told, COUNT_BYTES)
+    memcpy(end, &header, COUNT_BYTES)
     if record != key.record:
         replace(key.entry, record)
         key.record = record
@@ -359,7 +359,7 @@ cdef void set_item(Key* key, const Limits* limits, Py_ssize_t index, const Item*
     """Replaces the string at an index, which must exist."""
     cdef BigList* big
     cdef Cursor cursor
-    cdef Place position
+    cdef Position position
     cdef Item old = Item(NULL, 0)
     _expect(key, limits, 1, item.size, text_bytes(item.size) + 1)
     if not is_big(key.record):
@@ -380,7 +380,7 @@ cdef void set_item(Key* key, const Limits* limits, Py_ssize_t index, const Item*
 cdef bint insert_item(Key* key, const Limits* limits, const Item* pivot, const Item* item, bint behind) noexcept nogil:
     """Inserts a string before (with `behind`, after) the first equal to `pivot`; False if there is none."""
     cdef BigList* big
-    cdef Place position
+    cdef Position position
     cdef Run run
     cdef size_t found = 0
     _expect(key, limits, 1, item.size, text_bytes(item.size) + 1)
@@ -448,7 +448,7 @@ cdef int finish_list(BigList* big, const Limits* limits, Buffer* to) noexcept no
     cdef Limits shrunk = limits[0]
     shrunk.list_shrunk_entries, shrunk.list_shrunk_bytes = limits.list_entries, limits.list_bytes
     big.is_quick, big.packed_bytes = True, UNKNOWN
-    settle(big, &shrunk)
+    convert_if_small(big, &shrunk)
     if not fits_record(big, SMALL_BYTES_MAX):
         append(to, &big, sizeof(big))
         return VALUE

@@ -27,7 +27,7 @@ from node.registry.spec import ACCESS, DELETE, FAST, READONLY, RO, RW, WRITE, co
 
 
 cdef enum:
-    TOLD_MAX = 1024  # members per propagated SREM
+    PROPAGATED_MAX = 1024  # members per propagated SREM
     FEW = 4  # up to this many are drawn one by one
     ON_STACK = 128
 
@@ -74,14 +74,14 @@ cdef void _take_all(Request request, Key* key) noexcept nogil:
     request.rewrite_as_del(key)
 
 
-cdef void _tell(Request request, const Key* key, Member* member, int64_t nth, int64_t count) noexcept nogil:
+cdef void _propagate(Request request, const Key* key, Member* member, int64_t nth, int64_t count) noexcept nogil:
     """Replies with the `nth` of `count` popped members, and propagates its removal."""
     cdef char[DIGITS_MAX] digits
     cdef Member spelled = member[0]
     spell(&spelled, digits)
     request.reply_bulk(spelled.text, spelled.size)
-    if nth % TOLD_MAX == 0:
-        request.rewrite(2 + <int> min(<int64_t> TOLD_MAX, count - nth))
+    if nth % PROPAGATED_MAX == 0:
+        request.rewrite(2 + <int> min(<int64_t> PROPAGATED_MAX, count - nth))
         request.rewrite_arg(b"SREM", 4)
         request.rewrite_arg(key.name, key.size)
     request.rewrite_arg(spelled.text, spelled.size)
@@ -92,7 +92,7 @@ cdef void _take_one_by_one(Request request, Key* key, int64_t count) noexcept no
     cdef int64_t nth
     for nth in range(count):
         random_member(key.record, &member, &request.random)
-        _tell(request, key, &member, nth, count)
+        _propagate(request, key, &member, nth, count)
         remove_member(key, &member)
 
 
@@ -110,7 +110,7 @@ cdef void _take_most(Request request, Key* key, int64_t count) noexcept nogil:
     open_cursor(&cursor, key.record)
     while next_member(&cursor, &member):
         if <int64_t> below(&request.random, left) < count - nth:
-            _tell(request, key, &member, nth, count)
+            _propagate(request, key, &member, nth, count)
             nth += 1
         else:
             draft_member(&rest, &request.db.small, &member)

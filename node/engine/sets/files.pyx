@@ -10,7 +10,7 @@ from libc.string cimport memset
 from node.engine.files.listpacks cimport Text, put_bytes
 from node.engine.core.buffer cimport append, reserve
 from node.engine.files.elements cimport (
-    LISTPACK, NOT_TOLD, ONE_BY_ONE, Elements, are_whole, expect_elements, is_new, next_element, open_elements, rewind,
+    LISTPACK, UNKNOWN_COUNT, ONE_BY_ONE, Elements, are_complete, expect_elements, is_new, next_element, open_elements, rewind,
 )
 from node.engine.files.filling cimport Filling, begin_filling, end_filling, fill_in
 from node.engine.files.reading cimport Input, read_string, reply_error, reject_empty, signed_at, unsigned_at
@@ -148,7 +148,7 @@ cdef bint _load_small(Elements* members, Input* data, const Limits* limits, Load
 cdef bint _load_big(Elements* members, Input* data, Loaded* value) noexcept nogil:
     """Continues reading, to the end or for one step."""
     cdef BigSet* set = <BigSet*> value.draft
-    cdef uint64_t stop = STEP_ELEMENTS if value.in_steps and members.form == ONE_BY_ONE else NOT_TOLD
+    cdef uint64_t stop = STEP_ELEMENTS if value.in_steps and members.form == ONE_BY_ONE else UNKNOWN_COUNT
     cdef Filling filling
     cdef Text text
     begin_filling(&filling, &set.table)
@@ -175,7 +175,7 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
         return _load_big(&members, data, value)
     if not open_elements(&members, data, LISTPACK if code == SET_LISTPACK else ONE_BY_ONE, 1, &value.pack):
         return False
-    if members.form == ONE_BY_ONE and not value.in_steps and not are_whole(data, members.count, 1, 0):
+    if members.form == ONE_BY_ONE and not value.in_steps and not are_complete(data, members.count, 1, 0):
         return False
     start = data.at
     if members.count <= <uint64_t> max(limits.set_ints, limits.set_entries):

@@ -27,7 +27,7 @@ from node.engine.core.records cimport (
     value_of,
 )
 from node.engine.core.table cimport (
-    prefetch_entry, bucket_of, close_some, find, following, hash_of, insert, open_table, place_of, prefetch, put_back,
+    prefetch_entry, bucket_of, close_some, find, following, hash_of, insert, open_table, home_index, prefetch, put_back,
     random_record, record_at, records_bytes, replace, table_bytes, take,
 )
 from node.engine.core.values cimport register_type
@@ -67,7 +67,7 @@ cdef void prefetch_members(const char* record, Member* members, int count) noexc
             spell(&spelled, digits)
             members[nth].hashed = hash_of(spelled.text, spelled.size)
         bucket = bucket_of(table, members[nth].hashed)
-        prefetch(&bucket.entries[place_of(members[nth].hashed, bucket.capacity)])
+        prefetch(&bucket.entries[home_index(members[nth].hashed, bucket.capacity)])
     for nth in range(count):
         prefetch_entry(table, members[nth].hashed)
 

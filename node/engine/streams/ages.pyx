@@ -15,7 +15,7 @@ from node.engine.core.memory cimport allocate, free
 from node.engine.streams.groups cimport Age, Aged, Ages
 from node.engine.streams.ids cimport StreamId, make_id
 from node.engine.streams.order cimport (
-    Order, Place, add_to, close_order, copy_order, entry_at, id_of, move_on, open_order, order_bytes, take_from, to_first,
+    Order, Position, add_to, close_order, copy_order, entry_at, id_of, move_on, open_order, order_bytes, take_from, to_first,
 )
 
 
@@ -28,7 +28,7 @@ cdef void keep_ages(Group* group) noexcept nogil:
     """Starts tracking ages for a group. Deliveries with the same time are ordered by ID."""
     cdef Order pending = group.pending
     cdef Delivery* delivery
-    cdef Place position
+    cdef Position position
     if group.ages != NULL:
         return
     group.ages = <Ages*> allocate(sizeof(Ages))

@@ -21,7 +21,7 @@ from node.engine.streams.common cimport (
 from node.engine.streams.groups cimport Consumer, Delivery, Group, acknowledge, add_consumer, add_delivery, hand_over
 from node.engine.streams.ids cimport StreamId, parse_id
 from node.engine.streams.names cimport find_name
-from node.engine.streams.order cimport Order, Place, entry_at, id_of, last_entry, look_up, move_on, seek, to_first
+from node.engine.streams.order cimport Order, Position, entry_at, id_of, last_entry, look_up, move_on, seek, to_first
 from node.engine.streams.value cimport Cursor, Entry, Stream, find_entry, stream_of
 
 from node.registry.keyspec import key as key_at
@@ -197,7 +197,7 @@ cdef int xpending(Request request) noexcept nogil:
 
 cdef void _reply_summary(Request request, const Group* group) noexcept nogil:
     cdef const Consumer* consumer
-    cdef Place first
+    cdef Position first
     cdef size_t position
     cdef int64_t replied = 0
     cdef uint32_t at
@@ -229,7 +229,7 @@ cdef void _reply_listing(
     cdef const Order* pending = &group.pending
     cdef const Consumer* consumer
     cdef const Delivery* delivery
-    cdef Place here
+    cdef Position here
     cdef size_t position = request.out_bytes
     cdef int64_t replied = 0, idle_ms
     cdef StreamId id
@@ -321,7 +321,7 @@ cdef void _forget(Request request, Claims* claims, const Delivery* delivery) noe
 
 cdef void _end_claims(Request request, Claims* claims, bint has_moved) noexcept nogil:
     """Records and propagates the remaining changes. `has_moved`: the group's last ID was set."""
-    cdef Buffer told
+    cdef Buffer rewritten
     if claims.has_changed or has_moved:
         request.changed(&claims.key, c"t", b"")
     if has_moved and not claims.claimed:  # each claim carries the position
@@ -330,12 +330,12 @@ cdef void _end_claims(Request request, Claims* claims, bint has_moved) noexcept 
         if request.rewritten_count == NOT_REWRITTEN:
             rewrite_consumer(request, &claims.key, claims.group, 3)
             return
-        told = request.rewritten
+        rewritten = request.rewritten
         request.rewritten.start, request.rewritten.size, request.rewritten.capacity = NULL, 0, 0
         rewrite_consumer(request, &claims.key, claims.group, 3)
-        if told.size:
-            append(&request.rewritten, told.start, told.size)
-        close(&told)
+        if rewritten.size:
+            append(&request.rewritten, rewritten.start, rewritten.size)
+        close(&rewritten)
 
 
 cdef bint _read_claim_options(Request request, Claims* claims, int arg) noexcept nogil:
@@ -480,7 +480,7 @@ cdef void _claim_from(Request request, Claims* claims, StreamId start, int64_t m
     cdef Delivery* delivery
     cdef Cursor cursor
     cdef Entry entry
-    cdef Place here
+    cdef Position here
     seek(pending, start, &here)
     while here.chunk < pending.size:
         delivery = <Delivery*> entry_at(pending, &here)

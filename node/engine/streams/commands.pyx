@@ -154,7 +154,7 @@ cdef bint _was_sent(Request request, const Options* options, Stream* stream) noe
     return counts or sent != NULL
 
 
-cdef void _note_sent(Request request, const Options* options, Stream* stream, StreamId id) noexcept nogil:
+cdef void _record_sent(Request request, const Options* options, Stream* stream, StreamId id) noexcept nogil:
     if stream.producers == NULL:
         stream.producers = new_producers(request.db.small.idmp_duration_s, request.db.small.idmp_entries)
     add_sent(
@@ -203,15 +203,15 @@ cdef int xadd(Request request) noexcept nogil:
     )
     request.changed(&key, c"t", b"xadd")
     if options.producer:
-        _note_sent(request, &options, stream, id)
+        _record_sent(request, &options, stream, id)
     if stream.producers != NULL:
         forget_old(stream.producers, request.now_ms)
-    _trim_and_tell(request, &key, &options, id)
+    _trim_and_propagate(request, &key, &options, id)
     reply_id(request, id)
     return 0
 
 
-cdef void _trim_and_tell(Request request, Key* key, const Options* options, StreamId id) noexcept nogil:
+cdef void _trim_and_propagate(Request request, Key* key, const Options* options, StreamId id) noexcept nogil:
     cdef const Trimming* trimming = &options.trimming
     cdef bint asks_groups = trimming.references >= DELREF
     if trimming.strategy and not asks_groups:

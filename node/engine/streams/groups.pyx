@@ -21,7 +21,7 @@ from node.engine.streams.ages cimport ages_bytes, close_ages, copy_ages, drop_ag
 from node.engine.streams.ids cimport LAST_ID
 from node.engine.streams.names cimport Name, add_name, find_name, take_name
 from node.engine.streams.order cimport (
-    Place, add_to, close_order, copy_order, entry_at, id_of, look_up, move_on, open_order, order_bytes, seek, take_from, to_first,
+    Position, add_to, close_order, copy_order, entry_at, id_of, look_up, move_on, open_order, order_bytes, seek, take_from, to_first,
 )
 
 cdef enum:
@@ -81,7 +81,7 @@ cdef int64_t remove_consumer(Group* group, const char* text, size_t size) noexce
     cdef Consumer* consumer = <Consumer*> take_name(&group.consumers, text, size)
     cdef int64_t forgotten
     cdef StreamId id
-    cdef Place position
+    cdef Position position
     if consumer == NULL:
         return -1
     forgotten = consumer.pending.count
@@ -165,7 +165,7 @@ cdef StreamId next_pending(const Names* groups, StreamId low) noexcept nogil:
     """The first ID from `low` on that is pending in any group, LAST_ID when there is none."""
     cdef StreamId found = LAST_ID
     cdef const Group* group
-    cdef Place position
+    cdef Position position
     cdef uint32_t at
     for at in range(groups.count):
         group = <const Group*> groups.items[at]
@@ -239,7 +239,7 @@ cdef void _copy_group(const Group* group, Group* other) noexcept nogil:
     cdef const Consumer* consumer
     cdef Consumer* copied
     cdef Delivery* delivery
-    cdef Place position
+    cdef Position position
     cdef uint32_t at
     copy_order(&group.pending, &other.pending)
     copy_ages(group, other)

@@ -14,7 +14,7 @@ from node.engine.streams.common cimport read_stream, reply_entries, reply_entry,
 from node.engine.streams.groups cimport NEVER_MS, NOT_KNOWN, Consumer, Delivery, Group, lag_of
 from node.engine.streams.ids cimport LAST_ID, StreamId, ms_of, seq_of
 from node.engine.streams.names cimport find_name
-from node.engine.streams.order cimport Order, Place, entry_at, id_of, last_entry, look_up, move_on, to_first
+from node.engine.streams.order cimport Order, Position, entry_at, id_of, last_entry, look_up, move_on, to_first
 from node.engine.streams.producers cimport Producers, count_sent
 from node.engine.streams.value cimport (
     Cursor, Entry, Radix, Stream, entry_before, next_entry, open_behind, open_cursor, stream_of,
@@ -84,7 +84,7 @@ cdef int64_t _radix_nodes(Stream* stream) noexcept nogil:
     """`_count_radix`, cached. Stream nodes are only added at the end, so count and end IDs identify them."""
     cdef const Order* nodes = &stream.nodes
     cdef Radix* radix = &stream.radix
-    cdef Place position
+    cdef Position position
     cdef StreamId first, last
     if not nodes.count:
         return 1
@@ -105,7 +105,7 @@ cdef int64_t _count_radix(const Order* nodes) noexcept nogil:
     cdef int depth = 0, fork, before = -1
     cdef int64_t count = nodes.count
     cdef StreamId last, id
-    cdef Place position
+    cdef Position position
     above[0] = -1
     to_first(&position)
     last = id_of(entry_at(nodes, &position))
@@ -242,7 +242,7 @@ cdef void _reply_pending(Request request, const Group* group, const Consumer* co
     """Replies with the first `most` pending entries of a consumer, or of the group if `consumer` is NULL."""
     cdef const Order* pending = &group.pending if consumer == NULL else &consumer.pending
     cdef const Delivery* delivery
-    cdef Place position
+    cdef Position position
     cdef int64_t _
     _name(request, b"pending")
     to_first(&position)

@@ -35,7 +35,7 @@ from node.engine.streams.groups cimport (
     NEVER_MS, NOT_KNOWN, Consumer, Delivery, Group, add_consumer, add_group, entries_up_to, hand_over,
 )
 from node.engine.streams.ids cimport StreamId, make_id, ms_of, seq_of
-from node.engine.streams.order cimport Order, Place, add_to, entry_at, look_up, move_on, seek, take_from, to_first
+from node.engine.streams.order cimport Order, Position, add_to, entry_at, look_up, move_on, seek, take_from, to_first
 from node.engine.streams.producers cimport add_sent, new_producers
 from node.engine.streams.value cimport REMOVED, SAME_FIELDS, Node, Stream, find_first, last_entry_id, new_stream, set_counts
 from node.engine.core.records cimport VALUE
@@ -130,7 +130,7 @@ cdef const char* _check_texts(const char* at, const char* end, int64_t count, in
     return at
 
 
-cdef bint _look_through(Node* node, StreamId* last) noexcept nogil:
+cdef bint _validate_node(Node* node, StreamId* last) noexcept nogil:
     """Whether the node's listpack is valid and its entries are sorted by ID.
 
     Also sets the node's counts and `first` offset, and stores its last ID in `last`.
@@ -234,7 +234,7 @@ cdef bint _skip_producers(Input* data) noexcept nogil:
     return skip_lengths(data, 2)
 
 
-cdef bint _is_whole(int version, Input data, uint64_t* missing) noexcept nogil:
+cdef bint _is_complete(int version, Input data, uint64_t* missing) noexcept nogil:
     """Whether the whole stream has arrived, judging by its lengths. If not, sets the bytes still `missing`.
 
     This check is cheap. Without it, a long stream that arrives in many pieces would be parsed from its start
@@ -294,7 +294,7 @@ cdef Reader* _new_reader(int version) noexcept nogil:
 cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noexcept nogil:
     cdef Reader* reader = <Reader*> value.draft
     if reader == NULL:
-        if not value.in_steps and not _is_whole(version_of(code), data[0], &data.missing):
+        if not value.in_steps and not _is_complete(version_of(code), data[0], &data.missing):
             return False
         reader = _new_reader(version_of(code))
         value.draft, value.left = &reader.head, 1
@@ -393,7 +393,7 @@ cdef bint _read_node(Reader* reader) noexcept nogil:
         return reply_error(&reader.input, b"a corrupt stream node")
     node.pack, node.size, node.capacity = <char*> allocate(text.size), <uint32_t> text.size, <uint32_t> text.size
     memcpy(node.pack, text.start, text.size)
-    if not _look_through(&node, &last):
+    if not _validate_node(&node, &last):
         free(node.pack)
         return reply_error(&reader.input, b"a corrupt stream node")
     if not node.live:
@@ -512,7 +512,7 @@ cdef void _end_group(Reader* reader) noexcept nogil:
     cdef size_t nth
     cdef const Delivery* delivery
     cdef StreamId id
-    cdef Place position
+    cdef Position position
     for at in range(reader.group.consumers.count):
         known += (<const Consumer*> reader.group.consumers.items[at]).pending.count
     to_first(&position)

@@ -13,7 +13,7 @@ from node.engine.streams.groups cimport (
 )
 from node.engine.streams.ids cimport ID_TEXT_BYTES, LAST_ID, StreamId, write_id
 from node.engine.streams.names cimport Name
-from node.engine.streams.order cimport Order, Place, entry_at, id_of, move_on, to_first
+from node.engine.streams.order cimport Order, Position, entry_at, id_of, move_on, to_first
 from node.engine.streams.producers cimport Producer, Producers as ProducersValue, Sent
 from node.engine.streams.value cimport (
     SAME_FIELDS, Cursor, Entry, Node, Stream as Value, find_entry, is_stream, last_entry_id, next_entry, open_cursor, removed_in,
@@ -54,7 +54,7 @@ cdef list _items(const Cursor* cursor, const Entry* entry):
 
 
 cdef list _ids(const Order* pending):
-    cdef Place position
+    cdef Position position
     cdef list ids = []
     to_first(&position)
     while position.chunk < pending.size:
@@ -73,7 +73,7 @@ cdef inline object _known(int64_t count, int64_t unknown):
 
 cdef list _given_back(const GroupValue* group):
     """The IDs of released entries, in the order of their release."""
-    cdef Place position
+    cdef Position position
     cdef list ids = []
     to_first(&position)
     while group.ages != NULL and len(ids) < group.ages.given_back:
@@ -87,7 +87,7 @@ cdef object _group(const Value* stream, const GroupValue* group):
     cdef const DeliveryValue* delivery
     cdef uint32_t at
     cdef dict consumers = {}, pending = {}
-    cdef Place position
+    cdef Position position
     for at in range(group.consumers.count):
         consumer = <const ConsumerValue*> group.consumers.items[at]
         consumers[_text(&consumer.name)] = Consumer(consumer.seen_ms, consumer.active_ms, _ids(&consumer.pending))

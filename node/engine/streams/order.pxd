@@ -18,7 +18,7 @@ cdef struct Order:
     uint32_t width  # bytes per entry; an entry starts with its ID
 
 
-cdef struct Place:  # the position of an entry, or the end
+cdef struct Position:  # the position of an entry, or the end
     uint32_t chunk, at
 
 
@@ -28,13 +28,13 @@ cdef inline void open_order(Order* order, uint32_t width) noexcept nogil:
     order.count, order.width = 0, width
 
 
-cdef inline void* entry_at(const Order* order, const Place* position) noexcept nogil:
+cdef inline void* entry_at(const Order* order, const Position* position) noexcept nogil:
     """The entry at `position`; NULL at the end. The pointer is valid until the order changes."""
     cdef const Chunk* chunk = &order.chunks[position.chunk]
     return NULL if position.chunk >= order.size else chunk.memory + (chunk.first + position.at) * order.width
 
 
-cdef inline void move_on(const Order* order, Place* position) noexcept nogil:
+cdef inline void move_on(const Order* order, Position* position) noexcept nogil:
     """Moves `position` to the next entry."""
     position.at += 1
     if position.at == order.chunks[position.chunk].count:
@@ -42,7 +42,7 @@ cdef inline void move_on(const Order* order, Place* position) noexcept nogil:
         position.at = 0
 
 
-cdef inline bint move_back(const Order* order, Place* position) noexcept nogil:
+cdef inline bint move_back(const Order* order, Position* position) noexcept nogil:
     """Moves `position` to the previous entry; False if there is none."""
     if not position.at:
         if not position.chunk:
@@ -53,7 +53,7 @@ cdef inline bint move_back(const Order* order, Place* position) noexcept nogil:
     return True
 
 
-cdef inline void to_first(Place* position) noexcept nogil:
+cdef inline void to_first(Position* position) noexcept nogil:
     position.chunk = position.at = 0
 
 
@@ -70,7 +70,7 @@ cdef inline StreamId id_of(const void* entry) noexcept nogil:
     return (<const StreamId*> entry)[0]
 
 
-cdef void seek(const Order* order, StreamId id, Place* position) noexcept nogil
+cdef void seek(const Order* order, StreamId id, Position* position) noexcept nogil
 cdef void* look_up(const Order* order, StreamId id) noexcept nogil
 cdef void* add_to(Order* order, StreamId id) noexcept nogil
 cdef bint take_from(Order* order, StreamId id) noexcept nogil

@@ -52,7 +52,7 @@ cdef inline uint32_t _position_in(const Order* order, const Chunk* chunk, Stream
     return low
 
 
-cdef void seek(const Order* order, StreamId id, Place* position) noexcept nogil:
+cdef void seek(const Order* order, StreamId id, Position* position) noexcept nogil:
     """Sets `position` to the first entry whose ID is at least `id`, or to the end if there is none."""
     position.chunk = position.at = 0
     if not order.size:
@@ -66,7 +66,7 @@ cdef void seek(const Order* order, StreamId id, Place* position) noexcept nogil:
 
 cdef void* look_up(const Order* order, StreamId id) noexcept nogil:
     """The entry with this ID; NULL if there is none."""
-    cdef Place position
+    cdef Position position
     cdef void* entry
     seek(order, id, &position)
     entry = entry_at(order, &position)

@@ -28,7 +28,7 @@ from node.engine.streams.common cimport (
 from node.engine.streams.groups cimport Age, Consumer, Delivery, Group, add_consumer, advance, deliver, hand_over
 from node.engine.streams.ids cimport LAST_ID, StreamId
 from node.engine.streams.names cimport find_name
-from node.engine.streams.order cimport Place, entry_at, id_of, look_up, move_on, seek, to_first
+from node.engine.streams.order cimport Position, entry_at, id_of, look_up, move_on, seek, to_first
 from node.engine.streams.value cimport (
     Cursor, Entry, Stream, find_entry, last_entry_id, next_entry, open_cursor, stream_of,
 )
@@ -290,12 +290,12 @@ cdef void _find_old(const Source* source, int64_t until_ms, int64_t most, Buffer
     cdef Cursor cursor
     cdef Entry entry
     cdef StreamId id
-    cdef Place place
+    cdef Position position
     time_ms[0] = 0
     keep_ages(source.group)
-    to_first(&place)
-    while most and place.chunk < source.group.ages.order.size:
-        id = (<const Age*> entry_at(&source.group.ages.order, &place)).id
+    to_first(&position)
+    while most and position.chunk < source.group.ages.order.size:
+        id = (<const Age*> entry_at(&source.group.ages.order, &position)).id
         if find_entry(&cursor, source.stream, id, &entry):
             delivery = <const Delivery*> look_up(&source.group.pending, id)
             if delivery.consumer != NULL and delivery.time_ms > until_ms:
@@ -303,7 +303,7 @@ cdef void _find_old(const Source* source, int64_t until_ms, int64_t most, Buffer
                 return
             append(ids, &id, sizeof(StreamId))
             most -= 1
-        move_on(&source.group.ages.order, &place)
+        move_on(&source.group.ages.order, &position)
 
 
 cdef bint _has_reply(Request request, const Reading* asked, const Source* source, int64_t* due_ms) noexcept nogil:
@@ -332,7 +332,7 @@ cdef int xreadgroup(Request request) noexcept nogil:
     cdef Source source
     cdef int arg, replies = 0, replied = 0
     cdef int64_t due_ms = 0
-    cdef size_t place
+    cdef size_t position
     if not _read_args(request, &asked, True):
         return 0
     for arg in range(asked.first, asked.first + asked.streams):
@@ -345,7 +345,7 @@ cdef int xreadgroup(Request request) noexcept nogil:
             request.wait_until_ms = due_ms
         return 0
     _count_read(request, &asked)
-    place = request.out_bytes
+    position = request.out_bytes
     if asked.streams == 1 and replies:
         _begin_streams(request, 1)
     for arg in range(asked.first, asked.first + asked.streams):
@@ -357,7 +357,7 @@ cdef int xreadgroup(Request request) noexcept nogil:
             _wait(request, &asked)
         return request.reply_null_array()
     if asked.streams > 1:
-        request.put_head(place, c"*" if request.version == 2 else c"%", replied)
+        request.put_head(position, c"*" if request.version == 2 else c"%", replied)
     return 0
 
 
@@ -399,7 +399,7 @@ cdef void _deliver(
     Request request, Source* source, Consumer* consumer, const Reading* asked, const Buffer* old, bint has_news
 ) noexcept nogil:
     """Delivers the claimed entries to the consumer, then the new ones."""
-    cdef size_t place = request.out_bytes
+    cdef size_t position = request.out_bytes
     cdef int64_t replied = old.size // sizeof(StreamId)
     cdef bint claims = _claims(asked, source)
     cdef Cursor cursor
@@ -416,7 +416,7 @@ cdef void _deliver(
         if not asked.without_ack:
             delivery = deliver(source.group, entry.id, consumer, request.now_ms)
             rewrite_claim(request, &source.key, source.group, delivery)
-    request.put_head(place, c"*", replied)
+    request.put_head(position, c"*", replied)
     if old.size or not asked.without_ack:
         consumer.active_ms = request.now_ms
 
@@ -425,10 +425,10 @@ cdef const char* _reply_delivered(
     Request request, const Cursor* cursor, const Entry* entry, bint claims, int64_t idle_ms, int64_t times
 ) noexcept nogil:
     """Replies with an entry, plus its idle time and delivery count for CLAIM. Returns where it ends."""
-    cdef size_t place = request.out_bytes
+    cdef size_t position = request.out_bytes
     cdef const char* behind = reply_entry(request, cursor, entry)
     if claims and not request.is_cut:
-        request.out[place + 1] = c"4"  # the array has 4 elements instead of 2
+        request.out[position + 1] = c"4"  # the array has 4 elements instead of 2
         request.reply_integer(idle_ms)
         request.reply_integer(times)
     return behind
@@ -451,14 +451,14 @@ cdef void _reply_claimed(Request request, Source* source, Consumer* consumer, co
 
 cdef void _reply_history(Request request, Source* source, const Consumer* consumer, int64_t most) noexcept nogil:
     """Replies with the consumer's pending entries. An entry deleted since has null for its fields."""
-    cdef size_t place = request.out_bytes
+    cdef size_t position = request.out_bytes
     cdef int64_t replied = 0
     cdef bint has_delivered = False
     cdef Cursor cursor
     cdef Entry entry
     cdef Delivery* delivery
     cdef StreamId id
-    cdef Place here
+    cdef Position here
     seek(&consumer.pending, source.position + 1, &here)
     while replied < most and here.chunk < consumer.pending.size:
         id = id_of(entry_at(&consumer.pending, &here))
@@ -475,7 +475,7 @@ cdef void _reply_history(Request request, Source* source, const Consumer* consum
             request.reply_null_array()
         replied += 1
         move_on(&consumer.pending, &here)
-    request.put_head(place, c"*", replied)
+    request.put_head(position, c"*", replied)
     if has_delivered:
         request.changed(&source.key, c"t", b"")
 

@@ -17,7 +17,7 @@ from node.engine.streams.groups cimport Age, Consumer, Delivery, Group
 from node.engine.streams.ids cimport StreamId, ms_of, seq_of
 from node.engine.streams.loading cimport STREAM_2, STREAM_4, STREAM_5, version_of
 from node.engine.streams.names cimport find_name
-from node.engine.streams.order cimport Order, Place, entry_at, id_of, move_on, to_first
+from node.engine.streams.order cimport Order, Position, entry_at, id_of, move_on, to_first
 from node.engine.streams.producers cimport Producer, Producers, Sent
 from node.engine.streams.value cimport Node, Stream, stream_of, stream_type
 from node.engine.core.values cimport FOR_VALKEY, Saving
@@ -80,7 +80,7 @@ cdef void _append_id(Buffer* out, StreamId id) noexcept nogil:
 cdef struct Walk:  # progress of writing a stream, which must not change meanwhile
     const Stream* stream
     int version, phase
-    Place position
+    Position position
     uint32_t groups, consumers, producers  # written so far
     const Sent* sent  # the current producer's next ID
 

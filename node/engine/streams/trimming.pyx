@@ -109,8 +109,8 @@ cdef int64_t _trimmed_at_once(int64_t node_entries) noexcept nogil:
 # Trimming
 
 
-cdef int64_t trim(Request request, Key* key, const Trimming* trimming, bint tells) noexcept nogil:
-    """Trims; returns the number removed. Propagates if `tells` is set or groups were consulted."""
+cdef int64_t trim(Request request, Key* key, const Trimming* trimming, bint propagates) noexcept nogil:
+    """Trims; returns the number removed. Propagates if `propagates` is set or groups were consulted."""
     cdef Stream* stream = stream_of(key.record)
     cdef bint asks_groups = trimming.references >= DELREF
     cdef int64_t removed
@@ -122,7 +122,7 @@ cdef int64_t trim(Request request, Key* key, const Trimming* trimming, bint tell
         removed = trim_below(stream, trimming.below, trimming.limit, trimming.is_rough and not asks_groups)
     if removed:
         request.changed(key, c"t", b"xtrim")
-        if tells:
+        if propagates:
             _rewrite_trimming(request, key, trimming)
     return removed
 

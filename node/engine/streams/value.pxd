@@ -6,7 +6,7 @@ from node.engine.core.limits cimport Limits
 from node.engine.core.records cimport big_value, is_big
 from node.engine.streams.ids cimport StreamId
 from node.engine.streams.names cimport Names
-from node.engine.streams.order cimport Order, Place
+from node.engine.streams.order cimport Order, Position
 from node.engine.streams.producers cimport Producers
 from node.engine.core.values cimport Type, Value
 
@@ -53,7 +53,7 @@ cdef struct Entry:
 
 cdef struct Cursor:  # iterates over entries
     const Stream* stream
-    Place position
+    Position position
     const Node* node  # NULL: past the end
     const char* fields  # the node's master fields, which most of its entries share
     int64_t width  # the number of master fields

@@ -358,7 +358,7 @@ cdef void append_entry(
     stream.length += 1
 
 
-cdef void _pass_removed(Stream* stream, const Place* position) noexcept nogil:
+cdef void _pass_removed(Stream* stream, const Position* position) noexcept nogil:
     """Advances the node's `first` offset to its first live entry."""
     cdef Cursor cursor
     cdef Entry entry
@@ -407,7 +407,7 @@ cdef void find_first(Stream* stream) noexcept nogil:
 
 cdef void _drop_nodes(Stream* stream, uint32_t count, int64_t removed) noexcept nogil:
     """Frees the first `count` nodes. `removed` counts their entries plus any trimmed from the next node."""
-    cdef Place position
+    cdef Position position
     cdef uint32_t _
     to_first(&position)
     for _ in range(count):
@@ -420,7 +420,7 @@ cdef void _drop_nodes(Stream* stream, uint32_t count, int64_t removed) noexcept 
         find_first(stream)
 
 
-cdef int64_t _remove_first(Stream* stream, Place* position, int64_t count, StreamId below) noexcept nogil:
+cdef int64_t _remove_first(Stream* stream, Position* position, int64_t count, StreamId below) noexcept nogil:
     """Removes up to `count` leading entries below ID `below` without emptying the node; returns how many."""
     cdef Cursor cursor
     cdef Entry entry
@@ -448,7 +448,7 @@ cdef int64_t trim_to_length(Stream* stream, int64_t length, int64_t limit, bint 
     """
     cdef uint32_t dropped = 0
     cdef int64_t removed = 0, surplus
-    cdef Place position
+    cdef Position position
     cdef Node* node
     to_first(&position)
     while stream.length - removed > length:
@@ -521,7 +521,7 @@ cdef size_t _bytes(const Value* value, size_t samples) noexcept nogil:
     cdef const Stream* stream = <const Stream*> value
     cdef size_t total = 0, seen = 0
     cdef const Node* node
-    cdef Place position
+    cdef Position position
     to_first(&position)
     while seen < stream.nodes.count and (seen < samples or not samples):
         node = <const Node*> entry_at(&stream.nodes, &position)
@@ -539,7 +539,7 @@ cdef Value* _copy(const Value* value) noexcept nogil:
     cdef Stream* other = <Stream*> allocate(sizeof(Stream))
     cdef const char* pack
     cdef Node* node
-    cdef Place position
+    cdef Position position
     other[0] = stream[0]
     other.head.owners = 1
     copy_order(&stream.nodes, &other.nodes)
@@ -557,7 +557,7 @@ cdef Value* _copy(const Value* value) noexcept nogil:
 
 cdef bint _free(void* value, size_t* _at) noexcept nogil:
     cdef Stream* stream = <Stream*> value
-    cdef Place position
+    cdef Position position
     if stream.nodes.size:
         position.chunk, position.at = stream.nodes.size - 1, 0
         while position.chunk < stream.nodes.size:

@@ -62,7 +62,7 @@ cdef int getbit(Request request) noexcept nogil:
 
 cdef int setbit(Request request) noexcept nogil:
     cdef int64_t offset, bit
-    cdef size_t place
+    cdef size_t position
     cdef Key key
     cdef Text text
     cdef char* start
@@ -73,11 +73,11 @@ cdef int setbit(Request request) noexcept nogil:
         return request.reply_error(BAD_BIT)
     if find_string(request, &key, 1, &text) == FAILED or not may_grow_string(request, &key, (offset >> 3) + 1):
         return 0
-    place, old = offset >> 3, _bit_at(&text, offset)
-    if old != bit or place >= text.size:
-        start = edit_string(request, &key, max(text.size, place + 1))
+    position, old = offset >> 3, _bit_at(&text, offset)
+    if old != bit or position >= text.size:
+        start = edit_string(request, &key, max(text.size, position + 1))
         if old != bit:
-            start[place] ^= <char> (0x80 >> (offset & 7))
+            start[position] ^= <char> (0x80 >> (offset & 7))
         request.changed(&key, c"$", b"setbit")
     return request.reply_integer(old)
 

@@ -10,7 +10,7 @@ Source: the INCREX page; redis-server 8.8 for the order of checks and for propag
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t
 
 from node.engine.command cimport engine_handler
-from node.engine.core.disposal cimport EXPIRED
+from node.engine.core.lazyfree cimport EXPIRED
 from node.engine.keys.removal cimport rewrite_lazy_removal
 from node.engine.core.long_doubles cimport (
     LONG_DOUBLE_BYTES_MAX, is_finite, parse_long_double, write_long_double,
@@ -148,33 +148,33 @@ cdef int _reply_float(Request request, long double value) noexcept nogil:
     return request.reply(b"\r\n", 2)
 
 
-cdef void _tell(Request request, Key* key, const char* text, size_t size, const Step* step, int64_t deadline_ms) noexcept nogil:
+cdef void _propagate(Request request, Key* key, const char* text, size_t size, const Step* step, int64_t expire_at_ms) noexcept nogil:
     """After the value is stored: sets the time to live, and propagates both."""
     cdef char[20] digits
     cdef bint had_expiry = key.record[0] & TIMED != 0
-    cdef bint keeps = not deadline_ms and step.ttl != PERSIST
-    if deadline_ms:
-        request.set_deadline(key, deadline_ms)
+    cdef bint keeps = not expire_at_ms and step.ttl != PERSIST
+    if expire_at_ms:
+        request.set_expiry(key, expire_at_ms)
         request.changed(key, c"g", b"expire")
     elif step.ttl == PERSIST and had_expiry:
-        request.set_deadline(key, 0)
+        request.set_expiry(key, 0)
         request.changed(key, c"g", b"persist")
-    request.rewrite(5 if deadline_ms else 4 if keeps else 3)
+    request.rewrite(5 if expire_at_ms else 4 if keeps else 3)
     request.rewrite_arg(b"SET", 3)
     request.rewrite_arg(key.name, key.size)
     request.rewrite_arg(text, size)
-    if deadline_ms:
+    if expire_at_ms:
         request.rewrite_arg(b"PXAT", 4)
-        request.rewrite_arg(digits, write_integer(digits, deadline_ms))
+        request.rewrite_arg(digits, write_integer(digits, expire_at_ms))
     elif keeps:
         request.rewrite_arg(b"KEEPTTL", 7)
 
 
-cdef bint _has_time_left(Request request, Key* key, const Step* step, int64_t* deadline_ms) noexcept nogil:
-    """False if the new deadline has passed; the key is then removed. ENX keeps an existing deadline."""
+cdef bint _has_time_left(Request request, Key* key, const Step* step, int64_t* expire_at_ms) noexcept nogil:
+    """False if the new expiry time has passed; the key is then removed. ENX keeps an existing expiry time."""
     if step.only_new and key.record != NULL and key.record[0] & TIMED:
-        deadline_ms[0] = 0
-    if not deadline_ms[0] or not request.is_over(deadline_ms[0]):
+        expire_at_ms[0] = 0
+    if not expire_at_ms[0] or not request.is_over(expire_at_ms[0]):
         return True
     if key.record != NULL:
         rewrite_lazy_removal(request, key, EXPIRED)
@@ -182,14 +182,14 @@ cdef bint _has_time_left(Request request, Key* key, const Step* step, int64_t* d
     return False
 
 
-cdef bint _read_expiry(Request request, const Step* step, int64_t* deadline_ms) noexcept nogil:
-    """Parses the deadline, 0 for none; False if the request is refused."""
-    deadline_ms[0] = 0
+cdef bint _read_expiry(Request request, const Step* step, int64_t* expire_at_ms) noexcept nogil:
+    """Parses the expiry time, 0 for none; False if the request is refused."""
+    expire_at_ms[0] = 0
     if step.only_new and step.ttl == NONE:
         request.reply_error(b"ERR ENX flag requires an expiration")
         return False
     return not step.amount or read_expiry(
-        request, step.amount, step.ttl, b"ERR invalid expire time in 'increx' command", deadline_ms
+        request, step.amount, step.ttl, b"ERR invalid expire time in 'increx' command", expire_at_ms
     )
 
 
@@ -197,13 +197,13 @@ cdef int _increase_integer(Request request, const Step* step) noexcept nogil:
     cdef Key key
     cdef Text text
     cdef char[20] digits
-    cdef int64_t lowest = INT64_MIN, highest = INT64_MAX, old = 0, new, deadline_ms
+    cdef int64_t lowest = INT64_MIN, highest = INT64_MAX, old = 0, new, expire_at_ms
     cdef int found
     cdef bint has_added
     if not (
         _read_integer(request, step.lowest, b"ERR LBOUND is not an integer or out of range", &lowest)
         and _read_integer(request, step.highest, b"ERR UBOUND is not an integer or out of range", &highest)
-        and _are_bounds(request, lowest <= highest) and _read_expiry(request, step, &deadline_ms)
+        and _are_bounds(request, lowest <= highest) and _read_expiry(request, step, &expire_at_ms)
     ):
         return 0
     found = find_string(request, &key, 1, &text)
@@ -215,10 +215,10 @@ cdef int _increase_integer(Request request, const Step* step) noexcept nogil:
     has_added = _add_integer(step.saturates, step.integer, lowest, highest, &new)
     if new > INT64_MAX + old if old < 0 else new < INT64_MIN + old:
         return request.reply_error(b"ERR applied increment would overflow")
-    if has_added and _has_time_left(request, &key, step, &deadline_ms):
+    if has_added and _has_time_left(request, &key, step, &expire_at_ms):
         keep_integer(request, &key, new)
         request.changed(&key, c"$", b"incrby")
-        _tell(request, &key, digits, write_integer(digits, new), step, deadline_ms)
+        _propagate(request, &key, digits, write_integer(digits, new), step, expire_at_ms)
     request.reply(b"*2\r\n", 4)
     request.reply_integer(new)
     return request.reply_integer(new - old)
@@ -229,13 +229,13 @@ cdef int _increase_float(Request request, const Step* step) noexcept nogil:
     cdef Text text
     cdef char[LONG_DOUBLE_BYTES_MAX] digits
     cdef long double lowest = -LDBL_MAX, highest = LDBL_MAX, old = 0, new
-    cdef int64_t deadline_ms
+    cdef int64_t expire_at_ms
     cdef int found, size
     cdef bint has_added
     if not (
         _read_float(request, step.lowest, b"ERR LBOUND is not a valid float", &lowest)
         and _read_float(request, step.highest, b"ERR UBOUND is not a valid float", &highest)
-        and _are_bounds(request, lowest <= highest) and _read_expiry(request, step, &deadline_ms)
+        and _are_bounds(request, lowest <= highest) and _read_expiry(request, step, &expire_at_ms)
     ):
         return 0
     found = find_string(request, &key, 1, &text)
@@ -249,11 +249,11 @@ cdef int _increase_float(Request request, const Step* step) noexcept nogil:
     has_added = _add_float(step.saturates, step.number, lowest, highest, &new)
     if not is_finite(new - old):
         return request.reply_error(b"ERR applied increment would be Infinity")
-    if has_added and _has_time_left(request, &key, step, &deadline_ms):
+    if has_added and _has_time_left(request, &key, step, &expire_at_ms):
         size = write_long_double(digits, new)
         keep_bytes(request, &key, digits, size)
         request.changed(&key, c"$", b"incrbyfloat")
-        _tell(request, &key, digits, size, step, deadline_ms)
+        _propagate(request, &key, digits, size, step, expire_at_ms)
     request.reply(b"*2\r\n", 4)
     _reply_float(request, new)
     return _reply_float(request, new - old)

@@ -2,7 +2,7 @@
 """String commands that store, return or remove a whole value, and counters. Commands on substrings are in
 parts.pyx, multi-key commands in several.pyx.
 
-Propagation: a time to live always becomes an absolute deadline. GETSET, INCRBYFLOAT and a SET with a
+Propagation: a time to live always becomes an absolute expiry time. GETSET, INCRBYFLOAT and a SET with a
 comparison become a plain SET. GETDEL, DELEX and DELIFEQ become DEL. GETEX becomes PEXPIREAT, PERSIST or DEL.
 
 Source: the pages of these commands; t_string.c of Redis 7.2 for the order of checks.
@@ -11,7 +11,7 @@ Source: the pages of these commands; t_string.c of Redis 7.2 for the order of ch
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t
 
 from node.engine.command cimport engine_handler
-from node.engine.core.disposal cimport EXPIRED
+from node.engine.core.lazyfree cimport EXPIRED
 from node.engine.keys.removal cimport rewrite_lazy_removal
 from node.engine.core.long_doubles cimport LONG_DOUBLE_BYTES_MAX, is_finite, parse_long_double, write_long_double
 from node.engine.core.numbers cimport parse_integer, write_integer
@@ -60,12 +60,12 @@ cdef int _set_with_options(Request request) noexcept nogil:
     cdef Options options
     cdef Key key
     cdef Text text
-    cdef int64_t deadline_ms = 0, kept_ms = 0
+    cdef int64_t expire_at_ms = 0, kept_ms = 0
     cdef int found, is_wanted
     if not read_options(request, 3, True, &options):
         return 0
     if options.amount and not read_expiry(
-        request, options.amount, options.ttl, b"ERR invalid expire time in 'set' command", &deadline_ms
+        request, options.amount, options.ttl, b"ERR invalid expire time in 'set' command", &expire_at_ms
     ):
         return 0
     if options.get or options.compared:
@@ -85,16 +85,16 @@ cdef int _set_with_options(Request request) noexcept nogil:
         return 0 if options.get else request.reply_null()
     if options.ttl == KEEPTTL and found == FOUND and key.record[0] & TIMED:
         kept_ms = expiry_of(key.record)
-    if deadline_ms and request.is_over(deadline_ms):
+    if expire_at_ms and request.is_over(expire_at_ms):
         if key.record != NULL:
             request.remove(&key)
             rewrite_lazy_removal(request, &key, EXPIRED)
-    elif deadline_ms:
-        store_expiring(request, &key, 2, deadline_ms)
+    elif expire_at_ms:
+        store_expiring(request, &key, 2, expire_at_ms)
     else:
         store_string(request, &key, 2)
         if kept_ms:
-            request.set_deadline(&key, kept_ms)
+            request.set_expiry(&key, kept_ms)
         if options.get or options.compared:
             _rewrite_set(request, &options)
     return 0 if options.get else _ok(request)
@@ -123,11 +123,11 @@ cdef int setnx(Request request) noexcept nogil:
 
 cdef int _set_with_ttl(Request request, int unit, const char* why) noexcept nogil:
     cdef Key key
-    cdef int64_t deadline_ms
-    if not read_expiry(request, 2, unit, why, &deadline_ms):
+    cdef int64_t expire_at_ms
+    if not read_expiry(request, 2, unit, why, &expire_at_ms):
         return 0
     request.find(&key, 1)
-    store_expiring(request, &key, 3, deadline_ms)
+    store_expiring(request, &key, 3, expire_at_ms)
     return _ok(request)
 
 
@@ -223,7 +223,7 @@ cdef int getex(Request request) noexcept nogil:
     cdef Key key
     cdef Text text
     cdef int found
-    cdef int64_t deadline_ms = 0
+    cdef int64_t expire_at_ms = 0
     cdef char[20] digits
     if not read_options(request, 2, False, &options):
         return 0
@@ -231,24 +231,24 @@ cdef int getex(Request request) noexcept nogil:
     if found == FAILED:
         return 0
     if found == FOUND and options.amount and not read_expiry(
-        request, options.amount, options.ttl, b"ERR invalid expire time in 'getex' command", &deadline_ms
+        request, options.amount, options.ttl, b"ERR invalid expire time in 'getex' command", &expire_at_ms
     ):
         return 0
     _reply_old(request, found, &text)
     if found == MISSING:
         return 0
-    if deadline_ms and request.is_over(deadline_ms):
+    if expire_at_ms and request.is_over(expire_at_ms):
         request.remove(&key)
         rewrite_lazy_removal(request, &key, EXPIRED)
-    elif deadline_ms:
-        request.set_deadline(&key, deadline_ms)
+    elif expire_at_ms:
+        request.set_expiry(&key, expire_at_ms)
         request.changed(&key, c"g", b"expire")
         request.rewrite(3)
         request.rewrite_arg(b"PEXPIREAT", 9)
         request.rewrite_arg(key.name, key.size)
-        request.rewrite_arg(digits, write_integer(digits, deadline_ms))
+        request.rewrite_arg(digits, write_integer(digits, expire_at_ms))
     elif options.ttl == PERSIST and key.record[0] & TIMED:
-        request.set_deadline(&key, 0)
+        request.set_expiry(&key, 0)
         request.changed(&key, c"g", b"persist")
         request.rewrite(2)
         request.rewrite_arg(b"PERSIST", 7)

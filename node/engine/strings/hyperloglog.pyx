@@ -75,7 +75,7 @@ cdef enum:
     CORRUPTED
 
 cdef const char* EMPTY = b"HYLL\x01\0\0\0\0\0\0\0\0\0\0\0\x7f\xff"  # no elements, and a valid estimate of 0
-cdef const char* NOT_WHOLE = b"INVALIDOBJ Corrupted HLL object detected"
+cdef const char* INVALID_OBJECT = b"INVALIDOBJ Corrupted HLL object detected"
 cdef uint64_t MULTIPLIER = 0xC6A4A7935BD1E995
 cdef double ALPHA = 0.721347520444481703680  # 0.5 / ln 2
 
@@ -174,7 +174,7 @@ cdef bint _unpack(const Text* text, unsigned char* ranks) noexcept nogil:
     return _raise_ranks(ranks, text)
 
 
-cdef bint _is_whole(const Text* sparse) noexcept nogil:
+cdef bint _is_valid(const Text* sparse) noexcept nogil:
     cdef Runs runs
     _open_runs(&runs, sparse)
     while _next_run(&runs):
@@ -383,9 +383,9 @@ cdef int pfadd(Request request) noexcept nogil:
             _rewind(&cursor)
             outcome = _raise_sparse(&sparse, index, rank, request.db.small.hyperloglog_bytes, &cursor)
             text.start, text.size = sparse.start, sparse.size
-            if outcome == CORRUPTED or (outcome == TOO_LARGE and not _is_whole(&text)):
+            if outcome == CORRUPTED or (outcome == TOO_LARGE and not _is_valid(&text)):
                 close(&sparse)
-                return request.reply_error(NOT_WHOLE)
+                return request.reply_error(INVALID_OBJECT)
             if outcome == TOO_LARGE:
                 break
             has_changed |= outcome == RAISED
@@ -510,7 +510,7 @@ cdef int pfcount(Request request) noexcept nogil:
         memcpy(&count, text.start + ESTIMATE_AT, 8)
         return request.reply_integer(count)
     if not _count(&text, &count):
-        return request.reply_error(NOT_WHOLE)
+        return request.reply_error(INVALID_OBJECT)
     if request.from_primary or request.is_over(request.now_ms):  # a replica caches only when its primary does
         data = edit_string(request, &key, text.size)
         memcpy(data + ESTIMATE_AT, &count, 8)
@@ -550,7 +550,7 @@ cdef bint _unite(Request request, int arg, United* united) noexcept nogil:
         united.is_dense = dense.size != 0
         _unite_dense(united, <const unsigned char**> dense.start, dense.size // sizeof(text.start))
         if not _unite_sparse(united, <const Text*> sparse.start, sparse.size // sizeof(text)):
-            request.reply_error(NOT_WHOLE)
+            request.reply_error(INVALID_OBJECT)
             is_refused = True
     close(&dense)
     close(&sparse)
@@ -656,7 +656,7 @@ cdef int pfdebug(Request request) noexcept nogil:
     if not wants_registers and not request.arg_is(1, b"todense"):
         return request.reply_error_with_arg(b"ERR Unknown PFDEBUG subcommand '", 1, b"'")
     if not _unpack(&text, ranks):
-        return request.reply_error(NOT_WHOLE)
+        return request.reply_error(INVALID_OBJECT)
     if not is_dense:
         data = edit_string(request, &key, DENSE_BYTES)
         _pack(ranks, data)
@@ -672,22 +672,22 @@ cdef int pfdebug(Request request) noexcept nogil:
 cdef int _reply_runs(Request request, const Text* text) noexcept nogil:
     """Replies with the runs: `z` and `Z` for one- and two-byte zero runs, `v` with value and length."""
     cdef size_t at = HEADER_BYTES
-    cdef Buffer told
+    cdef Buffer rewritten
     cdef Runs runs
     cdef char* out
-    if not _is_whole(text):
-        return request.reply_error(NOT_WHOLE)
-    memset(&told, 0, sizeof(told))
+    if not _is_valid(text):
+        return request.reply_error(INVALID_OBJECT)
+    memset(&rewritten, 0, sizeof(rewritten))
     _open_runs(&runs, text)
     while _next_run(&runs):
-        out = reserve(&told, 24)
+        out = reserve(&rewritten, 24)
         if runs.value:
-            told.size += snprintf(out, 24, b"v:%d,%d ", runs.value, runs.span)
+            rewritten.size += snprintf(out, 24, b"v:%d,%d ", runs.value, runs.span)
         else:
-            told.size += snprintf(out, 24, b"%c:%d ", c"Z" if runs.at - at > 1 else c"z", runs.span)
+            rewritten.size += snprintf(out, 24, b"%c:%d ", c"Z" if runs.at - at > 1 else c"z", runs.span)
         at = runs.at
-    request.reply_bulk(told.start, told.size - 1)
-    close(&told)
+    request.reply_bulk(rewritten.start, rewritten.size - 1)
+    close(&rewritten)
     return 0
 
 

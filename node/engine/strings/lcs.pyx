@@ -36,7 +36,7 @@ cdef enum:
 
 cdef struct Asked:
     bint length
-    bint places
+    bint with_indexes
     bint lengths
     int64_t shortest
 
@@ -133,13 +133,13 @@ cdef void _find(const Text* a, const Text* b, Runs* found) noexcept nogil:
 cdef bint _options(Request request, Asked* asked) noexcept nogil:
     """Parses the options; False if the request is refused."""
     cdef int arg = 3
-    asked.length = asked.places = asked.lengths = False
+    asked.length = asked.with_indexes = asked.lengths = False
     asked.shortest = 0
     while arg < request.argc:
         if request.arg_is(arg, b"len"):
             asked.length = True
         elif request.arg_is(arg, b"idx"):
-            asked.places = True
+            asked.with_indexes = True
         elif request.arg_is(arg, b"withmatchlen"):
             asked.lengths = True
         elif request.arg_is(arg, b"minmatchlen") and arg + 1 < request.argc:
@@ -150,7 +150,7 @@ cdef bint _options(Request request, Asked* asked) noexcept nogil:
             request.reply_syntax_error()
             return False
         arg += 1
-    if asked.length and asked.places:
+    if asked.length and asked.with_indexes:
         request.reply_error(b"ERR If you want both the length and indexes, please just use IDX.")
         return False
     return True
@@ -219,7 +219,7 @@ cdef int lcs(Request request) noexcept nogil:
         return request.reply_integer(_length(&a, &b))
     found.runs, found.count, found.capacity = NULL, 0, 0
     _find(&a, &b, &found)
-    if asked.places:
+    if asked.with_indexes:
         _reply_positions(request, &found, &asked)
     else:
         _reply_string(request, &a, &found)

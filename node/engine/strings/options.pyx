@@ -25,8 +25,8 @@ cdef object _xxh3 = None
 # Times to live
 
 
-cdef bint read_expiry(Request request, int arg, int unit, const char* why, int64_t* deadline_ms) noexcept nogil:
-    """Converts the time in argument `arg` to a deadline; False if refused (with `why` if out of range)."""
+cdef bint read_expiry(Request request, int arg, int unit, const char* why, int64_t* expire_at_ms) noexcept nogil:
+    """Converts the time in argument `arg` to an expiry time; False if refused (with `why` if out of range)."""
     cdef int64_t amount, unit_ms = 1000 if unit == EX or unit == EXAT else 1
     cdef int64_t now_ms = request.now_ms if unit == EX or unit == PX else 0
     if not request.integer(arg, &amount):
@@ -34,18 +34,18 @@ cdef bint read_expiry(Request request, int arg, int unit, const char* why, int64
     if amount <= 0 or amount > (INT64_MAX - now_ms) // unit_ms:
         request.reply_error(why)
         return False
-    deadline_ms[0] = amount * unit_ms + now_ms
+    expire_at_ms[0] = amount * unit_ms + now_ms
     return True
 
 
 cdef bint _store_in_position(Request request, Key* key, int arg) noexcept nogil:
-    """Overwrites a short string that has a deadline, and keeps the deadline: changing it is cheaper than
+    """Overwrites a short string that has an expiry time, and keeps the expiry time: changing it is cheaper than
     removing it and adding another. False for cases that need the full `store_string`.
     """
     cdef int64_t number
     if key.record == NULL or not key.record[0] & TIMED or key.record[0] & KIND not in (STRING, INTEGER):
         return False
-    if request.sizes[arg] > STRING_BYTES_MAX or request.noted or request.notes_replaced:
+    if request.sizes[arg] > STRING_BYTES_MAX or request.lru_flag or request.records_replaced:
         return False
     if parse_integer(request.argv[arg], request.sizes[arg], &number):
         keep_integer(request, key, number)
@@ -55,19 +55,19 @@ cdef bint _store_in_position(Request request, Key* key, int arg) noexcept nogil:
     return True
 
 
-cdef void store_expiring(Request request, Key* key, int value, int64_t deadline_ms) noexcept nogil:
-    """Sets a key to argument `value` with a deadline, and propagates both as one SET."""
+cdef void store_expiring(Request request, Key* key, int value, int64_t expire_at_ms) noexcept nogil:
+    """Sets a key to argument `value` with an expiry time, and propagates both as one SET."""
     cdef char[20] text
     if not _store_in_position(request, key, value):
         store_string(request, key, value)
-    request.set_deadline(key, deadline_ms)
+    request.set_expiry(key, expire_at_ms)
     request.changed(key, c"g", b"expire")
     request.rewrite(5)
     request.rewrite_arg(b"SET", 3)
     request.rewrite_arg(key.name, key.size)
     request.rewrite_arg(request.argv[value], request.sizes[value])
     request.rewrite_arg(b"PXAT", 4)
-    request.rewrite_arg(text, write_integer(text, deadline_ms))
+    request.rewrite_arg(text, write_integer(text, expire_at_ms))
 
 
 # Conditions

@@ -59,21 +59,21 @@ cdef int msetnx(Request request) noexcept nogil:
     return request.reply_integer(1)
 
 
-cdef void _set_one(Request request, int arg, bint keeps, int64_t deadline_ms) noexcept nogil:
+cdef void _set_one(Request request, int arg, bint keeps, int64_t expire_at_ms) noexcept nogil:
     """Sets one key of MSETEX: the one in argument `arg`."""
     cdef Key key
     cdef Change* last
     cdef int64_t kept_ms = 0
     if request.find(&key, arg) and keeps and key.record[0] & TIMED:
         kept_ms = expiry_of(key.record)
-    if deadline_ms:
-        store_expiring(request, &key, arg + 1, deadline_ms)
+    if expire_at_ms:
+        store_expiring(request, &key, arg + 1, expire_at_ms)
         last = &request.changes[request.change_count - 2]
         last[0], last[1] = last[1], last[0]  # unlike SET, Redis's MSETEX notifies `expire` before `set`
         return
     store_string(request, &key, arg + 1)
     if kept_ms:
-        request.set_deadline(&key, kept_ms)
+        request.set_expiry(&key, kept_ms)
     request.rewrite(4 if keeps else 3)
     request.rewrite_arg(b"SET", 3)
     request.rewrite_arg(key.name, key.size)
@@ -85,7 +85,7 @@ cdef void _set_one(Request request, int arg, bint keeps, int64_t deadline_ms) no
 cdef int msetex(Request request) noexcept nogil:
     cdef Key key
     cdef Options options
-    cdef int64_t count, deadline_ms = 0
+    cdef int64_t count, expire_at_ms = 0
     cdef int arg, end
     if not parse_integer(request.argv[1], request.sizes[1], &count) or not 0 < count <= INT32_MAX:
         return request.reply_error(b"ERR invalid numkeys value")
@@ -97,7 +97,7 @@ cdef int msetex(Request request) noexcept nogil:
     if options.get or options.compared:
         return request.reply_syntax_error()
     if options.amount and not read_expiry(
-        request, options.amount, options.ttl, b"ERR invalid expire time in 'msetex' command", &deadline_ms
+        request, options.amount, options.ttl, b"ERR invalid expire time in 'msetex' command", &expire_at_ms
     ):
         return 0
     if options.condition != NONE:
@@ -105,7 +105,7 @@ cdef int msetex(Request request) noexcept nogil:
             if request.find(&key, arg) == (options.condition == NX):
                 return request.reply_integer(0)
     for arg in range(2, end, 2):
-        _set_one(request, arg, options.ttl == KEEPTTL, deadline_ms)
+        _set_one(request, arg, options.ttl == KEEPTTL, expire_at_ms)
     return request.reply_integer(1)
 
 

@@ -92,7 +92,7 @@ cdef void put_bytes(Request request, Key* key, const char* text, size_t size) no
 
 
 cdef void keep_integer(Request request, Key* key, int64_t value) noexcept nogil:
-    """Sets a key to an integer and keeps its deadline."""
+    """Sets a key to an integer and keeps its expiry time."""
     if key.record == NULL:
         request.put(key, INTEGER, &value, 8)
     elif key.record[0] & KIND == INTEGER:
@@ -102,7 +102,7 @@ cdef void keep_integer(Request request, Key* key, int64_t value) noexcept nogil:
 
 
 cdef void keep_bytes(Request request, Key* key, const char* text, size_t size) noexcept nogil:
-    """Sets a key to a short string and keeps its deadline."""
+    """Sets a key to a short string and keeps its expiry time."""
     memcpy(edit_string(request, key, size), text, size)
     if key.record[0] & KIND == STRING:
         key.record[0] &= ~EDITED
@@ -115,7 +115,7 @@ cdef void _replace(Key* key, char* record) noexcept nogil:
 
 cdef char* edit_string(Request request, Key* key, size_t size) noexcept nogil:
     """Resizes a key's string to `size` bytes and returns them, for the caller to change at once. The string
-    is truncated or padded with zeros, and keeps its deadline. A missing key is created.
+    is truncated or padded with zeros, and keeps its expiry time. A missing key is created.
     """
     cdef Text text
     cdef char* record

@@ -192,7 +192,7 @@ cdef struct Draft:  # a set that is being read
     uint32_t first  # the member with the highest level, which becomes node 0
     uint64_t* ids  # by node index
     bint is_ours  # every ID but the last is its index plus one, as Shoal writes them
-    uint32_t* places  # open-addressing hash table from ID to node index
+    uint32_t* by_id  # open-addressing hash table from ID to node index
     uint64_t mask, secret
     Buffer name, attributes, vector  # for strings that need decoding
 
@@ -348,8 +348,8 @@ cdef void _open_index(Draft* draft) noexcept nogil:
     draft.mask = 1
     while draft.mask < 2 * draft.count:
         draft.mask *= 2
-    draft.places = <uint32_t*> allocate(draft.mask * sizeof(uint32_t))
-    memset(draft.places, 0xFF, draft.mask * sizeof(uint32_t))
+    draft.by_id = <uint32_t*> allocate(draft.mask * sizeof(uint32_t))
+    memset(draft.by_id, 0xFF, draft.mask * sizeof(uint32_t))
     draft.mask -= 1
     draft.secret = hash_of("IDs", 3)
     draft.is_ours = True
@@ -359,11 +359,11 @@ cdef bint _index_id(Draft* draft, uint32_t position) noexcept nogil:
     """Adds a node's ID to the hash table; False if it is a duplicate."""
     cdef uint64_t bucket = _bucket(draft, draft.ids[position])
     draft.is_ours = draft.is_ours and (draft.ids[position] == position + 1 or position + 1 == draft.count)
-    while draft.places[bucket] != NOBODY:
-        if draft.ids[draft.places[bucket]] == draft.ids[position]:
+    while draft.by_id[bucket] != NOBODY:
+        if draft.ids[draft.by_id[bucket]] == draft.ids[position]:
             return False
         bucket = (bucket + 1) & draft.mask
-    draft.places[bucket] = position
+    draft.by_id[bucket] = position
     return True
 
 
@@ -373,9 +373,9 @@ cdef inline uint32_t _position_of(const Draft* draft, uint64_t id) noexcept nogi
     if draft.is_ours and id < draft.count:
         return <uint32_t> id - 1
     bucket = _bucket(draft, id)
-    while draft.places[bucket] != NOBODY and draft.ids[draft.places[bucket]] != id:
+    while draft.by_id[bucket] != NOBODY and draft.ids[draft.by_id[bucket]] != id:
         bucket = (bucket + 1) & draft.mask
-    return draft.places[bucket]
+    return draft.by_id[bucket]
 
 
 # Links
@@ -498,7 +498,7 @@ cdef bint _free_draft(void* value, size_t* _at) noexcept nogil:
     if draft.set != NULL:
         release(&draft.set.head)
     free(draft.ids)
-    free(draft.places)
+    free(draft.by_id)
     close(&draft.name)
     close(&draft.attributes)
     close(&draft.vector)

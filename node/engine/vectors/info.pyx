@@ -11,7 +11,7 @@ from node.engine.command cimport engine_handler
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer
 from node.engine.core.random cimport below
-from node.engine.core.ranking cimport Place, entry_in, locate, move_on, rank_of
+from node.engine.core.ranking cimport Position, entry_in, locate, move_on, rank_of
 from node.engine.core.records cimport key_bytes, key_of
 from node.engine.request cimport MISSING, FAILED, Key, Request
 from node.engine.vectors.commands cimport form_name
@@ -172,7 +172,7 @@ cdef Py_ssize_t _members_before(const VectorSet* set, const Bound* bound, char a
     """The number of members before a bound. If its kind is `above`, an equal member counts too."""
     cdef const char* member
     cdef Py_ssize_t rank
-    cdef Place position
+    cdef Position position
     if bound.kind == c"-":
         return 0
     if bound.kind == c"+":
@@ -188,7 +188,7 @@ cdef Py_ssize_t _members_before(const VectorSet* set, const Bound* bound, char a
 cdef int vrange(Request request) noexcept nogil:
     cdef Key key
     cdef Bound start, end
-    cdef Place position
+    cdef Position position
     cdef const char* member
     cdef int64_t count = -1, first = 0, size = 0, _
     cdef int found

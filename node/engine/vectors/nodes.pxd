@@ -48,9 +48,9 @@ cdef struct Chunk:
 
 
 cdef struct Graph:
-    Chunk* chunks  # each holds `places` nodes
+    Chunk* chunks  # each holds `capacity` nodes
     size_t chunk_count
-    uint32_t places
+    uint32_t capacity
     int shift
     uint32_t count  # of nodes, which have the indices 0 to `count` - 1
     int form
@@ -69,7 +69,7 @@ cdef inline Chunk* chunk_of(const Graph* graph, uint32_t position) noexcept nogi
 
 cdef inline const char* slot_at(const Graph* graph, uint32_t position) noexcept nogil:
     """A node's slot, for reading. Use `own_slot` for writing."""
-    return chunk_of(graph, position).slots + (position & (graph.places - 1)) * graph.slot_bytes
+    return chunk_of(graph, position).slots + (position & (graph.capacity - 1)) * graph.slot_bytes
 
 
 cdef inline const char* vector_at(const Graph* graph, uint32_t position) noexcept nogil:
@@ -87,7 +87,7 @@ cdef inline void set_peak(const Graph* graph, uint32_t position, float peak) noe
 
 
 cdef inline Node* node_at(const Graph* graph, uint32_t position) noexcept nogil:
-    return <Node*> (chunk_of(graph, position).nodes + (position & (graph.places - 1)) * graph.node_bytes)
+    return <Node*> (chunk_of(graph, position).nodes + (position & (graph.capacity - 1)) * graph.node_bytes)
 
 
 cdef inline const char* attributes_of(const Node* node, size_t* size) noexcept nogil:

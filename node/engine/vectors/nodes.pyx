@@ -45,16 +45,16 @@ cdef size_t form_bytes(int form, uint32_t dimensions) noexcept nogil:
     return 4 * <size_t> dimensions if form == FLOATS else dimensions if form == BYTES else (dimensions + 63) // 64 * 8
 
 
-cdef void _lay_out(Graph* graph, uint32_t places) noexcept nogil:
+cdef void _lay_out(Graph* graph, uint32_t capacity) noexcept nogil:
     """Sets the number of nodes per chunk, which must be a power of two."""
-    graph.places, graph.shift = places, 0
-    while places > 1:
-        places >>= 1
+    graph.capacity, graph.shift = capacity, 0
+    while capacity > 1:
+        capacity >>= 1
         graph.shift += 1
 
 
 cdef inline size_t _chunk_bytes(const Graph* graph) noexcept nogil:
-    return OWNERS_BYTES + graph.places * (graph.slot_bytes + graph.node_bytes)
+    return OWNERS_BYTES + graph.capacity * (graph.slot_bytes + graph.node_bytes)
 
 
 cdef inline size_t* _owners(char* slots) noexcept nogil:
@@ -63,7 +63,7 @@ cdef inline size_t* _owners(char* slots) noexcept nogil:
 
 
 cdef char* _new_slots(const Graph* graph) noexcept nogil:
-    cdef char* slots = <char*> allocate(OWNERS_BYTES + graph.places * graph.slot_bytes) + OWNERS_BYTES
+    cdef char* slots = <char*> allocate(OWNERS_BYTES + graph.capacity * graph.slot_bytes) + OWNERS_BYTES
     _owners(slots)[0] = 1
     return slots
 
@@ -74,10 +74,10 @@ cdef void _release_slots(char* slots) noexcept nogil:
         free(_owners(slots))
 
 
-cdef void _renew_slots(const Graph* graph, Chunk* chunk, size_t places) noexcept nogil:
-    """Gives a chunk new, unshared slots and copies its first `places` slots into them."""
+cdef void _renew_slots(const Graph* graph, Chunk* chunk, size_t capacity) noexcept nogil:
+    """Gives a chunk new, unshared slots and copies its first `capacity` slots into them."""
     cdef char* slots = _new_slots(graph)
-    memcpy(slots, chunk.slots, places * graph.slot_bytes)
+    memcpy(slots, chunk.slots, capacity * graph.slot_bytes)
     _release_slots(chunk.slots)
     chunk.slots = slots
 
@@ -85,7 +85,7 @@ cdef void _renew_slots(const Graph* graph, Chunk* chunk, size_t places) noexcept
 cdef char* own_slot(const Graph* graph, uint32_t position) noexcept nogil:
     """A node's slot, for writing. Copies the chunk's slots first if they are shared."""
     if _owners(chunk_of(graph, position).slots)[0] > 1:
-        _renew_slots(graph, chunk_of(graph, position), graph.places)
+        _renew_slots(graph, chunk_of(graph, position), graph.capacity)
     return <char*> slot_at(graph, position)
 
 
@@ -132,19 +132,19 @@ cdef Chunk* _add_chunk(Graph* graph, char* slots) noexcept nogil:
     if not graph.chunk_count & (graph.chunk_count - 1):  # the capacity of `chunks` is a power of two
         graph.chunks = <Chunk*> resized(graph.chunks, max(2 * graph.chunk_count, <size_t> 1) * sizeof(Chunk))
     chunk = &graph.chunks[graph.chunk_count]
-    chunk.slots, chunk.nodes = slots, <char*> allocate(graph.places * graph.node_bytes)
+    chunk.slots, chunk.nodes = slots, <char*> allocate(graph.capacity * graph.node_bytes)
     graph.chunk_count += 1
     return chunk
 
 
 cdef void _make_capacity(Graph* graph) noexcept nogil:
     """Ensures capacity for one more node."""
-    if graph.count < graph.chunk_count * graph.places:
+    if graph.count < graph.chunk_count * graph.capacity:
         return
     if graph.chunk_count == 1 and 2 * _chunk_bytes(graph) <= CHUNK_BYTES:
-        _lay_out(graph, 2 * graph.places)
+        _lay_out(graph, 2 * graph.capacity)
         _renew_slots(graph, graph.chunks, graph.count)
-        graph.chunks.nodes = <char*> resized(graph.chunks.nodes, graph.places * graph.node_bytes)
+        graph.chunks.nodes = <char*> resized(graph.chunks.nodes, graph.capacity * graph.node_bytes)
     else:
         _add_chunk(graph, _new_slots(graph))
 
@@ -191,7 +191,7 @@ cdef void free_last(Graph* graph) noexcept nogil:
     if node.upper != NULL:
         give_block(<char*> node.upper, _upper_bytes(graph, node.level))
     graph.count -= 1
-    if graph.count <= (graph.chunk_count - 1) * graph.places:
+    if graph.count <= (graph.chunk_count - 1) * graph.capacity:
         graph.chunk_count -= 1
         _release_slots(graph.chunks[graph.chunk_count].slots)
         free(graph.chunks[graph.chunk_count].nodes)
@@ -208,7 +208,7 @@ cdef void copy_graph(const Graph* graph, Graph* other) noexcept nogil:
     other.chunks, other.chunk_count, other.searches = NULL, 0, NULL
     for at in range(graph.chunk_count):
         _owners(graph.chunks[at].slots)[0] += 1
-        memcpy(_add_chunk(other, graph.chunks[at].slots).nodes, graph.chunks[at].nodes, graph.places * graph.node_bytes)
+        memcpy(_add_chunk(other, graph.chunks[at].slots).nodes, graph.chunks[at].nodes, graph.capacity * graph.node_bytes)
     for position in range(graph.count):
         node = node_at(other, position)
         attributes = attributes_of(node, &size)

@@ -4,7 +4,7 @@
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport uint32_t
 
-from node.engine.core.ranking cimport Place, entry_in, move_on
+from node.engine.core.ranking cimport Position, entry_in, move_on
 from node.engine.core.records cimport key_bytes, key_of
 from node.engine.core.values cimport Held
 from node.engine.vectors.nodes cimport Graph, attributes_of, links_in, node_at, vector_at
@@ -24,7 +24,7 @@ cdef class Vectors(Held):
     def entries(self):
         """Yields (name, stored vector, attributes) alphabetically. The set must not change meanwhile."""
         cdef VectorSet* set = vector_set(self.record)
-        cdef Place position
+        cdef Position position
         cdef const char* member
         cdef const char* attributes
         cdef size_t size

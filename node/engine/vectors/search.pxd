@@ -56,7 +56,7 @@ cdef bint follow(
 cdef void begin_scan(const Graph* graph, Search* search) noexcept nogil
 cdef bint scan(const Graph* graph, Search* search, const Point* point, size_t count, const Condition* condition) noexcept nogil
 cdef void finish(Search* search) noexcept nogil
-cdef void make_seen_capacity(Search* search, uint32_t places) noexcept nogil
+cdef void make_seen_capacity(Search* search, uint32_t capacity) noexcept nogil
 cdef void take_position(Heap* heap, uint32_t position, bint is_negated) noexcept nogil
 cdef void close_search(Search* search) noexcept nogil
 cdef void forget_search(Search* search) noexcept nogil

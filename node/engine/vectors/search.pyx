@@ -153,9 +153,9 @@ cdef uint32_t descend(const Graph* graph, const Point* point, uint32_t position,
     return position
 
 
-cdef void make_seen_capacity(Search* search, uint32_t places) noexcept nogil:
-    """Grows the `seen` bitmap to cover `places` nodes. The new bits are clear."""
-    cdef size_t argv = (<size_t> places + 63) >> 6
+cdef void make_seen_capacity(Search* search, uint32_t capacity) noexcept nogil:
+    """Grows the `seen` bitmap to cover `capacity` nodes. The new bits are clear."""
+    cdef size_t argv = (<size_t> capacity + 63) >> 6
     if argv > search.seen_capacity:
         search.seen = <uint64_t*> resized(search.seen, argv * sizeof(uint64_t))
         memset(search.seen + search.seen_capacity, 0, (argv - search.seen_capacity) * sizeof(uint64_t))

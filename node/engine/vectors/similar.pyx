@@ -165,7 +165,7 @@ cdef bint _is_long(const Graph* graph, const Plan* plan) noexcept nogil:
     return nodes * each > AT_ONCE_BYTES
 
 
-cdef void _look(const Graph* graph, Search* search, const Point* point, const Plan* plan) noexcept nogil:
+cdef void _run_search(const Graph* graph, Search* search, const Point* point, const Plan* plan) noexcept nogil:
     """Finds the nearest members. The caller must then call `finish`."""
     cdef uint32_t start
     if plan.is_scan:
@@ -256,7 +256,7 @@ cdef int vsim(Request request) noexcept nogil:
                 return 0
             request.db.hits -= 1  # the command will run again and count the hit then
         else:
-            _look(graph, &_search, &point, &plan)
+            _run_search(graph, &_search, &point, &plan)
             finish(&_search)
             _reply_found(request, graph, &_search, &question)
             close_search(&_search)
@@ -285,7 +285,7 @@ cdef void _run(Work* work) noexcept nogil:
     cdef Task* task = <Task*> work
     enter_graph()
     if task.graph.count:
-        _look(task.graph, &task.search, &task.point, &task.plan)
+        _run_search(task.graph, &task.search, &task.point, &task.plan)
     leave_graph()
 
 

@@ -18,7 +18,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
 from node.engine.core.memory cimport allocate, free
-from node.engine.core.ranking cimport Entry, Place, add_entry, close_chunks, entry_in, fill, move_on, ranking_bytes, take_entry
+from node.engine.core.ranking cimport Entry, Position, add_entry, close_chunks, entry_in, fill, move_on, ranking_bytes, take_entry
 from node.engine.core.records cimport STRING, changed_record, free_record, key_bytes, key_of, new_record, record_bytes
 from node.engine.core.table cimport close_some, find, following, hash_of, insert, open_table, record_at, table_bytes, take
 from node.engine.vectors.graph cimport add_node, remove_node
@@ -193,7 +193,7 @@ cdef Value* _copy(const Value* value) noexcept nogil:
     cdef Entry* entries = <Entry*> allocate(max(set.ranking.count, 1) * sizeof(Entry))
     cdef const char* record
     cdef char* copied
-    cdef Place position
+    cdef Position position
     cdef Py_ssize_t rank
     if set.matrix != NULL:
         other.matrix = <float*> allocate(matrix_bytes)

@@ -16,7 +16,7 @@ from node.engine.command cimport engine_handler
 from node.engine.core.counts cimport signed_count
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, write_double
 from node.engine.core.memory cimport allocate, free
-from node.engine.core.numbers cimport is_whole, parse_integer, write_integer
+from node.engine.core.numbers cimport is_integral, parse_integer, write_integer
 from node.engine.core.random cimport below
 from node.engine.popping cimport Wanted, read_wanted
 from node.engine.core.records cimport double_of, is_big, key_bytes, key_of
@@ -371,7 +371,7 @@ cdef size_t _draw(Request request, unsigned char* drawn, size_t size, size_t cou
 
 cdef int _write_all_digits(char* text, double score) noexcept nogil:
     """Formats a score as Redis's ZSCAN does for big sets: 0.1 as 0.10000000000000001."""
-    if is_whole(score) and score != 0:  # a zero may be -0
+    if is_integral(score) and score != 0:  # a zero may be -0
         return write_integer(text, <int64_t> score)
     return snprintf(text, DOUBLE_BYTES_MAX, "%.17g", score)
 

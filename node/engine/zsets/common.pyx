@@ -11,7 +11,7 @@ from node.engine.core.memory cimport allocate, free
 from node.engine.core.records cimport VALUE, is_big, key_bytes, key_of
 from node.engine.request cimport of_type
 from node.engine.core.values cimport release
-from node.engine.core.ranking cimport Place, entry_in, locate, move_back
+from node.engine.core.ranking cimport Position, entry_in, locate, move_back
 from node.engine.zsets.value cimport (
     SMALL_ZSET, Cursor, big_zset, finish_zset, first_item, is_zset, new_zset, next_member, open_cursor, score_in, score_width,
     scores_of, zset_length,
@@ -112,7 +112,7 @@ cdef void _reply_reversed(Request request, const char* record, Span span, int fo
     cdef const char** items
     cdef const char* item
     cdef Member member
-    cdef Place position
+    cdef Position position
     cdef Py_ssize_t _, rank, count = span.stop - span.start
     if not count:
         return

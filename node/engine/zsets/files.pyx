@@ -15,15 +15,15 @@ from node.engine.files.listpacks cimport Text, begin_listpack, end_listpack, put
 from node.engine.core.buffer cimport Buffer, append, reserve
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, parse_double, write_double
 from node.engine.files.elements cimport (
-    LISTPACK, NOT_TOLD, ONE_BY_ONE, ZIPLIST, Elements, are_whole, expect_elements, is_new, next_element, open_elements, rewind,
+    LISTPACK, UNKNOWN_COUNT, ONE_BY_ONE, ZIPLIST, Elements, are_complete, expect_elements, is_new, next_element, open_elements, rewind,
 )
 from node.engine.files.filling cimport Filling, begin_filling, end_filling, fill_in
 from node.engine.files.reading cimport Input, has, reply_error, skip_bytes, skip_strings
 from node.engine.files.writing cimport write_length, write_string
 from node.engine.core.items cimport item_bytes, read_item, write_item
 from node.engine.core.limits cimport Limits
-from node.engine.core.numbers cimport is_whole
-from node.engine.core.ranking cimport Entry, Place, Ranking, entry_in, fill, locate, move_back, sort_entries
+from node.engine.core.numbers cimport is_integral
+from node.engine.core.ranking cimport Entry, Position, Ranking, entry_in, fill, locate, move_back, sort_entries
 from node.engine.core.records cimport DOUBLE, is_big, key_bytes, key_of, new_record
 from node.engine.core.table cimport expect_keys
 from node.engine.core.values cimport STEP_ELEMENTS, Loaded, Saving, register_code
@@ -55,7 +55,7 @@ cdef void _save_packed(const char* record, Saving* to) noexcept nogil:
     begin_listpack(&to.pack)
     while next_member(&cursor, &member):
         put_entry(&to.pack, member.text, member.size)
-        if is_whole(member.score):
+        if is_integral(member.score):
             put_integer(&to.pack, <int64_t> member.score)
         else:
             put_entry(&to.pack, text, write_double(text, member.score))
@@ -67,7 +67,7 @@ cdef int _save(const char* record, Saving* to) noexcept nogil:
     """Writes a big set from the highest score down, because Redis inserts fastest at the front."""
     cdef const Ranking* ranking
     cdef size_t left = STEP_ELEMENTS
-    cdef Place position
+    cdef Position position
     if not is_big(record):
         _save_packed(record, to)
         return ZSET_LISTPACK
@@ -194,7 +194,7 @@ cdef void _rank(BigZset* zset, Buffer* read) noexcept nogil:
 cdef bint _read_any(Elements* members, Input* data, int code, const Limits* limits, Loaded* value) noexcept nogil:
     """Reads the remaining members, or one step of them. `value.name` collects an `Entry` for each."""
     cdef BigZset* zset = <BigZset*> value.draft
-    cdef uint64_t stop = STEP_ELEMENTS if value.in_steps and members.form == ONE_BY_ONE else NOT_TOLD
+    cdef uint64_t stop = STEP_ELEMENTS if value.in_steps and members.form == ONE_BY_ONE else UNKNOWN_COUNT
     cdef Filling filling
     cdef Entry entry
     cdef Text text
@@ -234,7 +234,7 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
         rewind(&members)
         value.bytes.size = 0
     elif not value.in_steps and not (
-        _skip_texts(data, members.count) if code == ZSET_TEXT else are_whole(data, members.count, 1, SCORE_BYTES)
+        _skip_texts(data, members.count) if code == ZSET_TEXT else are_complete(data, members.count, 1, SCORE_BYTES)
     ):
         return False
     value.draft, value.name.size = &new_zset().head, 0

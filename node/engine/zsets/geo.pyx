@@ -14,7 +14,7 @@ from node.engine.core.numbers cimport write_integer
 from node.engine.request cimport FAILED, Key, Request
 from node.engine.zsets.commands cimport CH, NX, XX, set_scores
 from node.engine.zsets.common cimport number, read_zset
-from node.engine.zsets.geohash cimport TEXT_BYTES, Place, cell_of, distance_m, is_position, place_of, write_geohash
+from node.engine.zsets.geohash cimport TEXT_BYTES, Location, cell_of, distance_m, is_location, location_of, write_geohash
 from node.engine.zsets.value cimport find_score
 
 from node.registry.keyspec import key as key_at
@@ -27,14 +27,14 @@ cdef enum:
 # Arguments and replies
 
 
-cdef bint read_position(Request request, int arg, Place* position) noexcept nogil:
+cdef bint read_location(Request request, int arg, Location* location) noexcept nogil:
     """Parses longitude and latitude; refuses the request and returns False if they are invalid."""
     cdef char[2 * SHOWN_BYTES] why
-    if not number(request, arg, &position.longitude) or not number(request, arg + 1, &position.latitude):
+    if not number(request, arg, &location.longitude) or not number(request, arg + 1, &location.latitude):
         return False
-    if is_position(position):
+    if is_location(location):
         return True
-    snprintf(why, 2 * SHOWN_BYTES, "ERR invalid longitude,latitude pair %f,%f", position.longitude, position.latitude)
+    snprintf(why, 2 * SHOWN_BYTES, "ERR invalid longitude,latitude pair %f,%f", location.longitude, location.latitude)
     request.reply_error(why)
     return False
 
@@ -66,10 +66,10 @@ cdef void reply_distance(Request request, double distance) noexcept nogil:
     request.reply_bulk(text, size + 5)
 
 
-cdef void reply_position(Request request, const Place* position) noexcept nogil:
+cdef void reply_position(Request request, const Location* location) noexcept nogil:
     request.reply(b"*2\r\n", 4)
-    request.reply_double(position.longitude)
-    request.reply_double(position.latitude)
+    request.reply_double(location.longitude)
+    request.reply_double(location.latitude)
 
 
 # Commands
@@ -78,7 +78,7 @@ cdef void reply_position(Request request, const Place* position) noexcept nogil:
 cdef int geoadd(Request request) noexcept nogil:
     cdef int at = 2, options = 0, count, nth
     cdef double* scores
-    cdef Place position
+    cdef Location location
     while at < request.argc:
         if request.arg_is(at, b"nx"):
             options |= NX
@@ -94,9 +94,9 @@ cdef int geoadd(Request request) noexcept nogil:
         return request.reply_syntax_error()
     scores = <double*> allocate(count * sizeof(double))
     for nth in range(count):
-        if not read_position(request, at + 3 * nth, &position):
+        if not read_location(request, at + 3 * nth, &location):
             break
-        scores[nth] = <double> cell_of(&position)
+        scores[nth] = <double> cell_of(&location)
     else:
         set_scores(request, at + 2, 3, count, scores, options)
         if request.change_count and request.is_followed:
@@ -118,18 +118,18 @@ cdef void _rewrite(Request request, int at, int count, const double* scores) noe
         request.rewrite_arg(request.argv[at + 3 * arg + 2], request.sizes[at + 3 * arg + 2])
 
 
-cdef bint _find_position(Request request, const Key* key, int arg, Place* position) noexcept nogil:
+cdef bint _find_position(Request request, const Key* key, int arg, Location* location) noexcept nogil:
     """Looks up the position of the member in argument `arg`; False if the member does not exist."""
     cdef double score
     if key.record == NULL or not find_score(key.record, request.argv[arg], request.sizes[arg], &score):
         return False
-    position[0] = place_of(score)
+    location[0] = location_of(score)
     return True
 
 
 cdef int geodist(Request request) noexcept nogil:
     cdef Key key
-    cdef Place a, b
+    cdef Location a, b
     cdef double unit_m = 1
     if request.argc > 5:
         return request.reply_syntax_error()
@@ -145,15 +145,15 @@ cdef int geodist(Request request) noexcept nogil:
 
 cdef int geohash(Request request) noexcept nogil:
     cdef Key key
-    cdef Place position
+    cdef Location location
     cdef char[TEXT_BYTES] text
     cdef int arg
     if read_zset(request, &key, 1) == FAILED:
         return 0
     request.reply_length(c"*", request.argc - 2)
     for arg in range(2, request.argc):
-        if _find_position(request, &key, arg, &position):
-            write_geohash(&position, text)
+        if _find_position(request, &key, arg, &location):
+            write_geohash(&location, text)
             request.reply_bulk(text, TEXT_BYTES)
         else:
             request.reply_null()
@@ -162,14 +162,14 @@ cdef int geohash(Request request) noexcept nogil:
 
 cdef int geopos(Request request) noexcept nogil:
     cdef Key key
-    cdef Place position
+    cdef Location location
     cdef int arg
     if read_zset(request, &key, 1) == FAILED:
         return 0
     request.reply_length(c"*", request.argc - 2)
     for arg in range(2, request.argc):
-        if _find_position(request, &key, arg, &position):
-            reply_position(request, &position)
+        if _find_position(request, &key, arg, &location):
+            reply_position(request, &location)
         else:
             request.reply_null_array()
     return 0

@@ -19,8 +19,8 @@ from node.engine.request cimport FAILED, Key, Request
 from node.engine.core.table cimport hash_of, insert
 from node.engine.zsets.common cimport read_zset, store_zset
 from node.engine.zsets.effects cimport propagate_stored
-from node.engine.zsets.geo cimport read_position, read_unit, reply_distance, reply_position
-from node.engine.zsets.geohash cimport RANGES_MAX, Cells, Place, Shape, find_cells, find_centre, is_within, place_of
+from node.engine.zsets.geo cimport read_location, read_unit, reply_distance, reply_position
+from node.engine.zsets.geohash cimport RANGES_MAX, Cells, Location, Shape, find_cells, find_centre, is_within, location_of
 from node.engine.zsets.value cimport (
     Cursor, Member, ScoreRange, Span, BigZset, find_score, new_zset, next_member, open_cursor, order_all, score_span,
 )
@@ -47,7 +47,7 @@ cdef enum:
 cdef struct Found:  # a member within the shape
     double distance_m
     Member member
-    size_t position  # sequence number in the order found
+    size_t location  # sequence number in the order found
 
 
 cdef struct Search:
@@ -99,7 +99,7 @@ cdef bint _read_box(Request request, int arg, Search* search) noexcept nogil:
 cdef int _read_polygon(Request request, int arg, Search* search) noexcept nogil:
     """Parses BYPOLYGON's count and corners; returns the arguments consumed, or -1 if refused."""
     cdef int64_t count
-    cdef Place* corners
+    cdef Location* corners
     cdef int nth
     if not parse_integer(request.argv[arg], request.sizes[arg], &count) or not -INT32_MAX <= count <= INT32_MAX:
         request.reply_error(b"ERR invalid number of vertices")
@@ -108,10 +108,10 @@ cdef int _read_polygon(Request request, int arg, Search* search) noexcept nogil:
         request.reply_error(b"ERR GEOSEARCH BYPOLYGON must have at least 3 vertices")
         return -1
     free(<void*> search.shape.corners)
-    corners = <Place*> allocate(count * sizeof(Place))
+    corners = <Location*> allocate(count * sizeof(Location))
     search.shape.corners, search.shape.corner_count, search.shape.unit_m = corners, <int> count, 1
     for nth in range(<int> count):
-        if not read_position(request, arg + 1 + 2 * nth, &corners[nth]):
+        if not read_location(request, arg + 1 + 2 * nth, &corners[nth]):
             return -1
     find_centre(&search.shape)
     return 1 + 2 * <int> count
@@ -124,7 +124,7 @@ cdef bint _read_member(Request request, int arg, Search* search) noexcept nogil:
         return True
     if not find_score(search.record, request.argv[arg], request.sizes[arg], &score):
         return _refused(request, b"ERR could not decode requested zset member")
-    search.shape.centre = place_of(score)
+    search.shape.centre = location_of(score)
     return True
 
 
@@ -175,7 +175,7 @@ cdef int _read_option(Request request, int arg, Search* search, int kind) noexce
         is_right = _read_member(request, arg + 1, search)
     elif given >= 2 and not search.has_member and request.arg_is(arg, b"fromlonlat"):
         taken, search.has_position = 2, True
-        is_right = read_position(request, arg + 1, &search.shape.centre)
+        is_right = read_location(request, arg + 1, &search.shape.centre)
     elif given >= 2 and not search.has_box and request.arg_is(arg, b"byradius"):
         taken, search.has_radius = 2, True
         is_right = _read_radius(request, arg + 1, search)
@@ -196,7 +196,7 @@ cdef bint _read_search(Request request, int options, int kind, Search* search) n
     cdef int arg = options, taken
     if not kind & BY_ARGS:
         if options == 6:
-            if not read_position(request, 2, &search.shape.centre) or not _read_radius(request, 4, search):
+            if not read_location(request, 2, &search.shape.centre) or not _read_radius(request, 4, search):
                 return False
         elif search.record != NULL and not (_read_member(request, 2, search) and _read_radius(request, 3, search)):
             return False
@@ -236,7 +236,7 @@ cdef int _compare(const void* one, const void* other) noexcept nogil:
     cdef const Found* second = <const Found*> other
     if first.distance_m != second.distance_m:
         return -1 if first.distance_m < second.distance_m else 1
-    return -1 if first.position < second.position else 1
+    return -1 if first.location < second.location else 1
 
 
 cdef int _compare_descending(const void* one, const void* other) noexcept nogil:
@@ -244,7 +244,7 @@ cdef int _compare_descending(const void* one, const void* other) noexcept nogil:
     cdef const Found* second = <const Found*> other
     if first.distance_m != second.distance_m:
         return -1 if first.distance_m > second.distance_m else 1
-    return -1 if first.position < second.position else 1
+    return -1 if first.location < second.location else 1
 
 
 cdef void _sort(Search* search) noexcept nogil:
@@ -262,7 +262,7 @@ cdef void _find(Search* search) noexcept nogil:
     cdef ScoreRange scores
     cdef Span span
     cdef Member member
-    cdef Place position
+    cdef Location location
     cdef Found* found
     cdef size_t looked_at = 0, most
     cdef int nth
@@ -280,10 +280,10 @@ cdef void _find(Search* search) noexcept nogil:
                 search.capacity = search.capacity * 2 + FIRST_CAPACITY
                 search.found = <Found*> resized(search.found, search.capacity * sizeof(Found))
             found = &search.found[search.size]
-            position = place_of(member.score)
-            if not is_within(&search.shape, &position, &found.distance_m):
+            location = location_of(member.score)
+            if not is_within(&search.shape, &location, &found.distance_m):
                 continue
-            found.member, found.position = member, looked_at
+            found.member, found.location = member, looked_at
             looked_at += 1
             search.size += 1
             if search.any and search.size == <size_t> search.count:
@@ -301,7 +301,7 @@ cdef void _reply_found(Request request, const Search* search) noexcept nogil:
     cdef int parts = 1 + search.with_distance + search.with_hash + search.with_position
     cdef const Found* found
     cdef double score
-    cdef Place position
+    cdef Location location
     cdef size_t nth
     request.reply_length(c"*", search.size)
     for nth in range(search.size):
@@ -315,8 +315,8 @@ cdef void _reply_found(Request request, const Search* search) noexcept nogil:
         if search.with_hash:
             request.reply_integer(<int64_t> score if -9223372036854775808.0 <= score < 9223372036854775808.0 else INT64_MIN)
         if search.with_position:
-            position = place_of(score)
-            reply_position(request, &position)
+            location = location_of(score)
+            reply_position(request, &location)
 
 
 cdef void _store(Request request, const Search* search, const char* event) noexcept nogil:

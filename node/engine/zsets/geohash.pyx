@@ -38,12 +38,12 @@ cdef struct Area:  # in degrees; a cell, or the bounding box of a search
     double west, south, east, north
 
 
-# Places and numbers
+# Locations and numbers
 
 
-cdef bint is_position(const Place* position) noexcept nogil:
-    """Whether a place can be encoded."""
-    return fabs(position.longitude) <= LONGITUDE_MAX and fabs(position.latitude) <= LATITUDE_MAX
+cdef bint is_location(const Location* location) noexcept nogil:
+    """Whether a location can be encoded."""
+    return fabs(location.longitude) <= LONGITUDE_MAX and fabs(location.latitude) <= LATITUDE_MAX
 
 
 cdef inline uint64_t _spread(uint64_t bits) noexcept nogil:
@@ -65,16 +65,16 @@ cdef inline uint32_t _gathered(uint64_t bits) noexcept nogil:
     return <uint32_t> (bits | bits >> 16)
 
 
-cdef uint64_t _encode(const Place* position, int step, double latitude_max) noexcept nogil:
-    """The cell of a place: `2 * step` bits."""
-    cdef double east = (position.longitude + LONGITUDE_MAX) / (LONGITUDE_MAX + LONGITUDE_MAX)
-    cdef double north = (position.latitude + latitude_max) / (latitude_max + latitude_max)
+cdef uint64_t _encode(const Location* location, int step, double latitude_max) noexcept nogil:
+    """The cell of a location: `2 * step` bits."""
+    cdef double east = (location.longitude + LONGITUDE_MAX) / (LONGITUDE_MAX + LONGITUDE_MAX)
+    cdef double north = (location.latitude + latitude_max) / (latitude_max + latitude_max)
     return _spread(<uint32_t> (east * (1 << step))) << 1 | _spread(<uint32_t> (north * (1 << step)))
 
 
-cdef uint64_t cell_of(const Place* position) noexcept nogil:
+cdef uint64_t cell_of(const Location* location) noexcept nogil:
     """The 52-bit geohash of a position, which is its score."""
-    return _encode(position, STEP_MAX, LATITUDE_MAX)
+    return _encode(location, STEP_MAX, LATITUDE_MAX)
 
 
 cdef Area _decode(uint64_t cell, int step) noexcept nogil:
@@ -90,11 +90,11 @@ cdef Area _decode(uint64_t cell, int step) noexcept nogil:
     return area
 
 
-cdef Place place_of(double score) noexcept nogil:
+cdef Location location_of(double score) noexcept nogil:
     """The centre of the cell that a score encodes. A score that is no geohash still yields some position."""
     cdef uint64_t cell
     cdef Area area
-    cdef Place position
+    cdef Location location
     if 0 <= score < 18446744073709551616.0:
         cell = <uint64_t> score
     elif -9223372036854775808.0 <= score < 0:
@@ -102,14 +102,14 @@ cdef Place place_of(double score) noexcept nogil:
     else:
         cell = <uint64_t> 1 << 63 if score < 0 else 0
     area = _decode(cell, STEP_MAX)
-    position.longitude = max(min((area.west + area.east) / 2, LONGITUDE_MAX), -LONGITUDE_MAX)
-    position.latitude = max(min((area.south + area.north) / 2, LATITUDE_MAX), -LATITUDE_MAX)
-    return position
+    location.longitude = max(min((area.west + area.east) / 2, LONGITUDE_MAX), -LONGITUDE_MAX)
+    location.latitude = max(min((area.south + area.north) / 2, LATITUDE_MAX), -LATITUDE_MAX)
+    return location
 
 
-cdef void write_geohash(const Place* position, char* to) noexcept nogil:
+cdef void write_geohash(const Location* location, char* to) noexcept nogil:
     """Writes the standard geohash string, whose latitudes go up to 90 degrees."""
-    cdef uint64_t cell = _encode(position, STEP_MAX, 90.0)
+    cdef uint64_t cell = _encode(location, STEP_MAX, 90.0)
     cdef int at
     for at in range(TEXT_BYTES - 1):
         to[at] = ALPHABET[cell >> (47 - 5 * at) & 31]
@@ -124,7 +124,7 @@ cdef inline double _latitude_distance_m(double a, double b) noexcept nogil:
     return EARTH_RADIUS_M * fabs(b * RADIANS - a * RADIANS)
 
 
-cdef double distance_m(const Place* a, const Place* b) noexcept nogil:
+cdef double distance_m(const Location* a, const Location* b) noexcept nogil:
     """The great-circle distance, by the haversine formula."""
     cdef double v = sin((b.longitude * RADIANS - a.longitude * RADIANS) / 2), u, first, second, square
     if v == 0.0:
@@ -150,44 +150,44 @@ cdef void find_centre(Shape* shape) noexcept nogil:
     shape.centre.longitude, shape.centre.latitude = atan2(y, x) / RADIANS, atan2(z, sqrt(x * x + y * y)) / RADIANS
 
 
-cdef bint _is_in_polygon(const Shape* shape, const Place* position) noexcept nogil:
+cdef bint _is_in_polygon(const Shape* shape, const Location* location) noexcept nogil:
     """Whether a ray going east from the position crosses an odd number of sides. Treats degrees as planar."""
-    cdef const Place* a
-    cdef const Place* b = &shape.corners[shape.corner_count - 1]
+    cdef const Location* a
+    cdef const Location* b = &shape.corners[shape.corner_count - 1]
     cdef bint is_in = False
     cdef int nth
     for nth in range(shape.corner_count):
         a = &shape.corners[nth]
-        if (a.latitude > position.latitude) != (b.latitude > position.latitude) and position.longitude < (
-            (b.longitude - a.longitude) * (position.latitude - a.latitude) / (b.latitude - a.latitude) + a.longitude
+        if (a.latitude > location.latitude) != (b.latitude > location.latitude) and location.longitude < (
+            (b.longitude - a.longitude) * (location.latitude - a.latitude) / (b.latitude - a.latitude) + a.longitude
         ):
             is_in = not is_in
         b = a
     return is_in
 
 
-cdef bint is_within(const Shape* shape, const Place* position, double* distance) noexcept nogil:
+cdef bint is_within(const Shape* shape, const Location* location, double* distance) noexcept nogil:
     """Whether a position is in the shape; if so, sets its `distance` from the centre.
 
     The width of a box is measured along the position's latitude.
     """
-    cdef Place beside
+    cdef Location beside
     if shape.corners != NULL:
-        if not _is_in_polygon(shape, position):
+        if not _is_in_polygon(shape, location):
             return False
-        distance[0] = distance_m(&shape.centre, position)
+        distance[0] = distance_m(&shape.centre, location)
         return True
     if shape.height < 0:
-        if _latitude_distance_m(shape.centre.latitude, position.latitude) > shape.width * shape.unit_m * SURELY:
+        if _latitude_distance_m(shape.centre.latitude, location.latitude) > shape.width * shape.unit_m * SURELY:
             return False  # a shortcut that rejects most positions
-        distance[0] = distance_m(&shape.centre, position)
+        distance[0] = distance_m(&shape.centre, location)
         return distance[0] <= shape.width * shape.unit_m
-    if _latitude_distance_m(position.latitude, shape.centre.latitude) > shape.height * shape.unit_m / 2:
+    if _latitude_distance_m(location.latitude, shape.centre.latitude) > shape.height * shape.unit_m / 2:
         return False
-    beside.longitude, beside.latitude = shape.centre.longitude, position.latitude
-    if distance_m(position, &beside) > shape.width * shape.unit_m / 2:
+    beside.longitude, beside.latitude = shape.centre.longitude, location.latitude
+    if distance_m(location, &beside) > shape.width * shape.unit_m / 2:
         return False
-    distance[0] = distance_m(&shape.centre, position)
+    distance[0] = distance_m(&shape.centre, location)
     return True
 
 
@@ -227,7 +227,7 @@ cdef void _half_sides_m(const Shape* shape, double* width, double* height) noexc
 
 
 cdef Area _bounds_of_corners(const Shape* shape) noexcept nogil:
-    cdef const Place* corner
+    cdef const Location* corner
     cdef Area bounds
     cdef int nth
     bounds.west, bounds.south, bounds.east, bounds.north = LONGITUDE_MAX, LATITUDE_MAX, -LONGITUDE_MAX, -LATITUDE_MAX
@@ -241,7 +241,7 @@ cdef Area _bounds_of_corners(const Shape* shape) noexcept nogil:
 cdef double _polygon_reach_m(const Shape* shape) noexcept nogil:
     """The distance from the centre to the farthest corner of the bounding box."""
     cdef Area bounds = _bounds_of_corners(shape)
-    cdef Place corner
+    cdef Location corner
     cdef double reach_m = 0
     cdef int nth
     for nth in range(4):
@@ -284,7 +284,7 @@ cdef int _step(const Shape* shape) noexcept nogil:
     return max(1, min(step, STEP_MAX))
 
 
-cdef bint _reaches(const Place* centre, int step, const Area* bounds) noexcept nogil:
+cdef bint _reaches(const Location* centre, int step, const Area* bounds) noexcept nogil:
     """Whether the centre's cell and its neighbours cover the bounding box."""
     cdef uint64_t cell = _encode(centre, step, LATITUDE_MAX)
     return not (

@@ -10,7 +10,7 @@ from node.engine.core.records cimport KIND, PACKED, TYPE, big_value, is_big, val
 from node.engine.request cimport Key
 from node.engine.core.table cimport Table
 from node.engine.core.values cimport Type, Value
-from node.engine.core.ranking cimport Place, Ranking, entry_in, move_on
+from node.engine.core.ranking cimport Position, Ranking, entry_in, move_on
 from node.engine.core.records cimport key_bytes, key_of
 
 cdef enum:
@@ -42,7 +42,7 @@ cdef struct Span:  # a range of ranks; `stop` is exclusive
 
 cdef struct Cursor:  # iterates over members in order
     const Ranking* ranking  # NULL for a small set
-    Place position
+    Position position
     const char* item
     const char* scores
     int width

@@ -335,7 +335,7 @@ cdef bint remove_member(Key* key, const char* text, size_t size) noexcept nogil:
 cdef void remove_span(Key* key, Span span) noexcept nogil:
     """Removes the members of a span, which may be empty."""
     cdef BigZset* zset
-    cdef Place position
+    cdef Position position
     cdef Py_ssize_t _
     cdef const char* record
     if span.start == span.stop:
@@ -443,7 +443,7 @@ cdef size_t _pack(const BigZset* zset, char* to) noexcept nogil:
     """`write_small` for the members of a big set."""
     cdef size_t count = zset.ranking.count, rank, size
     cdef Member* members = <Member*> allocate(max(count, <size_t> 1) * sizeof(Member))
-    cdef Place position
+    cdef Position position
     position.chunk = position.at = 0
     for rank in range(count):
         entry = entry_in(&zset.ranking, &position)
@@ -476,7 +476,7 @@ cdef Value* _copy(const Value* value) noexcept nogil:
     cdef BigZset* other = new_zset()
     cdef Entry* entries = <Entry*> allocate(max(zset.ranking.count, 1) * sizeof(Entry))
     cdef const char* record
-    cdef Place position
+    cdef Position position
     cdef Py_ssize_t rank
     position.chunk = position.at = 0
     for rank in range(zset.ranking.count):

@@ -46,7 +46,7 @@ Ask = Callable[[str], bool]
 
 @dataclass(slots=True)
 class Finding:
-    """The result for one file: `whole_bytes` of `size_bytes` are intact. `problem` is "" for a valid file.
+    """The result for one file: `valid_bytes` of `size_bytes` are intact. `problem` is "" for a valid file.
 
     `cuttable` is true if nothing of value follows. `later_at` is the offset of the first data that is newer
     than the requested timestamp.
@@ -54,7 +54,7 @@ class Finding:
 
     path: str
     size_bytes: int = 0
-    whole_bytes: int = 0
+    valid_bytes: int = 0
     commands: int = 0
     has_rdb: bool = False
     keys: int = 0
@@ -96,7 +96,7 @@ def _read_rdb(found: Finding, file: BinaryIO) -> bytes:
     except RdbError as bad:
         found.problem = f"the RDB part is damaged: {bad}"
         return b""
-    found.whole_bytes = file.tell() - len(reader.rest)
+    found.valid_bytes = file.tell() - len(reader.rest)
     return reader.rest
 
 
@@ -127,7 +127,7 @@ class _Commands:
                 elif type(item) is Annotation:
                     self._annotation(item)
                 if self._multi_at is None:
-                    self._found.whole_bytes = self._scanner.offset
+                    self._found.valid_bytes = self._scanner.offset
         except AofFormatError as bad:
             self._damaged(bad.offset, str(bad))
 
@@ -141,28 +141,28 @@ class _Commands:
         for index, argv in enumerate(batch.commands):
             if len(argv) != 1:
                 continue
-            word = argv[0].upper()
-            if word == b"MULTI":
+            arg = argv[0].upper()
+            if arg == b"MULTI":
                 offset = batch.offset_of(index)
                 if self._multi_at is not None:
                     raise AofFormatError(offset, "a MULTI inside a transaction")
                 self._multi_at = offset
-                self._found.whole_bytes = offset
-            elif word == b"EXEC":
+                self._found.valid_bytes = offset
+            elif arg == b"EXEC":
                 if self._multi_at is None:
-                    self._found.whole_bytes = batch.offset_of(index)
-                    raise AofFormatError(self._found.whole_bytes, "an EXEC without its MULTI")
+                    self._found.valid_bytes = batch.offset_of(index)
+                    raise AofFormatError(self._found.valid_bytes, "an EXEC without its MULTI")
                 self._multi_at = None
 
-    def _annotation(self, note: Annotation) -> None:
+    def _annotation(self, annotation: Annotation) -> None:
         found = self._found
-        stamp_s = parse_integer(note.text[3:]) if note.text.startswith(b"TS:") else None
+        stamp_s = parse_integer(annotation.text[3:]) if annotation.text.startswith(b"TS:") else None
         if stamp_s is None:
             return
         found.first_stamp_s = found.first_stamp_s or stamp_s
         found.last_stamp_s = stamp_s
         if self._until_s is not None and stamp_s > self._until_s and found.later_at is None:
-            found.later_at = note.offset if self._multi_at is None else self._multi_at
+            found.later_at = annotation.offset if self._multi_at is None else self._multi_at
 
     def end(self) -> None:
         found, scanner = self._found, self._scanner
@@ -198,7 +198,7 @@ class Order:
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class Location:
     """A file's position in a multi-part AOF: the manifest, and the files that are loaded after it."""
 
     manifest_path: str
@@ -206,9 +206,9 @@ class Place:
     followers: tuple[AofFile, ...]
 
 
-def parse_order(words: Sequence[str]) -> Order | None:
+def parse_order(args: Sequence[str]) -> Order | None:
     """Returns None on a usage error."""
-    rest = list(words)
+    rest = list(args)
     fix, salvaging, until_s = False, False, None
     while rest and rest[0].startswith("--"):
         option = rest.pop(0)
@@ -223,9 +223,9 @@ def parse_order(words: Sequence[str]) -> Order | None:
     return Order(rest[0], fix, salvaging, until_s) if len(rest) == 1 else None
 
 
-def main(words: Sequence[str], say: Say, ask: Ask) -> int:
+def main(args: Sequence[str], say: Say, ask: Ask) -> int:
     """Returns the exit status. `ask` prompts the user and returns True for yes."""
-    order = parse_order(words)
+    order = parse_order(args)
     if order is None:
         say(USAGE.rstrip())
         return 2
@@ -273,7 +273,7 @@ def _check_manifest(order: Order, say: Say, ask: Ask) -> int:
             break  # salvaging took it out
         path = os.path.join(directory, file.name)
         try:
-            good &= _check_file(order, path, say, ask, Place(order.path, manifest, files[number:]))
+            good &= _check_file(order, path, say, ask, Location(order.path, manifest, files[number:]))
             manifest = manifests.read(order.path) or manifest
         except OSError as failed:
             say(f"{path}: {_reason(failed)}")
@@ -285,12 +285,12 @@ def _check_manifest(order: Order, say: Say, ask: Ask) -> int:
     return int(not good)
 
 
-def _check_file(order: Order, path: str, say: Say, ask: Ask, place: Place | None = None) -> bool:
+def _check_file(order: Order, path: str, say: Say, ask: Ask, location: Location | None = None) -> bool:
     """Returns whether the file is valid afterwards. Raises OSError, ManifestError."""
     found = examine(path, order.until_s)
     what = f"RDB with {plural(found.keys, 'key')}, " if found.has_rdb else ""
     what += plural(found.commands, "command")
-    say(f"{path}: {found.size_bytes} bytes: {what}; valid up to offset {found.whole_bytes}.")
+    say(f"{path}: {found.size_bytes} bytes: {what}; valid up to offset {found.valid_bytes}.")
     if found.first_stamp_s is not None and found.last_stamp_s is not None:
         say(f"  Timestamps range from {_time(found.first_stamp_s)} to {_time(found.last_stamp_s)}.")
     for kind, count in found.foreign.items():
@@ -298,10 +298,10 @@ def _check_file(order: Order, path: str, say: Say, ask: Ask, place: Place | None
     if found.problem:
         say(f"  PROBLEM: {found.problem}.")
         if order.salvage:
-            return _offer_salvage(found, place, say, ask)
-    is_last = place is None or not place.followers
+            return _offer_salvage(found, location, say, ask)
+    is_last = location is None or not location.followers
     if found.problem:
-        return _offer_cut(order, found, found.whole_bytes, say, ask, is_last=is_last)
+        return _offer_cut(order, found, found.valid_bytes, say, ask, is_last=is_last)
     if found.later_at is not None:
         return _offer_cut(order, found, found.later_at, say, ask, is_last=is_last)
     return True
@@ -311,16 +311,16 @@ def _time(stamp_s: int) -> str:
     return f"{stamp_s} ({time.strftime('%Y-%m-%d %H:%M:%S', time.gmtime(stamp_s))} UTC)"
 
 
-def _offer_salvage(found: Finding, place: Place | None, say: Say, ask: Ask) -> bool:
+def _offer_salvage(found: Finding, location: Location | None, say: Say, ask: Ask) -> bool:
     """Cuts the AOF where the damage starts, if the user agrees; True if the AOF is valid afterwards."""
-    at = found.whole_bytes
+    at = found.valid_bytes
     if found.has_rdb and not at:
         say("  Nothing can be salvaged: the damage is in the RDB part. Restore the file from a copy.")
         return False
     lost = salvage.count_commands(found.path, at)
     size = plural(found.size_bytes - at, "byte")
     say(f"  Cutting at offset {at} drops {size} of this file: {_commands(lost)};")
-    followers = place.followers if place is not None else ()
+    followers = location.followers if location is not None else ()
     for file in followers:
         path = os.path.join(os.path.dirname(found.path), file.name)
         lost = salvage.count_commands(path, 0)
@@ -329,8 +329,8 @@ def _offer_salvage(found: Finding, place: Place | None, say: Say, ask: Ask) -> b
     if not ask("Continue? [y/N]: "):
         say("  Nothing has been changed.")
         return False
-    if place is not None and followers:
-        for kept in salvage.forget(place.manifest_path, place.manifest, followers):
+    if location is not None and followers:
+        for kept in salvage.forget(location.manifest_path, location.manifest, followers):
             say(f"  Kept: {kept}")
     say(f"  Kept: {salvage.cut(found.path, at)}")
     say(f"  Cut at offset {at}: {found.path} is good now.")

@@ -16,7 +16,7 @@ import hiredis
 
 from node.engine.arrays.object import Array
 from node.engine.hashes.object import Hash
-from node.engine.keyspace.key_expiry import KeyDeadlines
+from node.engine.keyspace.key_expiry import KeyExpiries
 from node.engine.streams.object import Group, Producers, Stream, format_id
 from node.engine.vectors.object import Vectors
 from node.keyspace.database import Database, Partition, Value
@@ -27,7 +27,7 @@ from node.rdb.value import dump_payload
 
 _PIECE_BYTES = 64 * 1024
 
-Words = list[bytes]
+Argv = list[bytes]
 _encode: Callable[[tuple[bytes, ...]], bytes] = hiredis.pack_command  # type: ignore[assignment]
 
 
@@ -52,21 +52,21 @@ def data_set_commands(
             continue
         yield _encode((b"SELECT", b"%d" % database.index))
         for partition in database.partitions():
-            for piece, keys in slot_commands(partition, database.deadlines, reader):
+            for piece, keys in slot_commands(partition, database.expiries, reader):
                 yield piece
                 wrote(keys)
 
 
 def slot_commands(
-    partition: Partition, deadlines: KeyDeadlines, reader: FieldExpiry = FieldExpiry.REDIS
+    partition: Partition, expiries: KeyExpiries, reader: FieldExpiry = FieldExpiry.REDIS
 ) -> Iterator[tuple[bytes, int]]:
-    """Yields the commands for a slot's keys and deadlines in pieces, each with the number of keys it ends.
+    """Yields the commands for a slot's keys and expiry times in pieces, each with the number of keys it ends.
 
     A piece may end in the middle of a key. The data must not change until the last piece is read.
     """
     waiting: list[bytes] = []
     waiting_bytes = keys = 0
-    for data, count in _keys(partition, deadlines, reader):
+    for data, count in _keys(partition, expiries, reader):
         waiting.append(data)
         waiting_bytes += len(data)
         keys += count
@@ -78,29 +78,29 @@ def slot_commands(
         yield b"".join(waiting), keys
 
 
-def _keys(partition: Partition, deadlines: KeyDeadlines, reader: FieldExpiry) -> Iterator[tuple[bytes, int]]:
+def _keys(partition: Partition, expiries: KeyExpiries, reader: FieldExpiry) -> Iterator[tuple[bytes, int]]:
     """Most types come straight from their records."""
     compiled = KeyCommands(partition)
     while compiled.goes_on:
         data, count, key = compiled.step(_PIECE_BYTES)
         yield data, count
         if key is not None:
-            for words in value_commands(key, partition.read(key), reader):
-                yield _encode(tuple(words)), 0
-            deadline_ms = deadlines.get(key)
-            yield b"" if deadline_ms is None else _encode((b"PEXPIREAT", key, b"%d" % deadline_ms)), 1
+            for args in value_commands(key, partition.read(key), reader):
+                yield _encode(tuple(args)), 0
+            expire_at_ms = expiries.get(key)
+            yield b"" if expire_at_ms is None else _encode((b"PEXPIREAT", key, b"%d" % expire_at_ms)), 1
 
 
-def value_commands(key: bytes, value: Value, reader: FieldExpiry = FieldExpiry.REDIS) -> Iterator[Words]:
+def value_commands(key: bytes, value: Value, reader: FieldExpiry = FieldExpiry.REDIS) -> Iterator[Argv]:
     """The commands that create `value` at a missing `key`, for values that `KeyCommands` does not handle."""
     kind = type(value)
     if kind is Stream:
         commands = _stream(key, value)
         yield from commands if reader is FieldExpiry.REDIS else filter(None, map(known_to_older, commands))
     elif kind is Hash:
-        words = (word for name, text, _ in value.fields() for word in (name, text))
-        yield from _chunked(b"HMSET", key, words, 2)
-        yield from field_deadline_commands(key, value)
+        args = (arg for name, text, _ in value.fields() for arg in (name, text))
+        yield from _chunked(b"HMSET", key, args, 2)
+        yield from field_expiry_commands(key, value)
     elif kind is Vectors:  # no command can reproduce its graph
         yield [b"RESTORE", key, b"0", dump_payload(value)]
     else:
@@ -108,33 +108,33 @@ def value_commands(key: bytes, value: Value, reader: FieldExpiry = FieldExpiry.R
         yield from _array(key, value)
 
 
-def _chunked(name: bytes, key: bytes, words: Iterable[bytes], words_per_item: int) -> Iterator[Words]:
-    rest = iter(words)
-    while some := list(islice(rest, ITEMS_PER_COMMAND * words_per_item)):
+def _chunked(name: bytes, key: bytes, args: Iterable[bytes], args_per_item: int) -> Iterator[Argv]:
+    rest = iter(args)
+    while some := list(islice(rest, ITEMS_PER_COMMAND * args_per_item)):
         yield [name, key, *some]
 
 
-def _array(key: bytes, array: Array) -> Iterator[Words]:
-    yield from _chunked(b"ARMSET", key, (word for index, text in array for word in (b"%d" % index, text)), 2)
+def _array(key: bytes, array: Array) -> Iterator[Argv]:
+    yield from _chunked(b"ARMSET", key, (arg for index, text in array for arg in (b"%d" % index, text)), 2)
     if array.cursor is not None:
         yield [b"ARSEEK", key, b"%d" % (array.cursor + 1)]
 
 
-def field_deadline_commands(key: bytes, value: Hash) -> Iterator[Words]:
-    """The commands that set the field deadlines of the hash at `key`."""
-    if value.next_deadline() is None:
+def field_expiry_commands(key: bytes, value: Hash) -> Iterator[Argv]:
+    """The commands that set the field expiries of the hash at `key`."""
+    if value.next_expiry() is None:
         return
-    fields_at: defaultdict[int, Words] = defaultdict(list)
-    for field, _, deadline_ms in value.fields():
-        if deadline_ms:
-            fields_at[deadline_ms].append(field)
-    for deadline_ms, fields in fields_at.items():
+    fields_at: defaultdict[int, Argv] = defaultdict(list)
+    for field, _, expire_at_ms in value.fields():
+        if expire_at_ms:
+            fields_at[expire_at_ms].append(field)
+    for expire_at_ms, fields in fields_at.items():
         for at in range(0, len(fields), ITEMS_PER_COMMAND):
             some = fields[at : at + ITEMS_PER_COMMAND]
-            yield [b"HPEXPIREAT", key, b"%d" % deadline_ms, b"FIELDS", b"%d" % len(some), *some]
+            yield [b"HPEXPIREAT", key, b"%d" % expire_at_ms, b"FIELDS", b"%d" % len(some), *some]
 
 
-def _stream(key: bytes, stream: Stream) -> Iterator[Words]:
+def _stream(key: bytes, stream: Stream) -> Iterator[Argv]:
     if any(id not in stream for id in _referred_to(stream)):
         yield [
             b"RESTORE",
@@ -171,7 +171,7 @@ def _referred_to(stream: Stream) -> Iterator[int]:
             yield from (id for _, id in sent)
 
 
-def _group(key: bytes, name: bytes, group: Group) -> Iterator[Words]:
+def _group(key: bytes, name: bytes, group: Group) -> Iterator[Argv]:
     read = b"-1" if group.entries_read is None else b"%d" % group.entries_read
     yield [b"XGROUP", b"CREATE", key, name, format_id(group.last_id), b"ENTRIESREAD", read]
     for consumer in group.consumers:
@@ -190,7 +190,7 @@ def _group(key: bytes, name: bytes, group: Group) -> Iterator[Words]:
         ]  # fmt: skip
 
 
-def _producers(key: bytes, producers: Producers) -> Iterator[Words]:
+def _producers(key: bytes, producers: Producers) -> Iterator[Argv]:
     settings = b"%d" % producers.duration_s, b"%d" % producers.most
     yield [b"XCFGSET", key, b"IDMP-DURATION", settings[0], b"IDMP-MAXSIZE", settings[1]]
     for name, sent in producers.sent.items():

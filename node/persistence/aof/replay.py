@@ -42,7 +42,7 @@ from node.persistence.aof.errors import AofError
 from node.persistence.aof.runner import Runner
 from node.persistence.aof.salvage import commands_behind, copy_tail, tail_name
 from node.persistence.loading import Loading
-from node.persistence.rdb import LoadError, RdbLoader, no_collections, tell_left_out
+from node.persistence.rdb import LoadError, RdbLoader, log_left_out, no_collections
 from node.rdb.errors import RdbError
 from node.rdb.file import is_rdb
 from node.registry.foreign import is_foreign
@@ -164,16 +164,16 @@ class Replay:
     async def breathe(self) -> None:
         """Yields to other tasks when the time slice is used up."""
         if time.monotonic() > self._slice_end_s:
-            obeys, self._policy.obeys = self._policy.obeys, False
+            from_primary, self._policy.from_primary = self._policy.from_primary, False
             await trio.lowlevel.checkpoint()
-            self._policy.obeys = obeys
+            self._policy.from_primary = from_primary
             self._policy.expires = False  # a role change may have turned it on
             self._slice_end_s = time.monotonic() + SLICE_S
 
     async def run(self, path: str, batch: Batch, end: int) -> None:
         """Runs the batch up to the file offset `end`. Raises AofError."""
         at, size = 0, end - batch.offset
-        self._policy.obeys = True
+        self._policy.from_primary = True
         try:
             while at < size:
                 await self.breathe()
@@ -182,7 +182,7 @@ class Replay:
                     start, name, text = failed
                     self._refused(path, batch.offset + start, name, text)
         finally:
-            self._policy.obeys = False
+            self._policy.from_primary = False
 
     def _refused(self, path: str, offset: int, sent_name: bytes, text: bytes) -> None:
         """Handles a command's error reply. Raises AofError if the command must not be skipped."""
@@ -197,12 +197,12 @@ class Replay:
             raise AofError(
                 f"Unknown command '{name}' reading the append only file {path} at offset {offset}. {_WAY_OUT}"
             )
-        place = f"The command '{name}' at offset {offset} of the append only file {path} failed: {reason}"
+        message = f"The command '{name}' at offset {offset} of the append only file {path} failed: {reason}"
         if is_foreign(command, text):
-            raise AofError(f"{place}. {_WAY_OUT}")
+            raise AofError(f"{message}. {_WAY_OUT}")
         if must_end:
-            raise AofError(f"{place}. propagation-error-behavior is panic.")
-        self._log.warning(f"== CRITICAL == {place}. It is skipped.")
+            raise AofError(f"{message}. propagation-error-behavior is panic.")
+        self._log.warning(f"== CRITICAL == {message}. It is skipped.")
         if self._complaints == _COMPLAINTS_MAX:
             self._log.warning("Further failed commands will not be logged.")
 
@@ -216,10 +216,10 @@ class Replay:
             relaxed=self._relaxed,
         )
 
-    def tell_left_out(self, rdb: RdbLoader, path: str) -> None:
+    def log_left_out(self, rdb: RdbLoader, path: str) -> None:
         """Raises AofError."""
         try:
-            tell_left_out(rdb, path, self._log)
+            log_left_out(rdb, path, self._log)
         except LoadError as failed:
             raise AofError(str(failed)) from failed
 
@@ -318,7 +318,7 @@ class _FileReading:
 
     def _end_rdb(self, rdb: RdbLoader) -> None:
         self._rdb = None
-        self._replay.tell_left_out(rdb, self._path)
+        self._replay.log_left_out(rdb, self._path)
         self._replay.take_functions(rdb.functions)
 
 

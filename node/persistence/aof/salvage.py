@@ -73,9 +73,9 @@ def copy_tail(path: str, offset: int, new_path: str) -> None:
 def cut(path: str, size_bytes: int) -> str:
     """Cuts the file to `size_bytes`; returns the name under which the original is kept. Raises OSError."""
     temporary = f"{path}.salvaged"
-    with open(path, "rb") as whole, open(temporary, "wb") as good:
+    with open(path, "rb") as original, open(temporary, "wb") as good:
         left = size_bytes
-        while left and (block := whole.read(min(left, BLOCK_BYTES))):
+        while left and (block := original.read(min(left, BLOCK_BYTES))):
             good.write(block)
             left -= len(block)
         good.flush()

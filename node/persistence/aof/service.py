@@ -263,7 +263,7 @@ class Aof:
         else:
             self._log.notice("Background AOF rewrite finished successfully")
             await self._remove_history()
-        self._loop.settle()
+        self._loop.end_turn()
 
     def _install(self, path: str, suffix: str) -> str:
         """Makes a rewrite's file the base; returns an error message, or "" on success."""
@@ -277,7 +277,7 @@ class Aof:
         if self.state is State.ON:
             self.base_bytes = self.writer.size_bytes = base_bytes + self.writer.increment_bytes
         if first:
-            self.writer.tell_synced()
+            self.writer.notify_synced()
         return ""
 
     async def _remove_history(self) -> None:
@@ -362,7 +362,7 @@ class Aof:
         self._detach()
         self._pass(Event.SWITCHED_OFF)
         self.scheduled = False
-        self.writer.tell_synced()
+        self.writer.notify_synced()
 
     def _abandon_rewrite(self) -> None:
         child, self._child = self._child, None

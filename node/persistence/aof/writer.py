@@ -239,14 +239,14 @@ class AofWriter(AofBuffer):
             self.flush()
             if self._synced.fed < self._wanted_fed and not self.error:
                 self._sync_soon()
-            self._loop.settle()
+            self._loop.end_turn()
 
     def _synced_up_to(self, position: Position) -> None:
         if position.fed >= self._synced.fed:
             self._synced = position
-        self.tell_synced()
+        self.notify_synced()
 
-    def tell_synced(self) -> None:
+    def notify_synced(self) -> None:
         """Calls `on_synced`."""
         for callback in tuple(self.on_synced):
             callback()

@@ -148,7 +148,7 @@ cdef inline int64_t truncated(double number) noexcept nogil:
 
 cdef void define(State* state, Host* host, const char* name, Function function) noexcept nogil
 cdef int fail_with(State* state, const char* text) noexcept nogil
-cdef void need_stack(State* state, int places, const char* what) noexcept nogil
+cdef void need_stack(State* state, int slots, const char* what) noexcept nogil
 cdef char* grow_text(State* state, Host* host, size_t size) noexcept nogil
 cdef int push_text(State* state, Host* host) noexcept nogil
 

@@ -50,9 +50,9 @@ cdef int fail_with(State* state, const char* text) noexcept nogil:
     return lua.error(state)
 
 
-cdef void need_stack(State* state, int places, const char* what) noexcept nogil:
+cdef void need_stack(State* state, int slots, const char* what) noexcept nogil:
     """Grows the stack. A function gets at most 8,000 stack slots, which also bounds recursion."""
-    if not lua.checkstack(state, places):
+    if not lua.checkstack(state, slots):
         lua.fail(state, b"stack overflow (%s)", what)
 
 

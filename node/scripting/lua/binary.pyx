@@ -127,7 +127,7 @@ cdef double _number_of(const Format* format, const char* data) noexcept nogil:
 cdef int _pack(State* state) noexcept nogil:
     cdef Host* host = host_of(state)
     cdef Format format
-    cdef int place = 2
+    cdef int position = 2
     cdef const char* text
     cdef char* out
     cdef size_t byte, size
@@ -142,17 +142,17 @@ cdef int _pack(State* state) noexcept nogil:
             add_text(state, host, b"", 1)
             continue
         if format.option == c"c" or format.option == c"s":
-            text = lua.checklstring(state, place, &size)
+            text = lua.checklstring(state, position, &size)
             if size < format.size:
-                lua.argerror(state, place + 1, b"string too short")
+                lua.argerror(state, position + 1, b"string too short")
             add_text(state, host, text, (format.size or size) + (format.option == c"s"))
         else:
-            bits = _bits_of(lua.checknumber(state, place), format.option)
+            bits = _bits_of(lua.checknumber(state, position), format.option)
             out = more_text(state, host, format.size)
             for byte in range(format.size):
                 out[_position(&format, byte)] = <char> (bits >> 8 * byte) if byte < 8 else 0
             host.text.size += format.size
-        place += 1
+        position += 1
     return push_text(state, host)
 
 
@@ -224,9 +224,9 @@ cdef void push_struct(State* state, Host* host) noexcept nogil:
 # bit: numbers are taken modulo 2 ** 32, and results are signed
 
 
-cdef uint32_t _arg(State* state, int place) noexcept nogil:
+cdef uint32_t _arg(State* state, int position) noexcept nogil:
     # Adding 1.5 * 2 ** 52 makes the last bit of the mantissa worth one.
-    cdef double shifted = lua.checknumber(state, place) + 6755399441055744.0
+    cdef double shifted = lua.checknumber(state, position) + 6755399441055744.0
     cdef uint64_t bits
     memcpy(&bits, &shifted, 8)
     return <uint32_t> bits
@@ -239,9 +239,9 @@ cdef inline int _result(State* state, uint32_t arg) noexcept nogil:
 
 cdef inline int _fold(State* state, char operation) noexcept nogil:
     cdef uint32_t other, arg = _arg(state, 1)
-    cdef int place
-    for place in range(lua.gettop(state), 1, -1):
-        other = _arg(state, place)
+    cdef int position
+    for position in range(lua.gettop(state), 1, -1):
+        other = _arg(state, position)
         arg = arg & other if operation == c"&" else arg | other if operation == c"|" else arg ^ other
     return _result(state, arg)
 

@@ -389,13 +389,13 @@ cdef void _keep_name(State* state, Host* host, Kept what, const char* name) noex
     host.kept[<int> what] = lua.ref(state, REGISTRY)
 
 
-cdef void _note_state(Host* host, State* state) noexcept with gil:
+cdef void _record_state(Host* host, State* state) noexcept with gil:
     (<Bridge> host.bridge).state = state
 
 
 cdef int _open(State* state) noexcept nogil:
     cdef Host* host = host_of(state)
-    _note_state(host, state)
+    _record_state(host, state)
     lua.pushlightuserdata(state, &HOST)
     lua.pushlightuserdata(state, host)
     lua.rawset(state, REGISTRY)

@@ -316,13 +316,13 @@ cdef bint _is_invalid_number(const char* at) noexcept nogil:
 cdef int _read_number(Job* job) noexcept nogil:
     cdef const char* digits = job.at + (job.at[0] == c"-")
     cdef const char* end = digits
-    cdef int64_t whole = 0
+    cdef int64_t integral = 0
     cdef double number
     while c"0" <= end[0] <= c"9" and end - digits < EXACT_DIGITS:
-        whole = whole * 10 + end[0] - c"0"
+        integral = integral * 10 + end[0] - c"0"
         end += 1
     if end != digits and (end[0] == c"," or end[0] == c"}" or end[0] == c"]"):
-        number = <double> whole if digits == job.at else -<double> whole
+        number = <double> integral if digits == job.at else -<double> integral
     else:
         number = strtod(job.at, <char**> &end)
         if end == job.at:

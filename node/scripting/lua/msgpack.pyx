@@ -101,22 +101,22 @@ cdef void _put_value(State* state, Host* host, int depth) noexcept nogil:
 
 
 cdef void _put_number(State* state, Host* host, double number) noexcept nogil:
-    cdef int64_t whole = truncated(number)
+    cdef int64_t integral = truncated(number)
     cdef float single = <float> number
     cdef uint32_t single_bits
     cdef uint64_t bits
     cdef int width
-    if <double> whole != number and single == number:
+    if <double> integral != number and single == number:
         memcpy(&single_bits, &single, 4)
         _put(state, host, FLOAT32, single_bits, 4)
-    elif <double> whole != number:
+    elif <double> integral != number:
         memcpy(&bits, &number, 8)
         _put(state, host, FLOAT64, bits, 8)
-    elif -32 <= whole < 128:
-        _put(state, host, <int> whole, 0, 0)
+    elif -32 <= integral < 128:
+        _put(state, host, <int> integral, 0, 0)
     else:
-        width = _width(whole if whole >= 0 else ~<uint64_t> whole << 1)
-        _put(state, host, (UINT8 if whole >= 0 else INT8) + width, whole, 1 << width)
+        width = _width(integral if integral >= 0 else ~<uint64_t> integral << 1)
+        _put(state, host, (UINT8 if integral >= 0 else INT8) + width, integral, 1 << width)
 
 
 cdef void _put_table(State* state, Host* host, int depth) noexcept nogil:

@@ -4,7 +4,7 @@ from node.scripting.lua.api cimport Host, State
 from node.engine.request cimport Request
 
 cdef enum Written:
-    WHOLE, TOO_DEEP, TOO_LONG
+    COMPLETE, TOO_DEEP, TOO_LONG
 
 
 cdef const char* push_reply(State* state, Host* host, const char* reply) noexcept nogil

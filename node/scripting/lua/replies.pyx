@@ -187,7 +187,7 @@ cdef Written _write(Writing* writing, Request out) noexcept nogil:
         writing.depth -= 1
         lua.settop(state, top)
         return written
-    return WHOLE
+    return COMPLETE
 
 
 cdef void _write_boolean(Request out, bint value, bint speaks_resp3) noexcept nogil:
@@ -208,12 +208,12 @@ cdef Written _write_table(Writing* writing, Request out, int table) noexcept nog
         kind = push_field(state, host, table, <Kept> name)
         if kind == STRING and (name == ERR or name == OK or name == BIG_NUMBER):
             _write_line(state, out, c"-" if name == ERR else c"+" if name == OK else c"(")
-            return WHOLE
+            return COMPLETE
         if kind == NUMBER and name == DOUBLE:
             out.reply_double(lua.tonumber(state, -1))
-            return WHOLE
+            return COMPLETE
         if kind == TABLE and name == VERBATIM_STRING and _write_verbatim(state, out):
-            return WHOLE
+            return COMPLETE
         if kind == TABLE and (name == MAP or name == SET):
             return _write_pairs(writing, out, name == MAP)
         lua.settop(state, table)
@@ -275,9 +275,9 @@ cdef Written _write_pairs(Writing* writing, Request out, bint is_map) noexcept n
         lua.pushvalue(state, -2)
         written = _write(writing, out)
         pop(state, 1)
-        if is_map and written == WHOLE:
+        if is_map and written == COMPLETE:
             written = _write(writing, out)
-        if written != WHOLE:
+        if written != COMPLETE:
             return written
         pop(state, 1)
         count += 1
@@ -285,7 +285,7 @@ cdef Written _write_pairs(Writing* writing, Request out, bint is_map) noexcept n
         out.put_head(head, c"%" if is_map else c"~", count)
     else:
         out.put_head(head, c"*", count * (1 + is_map))
-    return WHOLE
+    return COMPLETE
 
 
 cdef Written _write_array(Writing* writing, Request out) noexcept nogil:
@@ -298,9 +298,9 @@ cdef Written _write_array(Writing* writing, Request out) noexcept nogil:
         lua.rawgeti(state, -1, count + 1)
         if lua.type(state, -1) == NIL:
             out.put_head(head, c"*", count)
-            return WHOLE
+            return COMPLETE
         written = _write(writing, out)
-        if written != WHOLE:
+        if written != COMPLETE:
             return written
         pop(state, 1)
         count += 1

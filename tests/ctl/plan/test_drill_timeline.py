@@ -106,8 +106,8 @@ def test_repeated_log_events_are_reported_once() -> None:
     assert [mark.at_ms for mark in condensed(marks)] == [1, 3]
 
 
-@pytest.mark.parametrize("timestamp_format", LOG_TIMESTAMP_FORMAT.kind.words)
-@pytest.mark.parametrize("line_format", LOG_FORMAT.kind.words)
+@pytest.mark.parametrize("timestamp_format", LOG_TIMESTAMP_FORMAT.kind.choices)
+@pytest.mark.parametrize("line_format", LOG_FORMAT.kind.choices)
 def test_every_format_of_the_log_is_read(tmp_path: Path, line_format: str, timestamp_format: str) -> None:
     log = Log(path=str(tmp_path / "log"), now=lambda: FAULT_AT_S + 1.5)
     log.format, log.timestamp_format = line_format, timestamp_format

@@ -74,8 +74,8 @@ class Server:
         self.process.wait(20)
         self.client.connection_pool.disconnect()
 
-    def call(self, *words: object) -> Any:
-        return self.client.execute_command(*words)
+    def call(self, *args: object) -> Any:
+        return self.client.execute_command(*args)
 
     def follow(self, port: int | None) -> None:
         self.call("REPLICAOF", *(("127.0.0.1", port) if port else ("NO", "ONE")))
@@ -205,21 +205,21 @@ class Workload:
             while not self._ended.is_set():
                 pipe = clients[self._random.randrange(2)].pipeline(transaction=self._random.random() < 0.2)
                 for _ in range(self._random.randrange(1, 40)):
-                    pipe.execute_command(*self._words())
+                    pipe.execute_command(*self._args())
                     self.count += 1
                 pipe.execute(raise_on_error=False)
                 self._ended.wait(0.002)
             for client in clients:
                 client.close()
-        except BaseException as failed:  # noqa: BLE001  told to the test's thread
+        except BaseException as failed:  # noqa: BLE001  passed to the test's thread
             self.failure = failed
 
-    def _words(self) -> list[object]:
+    def _args(self) -> list[object]:
         rng = self._random
         kind = rng.choice("slhzxbgptev")
         key = f"{kind}:{rng.randrange(60)}"
         other = f"{kind}:{rng.randrange(60)}"
-        word = rng.choice(["a", "b", "field", "long" * 30, str(rng.randrange(1000)), "\x00\r\n\xff"])
+        arg = rng.choice(["a", "b", "field", "long" * 30, str(rng.randrange(1000)), "\x00\r\n\xff"])
         number = rng.randrange(-5, 50)
         if rng.random() < 0.15:
             return rng.choice(
@@ -230,54 +230,54 @@ class Workload:
                     ["EXPIREAT", key, 1], ["GETDEL", key],
                 ]
             )  # fmt: skip
-        return rng.choice(self._of_kind(kind, key, other, word, number))
+        return rng.choice(self._of_kind(kind, key, other, arg, number))
 
     @staticmethod
-    def _of_kind(kind: str, key: str, other: str, word: str, number: int) -> list[list[object]]:
+    def _of_kind(kind: str, key: str, other: str, arg: str, number: int) -> list[list[object]]:
         one = abs(number) + 1
         return {
             "s": [
-                ["SET", key, word], ["SET", key, word, "PX", 30], ["SETEX", key, 9999, word],
-                ["APPEND", key, word],
-                ["GETEX", key, "EX", 8888], ["SETRANGE", key, one, word], ["MSET", key, word, other, number],
-                ["SETNX", key, word], ["GETSET", key, word], ["SET", key, number, "KEEPTTL"],
+                ["SET", key, arg], ["SET", key, arg, "PX", 30], ["SETEX", key, 9999, arg],
+                ["APPEND", key, arg],
+                ["GETEX", key, "EX", 8888], ["SETRANGE", key, one, arg], ["MSET", key, arg, other, number],
+                ["SETNX", key, arg], ["GETSET", key, arg], ["SET", key, number, "KEEPTTL"],
             ],
             "t": [["INCR", key], ["INCRBYFLOAT", key, "0.1"], ["DECRBY", key, number], ["SET", key, number]],
             "l": [
-                ["RPUSH", key, word, number], ["LPUSH", key, word], ["LPOP", key], ["RPOP", key, 2],
-                ["LMOVE", key, other, "LEFT", "RIGHT"], ["LTRIM", key, 0, 30], ["LSET", key, 0, word],
-                ["LINSERT", key, "BEFORE", word, number], ["LREM", key, 1, word], ["LMPOP", 1, key, "LEFT"],
+                ["RPUSH", key, arg, number], ["LPUSH", key, arg], ["LPOP", key], ["RPOP", key, 2],
+                ["LMOVE", key, other, "LEFT", "RIGHT"], ["LTRIM", key, 0, 30], ["LSET", key, 0, arg],
+                ["LINSERT", key, "BEFORE", arg, number], ["LREM", key, 1, arg], ["LMPOP", 1, key, "LEFT"],
                 ["SORT", key, "ALPHA", "STORE", other],
             ],
             "h": [
-                ["HSET", key, word, number, "f", word], ["HDEL", key, word], ["HINCRBY", key, "n", number],
-                ["HINCRBYFLOAT", key, "x", "1.5"], ["HSETNX", key, word, word],
+                ["HSET", key, arg, number, "f", arg], ["HDEL", key, arg], ["HINCRBY", key, "n", number],
+                ["HINCRBYFLOAT", key, "x", "1.5"], ["HSETNX", key, arg, arg],
             ],
             "z": [
-                ["ZADD", key, number, word], ["ZINCRBY", key, "0.3", word], ["ZREM", key, word],
+                ["ZADD", key, number, arg], ["ZINCRBY", key, "0.3", arg], ["ZREM", key, arg],
                 ["ZPOPMIN", key],
                 ["ZUNIONSTORE", other, 2, key, other], ["ZREMRANGEBYRANK", key, 20, -1],
                 ["ZRANGESTORE", other, key, 0, 5],
             ],
             "x": [
-                ["XADD", key, "*", word, number], ["XADD", key, "MAXLEN", "~", 50, "*", "f", word],
+                ["XADD", key, "*", arg, number], ["XADD", key, "MAXLEN", "~", 50, "*", "f", arg],
                 ["XTRIM", key, "MAXLEN", 40], ["XGROUP", "CREATE", key, "g", "0", "MKSTREAM"],
                 ["XREADGROUP", "GROUP", "g", "c", "COUNT", 3, "STREAMS", key, ">"],
                 ["XGROUP", "DELCONSUMER", key, "g", "c"], ["XAUTOCLAIM", key, "g", "d", 0, 0],
             ],
             "b": [["SETBIT", key, one * 7, number & 1], ["BITFIELD", key, "INCRBY", "u8", one, number],
                   ["BITOP", "XOR", other, key, other]],
-            "g": [["GEOADD", key, "13.4", "52.5", word], ["GEOADD", key, number, "38.1", number],
+            "g": [["GEOADD", key, "13.4", "52.5", arg], ["GEOADD", key, number, "38.1", number],
                   ["GEOSEARCHSTORE", other, key, "FROMLONLAT", 13, 52, "BYRADIUS", 500, "km"]],
             "v": [
-                ["EVAL", "return redis.call('APPEND', KEYS[1], ARGV[1])", 1, key, word],
+                ["EVAL", "return redis.call('APPEND', KEYS[1], ARGV[1])", 1, key, arg],
                 ["EVAL", "redis.call('DEL', KEYS[1], KEYS[2]) redis.call('INCR', KEYS[1])", 2, key, other],
                 ["EVAL", "return redis.call('SET', KEYS[1], redis.call('TIME')[2])", 1, key],
             ],
-            "p": [["PFADD", key, word, number], ["PFMERGE", other, key]],
+            "p": [["PFADD", key, arg, number], ["PFMERGE", other, key]],
             "e": [
-                ["SADD", key, word, number], ["SREM", key, word], ["SPOP", key, 2],
-                ["SMOVE", key, other, word],
+                ["SADD", key, arg, number], ["SREM", key, arg], ["SPOP", key, 2],
+                ["SMOVE", key, other, arg],
                 ["SINTERSTORE", other, key, other], ["SUNIONSTORE", other, key, other],
             ],
         }[kind]  # fmt: skip

@@ -38,9 +38,9 @@ def go_on(replica: Any, primary: Any) -> None:
     replica.process.send_signal(signal.SIGCONT)
 
 
-def refusal(primary: Any, *words: object) -> str:
+def refusal(primary: Any, *args: object) -> str:
     with pytest.raises(redis.ResponseError) as refused:
-        primary.call(*words)
+        primary.call(*args)
     return str(refused.value)
 
 
@@ -52,24 +52,24 @@ def test_what_was_answered_is_at_the_replica(pair: tuple[Any, Any]) -> None:
 
 
 @pytest.mark.parametrize(
-    "words",
+    "args",
     [
         ("SET", "k", "v"),
         ("DEL", "missing"),
         ("SADD", "set", "member"),
         ("EVAL", "return redis.call('SET', KEYS[1], 'v')", 1, "k"),
     ],
-    ids=lambda words: words[0],
+    ids=lambda args: args[0],
 )
 def test_a_write_that_is_made_and_not_confirmed_says_so(
-    pair: tuple[Any, Any], words: tuple[object, ...]
+    pair: tuple[Any, Any], args: tuple[object, ...]
 ) -> None:
     """Also one that found nothing to do: it tells of a write that is not safe."""
     primary, replica = pair
     primary.call("SADD", "set", "member")
     stop(replica, primary)
     with primary.client.pipeline(transaction=False) as pipe:
-        pipe.execute_command("SET", "other", "x").execute_command(*words).execute_command("GET", "other")
+        pipe.execute_command("SET", "other", "x").execute_command(*args).execute_command("GET", "other")
         first, second, read = pipe.execute(raise_on_error=False)
     for reply in (first, second):
         assert str(reply).startswith("UNCONFIRMED The write was made, but fewer than 1 replicas")

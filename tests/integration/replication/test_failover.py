@@ -11,7 +11,7 @@ import redis
 KINDS = ["shoal→shoal", "redis→shoal", "shoal→redis"]
 
 
-def told(server: Any) -> tuple[str, str]:
+def reported(server: Any) -> tuple[str, str]:
     said = server.info("replication")
     return said["role"], said["master_failover_state"]
 
@@ -30,8 +30,8 @@ def test_roles_change_and_nothing_is_lost(lab: Any, kinds: str) -> None:
         while True:
             acknowledged = primary.call("INCR", "n")
     lab.wait_until(primary.is_linked, "the old primary follows")
-    assert told(replica) == ("master", "no-failover")
-    assert told(primary) == ("slave", "no-failover")
+    assert reported(replica) == ("master", "no-failover")
+    assert reported(primary) == ("slave", "no-failover")
     assert int(replica.call("GET", "n") or 0) == acknowledged
     replica.call("SET", "after", "y")
     lab.in_step(replica, primary)
@@ -46,7 +46,7 @@ def test_siblings_follow_through_a_failover(lab: Any) -> None:
         replica.follow(old.port)
         lab.wait_until(replica.is_linked, "it is connected")
     assert old.call("FAILOVER", "TO", "127.0.0.1", successor.port) == b"OK"
-    lab.wait_until(lambda: told(successor)[0] == "master" and old.is_linked(), "roles have changed")
+    lab.wait_until(lambda: reported(successor)[0] == "master" and old.is_linked(), "roles have changed")
     successor.call("SET", "k", "v")
     lab.in_step(successor, old, sibling)  # the sibling stays with the old primary, which passes the stream on
     assert sibling.info("replication")["master_port"] == old.port
@@ -59,9 +59,9 @@ def test_a_failover_that_cannot_be_is_given_up(lab: Any) -> None:
     proxy.stall()
     primary.call("SET", "k", "x" * 1000)
     assert primary.call("FAILOVER", "TIMEOUT", 200) == b"OK"
-    assert told(primary) == ("master", "waiting-for-sync")
+    assert reported(primary) == ("master", "waiting-for-sync")
     assert primary.call("SET", "k", "written after the pause")
-    assert told(primary) == ("master", "no-failover")
+    assert reported(primary) == ("master", "no-failover")
     assert "Replica never caught up before timeout" in primary.logged()
     assert primary.call("FAILOVER") == b"OK"
     assert primary.call("FAILOVER", "ABORT") == b"OK"
@@ -79,7 +79,7 @@ def test_force_asks_a_replica_that_is_behind(lab: Any) -> None:
     primary.call("SET", "lost", "x")
     options = ("TO", "127.0.0.1", replica.port, "FORCE", "TIMEOUT", 100)
     assert primary.call("FAILOVER", *options) == b"OK"
-    lab.wait_until(lambda: told(replica)[0] == "master", "it has taken over")
+    lab.wait_until(lambda: reported(replica)[0] == "master", "it has taken over")
     lab.in_step(replica, primary)
     assert primary.call("GET", "lost") is None
 
@@ -98,6 +98,6 @@ def test_a_target_that_refuses_leaves_the_primary_in_place(lab: Any) -> None:
     options = ("TO", "127.0.0.1", replica.port, "FORCE", "TIMEOUT", 100)
     assert primary.call("FAILOVER", *options) == b"OK"
     lab.wait_until(lambda: "rejected psync request" in primary.logged(), "it is refused")
-    lab.wait_until(lambda: told(primary) == ("master", "no-failover"), "it is a primary again")
+    lab.wait_until(lambda: reported(primary) == ("master", "no-failover"), "it is a primary again")
     assert primary.call("SET", "k", "v")
     assert "replid must match my replid" in primary.logged()

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 # {a} is slot 15495, of the third primary
-FILL = [word for n in range(300) for word in (f"{{a}}{n}", "x")]
+FILL = [arg for n in range(300) for arg in (f"{{a}}{n}", "x")]
 
 
 def test_in_a_cluster_the_replica_takes_over(lab: Any) -> None:

@@ -31,12 +31,12 @@ class Program:
     client: redis.Redis
     file: Path | None = None
 
-    def ask(self, *words: str) -> Any:
+    def ask(self, *args: str) -> Any:
         """The reply as it came; an error as its text."""
         client = redis.Redis(port=self.port, decode_responses=True, protocol=2)
         client.response_callbacks.clear()
         try:
-            return client.execute_command(*words)
+            return client.execute_command(*args)
         except (redis.ResponseError, redis.AuthenticationError) as refused:
             return f"error: {refused}"
         finally:
@@ -73,10 +73,10 @@ class Site:
         """See above."""
         return until(condition, what)
 
-    def _begin(self, kind: str, words: tuple[str, ...], output: int) -> subprocess.Popen[bytes] | ForkedNode:
+    def _begin(self, kind: str, args: tuple[str, ...], output: int) -> subprocess.Popen[bytes] | ForkedNode:
         if kind == "shoal":
-            return self.fork_node(words, output=output, directory=self.directory)
-        command = [programs.program("redis-server"), *words]
+            return self.fork_node(args, output=output, directory=self.directory)
+        command = [programs.program("redis-server"), *args]
         return subprocess.Popen(command, stdout=output, stderr=output, cwd=self.directory)
 
     def run(self, kind: str, port: int, *arguments: str, **client: Any) -> Program:
@@ -107,9 +107,9 @@ class Site:
         where certificates are.
         """
         port = port or self.free_port()
-        place = self.directory / f"data-{port}"
-        place.mkdir(exist_ok=True)
-        options = ["--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", str(place)]
+        path = self.directory / f"data-{port}"
+        path.mkdir(exist_ok=True)
+        options = ["--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", str(path)]
         if self.servers and port != self.servers[0].port:
             options += ["--replicaof", f"127.0.0.1 {self.servers[0].port}"]
         if file is not None:

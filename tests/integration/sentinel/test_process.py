@@ -116,8 +116,8 @@ class TestBadFile:
         file, log = site.directory / "sentinel.conf", site.directory / "sentinel.log"
         file.write_text(lines + "\n")
         with log.open("wb") as output:
-            words = [str(file), "--sentinel"]
-            sentinel = site.fork_node(words, output=output.fileno(), directory=site.directory)
+            args = [str(file), "--sentinel"]
+            sentinel = site.fork_node(args, output=output.fileno(), directory=site.directory)
         assert sentinel.wait(60) == 1
         assert log.read_text().strip().splitlines()[-2:] == [f">>> '{lines.splitlines()[-1]}'", reason]
 

@@ -142,8 +142,8 @@ SHUTDOWN nothing
 
 @pytest.mark.parametrize("request_line", REQUESTS.strip().splitlines())
 def test_replies_are_those_of_redis(both, request_line):
-    words = ["" if word == '""' else word for word in request_line.split()]
-    ours, theirs = (_alike(each.ask(*words)) for each in both)
+    args = ["" if arg == '""' else arg for arg in request_line.split()]
+    ours, theirs = (_alike(each.ask(*args)) for each in both)
     assert ours == theirs
 
 

@@ -117,15 +117,15 @@ class TestScripts:
     @pytest.fixture
     def script(self, site):
         """Writes its arguments to a file, a line a call."""
-        told = site.directory / "told"
-        told.touch()
+        reported = site.directory / "told"
+        reported.touch()
         path = site.directory / "tell"
-        path.write_text(f'#!/bin/sh\necho "$@" >> {told}\n')
+        path.write_text(f'#!/bin/sh\necho "$@" >> {reported}\n')
         path.chmod(0o755)
-        return path, told
+        return path, reported
 
     def test_they_hear_of_warnings_and_of_a_new_primary(self, site, script):
-        path, told = script
+        path, reported = script
         site.quorum = 1
         site.server("shoal")
         site.server("shoal")
@@ -139,8 +139,8 @@ class TestScripts:
         site.servers[0].end()
         switch = f"+switch-master {NAME} 127.0.0.1 {old} 127.0.0.1 {new}"
         reconfigure = f"{NAME} leader start 127.0.0.1 {old} 127.0.0.1 {new}"
-        site.until(lambda: {switch, reconfigure} <= set(told.read_text().splitlines()), "both were run")
-        assert f"+sdown master {NAME} 127.0.0.1 {old}" in told.read_text().splitlines()
+        site.until(lambda: {switch, reconfigure} <= set(reported.read_text().splitlines()), "both were run")
+        assert f"+sdown master {NAME} 127.0.0.1 {old}" in reported.read_text().splitlines()
         site.until(lambda: sentinel.ask("SENTINEL", "PENDING-SCRIPTS") == [], "none is left")
 
     @pytest.mark.parametrize("kind", ["shoal", "redis"])

@@ -23,7 +23,7 @@ user b on xx yy
 user
 user c (+get
 """
-TOLD = (
+REPORTED = (
     "users.acl:3: Error in applying operation '+nosuch': Unknown command or category name in ACL. "
     "users.acl:4 should start with user keyword followed by the username. "
     "WARNING: Duplicate user 'a' found on line 5. "
@@ -53,7 +53,7 @@ def test_all_that_is_wrong_in_a_file_is_told_with_the_line(node: Any, tmp_path: 
     path.write_text(WRONG)
     with pytest.raises(AclFileError) as caught:
         read_users(str(path), "users.acl", node.acl.rules)
-    assert str(caught.value) == TOLD
+    assert str(caught.value) == REPORTED
 
 
 def test_a_file_that_is_not_there_ends_the_start(tmp_path: Path) -> None:
@@ -138,15 +138,15 @@ def test_renamed_commands_answer_to_their_new_names_alone() -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "reason"),
+    ("args", "reason"),
     [
         (("nosuch", "x"), "No such command in rename-command"),
         (("get", "set"), "Target command name already exists"),
         (("get",), "wrong number of arguments"),
     ],
 )
-def test_a_wrong_renaming_ends_the_start(words: tuple[str, ...], reason: str) -> None:
-    line = Line("f", 7, b"", (b"rename-command", *(word.encode() for word in words)))
+def test_a_wrong_renaming_ends_the_start(args: tuple[str, ...], reason: str) -> None:
+    line = Line("f", 7, b"", (b"rename-command", *(arg.encode() for arg in args)))
     with pytest.raises(ConfigFileError) as caught:
         Node(config(), {"rename-command": [line]})
     assert reason in caught.value.reason

@@ -26,7 +26,7 @@ def test_a_new_user_is_off_and_may_do_nothing(node: Any) -> None:
 
 
 @pytest.mark.parametrize(
-    ("rules", "told"),
+    ("rules", "reported"),
     [
         ("+get +set", "-@all +get +set"),
         ("+get +get", "-@all +get"),
@@ -41,10 +41,10 @@ def test_a_new_user_is_off_and_may_do_nothing(node: Any) -> None:
         ("+select|0 +select", "-@all +select"),
     ],
 )
-def test_rules_on_commands_stay_as_said_less_what_was_overruled(node: Any, rules: str, told: str) -> None:
+def test_rules_on_commands_stay_as_said_less_what_was_overruled(node: Any, rules: str, reported: str) -> None:
     user = made(node, *rules.split())
-    assert commands(user) == told
-    assert commands(made(node, *told.split())) == told, "a description makes the same user"
+    assert commands(user) == reported
+    assert commands(made(node, *reported.split())) == reported, "a description makes the same user"
 
 
 def test_patterns_are_kept_once_with_all_that_was_allowed(node: Any) -> None:
@@ -54,7 +54,7 @@ def test_patterns_are_kept_once_with_all_that_was_allowed(node: Any) -> None:
 
 
 @pytest.mark.parametrize(
-    ("rules", "told"),
+    ("rules", "reported"),
     [
         ("", ""),
         ("db=3,1,1", "db=1,3"),
@@ -65,10 +65,10 @@ def test_patterns_are_kept_once_with_all_that_was_allowed(node: Any) -> None:
         ("db=2147483647", "db=2147483647"),
     ],
 )
-def test_databases_are_told_where_they_are_limited(node: Any, rules: str, told: str) -> None:
+def test_databases_are_told_where_they_are_limited(node: Any, rules: str, reported: str) -> None:
     """As by Valkey 9.1, which says `alldbs` of all others: a word that Redis refuses."""
     user = made(node, *rules.split())
-    assert user.describe().split()[3:-1] == told.encode().split()
+    assert user.describe().split()[3:-1] == reported.encode().split()
     assert made(node, *user.describe().decode().split()).describe() == user.describe()
 
 
@@ -130,11 +130,11 @@ def test_unknown_names_are_told_as_such(node: Any, rule: str) -> None:
 
 
 def test_a_selector_may_be_spread_over_words() -> None:
-    words = b"on (~a +get) ( +set ~b ) >x".split()
-    assert merged(words) == [b"on", b"(~a +get)", b"( +set ~b )", b">x"]
+    args = b"on (~a +get) ( +set ~b ) >x".split()
+    assert merged(args) == [b"on", b"(~a +get)", b"( +set ~b )", b">x"]
     with pytest.raises(UnmatchedError) as caught:
         merged([b"on", b"(~a", b"+get"])
-    assert caught.value.word == b"(~a"
+    assert caught.value.arg == b"(~a"
 
 
 def test_a_description_makes_the_same_user(node: Any) -> None:
@@ -151,7 +151,7 @@ def test_a_description_makes_the_same_user(node: Any) -> None:
         "(allkeys +@read -get)",
     ]
     user = made(node, *rules)
-    again = made(node, *(word.decode() for word in merged(user.describe().split(b" "))))
+    again = made(node, *(arg.decode() for arg in merged(user.describe().split(b" "))))
     assert again.describe() == user.describe()
     assert len(again.selectors) == 3
 
@@ -168,7 +168,9 @@ def test_more_commands_are_in_the_categories_that_rules_name(node: Any, client: 
     node.acl.bind(table)
     for name, denied in ((b"u", False), (b"all", False), (b"none", True)):
         users[name].own.all_keys = True
-        assert (node.acl.denial_of(users[name], client.session, get, [b"GET", b"k"]) is not None) == denied
+        assert (
+            node.acl.denial_of(users[name], client.server_side, get, [b"GET", b"k"]) is not None
+        ) == denied
     assert not users[b"all"].is_restricted
 
 

@@ -12,8 +12,8 @@ from node.aof.scan import Annotation, AofFormatError, Batch, Scanner
 Found = list[tuple[int, list[bytes] | bytes]]
 
 
-def pack(*words: bytes) -> bytes:
-    return bytes(hiredis.pack_command(words))
+def pack(*args: bytes) -> bytes:
+    return bytes(hiredis.pack_command(args))
 
 
 def scan(data: bytes, block_bytes: int = 1 << 20) -> tuple[Found, Scanner]:
@@ -32,14 +32,14 @@ def scan(data: bytes, block_bytes: int = 1 << 20) -> tuple[Found, Scanner]:
 def mixture(seed: int, count: int) -> tuple[bytes, Found]:
     rng = random.Random(seed)
     data, expected = b"", Found()
-    words = [b"SET", b"", b"*1\r\n$1\r\n", b"#TS:1\r\n", b"x" * 5000, b"*1234567890\r\n", b"\r\n", b"$5"]
+    args = [b"SET", b"", b"*1\r\n$1\r\n", b"#TS:1\r\n", b"x" * 5000, b"*1234567890\r\n", b"\r\n", b"$5"]
     for number in range(count):
         if rng.random() < 0.1:
             text = b"TS:%d" % number
             expected.append((len(data), text))
             data += b"#" + text + rng.choice([b"\r\n", b"\n"])
         else:
-            argv = rng.choices(words, k=rng.randint(1, 6))
+            argv = rng.choices(args, k=rng.randint(1, 6))
             expected.append((len(data), argv))
             data += pack(*argv)
     return data, expected
@@ -62,7 +62,7 @@ def test_a_cut_command_is_what_is_left() -> None:
 
 
 @pytest.mark.parametrize(
-    ("bad", "place"),
+    ("bad", "offset"),
     [
         (b"SET a 1\r\n", 0),
         (b"+OK\r\n", 0),
@@ -81,11 +81,11 @@ def test_a_cut_command_is_what_is_left() -> None:
         (b"%1\r\n$1\r\na\r\n$1\r\nb\r\n", 0),
     ],
 )
-def test_damage_is_found_where_it_is(bad: bytes, place: int) -> None:
+def test_damage_is_found_where_it_is(bad: bytes, offset: int) -> None:
     good = pack(b"SET", b"a", b"1") * 3
     with pytest.raises(AofFormatError) as caught:
         scan(good + bad)
-    assert caught.value.offset == len(good) + place
+    assert caught.value.offset == len(good) + offset
 
 
 def test_what_stands_before_damage_is_given_out_first() -> None:
@@ -114,15 +114,15 @@ def test_any_flipped_bit_is_another_file_damage_or_a_cut() -> None:
         broken = bytearray(data)
         broken[rng.randrange(len(data))] ^= 1 << rng.randrange(8)
         scanner = Scanner()
-        told_bytes = 0
+        reported_bytes = 0
         try:
             for item in scanner.feed(bytes(broken)):
                 if isinstance(item, Annotation):
-                    told_bytes = scanner.offset
+                    reported_bytes = scanner.offset
                 else:
-                    told = b"".join(pack(*argv) for argv in item.commands)
-                    assert broken.startswith(told, told_bytes)
-                    told_bytes += len(told)
+                    reported = b"".join(pack(*argv) for argv in item.commands)
+                    assert broken.startswith(reported, reported_bytes)
+                    reported_bytes += len(reported)
         except AofFormatError as bad:
             assert scanner.offset <= bad.offset <= len(data)  # noqa: PT017
 

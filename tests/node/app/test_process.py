@@ -106,10 +106,10 @@ class TestServiceManager:
             listener.setblocking(False)
             yield listener
 
-    @pytest.mark.parametrize("word", ["systemd", "auto"])
-    def test_systemd_is_told(self, heard, log, word):
+    @pytest.mark.parametrize("arg", ["systemd", "auto"])
+    def test_systemd_is_told(self, heard, log, arg):
         config = Config()
-        config.store(SUPERVISED, word)
+        config.store(SUPERVISED, arg)
         manager = ServiceManager(config, log)
         manager.say_ready()
         assert b"READY=1" in heard.recv(1000)

@@ -63,11 +63,11 @@ async def test_clients_hear_loading_until_everything_is_there(
             assert 0 < node.databases[0].count < KEYS
             for request in (b"GET key:1", b"SET k v", b"PING", b"DBSIZE", b"KEYS *"):
                 assert (await ask(stream, request)).startswith(b"-LOADING ")
-            told = await ask(stream, b"INFO persistence")
+            reported = await ask(stream, b"INFO persistence")
             size = (Path(config[directives.DIR]) / "dump.rdb").stat().st_size
-            assert b"\r\nloading:1\r\n" in told
-            assert b"\r\nloading_total_bytes:%d\r\n" % size in told
-            assert b"\r\nloading_loaded_bytes:262144\r\n" in told
+            assert b"\r\nloading:1\r\n" in reported
+            assert b"\r\nloading_total_bytes:%d\r\n" % size in reported
+            assert b"\r\nloading_loaded_bytes:262144\r\n" in reported
             go_on.set()
             while (answer := await ask(stream, b"DBSIZE")).startswith(b"-LOADING "):
                 await trio.sleep(0.001)
@@ -108,7 +108,7 @@ async def test_what_a_node_takes_for_itself_is_no_data(config: Config) -> None:
             nursery.start_soon(node.run, PidFile(config, node.log))
             await trio.testing.wait_all_tasks_blocked()
             stream = await trio.open_tcp_stream("127.0.0.1", config[directives.PORT])
-            told = await ask(stream, b"INFO memory")
+            reported = await ask(stream, b"INFO memory")
             await stream.aclose()
             node.lifecycle.request_shutdown("the test is over")
-    assert int(told.partition(b"\r\nused_memory:")[2].partition(b"\r")[0]) < 4 << 20
+    assert int(reported.partition(b"\r\nused_memory:")[2].partition(b"\r")[0]) < 4 << 20

@@ -1,4 +1,4 @@
-"""Faults on purpose: who is cut off, for how long, and who is told."""
+"""Faults on purpose: who is cut off, for how long, and who is notified."""
 
 from __future__ import annotations
 
@@ -42,9 +42,9 @@ def faults(later: Later) -> Faults:
 
 
 def test_peers_are_cut_off_until_the_time_is_over(faults: Faults, later: Later) -> None:
-    told: list[tuple[str, frozenset[str]]] = []
-    faults.on_cut.append(lambda peers: told.append(("cut", peers)))
-    faults.on_healed.append(lambda peers: told.append(("healed", peers)))
+    reported: list[tuple[str, frozenset[str]]] = []
+    faults.on_cut.append(lambda peers: reported.append(("cut", peers)))
+    faults.on_healed.append(lambda peers: reported.append(("healed", peers)))
     peers = frozenset(("a" * 40, "127.0.0.1:7000"))
     faults.cut_off(peers, 500)
     assert not faults.may_reach("127.0.0.1", 7000)
@@ -53,7 +53,7 @@ def test_peers_are_cut_off_until_the_time_is_over(faults: Faults, later: Later) 
     assert timer.ms == 500
     timer.callback()
     assert faults.may_reach("127.0.0.1", 7000)
-    assert told == [("cut", peers), ("healed", peers)]
+    assert reported == [("cut", peers), ("healed", peers)]
 
 
 def test_the_latest_cut_counts_and_one_timer_is_left(faults: Faults, later: Later) -> None:

@@ -32,7 +32,7 @@ def rename(module: Path) -> None:
 @pytest.mark.parametrize(
     ("damage", "name", "reason"),
     [
-        (remove, "engine/core/disposal", "node.engine"),
+        (remove, "engine/core/lazyfree", "node.engine"),
         (remove, "engine/core/table", "No module named 'node.engine.core.table'"),
         (truncate, "engine/strings/bits", "file too short"),
         (rename, "engine/zsets/value", "No module named 'node.engine.zsets.value'"),

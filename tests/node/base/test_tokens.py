@@ -1,4 +1,4 @@
-"""Words and quotes of redis.conf lines."""
+"""Arguments and quotes of redis.conf lines."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node.base.quoting import quote
-from node.base.tokens import split_words
+from node.base.tokens import split_args
 
 
 @pytest.mark.parametrize(
-    ("line", "words"),
+    ("line", "args"),
     [
         (b"", []),
         (b"  \t ", []),
@@ -25,15 +25,15 @@ from node.base.tokens import split_words
         (rb"a\nb", [rb"a\nb"]),
     ],
 )
-def test_words(line: bytes, words: list[bytes]) -> None:
-    assert split_words(line) == words
+def test_words(line: bytes, args: list[bytes]) -> None:
+    assert split_args(line) == args
 
 
 @pytest.mark.parametrize("line", [b'"a', b"'a", b'"a"b', b"'a'b", b'"a\\', b'"a\\"', b"x 'y\\'"])
 def test_unbalanced_quotes(line: bytes) -> None:
-    assert split_words(line) is None
+    assert split_args(line) is None
 
 
 @given(st.lists(st.binary(max_size=20), max_size=4))
-def test_quoted_words_are_read_back(words: list[bytes]) -> None:
-    assert split_words(b" ".join(quote(word) for word in words)) == words
+def test_quoted_words_are_read_back(args: list[bytes]) -> None:
+    assert split_args(b" ".join(quote(arg) for arg in args)) == args

@@ -50,7 +50,7 @@ def test_without_networks_one_word_holds_for_all() -> None:
 
 
 def test_hosts_by_kind() -> None:
-    """A host name that is not known is a question mark, as redis-server tells it."""
+    """A host name that is not known is a question mark, as redis-server reports it."""
     member = Member("a" * 40, "10.0.0.1", 7000, 17000, 0, created_ms=0)
     assert Audience("ip").host(member) == "10.0.0.1"
     assert Audience("hostname").host(member) == "?"
@@ -60,7 +60,7 @@ def test_hosts_by_kind() -> None:
 
 
 @pytest.mark.parametrize(
-    ("client", "told"),
+    ("client", "reported"),
     [
         (b"192.0.2.9:50000", "203.0.113.5"),
         (b"[2001:db8::9]:50000", "2001:db8::5"),
@@ -69,10 +69,12 @@ def test_hosts_by_kind() -> None:
         (b"[fd00::7]:50000", "172.30.77.129"),
     ],
 )
-def test_announced_addresses_are_for_the_clients_of_their_version_outside(client: bytes, told: str) -> None:
+def test_announced_addresses_are_for_the_clients_of_their_version_outside(
+    client: bytes, reported: str
+) -> None:
     member = Member("a" * 40, "172.30.77.129", client_ipv4="203.0.113.5", client_ipv6="2001:db8::5")
-    assert audience(config(INSIDE), client).ip(member) == told
-    assert audience(config(INSIDE), client).host(member) == told
+    assert audience(config(INSIDE), client).ip(member) == reported
+    assert audience(config(INSIDE), client).host(member) == reported
 
 
 def test_where_a_node_announces_no_address_for_clients_its_own_is_told() -> None:
@@ -85,8 +87,8 @@ def test_every_reply_tells_the_announced_address(client) -> None:
     client.call("CLUSTER", "ADDSLOTSRANGE", "0", "16383")
     [[_first, _last, [host, *_]]] = client.call("CLUSTER", "SLOTS")
     [[_slots, _ranges, _nodes, [facts], *_id]] = client.call("CLUSTER", "SHARDS")
-    told = dict(zip(facts[::2], facts[1::2], strict=True))
-    assert host == told[b"ip"] == told[b"endpoint"] == b"203.0.113.5"
+    reported = dict(zip(facts[::2], facts[1::2], strict=True))
+    assert host == reported[b"ip"] == reported[b"endpoint"] == b"203.0.113.5"
     assert client.call("CLUSTER", "NODES").split()[1] == b"203.0.113.5:6379@16379"
     assert client.node.cluster.core.state.me.ip == "10.0.0.1"
 
@@ -97,10 +99,10 @@ def test_every_reply_tells_the_announced_port_and_the_zone(client) -> None:
     client.call("CLUSTER", "ADDSLOTSRANGE", "0", "16383")
     [[_first, _last, [_host, port, _id, metadata]]] = client.call("CLUSTER", "SLOTS")
     [[_slots, _ranges, _nodes, [facts], _shard, shard_id]] = client.call("CLUSTER", "SHARDS")
-    told = dict(zip(facts[::2], facts[1::2], strict=True))
-    assert port == told[b"port"] == 30001
+    reported = dict(zip(facts[::2], facts[1::2], strict=True))
+    assert port == reported[b"port"] == 30001
     assert metadata == [b"availability-zone", b"eu-1a"]
-    assert told[b"availability-zone"] == b"eu-1a"
+    assert reported[b"availability-zone"] == b"eu-1a"
     assert shard_id == client.call("CLUSTER", "MYSHARDID")
     assert client.call("CLUSTER", "NODES").split()[1] == b"203.0.113.5:30001@16379"
     assert client.node.cluster.core.state.me.port == 6379
@@ -120,24 +122,26 @@ def test_clients_are_told_ports_of_their_kind(tls_cluster: bytes) -> None:
     """Whichever port the nodes themselves name first."""
     member = Member("a" * 40, port=7000, plain_port=7001)
     settings = config(b"tls-cluster " + tls_cluster)
-    told = [audience(settings, b"10.0.0.1:1", over_tls=over_tls).port(member) for over_tls in (False, True)]
-    assert told == ([7000, 7001] if tls_cluster == b"no" else [7001, 7000])
+    reported = [
+        audience(settings, b"10.0.0.1:1", over_tls=over_tls).port(member) for over_tls in (False, True)
+    ]
+    assert reported == ([7000, 7001] if tls_cluster == b"no" else [7001, 7000])
 
 
 @pytest.mark.parametrize("tls_cluster", [b"no", b"yes"])
 def test_announced_ports_are_for_the_clients_of_their_kind_outside(tls_cluster: bytes) -> None:
-    """As Valkey 9 tells them; where a node announces none, its own port is told."""
+    """As Valkey 9 reports them; where a node announces none, its own port is reported."""
     plain, tls = 7000, 7001
     first, second = (tls, plain) if tls_cluster == b"yes" else (plain, tls)
     member = Member("a" * 40, port=first, plain_port=second, client_port=30000)
     settings = config(INSIDE + b"tls-cluster " + tls_cluster)
 
-    def told(client: bytes) -> list[int]:
+    def reported(client: bytes) -> list[int]:
         return [audience(settings, client, over_tls=over_tls).port(member) for over_tls in (False, True)]
 
-    assert told(b"192.0.2.9:50000") == [30000, tls]
-    assert told(b"172.30.77.131:50000") == [plain, tls]
+    assert reported(b"192.0.2.9:50000") == [30000, tls]
+    assert reported(b"172.30.77.131:50000") == [plain, tls]
     member.client_port, member.client_tls_port = 0, 30001
-    assert told(b"192.0.2.9:50000") == [plain, 30001]
+    assert reported(b"192.0.2.9:50000") == [plain, 30001]
     assert audience(settings, b"192.0.2.9:50000").ports(member) == (plain, 30001)
     assert audience(settings, b"172.30.77.131:50000").ports(member) == (plain, tls)

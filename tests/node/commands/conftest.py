@@ -19,8 +19,8 @@ def events(client: Any) -> list[tuple[EventClass, bytes, bytes]]:
 
 
 @pytest.fixture
-def told(client: Any) -> list[list[bytes]]:
-    """What replicas are told."""
+def propagated(client: Any) -> list[list[bytes]]:
+    """What is propagated."""
     commands: list[list[bytes]] = []
-    on_propagated(client.node, lambda _db, words: commands.append(list(words)))
+    on_propagated(client.node, lambda _db, args: commands.append(list(args)))
     return commands

@@ -14,13 +14,13 @@ from node.config.table import ACLFILE, ACLLOG_MAX_LEN
 
 @pytest.fixture
 def login(client: Any, new_client: Callable[[], Any]) -> Callable[..., Any]:
-    """Makes a user of these rules, and a session of it."""
+    """Makes a user of these rules, and a client of it."""
 
     def make(*rules: str, name: str = "bob") -> Any:
         client.call("ACL", "SETUSER", name, "on", "nopass", *rules)
-        session = new_client()
-        session.call("AUTH", name, "x")
-        return session
+        server_side = new_client()
+        server_side.call("AUTH", name, "x")
+        return server_side
 
     return make
 
@@ -40,9 +40,9 @@ def test_what_is_denied_is_told_in_the_words_of_7_2(login: Any) -> None:
 
 
 def test_only_a_restricted_user_has_permissions_to_check(client: Any, login: Any) -> None:
-    assert client.session.rights is None
-    assert login("+@all", "~*", "&*", name="all").session.rights is None
-    assert login("+@all", "~*").session.rights is not None
+    assert client.server_side.permissions is None
+    assert login("+@all", "~*", "&*", name="all").server_side.permissions is None
+    assert login("+@all", "~*").server_side.permissions is not None
 
 
 def test_each_command_of_a_pipeline_is_checked(login: Any) -> None:
@@ -57,7 +57,7 @@ def test_a_change_holds_for_the_next_command(client: Any, login: Any) -> None:
     assert bob.error("GET", "k").startswith("NOPERM")
     client.call("ACL", "SETUSER", "bob", "+@all")
     assert bob.call("GET", "k") is None
-    assert bob.session.rights is None
+    assert bob.server_side.permissions is None
 
 
 def test_who_changes_itself_in_a_pipeline_is_bound_at_once(client: Any) -> None:
@@ -99,14 +99,14 @@ def test_clients_of_a_deleted_user_are_disconnected(client: Any, login: Any) -> 
     bob, eve = login("+@all"), login("+@all", name="eve")
     assert client.call("ACL", "DELUSER", "bob", "nobody") == 1
     assert bob.transport.closed
-    assert not bob.session.authenticated
+    assert not bob.server_side.authenticated
     assert not eve.transport.closed
 
 
 def test_who_deletes_itself_gets_the_reply_first(login: Any) -> None:
     bob = login("+@all", "~*")
     assert bob.call("ACL", "DELUSER", "bob") == 1
-    assert bob.session.closing
+    assert bob.server_side.closing
 
 
 @pytest.mark.parametrize(
@@ -131,18 +131,18 @@ def test_who_may_no_longer_listen_is_disconnected(
 
 def test_the_primarys_stream_is_nobodys_request(node: Any, login: Any) -> None:
     bob = login("-@all", "+auth")
-    bob.session.from_primary = True
+    bob.server_side.from_primary = True
     get = node.table.lookup(b"GET")
-    assert node.acl.denial(bob.session, get, [b"GET", b"k"]) is None
-    bob.session.from_primary = False
-    assert node.acl.denial(bob.session, get, [b"GET", b"k"]) is not None
+    assert node.acl.denial(bob.server_side, get, [b"GET", b"k"]) is None
+    bob.server_side.from_primary = False
+    assert node.acl.denial(bob.server_side, get, [b"GET", b"k"]) is not None
 
 
 def test_a_script_is_told_so_and_its_denials_are_noted(node: Any, client: Any, login: Any) -> None:
     bob = login("+@all", "~a")
     get = node.table.lookup(b"GET")
-    assert node.acl.refusal_of_script(bob.session, get, [b"GET", b"a"]) is None
-    refusal = node.acl.refusal_of_script(bob.session, get, [b"GET", b"b"])
+    assert node.acl.refusal_of_script(bob.server_side, get, [b"GET", b"a"]) is None
+    refusal = node.acl.refusal_of_script(bob.server_side, get, [b"GET", b"b"])
     assert refusal == b"NOPERM ACL failure in script: No permissions to access a key"
     assert client.call("HELLO", 3)[b"proto"] == 3
     assert client.call("ACL", "LOG")[0][b"context"] == b"lua"
@@ -169,8 +169,8 @@ def test_denials_are_logged_and_counted(client: Any, login: Any, advance: Callab
     assert entries[0][b"age-seconds"] == 0.25
     assert b"user=bob " in entries[0][b"client-info"]
     assert len(client.call("ACL", "LOG", 2)) == 2
-    told = client.call("INFO", "stats")
-    text = told if isinstance(told, bytes) else told.encode()
+    reported = client.call("INFO", "stats")
+    text = reported if isinstance(reported, bytes) else reported.encode()
     for name, count in ((b"auth", 1), (b"cmd", 1), (b"key", 2), (b"channel", 1)):
         assert b"acl_access_denied_%b:%d\r\n" % (name, count) in text
     client.call("ACL", "LOG", "reset")
@@ -188,7 +188,7 @@ def test_the_log_is_as_long_as_acllog_max_len_says(client: Any, login: Any) -> N
 def test_requirepass_is_the_password_of_default(client: Any, new_client: Any) -> None:
     client.call("CONFIG", "SET", "requirepass", "secret")
     late = new_client()
-    client.node.acl.begin(late.session)
+    client.node.acl.begin(late.server_side)
     assert late.error("ACL", "WHOAMI").startswith("NOAUTH")
     late.call("AUTH", "secret")
     assert late.call("ACL", "WHOAMI") == b"default"
@@ -255,14 +255,14 @@ def test_getuser_tells_who_uses_which_password(client: Any, new_client: Any, tmp
     client.node.config.store(ACLFILE, str(tmp_path / "users"))
 
     def logins() -> dict[bytes, tuple[list[int], bool, bytes]]:
-        told = client.call("ACL", "GETUSER", "bob")[b"logins"]
+        reported = client.call("ACL", "GETUSER", "bob")[b"logins"]
         return {
             each[b"password"]: (
                 each[b"clients"],
                 each[b"last-login"] > 0,
                 each[b"last-client"].partition(b" ")[0],
             )
-            for each in told
+            for each in reported
         }
 
     client.call("HELLO", 3)
@@ -271,8 +271,8 @@ def test_getuser_tells_who_uses_which_password(client: Any, new_client: Any, tmp
     one.call("AUTH", "bob", "old")
     two.call("HELLO", 2, "AUTH", "bob", "old")
     three.call("AUTH", "bob", "new")
-    old, new, never = (password_hash(word) for word in (b"old", b"new", b"never"))
-    ids = [each.session.id for each in (one, two, three)]
+    old, new, never = (password_hash(arg) for arg in (b"old", b"new", b"never"))
+    ids = [each.server_side.id for each in (one, two, three)]
     second, third = b"id=%d" % ids[1], b"id=%d" % ids[2]
     assert logins() == {old: (ids[:2], True, second), new: (ids[2:], True, third), never: ([], False, b"")}
     two.call("AUTH", "bob", "new")

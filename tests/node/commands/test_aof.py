@@ -32,26 +32,26 @@ def node(tmp_path: Path) -> Iterator[Node]:
 def test_waitaof_waits_for_the_turns_end(client: Any) -> None:
     assert client.call("WAITAOF", 1, 0, 0) == [1, 0], "nothing was written yet"
     client.transport.unread = b"SET a 1\r\nWAITAOF 1 0 0\r\n"
-    client.node.loop.serve_input_of(client.session)
-    assert client.session.blocked is not None
-    client.node.loop.settle()
+    client.node.loop.serve_input_of(client.server_side)
+    assert client.server_side.blocked is not None
+    client.node.loop.end_turn()
     assert client.transport.sent == b"+OK\r\n*2\r\n:1\r\n:0\r\n"
 
 
 def test_waitaof_times_out_and_tells_what_there_is(client: Any) -> None:
     node = client.node
     client.call("SET", "a", "1")
-    node.loop.settle()
+    node.loop.end_turn()
     others = list(node.replication.primary.replicas.on_ack)
     assert client.raw("WAITAOF", 1, 1, 100) is None
-    assert client.session.blocked is not None
+    assert client.server_side.blocked is not None
     node.timers.run_due(node.clock.steady_ms + 100)
     assert client.transport.sent == b"*2\r\n:1\r\n:0\r\n"
     assert node.replication.primary.replicas.on_ack == others
 
 
 @pytest.mark.parametrize(
-    ("words", "reply"),
+    ("args", "reply"),
     [
         ((2, 0, 0), "ERR value is out of range, value must between 0 and 1"),
         (("x", 0, 0), "ERR value is not an integer or out of range"),
@@ -61,8 +61,8 @@ def test_waitaof_times_out_and_tells_what_there_is(client: Any) -> None:
         ((1, 0, 2**63 - 1), "ERR timeout is out of range"),
     ],
 )
-def test_waitaof_refuses_bad_arguments(client: Any, words: tuple[Any, ...], reply: str) -> None:
-    assert client.error("WAITAOF", *words) == reply
+def test_waitaof_refuses_bad_arguments(client: Any, args: tuple[Any, ...], reply: str) -> None:
+    assert client.error("WAITAOF", *args) == reply
 
 
 def test_waitaof_needs_an_aof_for_the_local_part(client: Any) -> None:
@@ -87,7 +87,7 @@ def test_waitaof_counts_replicas_by_what_they_have_on_disk(client: Any, new_clie
     replica.raw("PSYNC", "?", "-1")
     client.call("SET", "a", "1")
     assert client.raw("WAITAOF", 0, 1, 0) is None
-    client.node.loop.settle()
+    client.node.loop.end_turn()
     assert b"GETACK" in replica.transport.sent
     offset = client.node.replication.stream.offset
     replica.raw("REPLCONF", "ACK", offset)

@@ -1,4 +1,4 @@
-"""Bitmap commands: what they record and tell, and that long strings are changed in place."""
+"""Bitmap commands: what they record and propagate, and that long strings are changed in place."""
 
 from __future__ import annotations
 

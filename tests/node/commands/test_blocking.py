@@ -1,4 +1,4 @@
-"""Blocking commands of lists and sorted sets: what wakes them, what they do then, what replicas are told."""
+"""Blocking commands of lists and sorted sets: what wakes them, what they do then, what is propagated."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ PAYLOAD = object()
 
 
 @pytest.fixture
-def told(node):
-    """What replicas are told, with the database."""
+def propagated(node):
+    """What is propagated, with the database."""
     commands = []
-    on_propagated(node, lambda db, words: commands.append((db, *words)))
+    on_propagated(node, lambda db, args: commands.append((db, *args)))
     return commands
 
 
@@ -21,10 +21,10 @@ def told(node):
 def wait(new_client):
     """A client that has been made to wait by a request."""
 
-    def wait(*words):
+    def wait(*args):
         client = new_client()
-        assert client.raw(*words) is None
-        assert client.session.blocked is not None
+        assert client.raw(*args) is None
+        assert client.server_side.blocked is not None
         return client
 
     return wait
@@ -37,7 +37,7 @@ def sent(client):
 
 
 @pytest.mark.parametrize(
-    ("request_", "push", "reply", "as_told"),
+    ("request_", "push", "reply", "as_propagated"),
     [
         ("BLPOP l 0", "RPUSH l a b", b"*2\r\n$1\r\nl\r\n$1\r\na\r\n", b"LPOP l"),
         ("BRPOP l 0", "RPUSH l a b", b"*2\r\n$1\r\nl\r\n$1\r\nb\r\n", b"RPOP l"),
@@ -55,20 +55,20 @@ def sent(client):
     ],
 )  # fmt: skip
 def test_each_gets_now_or_later_the_same_and_replicas_are_told_the_same(
-    client, wait, told, request_, push, reply, as_told
+    client, wait, propagated, request_, push, reply, as_propagated
 ):
-    push_words = tuple(push.encode().split())
-    client.call(*push_words)
-    told.clear()
+    push_args = tuple(push.encode().split())
+    client.call(*push_args)
+    propagated.clear()
     assert client.raw(*request_.split()) == reply
-    assert told == [(0, *as_told.split())]
+    assert propagated == [(0, *as_propagated.split())]
 
     client.call("FLUSHALL")
     waiting = wait(*request_.split())
-    told.clear()
-    client.call(*push_words)
+    propagated.clear()
+    client.call(*push_args)
     assert sent(waiting) == reply
-    assert told == [(0, *push_words), (0, *as_told.split())]
+    assert propagated == [(0, *push_args), (0, *as_propagated.split())]
 
 
 WAYS = {
@@ -90,8 +90,8 @@ def test_any_way_a_key_can_come_to_be_wakes_those_who_wait_for_it(client, wait, 
     client.call("RPUSH", "dumped", "x")
     payload = client.call("DUMP", "dumped")
     waiting = wait("BLPOP", "l", 0)
-    for words in WAYS[way]:
-        client.call(*(payload if word is PAYLOAD else word for word in words))
+    for args in WAYS[way]:
+        client.call(*(payload if arg is PAYLOAD else arg for arg in args))
     assert sent(waiting) == b"*2\r\n$1\r\nl\r\n$1\r\nx\r\n"
     client.call("SELECT", 0)
     assert client.call("EXISTS", "l") == 0
@@ -110,8 +110,8 @@ ZSET_WAYS = {
 @pytest.mark.parametrize("way", ZSET_WAYS)
 def test_any_way_a_sorted_set_can_come_to_be_wakes_those_who_wait_for_it(client, wait, way):
     waiting = wait("BZPOPMIN", "z", 0)
-    for words in ZSET_WAYS[way]:
-        client.call(*words)
+    for args in ZSET_WAYS[way]:
+        client.call(*args)
     assert sent(waiting).startswith(b"*3\r\n$1\r\nz\r\n$1\r\nx\r\n")
 
 
@@ -137,7 +137,7 @@ def test_several_keys_are_looked_at_in_their_order(client, wait):
     assert sent(waiting) == b"*2\r\n$1\r\ny\r\n$1\r\n1\r\n"
 
 
-def test_a_chain_of_moves_feeds_those_who_wait_for_its_end(client, wait, told):
+def test_a_chain_of_moves_feeds_those_who_wait_for_its_end(client, wait, propagated):
     last = wait("BLPOP", "c", 0)
     second = wait("BLMOVE", "b", "c", "LEFT", "LEFT", 0)
     first = wait("BLMOVE", "a", "b", "LEFT", "LEFT", 0)
@@ -145,7 +145,7 @@ def test_a_chain_of_moves_feeds_those_who_wait_for_its_end(client, wait, told):
     assert [sent(one) for one in (first, second)] == [b"$1\r\nx\r\n"] * 2
     assert sent(last) == b"*2\r\n$1\r\nc\r\n$1\r\nx\r\n"
     assert client.call("EXISTS", "a", "b", "c") == 0
-    assert [words[1] for words in told] == [b"RPUSH", b"LMOVE", b"LMOVE", b"LPOP"]
+    assert [args[1] for args in propagated] == [b"RPUSH", b"LMOVE", b"LMOVE", b"LPOP"]
 
 
 def test_nobody_overtakes_by_another_key(client, wait):
@@ -193,15 +193,15 @@ def test_a_key_of_another_type_is_refused_when_the_command_comes_in(client):
         assert client.error(*request.split()).startswith("WRONGTYPE")
 
 
-def test_a_move_to_a_key_of_another_type_is_an_error_and_moves_nothing(client, wait, told):
+def test_a_move_to_a_key_of_another_type_is_an_error_and_moves_nothing(client, wait, propagated):
     waiting = wait("BLMOVE", "l", "s", "LEFT", "LEFT", 0)
     behind = wait("BLPOP", "l", 0)
     client.call("SET", "s", "x")
-    told.clear()
+    propagated.clear()
     client.call("RPUSH", "l", "a")
     assert sent(waiting).startswith(b"-WRONGTYPE")
     assert sent(behind) == b"*2\r\n$1\r\nl\r\n$1\r\na\r\n"
-    assert told == [(0, b"RPUSH", b"l", b"a"), (0, b"LPOP", b"l")]
+    assert propagated == [(0, b"RPUSH", b"l", b"a"), (0, b"LPOP", b"l")]
 
 
 def test_what_expired_is_not_there_to_be_taken(client, new_client, advance, wait):
@@ -230,41 +230,41 @@ def test_what_expired_is_not_there_to_be_taken(client, new_client, advance, wait
 def test_time_outs(client, node, wait, request_):
     """A null array ends each wait; seconds may have a fraction, whose milliseconds are rounded up."""
 
-    def words(timeout):
+    def args(timeout):
         return request_.format(timeout).split()
 
     for text, wait_ms in (("1", 1000), ("0.05", 50), ("0.0001", 1), ("1e-1", 100), ("0x2", 2000)):
-        waiting = wait(*words(text))
+        waiting = wait(*args(text))
         node.timers.run_due(node.clock.now_ms + wait_ms - 1)
         assert sent(waiting) == b""
         node.timers.run_due(node.clock.now_ms + wait_ms)
         assert sent(waiting) == b"*-1\r\n"
-        assert waiting.session.blocked is None
+        assert waiting.server_side.blocked is None
     for text in ("0", "-0", "-0.0001", "0.0"):
-        assert wait(*words(text)).session.blocked.deadline_ms is None
+        assert wait(*args(text)).server_side.blocked.deadline_ms is None
     for text in ("x", "nan", "1s", "1e-400"):
-        assert client.error(*words(text)) == "ERR timeout is not a float or out of range"
+        assert client.error(*args(text)) == "ERR timeout is not a float or out of range"
     for text in ("-1", "-0.5", "-inf"):
-        assert client.error(*words(text)) == "ERR timeout is negative"
+        assert client.error(*args(text)) == "ERR timeout is negative"
     for text in ("1e17", "inf", "1e400", "9223372036854775.807"):
-        assert client.error(*words(text)) == "ERR timeout is out of range"
+        assert client.error(*args(text)) == "ERR timeout is out of range"
 
 
 def test_client_unblock_ends_a_wait_as_its_time_out_or_with_an_error(client, wait):
     waiting = wait("BLPOP", "l", 0)
-    assert client.call("CLIENT", "UNBLOCK", waiting.session.id) == 1
+    assert client.call("CLIENT", "UNBLOCK", waiting.server_side.id) == 1
     assert sent(waiting) == b"*-1\r\n"
     waiting.call("HELLO", 3)
     assert waiting.raw("BLPOP", "l", 0) is None
-    assert client.call("CLIENT", "UNBLOCK", waiting.session.id, "ERROR") == 1
+    assert client.call("CLIENT", "UNBLOCK", waiting.server_side.id, "ERROR") == 1
     assert sent(waiting) == b"-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n"
-    assert client.call("CLIENT", "UNBLOCK", waiting.session.id) == 0
+    assert client.call("CLIENT", "UNBLOCK", waiting.server_side.id) == 0
     client.call("RPUSH", "l", "a")
     assert client.call("LLEN", "l") == 1
 
 
 def test_where_a_client_must_not_wait_its_time_is_over_at_once(client):
-    client.session.from_primary = True
+    client.server_side.from_primary = True
     assert client.raw("BLPOP", "l", "0") == b"*-1\r\n"
     assert client.raw("BZMPOP", "0", "1", "z", "MIN") == b"*-1\r\n"
     assert client.raw("BLMOVE", "l", "m", "LEFT", "LEFT", "0") == b"$-1\r\n"
@@ -294,7 +294,7 @@ def test_an_entry_for_a_group_of_very_many_consumers_does_not_try_them_all(clien
     ]
     node.clock.now_ms += 1
     client.call("XADD", "s", "1-1", "f", "v")
-    tried = [waiter for waiter in waiters if waiter.session.now_ms == node.clock.now_ms]
+    tried = [waiter for waiter in waiters if waiter.server_side.now_ms == node.clock.now_ms]
     assert tried == waiters[:2]
 
 
@@ -311,8 +311,8 @@ def test_keys_whose_end_is_waited_for_are_counted(client, wait):
     wait("XREADGROUP", "GROUP", "g", "c", "BLOCK", 0, "STREAMS", "s", "t", ">", ">")
     wait("XREADGROUP", "GROUP", "g", "d", "BLOCK", 0, "STREAMS", "s", ">")
     wait("XREAD", "BLOCK", 0, "STREAMS", "s", "u", "$", "$")
-    told = client.call("INFO", "clients")
-    assert b"total_blocking_keys:3\r\ntotal_blocking_keys_on_nokey:2\r\n" in told
+    propagated = client.call("INFO", "clients")
+    assert b"total_blocking_keys:3\r\ntotal_blocking_keys_on_nokey:2\r\n" in propagated
     client.call("DEL", "s")
     assert b"total_blocking_keys_on_nokey:0\r\n" in client.call("INFO", "clients")
 

@@ -64,4 +64,4 @@ def test_while_the_node_is_paused_they_wait(replica):
     """As in the midst of a FAILOVER, when both are replicas."""
     replica.node.clients.pause("failover", replica.node.clock.now_ms + 1000, all_commands=False)
     assert replica.raw("GET", "k") is None
-    assert replica.session.blocked is not None
+    assert replica.server_side.blocked is not None

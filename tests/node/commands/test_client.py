@@ -13,7 +13,7 @@ _FIELDS = (
 
 
 def _fields(line: bytes) -> dict[str, str]:
-    return dict(word.split("=", 1) for word in line.decode().split(" "))
+    return dict(arg.split("=", 1) for arg in line.decode().split(" "))
 
 
 @pytest.fixture
@@ -39,17 +39,24 @@ def test_a_line_tells_the_truth(client, advance):
     client.call("CLIENT", "SETINFO", "LIB-VER", "1.2")
     advance(5000)
     fields = _fields(client.call("CLIENT", "INFO")[:-1])
-    told = {"addr": "127.0.0.1:1", "laddr": "127.0.0.1:2", "name": "me", "age": "5", "idle": "0", "db": "2"}
-    told |= {"flags": "N", "multi": "-1", "argv-mem": "10", "cmd": "client|info", "user": "default"}
-    told |= {"events": "r", "redir": "-1", "resp": "2", "lib-name": "a-lib", "lib-ver": "1.2"}
-    assert {name: fields[name] for name in told} == told
+    reported = {
+        "addr": "127.0.0.1:1",
+        "laddr": "127.0.0.1:2",
+        "name": "me",
+        "age": "5",
+        "idle": "0",
+        "db": "2",
+    }
+    reported |= {"flags": "N", "multi": "-1", "argv-mem": "10", "cmd": "client|info", "user": "default"}
+    reported |= {"events": "r", "redir": "-1", "resp": "2", "lib-name": "a-lib", "lib-ver": "1.2"}
+    assert {name: fields[name] for name in reported} == reported
 
 
 def test_idle_time_and_last_command_of_others(listed, new_client, advance):
     other = new_client()
     other.call("SET", "k", "v")
     advance(3000)
-    [line] = listed("ID", other.session.id)
+    [line] = listed("ID", other.server_side.id)
     assert (line["idle"], line["cmd"]) == ("3", "set")
 
 
@@ -58,16 +65,16 @@ def test_idle_time_and_last_command_of_others(listed, new_client, advance):
     [("is_replica", "S"), ("from_primary", "M"), ("readonly", "r"), ("no_evict", "e"), ("no_touch", "T")],
 )
 def test_flags(client, attribute, letter):
-    setattr(client.session, attribute, True)
+    setattr(client.server_side, attribute, True)
     assert _fields(client.call("CLIENT", "INFO")[:-1])["flags"] == letter
 
 
 def test_list_by_type_and_id(listed, client, new_client):
     replica, other = new_client(), new_client()
-    replica.session.is_replica = True
+    replica.server_side.is_replica = True
     assert [line["id"] for line in listed()] == ["1", "2", "3"]
-    assert [line["id"] for line in listed("TYPE", "REPLICA")] == [str(replica.session.id)]
-    assert [line["id"] for line in listed("TYPE", "slave")] == [str(replica.session.id)]
+    assert [line["id"] for line in listed("TYPE", "REPLICA")] == [str(replica.server_side.id)]
+    assert [line["id"] for line in listed("TYPE", "slave")] == [str(replica.server_side.id)]
     assert [line["id"] for line in listed("TYPE", "normal")] == ["1", "3"]
     assert [line["id"] for line in listed("ID", 3, 99, 1)] == ["3", "1"]
     assert other.call("CLIENT", "ID") == 3
@@ -93,13 +100,16 @@ class TestKill:
     def test_by_address_even_oneself(self, client):
         assert client.raw("CLIENT", "KILL", "127.0.0.1:1") == b"+OK\r\n"
         assert client.transport.closed
-        assert client.session.closing
+        assert client.server_side.closing
 
     def test_filters_must_all_fit(self, client, new_client):
         other = new_client()
-        assert client.call("CLIENT", "KILL", "ID", other.session.id, "TYPE", "replica") == 0
+        assert client.call("CLIENT", "KILL", "ID", other.server_side.id, "TYPE", "replica") == 0
         assert not other.transport.closed
-        assert client.call("CLIENT", "KILL", "ID", other.session.id, "TYPE", "normal", "USER", "default") == 1
+        assert (
+            client.call("CLIENT", "KILL", "ID", other.server_side.id, "TYPE", "normal", "USER", "default")
+            == 1
+        )
         assert other.transport.closed
 
     def test_skipme_is_the_default(self, client, new_client):
@@ -116,7 +126,7 @@ class TestKill:
         old = new_client()
         advance(10_000)
         young = new_client()
-        young.session.created_ms += 10_000
+        young.server_side.created_ms += 10_000
         assert client.call("CLIENT", "KILL", "MAXAGE", 10) == 1
         assert old.transport.closed
         assert not young.transport.closed
@@ -140,8 +150,8 @@ class TestReply:
 
     def test_the_reply_of_a_blocked_command_is_held_back_too(self, node, client):
         client.raw("CLIENT", "REPLY", "OFF")
-        node.clients.block(client.session, Block(b"list", None, lambda: b"*-1\r\n", lambda: None))
-        node.clients.unblock(client.session, b"+late\r\n")
+        node.clients.block(client.server_side, Block(b"list", None, lambda: b"*-1\r\n", lambda: None))
+        node.clients.unblock(client.server_side, b"+late\r\n")
         assert client.transport.sent == b""
         assert client.call("CLIENT", "REPLY", "ON") == b"OK"
 
@@ -151,23 +161,23 @@ class TestUnblock:
     def waiting(self, node, new_client):
         waiting = new_client()
         block = Block(b"list", None, lambda: b"*-1\r\n", lambda: None)
-        node.clients.block(waiting.session, block)
+        node.clients.block(waiting.server_side, block)
         return waiting
 
     def test_as_if_the_time_were_out(self, client, waiting):
-        assert client.call("CLIENT", "UNBLOCK", waiting.session.id) == 1
+        assert client.call("CLIENT", "UNBLOCK", waiting.server_side.id) == 1
         assert waiting.transport.sent == b"*-1\r\n"
-        assert client.call("CLIENT", "UNBLOCK", waiting.session.id) == 0
+        assert client.call("CLIENT", "UNBLOCK", waiting.server_side.id) == 0
 
     def test_with_an_error(self, client, waiting):
-        assert client.call("CLIENT", "UNBLOCK", waiting.session.id, "ERROR") == 1
+        assert client.call("CLIENT", "UNBLOCK", waiting.server_side.id, "ERROR") == 1
         assert waiting.transport.sent == b"-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n"
 
     def test_not_who_waits_for_the_end_of_a_pause(self, client, new_client):
         other = new_client()
         client.call("CLIENT", "PAUSE", 1000, "WRITE")
         assert other.raw("SET", "k", "v") is None
-        assert client.call("CLIENT", "UNBLOCK", other.session.id) == 0
+        assert client.call("CLIENT", "UNBLOCK", other.server_side.id) == 0
 
 
 class TestPause:
@@ -175,10 +185,10 @@ class TestPause:
         other = new_client()
         client.call("CLIENT", "PAUSE", 1000, "WRITE")
         assert other.raw("SET", "k", "v") is None
-        assert other.session.blocked is not None
+        assert other.server_side.blocked is not None
         assert client.call("GET", "k") is None
         assert client.raw("CLIENT", "UNPAUSE") == b"+OK\r\n"
-        assert other.session.blocked is None
+        assert other.server_side.blocked is None
         assert other.transport.sent == b"+OK\r\n"
 
     def test_all_commands_wait_until_the_time_is_over(self, node, client, new_client, advance):
@@ -187,10 +197,10 @@ class TestPause:
         assert other.raw("PING") is None
         advance(999)
         node.timers.run_due(node.clock.now_ms)
-        assert other.session.blocked is not None
+        assert other.server_side.blocked is not None
         advance(1)
         node.timers.run_due(node.clock.now_ms)
-        assert other.session.blocked is None
+        assert other.server_side.blocked is None
 
     def test_the_data_and_the_offset_stay_still(self, node, client, advance):
         """Who pauses a primary compares offsets with a replica, and switches."""
@@ -228,7 +238,7 @@ class TestPause:
 def test_a_list_of_many_clients_is_made_in_slices(node, client, new_client, advance):
     others = [new_client() for _ in range(1000)]
     assert client.raw("CLIENT", "LIST") is None
-    node.clients.remove(others.pop().session)
+    node.clients.remove(others.pop().server_side)
     while not client.transport.sent:
         assert others[0].call("PING") == b"PONG"
         advance(1)
@@ -236,7 +246,9 @@ def test_a_list_of_many_clients_is_made_in_slices(node, client, new_client, adva
     size, _, text = client.transport.sent.partition(b"\r\n")
     assert int(size[1:]) == len(text) - 2
     lines = text[:-2].splitlines()
-    assert [line.split()[0] for line in lines] == [b"id=%d" % each.session.id for each in (client, *others)]
+    assert [line.split()[0] for line in lines] == [
+        b"id=%d" % each.server_side.id for each in (client, *others)
+    ]
     assert b" flags=N " in lines[0]
 
 

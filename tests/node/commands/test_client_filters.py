@@ -10,29 +10,29 @@ import pytest
 
 @pytest.fixture
 def four(client, new_client, advance):
-    """a asks; b has told all about itself; s subscribes; m has done nothing."""
+    """a asks; b has declared all about itself; s subscribes; m has done nothing."""
     made = SimpleNamespace(a=client, b=new_client(), s=new_client(), m=new_client())
     client.call("CLIENT", "SETNAME", "alpha")
     client.call("CLIENT", "NO-EVICT", "on")
     for request in ("SETNAME beta", "SETINFO lib-name redis-py", "SETINFO lib-ver 5.1", "CAPA redirect"):
         made.b.call("CLIENT", *request.split())
-    made.b.session.db = client.node.databases[3]
-    made.b.session.address = b"[::1]:5"
+    made.b.server_side.db = client.node.databases[3]
+    made.b.server_side.address = b"[::1]:5"
     made.s.call("SUBSCRIBE", "x")
-    made.m.session.created_ms -= 100_000
-    made.m.session.last_seen_ms -= 50_000
+    made.m.server_side.created_ms -= 100_000
+    made.m.server_side.last_seen_ms -= 50_000
     return made
 
 
-def shown(four, words: str) -> str:
+def shown(four, args: str) -> str:
     """Who is listed, a letter each."""
-    letters = {each.session.id: letter for letter, each in vars(four).items()}
-    listed = four.a.call("CLIENT", "LIST", *("" if word == "''" else word for word in words.split()))
+    letters = {each.server_side.id: letter for letter, each in vars(four).items()}
+    listed = four.a.call("CLIENT", "LIST", *("" if arg == "''" else arg for arg in args.split()))
     return "".join(letters[int(number)] for number in re.findall(rb"^id=(\d+)", listed, re.M))
 
 
 @pytest.mark.parametrize(
-    ("words", "expected"),
+    ("args", "expected"),
     [
         ("NAME alpha", "a"),
         ("NAME alpha NAME beta", "b"),
@@ -75,8 +75,8 @@ def shown(four, words: str) -> str:
         ("NOT-CAPA r", "asm"),
     ],
 )
-def test_who_is_listed(four, words, expected):
-    assert shown(four, words) == expected
+def test_who_is_listed(four, args, expected):
+    assert shown(four, args) == expected
 
 
 def test_kill_closes_those_who_fit_every_option(four):

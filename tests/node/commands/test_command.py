@@ -1,4 +1,4 @@
-"""COMMAND: that the declarations are told, in the forms clients parse.
+"""COMMAND: that the declarations are reported, in the forms clients parse.
 
 What the table says of each command is held against a real server's in tests/node/registry/test_reference.py.
 """
@@ -135,7 +135,7 @@ def test_the_first_description_of_all_is_made_in_slices_and_once_for_all_who_ask
 ):
     first, gone, last = new_client(), new_client(), new_client()
     assert [each.raw(*request_) for each in (first, gone, last)] == [None] * 3
-    node.clients.remove(gone.session)
+    node.clients.remove(gone.server_side)
     slices = 0
     while not first.transport.sent:
         assert new_client().call("PING") == b"PONG"

@@ -180,6 +180,12 @@ def test_the_slow_log_is_one_of_them(client, log):
 def test_info_sums_up_slow_commands(client, log):
     client.call("CONFIG", "RESETSTAT")
     client.call("GET", "a")
-    told = dict(line.split(":", 1) for line in client.call("INFO", "stats").decode().split() if ":" in line)
-    assert told["slowlog_commands_count"] == "2"  # and RESETSTAT
-    assert 0 <= float(told["slowlog_commands_time_ms_max"]) <= float(told["slowlog_commands_time_ms_sum"])
+    reported = dict(
+        line.split(":", 1) for line in client.call("INFO", "stats").decode().split() if ":" in line
+    )
+    assert reported["slowlog_commands_count"] == "2"  # and RESETSTAT
+    assert (
+        0
+        <= float(reported["slowlog_commands_time_ms_max"])
+        <= float(reported["slowlog_commands_time_ms_sum"])
+    )

@@ -14,23 +14,23 @@ from node.resp.encode import RESP3
 
 def test_get_answers_a_map(client):
     assert client.raw("CONFIG", "GET", "maxclients") == b"*2\r\n$10\r\nmaxclients\r\n$5\r\n10000\r\n"
-    client.session.reply = RESP3
+    client.server_side.reply = RESP3
     assert client.call("CONFIG", "GET", "ht*", "hz") == {b"hz": b"10"}
 
 
 def test_the_answer_with_everything_is_kept_until_a_value_changes(client):
-    def told() -> dict[bytes, bytes]:
-        words = client.call("CONFIG", "GET", "*")
-        return dict(zip(words[::2], words[1::2], strict=True))
+    def reported() -> dict[bytes, bytes]:
+        args = client.call("CONFIG", "GET", "*")
+        return dict(zip(args[::2], args[1::2], strict=True))
 
-    assert told()[b"hz"] == told()[b"hz"] == b"10"
+    assert reported()[b"hz"] == reported()[b"hz"] == b"10"
     client.call("CONFIG", "SET", "hz", "20")
-    assert told()[b"hz"] == b"20"
+    assert reported()[b"hz"] == b"20"
     client.error("CONFIG", "SET", "hz", "30", "timeout", "x")
-    assert told()[b"hz"] == b"20"
+    assert reported()[b"hz"] == b"20"
     client.node.config.store(TIMEOUT, 7)
-    assert told()[b"timeout"] == b"7"
-    client.session.reply = RESP3
+    assert reported()[b"timeout"] == b"7"
+    client.server_side.reply = RESP3
     assert client.call("CONFIG", "GET", "*")[b"hz"] == b"20"
 
 
@@ -55,7 +55,7 @@ def test_protected_directives_follow_enable_protected_configs(client, tmp_path: 
     config.store(ENABLE_PROTECTED_CONFIGS, "local")
     client.call("CONFIG", "SET", "dir", str(tmp_path))
     assert config[DIR] == str(tmp_path)
-    client.session.address = b"192.0.2.1:7"
+    client.server_side.address = b"192.0.2.1:7"
     assert "can't set protected config" in client.error("CONFIG", "SET", "dir", "/")
 
 

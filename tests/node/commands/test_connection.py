@@ -12,7 +12,7 @@ def locked(node, new_client):
     """A client that has not logged in, of a node with a password."""
     node.config.set_many([(b"requirepass", b"secret")], is_loading=False)
     client = new_client()
-    node.acl.begin(client.session)
+    node.acl.begin(client.server_side)
     return client
 
 
@@ -23,7 +23,7 @@ def test_hello_says_who_answers(client):
         b"server": b"redis",
         b"version": b"8.8.0",
         b"proto": 2,
-        b"id": client.session.id,
+        b"id": client.server_side.id,
         b"mode": b"standalone",
         b"role": b"master",
         b"modules": [[b"name", b"vectorset", b"ver", 1, b"path", b"", b"args", []]],
@@ -49,14 +49,14 @@ def test_a_refused_hello_changes_nothing(client):
     client.error("HELLO", 3, "AUTH", "default")
     client.error("HELLO", 3, "AUTH", "nobody", "x", "SETNAME", "me")
     assert client.call("CLIENT", "GETNAME") is None
-    assert client.session.reply.version == 2
+    assert client.server_side.reply.version == 2
 
 
 def test_without_login_only_hello_auth_reset_and_quit_are_served(locked):
     assert locked.error("GET", "k") == _NOAUTH
     assert locked.error("PING") == _NOAUTH
     assert locked.error("HELLO", 3).startswith("NOAUTH HELLO must be called with the client already")
-    assert locked.session.reply.version == 2
+    assert locked.server_side.reply.version == 2
     assert locked.raw("RESET") == b"+RESET\r\n"
     assert locked.raw("QUIT") == b"+OK\r\n"
 
@@ -120,7 +120,7 @@ def test_reset_makes_the_connection_new(client):
 
 
 def test_reset_is_refused_to_replicas(client):
-    client.session.is_replica = True
+    client.server_side.is_replica = True
     assert client.error("RESET") == "ERR can only reset normal client connections"
 
 
@@ -152,6 +152,6 @@ def test_a_node_logs_in_by_its_secret_and_may_fetch_slots_only(locked):
     assert locked.error(*login, "x" * 40) == "WRONGPASS invalid internal password"
     assert locked.error("GET", "k") == _NOAUTH
     assert locked.call(*login, "t" * 40) == b"OK"
-    for words in (["GET", "k"], ["CLUSTER", "RESET"], ["CONFIG", "GET", "*"]):
-        assert locked.error(*words).startswith("NOPERM")
+    for args in (["GET", "k"], ["CLUSTER", "RESET"], ["CONFIG", "GET", "*"]):
+        assert locked.error(*args).startswith("NOPERM")
     assert "cluster support disabled" in locked.error("CLUSTER", "SYNCSLOTS", "CONF", "NODE-ID", "a" * 40)

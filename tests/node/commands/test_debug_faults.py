@@ -19,14 +19,14 @@ def test_status_tells_what_was_set_and_heal_ends_it(client):
     assert client.call("DEBUG", "FAULT", "STATUS") == [b"cut-off", [], b"sync-delay-ms", b"0"]
     assert client.call("DEBUG", "FAULT", "CUT-OFF", 1000, "127.0.0.1:7000", ID) == b"OK"
     assert client.call("DEBUG", "fault", "SLOW-SYNC", 20, 1000) == b"OK"
-    told = client.call("DEBUG", "FAULT", "status")
-    assert told == [b"cut-off", [b"127.0.0.1:7000", ID.encode()], b"sync-delay-ms", b"20"]
+    reported = client.call("DEBUG", "FAULT", "status")
+    assert reported == [b"cut-off", [b"127.0.0.1:7000", ID.encode()], b"sync-delay-ms", b"20"]
     assert client.call("DEBUG", "FAULT", "HEAL") == b"OK"
     assert client.call("DEBUG", "FAULT", "STATUS")[1] == []
 
 
 @pytest.mark.parametrize(
-    ("words", "error"),
+    ("args", "error"),
     [
         (("CUT-OFF", 0, ID), "ERR a fault lasts from 1 to 3600000 milliseconds"),
         (("CUT-OFF", "x", ID), "ERR a fault lasts from 1 to 3600000 milliseconds"),
@@ -35,15 +35,15 @@ def test_status_tells_what_was_set_and_heal_ends_it(client):
         (("SLOW-SYNC", 10, 3_600_001), "ERR a fault lasts from 1 to 3600000 milliseconds"),
     ],
 )
-def test_bad_arguments(client, node, words, error):
-    assert client.error("DEBUG", "FAULT", *words) == error
+def test_bad_arguments(client, node, args, error):
+    assert client.error("DEBUG", "FAULT", *args) == error
     assert not node.faults.cut
     assert not node.faults.sync_delay_ms
 
 
-@pytest.mark.parametrize("words", [(), ("CUT-OFF", 10), ("SLOW-SYNC", 10), ("HEAL", "x"), ("NONSENSE",)])
-def test_what_is_none_of_its_forms(client, words):
-    assert client.error("DEBUG", "FAULT", *words).startswith("ERR unknown subcommand or wrong number")
+@pytest.mark.parametrize("args", [(), ("CUT-OFF", 10), ("SLOW-SYNC", 10), ("HEAL", "x"), ("NONSENSE",)])
+def test_what_is_none_of_its_forms(client, args):
+    assert client.error("DEBUG", "FAULT", *args).startswith("ERR unknown subcommand or wrong number")
 
 
 def test_it_is_not_for_everybody(client, node):

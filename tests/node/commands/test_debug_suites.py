@@ -101,7 +101,7 @@ def test_cron_pauses(client, node):
 
 
 @pytest.mark.parametrize(
-    "words",
+    "args",
     [
         ("QUICKLIST-PACKED-THRESHOLD", "100b"),
         ("REPLYBUFFER", "PEAK-RESET-TIME", "never"),
@@ -110,12 +110,12 @@ def test_cron_pauses(client, node):
         ("DROP-CLUSTER-PACKET-FILTER", 1),
     ],
 )
-def test_switches_of_things_that_are_not_here_are_taken(client, words):
-    assert client.call("DEBUG", *words) == b"OK"
+def test_switches_of_things_that_are_not_here_are_taken(client, args):
+    assert client.call("DEBUG", *args) == b"OK"
 
 
 @pytest.mark.parametrize(
-    ("words", "error"),
+    ("args", "error"),
     [
         (("QUICKLIST-PACKED-THRESHOLD", "5gb"), "ERR argument must be a memory value"),
         (("REPLYBUFFER", "PEAK-RESET-TIME", "x"), "ERR value is not an integer"),
@@ -125,8 +125,8 @@ def test_switches_of_things_that_are_not_here_are_taken(client, words):
         (("POPULATE", 1, "a", 1, 1), "ERR unknown subcommand or wrong number"),
     ],
 )
-def test_bad_arguments(client, words, error):
-    assert client.error("DEBUG", *words).startswith(error)
+def test_bad_arguments(client, args, error):
+    assert client.error("DEBUG", *args).startswith(error)
 
 
 def test_messages_of_a_type_are_passed_over(client, tmp_path, monkeypatch):

@@ -1,4 +1,4 @@
-"""DEBUG's table of subcommands: HELP tells each, and what fits none of them is refused."""
+"""DEBUG's table of subcommands: HELP lists each, and what fits none of them is refused."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def test_help_tells_every_subcommand_in_order(client):
 
 
 @pytest.mark.parametrize(
-    "words",
+    "args",
     [
         ("NONSENSE",),
         ("HELP", "x"),
@@ -35,9 +35,9 @@ def test_help_tells_every_subcommand_in_order(client):
         ("SLOTMIGRATION", "PREVENT-PAUSE", 2),
     ],
 )
-def test_what_is_none_of_the_forms_is_refused(client, words):
-    told = f"ERR unknown subcommand or wrong number of arguments for '{words[0]}'. Try DEBUG HELP."
-    assert client.error("DEBUG", *words) == told
+def test_what_is_none_of_the_forms_is_refused(client, args):
+    reported = f"ERR unknown subcommand or wrong number of arguments for '{args[0]}'. Try DEBUG HELP."
+    assert client.error("DEBUG", *args) == reported
 
 
 def test_a_name_is_declared_once():

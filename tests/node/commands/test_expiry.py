@@ -10,10 +10,10 @@ FAR_S = 33_177_117_420
 
 
 @pytest.fixture
-def told(client):
-    """What replicas are told."""
+def propagated(client):
+    """What is propagated."""
     commands = []
-    on_propagated(client.node, lambda _db, words: commands.append(b" ".join(words)))
+    on_propagated(client.node, lambda _db, args: commands.append(b" ".join(args)))
     return commands
 
 
@@ -26,17 +26,17 @@ def events(client):
 
 
 @pytest.mark.parametrize(("command", "amount"), [("EXPIRE", 1), ("PEXPIRE", 1000)])
-def test_a_key_is_gone_when_its_time_is_over(client, advance, events, told, command, amount):
+def test_a_key_is_gone_when_its_time_is_over(client, advance, events, propagated, command, amount):
     client.call("SET", "k", "v")
     assert client.call(command, "k", amount) == 1
     advance(999)
     assert (client.call("PTTL", "k"), client.call("TTL", "k"), client.call("GET", "k")) == (1, 0, b"v")
     events.clear()
-    told.clear()
+    propagated.clear()
     advance(2)
     assert client.call("GET", "k") is None
     assert events == [(b"expired", b"k")]
-    assert told == [b"UNLINK k"]
+    assert propagated == [b"UNLINK k"]
     assert client.node.databases[0].expired_total == 1
 
 
@@ -59,7 +59,7 @@ def test_no_key_and_no_deadline(client, command):
 
 
 @pytest.mark.parametrize(
-    ("words", "old_s", "new_s", "expected"),
+    ("args", "old_s", "new_s", "expected"),
     [
         (["NX"], None, 5, 1), (["NX"], 5, 9, 0),
         (["XX"], None, 5, 0), (["XX"], 5, 9, 1),
@@ -68,11 +68,11 @@ def test_no_key_and_no_deadline(client, command):
         (["XX", "LT"], None, 5, 0), (["XX", "LT"], 9, 5, 1), (["XX", "GT"], 5, 9, 1), (["gt", "xx"], 9, 5, 0),
     ],
 )  # fmt: skip
-def test_conditions(client, words, old_s, new_s, expected):
+def test_conditions(client, args, old_s, new_s, expected):
     client.call("SET", "k", "v")
     if old_s is not None:
         client.call("EXPIREAT", "k", FAR_S + old_s)
-    assert client.call("EXPIREAT", "k", FAR_S + new_s, *words) == expected
+    assert client.call("EXPIREAT", "k", FAR_S + new_s, *args) == expected
     final_s = new_s if expected else old_s
     assert client.call("EXPIRETIME", "k") == (-1 if final_s is None else FAR_S + final_s)
 
@@ -96,20 +96,20 @@ def test_refusals_change_nothing(client, arguments, text):
 
 
 @pytest.mark.parametrize("command", [["EXPIRE", "k", "0"], ["PEXPIRE", "k", "-1"], ["EXPIREAT", "k", "1"]])
-def test_a_deadline_in_the_past_is_a_del(client, events, told, command):
+def test_a_deadline_in_the_past_is_a_del(client, events, propagated, command):
     client.call("SET", "k", "v")
     events.clear()
-    told.clear()
+    propagated.clear()
     assert client.call(*command) == 1
     assert events == [(b"del", b"k")]
-    assert told == [b"UNLINK k"]
+    assert propagated == [b"UNLINK k"]
 
 
-def test_replicas_are_told_the_deadline_with_its_conditions(client, told):
+def test_replicas_are_told_the_deadline_with_its_conditions(client, propagated):
     client.call("SET", "k", "v")
-    told.clear()
+    propagated.clear()
     client.call("EXPIRE", "k", "10", "NX")
-    assert told == [b"PEXPIREAT k %d NX" % (client.node.clock.now_ms + 10_000)]
+    assert propagated == [b"PEXPIREAT k %d NX" % (client.node.clock.now_ms + 10_000)]
 
 
 def test_persist(client, events):
@@ -136,10 +136,10 @@ def test_for_commands_of_the_primary_nothing_is_over(client, advance):
     client.call("SET", "n", "41", "PX", "10")
     client.node.policy.expires = False
     advance(11)
-    client.node.policy.obeys = True
+    client.node.policy.from_primary = True
     assert client.call("INCR", "n") == 42
     assert client.call("PEXPIREAT", "n", "1") == 1
-    client.node.policy.obeys = False
+    client.node.policy.from_primary = False
     assert client.call("EXISTS", "n") == 0
     assert client.node.databases[0].count == 1
 
@@ -147,7 +147,7 @@ def test_for_commands_of_the_primary_nothing_is_over(client, advance):
 @pytest.mark.parametrize(("lazy", "removal"), [("no", b"DEL"), ("yes", b"UNLINK")])
 def test_lazyfree_says_how_a_removal_is_propagated(client, advance, lazy, removal):
     propagated = []
-    on_propagated(client.node, lambda _db, words: propagated.append(words))
+    on_propagated(client.node, lambda _db, args: propagated.append(args))
     client.call("SET", "k", "v")
     restore = ("RESTORE", "k", 1, client.call("DUMP", "k"), "ABSTTL", "REPLACE")
     for directive, requests in (

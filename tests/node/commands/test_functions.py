@@ -132,12 +132,12 @@ def test_dump_and_restore(client: Any) -> None:
 
 
 def test_replicas_are_told_libraries_and_effects(node: Any, client: Any) -> None:
-    told: list[list[bytes]] = []
-    on_propagated(node, lambda _index, argv: told.append(argv))
+    propagated: list[list[bytes]] = []
+    on_propagated(node, lambda _index, argv: propagated.append(argv))
     client.call("FUNCTION", "LOAD", LIBRARY)
     client.call("FCALL", "add", 1, "k", 5)
     client.call("FUNCTION", "DELETE", "mine")
-    assert told == [
+    assert propagated == [
         [b"FUNCTION", b"LOAD", LIBRARY.encode()],
         [b"INCRBY", b"k", b"5"],
         [b"FUNCTION", b"DELETE", b"mine"],

@@ -50,16 +50,16 @@ def test_exists_and_touch_count_repetitions(client):
 
 def make_each_type(client) -> dict[str, int]:
     """A small and a big value of each type, with its number of elements."""
-    words = {"hash": "HSET {} {} v", "set": "SADD {} {}", "zset": "ZADD {} 1 {}", "list": "RPUSH {} {}"}
+    args = {"hash": "HSET {} {} v", "set": "SADD {} {}", "zset": "ZADD {} 1 {}", "list": "RPUSH {} {}"}
     made = {"string": 1, "stream": 1, "long string": 1}
     client.call("SET", "string", "v")
     client.call("SET", "long string", "v" * 100_000)
     client.call("XADD", "stream", "1-1", "f", "v")
-    for kind, command in words.items():
+    for kind, command in args.items():
         for name, count in ((kind, 3), (f"big {kind}", 3000)):
             made[name] = count
             for number in range(count):
-                client.call(*(word.format(name, number) for word in command.split()))
+                client.call(*(arg.format(name, number) for arg in command.split()))
     return made
 
 
@@ -129,8 +129,8 @@ def test_a_renamed_key_has_its_value_and_its_fields_deadlines(client, advance):
         client.call("RENAME", name, "renamed")
         assert client.call("DEBUG", "DIGEST-VALUE", "renamed") == digest
         assert client.call("EXISTS", name) == 0
-    for words in (("HSET", "a", "f", "v", "g", "v"), ("HPEXPIRE", "a", 10, "FIELDS", 1, "f")):
-        client.call(*words)
+    for args in (("HSET", "a", "f", "v", "g", "v"), ("HPEXPIRE", "a", 10, "FIELDS", 1, "f")):
+        client.call(*args)
     client.call("COPY", "a", "b")
     client.call("RENAME", "a", "c")
     advance(11)
@@ -144,7 +144,7 @@ def test_copy_to_another_database(client, events):
     assert client.call("COPY", "a", "b", "DB", "3") == 1
     assert events == [(b"copy_to", b"b", 3)]
     assert client.call("EXISTS", "b") == 0
-    client.session.db = client.node.databases[3]
+    client.server_side.db = client.node.databases[3]
     assert client.call("PTTL", "b") == 100
 
 
@@ -162,7 +162,7 @@ def test_move_takes_value_and_deadline(client, events):
     assert client.call("MOVE", "a", "1") == 1
     assert events == [(b"move_from", b"a", 0), (b"move_to", b"a", 1)]
     assert client.call("EXISTS", "a") == 0
-    client.session.db = client.node.databases[1]
+    client.server_side.db = client.node.databases[1]
     assert (client.call("GET", "a"), client.call("PTTL", "a")) == (b"1", 100)
     for database in client.node.databases:
         database.check()

@@ -1,4 +1,4 @@
-"""Geo commands: what they record and tell."""
+"""Geo commands: what they record and propagate."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ NEAR = ("FROMLONLAT", 15, 37, "BYRADIUS", 200, "km")
 FAR = ("FROMLONLAT", -100, 37, "BYRADIUS", 200, "km")
 
 
-def test_replicas_are_told_the_scores(client, events, told):
+def test_replicas_are_told_the_scores(client, events, propagated):
     assert client.call(*SICILY) == 2
     assert client.call("GEOADD", "g", "NX", "CH", 1, 2, "Palermo") == 0
     assert client.call("GEOADD", "g", "XX", "CH", "13.4", "38.1", "Palermo") == 1
     assert events == [(ZSET, b"zadd", b"g")] * 2
-    assert told[0] == [b"ZADD", b"g", b"3479099956230698", b"Palermo", b"3479447370796909", b"Catania"]
-    assert told[1][:4] == [b"ZADD", b"g", b"XX", b"CH"]
-    assert len(told) == 2
+    assert propagated[0] == [b"ZADD", b"g", b"3479099956230698", b"Palermo", b"3479447370796909", b"Catania"]
+    assert propagated[1][:4] == [b"ZADD", b"g", b"XX", b"CH"]
+    assert len(propagated) == 2
 
 
-def test_after_a_geoadd_that_changed_nothing_the_next_command_is_told_as_it_came(client, told):
+def test_after_a_geoadd_that_changed_nothing_the_next_command_is_told_as_it_came(client, propagated):
     client.call(*SICILY)
     client.call(*SICILY)
     client.call("SET", "k", "v")
-    assert told[1:] == [[b"SET", b"k", b"v"]]
+    assert propagated[1:] == [[b"SET", b"k", b"v"]]
 
 
 def test_a_place_that_is_none_leaves_all_as_it_was(client, events):
@@ -48,12 +48,12 @@ def test_a_place_that_is_none_leaves_all_as_it_was(client, events):
         (("GEORADIUSBYMEMBER", "g", "Palermo", 200, "km", "STOREDIST", "d"), b"georadiusstore"),
     ],
 )
-def test_a_stored_search_is_told_as_it_came(client, events, told, command, event):
+def test_a_stored_search_is_told_as_it_came(client, events, propagated, command, event):
     client.call(*SICILY)
     events.clear()
     assert client.call(*command) == 2
     assert events == [(ZSET, event, b"d")]
-    assert told[-1] == [str(word).encode() for word in command]
+    assert propagated[-1] == [str(arg).encode() for arg in command]
 
 
 def test_a_search_that_finds_nothing_removes_its_target(client, events):
@@ -74,7 +74,7 @@ def test_those_at_the_same_distance_keep_the_order_in_which_they_are_found(clien
 
 
 def test_any_looks_no_further_than_it_must(client):
-    client.call("GEOADD", "g", *(word for n in range(2000) for word in (15 + n / 1e5, 37, f"m{n:04}")))
+    client.call("GEOADD", "g", *(arg for n in range(2000) for arg in (15 + n / 1e5, 37, f"m{n:04}")))
     found = client.call("GEOSEARCH", "g", *NEAR, "COUNT", 300, "ANY")
     assert len(found) == len(set(found)) == 300
     assert client.call("GEOSEARCH", "g", *NEAR)[:300] == found
@@ -83,7 +83,7 @@ def test_any_looks_no_further_than_it_must(client):
 @pytest.mark.parametrize("count", [(1 << 63) - 1, 1 << 62, (1 << 62) + 1])
 def test_a_huge_count_costs_no_more_than_none(client, count):
     rng = random.Random(1)
-    client.call("GEOADD", "g", *[word for nth in range(3000) for word in (rng.random(), rng.random(), nth)])
+    client.call("GEOADD", "g", *[arg for nth in range(3000) for arg in (rng.random(), rng.random(), nth)])
 
     def search(*options):
         began_s = time.thread_time()

@@ -60,15 +60,15 @@ def test_they_are_counted_and_logged_alike(new_peer: Any) -> None:
     pipelined, one_by_one = (peer.node for peer in peers)
     assert _counts(pipelined) == _counts(one_by_one)
     assert pipelined.stats.error_replies == one_by_one.stats.error_replies
-    told = [peer.exchange([command([b"ACL", b"LOG"])]) for peer in peers]
-    assert b" cmd=auth " in told[0], "the client's line in the log has the command that failed"
-    assert told[0].count(b"reason") == told[1].count(b"reason")
+    reported = [peer.exchange([command([b"ACL", b"LOG"])]) for peer in peers]
+    assert b" cmd=auth " in reported[0], "the client's line in the log has the command that failed"
+    assert reported[0].count(b"reason") == reported[1].count(b"reason")
 
 
 def test_a_transaction_writes_to_the_database_that_it_selects(new_peer: Any) -> None:
     peer = new_peer()
     asked = [[b"MULTI"], [b"SET", b"a", b"1"], [b"SELECT", b"1"], [b"SET", b"b", b"2"], [b"EXEC"]]
-    for pieces in ([b"".join(map(command, asked))], [command(words) for words in asked]):
+    for pieces in ([b"".join(map(command, asked))], [command(args) for args in asked]):
         peer.exchange([command([b"FLUSHALL"]), command([b"SELECT", b"0"])])
         assert peer.exchange(pieces).endswith(b"*3\r\n+OK\r\n+OK\r\n+OK\r\n")
         assert [list(database.keys()) for database in peer.node.databases[:2]] == [[b"a"], [b"b"]]

@@ -16,12 +16,12 @@ HASH, GENERIC = EventClass.HASH, EventClass.GENERIC
 def fill(client, count: int) -> dict[bytes, bytes]:
     """A hash `h` of `count` fields."""
     fields = {b"field:%d" % n: b"%d" % n for n in range(count)}
-    client.call("HSET", "h", *(word for pair in fields.items() for word in pair))
+    client.call("HSET", "h", *(arg for pair in fields.items() for arg in pair))
     return fields
 
 
 @pytest.mark.parametrize(
-    ("words", "expected"),
+    ("args", "expected"),
     [
         (["HSET", "h", "a", "1"], [(HASH, b"hset", b"h")]),
         (["HMSET", "h", "new", "1", "other", "2"], [(HASH, b"hset", b"h")]),
@@ -35,15 +35,15 @@ def fill(client, count: int) -> dict[bytes, bytes]:
         (["HGETALL", "h"], []),
     ],
 )
-def test_events(client, events, words, expected):
+def test_events(client, events, args, expected):
     client.call("HSET", "h", "a", "1", "b", "2", "c", "3")
     events.clear()
-    client.call(*words)
+    client.call(*args)
     assert events == expected
 
 
 @pytest.mark.parametrize(
-    "words",
+    "args",
     [
         ["HSET", "s", "a", "1"],
         ["HINCRBY", "s", "a", "1"],
@@ -55,27 +55,27 @@ def test_events(client, events, words, expected):
         ["HDEL", "s", "a"],
     ],
 )
-def test_a_command_that_fails_changes_nothing(client, events, told, words):
+def test_a_command_that_fails_changes_nothing(client, events, propagated, args):
     client.call("SET", "s", "v")
     client.call("HSET", "h", "text", "abc")
     events.clear()
-    told.clear()
-    client.error(*words)
-    assert (events, told) == ([], [])
+    propagated.clear()
+    client.error(*args)
+    assert (events, propagated) == ([], [])
     assert client.call("EXISTS", "new") == 0
     assert client.call("HGET", "h", "text") == b"abc"
 
 
-def test_the_outcome_of_hincrbyfloat_is_told(client, told):
+def test_the_outcome_of_hincrbyfloat_is_told(client, propagated):
     client.call("HINCRBYFLOAT", "h", "f", "10.5")
     client.call("HINCRBYFLOAT", "h", "f", "0.1")
-    assert told == [[b"HSET", b"h", b"f", b"10.5"], [b"HSET", b"h", b"f", b"10.6"]]
+    assert propagated == [[b"HSET", b"h", b"f", b"10.5"], [b"HSET", b"h", b"f", b"10.6"]]
 
 
 def test_hgetall_is_a_map_in_resp3(client):
     client.call("HSET", "h", "a", "1")
     assert client.raw("HGETALL", "h") == b"*2\r\n$1\r\na\r\n$1\r\n1\r\n"
-    client.session.reply = RESP3
+    client.server_side.reply = RESP3
     assert client.raw("HGETALL", "h") == b"%1\r\n$1\r\na\r\n$1\r\n1\r\n"
     assert client.raw("HGETALL", "missing") == b"%0\r\n"
 
@@ -126,7 +126,7 @@ def test_hrandfield_with_a_negative_count_repeats(client, size):
 
 def test_hrandfield_pairs_are_arrays_in_resp3(client):
     client.call("HSET", "h", "a", "1")
-    client.session.reply = RESP3
+    client.server_side.reply = RESP3
     assert client.raw("HRANDFIELD", "h", -1, "WITHVALUES") == b"*1\r\n*2\r\n$1\r\na\r\n$1\r\n1\r\n"
 
 

@@ -97,14 +97,14 @@ def test_conditions(client, condition, old, new, reply):
 
 
 @pytest.mark.usefixtures("hash_")
-def test_persist(client, events, told):
+def test_persist(client, events, propagated):
     expire(client, 100, "a")
     events.clear()
-    told.clear()
+    propagated.clear()
     assert client.call("HPERSIST", "h", "FIELDS", 3, "a", "b", "none") == [1, -1, -2]
     assert client.call("HTTL", "h", "FIELDS", 1, "a") == [-1]
     assert events == [(HASH, b"hpersist", b"h")]
-    assert told == [[b"HPERSIST", b"h", b"FIELDS", b"3", b"a", b"b", b"none"]]
+    assert propagated == [[b"HPERSIST", b"h", b"FIELDS", b"3", b"a", b"b", b"none"]]
     events.clear()
     assert client.call("HPERSIST", "h", "FIELDS", 1, "a") == [-1]
     assert not events
@@ -143,7 +143,7 @@ GETTER_POSITIVE = "ERR Number of fields must be a positive integer"
 
 
 @pytest.mark.parametrize(
-    ("words", "error"),
+    ("args", "error"),
     [
         (["x", "FIELDS", "1", "a"], NOT_INTEGER),
         (["1.5", "FIELDS", "1", "a"], NOT_INTEGER),
@@ -164,8 +164,8 @@ GETTER_POSITIVE = "ERR Number of fields must be a positive integer"
 @pytest.mark.parametrize("key", ["h", "none"])
 @pytest.mark.parametrize("command", SETTERS)
 @pytest.mark.usefixtures("hash_")
-def test_errors_of_setting(client, command, key, words, error):
-    assert client.error(command, key, *words) == error
+def test_errors_of_setting(client, command, key, args, error):
+    assert client.error(command, key, *args) == error
     assert client.call("HTTL", "h", "FIELDS", 1, "a") == [-1]
 
 
@@ -182,7 +182,7 @@ def test_the_last_moment_there_is(client, command):
 
 
 @pytest.mark.parametrize(
-    ("words", "error"),
+    ("args", "error"),
     [
         (["FIELD", "1", "a"], NO_FIELDS),
         (["FIELDS", "0", "a"], GETTER_POSITIVE),
@@ -193,8 +193,8 @@ def test_the_last_moment_there_is(client, command):
 )
 @pytest.mark.parametrize("command", [*GETTERS, "HPERSIST"])
 @pytest.mark.usefixtures("hash_")
-def test_errors_of_asking(client, command, words, error):
-    assert client.error(command, "h", *words) == error
+def test_errors_of_asking(client, command, args, error):
+    assert client.error(command, "h", *args) == error
 
 
 def test_a_wrong_type_is_found_before_wrong_arguments(client):
@@ -221,7 +221,7 @@ def test_an_expired_field_is_not_there(client, advance):
 
 
 @pytest.mark.parametrize(
-    ("words", "reply"),
+    ("args", "reply"),
     [
         (["HGET", "h", "a"], None),
         (["HMGET", "h", "a", "c"], [None, b"3"]),
@@ -240,24 +240,24 @@ def test_an_expired_field_is_not_there(client, advance):
 )
 @pytest.mark.parametrize("is_replica", [False, True])
 @pytest.mark.usefixtures("hash_")
-def test_nobody_sees_an_expired_field(client, advance, events, told, database, is_replica, words, reply):
+def test_nobody_sees_an_expired_field(client, advance, events, propagated, database, is_replica, args, reply):
     """On a primary it is removed there and then, on a replica only hidden."""
     expire(client, 10, "a", "b")
     client.node.policy.expires = not is_replica
     advance(10)
     events.clear()
-    told.clear()
-    assert client.call(*words) == reply
+    propagated.clear()
+    assert client.call(*args) == reply
     if is_replica:
-        assert (events, told) == ([], [])
+        assert (events, propagated) == ([], [])
     else:
         assert events == [(HASH, b"hexpired", b"h")]
-        assert told == [[b"HDEL", b"h", b"a", b"b"]]
+        assert propagated == [[b"HDEL", b"h", b"a", b"b"]]
     database.check()
 
 
 @pytest.mark.parametrize(
-    ("words", "reply", "event"),
+    ("args", "reply", "event"),
     [
         (["HSETNX", "h", "a", "new"], 1, b"hset"),
         (["HSET", "h", "a", "new"], 1, b"hset"),
@@ -269,43 +269,43 @@ def test_nobody_sees_an_expired_field(client, advance, events, told, database, i
     ],
 )
 @pytest.mark.usefixtures("hash_")
-def test_writing_to_an_expired_field(client, advance, events, told, words, reply, event):
+def test_writing_to_an_expired_field(client, advance, events, propagated, args, reply, event):
     expire(client, 10, "a")
     advance(10)
     events.clear()
-    told.clear()
-    assert client.call(*words) == reply
+    propagated.clear()
+    assert client.call(*args) == reply
     assert events == [(HASH, b"hexpired", b"h"), *([(HASH, event, b"h")] if event else [])]
     expired = [b"HDEL", b"h", b"a"]
     if event is None:
-        assert told == [expired]
+        assert propagated == [expired]
     else:
-        assert told[:2] == [[b"MULTI"], expired]
-        assert told[3:] == [[b"EXEC"]]
+        assert propagated[:2] == [[b"MULTI"], expired]
+        assert propagated[3:] == [[b"EXEC"]]
 
 
 @pytest.mark.usefixtures("hash_")
-def test_the_key_goes_with_its_last_field(client, advance, events, told, database):
+def test_the_key_goes_with_its_last_field(client, advance, events, propagated, database):
     expire(client, 10, "a", "b", "c")
     advance(10)
     events.clear()
-    told.clear()
+    propagated.clear()
     assert client.call("HLEN", "h") == 0
     assert client.call("EXISTS", "h") == 0
     assert events == [(HASH, b"hexpired", b"h"), (GENERIC, b"del", b"h")]
-    assert told == [[b"HDEL", b"h", b"a", b"b", b"c"]]
+    assert propagated == [[b"HDEL", b"h", b"a", b"b", b"c"]]
     client.call("HSET", "h", "a", "1")
     assert client.call("HTTL", "h", "FIELDS", "1", "a") == [-1]
     database.check()
 
 
 @pytest.mark.usefixtures("hash_")
-def test_a_deadline_that_is_over_removes_the_field(client, events, told, database):
+def test_a_deadline_that_is_over_removes_the_field(client, events, propagated, database):
     events.clear()
-    told.clear()
+    propagated.clear()
     assert client.call("HPEXPIREAT", "h", 1, "FIELDS", 4, "a", "b", "a", "none") == [2, 2, -2, -2]
     assert events == [(HASH, b"hdel", b"h")]
-    assert told == [[b"HDEL", b"h", b"a", b"b"]]
+    assert propagated == [[b"HDEL", b"h", b"a", b"b"]]
     events.clear()
     assert client.call("HEXPIRE", "h", 0, "FIELDS", 1, "c") == [2]
     assert events == [(HASH, b"hdel", b"h"), (GENERIC, b"del", b"h")]
@@ -314,22 +314,22 @@ def test_a_deadline_that_is_over_removes_the_field(client, events, told, databas
 
 
 @pytest.mark.usefixtures("hash_")
-def test_the_deadline_is_told_as_a_time(client, events, told):
+def test_the_deadline_is_told_as_a_time(client, events, propagated):
     events.clear()
-    told.clear()
+    propagated.clear()
     now_ms = client.node.clock.now_ms
     client.call("HEXPIRE", "h", 100, "NX", "FIELDS", 3, "a", "none", "b")
-    deadline = b"%d" % (now_ms + 100_000)
-    assert told == [[b"HPEXPIREAT", b"h", deadline, b"FIELDS", b"2", b"a", b"b"]]
+    expiry = b"%d" % (now_ms + 100_000)
+    assert propagated == [[b"HPEXPIREAT", b"h", expiry, b"FIELDS", b"2", b"a", b"b"]]
     assert events == [(HASH, b"hexpire", b"h")]
-    told.clear()
+    propagated.clear()
     client.call("HEXPIRE", "h", 50, "NX", "FIELDS", 1, "a")
-    assert not told
+    assert not propagated
     client.call("HINCRBYFLOAT", "h", "a", 1)
-    assert told == [
+    assert propagated == [
         [b"MULTI"],
         [b"HSET", b"h", b"a", b"2"],
-        [b"HPEXPIREAT", b"h", deadline, b"FIELDS", b"1", b"a"],
+        [b"HPEXPIREAT", b"h", expiry, b"FIELDS", b"1", b"a"],
         [b"EXEC"],
     ]
 
@@ -337,13 +337,13 @@ def test_the_deadline_is_told_as_a_time(client, events, told):
 def test_a_replica_obeys_though_its_clock_says_that_the_time_is_over(client, advance):
     """While the primary's commands run nothing is hidden, and nothing expires of itself."""
     client.node.policy.expires = False
-    client.node.policy.obeys = True
+    client.node.policy.from_primary = True
     client.call("HSET", "h", "a", "1")
     assert client.call("HPEXPIREAT", "h", "1", "FIELDS", "1", "a") == [1]
     client.call("HINCRBY", "h", "a", "1")
-    client.node.policy.obeys = False
+    client.node.policy.from_primary = False
     assert client.call("HGET", "h", "a") is None
-    client.node.policy.obeys = True
+    client.node.policy.from_primary = True
     assert client.call("HDEL", "h", "a") == 1
     assert client.call("EXISTS", "h") == 0
 
@@ -352,58 +352,58 @@ def test_a_replica_obeys_though_its_clock_says_that_the_time_is_over(client, adv
 
 
 @pytest.mark.usefixtures("hash_")
-def test_the_cron_removes_what_nobody_looks_at(client, advance, events, told, database):
+def test_the_cron_removes_what_nobody_looks_at(client, advance, events, propagated, database):
     expire(client, 10, "a", "b")
     expire(client, 10_000, "c")
     events.clear()
-    told.clear()
+    propagated.clear()
     advance(9)
     run_cron(client)
     assert not events
     advance(100)
     run_cron(client)
     assert events == [(HASH, b"hexpired", b"h")]
-    assert told == [[b"HDEL", b"h", b"a", b"b"]]
+    assert propagated == [[b"HDEL", b"h", b"a", b"b"]]
     database.check()
     advance(10_000)
     run_cron(client)
     assert events[1:] == [(HASH, b"hexpired", b"h"), (GENERIC, b"del", b"h")]
     assert database.count == 0
-    assert not database.field_deadlines.at
+    assert not database.field_expiries.at
     database.check()
 
 
-def test_the_cron_takes_very_many_fields_in_batches(client, advance, told, database):
+def test_the_cron_takes_very_many_fields_in_batches(client, advance, propagated, database):
     fields = [f"f{n}" for n in range(3 * cron.EXPIRE_BATCH + 1)]
-    client.call("HSET", "h", *(word for field in fields for word in (field, "v")), "stays", "v")
+    client.call("HSET", "h", *(arg for field in fields for arg in (field, "v")), "stays", "v")
     expire(client, 10, *fields)
-    told.clear()
+    propagated.clear()
     advance(200)
     run_cron(client)
-    assert len(told) == 4
-    assert max(map(len, told)) == cron.EXPIRE_BATCH + 2
+    assert len(propagated) == 4
+    assert max(map(len, propagated)) == cron.EXPIRE_BATCH + 2
     assert client.call("HKEYS", "h") == [b"stays"]
     database.check()
 
 
-def test_reading_does_not_stop_for_all_that_has_expired(client, advance, told, database):
+def test_reading_does_not_stop_for_all_that_has_expired(client, advance, propagated, database):
     fields = [f"f{n}" for n in range(2500)]
-    client.call("HSET", "h", *(word for field in fields for word in (field, "v")))
+    client.call("HSET", "h", *(arg for field in fields for arg in (field, "v")))
     client.call("HPEXPIRE", "h", "10", "FIELDS", len(fields), *fields)
-    told.clear()
+    propagated.clear()
     advance(10)
     for left in (1500, 500):
         assert client.call("HGETALL", "h") == []
-        assert len(client.session.peek(b"h")) == left
+        assert len(client.server_side.peek(b"h")) == left
     database.check()
     assert client.call("HRANDFIELD", "h", 5) == []
     assert client.call("EXISTS", "h") == 0
-    assert [len(words) - 2 for words in told] == [1000, 1000, 500]
+    assert [len(args) - 2 for args in propagated] == [1000, 1000, 500]
 
 
 def test_writing_finds_nothing_left_of_what_has_expired(client, advance):
     fields = [f"f{n}" for n in range(2500)]
-    client.call("HSET", "h", *(word for field in fields for word in (field, "v")))
+    client.call("HSET", "h", *(arg for field in fields for arg in (field, "v")))
     client.call("HPEXPIRE", "h", "10", "FIELDS", len(fields), *fields)
     advance(10)
     assert client.call("HSET", "h", "f2499", "v") == 1
@@ -423,7 +423,7 @@ def test_the_cron_removes_nothing_on_a_replica(client, advance, database):
 
 
 @pytest.mark.parametrize(
-    "words",
+    "args",
     [
         ["RENAME", "h", "other"],
         ["COPY", "h", "other"],
@@ -434,19 +434,19 @@ def test_the_cron_removes_nothing_on_a_replica(client, advance, database):
     ],
 )
 @pytest.mark.usefixtures("hash_")
-def test_deadlines_go_where_the_hash_goes(client, advance, words):
+def test_deadlines_go_where_the_hash_goes(client, advance, args):
     client.call("HPEXPIREAT", "h", FAR_MS, "FIELDS", 1, "b")
     expire(client, 10, "a")
-    if words[0] == "RESTORE":
-        words = [*words, client.call("DUMP", "h")]
-    client.call(*words)
+    if args[0] == "RESTORE":
+        args = [*args, client.call("DUMP", "h")]
+    client.call(*args)
     databases = client.node.databases
     for database in databases:
         database.check()
     advance(200)
     run_cron(client)
-    key = "other" if "other" in words else "h"
-    if "1" in words:
+    key = "other" if "other" in args else "h"
+    if "1" in args:
         client.call("SELECT", "1")
     assert client.call("HPEXPIRETIME", key, "FIELDS", 3, "a", "b", "c") == [-2, FAR_MS, -1]
     for database in databases:
@@ -454,15 +454,15 @@ def test_deadlines_go_where_the_hash_goes(client, advance, words):
 
 
 @pytest.mark.parametrize(
-    "words",
+    "args",
     [["DEL", "h"], ["SET", "h", "v"], ["FLUSHALL"], ["HDEL", "h", "a", "b", "c"], ["RENAME", "s", "h"]],
 )
 @pytest.mark.usefixtures("hash_")
-def test_a_key_that_is_gone_leaves_no_deadline(client, database, words):
+def test_a_key_that_is_gone_leaves_no_deadline(client, database, args):
     client.call("SET", "s", "v")
     expire(client, 10_000, "a", "b")
-    client.call(*words)
-    assert not database.field_deadlines.at
+    client.call(*args)
+    assert not database.field_expiries.at
     database.check()
 
 
@@ -474,7 +474,7 @@ def test_the_index_forgets_a_hash_without_deadlines(client, advance, database):
     database.check()
     advance(200)
     run_cron(client)
-    assert not database.field_deadlines.at
+    assert not database.field_expiries.at
     assert client.call("HLEN", "h") == 3
 
 
@@ -485,33 +485,33 @@ def test_encoding_says_that_there_are_deadlines(client):
     assert client.call("OBJECT", "ENCODING", "h") == b"listpackex"
 
 
-def test_sort_reads_no_expired_field(client, advance, told):
+def test_sort_reads_no_expired_field(client, advance, propagated):
     client.call("RPUSH", "l", "1", "2")
     client.call("HSET", "h_1", "f", "5", "g", "6")
     client.call("HPEXPIRE", "h_1", "10", "FIELDS", "1", "f")
-    told.clear()
+    propagated.clear()
     advance(10)
     assert client.call("SORT", "l", "GET", "h_*->f", "GET", "h_*->g") == [None, b"6", None, None]
-    assert told == [[b"HDEL", b"h_1", b"f"]]
+    assert propagated == [[b"HDEL", b"h_1", b"f"]]
 
 
-# Random sequences, against a model and with a replica that is told
+# Random sequences, against a model and with a replica
 
 
 class Model:
-    """Keys to fields to value and deadline."""
+    """Keys to fields to value and expiry time."""
 
     def __init__(self) -> None:
         self.hashes: dict[str, dict[str, tuple[str, int | None]]] = {"h": {}, "g": {}}
 
     def forget(self, now_ms: int) -> None:
         for fields in self.hashes.values():
-            for field, (_, deadline_ms) in list(fields.items()):
-                if deadline_ms is not None and deadline_ms <= now_ms:
+            for field, (_, expire_at_ms) in list(fields.items()):
+                if expire_at_ms is not None and expire_at_ms <= now_ms:
                     del fields[field]
 
-    def run(self, now_ms: int, words: list[str]) -> object:
-        name, key, *rest = words
+    def run(self, now_ms: int, args: list[str]) -> object:
+        name, key, *rest = args
         fields = self.hashes[key]
         if name == "HSET":
             new = rest[0] not in fields
@@ -520,8 +520,8 @@ class Model:
         if name == "HDEL":
             return int(fields.pop(rest[0], None) is not None)
         if name == "HINCRBY":
-            value, deadline_ms = fields.get(rest[0], ("0", None))
-            fields[rest[0]] = (str(int(value) + 1), deadline_ms)
+            value, expire_at_ms = fields.get(rest[0], ("0", None))
+            fields[rest[0]] = (str(int(value) + 1), expire_at_ms)
             return int(value) + 1
         if name == "HGET":
             return fields[rest[0]][0].encode() if rest[0] in fields else None
@@ -534,10 +534,10 @@ class Model:
         field = rest[-1]
         if field not in fields:
             return [-2]
-        value, deadline_ms = fields[field]
+        value, expire_at_ms = fields[field]
         if name == "HPERSIST":
             fields[field] = (value, None)
-            return [-1 if deadline_ms is None else 1]
+            return [-1 if expire_at_ms is None else 1]
         fields[field] = (value, now_ms + int(rest[0]))
         return [1]
 
@@ -561,12 +561,12 @@ def _request(rng: random.Random) -> list[str]:
 
 
 def _all(client, key: str) -> dict[bytes, bytes]:
-    words = client.call("HGETALL", key)
-    return dict(zip(words[::2], words[1::2], strict=True))
+    args = client.call("HGETALL", key)
+    return dict(zip(args[::2], args[1::2], strict=True))
 
 
 @pytest.mark.parametrize("entries_max", [512, 2])
-def test_random_sequences_with_a_replica(client, advance, told, entries_max):
+def test_random_sequences_with_a_replica(client, advance, propagated, entries_max):
     replica = type(client)(Node(Config()))
     replica.node.clock.now_ms = client.node.clock.now_ms
     for each in (client, replica):
@@ -587,20 +587,20 @@ def test_random_sequences_with_a_replica(client, advance, told, entries_max):
                 done.append(["cron"])
             now_ms = client.node.clock.now_ms
             model.forget(now_ms)
-            words = _request(rng)
-            done.append(words)
-            expected = model.run(now_ms, words)
-            client.call("HLEN", words[1])  # to COPY a key whose fields all have expired is there, as in Redis
-            assert client.call(*words) == expected, (seed, done)
+            args = _request(rng)
+            done.append(args)
+            expected = model.run(now_ms, args)
+            client.call("HLEN", args[1])  # to COPY a key whose fields all have expired is there, as in Redis
+            assert client.call(*args) == expected, (seed, done)
         client.node.databases[0].check()
-        replica.node.policy.obeys = True
-        for words in told:
-            replica.call(*words)
-        replica.node.policy.obeys = False
-        told.clear()
+        replica.node.policy.from_primary = True
+        for args in propagated:
+            replica.call(*args)
+        replica.node.policy.from_primary = False
+        propagated.clear()
         replica.node.clock.now_ms = client.node.clock.now_ms
         for key, fields in model.hashes.items():
             expected = {field.encode(): value.encode() for field, (value, _) in fields.items()}
             assert _all(client, key) == _all(replica, key) == expected, (seed, done)
-        told.clear()
+        propagated.clear()
         replica.node.databases[0].check()

@@ -13,16 +13,16 @@ NOW_MS = 1_700_000_000_000
 
 
 @pytest.fixture(autouse=True)
-def _hash(client, node, events, told):
+def _hash(client, node, events, propagated):
     node.clock.now_ms = NOW_MS
     client.call("HSET", "h", "a", "1", "b", "2")
     client.call("HPEXPIRE", "h", 7, "FIELDS", 1, "a")
     events.clear()
-    told.clear()
+    propagated.clear()
 
 
 @pytest.mark.parametrize(
-    ("words", "heard", "changes"),
+    ("args", "heard", "changes"),
     [
         (["HGETEX", "h", "FIELDS", "2", "a", "b"], [], []),
         (["HGETEX", "h", "EX", "5", "FIELDS", "1", "none"], [], []),
@@ -46,8 +46,8 @@ def _hash(client, node, events, told):
         (["HGETDEL", "h", "FIELDS", "1", "none"], [], []),
     ],
 )
-def test_what_is_propagated(client, node, events, told, words, heard, changes):
-    client.call(*words)
-    assert told == ([[word.encode() for word in heard]] if heard else [])
+def test_what_is_propagated(client, node, events, propagated, args, heard, changes):
+    client.call(*args)
+    assert propagated == ([[arg.encode() for arg in heard]] if heard else [])
     assert events == [(kind, event, b"h") for kind, event in changes]
     node.databases[0].check()

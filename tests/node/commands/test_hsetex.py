@@ -16,12 +16,12 @@ def _now(node):
     node.clock.now_ms = NOW_MS
 
 
-def deadlines(client, *fields: str) -> list[int]:
+def expiries(client, *fields: str) -> list[int]:
     return client.call("HPEXPIRETIME", "h", "FIELDS", len(fields), *fields)
 
 
 @pytest.mark.parametrize(
-    ("words", "deadline_ms"),
+    ("args", "expire_at_ms"),
     [
         (["EX", 100], NOW_MS + 100_000),
         (["px", 5], NOW_MS + 5),
@@ -30,22 +30,22 @@ def deadlines(client, *fields: str) -> list[int]:
         ([], -1),
     ],
 )
-def test_all_fields_get_the_deadline(client, words, deadline_ms):
+def test_all_fields_get_the_deadline(client, args, expire_at_ms):
     client.call("HSET", "h", "a", "0")
     client.call("HPEXPIRE", "h", 7, "FIELDS", 1, "a")
-    assert client.call("HSETEX", "h", *words, "FIELDS", 2, "a", "1", "b", "2") == 1
+    assert client.call("HSETEX", "h", *args, "FIELDS", 2, "a", "1", "b", "2") == 1
     assert client.call("HGETALL", "h") == [b"a", b"1", b"b", b"2"]
-    assert deadlines(client, "a", "b") == [deadline_ms, deadline_ms]
+    assert expiries(client, "a", "b") == [expire_at_ms, expire_at_ms]
 
 
-def test_deadlines_may_stay(client, events, told):
+def test_deadlines_may_stay(client, events, propagated):
     client.call("HSETEX", "h", "PX", 50, "FIELDS", 1, "a", "1")
     events.clear()
-    told.clear()
+    propagated.clear()
     assert client.call("HSETEX", "h", "KEEPTTL", "FIELDS", 2, "a", "2", "b", "3") == 1
-    assert deadlines(client, "a", "b") == [NOW_MS + 50, -1]
+    assert expiries(client, "a", "b") == [NOW_MS + 50, -1]
     assert events == [(HASH, b"hset", b"h")]
-    assert told == [
+    assert propagated == [
         [b"MULTI"],
         [b"HSET", b"h", b"a", b"2", b"b", b"3"],
         [b"HPEXPIREAT", b"h", b"%d" % (NOW_MS + 50), b"FIELDS", b"1", b"a"],
@@ -61,36 +61,36 @@ def test_deadlines_may_stay(client, events, told):
         ("h", "NX", "b", 0), ("none", "NX", "b", 1), ("h", "XX", "b", 1), ("none", "XX", "b", 0),
     ],
 )  # fmt: skip
-def test_all_or_none(client, told, key, condition, fields, reply):
+def test_all_or_none(client, propagated, key, condition, fields, reply):
     client.call("HSET", "h", "a", "0")
-    told.clear()
-    pairs = [word for field in fields for word in (field, "new")]
+    propagated.clear()
+    pairs = [arg for field in fields for arg in (field, "new")]
     assert client.call("HSETEX", key, condition, "FIELDS", len(fields), *pairs) == reply
     assert client.call("HMGET", key, *fields).count(b"new") == reply * len(fields)
-    assert bool(told) == bool(reply)
+    assert bool(propagated) == bool(reply)
     assert client.call("EXISTS", "none") == (key == "none" and reply)
 
 
-@pytest.mark.parametrize("words", [["EX", 0], ["PXAT", 5]])
-def test_a_time_that_is_over_removes_them(client, events, told, words):
+@pytest.mark.parametrize("args", [["EX", 0], ["PXAT", 5]])
+def test_a_time_that_is_over_removes_them(client, events, propagated, args):
     client.call("HSET", "h", "a", "0", "b", "0")
     events.clear()
-    told.clear()
-    assert client.call("HSETEX", "h", *words, "FIELDS", 2, "a", "1", "c", "1") == 1
+    propagated.clear()
+    assert client.call("HSETEX", "h", *args, "FIELDS", 2, "a", "1", "c", "1") == 1
     assert client.call("HGETALL", "h") == [b"b", b"0"]
     assert events == [(HASH, b"hset", b"h"), (HASH, b"hdel", b"h")]
-    assert told[2] == [b"HDEL", b"h", b"a", b"c"]
-    assert client.call("HSETEX", "h", *words, "FIELDS", 1, "b", "1") == 1
+    assert propagated[2] == [b"HDEL", b"h", b"a", b"c"]
+    assert client.call("HSETEX", "h", *args, "FIELDS", 1, "b", "1") == 1
     assert events[-1] == (GENERIC, b"del", b"h")
 
 
 def test_options_may_stand_behind_the_fields(client):
     assert client.call("HSETEX", "h", "FIELDS", 1, "a", "1", "EX", 100) == 1
-    assert deadlines(client, "a") == [NOW_MS + 100_000]
+    assert expiries(client, "a") == [NOW_MS + 100_000]
 
 
 @pytest.mark.parametrize(
-    ("words", "error"),
+    ("args", "error"),
     [
         ("FNX FXX FIELDS 1 a 1", "ERR Only one of FXX or FNX arguments can be specified"),
         ("FNX FNX FIELDS 1 a 1", "ERR Only one of FXX or FNX arguments can be specified"),
@@ -116,8 +116,8 @@ def test_options_may_stand_behind_the_fields(client):
         ("NOSUCH FIELDS 1 a 1", "ERR unknown argument: NOSUCH"),
     ],
 )
-def test_errors(client, words, error):
-    assert client.error("HSETEX", "h", *words.split()) == error
+def test_errors(client, args, error):
+    assert client.error("HSETEX", "h", *args.split()) == error
     assert client.call("EXISTS", "h") == 0
 
 

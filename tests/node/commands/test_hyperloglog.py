@@ -1,4 +1,4 @@
-"""HyperLogLog commands: what they record and tell, and what they leave alone."""
+"""HyperLogLog commands: what they record and propagate, and what they leave alone."""
 
 from __future__ import annotations
 
@@ -7,22 +7,22 @@ from node.keyspace.changes import EventClass
 STRING = EventClass.STRING
 
 
-def test_only_what_changes_registers_is_told(client, events, told):
+def test_only_what_changes_registers_is_told(client, events, propagated):
     assert client.call("PFADD", "h") == 1
     assert client.call("PFADD", "h") == 0
     assert client.call("PFADD", "h", "a") == 1
     assert client.call("PFADD", "h", "a") == 0
     assert events == [(STRING, b"pfadd", b"h")] * 2
-    assert told == [[b"PFADD", b"h"], [b"PFADD", b"h", b"a"]]
+    assert propagated == [[b"PFADD", b"h"], [b"PFADD", b"h", b"a"]]
 
 
-def test_an_estimate_is_kept_and_told_once_and_is_no_event(client, events, told):
+def test_an_estimate_is_kept_and_told_once_and_is_no_event(client, events, propagated):
     client.call("PFADD", "h", "a", "b")
     events.clear()
-    told.clear()
+    propagated.clear()
     assert client.call("PFCOUNT", "h") == client.call("PFCOUNT", "h") == 2
     assert events == [(STRING, b"", b"h")]
-    assert told == [[b"PFCOUNT", b"h"]]
+    assert propagated == [[b"PFCOUNT", b"h"]]
 
 
 def test_a_replica_keeps_no_estimate_for_its_clients(client, node, events):
@@ -33,7 +33,7 @@ def test_a_replica_keeps_no_estimate_for_its_clients(client, node, events):
     assert client.call("PFCOUNT", "h") == 2
     assert not events
     assert client.raw("GET", "h") == before
-    client.session.from_primary = True
+    client.server_side.from_primary = True
     assert client.call("PFCOUNT", "h") == 2
     assert client.raw("GET", "h") != before
 

@@ -35,7 +35,7 @@ def test_only_in_the_mode_is_a_client_a_source(client):
     assert client.error("CLIENT", "IMPORT-SOURCE", "x") == "ERR syntax error"
     assert client.call("CLIENT", "IMPORT-SOURCE", "ON") == b"OK"
     assert b" flags=I " in client.call("CLIENT", "INFO")
-    assert b"id=%d " % client.session.id in client.call("CLIENT", "LIST", "FLAGS", "I")
+    assert b"id=%d " % client.server_side.id in client.call("CLIENT", "LIST", "FLAGS", "I")
 
 
 def test_keys_whose_time_is_over_stay_for_the_source_and_are_hidden_from_others(client, source, expire, node):
@@ -50,9 +50,9 @@ def test_keys_whose_time_is_over_stay_for_the_source_and_are_hidden_from_others(
     assert source.call("GET", "k") == b"5"
 
 
-def test_who_writes_to_such_a_key_finds_it_gone(client, source, expire, told):
+def test_who_writes_to_such_a_key_finds_it_gone(client, source, expire, propagated):
     expire("a", "b", "c")
-    told.clear()
+    propagated.clear()
     assert client.call("INCR", "a") == 1
     assert source.call("TTL", "a") == -1
     assert client.call("PERSIST", "b") == 0
@@ -60,7 +60,7 @@ def test_who_writes_to_such_a_key_finds_it_gone(client, source, expire, told):
     for request in (["MULTI"], ["GET", "c"], ["INCR", "c"]):
         client.call(*request)
     assert client.call("EXEC") == [None, 1]
-    assert [words for words in told if words[0] in (b"UNLINK", b"INCR")] == [
+    assert [args for args in propagated if args[0] in (b"UNLINK", b"INCR")] == [
         [b"UNLINK", b"a"],
         [b"INCR", b"a"],
         [b"UNLINK", b"b"],

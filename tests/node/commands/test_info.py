@@ -1,4 +1,4 @@
-"""INFO: sections, their choice, and that what it tells is true."""
+"""INFO: sections, their choice, and that what it reports is true."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _REFERENCE = Path(__file__).parents[2] / "fixtures" / "reference"
 
 @pytest.fixture
 def info(client):
-    """Title → fields of the sections that INFO with these arguments tells."""
+    """Title → fields of the sections that INFO with these arguments reports."""
 
     def ask(*args: str) -> dict[str, dict[str, str]]:
         text = client.call("INFO", *args).decode()
@@ -84,16 +84,16 @@ _COMES_AND_GOES = {"Commandstats", "Latencystats", "Errorstats", "Keyspace"}
 
 @pytest.mark.parametrize("engine", ["redis-7.0.15", "redis-8.8", "valkey-9.1"])
 def test_every_field_of_redis_and_valkey_is_told(info, engine):
-    told = {name for fields in info("all").values() for name in fields}
+    reported = {name for fields in info("all").values() for name in fields}
     recorded = {name for name, title in _recorded(engine).items() if title not in _COMES_AND_GOES}
-    assert recorded - told == set()
+    assert recorded - reported == set()
 
 
 def test_fields_that_redis_has_stand_in_its_sections(info):
-    """A field that a real server has may be missing here, but not be told elsewhere."""
+    """A field that a real server has may be missing here, but not be reported elsewhere."""
     recorded = _recorded("valkey-9.1") | _recorded("redis-8.8")
-    told = {name: title for title, fields in info("all").items() for name in fields}
-    assert {n: t for n, t in told.items() if recorded.get(n, t) != t} == {}
+    reported = {name: title for title, fields in info("all").items() for name in fields}
+    assert {n: t for n, t in reported.items() if recorded.get(n, t) != t} == {}
 
 
 def test_keyspace(info, client):
@@ -102,10 +102,10 @@ def test_keyspace(info, client):
     client.call("SELECT", 3)
     client.call("HSET", "h", "a", 1, "b", 2)
     client.call("HEXPIRE", "h", 100, "FIELDS", 2, "a", "b")
-    told = info("keyspace")["Keyspace"]
-    assert list(told) == ["db0", "db3"]
-    assert told["db3"] == "keys=1,expires=0,avg_ttl=0,subexpiry=1"
-    keys, expires, ttl, hashes = told["db0"].split(",")
+    reported = info("keyspace")["Keyspace"]
+    assert list(reported) == ["db0", "db3"]
+    assert reported["db3"] == "keys=1,expires=0,avg_ttl=0,subexpiry=1"
+    keys, expires, ttl, hashes = reported["db0"].split(",")
     assert (keys, expires, hashes) == ("keys=2", "expires=1", "subexpiry=0")
     assert 90_000 < int(ttl.removeprefix("avg_ttl=")) <= 100_000
     client.call("HPERSIST", "h", "FIELDS", 2, "a", "b")
@@ -118,28 +118,28 @@ def test_commands_and_errors_are_counted_until_resetstat(info, client):
     client.call("CLIENT", "ID")
     client.error("NOSUCH")
     client.error("HELLO", 9)
-    told = info("commandstats", "errorstats", "stats")
-    assert told["Commandstats"]["cmdstat_get"].startswith("calls=2,usec=")
-    assert told["Commandstats"]["cmdstat_client|id"].startswith("calls=1,usec=")
-    assert told["Errorstats"] == {"errorstat_ERR": "count=1", "errorstat_NOPROTO": "count=1"}
-    assert told["Stats"]["keyspace_misses"] == "2"
-    assert told["Stats"]["total_error_replies"] == "2"
+    reported = info("commandstats", "errorstats", "stats")
+    assert reported["Commandstats"]["cmdstat_get"].startswith("calls=2,usec=")
+    assert reported["Commandstats"]["cmdstat_client|id"].startswith("calls=1,usec=")
+    assert reported["Errorstats"] == {"errorstat_ERR": "count=1", "errorstat_NOPROTO": "count=1"}
+    assert reported["Stats"]["keyspace_misses"] == "2"
+    assert reported["Stats"]["total_error_replies"] == "2"
     client.call("CONFIG", "RESETSTAT")
-    told = info("commandstats", "errorstats", "stats")
-    assert "cmdstat_get" not in told["Commandstats"]
-    assert told["Errorstats"] == {}
-    assert told["Stats"]["keyspace_misses"] == "0"
+    reported = info("commandstats", "errorstats", "stats")
+    assert "cmdstat_get" not in reported["Commandstats"]
+    assert reported["Errorstats"] == {}
+    assert reported["Stats"]["keyspace_misses"] == "0"
 
 
 def test_clients(info, node, new_client):
     replica, waiting = new_client(), new_client()
-    replica.session.is_replica = True
-    node.clients.block(waiting.session, Block(b"list", 2**60, lambda: b"", lambda: None))
-    told = info("clients")["Clients"]
-    assert told["connected_clients"] == "2"
-    assert told["blocked_clients"] == "1"
-    assert told["clients_in_timeout_table"] == "1"
-    assert told["maxclients"] == "10000"
+    replica.server_side.is_replica = True
+    node.clients.block(waiting.server_side, Block(b"list", 2**60, lambda: b"", lambda: None))
+    reported = info("clients")["Clients"]
+    assert reported["connected_clients"] == "2"
+    assert reported["blocked_clients"] == "1"
+    assert reported["clients_in_timeout_table"] == "1"
+    assert reported["maxclients"] == "10000"
 
 
 def test_who_waits_for_the_end_of_a_pause_is_blocked(info, client, new_client):
@@ -152,8 +152,12 @@ def test_who_waits_for_the_end_of_a_pause_is_blocked(info, client, new_client):
 
 def test_a_pause_is_told_with_its_reason(info, client, node):
     def pause() -> list[str]:
-        told = info("clients")["Clients"]
-        return [told["paused_reason"], told["paused_actions"], told["paused_timeout_milliseconds"]]
+        reported = info("clients")["Clients"]
+        return [
+            reported["paused_reason"],
+            reported["paused_actions"],
+            reported["paused_timeout_milliseconds"],
+        ]
 
     assert pause() == ["none", "none", "0"]
     client.call("CLIENT", "PAUSE", 50_000, "WRITE")
@@ -180,16 +184,16 @@ def test_hashes_with_a_field_whose_time_is_over_are_stale(info, client):
 
 def test_the_memory_of_lua_is_that_of_the_scripting_engine(info, client):
     client.call("EVAL", "return 1", 0)
-    told = info("memory", "scriptingengines")
-    used = told["Scripting Engines"]["engines_total_used_memory"]
-    assert used == told["Memory"]["used_memory_vm_total"] != "0"
-    assert f",used_memory={used}," in told["Scripting Engines"]["engine_0"]
+    reported = info("memory", "scriptingengines")
+    used = reported["Scripting Engines"]["engines_total_used_memory"]
+    assert used == reported["Memory"]["used_memory_vm_total"] != "0"
+    assert f",used_memory={used}," in reported["Scripting Engines"]["engine_0"]
 
 
 def test_the_main_thread_is_active_while_it_uses_the_processor(info):
-    told = {name: float(value) for name, value in info("cpu")["CPU"].items()}
-    used_s = told["used_cpu_sys_main_thread"] + told["used_cpu_user_main_thread"]
-    assert told["used_active_time_main_thread"] == pytest.approx(used_s)
+    reported = {name: float(value) for name, value in info("cpu")["CPU"].items()}
+    used_s = reported["used_cpu_sys_main_thread"] + reported["used_cpu_user_main_thread"]
+    assert reported["used_active_time_main_thread"] == pytest.approx(used_s)
 
 
 def test_thousands_of_clients_are_asked_little_by_little(info, node, new_client, monkeypatch):
@@ -202,20 +206,23 @@ def test_thousands_of_clients_are_asked_little_by_little(info, node, new_client,
 
     monkeypatch.setattr("node.observe.clients_survey.not_at_rest", spy)
     clients = [new_client() for _ in range(3000)]
-    clients[1].session.is_replica = True
+    clients[1].server_side.is_replica = True
     for client, size in zip(clients, (1000, 50), strict=False):
         client.transport.full = True
-        client.session.send(b"x" * size)
+        client.server_side.send(b"x" * size)
     info("default")
     assert not asked
     for step in range(1, 11):
         for work in node.cron.every_round:
             work()
         assert len(asked) <= 301 * step
-    told = info("clients", "memory")
-    assert told["Clients"]["connected_clients"] == "3000"  # with the one that asks
-    assert told["Clients"]["client_recent_max_output_buffer"] == "1000"
-    assert (told["Memory"]["mem_clients_normal"], told["Memory"]["mem_clients_slaves"]) == ("1000", "50")
+    reported = info("clients", "memory")
+    assert reported["Clients"]["connected_clients"] == "3000"  # with the one that asks
+    assert reported["Clients"]["client_recent_max_output_buffer"] == "1000"
+    assert (reported["Memory"]["mem_clients_normal"], reported["Memory"]["mem_clients_slaves"]) == (
+        "1000",
+        "50",
+    )
 
 
 def test_replication_takes_memory(info, client, node):
@@ -223,9 +230,9 @@ def test_replication_takes_memory(info, client, node):
     node.replication.primary.open_backlog()
     client.call("SET", "k", "v" * 1000)
     node.replication.primary.flush()
-    told = info("memory")["Memory"]
-    assert int(told["mem_replication_backlog"]) > 1000
-    assert told["mem_total_replication_buffers"] == told["mem_replication_backlog"]
+    reported = info("memory")["Memory"]
+    assert int(reported["mem_replication_backlog"]) > 1000
+    assert reported["mem_total_replication_buffers"] == reported["mem_replication_backlog"]
 
 
 @pytest.mark.usefixtures("nothing_waits")
@@ -233,21 +240,21 @@ def test_what_is_freed_in_the_background_is_counted(info, client, node):
     client.call("MSET", "a", 1, "b", 2)
     client.call("FLUSHALL", "ASYNC")
     assert info("memory")["Memory"]["lazyfree_pending_objects"] == "2"
-    node.disposal.work(1.0)
-    told = info("memory")["Memory"]
-    assert (told["lazyfree_pending_objects"], told["lazyfreed_objects"]) == ("0", "2")
+    node.lazyfree.work(1.0)
+    reported = info("memory")["Memory"]
+    assert (reported["lazyfree_pending_objects"], reported["lazyfreed_objects"]) == ("0", "2")
 
 
 def test_memory(info, client):
     gc.collect()  # what other tests have left would be freed meanwhile, and count as less than nothing
     client.node.memory.started()
     client.call("SET", "k", b"x" * (2 << 20))
-    told = info("memory")["Memory"]
-    used, rss = int(told["used_memory"]), int(told["used_memory_rss"])
+    reported = info("memory")["Memory"]
+    used, rss = int(reported["used_memory"]), int(reported["used_memory_rss"])
     assert 2 << 20 < used <= rss < 1 << 32
-    assert int(told["used_memory_peak"]) >= used
-    assert told["used_memory_human"].endswith("M")
-    assert int(told["used_memory_overhead"]) + int(told["used_memory_dataset"]) == used
+    assert int(reported["used_memory_peak"]) >= used
+    assert reported["used_memory_human"].endswith("M")
+    assert int(reported["used_memory_overhead"]) + int(reported["used_memory_dataset"]) == used
 
 
 def test_a_value_beyond_63_bits(info, client):
@@ -256,13 +263,13 @@ def test_a_value_beyond_63_bits(info, client):
 
 
 def test_server(info, node):
-    told = info("server")["Server"]
-    assert told["redis_version"] == "8.8.0"
-    assert (told["server_name"], told["valkey_version"]) == ("shoal", "9.1.0")
-    assert told["redis_mode"] == "standalone"
-    assert told["run_id"] == node.identity.run_id
-    assert len(told["run_id"]) == 40
-    assert told["listener0"] == "name=tcp,bind=*,bind=-::*,port=6379"
+    reported = info("server")["Server"]
+    assert reported["redis_version"] == "8.8.0"
+    assert (reported["server_name"], reported["valkey_version"]) == ("shoal", "9.1.0")
+    assert reported["redis_mode"] == "standalone"
+    assert reported["run_id"] == node.identity.run_id
+    assert len(reported["run_id"]) == 40
+    assert reported["listener0"] == "name=tcp,bind=*,bind=-::*,port=6379"
 
 
 def test_services_add_sections_and_fields(info, node):
@@ -303,7 +310,7 @@ def test_a_path_that_is_no_utf8_is_told_as_it_is(client, node):
 def test_who_sent_something_lately_is_active(info, node, new_client):
     other = new_client()
     assert info("clients")["Clients"]["active_clients"] == "2"
-    other.session.last_seen_ms -= 600
+    other.server_side.last_seen_ms -= 600
     node.clock.now_ms += 200
     assert info("clients")["Clients"]["active_clients"] == "1"
 
@@ -316,6 +323,6 @@ def test_keys_that_the_timer_removes_are_told_apart(info, client, node):
     node.clock.now_ms += 10
     assert client.call("GET", "a") is None
     node.cron.expire(1.0)
-    told = info("stats")["Stats"]
-    assert (told["expired_keys"], told["expired_keys_active"]) == ("2", "1")
-    assert (told["expired_subkeys"], told["expired_subkeys_active"]) == ("1", "1")
+    reported = info("stats")["Stats"]
+    assert (reported["expired_keys"], reported["expired_keys_active"]) == ("2", "1")
+    assert (reported["expired_subkeys"], reported["expired_subkeys_active"]) == ("1", "1")

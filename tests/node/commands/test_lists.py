@@ -52,7 +52,7 @@ def test_changes_are_recorded_by_redis_names(client, events, request_, expected)
     events.clear()
     client.raw(*request_.split())
     assert events == expected
-    client.session.db.check()
+    client.server_side.db.check()
 
 
 def test_small_lists_are_listpacks_as_in_redis_7_2(client):

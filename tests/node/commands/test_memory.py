@@ -39,14 +39,14 @@ def test_usage_grows_with_the_value_and_with_a_deadline(client):
 
 
 @pytest.mark.parametrize(
-    ("add", "words"),
+    ("add", "args"),
     [(b"RPUSH", 1), (b"SADD", 1), (b"HSET", 2), (b"ZADD", 2), (b"XADD", 3)],
 )
-def test_usage_is_near_what_a_collection_takes(client, add, words):
+def test_usage_is_near_what_a_collection_takes(client, add, args):
     """Within a third of what the allocators say."""
 
     def request(number: int) -> list[bytes]:
-        before = {1: [], 2: [b"%d" % number], 3: [b"*", b"field"]}[words]
+        before = {1: [], 2: [b"%d" % number], 3: [b"*", b"field"]}[args]
         return [add, b"k", *before, b"%08d" % number + b"x" * 32]
 
     taken = taken_by(client, request)
@@ -66,8 +66,8 @@ def test_usage_is_near_what_a_collection_takes(client, add, words):
     ],
 )
 def test_usage_of_small_keys_is_what_they_take(client, request_):
-    name, _, *words = request_.split()
-    taken = taken_by(client, lambda number: [name, b"{tag}%05d" % number, *words]) / COUNT
+    name, _, *args = request_.split()
+    taken = taken_by(client, lambda number: [name, b"{tag}%05d" % number, *args]) / COUNT
     assert client.call("MEMORY", "USAGE", "{tag}00500") == pytest.approx(taken, rel=0.1)
 
 
@@ -98,8 +98,8 @@ def test_stats_say_where_memory_goes(client):
     client.node.memory.started()
     for number in range(3000):
         client.call("SET", f"k{number}", "v" * 100, "EX", 100)
-    told = client.call("MEMORY", "STATS")
-    stats = dict(zip(told[::2], told[1::2], strict=True))
+    reported = client.call("MEMORY", "STATS")
+    stats = dict(zip(reported[::2], reported[1::2], strict=True))
     assert stats[b"keys.count"] == 3000
     assert stats[b"peak.allocated"] >= stats[b"total.allocated"] > stats[b"startup.allocated"] == 0
     assert stats[b"overhead.total"] + stats[b"dataset.bytes"] == stats[b"total.allocated"]
@@ -117,13 +117,13 @@ def test_doctor_has_nothing_to_say_of_little(client):
 def test_doctor_finds_fragmentation_and_a_peak(client, monkeypatch):
     watch = MemoryWatch(int, int)
     watch.peak_bytes = 100 << 20
-    monkeypatch.setattr(watch, "glance", lambda: Usage(20 << 20, 90 << 20, 80 << 20))
+    monkeypatch.setattr(watch, "estimate", lambda: Usage(20 << 20, 90 << 20, 80 << 20))
     report = MemoryReport(watch, client.node.databases, ClientsSurvey({}, client.node.clock), int, int)
     advice = report.advice()
     assert "Peak" in advice
     assert "4.00 times" in advice
     assert "Clients" not in advice
-    monkeypatch.setattr(watch, "glance", lambda: Usage(20 << 20, 90 << 20, 21 << 20))
+    monkeypatch.setattr(watch, "estimate", lambda: Usage(20 << 20, 90 << 20, 21 << 20))
     watch.peak_bytes = 21 << 20
     assert report.advice() == "No problem with memory was found."
 

@@ -16,11 +16,11 @@ def monitor(new_client):
 
 
 def lines(monitor) -> list[str]:
-    """What was told, without the times."""
-    told = monitor.transport.sent.decode().split("\r\n")
-    assert told.pop() == ""
-    assert all(re.match(r"\+[0-9]{10}\.[0-9]{6} \[", line) for line in told)
-    return [line.split(" ", 1)[1] for line in told]
+    """What was reported, without the times."""
+    reported = monitor.transport.sent.decode().split("\r\n")
+    assert reported.pop() == ""
+    assert all(re.match(r"\+[0-9]{10}\.[0-9]{6} \[", line) for line in reported)
+    return [line.split(" ", 1)[1] for line in reported]
 
 
 def test_commands_are_told_in_the_order_they_ran(client, monitor):
@@ -80,12 +80,12 @@ def test_who_monitors_may_not_touch_keys(monitor):
 
 
 def test_its_own_commands_are_told_behind_their_replies(monitor):
-    told = re.sub(rb"\+[0-9.]{17} ", b"+", monitor.raw("PING"))
-    assert told == b'+PONG\r\n+[0 127.0.0.1:1] "PING"\r\n'
+    reported = re.sub(rb"\+[0-9.]{17} ", b"+", monitor.raw("PING"))
+    assert reported == b'+PONG\r\n+[0 127.0.0.1:1] "PING"\r\n'
     monitor.raw("MULTI")
     monitor.raw("PING")
-    told = re.sub(rb"\+[0-9.]{17} ", b"+", monitor.raw("EXEC"))
-    assert told == b'*1\r\n+PONG\r\n+[0 127.0.0.1:1] "PING"\r\n+[0 127.0.0.1:1] "EXEC"\r\n'
+    reported = re.sub(rb"\+[0-9.]{17} ", b"+", monitor.raw("EXEC"))
+    assert reported == b'*1\r\n+PONG\r\n+[0 127.0.0.1:1] "PING"\r\n+[0 127.0.0.1:1] "EXEC"\r\n'
 
 
 def test_it_is_not_allowed_in_a_transaction(client):
@@ -102,13 +102,13 @@ def test_reset_and_the_end_of_the_connection_end_it(client, node, new_client, mo
     monitor.transport.sent = b""
     client.call("PING")
     assert monitor.transport.sent == b""
-    assert list(node.monitors.clients) == [other.session.id]
-    other.session.close()
+    assert list(node.monitors.clients) == [other.server_side.id]
+    other.server_side.close()
     assert not node.monitors.clients
     client.call("GET", "a")
 
 
 def test_the_list_of_clients_shows_it(client, monitor):
-    line = client.call("CLIENT", "LIST", "ID", monitor.session.id).decode()
+    line = client.call("CLIENT", "LIST", "ID", monitor.server_side.id).decode()
     assert " flags=O " in line
     assert " cmd=monitor " in line

@@ -124,7 +124,7 @@ class TestDigest:
         assert client.call("DEBUG", "DIGEST-VALUE", "none") == [b"0" * 40]
 
     def test_recorded_from_redis_server(self, client):
-        """Told by redis-server 7.0.15 of the same commands."""
+        """Reported by redis-server 7.0.15 of the same commands."""
         client.call("SET", "k", "v")
         client.call("RPUSH", "l", "a", "b")
         assert client.call("DEBUG", "DIGEST") == b"622ad7071dfa679b4ffef295dfea5f457c7452a5"

@@ -1,4 +1,4 @@
-"""What replicas and the AOF are told of a command, against the AOF of redis-server."""
+"""What is propagated for a command, against the AOF of redis-server."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from propagated import on_propagated
 _CLOCKS_APART_MS = 5000
 
 JUDGES = {"past": "redis-8/redis-server"}
-"""Where Redis 8.8 and Valkey 9.1 agree against 7.0, which stores a key whose deadline has passed."""
+"""Where Redis 8.8 and Valkey 9.1 agree against 7.0, which stores a key whose expiry time has passed."""
 
 SCRIPTS = {
     "set": """
@@ -363,7 +363,7 @@ class AofTail:
 
 
 @pytest.fixture
-def told_by_redis(start_peer, name) -> Iterator[Callable[[list[bytes]], list[list[bytes]]]]:
+def propagated_by_redis(start_peer, name) -> Iterator[Callable[[list[bytes]], list[list[bytes]]]]:
     """Runs a command at redis-server and returns what it has written to its AOF."""
     options = ["--appendonly", "yes", "--appendfsync", "always", "--enable-debug-command", "yes"]
     server = start_peer(JUDGES.get(name, "redis-server"), *options)
@@ -371,9 +371,9 @@ def told_by_redis(start_peer, name) -> Iterator[Callable[[list[bytes]], list[lis
     client.execute_command("DEBUG", "SET-ACTIVE-EXPIRE", "0")
     tail = AofTail(server.directory / "appendonlydir" / "appendonly.aof.1.incr.aof")
 
-    def run(words: list[bytes]) -> list[list[bytes]]:
+    def run(args: list[bytes]) -> list[list[bytes]]:
         with suppress(redis.ResponseError):
-            client.execute_command(*words)
+            client.execute_command(*args)
         return tail.new()
 
     yield run
@@ -393,26 +393,27 @@ def _same_time(a: bytes, b: bytes) -> bool:
 
 
 @pytest.mark.parametrize("name", SCRIPTS)
-def test_replicas_are_told_what_redis_server_tells(client, told_by_redis, name):
-    told: list[list[bytes]] = []
-    on_propagated(client.node, lambda _db, words: told.append(list(words)))
+def test_replicas_are_told_what_redis_server_tells(client, propagated_by_redis, name):
+    propagated: list[list[bytes]] = []
+    on_propagated(client.node, lambda _db, args: propagated.append(list(args)))
     client.call("CONFIG", "SET", "lazyfree-lazy-expire", "no", "lazyfree-lazy-server-del", "no")  # as there
     client.call("SET", "k", "hello")
     payload = client.call("DUMP", "k")
     client.call("DEL", "k")
     for line in SCRIPTS[name].strip().splitlines():
-        words = [payload if word == "{hello}" else word.encode() for word in shlex.split(line)]
-        told.clear()
-        client.raw(*words)
-        theirs = told_by_redis(words)
-        assert len(told) == len(theirs) and all(map(_same, told, theirs)), (line, told, theirs)  # noqa: PT018
+        args = [payload if arg == "{hello}" else arg.encode() for arg in shlex.split(line)]
+        propagated.clear()
+        client.raw(*args)
+        theirs = propagated_by_redis(args)
+        assert len(propagated) == len(theirs), (line, propagated, theirs)
+        assert all(map(_same, propagated, theirs)), (line, propagated, theirs)
 
 
 def test_a_claim_of_an_entry_that_is_gone_is_told_as_an_acknowledgement(client):
     """Redis says an XCLAIM, which its replicas understand as that."""
     for line in ("XADD s 1-1 f v", "XGROUP CREATE s g 0", "XREADGROUP GROUP g c STREAMS s >", "XDEL s 1-1"):
         client.call(*line.split())
-    told: list[list[bytes]] = []
-    on_propagated(client.node, lambda _db, words: told.append(list(words)))
+    propagated: list[list[bytes]] = []
+    on_propagated(client.node, lambda _db, args: propagated.append(list(args)))
     client.call("XAUTOCLAIM", "s", "g", "c", 0, "0")
-    assert told == [[b"XACK", b"s", b"g", b"1-1"]]
+    assert propagated == [[b"XACK", b"s", b"g", b"1-1"]]

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from gossip.slots import key_slot
+from info_fields import info_fields
 from node.config import table as directives
 from node.dispatch import pubsub
 from propagated import on_propagated
-from told import told_by
 
 
 def push(*parts):
@@ -64,8 +64,8 @@ def test_a_notification_of_ones_own_change_comes_behind_the_reply(subscriber, no
     subscriber.raw("MULTI")
     subscriber.raw("SET", "k", "v")
     subscriber.raw("DEL", "k")
-    told = push(b"message", b"__keyspace@0__:k", b"set") + push(b"message", b"__keyspace@0__:k", b"del")
-    assert subscriber.raw("EXEC") == b"*2\r\n+OK\r\n:1\r\n" + told
+    propagated = push(b"message", b"__keyspace@0__:k", b"set") + push(b"message", b"__keyspace@0__:k", b"del")
+    assert subscriber.raw("EXEC") == b"*2\r\n+OK\r\n:1\r\n" + propagated
 
 
 # Messages are not replies
@@ -98,8 +98,8 @@ def test_a_shard_channel_is_no_channel(client, subscriber):
 
 
 def test_nothing_is_left_of_a_client_that_has_gone(node, subscriber):
-    node.clients.remove(subscriber.session)
-    for name, value in told_by(node.pubsub.info_clients(), node.pubsub.info_stats()).items():
+    node.clients.remove(subscriber.server_side)
+    for name, value in info_fields(node.pubsub.info_clients(), node.pubsub.info_stats()).items():
         assert value == 0, name
     assert node.pubsub.patterns.match(b"pat") == []
 
@@ -108,11 +108,11 @@ def test_reset_ends_subscriptions_without_a_word(subscriber, client):
     assert subscriber.raw("RESET") == b"+RESET\r\n"
     assert client.raw("PUBLISH", "c", "m") == b":0\r\n"
     assert subscriber.raw("GET", "k") == b"$-1\r\n"
-    assert subscriber.session.subscriptions is None
+    assert subscriber.server_side.subscriptions is None
 
 
 def test_a_slot_that_moves_away_takes_its_shard_channels(node, subscriber, client):
-    """Their subscribers are told; other slots' channels stay."""
+    """Their subscribers are notified; other slots' channels stay."""
     subscriber.raw("SSUBSCRIBE", "t")
     client.raw("SSUBSCRIBE", "s")
     node.pubsub.leave_slots(lambda slot: slot != key_slot(b"s"))
@@ -139,19 +139,19 @@ def test_who_publishes_to_very_many_goes_on_in_the_next_turn(node, client, crowd
     reply = b":%d\r\n" % len(crowd)
     assert client.feed(b"".join(b"PUBLISH c %d\r\n" % number for number in range(250))) == reply * 100
     for count in (100, 50):
-        assert client.session.blocked is not None
+        assert client.server_side.blocked is not None
         assert not node.clients.blocked
         advance(1)
         node.timers.run_due(node.clock.now_ms)
         assert sent(client) == reply * count
-    assert client.session.blocked is None
+    assert client.server_side.blocked is None
     assert sent(crowd[0]) == b"".join(push(b"message", b"c", b"%d" % number) for number in range(250))
 
 
 def test_a_publisher_that_waits_for_its_turn_may_go(node, client, crowd, advance):
     client.feed(b"PUBLISH c m\r\n" * 101)
-    assert client.session.blocked is not None
-    client.session.close()
+    assert client.server_side.blocked is not None
+    client.server_side.close()
     advance(1)
     node.timers.run_due(node.clock.now_ms)
     assert sent(crowd[0]) == push(b"message", b"c", b"m") * 100
@@ -163,9 +163,9 @@ def test_a_publisher_that_waits_for_its_turn_may_go(node, client, crowd, advance
 def test_client_list_client_kill_and_info(node, client, subscriber):
     line = client.call("CLIENT", "LIST", "TYPE", "pubsub").decode()
     fields = dict(field.split("=", 1) for field in line.split())
-    assert (fields["id"], fields["flags"]) == (str(subscriber.session.id), "P")
+    assert (fields["id"], fields["flags"]) == (str(subscriber.server_side.id), "P")
     assert (fields["sub"], fields["psub"], fields["ssub"]) == ("1", "1", "1")
-    assert b"id=%d " % subscriber.session.id not in client.call("CLIENT", "LIST", "TYPE", "normal")
+    assert b"id=%d " % subscriber.server_side.id not in client.call("CLIENT", "LIST", "TYPE", "normal")
     info = node.info.text([b"clients", b"stats"]).decode()
     for field in ("pubsub_clients:1", "pubsub_channels:1", "pubsub_patterns:1", "pubsubshard_channels:1"):
         assert f"{field}\r\n" in info
@@ -175,17 +175,17 @@ def test_client_list_client_kill_and_info(node, client, subscriber):
 
 def test_subscribers_have_an_output_buffer_limit_of_their_own(node, client, subscriber):
     limits = node.config[directives.CLIENT_OUTPUT_BUFFER_LIMIT]
-    assert node.server.output_limit(client.session) == limits.normal
-    assert node.server.output_limit(subscriber.session) == limits.pubsub
+    assert node.server.output_limit(client.server_side) == limits.normal
+    assert node.server.output_limit(subscriber.server_side) == limits.pubsub
     subscriber.raw("RESET")
-    assert node.server.output_limit(subscriber.session) == limits.normal
+    assert node.server.output_limit(subscriber.server_side) == limits.normal
 
 
-def test_what_is_published_is_told_to_replicas_and_to_no_file(node, client, told):
+def test_what_is_published_is_told_to_replicas_and_to_no_file(node, client, propagated):
     filed: list[list[bytes]] = []
 
-    def write(_db, words):
-        filed.append(words)
+    def write(_db, args):
+        filed.append(args)
 
     node.propagation.files.append(on_propagated(node, write))
     client.raw("PUBLISH", "c", "m")
@@ -196,5 +196,5 @@ def test_what_is_published_is_told_to_replicas_and_to_no_file(node, client, told
     client.raw("EXEC")
     publish = [b"PUBLISH", b"c", b"m"]
     change = [b"SET", b"k", b"v"]
-    assert told == [publish, [b"SPUBLISH", b"s", b"m"], [b"MULTI"], change, publish, [b"EXEC"]]
+    assert propagated == [publish, [b"SPUBLISH", b"s", b"m"], [b"MULTI"], change, publish, [b"EXEC"]]
     assert filed == [change]

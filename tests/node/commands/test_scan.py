@@ -147,7 +147,7 @@ def scan_all(client, *options: str | bytes | int) -> set[bytes]:
 
 
 def test_match_and_type_filter_what_is_returned(client):
-    client.call("MSET", *(word for name in SPREAD[:100] for word in (name, b"v")))
+    client.call("MSET", *(arg for name in SPREAD[:100] for arg in (name, b"v")))
     assert scan_all(client, "MATCH", "key:1?") == {b"key:1%d" % digit for digit in range(10)}
     assert scan_all(client, "TYPE", "string", "COUNT", "7") == set(SPREAD[:100])
     assert scan_all(client, "TYPE", "zset") == scan_all(client, "TYPE", "nonsense") == set()

@@ -28,8 +28,8 @@ def test_keys_and_arguments(client: Any) -> None:
 
 
 def test_many_arguments(client: Any) -> None:
-    words = [str(n) for n in range(10_000)]
-    assert client.call("EVAL", "return {#KEYS, #ARGV, ARGV[9000]}", 1000, *words) == [1000, 9000, b"9999"]
+    args = [str(n) for n in range(10_000)]
+    assert client.call("EVAL", "return {#KEYS, #ARGV, ARGV[9000]}", 1000, *args) == [1000, 9000, b"9999"]
 
 
 def test_replies_become_values(client: Any) -> None:
@@ -128,15 +128,15 @@ def test_flags(client: Any) -> None:
 
 
 def test_what_a_script_writes_is_told_as_one(node: Any, client: Any) -> None:
-    told: list[list[bytes]] = []
-    on_propagated(node, lambda _index, argv: told.append(argv))
+    propagated: list[list[bytes]] = []
+    on_propagated(node, lambda _index, argv: propagated.append(argv))
     client.call("EVAL", "redis.call('SET', 'a', 1) redis.call('GET', 'a') return redis.call('INCR', 'a')", 0)
-    assert told == [[b"MULTI"], [b"SET", b"a", b"1"], [b"INCR", b"a"], [b"EXEC"]]
-    told.clear()
+    assert propagated == [[b"MULTI"], [b"SET", b"a", b"1"], [b"INCR", b"a"], [b"EXEC"]]
+    propagated.clear()
     client.call("EVAL", "redis.set_repl(redis.REPL_NONE) redis.call('SET', 'a', 1)", 0)
-    assert told == []
+    assert propagated == []
     client.call("EVAL", "redis.call('SET', 'a', 1)", 0)
-    assert told == [[b"SET", b"a", b"1"]]
+    assert propagated == [[b"SET", b"a", b"1"]]
 
 
 def test_database_and_protocol_are_put_back(client: Any) -> None:
@@ -278,13 +278,13 @@ def test_a_script_that_wrote_is_not_killed(node: Any, client: Any, new_client: C
 def test_shutdown_ends_a_script_that_wrote_and_nobody_is_told(
     node: Any, client: Any, new_client: Callable[[], Any]
 ) -> None:
-    told: list[list[bytes]] = []
-    on_propagated(node, lambda _index, argv: told.append(argv))
+    propagated: list[list[bytes]] = []
+    on_propagated(node, lambda _index, argv: propagated.append(argv))
     meddler = Meddler(node, [(new_client(), ("SHUTDOWN",)), (new_client(), ("SHUTDOWN", "NOSAVE"))])
     assert client.error("EVAL", "redis.call('SET', 'a', 1) " + LOOP, 0).startswith(
         "ERR The script was stopped"
     )
-    assert told == []
+    assert propagated == []
     assert node.lifecycle.is_ending
     assert meddler.replies[0] == BUSY
 
@@ -405,7 +405,7 @@ def test_a_pause_for_writes_lets_pass_what_says_it_does_not_write(
     client.call("CLIENT", "PAUSE", 100_000, "WRITE")
     other = new_client()
     assert (other.raw(*request_) is None) is waits
-    assert (other.session.blocked is not None) is waits
+    assert (other.server_side.blocked is not None) is waits
 
 
 def test_a_pause_and_what_is_queued(client: Any, new_client: Callable[[], Any]) -> None:

@@ -13,8 +13,8 @@ _DENIED = "ERR DEBUG command not allowed."
 
 
 @pytest.fixture
-def told(node):
-    """What replicas and the AOF are told, as (database, command)."""
+def propagated(node):
+    """What is propagated, as (database, command)."""
     heard: list[tuple[int, list[bytes]]] = []
     on_propagated(node, lambda index, command: heard.append((index, command)))
     return heard
@@ -44,27 +44,27 @@ def test_flushall_empties_all(client, node, mode):
 def test_async_frees_later(client, node):
     client.call("MSET", "a", 1, "b", 2)
     client.call("FLUSHALL", "ASYNC")
-    assert node.disposal.pending == 2
+    assert node.lazyfree.pending == 2
     assert b"lazyfree_pending_objects:2" in client.call("INFO", "memory")
-    assert node.disposal.work(1.0) is False
-    assert node.disposal.pending == 0
+    assert node.lazyfree.work(1.0) is False
+    assert node.lazyfree.pending == 0
 
 
-def test_flushes_are_told_even_when_there_was_nothing(client, told):
+def test_flushes_are_told_even_when_there_was_nothing(client, propagated):
     client.call("FLUSHALL")
     client.call("SELECT", 2)
     client.call("FLUSHDB", "SYNC")
-    assert told == [(0, [b"FLUSHALL"]), (2, [b"FLUSHDB", b"SYNC"])]
+    assert propagated == [(0, [b"FLUSHALL"]), (2, [b"FLUSHDB", b"SYNC"])]
 
 
-def test_swapdb(client, node, told):
+def test_swapdb(client, node, propagated):
     client.call("SET", "k", "zero", "EX", 100)
     assert client.raw("SWAPDB", 0, 1) == b"+OK\r\n"
     assert client.call("GET", "k") is None
     client.call("SELECT", 1)
     assert client.call("GET", "k") == b"zero"
     assert client.call("TTL", "k") == 100
-    assert told[-1][1] == [b"SWAPDB", b"0", b"1"]
+    assert propagated[-1][1] == [b"SWAPDB", b"0", b"1"]
     for database in node.databases[:2]:
         database.check()
 
@@ -80,9 +80,9 @@ def test_time_is_the_time(client):
     assert before_us <= int(seconds) * 1_000_000 + int(micros) <= time.time_ns() // 1000
 
 
-@pytest.mark.parametrize("words", ["", "VERSION 5", "40 8", "version 6 1 1", "-5 999999"])
-def test_lolwut_draws_and_tells_the_version(client, words):
-    text = client.call("LOLWUT", *words.split()).decode()
+@pytest.mark.parametrize("args", ["", "VERSION 5", "40 8", "version 6 1 1", "-5 999999"])
+def test_lolwut_draws_and_tells_the_version(client, args):
+    text = client.call("LOLWUT", *args.split()).decode()
     assert "Redis ver. 8.8.0" in text
     assert all(len(line) <= 200 for line in text.splitlines())
 
@@ -97,7 +97,7 @@ class TestDebug:
         assert client.error("DEBUG", "JMAP").startswith(_DENIED)
         node.config.store(ENABLE_DEBUG_COMMAND, "local")
         assert client.raw("DEBUG", "JMAP") == b"+OK\r\n"
-        client.session.address = b"192.0.2.1:7"
+        client.server_side.address = b"192.0.2.1:7"
         assert client.error("DEBUG", "JMAP").startswith(_DENIED)
         node.config.store(ENABLE_DEBUG_COMMAND, "yes")
         assert client.raw("DEBUG", "JMAP") == b"+OK\r\n"
@@ -109,8 +109,8 @@ class TestDebug:
 
     def test_object(self, debugged):
         debugged.call("SET", "k", "v" * 50)
-        told = debugged.call("DEBUG", "OBJECT", "k")
-        assert b"encoding:raw serializedlength:" in told
+        propagated = debugged.call("DEBUG", "OBJECT", "k")
+        assert b"encoding:raw serializedlength:" in propagated
         assert debugged.error("DEBUG", "OBJECT", "missing") == "ERR no such key"
 
     def test_active_expiry_can_be_switched(self, debugged, node, advance):
@@ -134,7 +134,7 @@ class TestDebug:
 class TestShutdown:
     def test_it_is_requested_and_never_answered(self, client, node):
         assert client.raw("SHUTDOWN", "NOSAVE") is None
-        assert client.session.blocked is not None
+        assert client.server_side.blocked is not None
         assert node.lifecycle.is_ending
 
     def test_abort_sets_the_client_free(self, client, node, new_client):
@@ -146,9 +146,9 @@ class TestShutdown:
 
     def test_a_client_that_leaves_is_forgotten(self, client, node):
         client.raw("SHUTDOWN")
-        node.clients.remove(client.session)
+        node.clients.remove(client.server_side)
         assert node.lifecycle.on_failure == []
 
     def test_it_cannot_be_unblocked(self, client, new_client):
         client.raw("SHUTDOWN")
-        assert new_client().call("CLIENT", "UNBLOCK", client.session.id) == 0
+        assert new_client().call("CLIENT", "UNBLOCK", client.server_side.id) == 0

@@ -21,7 +21,7 @@ def members(size: int, integers: bool) -> set[bytes]:
 
 
 @pytest.mark.parametrize(
-    ("words", "expected"),
+    ("args", "expected"),
     [
         (["SADD", "s", "d", "e"], SADDED),
         (["SADD", "s", "a"], []),
@@ -44,42 +44,42 @@ def members(size: int, integers: bool) -> set[bytes]:
         (["SDIFFSTORE", "none", "part", "s"], []),
     ],
 )
-def test_events(client, events, words, expected):
+def test_events(client, events, args, expected):
     client.call("SADD", "s", "a", "b", "c")
     client.call("SADD", "part", "a")
     events.clear()
-    client.call(*words)
+    client.call(*args)
     assert events == expected
 
 
-def test_what_spop_took_is_told(client, told):
+def test_what_spop_took_is_told(client, propagated):
     client.call("SADD", "s", *range(3000))
-    told.clear()
+    propagated.clear()
     one = client.call("SPOP", "s")
-    assert told == [[b"SREM", b"s", one]]
-    told.clear()
+    assert propagated == [[b"SREM", b"s", one]]
+    propagated.clear()
     many = client.call("SPOP", "s", 2500)
-    assert (told.pop(0), told.pop()) == ([b"MULTI"], [b"EXEC"])
-    assert [words[:2] for words in told] == [[b"SREM", b"s"]] * 3
-    assert [member for words in told for member in words[2:]] == many
-    told.clear()
+    assert (propagated.pop(0), propagated.pop()) == ([b"MULTI"], [b"EXEC"])
+    assert [args[:2] for args in propagated] == [[b"SREM", b"s"]] * 3
+    assert [member for args in propagated for member in args[2:]] == many
+    propagated.clear()
     client.call("SPOP", "s", 500)
-    assert told == [[b"DEL", b"s"]]
+    assert propagated == [[b"DEL", b"s"]]
     client.call("SADD", "s", "last")
-    told.clear()
+    propagated.clear()
     client.call("SPOP", "s")
-    assert told == [[b"SREM", b"s", b"last"]]
+    assert propagated == [[b"SREM", b"s", b"last"]]
 
 
 @pytest.mark.parametrize(
-    "words",
+    "args",
     [["SADD", "k", "x"], ["SUNIONSTORE", "new", "s", "k"], ["SMOVE", "s", "k", "a"], ["SPOP", "s", "-1"]],
 )
-def test_a_command_that_fails_changes_nothing(client, events, words):
+def test_a_command_that_fails_changes_nothing(client, events, args):
     client.call("SET", "k", "v")
     client.call("SADD", "s", "a")
     events.clear()
-    client.error(*words)
+    client.error(*args)
     assert not events
     assert client.call("EXISTS", "new") == 0
     assert client.call("SMEMBERS", "s") == [b"a"]
@@ -125,10 +125,10 @@ def test_thresholds_follow_config_set(client):
 
 def test_replies_are_sets_in_resp3(client):
     client.call("SADD", "s", "1")
-    client.session.reply = RESP3
-    for words in (["SMEMBERS", "s"], ["SINTER", "s"], ["SUNION", "s"], ["SDIFF", "s"], ["SPOP", "s", "1"]):
-        assert client.raw(*words) == b"~1\r\n$1\r\n1\r\n"
-        assert client.raw(words[0], "missing", *words[2:]) == b"~0\r\n"
+    client.server_side.reply = RESP3
+    for args in (["SMEMBERS", "s"], ["SINTER", "s"], ["SUNION", "s"], ["SDIFF", "s"], ["SPOP", "s", "1"]):
+        assert client.raw(*args) == b"~1\r\n$1\r\n1\r\n"
+        assert client.raw(args[0], "missing", *args[2:]) == b"~0\r\n"
     client.call("SADD", "s", "1")
     assert client.raw("SRANDMEMBER", "s", "1") == b"*1\r\n$1\r\n1\r\n"
 
@@ -213,7 +213,7 @@ def test_algebra_of_sets_of_all_encodings(client, first, second):
     for key, values in zip("abc", (a, b, c), strict=True):
         if values:
             client.call("SADD", key, *values)
-    for words, expected in [
+    for args, expected in [
         (["SINTER", "a", "b", "c"], a & b & c),
         (["SINTER", "c", "b", "b"], b & c),
         (["SUNION", "a", "b", "c"], a | b | c),
@@ -221,10 +221,10 @@ def test_algebra_of_sets_of_all_encodings(client, first, second):
         (["SDIFF", "c", "a"], c - a),
         (["SDIFF", "b", "c", "none", "a"], b - c - a),
     ]:
-        found = client.call(*words)
+        found = client.call(*args)
         assert len(found) == len(expected)
         assert set(found) == expected
-        name, *keys = words
+        name, *keys = args
         assert client.call(f"{name}STORE", "d", *keys) == len(expected)
         assert set(client.call("SMEMBERS", "d")) == expected
     assert client.call("SINTERCARD", 3, "a", "b", "c") == len(a & b & c)

@@ -13,14 +13,14 @@ from node.keyspace.changes import EventClass
 GENERIC, LIST = EventClass.GENERIC, EventClass.LIST
 
 
-def test_what_is_stored_is_recorded_and_told(client, events, told):
+def test_what_is_stored_is_recorded_and_told(client, events, propagated):
     client.call("RPUSH", "l", "3", "1", "2")
     client.call("SET", "d", "v")
     events.clear()
-    told.clear()
+    propagated.clear()
     assert client.call("SORT", "l", "STORE", "d") == 3
     assert events == [(LIST, b"sortstore", b"d")]
-    assert told == [[b"SORT", b"l", b"STORE", b"d"]]
+    assert propagated == [[b"SORT", b"l", b"STORE", b"d"]]
     assert client.call("LRANGE", "d", 0, -1) == [b"1", b"2", b"3"]
     events.clear()
     assert client.call("SORT", "none", "STORE", "d") == 0
@@ -104,11 +104,11 @@ def test_in_a_cluster_patterns_need_the_hash_tag_of_the_key(client, tmp_path, da
     config.store(CLUSTER_DATABASES, databases)
     config.store(DIR, str(tmp_path))
     node = Node(config)
-    call = type(client)(node).session
+    caller = type(client)(node).server_side
 
     def run(request: str) -> bytes:
-        words = request.encode().split()
-        return node.table.lookup(words[0]).run(call, words)
+        args = request.encode().split()
+        return node.table.lookup(args[0]).run(caller, args)
 
     run("RPUSH {a}l 1 2")
     run("MSET {a}w1 9 {a}w2 5")
@@ -140,16 +140,16 @@ def test_sorting_a_long_list(client):
     assert client.call("SORT", "l", "DESC", "LIMIT", 0, 1) == [b"10006"]
 
 
-def test_a_field_whose_time_is_over_is_gone_for_replicas_too(client, advance, told):
+def test_a_field_whose_time_is_over_is_gone_for_replicas_too(client, advance, propagated):
     client.call("RPUSH", "k", "1", "2")
     for name, text in (("1", "9"), ("2", "5")):
         client.call("HSET", f"h{name}", "f", text, "other", "x")
     client.call("HPEXPIRE", "h1", 10, "FIELDS", 1, "f")
     advance(20)
-    told.clear()
+    propagated.clear()
     assert client.call("SORT", "k", "BY", "h*->f", "GET", "h*->f", "STORE", "d") == 2
     assert client.call("LRANGE", "d", 0, -1) == [b"", b"5"]
-    assert [b"HDEL", b"h1", b"f"] in told
-    assert told.index([b"HDEL", b"h1", b"f"]) < next(
-        at for at, words in enumerate(told) if words[0] == b"SORT"
+    assert [b"HDEL", b"h1", b"f"] in propagated
+    assert propagated.index([b"HDEL", b"h1", b"f"]) < next(
+        at for at, args in enumerate(propagated) if args[0] == b"SORT"
     )

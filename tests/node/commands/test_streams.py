@@ -1,5 +1,5 @@
-"""Stream commands where tests/compat cannot look: what came after Redis 7.0, waiting, and what replicas are
-told.
+"""Stream commands where tests/compat cannot look: what came after Redis 7.0, waiting, and what
+is propagated.
 """
 
 from __future__ import annotations
@@ -70,10 +70,10 @@ def test_a_new_last_id_may_not_be_below_a_deleted_one(client):
 
 
 def test_an_entry_is_no_longer_than_can_be(client, node):
-    """A gigabyte; the words are never looked at, so no memory is touched for them."""
+    """A gigabyte; the arguments are never looked at, so no memory is touched for them."""
     half = bytes(1 << 29)
     with pytest.raises(CommandError, match="Elements are too large to be stored"):
-        node.table.find(b"XADD").run(client.session, [b"XADD", b"s", b"*", b"f", half, b"", half])
+        node.table.find(b"XADD").run(client.server_side, [b"XADD", b"s", b"*", b"f", half, b"", half])
     assert client.call("EXISTS", "s") == 0
 
 
@@ -99,17 +99,17 @@ def test_approximate_trimming_stops_after_a_hundred_nodes(client):
 # Consumers
 
 
-def test_a_consumer_is_there_once_it_tried_to_read_or_claim(client, told):
-    """Since Redis 7.2; replicas are told, as no XCLAIM does it."""
+def test_a_consumer_is_there_once_it_tried_to_read_or_claim(client, propagated):
+    """Since Redis 7.2; it is propagated, as no XCLAIM does it."""
     client.call("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM")
-    told.clear()
+    propagated.clear()
     client.call("XREADGROUP", "GROUP", "g", "reader", "STREAMS", "s", ">")
     client.call("XREADGROUP", "GROUP", "g", "historian", "STREAMS", "s", "0")
     client.call("XCLAIM", "s", "g", "claimer", 0, "1-1")
     client.call("XAUTOCLAIM", "s", "g", "sweeper", 0, 0)
     names = [b"claimer", b"historian", b"reader", b"sweeper"]
     assert [consumer[1] for consumer in client.call("XINFO", "CONSUMERS", "s", "g")] == names
-    assert sorted(told) == [[b"XGROUP", b"CREATECONSUMER", b"s", b"g", name] for name in names]
+    assert sorted(propagated) == [[b"XGROUP", b"CREATECONSUMER", b"s", b"g", name] for name in names]
 
 
 def test_a_consumer_knows_when_it_was_seen_and_when_it_got_something(client, advance):
@@ -169,8 +169,8 @@ def test_xinfo_stream_full_tells_all(client, node, advance):
 
 @pytest.mark.parametrize("container", ["XGROUP", "XINFO"])
 def test_help_names_every_subcommand(client, container):
-    words = {line.split()[0] for line in client.call(container, "HELP")}
-    assert words >= client.node.table.find(container.encode()).subcommands.keys()
+    args = {line.split()[0] for line in client.call(container, "HELP")}
+    assert args >= client.node.table.find(container.encode()).subcommands.keys()
 
 
 # Waiting
@@ -180,10 +180,10 @@ def test_help_names_every_subcommand(client, container):
 def wait(new_client):
     """A client that has been made to wait by a request."""
 
-    def wait(*words):
+    def wait(*args):
         client = new_client()
-        assert client.raw(*words) is None
-        assert client.session.blocked is not None
+        assert client.raw(*args) is None
+        assert client.server_side.blocked is not None
         return client
 
     return wait
@@ -242,15 +242,15 @@ def test_the_wait_ends_with_null(client, wait, advance, node, new_client, comman
     waiting.call("HELLO", protocol)
     position = "$" if command == "XREAD" else ">"
     assert waiting.raw(*command.split(), "BLOCK", 50, "STREAMS", "s", position) is None
-    assert waiting.session.blocked.deadline_ms == node.clock.now_ms + 50
-    waiting.node.clients.unblock(waiting.session, waiting.session.blocked.timed_out())
+    assert waiting.server_side.blocked.deadline_ms == node.clock.now_ms + 50
+    waiting.node.clients.unblock(waiting.server_side, waiting.server_side.blocked.timed_out())
     assert sent(waiting) == (b"*-1\r\n" if protocol == 2 else b"_\r\n")
     client.call("XADD", "s", "5-0", "f", "v")
     assert sent(waiting) == b""
     assert not node.effects.watchers
 
 
-def test_who_claims_hears_what_others_give_back(client, wait, told):
+def test_who_claims_hears_what_others_give_back(client, wait, propagated):
     """Which is not a change that others are notified of; who only reads goes on waiting."""
     client.call("XADD", "s", "5-0", "f", "v")
     client.call("XGROUP", "CREATE", "s", "g", 0)
@@ -261,14 +261,17 @@ def test_who_claims_hears_what_others_give_back(client, wait, told):
         for name in "cd"
     ]
     client.call("XACK", "s", "g", "4-0")
-    told.clear()
+    propagated.clear()
     client.call("XNACK", "s", "g", "FAIL", "IDS", 1, "5-0")
     idle = b":%d\r\n:1\r\n" % client.node.clock.now_ms
     claimed = ONE.replace(b"*2\r\n$3\r\n5-0", b"*4\r\n$3\r\n5-0") + idle
     assert [sent(each) for each in (reader, *claimers)] == [b"", claimed, b""]
-    assert [words[:4] for words in told] == [[b"XNACK", b"s", b"g", b"FAIL"], [b"XCLAIM", b"s", b"g", b"c"]]
+    assert [args[:4] for args in propagated] == [
+        [b"XNACK", b"s", b"g", b"FAIL"],
+        [b"XCLAIM", b"s", b"g", b"c"],
+    ]
     for each in (reader, claimers[1]):
-        each.node.clients.remove(each.session)
+        each.node.clients.remove(each.server_side)
     assert not client.node.blocking.claimed
 
 
@@ -342,17 +345,17 @@ def test_who_waits_is_not_disturbed_by_acknowledgements(client, wait, node):
     node.clock.now_ms += 1
     client.call("XCLAIM", "s", "g", "c", 0, "1-0")
     assert client.call("XACK", "s", "g", "1-0") == 1
-    assert waiter.session.now_ms < node.clock.now_ms, "it was tried again"
+    assert waiter.server_side.now_ms < node.clock.now_ms, "it was tried again"
 
 
 def test_nobody_waits_where_it_is_not_allowed(client):
-    client.session.from_primary = True
+    client.server_side.from_primary = True
     client.call("XGROUP", "CREATE", "s", "g", "$", "MKSTREAM")
     assert client.raw("XREAD", "BLOCK", 0, "STREAMS", "s", "$") == b"*-1\r\n"
     assert client.raw("XREADGROUP", "GROUP", "g", "c", "BLOCK", 0, "STREAMS", "s", ">") == b"*-1\r\n"
 
 
-# What is told
+# What is propagated
 
 
 def test_each_change_has_its_event(client, events):
@@ -395,7 +398,7 @@ def test_each_change_has_its_event(client, events):
     }
 
 
-def test_xadd_is_told_with_its_id_and_exact_trimming(client, node, told):
+def test_xadd_is_told_with_its_id_and_exact_trimming(client, node, propagated):
     client.call("CONFIG", "SET", "stream-node-max-entries", 2)
     now_ms = node.clock.now_ms
     cases = {
@@ -411,10 +414,12 @@ def test_xadd_is_told_with_its_id_and_exact_trimming(client, node, told):
         "XTRIM s MAXLEN ~ 3 LIMIT 2": "XTRIM s MAXLEN = 4",
         "XTRIM s MINID ~ 99999999999999": f"XTRIM s MINID = {(1 << 64) - 1}-{(1 << 64) - 1}",
     }
-    for line, as_told in cases.items():
-        told.clear()
+    for line, as_propagated in cases.items():
+        propagated.clear()
         client.call(*line.split())
-        assert [b" ".join(words).decode() for words in told] == ([as_told] if as_told else []), line
+        assert [b" ".join(args).decode() for args in propagated] == (
+            [as_propagated] if as_propagated else []
+        ), line
 
 
 def test_a_primary_may_tell_a_limit_with_exact_trimming(client):
@@ -422,7 +427,7 @@ def test_a_primary_may_tell_a_limit_with_exact_trimming(client):
     for ms in range(1, 9):
         client.call("XADD", "s", f"{ms}-0", "f", "v")
     client.error("XTRIM", "s", "MAXLEN", "=", 2, "LIMIT", 1)
-    client.session.from_primary = True
+    client.server_side.from_primary = True
     assert client.call("XTRIM", "s", "MAXLEN", "=", 2, "LIMIT", 1) == 6
 
 
@@ -430,12 +435,12 @@ def test_a_delivery_time_of_the_primary_may_be_ahead_of_our_clock(client, node):
     later_ms = node.clock.now_ms + 3_600_000
     client.call("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM")
     client.call("XADD", "s", "1-0", "f", "v")
-    client.session.from_primary = True
+    client.server_side.from_primary = True
     client.call("XCLAIM", "s", "g", "c", 0, "1-0", "TIME", later_ms, "FORCE", "JUSTID")
     assert str(later_ms) in str(client.call("XINFO", "STREAM", "s", "FULL"))
 
 
-def test_reading_through_a_group_is_told_as_what_it_did(client, node, told):
+def test_reading_through_a_group_is_told_as_what_it_did(client, node, propagated):
     now_ms = node.clock.now_ms
     client.call("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM")
     for ms in (1, 2, 3):
@@ -462,20 +467,20 @@ def test_reading_through_a_group_is_told_as_what_it_did(client, node, told):
             "XACK s g 1-0",
         ],
     }
-    for line, as_told in cases.items():
-        told.clear()
+    for line, as_propagated in cases.items():
+        propagated.clear()
         client.call(*line.split())
-        expected = ["MULTI", *as_told, "EXEC"] if len(as_told) > 1 else as_told
-        assert [b" ".join(words).decode() for words in told] == expected, line
+        expected = ["MULTI", *as_propagated, "EXEC"] if len(as_propagated) > 1 else as_propagated
+        assert [b" ".join(args).decode() for args in propagated] == expected, line
 
 
-def test_what_a_client_that_waited_got_is_told(client, wait, told, node):
+def test_what_a_client_that_waited_got_is_told(client, wait, propagated, node):
     client.call("XGROUP", "CREATE", "s", "g", "$", "MKSTREAM")
-    told.clear()
+    propagated.clear()
     wait("XREADGROUP", "GROUP", "g", "c", "BLOCK", 0, "STREAMS", "s", ">")
     wait("XREAD", "BLOCK", 0, "STREAMS", "s", "$")
     client.call("XADD", "s", "5-0", "f", "v")
-    assert [b" ".join(words).decode() for words in told] == [
+    assert [b" ".join(args).decode() for args in propagated] == [
         "XGROUP CREATECONSUMER s g c",
         "XADD s 5-0 f v",
         "MULTI",
@@ -526,15 +531,15 @@ def _some_command(rng: random.Random) -> list[str]:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_a_replica_that_is_told_holds_the_same(client, node, told, seed, advance):
-    """But for when consumers were seen, and the deliveries of the history, which are not told."""
+def test_a_replica_that_is_told_holds_the_same(client, node, propagated, seed, advance):
+    """But for when consumers were seen, and the deliveries of the history, which are not propagated."""
     rng = random.Random(seed)
     node.clock.now_ms = 10
     client.call("CONFIG", "SET", "stream-node-max-entries", 3)
     replica = Node(Config())
     replica.clock.is_stopped = True
     follower = type(client)(replica)
-    follower.session.from_primary = True
+    follower.server_side.from_primary = True
 
     def agree(key: str) -> bool:
         if not client.call("EXISTS", key):
@@ -543,12 +548,12 @@ def test_a_replica_that_is_told_holds_the_same(client, node, told, seed, advance
         return _content(stream_at(replica, name)) == _content(stream_at(node, name))
 
     for _ in range(300):
-        told.clear()
-        words = _some_command(rng)
-        client.raw(*words)
+        propagated.clear()
+        args = _some_command(rng)
+        client.raw(*args)
         replica.clock.now_ms = node.clock.now_ms + 1000
-        for each in told:
-            assert not (follower.raw(*each) or b"").startswith(b"-"), (words, each)
+        for each in propagated:
+            assert not (follower.raw(*each) or b"").startswith(b"-"), (args, each)
         advance(rng.randrange(3))
-        assert all(agree(key) for key in "ab" if key in words), words
+        assert all(agree(key) for key in "ab" if key in args), args
     assert all(agree(key) for key in "ab")

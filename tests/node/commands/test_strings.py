@@ -22,10 +22,10 @@ def events(client):
 
 
 @pytest.fixture
-def told(client):
-    """What replicas are told."""
+def propagated(client):
+    """What is propagated."""
     commands = []
-    on_propagated(client.node, lambda _db, words: commands.append(words))
+    on_propagated(client.node, lambda _db, args: commands.append(args))
     return commands
 
 
@@ -51,7 +51,7 @@ def test_every_value_comes_back_byte_for_byte(client, value):
 
 def test_integers_are_stored_as_such(client):
     client.call("SET", "k", "123")
-    assert client.session.read(b"k") == 123
+    assert client.server_side.read(b"k") == 123
 
 
 @pytest.mark.parametrize(
@@ -150,13 +150,13 @@ def test_mget_and_lcs_and_other_types(client, foreign_key):
 
 
 def test_mget_writes_the_null_of_its_protocol(client):
-    client.session.reply = RESP3
+    client.server_side.reply = RESP3
     assert client.raw("MGET", "missing") == b"*1\r\n_\r\n"
 
 
 def test_lcs_idx_is_a_map_in_resp3(client):
     client.call("MSET", "a", "xy", "b", "xz")
-    client.session.reply = RESP3
+    client.server_side.reply = RESP3
     assert client.call("LCS", "a", "b", "IDX") == {b"matches": [[[0, 0], [0, 0]]], b"len": 1}
 
 
@@ -206,7 +206,7 @@ def test_strings_end_at_proto_max_bulk_len(client, command):
     client.call("SET", "k", "abc")
     assert client.error(*command) == "ERR string exceeds maximum allowed size (proto-max-bulk-len)"
     assert client.call("STRLEN", "k") == 3
-    client.session.from_primary = True
+    client.server_side.from_primary = True
     assert client.call(*command) > 2**20
 
 
@@ -267,16 +267,18 @@ def test_each_change_is_an_event(client, events, command, expected):
         (["INCRBY", "k", "x"], []),
     ],
 )
-def test_replicas_are_told_outcomes(client, told, command, expected):
+def test_replicas_are_told_outcomes(client, propagated, command, expected):
     client.call("SET", "k", "5", "PXAT", FAR_MS)
-    told.clear()
+    propagated.clear()
     client.raw(*command)
     at100 = client.node.clock.now_ms + 100
-    assert [b" ".join(words).decode() for words in told] == [text.format(at100=at100) for text in expected]
+    assert [b" ".join(args).decode() for args in propagated] == [
+        text.format(at100=at100) for text in expected
+    ]
 
 
 def test_on_a_replica_an_elapsed_deadline_removes_nothing(client):
-    """Only the primary removes what is over: it tells its replicas by DEL."""
+    """Only the primary removes what is over: it propagates a DEL."""
     client.call("SET", "k", "v")
     client.node.policy.expires = False
     assert client.call("GETEX", "k", "PXAT", "1") == b"v"

@@ -5,23 +5,23 @@ from __future__ import annotations
 import pytest
 
 from gossip.slots import key_slot
+from info_fields import info_fields
 from node.config.table import TRACKING_TABLE_MAX_KEYS
-from told import told_by
 
 OK = b"+OK\r\n"
 
 
 def invalidate(*keys: str) -> bytes:
-    told = b"".join(b"$%d\r\n%b\r\n" % (len(key), key.encode()) for key in keys)
-    return b">2\r\n$10\r\ninvalidate\r\n*%d\r\n%b" % (len(keys), told)
+    pushed = b"".join(b"$%d\r\n%b\r\n" % (len(key), key.encode()) for key in keys)
+    return b">2\r\n$10\r\ninvalidate\r\n*%d\r\n%b" % (len(keys), pushed)
 
 
 ALL = b">2\r\n$10\r\ninvalidate\r\n_\r\n"
 
 
-def told(client) -> bytes:
+def pushed(client) -> bytes:
     """What was pushed since it was last asked for, a turn's broadcasts too."""
-    client.node.loop.settle()
+    client.node.loop.end_turn()
     sent, client.transport.sent = client.transport.sent, b""
     return sent
 
@@ -35,12 +35,12 @@ def work_on(node) -> None:
 
 @pytest.fixture
 def tracker(new_client):
-    """A client of RESP3 that tracks as the words say."""
+    """A client of RESP3 that tracks as the arguments say."""
 
-    def make(*words: str | int):
+    def make(*args: str | int):
         client = new_client()
         client.raw("HELLO", 3)
-        assert client.raw("CLIENT", "TRACKING", "ON", *words) == OK
+        assert client.raw("CLIENT", "TRACKING", "ON", *args) == OK
         return client
 
     return make
@@ -71,7 +71,7 @@ class TestOrder:
         waiter.raw("EXISTS", "from", "to")
         waiter.raw("BLMOVE", "from", "to", "LEFT", "LEFT", 0)
         client.raw("RPUSH", "from", "a")
-        assert told(waiter) == invalidate("from") + b"$1\r\na\r\n" + invalidate("to")
+        assert pushed(waiter) == invalidate("from") + b"$1\r\na\r\n" + invalidate("to")
 
     @pytest.mark.usefixtures("nothing_waits")  # or the turn is spent on freeing
     def test_an_eviction_before_the_reply_that_finds_the_key_gone(self, tracker, client):
@@ -80,7 +80,7 @@ class TestOrder:
         reader.raw("GET", "k")
         client.raw("CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", 1)
         client.node.eviction.relieve()
-        assert told(reader) == invalidate("k")
+        assert pushed(reader) == invalidate("k")
         assert reader.raw("GET", "k") == b"_\r\n"
 
     def test_a_broadcast_to_the_writer_comes_with_the_end_of_the_turn(self, tracker):
@@ -94,15 +94,15 @@ class TestWhatIsRead:
             reader.raw(*request)
         reader.raw("EVAL_RO", "return redis.call('GET', 'b')", 0)
         reader.raw("EVAL", "return redis.call('MGET', 'c', 'd')", 1, "unread")
-        client.raw("MSET", *(word for key in ("a", "b", "c", "d", "unread") for word in (key, 1)))
-        assert told(reader) == b"".join(map(invalidate, "abcd"))
+        client.raw("MSET", *(arg for key in ("a", "b", "c", "d", "unread") for arg in (key, 1)))
+        assert pushed(reader) == b"".join(map(invalidate, "abcd"))
 
     def test_once_until_it_is_read_again(self, tracker, client):
         reader = tracker()
         reader.raw("GET", "k")
         client.raw("SET", "k", 1)
         client.raw("SET", "k", 2)
-        assert told(reader) == invalidate("k")
+        assert pushed(reader) == invalidate("k")
 
     def test_not_what_is_written_or_refused(self, tracker, client):
         reader = tracker()
@@ -111,14 +111,14 @@ class TestWhatIsRead:
         reader.raw("GET", "k", "x")
         reader.raw("ZRANGE", "k")
         client.raw("SET", "k", 2)
-        assert told(reader) == b""
+        assert pushed(reader) == b""
 
     def test_in_any_database(self, tracker, client):
         reader = tracker()
         reader.raw("GET", "k")
         client.raw("SELECT", 1)
         client.raw("SET", "k", 1)
-        assert told(reader) == invalidate("k")
+        assert pushed(reader) == invalidate("k")
 
     def test_groups_of_a_stream_are_not_the_stream(self, tracker, client):
         client.raw("XADD", "x", "1-1", "f", "v")
@@ -128,47 +128,47 @@ class TestWhatIsRead:
         client.raw("XREADGROUP", "GROUP", "g", "c", "STREAMS", "x", ">")
         client.raw("XACK", "x", "g", "1-1")
         client.raw("XGROUP", "DESTROY", "x", "g")
-        assert told(reader) == b""
+        assert pushed(reader) == b""
         client.raw("XADD", "x", "2-1", "f", "v")
-        assert told(reader) == invalidate("x")
+        assert pushed(reader) == invalidate("x")
 
     def test_served_waiters_are_told_of(self, tracker, client, new_client):
         reader, waiter = tracker(), new_client()
         reader.raw("LLEN", "l")
         waiter.raw("BLPOP", "l", 0)
         client.raw("RPUSH", "l", "a")
-        assert told(reader) == invalidate("l")
+        assert pushed(reader) == invalidate("l")
 
 
 class TestEverything:
     @pytest.mark.parametrize("request_", [("FLUSHALL",), ("FLUSHDB", "ASYNC"), ("SWAPDB", 0, 1)])
-    @pytest.mark.parametrize("words", [(), ("BCAST", "PREFIX", "p"), ("OPTIN",)])
-    def test_a_database_emptied_or_swapped(self, tracker, client, request_, words):
-        reader = tracker(*words)
+    @pytest.mark.parametrize("args", [(), ("BCAST", "PREFIX", "p"), ("OPTIN",)])
+    def test_a_database_emptied_or_swapped(self, tracker, client, request_, args):
+        reader = tracker(*args)
         reader.raw("GET", "k")
         client.raw(*request_)
         client.raw("SET", "k", 1)
-        assert told(reader) == ALL
+        assert pushed(reader) == ALL
 
     def test_another_data_set(self, tracker, node):
         """From a primary, say."""
         reader = tracker()
         assert node.tracking.invalidation.all_changed in node.replication.on_data_replaced
         node.tracking.invalidation.all_changed()
-        assert told(reader) == ALL
+        assert pushed(reader) == ALL
 
     def test_null_is_that_of_who_hears(self, new_client, client):
         reader, hearer = new_client(), new_client()
         hearer.raw("SUBSCRIBE", "__redis__:invalidate")
         reader.raw("HELLO", 3)
-        reader.raw("CLIENT", "TRACKING", "ON", "REDIRECT", hearer.session.id)
+        reader.raw("CLIENT", "TRACKING", "ON", "REDIRECT", hearer.server_side.id)
         client.raw("FLUSHALL")
-        assert told(hearer) == b"*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n$-1\r\n"
-        assert told(reader) == b""
+        assert pushed(hearer) == b"*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n$-1\r\n"
+        assert pushed(reader) == b""
 
 
 class TestNoLoop:
-    """What the client's own commands did not do, it is told."""
+    """The client is notified of changes that its own commands did not make."""
 
     def test_expiry(self, tracker, advance):
         client = tracker("NOLOOP")
@@ -186,8 +186,8 @@ class TestNoLoop:
         own = tracker("BCAST", "NOLOOP")
         for writer, requests in ((own, b"MSET a 1 b 1\r\n"), (client, b"SET c 1\r\nSET b 1\r\n")):
             writer.transport.unread = requests
-            writer.node.loop.serve_input_of(writer.session)  # both in one turn
-        assert told(own) == OK + invalidate("b", "c")
+            writer.node.loop.serve_input_of(writer.server_side)  # both in one turn
+        assert pushed(own) == OK + invalidate("b", "c")
 
 
 class TestBound:
@@ -196,32 +196,32 @@ class TestBound:
         client.raw("MGET", *range(1000))
         node.config.set_many([(b"tracking-table-max-keys", b"10")], is_loading=False)
         work_on(node)
-        assert told(client).count(b"invalidate") == 990
-        assert told_by(node.tracking.info_stats())["tracking_total_keys"] == 10
+        assert pushed(client).count(b"invalidate") == 990
+        assert info_fields(node.tracking.info_stats())["tracking_total_keys"] == 10
 
     def test_none(self, tracker, node):
         node.config.set_many([(b"tracking-table-max-keys", b"0")], is_loading=False)
         client = tracker()
         client.raw("MGET", *range(1000))
-        assert told_by(node.tracking.info_stats())["tracking_total_keys"] == 1000
+        assert info_fields(node.tracking.info_stats())["tracking_total_keys"] == 1000
 
     def test_the_directive_is_served(self):
         assert not TRACKING_TABLE_MAX_KEYS.later
 
 
 def test_slots_that_are_not_ours_any_more(tracker, client, node):
-    """Their changes are told by another node from here on, also of keys that are not there yet."""
+    """Their changes are reported by another node from here on, also of keys that are not there yet."""
     reader = tracker()
     keys = [f"key:{nth}" for nth in range(500)]
     reader.raw("MGET", *keys)
     node.tracking.leave_slots(lambda slot: slot % 2 == 0)
     work_on(node)
     lost = {key for key in keys if key_slot(key.encode()) % 2}
-    gone = told(reader)
+    gone = pushed(reader)
     assert gone.count(b"invalidate") == len(lost)
     assert all(invalidate(key) in gone for key in lost)
-    client.raw("MSET", *(word for key in keys for word in (key, 1)))
-    assert told(reader).count(b"invalidate") == len(keys) - len(lost)
+    client.raw("MSET", *(arg for key in keys for arg in (key, 1)))
+    assert pushed(reader).count(b"invalidate") == len(keys) - len(lost)
 
 
 class TestLeaving:
@@ -229,11 +229,11 @@ class TestLeaving:
         gone, stays = tracker(), tracker("BCAST", "PREFIX", "a", "PREFIX", "b")
         gone.raw("GET", "a")
         for each in (gone, stays):
-            assert told_by(node.tracking.info_clients()) == {"tracking_clients": 2 if each is gone else 1}
-            node.clients.remove(each.session)
+            assert info_fields(node.tracking.info_clients()) == {"tracking_clients": 2 if each is gone else 1}
+            node.clients.remove(each.server_side)
         client.raw("SET", "a", 1)
-        assert told(gone) == told(stays) == b""
-        assert set(told_by(node.tracking.info_stats()).values()) == {0}
+        assert pushed(gone) == pushed(stays) == b""
+        assert set(info_fields(node.tracking.info_stats()).values()) == {0}
 
     def test_nothing_is_left_when_nobody_tracks(self, tracker, node):
         invalidation = node.tracking.invalidation
@@ -242,14 +242,14 @@ class TestLeaving:
         one.raw("CLIENT", "TRACKING", "OFF")
         other.raw("RESET")
         assert not invalidation.audiences
-        assert one.session.tracked is other.session.tracked is None
+        assert one.server_side.tracked is other.server_side.tracked is None
 
     def test_reset_ends_it(self, tracker, client):
         reader = tracker()
         reader.raw("GET", "k")
         reader.raw("RESET")
         client.raw("SET", "k", 1)
-        assert told(reader) == b""
+        assert pushed(reader) == b""
         assert reader.call("CLIENT", "GETREDIR") == -1
 
     def test_between_off_and_on_nothing_is_remembered(self, tracker, client):
@@ -258,7 +258,7 @@ class TestLeaving:
         reader.raw("CLIENT", "TRACKING", "OFF")
         reader.raw("CLIENT", "TRACKING", "ON")
         client.raw("SET", "k", 1)
-        assert told(reader) == b""
+        assert pushed(reader) == b""
 
 
 class TestCaching:
@@ -268,7 +268,7 @@ class TestCaching:
         reader = tracker("OPTIN")
         reader.feed(b"GET a\r\nCLIENT CACHING YES\r\nGET b\r\nGET c\r\n")
         client.raw("MSET", "a", 1, "b", 1, "c", 1)
-        assert told(reader) == invalidate("b")
+        assert pushed(reader) == invalidate("b")
 
     def test_caching_outlasts_a_pause(self, tracker, client, node, advance):
         """The request that waits is run again, and counts then."""
@@ -278,18 +278,18 @@ class TestCaching:
         assert reader.raw("GET", "k") is None
         advance(50)
         node.timers.run_due(node.clock.now_ms)
-        assert told(reader) == b"_\r\n"
+        assert pushed(reader) == b"_\r\n"
         client.raw("SET", "k", 1)
-        assert told(reader) == invalidate("k")
+        assert pushed(reader) == invalidate("k")
 
 
 class TestPrefixes:
     def test_very_many(self, tracker, client):
         """Neither naming them nor a change takes a time that grows with their square or number."""
         prefixes = [f"user:{nth:05}:" for nth in range(20_000)]
-        reader = tracker("BCAST", *(word for prefix in prefixes for word in ("PREFIX", prefix)))
+        reader = tracker("BCAST", *(arg for prefix in prefixes for arg in ("PREFIX", prefix)))
         client.raw("MSET", "user:00001:a", 1, "user:19999:b", 1, "user:20000:c", 1)
-        assert told(reader) == invalidate("user:00001:a") + invalidate("user:19999:b")
+        assert pushed(reader) == invalidate("user:00001:a") + invalidate("user:19999:b")
 
     @pytest.mark.parametrize(
         ("there", "new", "said"),
@@ -302,11 +302,11 @@ class TestPrefixes:
         ],
     )
     def test_of_one_client_do_not_overlap(self, tracker, there, new, said):
-        client = tracker("BCAST", *(word for prefix in there for word in ("PREFIX", prefix)))
+        client = tracker("BCAST", *(arg for prefix in there for arg in ("PREFIX", prefix)))
         if not there:
             client.raw("CLIENT", "TRACKING", "OFF")
-        words = [word for prefix in new for word in ("PREFIX", prefix)]
-        refusal = client.error("CLIENT", "TRACKING", "ON", "BCAST", *words)
+        args = [arg for prefix in new for arg in ("PREFIX", prefix)]
+        refusal = client.error("CLIENT", "TRACKING", "ON", "BCAST", *args)
         assert refusal == f"ERR Prefix {said}. Prefixes for a single client must not overlap."
         prefixes = client.call("CLIENT", "TRACKINGINFO")[b"prefixes"]
         assert prefixes == sorted(prefix.encode() for prefix in there)
@@ -322,28 +322,28 @@ class TestPrefixes:
     def test_two_clients_may_share_one(self, tracker, client):
         one, other = tracker("BCAST", "PREFIX", "a"), tracker("BCAST", "PREFIX", "a")
         client.raw("SET", "a", 1)
-        assert told(one) == told(other) == invalidate("a")
+        assert pushed(one) == pushed(other) == invalidate("a")
         one.raw("CLIENT", "TRACKING", "OFF")
         client.raw("SET", "ab", 1)
-        assert (told(one), told(other)) == (b"", invalidate("ab"))
+        assert (pushed(one), pushed(other)) == (b"", invalidate("ab"))
 
 
 def test_it_is_shown_in_client_info(tracker, new_client):
     hearer = new_client()
-    client = tracker("REDIRECT", hearer.session.id, "BCAST")
+    client = tracker("REDIRECT", hearer.server_side.id, "BCAST")
     line = client.call("CLIENT", "INFO")
     assert b" flags=tB " in line
-    assert b" redir=%d " % hearer.session.id in line
+    assert b" redir=%d " % hearer.server_side.id in line
     assert b" redir=-1 " in hearer.call("CLIENT", "INFO")
 
 
 def test_a_broken_redirection_is_shown_and_mended(tracker, new_client, client):
     hearer = new_client()
-    reader = tracker("REDIRECT", hearer.session.id)
+    reader = tracker("REDIRECT", hearer.server_side.id)
     reader.raw("GET", "k")
-    client.node.clients.remove(hearer.session)
+    client.node.clients.remove(hearer.server_side)
     client.raw("SET", "k", 1)
-    assert told(reader) == b">2\r\n$21\r\ntracking-redir-broken\r\n:%d\r\n" % hearer.session.id
+    assert pushed(reader) == b">2\r\n$21\r\ntracking-redir-broken\r\n:%d\r\n" % hearer.server_side.id
     assert b" flags=tR " in reader.call("CLIENT", "INFO")
     assert reader.raw("CLIENT", "TRACKING", "ON") == OK
     assert reader.call("CLIENT", "TRACKINGINFO")[b"flags"] == [b"on"]

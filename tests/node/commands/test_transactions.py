@@ -1,4 +1,4 @@
-"""MULTI, EXEC, DISCARD, WATCH, UNWATCH and RESET: replies, what replicas are told, what touches a watch."""
+"""MULTI, EXEC, DISCARD, WATCH, UNWATCH and RESET: replies, what is propagated, what touches a watch."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ def test_reset_ends_the_transaction_and_the_watch(client, other):
 def test_blocking_commands_do_not_block(client):
     replies = run(client, "BLPOP l 0", "BLMOVE l m LEFT LEFT 0", "XREAD BLOCK 0 STREAMS s $", "WAIT 1 0")
     assert replies == b"*4\r\n*-1\r\n$-1\r\n*-1\r\n:0\r\n"
-    assert client.session.blocked is None
+    assert client.server_side.blocked is None
     assert client.raw("BLPOP", "l", "0") is None, "outside of a transaction it waits again"
 
 
@@ -117,7 +117,7 @@ def test_who_waits_is_served_behind_the_transaction(client, other):
 
 def test_select_inside_moves_the_client(client):
     assert run(client, "SELECT 3", "SET k v") == b"*2\r\n+OK\r\n+OK\r\n"
-    assert client.session.db.index == 3
+    assert client.server_side.db.index == 3
 
 
 def test_a_reply_held_back_is_that_of_the_whole_transaction(client):
@@ -187,50 +187,50 @@ def test_a_pause_for_writes_holds_exec_back_when_something_writes(client):
     queue(client, "SET k v")
     client.node.clients.pause("test", client.node.clock.now_ms + 1000, all_commands=False)
     assert client.raw("EXEC") is None
-    assert client.session.blocked is not None
+    assert client.server_side.blocked is not None
     client.node.clients.unpause("test")
-    assert client.session.transaction is not None
+    assert client.server_side.transaction is not None
     assert client.transport.sent == b"*1\r\n+OK\r\n"
 
 
 def test_multi_asks_for_a_login(client):
     client.node.config.set_many([(b"requirepass", b"secret")], is_loading=False)
-    client.session.authenticated = False
+    client.server_side.authenticated = False
     assert client.raw("MULTI") == b"-NOAUTH Authentication required.\r\n"
 
 
-# What replicas are told
+# What is propagated
 
 
-def test_changes_stand_between_multi_and_exec(client, told):
+def test_changes_stand_between_multi_and_exec(client, propagated):
     run(client, "SET a 1", "GET a", "SADD s x", "SREM s y")
-    assert told == [[b"MULTI"], [b"SET", b"a", b"1"], [b"SADD", b"s", b"x"], [b"EXEC"]]
+    assert propagated == [[b"MULTI"], [b"SET", b"a", b"1"], [b"SADD", b"s", b"x"], [b"EXEC"]]
 
 
-def test_a_single_change_stands_alone_and_none_leaves_no_trace(client, told):
+def test_a_single_change_stands_alone_and_none_leaves_no_trace(client, propagated):
     run(client, "GET a", "SET a 1", "DEL none")
-    assert told == [[b"SET", b"a", b"1"]]
-    told.clear()
+    assert propagated == [[b"SET", b"a", b"1"]]
+    propagated.clear()
     run(client, "GET a")
-    assert told == []
+    assert propagated == []
 
 
-def test_a_key_found_expired_is_told_inside(client, told, advance):
+def test_a_key_found_expired_is_told_inside(client, propagated, advance):
     client.raw("SET", "k", "v", "PX", 100)
     advance(200)
-    told.clear()
+    propagated.clear()
     run(client, "GET k", "SET other v", "INCR k")
-    assert told == [
+    assert propagated == [
         [b"MULTI"], [b"UNLINK", b"k"], [b"SET", b"other", b"v"], [b"INCR", b"k"], [b"EXEC"]
     ]  # fmt: skip
 
 
-def test_what_is_told_differently_is_so_inside(client, told, node):
+def test_what_is_told_differently_is_so_inside(client, propagated, node):
     run(client, "SET k v EX 100", "SADD s a", "SPOP s")
-    deadline = b"%d" % (node.clock.now_ms + 100_000)
-    assert told == [
+    expiry = b"%d" % (node.clock.now_ms + 100_000)
+    assert propagated == [
         [b"MULTI"],
-        [b"SET", b"k", b"v", b"PXAT", deadline],
+        [b"SET", b"k", b"v", b"PXAT", expiry],
         [b"SADD", b"s", b"a"],
         [b"SREM", b"s", b"a"],
         [b"EXEC"],
@@ -238,53 +238,53 @@ def test_what_is_told_differently_is_so_inside(client, told, node):
 
 
 def test_the_databases_of_changes_are_told(client):
-    told = []
-    on_propagated(client.node, lambda index, words: told.append((index, *words)))
+    propagated = []
+    on_propagated(client.node, lambda index, args: propagated.append((index, *args)))
     run(client, "SELECT 1", "SET k v", "SELECT 2", "SET k v")
-    assert told == [(1, b"MULTI"), (1, b"SET", b"k", b"v"), (2, b"SET", b"k", b"v"), (2, b"EXEC")]
+    assert propagated == [(1, b"MULTI"), (1, b"SET", b"k", b"v"), (2, b"SET", b"k", b"v"), (2, b"EXEC")]
 
 
-def test_what_those_who_waited_got_is_told_behind(client, other, told):
+def test_what_those_who_waited_got_is_told_behind(client, other, propagated):
     other.raw("BLPOP", "l", "0")
     run(client, "RPUSH l a", "RPUSH l b")
-    assert told == [
+    assert propagated == [
         [b"MULTI"], [b"RPUSH", b"l", b"a"], [b"RPUSH", b"l", b"b"], [b"EXEC"], [b"LPOP", b"l"]
     ]  # fmt: skip
 
 
-def test_a_unit_inside_of_a_unit_is_part_of_it(client, told):
-    node, session = client.node, client.session
+def test_a_unit_inside_of_a_unit_is_part_of_it(client, propagated):
+    node, server_side = client.node, client.server_side
     dispatcher = node.dispatcher
 
-    def run_one(*words):
-        return dispatcher.run_within(session, node.table.lookup(words[0]), list(words))
+    def run_one(*args):
+        return dispatcher.run_within(server_side, node.table.lookup(args[0]), list(args))
 
-    with dispatcher.unit(session):
+    with dispatcher.unit(server_side):
         run_one(b"SET", b"a", b"1")
-        with dispatcher.unit(session):
+        with dispatcher.unit(server_side):
             assert run_one(b"INCR", b"a") == b":2\r\n"
-        assert told == []
+        assert propagated == []
         assert run_one(b"LPUSH", b"a", b"1")[:10] == b"-WRONGTYPE"
-    node.loop.settle()
-    assert told == [[b"MULTI"], [b"SET", b"a", b"1"], [b"INCR", b"a"], [b"EXEC"]]
-    assert not session.in_unit
+    node.loop.end_turn()
+    assert propagated == [[b"MULTI"], [b"SET", b"a", b"1"], [b"INCR", b"a"], [b"EXEC"]]
+    assert not server_side.in_unit
 
 
-def test_what_only_replicas_are_told_is_in_no_file(client, told):
-    log, session = client.node.propagation, client.session
+def test_what_only_replicas_are_told_is_in_no_file(client, propagated):
+    log, server_side = client.node.propagation, client.server_side
     filed: list[list[bytes]] = []
 
-    def write(_db, words):
-        filed.append(words)
+    def write(_db, args):
+        filed.append(args)
 
     log.files.append(on_propagated(client.node, write))
     log.propagate(0, [b"PUBLISH", b"c", b"m"], TO_REPLICAS)
-    with client.node.dispatcher.unit(session):
+    with client.node.dispatcher.unit(server_side):
         log.propagate(0, [b"SET", b"k", b"v"])
         log.propagate(0, [b"PUBLISH", b"c", b"m"], TO_REPLICAS)
-    client.node.loop.settle()
+    client.node.loop.end_turn()
     publish, change = [b"PUBLISH", b"c", b"m"], [b"SET", b"k", b"v"]
-    assert told == [publish, [b"MULTI"], change, publish, [b"EXEC"]]
+    assert propagated == [publish, [b"MULTI"], change, publish, [b"EXEC"]]
     assert filed == [change]
 
 
@@ -483,7 +483,7 @@ def test_a_watch_costs_nothing_when_nobody_watches(client, other, node):
     assert not aborted(client)
     assert not node.watches.watched
     client.raw("WATCH", "a")
-    client.session.close()
+    client.server_side.close()
     assert not node.watches.watched
 
 
@@ -491,14 +491,14 @@ def test_client_list_and_info_tell_of_it(client, other, node):
     client.raw("WATCH", "a", "b")
     other.raw("WATCH", "b")
     queue(client, "SET k vv", "GET k")
-    line = other.call("CLIENT", "LIST", "ID", client.session.id)
+    line = other.call("CLIENT", "LIST", "ID", client.server_side.id)
     fields = dict(field.split(b"=", 1) for field in line.split())
     assert (fields[b"multi"], fields[b"watch"], fields[b"flags"]) == (b"2", b"2", b"x")
     assert fields[b"multi-mem"] == b"10"
     info = node.info.text([b"clients"]).decode()
     assert "watching_clients:2\r\ntotal_watched_keys:2\r\n" in info
     other.raw("SET", "a", "v")
-    assert b" flags=xd " in other.call("CLIENT", "LIST", "ID", client.session.id)
+    assert b" flags=xd " in other.call("CLIENT", "LIST", "ID", client.server_side.id)
 
 
 # In a cluster
@@ -550,6 +550,6 @@ def test_a_redirect_while_queueing_breaks_and_at_exec_ends_it(routed, moved):
 
 def test_asking_holds_for_the_whole_transaction(routed, moved):
     moved.update(range(16384))
-    routed.session.asking = True
+    routed.server_side.asking = True
     assert run(routed, "SET a v", "GET a") == b"*2\r\n+OK\r\n$1\r\nv\r\n"
     assert routed.raw("GET", "a")[:6] == b"-MOVED"

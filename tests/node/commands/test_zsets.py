@@ -58,7 +58,7 @@ def test_changes_are_recorded_by_redis_names(client, events, request_, expected)
     events.clear()
     client.raw(*request_.split())
     assert events == expected
-    client.session.db.check()
+    client.server_side.db.check()
 
 
 @pytest.mark.parametrize(
@@ -130,7 +130,7 @@ def test_a_refused_increment_changes_nothing(client, events):
 
 def test_random_members_are_fairly_random(client):
     for name, count in (("few", 10), ("many", 300)):
-        client.call("ZADD", name, *[word for number in range(count) for word in (number, b"%d" % number)])
+        client.call("ZADD", name, *[arg for number in range(count) for arg in (number, b"%d" % number)])
         seen = Counter(client.call("ZRANDMEMBER", name, -20 * count))
         assert len(seen) == count
         assert max(seen.values()) < 60
@@ -146,7 +146,7 @@ def test_more_repeats_than_a_reply_can_hold_are_refused(client):
 
 
 def test_a_scan_returns_all_that_is_there_all_the_time(client):
-    client.call("ZADD", "z", *[word for number in range(2000) for word in (number, b"%d" % number)])
+    client.call("ZADD", "z", *[arg for number in range(2000) for arg in (number, b"%d" % number)])
     seen, cursor = {}, b"0"
     while True:
         cursor, found = client.call("ZSCAN", "z", cursor, "COUNT", 50)

@@ -80,15 +80,15 @@ def test_settings_are_answered_as_by_redis_server(start_redis: Callable[..., Any
     config.store(PORT, server.port)
     with redis.Redis(port=server.port, decode_responses=True) as client:
         for setting in SETTINGS.strip().replace("\n", " | ").split(" | "):
-            words = setting.split(" ")
-            words += [""] * (len(words) % 2)
-            words[1::2] = [value.replace("_", " ") for value in words[1::2]]
+            args = setting.split(" ")
+            args += [""] * (len(args) % 2)
+            args[1::2] = [value.replace("_", " ") for value in args[1::2]]
             try:
-                client.execute_command("CONFIG SET", *words)
+                client.execute_command("CONFIG SET", *args)
                 theirs = "OK"
             except redis.ResponseError as error:
                 theirs = str(error)
-            encoded = [word.encode() for word in words]
+            encoded = [arg.encode() for arg in args]
             try:
                 config.set_many(
                     list(zip(encoded[::2], encoded[1::2], strict=True)),
@@ -99,7 +99,7 @@ def test_settings_are_answered_as_by_redis_server(start_redis: Callable[..., Any
             except CommandError as error:
                 ours = error.text.decode().removeprefix("ERR ")
             assert ours == theirs, setting
-            for name in words[::2]:
+            for name in args[::2]:
                 shown = {key.decode(): value.decode() for key, value in config.get([name.encode()])}
                 assert name == "dir" or not shown or shown == client.config_get(name), setting
 
@@ -191,13 +191,13 @@ def test_a_relative_dir_is_taken_from_the_directory_before(tmp_path: Path) -> No
 def test_a_file_given_again_is_read_again() -> None:
     """A certificate is renewed where it is; other directives that stay as they are change nothing."""
     config = Config()
-    told: list[str] = []
-    config.on_change(TLS_CERT_FILE, told.append)
-    config.on_change(TLS_CIPHERS, told.append)
+    reported: list[str] = []
+    config.on_change(TLS_CERT_FILE, reported.append)
+    config.on_change(TLS_CIPHERS, reported.append)
     for _ in range(2):
         config.set_many([(b"tls-cert-file", b"node.crt")], is_loading=False)
         config.set_many([(b"tls-ciphers", b"")], is_loading=False)
-    assert told == ["node.crt", "node.crt"]
+    assert reported == ["node.crt", "node.crt"]
 
 
 def test_typed_values() -> None:

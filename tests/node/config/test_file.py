@@ -131,9 +131,9 @@ def test_an_unknown_directive_is_reported_with_the_nearest_name(tmp_path: Path) 
     ],
 )
 def test_bad_lines_are_reported(text: bytes, reason: str) -> None:
-    told = report("-", stdin=b"# first\n" + text + b"\nmaxclients 7\n")
-    assert "at line 2 of standard input\n>>> '" + text.decode() in told
-    assert reason in told
+    reported = report("-", stdin=b"# first\n" + text + b"\nmaxclients 7\n")
+    assert "at line 2 of standard input\n>>> '" + text.decode() in reported
+    assert reason in reported
 
 
 def test_bad_options_are_reported() -> None:
@@ -176,7 +176,7 @@ def test_lines_of_other_services_are_handed_on() -> None:
         "-",
         stdin=b"user alice on >x\nloadmodule m.py a\nrename-command FLUSHALL ''\nm.x 1\nsentinel monitor y\n",
     )
-    assert {name: line[0].words for name, line in startup.others.items()} == {
+    assert {name: line[0].args for name, line in startup.others.items()} == {
         "user": (b"user", b"alice", b"on", b">x"),
         "loadmodule": (b"loadmodule", b"m.py", b"a"),
         "rename-command": (b"rename-command", b"FLUSHALL", b""),
@@ -298,7 +298,7 @@ def test_files_are_read_as_people_write_them(text: bytes, expected: dict[str, by
 def test_rules_of_users_may_begin_with_a_hash() -> None:
     line = b"user a on #%b ~* # for the app" % (b"0" * 64)
     others = load(parse_arguments(["-"]), lambda: line).others
-    assert others["user"][0].words == (b"user", b"a", b"on", b"#" + b"0" * 64, b"~*")
+    assert others["user"][0].args == (b"user", b"a", b"on", b"#" + b"0" * 64, b"~*")
 
 
 @pytest.mark.parametrize(
@@ -310,10 +310,10 @@ def test_rules_of_users_may_begin_with_a_hash() -> None:
     ],
 )
 def test_what_may_mean_two_things_is_refused_with_its_line(text: bytes, reason: str) -> None:
-    told = report("-", stdin=b"port 1\n" + text + b"\n")
-    assert "at line 2 of standard input" in told
-    assert reason in told
-    assert "my" not in told.partition(">>>")[2].partition("\n")[0]
+    reported = report("-", stdin=b"port 1\n" + text + b"\n")
+    assert "at line 2 of standard input" in reported
+    assert reason in reported
+    assert "my" not in reported.partition(">>>")[2].partition("\n")[0]
 
 
 def test_a_first_word_without_dashes_is_a_file_and_perhaps_was_not_meant_to_be() -> None:

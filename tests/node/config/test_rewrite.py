@@ -123,12 +123,12 @@ def test_replicaof_is_not_written_in_cluster_mode(tmp_path: Path) -> None:
 def test_without_a_file_and_with_one_that_cannot_be_written(tmp_path: Path) -> None:
     with pytest.raises(CommandError, match=r"^ERR The server is running without a config file$"):
         Config().rewrite()
-    told: list[str] = []
+    reported: list[str] = []
     config = Config(str(tmp_path / "missing" / "x.conf"))
-    config.warn = told.append
+    config.warn = reported.append
     with pytest.raises(CommandError, match=r"^ERR Rewriting config file: No such file or directory$"):
         config.rewrite()
-    assert told == ["CONFIG REWRITE failed: No such file or directory"]
+    assert reported == ["CONFIG REWRITE failed: No such file or directory"]
 
 
 def test_replacing_keeps_the_mode_and_leaves_nothing_behind(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""The table of directives against what two real servers told (tests/node/config/data)."""
+"""The table of directives against what two real servers reported (tests/node/config/data)."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ DATA = Path(__file__).parent / "data"
 PACKAGE = Path(table.__file__).parents[1]
 DECLARED = Path(table.__file__), Path(without_effect.__file__)
 
-# What is told (INFO, a warning) of directives that change nothing yet, or never.
-TOLD_ONLY = {"HZ"}
+# What is reported (INFO, a warning) of directives that change nothing yet, or never.
+REPORTED_ONLY = {"HZ"}
 
 # Where the recorded servers were started with options, or later ones chose another default than Redis 7.2.
 STARTED_WITH = {"daemonize", "enable-debug-command", "save"}
@@ -71,8 +71,8 @@ def test_defaults_are_read_back_as_they_are_shown(directive: Directive[object]) 
     if directive.name == "replicaof":
         assert shown == b""
     else:
-        words = shown.split(b" ") if directive.kind.multi_arg else [shown]
-        assert directive.parse(words) == directive.default
+        args = shown.split(b" ") if directive.kind.multi_arg else [shown]
+        assert directive.parse(args) == directive.default
 
 
 def test_values_have_the_type_of_their_directive() -> None:
@@ -107,7 +107,7 @@ def constants_read() -> frozenset[str]:
 def test_a_directive_is_heeded_or_says_why_not(directive: Directive[object]) -> None:
     """None is accepted in silence: there is a reader or a marker, and the marker goes when a reader comes."""
     constant = directive.name.upper().replace("-", "_")
-    if constant in TOLD_ONLY:
+    if constant in REPORTED_ONLY:
         assert directive.ignored or directive.later
     else:
         marked = bool(directive.ignored or directive.later)
@@ -117,11 +117,11 @@ def test_a_directive_is_heeded_or_says_why_not(directive: Directive[object]) -> 
 
 def test_what_comes_later_is_told_to_whoever_asks_for_it() -> None:
     config = Config()
-    told: list[str] = []
-    config.warn = told.append
+    reported: list[str] = []
+    config.warn = reported.append
     assert not config.without_effect
     config.set_many([(b"tls-session-cache-size", b"2"), (b"timeout", b"1")], is_loading=False)
-    assert told == [
+    assert reported == [
         "Directive tls-session-cache-size is accepted but not supported yet: "
         "Python's ssl module leaves it to OpenSSL"
     ]
@@ -131,10 +131,10 @@ def test_what_comes_later_is_told_to_whoever_asks_for_it() -> None:
 def test_to_do_without_is_no_demand() -> None:
     """`save ""` turns off what there is none of."""
     config = Config()
-    told: list[str] = []
-    config.warn = told.append
+    reported: list[str] = []
+    config.warn = reported.append
     config.set_many(
         [(b"save", b""), (b"latency-tracking", b"no"), (b"slowlog-max-len", b"0")], is_loading=False
     )
-    assert told == []
+    assert reported == []
     assert not config.without_effect

@@ -16,7 +16,7 @@ def wait(client, new_client):
         waiter = new_client()
         waiter.call("AUTH", "waiter", "")
         assert waiter.raw(*request.split()) is None
-        assert waiter.session.blocked is not None
+        assert waiter.server_side.blocked is not None
         return waiter
 
     return wait
@@ -60,8 +60,8 @@ def test_to_serve_one_of_very_many_does_not_try_the_others(client, wait, tried):
     first, second, *_ = [wait() for _ in range(1000)]
     tried.clear()
     client.call("RPUSH", "q", "a")
-    assert tried[:2] == [first.session, second.session]
-    assert set(tried) == {first.session, second.session}
+    assert tried[:2] == [first.server_side, second.server_side]
+    assert set(tried) == {first.server_side, second.server_side}
     assert got(first, second) == [popped("q", "a"), b""]
 
 
@@ -100,11 +100,11 @@ def test_nothing_is_kept_when_the_last_has_been_served(node, client, wait):
 
 def test_a_client_that_is_gone_takes_nothing(client, wait, tried):
     gone, waiter = wait(), wait()
-    gone.session.close()
+    gone.server_side.close()
     tried.clear()
     client.call("RPUSH", "q", "a")
     assert got(gone, waiter) == [b"", popped("q", "a")]
-    assert tried == [waiter.session]
+    assert tried == [waiter.server_side]
 
 
 def test_a_client_whose_time_is_over_is_forgotten(node, client, wait):
@@ -137,9 +137,9 @@ def test_a_key_that_expires_while_the_command_looks_for_it_does_not_end_the_wait
 
 
 def test_the_primary_never_waits(client):
-    client.session.from_primary = True
+    client.server_side.from_primary = True
     assert client.raw("BLPOP", "q", 0) == b"*-1\r\n"
-    assert client.session.blocked is None
+    assert client.server_side.blocked is None
 
 
 def test_recheck_ends_the_waits_it_has_a_reply_for(node, wait):

@@ -71,7 +71,7 @@ def test_who_publishes_to_very_many_goes_on_in_the_next_turn(new_peer: Any) -> N
     assert replies == b":1\r\n" * 5
     assert peer.client.blocked is not None
     peer.node.timers.run_due(peer.node.clock.now_ms)
-    peer.node.loop.settle()
+    peer.node.loop.end_turn()
     assert peer.exchange([command([b"PUBLISH", b"d", b"m"])]) == b":1\r\n" * 4 + b":0\r\n"
 
 

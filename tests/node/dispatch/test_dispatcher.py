@@ -49,14 +49,14 @@ class _Served:
         self.node = Node(Config())
         self.node.clock.is_stopped = True
         self.client = make_client(self.node)
-        self.session = self.client.session
+        self.server_side = self.client.server_side
         self.out: list[bytes] = []
 
     def serve(self, requests: list[list[bytes]]) -> None:
         self.out.append(self.client.feed(b"".join(map(encode.command, requests))))
 
     def counts(self) -> dict[str, object]:
-        """What INFO and CLIENT LIST tell of them."""
+        """What INFO and CLIENT LIST report for them."""
         stats = self.node.stats
         return {
             "calls": {
@@ -69,8 +69,8 @@ class _Served:
             },
             "processed": stats.commands_processed,
             "errors": stats.errors,
-            "of the session": self.session.total_commands,
-            "last": self.session.last_command and self.session.last_command.name,
+            "of the session": self.server_side.total_commands,
+            "last": self.server_side.last_command and self.server_side.last_command.name,
             "changes": self.node.changes.total,
             "left of changes": (self.node.changes.log, self.node.changes.rewritten),
             "keys": self.node.databases[0].count,

@@ -9,9 +9,9 @@ from collections.abc import Callable
 import hiredis
 import pytest
 
+from info_fields import info_fields
 from node.resp.encode import command
 from peers import Peer
-from told import told_by
 
 _MODES = [
     b"",
@@ -117,6 +117,6 @@ def test_pipelining_changes_nothing(new_peer: Callable[[], Peer], seed: int, mod
         invalidations += b"".join(pipelined).count(b"invalidate")
         for side in sides:
             side[0].node.clock.now_ms += 1
-    kept = [told_by(side[0].node.tracking.info_stats()) for side in sides]
+    kept = [info_fields(side[0].node.tracking.info_stats()) for side in sides]
     assert kept[0] == kept[1]
     assert invalidations

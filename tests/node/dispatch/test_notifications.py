@@ -19,8 +19,8 @@ def heard(client, new_client):
 
         def take() -> list[tuple[bytes, bytes]]:
             data, listener.transport.sent = listener.transport.sent, b""
-            words = [word for word in data.split(b"\r\n") if word[:1] not in b"$*" or not word]
-            return [(words[at + 2], words[at + 3]) for at in range(0, len(words) - 1, 4)]
+            args = [arg for arg in data.split(b"\r\n") if arg[:1] not in b"$*" or not arg]
+            return [(args[at + 2], args[at + 3]) for at in range(0, len(args) - 1, 4)]
 
         return take
 
@@ -30,14 +30,14 @@ def heard(client, new_client):
 def test_the_keyspace_records_only_what_is_wanted(node, client):
     def recorded(classes: str) -> set[str]:
         client.call("CONFIG", "SET", "notify-keyspace-events", classes)
-        names = ("notes_new", "notes_replaced", "notes_parts", "on_missed")
+        names = ("records_new", "records_replaced", "records_parts", "on_missed")
         return {name for name in names if getattr(node.changes, name)}
 
     for classes in ("KE", "A", "m", "n", "ocn", "STIV", "gSTIV", "KA"):
         assert recorded(classes) == set(), classes
-    assert recorded("Eo") == recorded("Ec") == {"notes_replaced"}
-    assert recorded("En") == {"notes_new"}
-    assert recorded("Vh") == {"notes_parts"}
+    assert recorded("Eo") == recorded("Ec") == {"records_replaced"}
+    assert recorded("En") == {"records_new"}
+    assert recorded("Vh") == {"records_parts"}
     assert recorded("Em") == {"on_missed"}
     assert recorded("") == set()
 
@@ -80,8 +80,8 @@ def test_an_event_of_a_transaction_comes_when_its_command_has_run(client, heard)
 
 def test_a_miss_is_told_for_every_reader_and_no_change(node, client, heard):
     take = heard("Km")
-    told: list[list[bytes]] = []
-    on_propagated(node, lambda _db, words: told.append(words))
+    propagated: list[list[bytes]] = []
+    on_propagated(node, lambda _db, args: propagated.append(args))
     before = node.changes.total
     client.call("GET", "none")
     client.raw("WATCH", "none")
@@ -90,12 +90,12 @@ def test_a_miss_is_told_for_every_reader_and_no_change(node, client, heard):
     client.raw("MULTI")
     assert client.raw("EXEC") == b"*0\r\n"
     assert node.changes.total == before
-    assert told == []
+    assert propagated == []
 
 
 def test_what_replicas_apply_is_told_there(node, client, heard):
     take = heard("K$")
-    client.session.from_primary = True
+    client.server_side.from_primary = True
     client.raw("SET", "k", "v")
     assert take() == [(b"__keyspace@0__:k", b"set")]
 

@@ -76,8 +76,10 @@ def test_long_strings_are_sent_as_they_were_when_read(new_peer, seed, has_sink):
     for _ in range(15):
         requests = [command(_long_request(rng)) for _ in range(rng.choice([1, 4, 30]))]
         data = b"".join(requests)
-        place = rng.randrange(len(data))
-        assert pipelined.exchange_long(data[:place], data[place:]) == one_by_one.exchange_long(*requests)
+        position = rng.randrange(len(data))
+        assert pipelined.exchange_long(data[:position], data[position:]) == one_by_one.exchange_long(
+            *requests
+        )
     assert pipelined.node.stats.output_bytes == one_by_one.node.stats.output_bytes
 
 

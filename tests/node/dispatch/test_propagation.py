@@ -120,7 +120,7 @@ def test_long_arguments_are_propagated_among_short_ones(new_peer):
     data = b"".join(map(command, requests))
     for start in range(0, len(data), 150_000):
         peer.exchange([data[start : start + 150_000]])
-    assert [words for words in _propagated(stream) if words[0] == b"SET"] == requests
+    assert [args for args in _propagated(stream) if args[0] == b"SET"] == requests
 
 
 REMOVALS = {
@@ -164,7 +164,7 @@ def _sent_by_a_primary(rng: random.Random, databases: int) -> bytes:
     """A command, or a transaction."""
     key = b"k%d" % rng.randrange(6)
     until = b"%d" % (1_700_000_000_000 + rng.randrange(-20, 100))
-    words = rng.choice(
+    args = rng.choice(
         [
             [b"SET", key, b"v" * rng.choice([1, 2, 30, 300, 3000, 70_000])],
             [b"SET", key, b"12", b"PXAT", until],
@@ -184,8 +184,8 @@ def _sent_by_a_primary(rng: random.Random, databases: int) -> bytes:
         ]
     )
     if rng.randrange(20):
-        return command(words)
-    return command([b"MULTI"]) + command(words) + command([b"DEL", key]) + command([b"EXEC"])
+        return command(args)
+    return command([b"MULTI"]) + command(args) + command([b"DEL", key]) + command([b"EXEC"])
 
 
 @pytest.mark.parametrize("in_cluster", [False, True])
@@ -213,19 +213,19 @@ async def test_a_replica_applies_a_stream_as_it_would_each_command(
         for _ in range(40):
             units = [_sent_by_a_primary(rng, 1 if in_cluster else 2) for _ in range(rng.choice([1, 5, 40]))]
             data, start = b"".join(units), stream.offset
-            place = rng.randrange(len(data))
+            position = rng.randrange(len(data))
             if is_streamed:
-                await applier.feed(data[:place])
-                complete = max(end for end in accumulate(map(len, units), initial=0) if end <= place)
-                assert (stream.offset, applier.read_offset) == (start + complete, start + place)
-                await applier.feed(data[place:])
+                await applier.feed(data[:position])
+                complete = max(end for end in accumulate(map(len, units), initial=0) if end <= position)
+                assert (stream.offset, applier.read_offset) == (start + complete, start + position)
+                await applier.feed(data[position:])
                 assert stream.offset == applier.read_offset == start + len(data)
             else:
-                node.policy.obeys = True
+                node.policy.from_primary = True
                 for argv in RequestParser().feed(data):
                     node.dispatcher.execute(client, argv)
-                node.policy.obeys = False
-                node.loop.settle()
+                node.policy.from_primary = False
+                node.loop.end_turn()
             node.clock.now_ms += 3
         calls = {name: each.counts.calls for name, each in node.table.commands.items() if each.counts.calls}
         counted = [(each.count, each.hits, each.misses) for each in node.databases]

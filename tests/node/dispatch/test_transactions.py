@@ -64,22 +64,24 @@ def test_it_does_not_matter_how_requests_arrive(new_peer: Any, seed: int, has_si
     rng = random.Random(seed)
     sent = [_sent(rng) for _ in range(60)]
     whole = b"".join(sent)
-    places = sorted(rng.sample(range(1, len(whole)), 150))
-    cut = [whole[a:b] for a, b in pairwise([0, *places, len(whole)])]
+    positions = sorted(rng.sample(range(1, len(whole)), 150))
+    cut = [whole[a:b] for a, b in pairwise([0, *positions, len(whole)])]
     single = [b"*" + request for each in sent for request in each.removeprefix(b"*").split(b"\r\n*")]
     single = [request.removesuffix(b"\r\n") + b"\r\n" for request in single]
     seen = []
     for pieces in ([whole], sent, single, cut):
-        peer, told = new_peer(), []
+        peer, propagated = new_peer(), []
         if has_sink:
-            on_propagated(peer.node, lambda index, words, told=told: told.append((index, words)))
+            on_propagated(
+                peer.node, lambda index, args, propagated=propagated: propagated.append((index, args))
+            )
         assert b"".join(pieces) == whole
         replies = peer.exchange(pieces)
         calls = {
             name: each.counts.calls for name, each in peer.node.table.commands.items() if each.counts.calls
         }
         counted = peer.node.changes.total, peer.node.stats.commands_processed
-        seen.append((replies, told, calls, counted, dataset_digest(peer.node.databases)))
+        seen.append((replies, propagated, calls, counted, dataset_digest(peer.node.databases)))
     assert seen[1:] == seen[:1] * 3
 
 
@@ -130,13 +132,13 @@ def test_another_client_comes_between(
         mine.insert(0, b"WATCH k")
         outcomes = [b"*-1\r\n"] * 5 if between == "SET k other" else [outcomes[0], *outcomes]
     requests = [command(line.split()) for line in mine]
-    for place, outcome in enumerate(outcomes, 1):
+    for position, outcome in enumerate(outcomes, 1):
         peer = new_peer()
         other = peer.another()
-        peer.exchange(requests[:place])
+        peer.exchange(requests[:position])
         other.exchange([command(between.encode().split())])
-        peer.exchange(requests[place:-1])
-        assert peer.exchange(requests[-1:]).startswith(outcome), place
+        peer.exchange(requests[position:-1])
+        assert peer.exchange(requests[-1:]).startswith(outcome), position
         got = other.received()
         if between == "MONITOR":
             assert re.findall(rb'\] "(\w+)"', got)[-4:] == [b"SET", b"RPUSH", b"LLEN", b"EXEC"]

@@ -59,12 +59,12 @@ def test_what_serving_one_changes_serves_another(crowd):
 
 
 def test_replicas_are_told_of_the_job_before_it_is_taken(crowd):
-    told = []
-    on_propagated(crowd.node, lambda db, words: told.append((db, *words)))
+    propagated = []
+    on_propagated(crowd.node, lambda db, args: propagated.append((db, *args)))
     crowd.send("one", "SELECT 3", "BLPOP q 5")
     crowd.send("boss", "SELECT 3", "RPUSH q a", "SET other 1")
     assert crowd.got("one") == b"+OK\r\n" + POPPED % b"a"
-    assert told == [(3, b"RPUSH", b"q", b"a"), (3, b"LPOP", b"q"), (3, b"SET", b"other", b"1")]
+    assert propagated == [(3, b"RPUSH", b"q", b"a"), (3, b"LPOP", b"q"), (3, b"SET", b"other", b"1")]
 
 
 def test_what_a_worker_sends_while_it_waits_is_answered_behind_its_job(crowd):
@@ -90,7 +90,7 @@ def test_a_worker_whose_time_is_over_goes_on(crowd):
     crowd.send("one", "BLPOP q 5")
     crowd.node.clock.now_ms += 5000
     crowd.node.timers.run_due(crowd.node.clock.now_ms)
-    crowd.node.loop.settle()
+    crowd.node.loop.end_turn()
     assert crowd.got("one") == b"*-1\r\n"
     crowd.send("one", "RPUSH q a", "BLPOP q 5")
     assert crowd.got("one") == b":1\r\n" + POPPED % b"a"

@@ -6,8 +6,8 @@ from typing import Any
 
 
 def _used_bytes(client: Any) -> int:
-    told = client.call("INFO", "memory").split(b"\r\n")
-    return next(int(line[12:]) for line in told if line.startswith(b"used_memory:"))
+    reported = client.call("INFO", "memory").split(b"\r\n")
+    return next(int(line[12:]) for line in reported if line.startswith(b"used_memory:"))
 
 
 def test_a_very_long_reply_leaves_no_memory_behind(client: Any) -> None:

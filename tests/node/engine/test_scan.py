@@ -13,7 +13,7 @@ FIELDS = [b"field:%d" % number for number in range(12_000)]
 
 def fill(client: Any, fields: list[bytes]) -> None:
     for at in range(0, len(fields), 1000):
-        client.call("HSET", "h", *(word for field in fields[at : at + 1000] for word in (field, b"v")))
+        client.call("HSET", "h", *(arg for field in fields[at : at + 1000] for arg in (field, b"v")))
 
 
 @pytest.mark.parametrize("count", [1, 10, 300, 2000, 100_000])

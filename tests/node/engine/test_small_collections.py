@@ -15,7 +15,7 @@ from node.values.limits import DEFAULT
 
 KINDS = (b"list", b"hash", b"set", b"ints", b"zset")
 KEYS = [b"%b%d" % (kind, number) for kind in KINDS for number in range(8)]
-WORDS = (
+ARGS = (
     b"",
     b"a",
     b"b",
@@ -32,15 +32,15 @@ LIMITS = (b"hash-max-listpack-entries", b"set-max-intset-entries", b"zset-max-li
 
 
 def _of_lists(rng: random.Random, key: bytes) -> list[list[bytes]]:
-    word, index = rng.choice(WORDS), b"%d" % rng.randrange(-4, 4)
+    arg, index = rng.choice(ARGS), b"%d" % rng.randrange(-4, 4)
     return [
-        [rng.choice([b"LPUSH", b"RPUSH"]), key, word],
-        [rng.choice([b"LPUSH", b"RPUSH"]), key, word, *WORDS[:4]],
+        [rng.choice([b"LPUSH", b"RPUSH"]), key, arg],
+        [rng.choice([b"LPUSH", b"RPUSH"]), key, arg, *ARGS[:4]],
         [rng.choice([b"LPOP", b"RPOP"]), key],
         [b"LRANGE", key, b"0", b"-1"],
-        [b"LSET", key, index, word],
-        [b"LINSERT", key, b"BEFORE", b"a", word],
-        [b"LREM", key, b"1", word],
+        [b"LSET", key, index, arg],
+        [b"LINSERT", key, b"BEFORE", b"a", arg],
+        [b"LREM", key, b"1", arg],
         [b"LPUSH", key, b"long" * 600],
         [b"LMOVE", key, b"list1", b"LEFT", b"RIGHT"],
         [b"SORT", key, b"ALPHA", b"STORE", b"list0"],
@@ -48,7 +48,7 @@ def _of_lists(rng: random.Random, key: bytes) -> list[list[bytes]]:
 
 
 def _of_hashes(rng: random.Random, key: bytes) -> list[list[bytes]]:
-    field, value = rng.choice(WORDS), rng.choice(WORDS)
+    field, value = rng.choice(ARGS), rng.choice(ARGS)
     return [
         [b"HSET", key, field, value],
         [b"HSET", key, field, value, b"a", b"1", field, b"12"],
@@ -64,7 +64,7 @@ def _of_hashes(rng: random.Random, key: bytes) -> list[list[bytes]]:
 
 
 def _of_sets(rng: random.Random, key: bytes) -> list[list[bytes]]:
-    member = b"%d" % rng.randrange(-40_000, 40_000) if key.startswith(b"ints") else rng.choice(WORDS)
+    member = b"%d" % rng.randrange(-40_000, 40_000) if key.startswith(b"ints") else rng.choice(ARGS)
     return [
         [b"SADD", key, member],
         [b"SADD", key, member],
@@ -78,7 +78,7 @@ def _of_sets(rng: random.Random, key: bytes) -> list[list[bytes]]:
 
 
 def _of_zsets(rng: random.Random, key: bytes) -> list[list[bytes]]:
-    member, score = rng.choice(WORDS), rng.choice([b"0", b"-0", b"1", b"1.5", b"7", b"inf"])
+    member, score = rng.choice(ARGS), rng.choice([b"0", b"-0", b"1", b"1.5", b"7", b"inf"])
     return [
         [b"ZADD", key, score, member],
         [b"ZADD", key, b"1", b"a", b"1", b"b", b"2", b"a", score, member],
@@ -124,13 +124,13 @@ def test_commands_of_both_kinds_work_on_the_same_keys(compare, seed):
 
 
 def _samples() -> list[object]:
-    words = [b"element:%d" % number for number in range(10)]
+    args = [b"element:%d" % number for number in range(10)]
     return [
-        List.from_items(words, DEFAULT),
-        Hash.from_pairs([(word, word) for word in words], DEFAULT),
-        Set.from_members(words, DEFAULT),
+        List.from_items(args, DEFAULT),
+        Hash.from_pairs([(arg, arg) for arg in args], DEFAULT),
+        Set.from_members(args, DEFAULT),
         Set.from_members([b"%d" % number for number in (1, -70_000, 1 << 40)], DEFAULT),
-        Zset.from_entries([(0.5, word) for word in words], DEFAULT),
+        Zset.from_entries([(0.5, arg) for arg in args], DEFAULT),
     ]
 
 

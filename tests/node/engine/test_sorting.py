@@ -21,7 +21,7 @@ def test_elements_are_sorted_as_python_does(client: Any, add: list[str], count: 
         client.call("SET", f"w{number}", repr(weight))
         client.call("HSET", f"h{number}", "f", f"{weight:.17f}")
     start = rng.randrange(count)
-    for words, expected in [
+    for args, expected in [
         ([], sorted(numbers)),
         (["DESC"], sorted(numbers, reverse=True)),
         (["ALPHA"], sorted(numbers, key=str)),
@@ -30,9 +30,9 @@ def test_elements_are_sorted_as_python_does(client: Any, add: list[str], count: 
         (["BY", "h*->f", "ALPHA", "DESC"], sorted(numbers, key=weights.__getitem__, reverse=True)),
     ]:
         as_bytes = [b"%d" % number for number in expected]
-        assert client.call("SORT", "k", *words) == as_bytes
-        assert client.call("SORT_RO", "k", "LIMIT", start, 20, *words) == as_bytes[start : start + 20]
-        assert client.call("SORT", "k", *words, "STORE", "d") == count
+        assert client.call("SORT", "k", *args) == as_bytes
+        assert client.call("SORT_RO", "k", "LIMIT", start, 20, *args) == as_bytes[start : start + 20]
+        assert client.call("SORT", "k", *args, "STORE", "d") == count
         assert client.call("LRANGE", "d", 0, -1) == as_bytes
     assert client.call("SORT", "k", "STORE", "k") == count
     assert client.call("LRANGE", "k", 0, -1) == [b"%d" % number for number in sorted(numbers)]

@@ -25,12 +25,12 @@ class Conversation:
     async def request(self) -> list[bytes]:
         """The next request."""
         count = int((await self._stream.read_line())[1:])
-        words = []
+        args = []
         for _ in range(count):
             length = int((await self._stream.read_line())[1:])
-            words.append(await self._stream.read_exactly(length))
+            args.append(await self._stream.read_exactly(length))
             await self._stream.read_line()
-        return words
+        return args
 
     async def say(self, data: bytes) -> None:
         await self._raw.send_all(data)
@@ -75,10 +75,10 @@ def target(monkeypatch: pytest.MonkeyPatch) -> HandTarget:
 
 
 @pytest.fixture
-def told(node: Node) -> list[list[bytes]]:
-    """What replicas are told."""
+def propagated(node: Node) -> list[list[bytes]]:
+    """What is propagated."""
     commands: list[list[bytes]] = []
-    on_propagated(node, lambda _db, words: commands.append(list(words)))
+    on_propagated(node, lambda _db, args: commands.append(list(args)))
     return commands
 
 

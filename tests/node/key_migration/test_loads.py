@@ -20,11 +20,11 @@ BIG = dump_payload(
 
 def _begin(client: Any, payload: bytes) -> None:
     assert client.raw("RESTORE", "k", 0, payload) is None
-    assert client.session.blocked is not None
+    assert client.server_side.blocked is not None
 
 
 async def _reply(client: Any) -> bytes:
-    while client.session.blocked is not None:
+    while client.server_side.blocked is not None:
         await trio.testing.wait_all_tasks_blocked()
     sent: bytes = client.transport.sent
     return sent
@@ -52,7 +52,7 @@ async def test_a_damaged_one_is_refused(moving_node: Node, client: Any) -> None:
 
 async def test_a_client_that_goes_away_leaves_nothing(moving_node: Node, client: Any) -> None:
     _begin(client, BIG)
-    client.session.close()
+    client.server_side.close()
     await trio.testing.wait_all_tasks_blocked()
     assert client.transport.sent == b""
     assert moving_node.databases[0].count == 0
@@ -68,12 +68,12 @@ def test_inside_a_transaction_it_is_made_at_once(client: Any) -> None:
 
 async def test_a_replica_has_it_made_before_the_command_runs(moving_node: Node, client: Any) -> None:
     """The stream's commands never wait: what applies them waits before (node.replication.apply)."""
-    client.session.from_primary = True
+    client.server_side.from_primary = True
     argv = [b"RESTORE", b"k", b"0", BIG]
-    await moving_node.loads.prepare(client.session, argv)
+    await moving_node.loads.prepare(client.server_side, argv)
     [load] = moving_node.loads._made.values()
     assert load.outcome is not None
-    assert moving_node.dispatcher.execute(client.session, argv) == b"+OK\r\n"
+    assert moving_node.dispatcher.execute(client.server_side, argv) == b"+OK\r\n"
     load.outcome[0].set_many([(b"only in what was made before", b"1")], DEFAULT)
     assert client.call("HLEN", "k") == 20_001
     assert moving_node.loads._made == {}

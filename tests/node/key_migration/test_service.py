@@ -20,7 +20,7 @@ MOVE = (b"MIGRATE", b"host", 7000)
 
 async def _settled(client: Any) -> bytes:
     """What the client that was blocked has got."""
-    while client.session.blocked is not None:
+    while client.server_side.blocked is not None:
         await trio.testing.wait_all_tasks_blocked()
         await trio.sleep(0.001)
     sent: bytes = client.transport.sent
@@ -80,10 +80,10 @@ async def test_no_key_is_told_without_a_connection(moving_node: Node, client: An
 
 
 async def test_keys_are_pipelined_and_a_refused_one_stays(
-    moving_node: Node, client: Any, target: Any, told: list[list[bytes]]
+    moving_node: Node, client: Any, target: Any, propagated: list[list[bytes]]
 ) -> None:
     client.call("MSET", "a", 1, "b", 2, "c", 3)
-    told.clear()
+    propagated.clear()
     client.raw(*MOVE, "", 0, 1000, "REPLACE", "KEYS", "a", "b", "nope", "c")
     conversation = await target.accept_selected()
     requests = [await conversation.request() for _ in range(3)]
@@ -93,31 +93,33 @@ async def test_keys_are_pipelined_and_a_refused_one_stays(
     reply = b"-ERR Target instance replied with error: BUSYKEY Target key name already exists.\r\n"
     assert await _settled(client) == reply
     assert client.call("KEYS", "*") == [b"b"]
-    assert told == [[b"DEL", b"a", b"c"]]
+    assert propagated == [[b"DEL", b"a", b"c"]]
 
 
-async def test_copy_leaves_the_key(moving_node: Node, client: Any, target: Any, told: list[Any]) -> None:
+async def test_copy_leaves_the_key(
+    moving_node: Node, client: Any, target: Any, propagated: list[Any]
+) -> None:
     client.call("SET", "k", "v")
-    told.clear()
+    propagated.clear()
     client.raw(*MOVE, "k", 0, 1000, "COPY")
     conversation = await target.accept_selected()
     assert (await conversation.request())[:2] == [b"RESTORE", b"k"]
     await conversation.say(b"+OK\r\n")
     assert await _settled(client) == b"+OK\r\n"
     assert client.call("GET", "k") == b"v"
-    assert told == []
+    assert propagated == []
 
 
 @pytest.mark.parametrize(
-    ("words", "sent"),
+    ("args", "sent"),
     [(("AUTH", "secret"), [b"AUTH", b"secret"]), (("AUTH2", "me", "secret"), [b"AUTH", b"me", b"secret"])],
 )
 async def test_a_refused_password_sends_no_key(
-    moving_node: Node, client: Any, target: Any, words: tuple[str, ...], sent: list[bytes]
+    moving_node: Node, client: Any, target: Any, args: tuple[str, ...], sent: list[bytes]
 ) -> None:
     """Redis sends the keys all the same, and keeps them although the target may have taken them."""
     client.call("SET", "k", "v")
-    client.raw(*MOVE, "k", 0, 1000, *words)
+    client.raw(*MOVE, "k", 0, 1000, *args)
     conversation = await target.accept()
     assert await conversation.request() == sent
     assert await conversation.request() == [b"SELECT", b"0"]
@@ -216,12 +218,12 @@ async def test_writes_wait_while_a_key_is_in_flight_and_reads_do_not(
     other, third = new_client(), new_client()
     assert other.call("GET", "k") == b"v"
     assert other.raw("SET", "k", "new") is None
-    assert other.session.blocked is not None
+    assert other.server_side.blocked is not None
     assert third.raw("MSET", "x", 1, "k", 2) is None, "one of its keys is in flight"
-    assert client.session.id in client.node.clients.blocked
+    assert client.server_side.id in client.node.clients.blocked
     await conversation.say(b"+OK\r\n")
     await _settled(client)
-    assert other.session.blocked is None
+    assert other.server_side.blocked is None
     assert other.transport.sent == third.transport.sent == b"+OK\r\n"
     assert other.call("MGET", "x", "k") == [b"1", b"2"]
 
@@ -306,7 +308,7 @@ async def test_a_client_that_goes_away_does_not_stop_the_move(
     client.raw(*MOVE, "k", 0, 1000)
     conversation = await target.accept_selected()
     await conversation.request()
-    moving_node.clients.remove(client.session)
+    moving_node.clients.remove(client.server_side)
     await conversation.say(b"+OK\r\n")
     await trio.testing.wait_all_tasks_blocked()
     assert new_client().call("EXISTS", "k") == 0
@@ -322,20 +324,20 @@ async def test_big_values_arrive_whole_and_are_deleted_little_by_little(
     client.raw(*MOVE, "big", 0, 60_000)
     conversation = await target.accept_selected()
     value: Any = load_payload((await conversation.request())[3])
-    assert sorted(word for pair in value.pairs() for word in pair) == sorted(fields)
+    assert sorted(arg for pair in value.pairs() for arg in pair) == sorted(fields)
     await conversation.say(b"+OK\r\n")
     await _settled(client)
     assert client.call("EXISTS", "big") == 0
-    assert moving_node.disposal.pending == 1
+    assert moving_node.lazyfree.pending == 1
     rounds = 0
-    while moving_node.disposal.work(0.00001):
+    while moving_node.lazyfree.work(0.00001):
         rounds += 1
     assert rounds > 5
-    assert moving_node.disposal.pending == 0
+    assert moving_node.lazyfree.pending == 0
 
 
 @pytest.mark.parametrize(
-    ("words", "text"),
+    ("args", "text"),
     [
         (("k", 0, 1000, "NOPE"), "syntax error"),
         (("k", 0, 1000, "AUTH"), "syntax error"),
@@ -348,8 +350,8 @@ async def test_big_values_arrive_whole_and_are_deleted_little_by_little(
         ),
     ],
 )
-def test_bad_arguments(client: Any, words: tuple[str | int, ...], text: str) -> None:
-    assert client.error(*MOVE, *words) == "ERR " + text
+def test_bad_arguments(client: Any, args: tuple[str | int, ...], text: str) -> None:
+    assert client.error(*MOVE, *args) == "ERR " + text
 
 
 def test_inside_a_transaction_it_is_refused(client: Any) -> None:
@@ -362,7 +364,7 @@ def test_inside_a_transaction_it_is_refused(client: Any) -> None:
 
 
 async def test_a_key_that_expires_before_it_is_sent_is_deleted_on_replicas_at_once(
-    moving_node: Node, client: Any, target: Any, told: list[list[bytes]]
+    moving_node: Node, client: Any, target: Any, propagated: list[list[bytes]]
 ) -> None:
     """A later deletion would follow the next write to the key, and undo it."""
     client.call("SET", "k", "value", "PX", 5000)
@@ -370,4 +372,4 @@ async def test_a_key_that_expires_before_it_is_sent_is_deleted_on_replicas_at_on
     moving_node.clock.now_ms += 5000
     await target.accept_selected()
     assert await _settled(client) == b"+OK\r\n"
-    assert told[-1] == [b"UNLINK", b"k"]
+    assert propagated[-1] == [b"UNLINK", b"k"]

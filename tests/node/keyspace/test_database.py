@@ -1,4 +1,4 @@
-"""Databases: partitions, counts, deadlines, expiry by role."""
+"""Databases: partitions, counts, expiry times, expiry by role."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from gossip.slots import key_slot
-from node.engine.core.disposal import EXPIRED, free_later
+from node.engine.core.lazyfree import EXPIRED, free_later
 from node.keyspace.changes import Changes
 from node.keyspace.database import PARTITION_KEYS, Database, Policy
 from node.resp.encode import command
@@ -35,11 +35,11 @@ def database(changes, policy) -> Database:
     return Database(0, changes, policy)
 
 
-def put(database: Database, *names: bytes, deadline_ms: int | None = None) -> None:
+def put(database: Database, *names: bytes, expire_at_ms: int | None = None) -> None:
     for name in names:
         database.put(name, key_slot(name), b"v")
-        if deadline_ms is not None:
-            database.set_deadline(name, deadline_ms)
+        if expire_at_ms is not None:
+            database.set_expiry(name, expire_at_ms)
 
 
 def read(database: Database, name: bytes, now_ms: int = 0) -> object:
@@ -56,10 +56,10 @@ def test_reading_counts_hits_and_misses_and_peeking_does_not(database):
 
 
 def test_put_clears_a_deadline(database):
-    put(database, b"a", deadline_ms=100)
-    assert database.deadline(b"a") == 100
+    put(database, b"a", expire_at_ms=100)
+    assert database.expiry(b"a") == 100
     put(database, b"a")
-    assert database.deadline(b"a") is None
+    assert database.expiry(b"a") is None
     database.check()
 
 
@@ -75,7 +75,7 @@ def test_a_key_expires_when_it_is_found_to_be_over(node, client):
     client.call("CONFIG", "SET", "notify-keyspace-events", "Ex")
     client.call("SUBSCRIBE", "__keyevent@0__:expired")
     database, commands = node.databases[0], propagated(node)
-    put(database, b"a", deadline_ms=100)
+    put(database, b"a", expire_at_ms=100)
     assert read(database, b"a", 99) == b"v"
     assert read(database, b"a", 100) is None
     node.apply_changes()
@@ -85,7 +85,7 @@ def test_a_key_expires_when_it_is_found_to_be_over(node, client):
 
 
 def test_a_replica_hides_and_keeps(database, changes, policy):
-    put(database, b"a", deadline_ms=100)
+    put(database, b"a", expire_at_ms=100)
     policy.expires = False
     assert read(database, b"a", 100) is None
     assert database.peek(b"a", key_slot(b"a"), 100) is None
@@ -97,20 +97,20 @@ def test_a_replica_keeps_a_key_whose_new_deadline_has_passed(replica):
     replica.node.replication.follow("primary", 1)
     replica.call("SET", "a", "v")
     assert replica.call("PEXPIREAT", "a", 1) == 1
-    assert replica.node.databases[0].deadline(b"a") == 1
+    assert replica.node.databases[0].expiry(b"a") == 1
 
 
 def test_a_command_of_the_primary_sees_everything(database, policy):
-    put(database, b"a", deadline_ms=100)
-    policy.expires, policy.obeys = False, True
+    put(database, b"a", expire_at_ms=100)
+    policy.expires, policy.from_primary = False, True
     assert read(database, b"a", 100) == b"v"
     assert database.peek(b"a", key_slot(b"a"), 100) == b"v"
 
 
 def test_expire_due_removes_a_bounded_number(node):
     database, commands = node.databases[0], propagated(node)
-    put(database, *TAGGED[:50], deadline_ms=100)
-    put(database, b"later", deadline_ms=10_000)
+    put(database, *TAGGED[:50], expire_at_ms=100)
+    put(database, b"later", expire_at_ms=10_000)
     assert database.expire_due(1000, 20) == 20
     assert database.expire_due(1000, 100) == 30
     assert database.expire_due(1000, 100) == 0
@@ -120,7 +120,7 @@ def test_expire_due_removes_a_bounded_number(node):
 
 
 def test_lifting_a_slot_out_is_silent_and_leaves_the_others(database, changes):
-    put(database, b"{tag}a", b"{tag}b", b"other", deadline_ms=100)
+    put(database, b"{tag}a", b"{tag}b", b"other", expire_at_ms=100)
     lifted = database.lift_slot(SLOT)
     assert sorted(lifted) == [b"{tag}a", b"{tag}b"]
     assert database.lift_slot(SLOT) is None
@@ -137,11 +137,11 @@ def test_slot_keys_are_at_most_as_many_as_asked_for(database):
 
 def test_swapping_exchanges_contents_and_not_numbers(database, changes, policy):
     other = Database(1, changes, policy)
-    put(database, b"a", deadline_ms=100)
+    put(database, b"a", expire_at_ms=100)
     put(other, b"b", b"c")
     database.swap_contents(other)
     assert (sorted(database.keys()), list(other.keys())) == ([b"b", b"c"], [b"a"])
-    assert (database.index, database.count, other.count, other.deadline(b"a")) == (0, 2, 1, 100)
+    assert (database.index, database.count, other.count, other.expiry(b"a")) == (0, 2, 1, 100)
     database.check()
     other.check()
 

@@ -30,5 +30,5 @@ def test_what_older_replicas_are_told(line: str, known: str | None) -> None:
     expected = None if known is None else known.encode().split(b" ")
     assert known_to_older(argv) == expected
     others = command([b"MULTI"]), command([b"EXEC"])
-    told = b"" if expected is None else command(expected)
-    assert encoded_for_older(command(argv).join(others)) == told.join(others)
+    reported = b"" if expected is None else command(expected)
+    assert encoded_for_older(command(argv).join(others)) == reported.join(others)

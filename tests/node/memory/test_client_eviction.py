@@ -21,7 +21,7 @@ def hungry(new_client):
         for size in sizes:
             client = new_client()
             client.transport.full = True
-            client.session.send(b"x" * size)
+            client.server_side.send(b"x" * size)
             made.append(client)
         return made
 
@@ -41,7 +41,7 @@ def test_the_greediest_are_closed_until_it_is_enough(client, hungry, tick):
 def test_no_evict_and_replicas_are_spared(client, hungry, tick):
     spared, replica, other = hungry(9000, 9000, 500)
     spared.raw("CLIENT", "NO-EVICT", "ON")
-    replica.session.is_replica = True
+    replica.server_side.is_replica = True
     client.call("CONFIG", "SET", "maxmemory-clients", 4000)
     tick()
     assert [each.transport.closed for each in (spared, replica, other)] == [False, False, True]

@@ -1,4 +1,4 @@
-"""maxmemory at work: what is evicted, who is refused, who is told."""
+"""maxmemory at work: what is evicted, who is refused, who is notified."""
 
 from __future__ import annotations
 
@@ -35,12 +35,12 @@ def used(node, monkeypatch, nothing_waits):
         """Most looks find what the one before them found."""
         return measured(node.changes.total, sum(database.count for database in node.databases))
 
-    def look(_share: float = 1.0) -> Usage:
+    def measure(_share: float = 1.0) -> Usage:
         used_bytes = bytes_now()
         return Usage(used_bytes, used_bytes)
 
     monkeypatch.setattr(node.memory, "used_bytes", bytes_now)
-    monkeypatch.setattr(node.memory, "look", look)
+    monkeypatch.setattr(node.memory, "measure", measure)
     return bytes_now
 
 
@@ -51,7 +51,7 @@ def limit(client, used):
     def apply(limit_bytes: int, policy: str = "noeviction", **others: str) -> None:
         settings = {"maxmemory": str(limit_bytes), "maxmemory-policy": policy}
         settings |= {name.replace("_", "-"): value for name, value in others.items()}
-        assert client.call("CONFIG", "SET", *[word for pair in settings.items() for word in pair]) == b"OK"
+        assert client.call("CONFIG", "SET", *[arg for pair in settings.items() for arg in pair]) == b"OK"
         for _ in range(200):
             client.node.eviction.relieve()
 
@@ -196,11 +196,11 @@ def test_a_watched_key_that_is_evicted_aborts(client, limit, new_client):
 @pytest.mark.parametrize(("lazy", "verb"), [("no", b"DEL"), ("yes", b"UNLINK")])
 def test_replicas_and_the_aof_are_told(client, limit, lazy, verb):
     fill(client, 50)
-    told: list[list[bytes]] = []
-    on_propagated(client.node, lambda _index, argv: told.append(argv))
+    propagated: list[list[bytes]] = []
+    on_propagated(client.node, lambda _index, argv: propagated.append(argv))
     limit(20 * KB, "allkeys-random", lazyfree_lazy_eviction=lazy)
     left = {b"k%d" % number for number in range(50)} - set(client.call("KEYS", "*"))
-    assert sorted(told) == sorted([verb, key] for key in left)
+    assert sorted(propagated) == sorted([verb, key] for key in left)
     assert left
 
 
@@ -221,11 +221,11 @@ def test_a_replica_leaves_it_to_its_primary(client, limit):
     limit(10 * KB, "allkeys-random")
     assert client.call("DBSIZE") == 50
     assert StateFlag.OUT_OF_MEMORY not in client.node.server_state
-    told: list[list[bytes]] = []
-    on_propagated(client.node, lambda _index, argv: told.append(argv))
+    propagated: list[list[bytes]] = []
+    on_propagated(client.node, lambda _index, argv: propagated.append(argv))
     limit(10 * KB, "allkeys-random", replica_ignore_maxmemory="no")
     assert client.call("DBSIZE") < 50
-    assert told == []
+    assert propagated == []
 
 
 def test_nothing_is_evicted_while_the_node_is_paused(client, limit):
@@ -301,7 +301,7 @@ def test_garbage_of_scripts_evicts_nothing(client, monkeypatch):
         for _ in range(3):
             script = "local t = {} for i = 1, 100000 do t[i] = 'text ' .. i end return #t"
             assert client.call("EVAL", script, 0) == 100_000
-            client.node.memory.look()
+            client.node.memory.measure()
             client.node.eviction.relieve()
             assert client.call("SET", "other", "v") == b"OK"
     assert client.call("DBSIZE") == 2

@@ -12,7 +12,7 @@ from node.memory import keysizes
 
 @pytest.fixture
 def sizes(client, monkeypatch: pytest.MonkeyPatch):
-    """What is told, counted at once however slow the machine is."""
+    """What is reported, counted at once however slow the machine is."""
     monkeypatch.setattr(keysizes, "SLICE_S", 3600.0)
 
     def ask(asking=client) -> dict[str, str]:
@@ -85,7 +85,7 @@ def test_bounds(bits, bound):
 
 def test_a_slot_of_very_many_keys(client, sizes):
     """It has a table of another kind."""
-    client.call("MSET", *(word for nth in range(3000) for word in (f"{{tag}}{nth}", "v")))
+    client.call("MSET", *(arg for nth in range(3000) for arg in (f"{{tag}}{nth}", "v")))
     assert sizes() == {"db0_distrib_strings_sizes": "1=3000"}
 
 
@@ -94,7 +94,7 @@ def test_a_large_slot_is_counted_in_steps_while_its_table_changes(client, new_cl
     """Buckets are split or joined between the steps; keys that stay are counted once."""
 
     def put(prefix: str, value: str, count: int) -> None:
-        writer.call("MSET", *(word for nth in range(count) for word in (f"{{tag}}{prefix}{nth}", value)))
+        writer.call("MSET", *(arg for nth in range(count) for arg in (f"{{tag}}{prefix}{nth}", value)))
 
     writer = new_client()
     put("stays", "v", 1500)
@@ -103,7 +103,7 @@ def test_a_large_slot_is_counted_in_steps_while_its_table_changes(client, new_cl
     for _ in range(2):
         node.clock.now_ms += 1
         node.timers.run_due(node.clock.now_ms)
-    assert client.session.blocked is not None
+    assert client.server_side.blocked is not None
     if change == "grows":
         put("comes", "", 20_000)
     else:
@@ -115,8 +115,8 @@ def test_a_large_slot_is_counted_in_steps_while_its_table_changes(client, new_cl
 def test_only_by_its_name(client):
     """Not even with everything: it takes time."""
     client.call("SET", "k", "v")
-    for words in ((), ("all",), ("everything",), ("default",)):
-        assert b"# Keysizes" not in client.call("INFO", *words)
+    for args in ((), ("all",), ("everything",), ("default",)):
+        assert b"# Keysizes" not in client.call("INFO", *args)
     assert b"# Keyspace" in client.call("INFO", "KEYSIZES", "keyspace")
 
 
@@ -125,14 +125,14 @@ class TestManyKeys:
 
     @pytest.fixture(autouse=True)
     def keys(self, client, slowly):
-        client.call("MSET", *(word for nth in range(50) for word in (nth, "x" * nth)))
+        client.call("MSET", *(arg for nth in range(50) for arg in (nth, "x" * nth)))
 
     def test_the_reply_comes_when_all_is_counted(self, client, new_client, node):
         assert client.raw("INFO", "keysizes") is None
-        assert client.session.blocked is not None
+        assert client.server_side.blocked is not None
         assert new_client().call("GET", 1) == b"x"
         count_on(node)
-        assert client.session.blocked is None
+        assert client.server_side.blocked is None
         assert b"strings_sizes:0=1,1=1,2=2,4=4,8=8,16=16,32=18\r\n" in client.transport.sent
 
     def test_who_asks_meanwhile_gets_a_count_of_its_own(self, client, new_client, node):
@@ -145,13 +145,13 @@ class TestManyKeys:
         count_on(node)
         for other in others:
             assert b"lists_items:1=1\r\n" in other.transport.sent
-            assert other.session.blocked is None
+            assert other.server_side.blocked is None
 
     def test_who_leaves_is_forgotten(self, client, new_client, node):
         client.raw("INFO", "keysizes")
         other = new_client()
         other.raw("INFO", "keysizes")
-        node.clients.remove(client.session)
+        node.clients.remove(client.server_side)
         count_on(node)
         assert client.transport.sent == b""
         assert b"strings_sizes" in other.transport.sent
@@ -170,7 +170,7 @@ class TestManyKeys:
         rng = random.Random(3)
         client.raw("INFO", "keysizes")
         writer = new_client()
-        while client.session.blocked is not None:
+        while client.server_side.blocked is not None:
             key = f"brief:{rng.randrange(100)}"
             writer.call(*rng.choice([("SADD", key, "a"), ("DEL", key), ("SET", f"{{1}}{key}", "")]))
             node.clock.now_ms += 1
@@ -179,7 +179,7 @@ class TestManyKeys:
 
 
 def test_the_block_cannot_be_ended_by_others(client, slowly):
-    client.call("MSET", *(word for nth in range(9) for word in (nth, "x")))
+    client.call("MSET", *(arg for nth in range(9) for arg in (nth, "x")))
     client.raw("INFO", "keysizes")
-    assert isinstance(client.session.blocked, Block)
-    assert not client.session.blocked.may_time_out
+    assert isinstance(client.server_side.blocked, Block)
+    assert not client.server_side.blocked.may_time_out

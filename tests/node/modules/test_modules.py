@@ -39,7 +39,7 @@ NOT_LOADED = "ERR Error loading the extension. Please check the server logs."
 def spec(name: str, body: str = "return OK", **options: str) -> str:
     """The text of a command."""
     options = {"arity": "-1", "group": "'module'", "since": "'1.0.0'"} | options
-    given = ", ".join(f"{word}={value}" for word, value in options.items())
+    given = ", ".join(f"{arg}={value}" for arg, value in options.items())
     lines = "\n    ".join(body.splitlines())
     parameters = "commands, call, argv" if "needs" in options else "call, argv"
     return f"@command({name}, {given})\ndef f({parameters}):\n    {lines}\n"
@@ -262,22 +262,22 @@ WRITER = HEAD + spec(
 )  # fmt: skip
 
 
-def told_by(client: Any) -> list[list[bytes]]:
+def propagated_by(client: Any) -> list[list[bytes]]:
     commands: list[list[bytes]] = []
-    on_propagated(client.node, lambda _db, words: commands.append(list(words)))
+    on_propagated(client.node, lambda _db, args: commands.append(list(args)))
     return commands
 
 
 def test_called_commands_are_told_as_one(client: Any, write: Callable[..., str]) -> None:
     client.call("MODULE", "LOAD", write(WRITER))
-    told = told_by(client)
+    propagated = propagated_by(client)
     client.call("SELECT", 3)
     assert client.call("PAIR.SET", "a", "b", "x") == 2
-    assert told == [[b"MULTI"], [b"SET", b"a", b"x"], [b"SET", b"b", b"x"], [b"EXEC"]]
+    assert propagated == [[b"MULTI"], [b"SET", b"a", b"x"], [b"SET", b"b", b"x"], [b"EXEC"]]
     assert client.call("GET", "b") == b"x"
-    told.clear()
+    propagated.clear()
     assert client.call("EVAL", "return redis.call('PAIR.SET', KEYS[1], KEYS[2], 1)", 2, "c", "d") == 2
-    assert [words[0] for words in told] == [b"MULTI", b"SET", b"SET", b"EXEC"]
+    assert [args[0] for args in propagated] == [b"MULTI", b"SET", b"SET", b"EXEC"]
     client.call("MULTI")
     client.call("PAIR.SET", "e", "f", "x")
     assert client.call("EXEC") == [2]
@@ -293,10 +293,10 @@ def test_its_own_changes_are_told_as_the_command_came(client: Any, write: Callab
     text = HEAD + "from node.keyspace.changes import EventClass\n"
     text += spec("b'PUT'", body, arity="-3", flags="WRITE", keys="[key(1, RW)]")
     client.call("MODULE", "LOAD", write(text))
-    told = told_by(client)
+    propagated = propagated_by(client)
     client.call("PUT", "k", "v")
     client.call("PUT", "k", "w", "told-otherwise")
-    assert told == [[b"PUT", b"k", b"v"], [b"SET", b"k", b"w"]]
+    assert propagated == [[b"PUT", b"k", b"v"], [b"SET", b"k", b"w"]]
     assert client.call("GET", "k") == b"w"
 
 
@@ -320,9 +320,9 @@ def test_commands_that_must_not_be_called(
     client: Any, write: Callable[..., str], body: str, flags: str, why: str
 ) -> None:
     client.call("MODULE", "LOAD", write(HEAD + spec("b'A'", body, flags=flags, needs="Commands")))
-    told = told_by(client)
+    propagated = propagated_by(client)
     assert why in client.error("A")
-    assert told == []
+    assert propagated == []
 
 
 def test_an_error_of_a_called_command(client: Any, write: Callable[..., str]) -> None:
@@ -354,7 +354,7 @@ def test_it_does_not_go_while_somebody_waits(
         "ERR Error unloading module: the module has blocked clients. Please wait for them to be unblocked "
         "and try again"
     )
-    client.call("CLIENT", "UNBLOCK", waiting.session.id)
+    client.call("CLIENT", "UNBLOCK", waiting.server_side.id)
     assert client.call("MODULE", "UNLOAD", "some") == b"OK"
 
 
@@ -402,7 +402,7 @@ def test_who_may_load(
 ) -> None:
     node.config.store(ENABLE_MODULE_COMMAND, setting)
     for address, may in ((b"127.0.0.1:5", local), (b"10.0.0.1:5", other)):
-        client.session.address = address
+        client.server_side.address = address
         reply = client.raw("MODULE", "LOAD", "/no/such")
         assert (reply == f"-{NOT_LOADED}\r\n".encode()) is may
         assert reply.startswith(b"-ERR MODULE command not allowed. If the enable-module") is not may
@@ -434,8 +434,8 @@ def test_settings_by_loadex(
 def loading(*lines: bytes) -> Node:
     others: dict[str, list[Line]] = {}
     for at, text in enumerate(lines, 1):
-        words = tuple(text.split(b" "))
-        others.setdefault(words[0].decode(), []).append(Line("a file", at, text, words))
+        args = tuple(text.split(b" "))
+        others.setdefault(args[0].decode(), []).append(Line("a file", at, text, args))
     return Node(Config(), others)
 
 

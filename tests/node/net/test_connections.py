@@ -89,7 +89,7 @@ def test_what_is_done_to_a_closed_client_has_no_effect(node, pair):
     client.send(b"x")
     client.resume()
     client.close_after_reply()
-    node.loop.settle()
+    node.loop.end_turn()
     assert _arrived(pair[1]) == b""
     assert client.fd == -1
     assert client.id not in node.clients.by_id
@@ -103,7 +103,7 @@ def test_a_blocked_client_goes_on_after_the_command_that_freed_it(node, pair):
     assert client.blocked is not None
     node.clients.unpause("test")
     assert node.databases[0].count == 0
-    node.loop.settle()
+    node.loop.end_turn()
     assert pair[1].recv(100) == b"+OK\r\n$1\r\nv\r\n"
 
 
@@ -135,7 +135,7 @@ def test_replies_of_a_turn_leave_at_its_end_though_the_socket_is_writable_before
     client = _connect(node, ours)
     ours.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 20_000)
     client.send(b"x" * 60_000)
-    node.loop.settle()
+    node.loop.end_turn()
     assert client.output_bytes(), "the client waits for a writable socket"
     first, early = _arrived(theirs), []
     on_propagated(node, lambda _db, _argv: early.append(_arrived(theirs)))
@@ -162,7 +162,7 @@ def test_a_paced_reply_leaves_one_part_a_turn(node, pair):
     client = _connect(node, pair[0])
     chunks = [letter * 50_000 for letter in (b"a", b"b", b"c")]
     client.answer_paced(chunks)
-    node.loop.settle()
+    node.loop.end_turn()
     parts = [_arrived(pair[1])]
 
     class Reader:

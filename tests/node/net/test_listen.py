@@ -52,7 +52,7 @@ def test_a_file_that_is_no_socket_is_left_alone(tmp_path: Path) -> None:
 def _accept_one(listener: socket.socket) -> tuple[socket.socket, str, str]:
     accepted: list[tuple[int, bytes, bytes]] = []
     source = Listener(
-        listener, lambda *told: accepted.append(told), lambda: 5, ListenerDeps(*[pytest.fail] * 3)
+        listener, lambda *reported: accepted.append(reported), lambda: 5, ListenerDeps(*[pytest.fail] * 3)
     )
     source.readable()
     source.readable()  # nobody is left

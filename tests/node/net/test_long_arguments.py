@@ -15,8 +15,8 @@ SIZES = [60_000, 65_536, 65_537, 100_000, 300_000, 524_288, 524_289, 2_000_000]
 
 
 def _exchange(peer: Any, data: bytes, piece_bytes: int) -> bytes:
-    places = [*range(0, len(data), piece_bytes), len(data)]
-    answer: bytes = peer.exchange([data[start:end] for start, end in pairwise(places)])
+    positions = [*range(0, len(data), piece_bytes), len(data)]
+    answer: bytes = peer.exchange([data[start:end] for start, end in pairwise(positions)])
     return answer
 
 

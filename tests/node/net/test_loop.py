@@ -111,7 +111,7 @@ def test_messages_leave_behind_replies_and_for_a_bounded_time(node: Node, loop: 
     for message in messages:
         _connect(node, sent).push(message)
     _connect(node, sent).send(b"reply")
-    loop.settle()
+    loop.end_turn()
     assert sent in ([b"reply", *messages[:16]], [b"reply", *messages[:32]])
     while len(sent) <= len(messages):
         assert not loop.park(True)

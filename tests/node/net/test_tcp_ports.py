@@ -82,10 +82,10 @@ def test_no_session_before_the_handshake_is_over(node: Node, peer: Peer) -> None
     assert list(node.clients) == []
     peer.finish_with(b"PING\r\n")
     assert node.loop.run_turns()
-    [session] = node.clients
-    assert session.over_tls
+    [client] = node.clients
+    assert client.over_tls
     assert peer.reply() == b"+PONG\r\n"
-    session.close()
+    client.close()
 
 
 def test_protected_mode_is_explained_over_tls(node: Node) -> None:

@@ -25,9 +25,9 @@ def test_nothing_is_noted_until_somebody_asks(client):
     client.call("SET", "k", "v")
     client.call("GET", "k")
     client.call("OBJECT", "IDLETIME", "k")
-    assert not database.note_of(b"k", key_slot(b"k"))
+    assert not database.lru_of(b"k", key_slot(b"k"))
     client.call("GET", "k")
-    assert database.note_of(b"k", key_slot(b"k"))
+    assert database.lru_of(b"k", key_slot(b"k"))
 
 
 def test_an_idle_time_is_never_too_long(client, advance):
@@ -71,7 +71,7 @@ def test_looking_is_no_use(client, advance, under, look):
 def test_a_client_with_no_touch_leaves_no_trace_but_by_touch(client, advance, under):
     under("allkeys-lru")
     client.call("SET", "k", "v")
-    client.session.no_touch = True
+    client.server_side.no_touch = True
     advance(60_000)
     client.call("GET", "k")
     assert client.call("OBJECT", "IDLETIME", "k") == 60
@@ -85,7 +85,7 @@ def test_a_key_that_arrives_in_another_database_is_in_use(client, advance, under
     client.call("SET", "k", "v")
     advance(60_000)
     client.call(*command)
-    client.session.db = client.node.databases[1]
+    client.server_side.db = client.node.databases[1]
     assert client.call("OBJECT", "IDLETIME", "k") == 0
 
 
@@ -95,11 +95,11 @@ def test_what_is_noted_goes_with_the_key(client, under):
     client.call("MSET", "a", "1", "b", "2", "c", "3")
     client.call("DEL", "a")
     client.call("GET", "missing")
-    noted = [database.note_of(key, key_slot(key)) > 0 for key in (b"a", b"b", b"c", b"missing")]
-    assert noted == [False, True, True, False]
+    has_lru = [database.lru_of(key, key_slot(key)) > 0 for key in (b"a", b"b", b"c", b"missing")]
+    assert has_lru == [False, True, True, False]
     client.call("FLUSHALL")
     database.put(b"b", key_slot(b"b"), b"2")
-    assert not database.note_of(b"b", key_slot(b"b"))
+    assert not database.lru_of(b"b", key_slot(b"b"))
 
 
 def test_observation_ends_with_the_policy(client, under):
@@ -160,7 +160,7 @@ def test_a_new_key_of_a_client_with_no_touch_is_new(client, advance, under):
     """Or eviction would take it first."""
     under("allkeys-lru")
     advance(60_000)
-    client.session.no_touch = True
+    client.server_side.no_touch = True
     client.call("SET", "k", "v")
     assert client.call("OBJECT", "IDLETIME", "k") == 0
 

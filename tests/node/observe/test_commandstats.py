@@ -44,7 +44,7 @@ def test_commands_of_a_transaction_are_timed_each_and_with_exec(client, node):
     assert get_ns + SLEEP_NS <= exec_ns <= elapsed_ns
 
 
-def told(client, section: str) -> dict[str, str]:
+def reported(client, section: str) -> dict[str, str]:
     lines = client.call("INFO", section).decode().split("\r\n")
     return dict(line.split(":", 1) for line in lines if ":" in line)
 
@@ -52,7 +52,7 @@ def told(client, section: str) -> dict[str, str]:
 def test_info_tells_calls_and_their_time(client, node):
     for _ in range(5):
         node.table.find(b"get").counts.add(TICK_NS)
-    assert told(client, "commandstats")["cmdstat_get"] == (
+    assert reported(client, "commandstats")["cmdstat_get"] == (
         "calls=5,usec=640,usec_per_call=128.00,rejected_calls=0,failed_calls=0"
     )
 
@@ -66,7 +66,7 @@ def test_failed_and_rejected_calls_are_told_apart(client):
     client.call("INCR", "a")
     client.raw("EXEC")
     client.error("EXEC")
-    stats = told(client, "commandstats")
+    stats = reported(client, "commandstats")
     assert stats["cmdstat_lpush"].startswith("calls=1,")
     assert stats["cmdstat_lpush"].endswith(",rejected_calls=1,failed_calls=1")
     assert stats["cmdstat_auth"].endswith(",rejected_calls=0,failed_calls=1")
@@ -76,7 +76,7 @@ def test_failed_and_rejected_calls_are_told_apart(client):
 
 def test_a_command_that_was_only_rejected_is_told(client):
     client.error("GET")
-    assert told(client, "commandstats")["cmdstat_get"] == (
+    assert reported(client, "commandstats")["cmdstat_get"] == (
         "calls=0,usec=0,usec_per_call=0.00,rejected_calls=1,failed_calls=0"
     )
 
@@ -86,16 +86,16 @@ def test_resetstat_forgets_times(client, node):
     client.error("GET")
     client.call("CONFIG", "RESETSTAT")
     assert times(node, b"get") == (0, 0)
-    assert not {name for name in told(client, "commandstats") if name.startswith("cmdstat_get")}
+    assert not {name for name in reported(client, "commandstats") if name.startswith("cmdstat_get")}
 
 
 def test_latencystats_tell_the_percentiles_asked_for_unless_tracking_is_off(client, node):
     for elapsed_ns in (*[2000] * 64, TICK_NS):
         node.table.find(b"get").counts.add(elapsed_ns)
     client.call("CONFIG", "SET", "latency-tracking-info-percentiles", "50 99.9")
-    assert told(client, "latencystats")["latency_percentiles_usec_get"] == "p50=2.007,p99.9=128.511"
+    assert reported(client, "latencystats")["latency_percentiles_usec_get"] == "p50=2.007,p99.9=128.511"
     client.call("CONFIG", "SET", "latency-tracking", "no")
-    assert told(client, "latencystats") == {}
+    assert reported(client, "latencystats") == {}
     assert client.call("LATENCY", "HISTOGRAM") == []
 
 
@@ -115,8 +115,8 @@ def test_percentiles():
 @pytest.mark.parametrize("scale", [1, 1000, 10**6, 10**9])
 def test_a_time_is_known_to_a_hundredth(scale):
     for elapsed_ns in (scale, 3 * scale - 1, 7 * scale + 1):
-        (told,) = counted([elapsed_ns]).percentiles_ns([50])
-        assert elapsed_ns <= told <= elapsed_ns * 1.01 + 1
+        (reported,) = counted([elapsed_ns]).percentiles_ns([50])
+        assert elapsed_ns <= reported <= elapsed_ns * 1.01 + 1
 
 
 def test_times_without_end_are_counted():

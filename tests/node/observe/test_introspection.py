@@ -41,10 +41,10 @@ def test_what_ran_before_in_the_same_turn_is_told(new_peer: Any) -> None:
     """Counts and replicas' offsets of a pipeline wait for its end, unless somebody asks."""
     peer = new_peer()
     requests = [[b"SET", b"a", b"1"], [b"GET", b"a"], [b"GET", b"b"], [b"INFO", b"stats", b"commandstats"]]
-    told = peer.exchange([b"".join(map(command, requests))]).decode()
-    assert "\r\ntotal_commands_processed:3\r\n" in told
-    assert "\r\nkeyspace_misses:1\r\n" in told
-    assert "\r\ncmdstat_get:calls=2," in told
+    reported = peer.exchange([b"".join(map(command, requests))]).decode()
+    assert "\r\ntotal_commands_processed:3\r\n" in reported
+    assert "\r\nkeyspace_misses:1\r\n" in reported
+    assert "\r\ncmdstat_get:calls=2," in reported
 
 
 def test_requests_and_turns_are_counted(new_peer: Any) -> None:
@@ -53,8 +53,8 @@ def test_requests_and_turns_are_counted(new_peer: Any) -> None:
     peer.exchange([ping * 10, ping, ping * 4])
     stats = peer.node.stats
     assert (stats.requests, stats.batches) == (15, 3)
-    told = peer.exchange([command([b"INFO", b"stats"])]).decode()
-    assert "avg_pipeline_length_cnt:3\r\navg_pipeline_length:5.00\r\n" in told
+    reported = peer.exchange([command([b"INFO", b"stats"])]).decode()
+    assert "avg_pipeline_length_cnt:3\r\navg_pipeline_length:5.00\r\n" in reported
     assert 3 <= stats.serving_turns <= stats.turns
     assert 0 < stats.commands_ns < stats.turns_ns
 
@@ -67,12 +67,12 @@ def test_client_info_counts_the_requests_before_it_in_a_pipeline(new_peer: Any) 
 
 
 def test_random_sections_are_whole(new_peer: Any) -> None:
-    """Sections are chosen by any words, in any order; each is told once."""
+    """Sections are chosen by any arguments, in any order; each is reported once."""
     peer, rng = new_peer(), random.Random(1)
     names = [b"server", b"stats", b"cpu", b"memory", b"all", b"default", b"nosuch", b"everything"]
     for _ in range(100):
-        told = peer.exchange([command([b"INFO", *rng.choices(names, k=rng.randrange(4))])])
-        size, _, text = told.partition(b"\r\n")
+        reported = peer.exchange([command([b"INFO", *rng.choices(names, k=rng.randrange(4))])])
+        size, _, text = reported.partition(b"\r\n")
         assert int(size[1:]) == len(text) - 2
         titles = re.findall(rb"^# ([\w ]+)", text, re.MULTILINE)
         assert len(titles) == len(set(titles))

@@ -32,7 +32,7 @@ def test_what_is_made_is_counted_and_what_is_freed_no_more(size):
     assert memory.usage().used_bytes - before < MB
 
 
-LOOK = f"""
+MEASURE = f"""
 from node.observe import memory
 memory.MemoryWatch(int, int)
 data = b"x" * {30 * MB}
@@ -42,41 +42,43 @@ print(*memory.usage(), memory.total_bytes())
 
 def test_what_is_used_is_resident():
     """In a process of its own, since tests before may have taken memory that they never touched."""
-    told = subprocess.run([sys.executable, "-c", LOOK], capture_output=True, text=True, check=True).stdout
-    used, resident, private, total = map(int, told.split())
+    reported = subprocess.run(
+        [sys.executable, "-c", MEASURE], capture_output=True, text=True, check=True
+    ).stdout
+    used, resident, private, total = map(int, reported.split())
     assert 30 * MB < used <= private * 1.05
     assert private < resident < total
 
 
 def test_a_look_costs_no_more_than_its_share(monkeypatch):
     watch = MemoryWatch(int, int)
-    now_s, looks = 100.0, 0
+    now_s, measurements = 100.0, 0
 
     def usage() -> Usage:
-        nonlocal looks, now_s
-        looks += 1
+        nonlocal measurements, now_s
+        measurements += 1
         now_s += 0.01
-        return Usage(looks, looks)
+        return Usage(measurements, measurements)
 
     monkeypatch.setattr(memory, "usage", usage)
     monkeypatch.setattr(memory.time, "monotonic", lambda: now_s)
     monkeypatch.setattr(memory.time, "thread_time", lambda: now_s)
-    assert watch.look() == Usage(1, 1)
+    assert watch.measure() == Usage(1, 1)
     assert watch.cost_s == pytest.approx(0.01)
     now_s += 0.15
-    assert watch.look(share=0.05) == Usage(1, 1)
+    assert watch.measure(share=0.05) == Usage(1, 1)
     now_s += 0.06
-    assert watch.look(share=0.05) == Usage(2, 2)
-    assert watch.look() == Usage(3, 3)
+    assert watch.measure(share=0.05) == Usage(2, 2)
+    assert watch.measure() == Usage(3, 3)
 
 
 def test_the_program_is_not_counted(monkeypatch):
     monkeypatch.setattr(memory, "usage", lambda: Usage(20 * MB, 40 * MB, 27 * MB))
     watch = MemoryWatch(lambda: 4 * MB, int)
     watch.started()
-    assert watch.look() == Usage(0, 40 * MB, 27 * MB)
+    assert watch.measure() == Usage(0, 40 * MB, 27 * MB)
     monkeypatch.setattr(memory, "usage", lambda: Usage(26 * MB, 50 * MB, 37 * MB))
-    assert watch.look() == Usage(6 * MB, 50 * MB, 37 * MB)
+    assert watch.measure() == Usage(6 * MB, 50 * MB, 37 * MB)
     assert watch.beside_bytes == 31 * MB
     assert watch.used_bytes() == pytest.approx(6 * MB, abs=MB / 10)
 
@@ -103,15 +105,15 @@ def test_a_fragmented_heap_makes_a_look_no_slower():
 
 def test_the_debug_allocator_of_python_is_left_alone():
     """Its pointers are not the C library's, which would crash when asked for their size."""
-    subprocess.run([sys.executable, "-X", "dev", "-c", LOOK], capture_output=True, check=True)
+    subprocess.run([sys.executable, "-X", "dev", "-c", MEASURE], capture_output=True, check=True)
 
 
 def test_peak_is_the_most_of_all_looks(monkeypatch):
     watch = MemoryWatch(int, int)
     figures = iter([9 << 40, 1])
     monkeypatch.setattr(memory, "usage", lambda: Usage(next(figures), 0))
-    watch.look()
-    watch.look()
+    watch.measure()
+    watch.measure()
     assert watch.peak_bytes == 9 << 40
 
 

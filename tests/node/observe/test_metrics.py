@@ -1,4 +1,4 @@
-"""Metrics: what is exported is what INFO tells, under the names dashboards expect, over HTTP."""
+"""Metrics: what is exported is what INFO reports, under the names dashboards expect, over HTTP."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Children work alone, one at a time, and tell how it goes."""
+"""Children work alone, one at a time, and report how it goes."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from info_fields import info_fields
 from node.observe.log import Log
 from node.persistence import child as module
 from node.persistence.child import ChildError, Forks, Reporter, unshared_bytes
-from told import told_by
 
 DEADLINE_S = 10.0
 
@@ -29,7 +29,7 @@ async def test_work_is_done_in_another_process(forks: Forks, tmp_path: Path) -> 
     await child.wait()
     assert int(file.read_text()) == child.pid != os.getpid()
     assert (forks.total, forks.latest_us > 0) == (1, True)
-    assert told_by(forks.info())["total_forks"] == 1
+    assert info_fields(forks.info())["total_forks"] == 1
 
 
 async def test_what_changes_after_the_fork_is_not_seen(forks: Forks, tmp_path: Path) -> None:
@@ -94,23 +94,23 @@ async def test_a_killed_child_is_gone_at_once(forks: Forks) -> None:
 
 def test_a_child_whose_parent_has_died_ends(tmp_path: Path) -> None:
     """It must not go on beside the parent's successor."""
-    told, release = os.pipe(), os.pipe()
+    reported, release = os.pipe(), os.pipe()
     parent = os.fork()
     if parent == 0:
         us = os.getpid()
         if os.fork() == 0:
-            reporter = Reporter(told[1], us)
+            reporter = Reporter(reported[1], us)
             os.read(release[0], 1)  # until our parent has died
             try:
                 reporter.wrote(1)
-                os.write(told[1], b"goes on")
+                os.write(reported[1], b"goes on")
             except OSError:
-                os.write(told[1], b"ends")
+                os.write(reported[1], b"ends")
         os._exit(0)
     os.waitpid(parent, 0)
     os.write(release[1], b"x")
-    assert os.read(told[0], 100) == b"ends"
-    for end in (*told, *release):
+    assert os.read(reported[0], 100) == b"ends"
+    for end in (*reported, *release):
         os.close(end)
 
 

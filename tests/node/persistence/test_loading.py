@@ -1,4 +1,4 @@
-"""While data are loaded clients wait, and INFO tells how far it is."""
+"""While data are loaded clients wait, and INFO reports how far it is."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 import trio
 
+from info_fields import info_fields
 from node.base.state import ServerState, StateFlag
 from node.persistence import loading as module
 from node.persistence.loading import Loading, Pace
-from told import told_by
 
 
 def test_the_loading_flag_is_set_from_the_first_expectation_to_the_end() -> None:
@@ -36,11 +36,11 @@ def test_info_tells_how_far_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module.time, "time", lambda: now_s)
     monkeypatch.setattr(module.time, "monotonic", lambda: now_s)
     loading = Loading(ServerState())
-    assert told_by(loading.info(), loading.status) == {"loading": 0, "async_loading": 0}
+    assert info_fields(loading.info(), loading.status) == {"loading": 0, "async_loading": 0}
     loading.begin(4000)
     now_s = 1_010.0
     loading.progress(1000, 777)
-    assert told_by(loading.info(), loading.status) == {
+    assert info_fields(loading.info(), loading.status) == {
         "loading": 1,
         "async_loading": 0,
         "loading_start_time": 1000,
@@ -51,16 +51,16 @@ def test_info_tells_how_far_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
         "loading_eta_seconds": 30,
     }
     loading.end()
-    assert "loading_total_bytes" not in told_by(loading.info(), loading.status)
+    assert "loading_total_bytes" not in info_fields(loading.info(), loading.status)
 
 
 def test_progress_is_told_to_those_who_must_not_sleep() -> None:
     loading = Loading(ServerState())
-    told: list[Any] = []
-    loading.on_progress.append(lambda: told.append(1))
+    reported: list[Any] = []
+    loading.on_progress.append(lambda: reported.append(1))
     loading.begin(10)
     loading.progress(5)
-    assert told == [1]
+    assert reported == [1]
 
 
 async def test_others_have_their_turn_when_a_slice_is_over(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -93,7 +93,7 @@ def test_data_loaded_beside_those_that_are_served_keep_nobody_waiting() -> None:
     loading = Loading(server_state)
     loading.begin(500, beside=True)
     assert StateFlag.LOADING not in server_state
-    told = told_by(loading.info(), loading.status)
-    assert (told["loading"], told["async_loading"], told["loading_total_bytes"]) == (0, 1, 500)
+    reported = info_fields(loading.info(), loading.status)
+    assert (reported["loading"], reported["async_loading"], reported["loading_total_bytes"]) == (0, 1, 500)
     loading.end()
-    assert told_by(loading.info(), loading.status) == {"loading": 0, "async_loading": 0}
+    assert info_fields(loading.info(), loading.status) == {"loading": 0, "async_loading": 0}

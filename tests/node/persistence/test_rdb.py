@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from gossip.slots import key_slot
+from info_fields import info_fields
 from node.base.clock import Clock
 from node.base.state import ServerState
 from node.config.config import Config
@@ -26,7 +27,6 @@ from node.persistence.rdb import LoadError, RdbFile, RdbLoader
 from node.persistence.snapshot import Snapshots, StreamPosition
 from node.rdb.errors import RdbError
 from rdb_files import FileWriter
-from told import told_by
 
 NOW_MS = 1_700_000_000_000
 RECORDED = Path(__file__).parents[2] / "fixtures" / "rdb"
@@ -37,8 +37,8 @@ def make_databases(count: int = 3) -> list[Database]:
     return [Database(index, changes, policy) for index in range(count)]
 
 
-def put(database: Database, key: bytes, value: Any, deadline_ms: int | None = None) -> None:
-    database.adopt(key, key_slot(key), value, deadline_ms)
+def put(database: Database, key: bytes, value: Any, expire_at_ms: int | None = None) -> None:
+    database.adopt(key, key_slot(key), value, expire_at_ms)
 
 
 def contents(databases: list[Database]) -> dict[tuple[int, bytes], Any]:
@@ -48,7 +48,7 @@ def contents(databases: list[Database]) -> dict[tuple[int, bytes], Any]:
         for partition in database.partitions():
             for key, value in partition.items():
                 shown = dict(value.pairs()) if isinstance(value, Hash) else value
-                found[database.index, key] = (shown, database.deadline(key))
+                found[database.index, key] = (shown, database.expiry(key))
     return found
 
 
@@ -180,7 +180,7 @@ def test_uses_of_keys_are_told(filled: list[Database], policy: str) -> None:
     load(RdbLoader(databases, now_ms=None, accesses=there), image)
     assert contents(databases) == contents(filled)
     for index, key in keys:
-        loaded, saved = (each[index].note_of(key, key_slot(key)) for each in (databases, filled))
+        loaded, saved = (each[index].lru_of(key, key_slot(key)) for each in (databases, filled))
         assert there.uses.rank(loaded, clock.now_ms) == here.uses.rank(saved, clock.now_ms)
 
 
@@ -200,7 +200,7 @@ def file_of(tmp_path: Path) -> Callable[[bytes], RdbFile]:
 async def test_loading_tells_how_far_it_is(image: bytes, file_of: Callable[[bytes], RdbFile]) -> None:
     loading = Loading(ServerState())
     seen: list[dict[str, object]] = []
-    loading.on_progress.append(lambda: seen.append(told_by(loading.info(), loading.status)))
+    loading.on_progress.append(lambda: seen.append(info_fields(loading.info(), loading.status)))
     databases = make_databases()
     await file_of(image).load(RdbLoader(databases, now_ms=None), loading)
     assert not loading.active

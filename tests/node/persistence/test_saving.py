@@ -16,6 +16,7 @@ import pytest
 import trio
 
 from gossip.slots import key_slot
+from info_fields import info_fields
 from node.base.clock import Clock
 from node.base.state import ServerState, StateFlag
 from node.config import table as directives
@@ -30,7 +31,6 @@ from node.persistence.files import InUseError
 from node.persistence.rdb import RdbFile, RdbLoader
 from node.persistence.saving import SaveError, Saving
 from node.persistence.snapshot import Snapshots, StreamPosition
-from told import told_by
 from waiting import wait_until_async
 
 
@@ -55,7 +55,7 @@ class Bench:
             self.changes,
             self.forks,
             self.snapshots,
-            settle=lambda: None,
+            end_turn=lambda: None,
             position=lambda: None,
             is_replica=lambda: False,
             die=pytest.fail,
@@ -77,8 +77,8 @@ class Bench:
     def files(self) -> list[str]:
         return sorted(name for name in os.listdir(self.directory) if not name.startswith("."))
 
-    def told(self) -> dict[str, object]:
-        return told_by(self.saving.info(), self.saving.info_child)
+    def reported(self) -> dict[str, object]:
+        return info_fields(self.saving.info(), self.saving.info_child)
 
     async def child_ends(self) -> None:
         await wait_until_async(lambda: not self.forks.kind)
@@ -116,12 +116,12 @@ NOISE = random.Random(1).randbytes(100_000)  # more than a full disk takes, howe
 
 def test_save(bench: Bench) -> None:
     bench.put(b"k", b"v")
-    assert bench.told()["rdb_changes_since_last_save"] == 1
+    assert bench.reported()["rdb_changes_since_last_save"] == 1
     bench.saving.save_now()
     assert bench.saved() == {b"k": b"v"}
     assert bench.files() == ["dump.rdb"]
-    assert bench.told()["rdb_changes_since_last_save"] == 0
-    assert bench.told()["rdb_saves"] == 1
+    assert bench.reported()["rdb_changes_since_last_save"] == 0
+    assert bench.reported()["rdb_saves"] == 1
 
 
 def test_the_position_of_the_stream_and_functions_are_in_the_file(bench: Bench) -> None:
@@ -152,7 +152,7 @@ def test_a_save_that_fails_leaves_the_old_file(bench: Bench) -> None:
         bench.saving.save_now()
     assert bench.saved() == {b"k": b"v"}
     assert bench.files() == ["dump.rdb"]
-    assert bench.told()["rdb_changes_since_last_save"] == 1
+    assert bench.reported()["rdb_changes_since_last_save"] == 1
 
 
 def test_without_rdbchecksum_there_is_none(bench: Bench) -> None:
@@ -195,17 +195,17 @@ async def test_bgsave_saves_the_moment_it_was_asked_for(running: Bench) -> None:
     for n in range(5000):
         running.put(b"%d" % n, b"old")
     running.saving.save_in_background()
-    assert running.told()["rdb_bgsave_in_progress"] == 1
-    assert running.told()["current_save_keys_total"] == 5000
+    assert running.reported()["rdb_bgsave_in_progress"] == 1
+    assert running.reported()["current_save_keys_total"] == 5000
     running.put(b"1", b"new")
     await running.child_ends()
     assert set(running.saved().values()) == {b"old"}
-    told = running.told()
-    assert told["rdb_last_bgsave_status"] == "ok"
-    assert told["rdb_changes_since_last_save"] == 1
-    assert isinstance(told["rdb_last_cow_size"], int)
-    assert told["rdb_last_cow_size"] > 0
-    assert (told["rdb_bgsave_in_progress"], told["current_save_keys_total"]) == (0, 0)
+    reported = running.reported()
+    assert reported["rdb_last_bgsave_status"] == "ok"
+    assert reported["rdb_changes_since_last_save"] == 1
+    assert isinstance(reported["rdb_last_cow_size"], int)
+    assert reported["rdb_last_cow_size"] > 0
+    assert (reported["rdb_bgsave_in_progress"], reported["current_save_keys_total"]) == (0, 0)
     assert running.files() == ["dump.rdb"]
 
 
@@ -230,7 +230,7 @@ async def test_a_killed_child_is_a_failure_and_leaves_the_old_file(running: Benc
     assert child is not None
     os.kill(child.pid, signal.SIGKILL)
     await running.child_ends()
-    assert running.told()["rdb_last_bgsave_status"] == "err"
+    assert running.reported()["rdb_last_bgsave_status"] == "err"
     assert StateFlag.SAVE_FAILED in running.server_state
     assert running.saved() == {b"k": b"v"}
     assert running.files() == ["dump.rdb"]
@@ -261,7 +261,7 @@ async def test_a_full_disk_stops_writes_until_a_save_succeeds(
     running.saving.tick()
     await running.child_ends()
     assert StateFlag.SAVE_FAILED not in running.server_state
-    assert running.told()["rdb_last_bgsave_status"] == "ok"
+    assert running.reported()["rdb_last_bgsave_status"] == "ok"
     assert running.saved() == {b"k": NOISE}
 
 
@@ -273,7 +273,7 @@ async def test_a_save_of_ours_kills_no_trust_in_the_disk(running: Bench) -> None
     running.saving.kill_child()
     running.saving.save_in_background()  # at once
     await running.child_ends()
-    assert running.told()["rdb_last_bgsave_status"] == "ok"
+    assert running.reported()["rdb_last_bgsave_status"] == "ok"
     assert running.files() == ["dump.rdb"]
 
 
@@ -284,7 +284,7 @@ async def test_no_process_to_be_had(running: Bench, monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(running.forks, "fork", fork)
     with pytest.raises(SaveError, match="Resource temporarily unavailable"):
         running.saving.save_in_background()
-    assert running.told()["rdb_last_bgsave_status"] == "err"
+    assert running.reported()["rdb_last_bgsave_status"] == "err"
     assert running.forks.kind == ""
 
 
@@ -305,9 +305,9 @@ async def test_no_process_to_be_had(running: Bench, monkeypatch: pytest.MonkeyPa
 )
 async def test_save_points(running: Bench, points: str, changes: int, since_s: int, due: bool) -> None:
     """So many changes and more than so many seconds since the last save."""
-    words = [int(word) for word in points.split()]
+    args = [int(arg) for arg in points.split()]
     running.config.store(
-        directives.SAVE, tuple(SavePoint(*pair) for pair in zip(words[::2], words[1::2], strict=True))
+        directives.SAVE, tuple(SavePoint(*pair) for pair in zip(args[::2], args[1::2], strict=True))
     )
     running.changes.total += changes
     running.saving._saved_s = time.monotonic() - since_s

@@ -56,7 +56,7 @@ async def whole(child: SnapshotChild) -> bytes:
 def test_in_line(databases: list[Database], put: Callable[..., None], snapshots: Snapshots) -> None:
     put(b"k", b"v")
     put(b"n", 5, 2)
-    databases[2].set_deadline(b"n", 1234567890123)
+    databases[2].set_expiry(b"n", 1234567890123)
     file = snapshots.in_line(StreamPosition(0, b"a" * 40, 77))
     assert file is not None
     assert contents(file) == {(0, b"k"): (b"v", None), (2, b"n"): (5, 1234567890123)}

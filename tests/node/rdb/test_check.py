@@ -1,4 +1,4 @@
-"""check-rdb tells what is in a file, and where it is damaged."""
+"""check-rdb reports what is in a file, and where it is damaged."""
 
 from __future__ import annotations
 

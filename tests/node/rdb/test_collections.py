@@ -35,7 +35,7 @@ def _plain(value: Any) -> Any:
     if isinstance(value, Set):
         return set(value)
     if isinstance(value, Hash):
-        return {field: (text, value.deadline(field)) for field, text in value.pairs()}
+        return {field: (text, value.expiry(field)) for field, text in value.pairs()}
     assert isinstance(value, Zset)
     return [(math.copysign(1, score), score, member) for score, member in value.entries()]
 
@@ -156,11 +156,11 @@ def test_bodies_that_contradict_themselves_are_refused(type_code: int, body: byt
 
 
 @pytest.mark.parametrize("type_code", [16, 17, 18, 20, 25])
-@pytest.mark.parametrize("told", [0, 6, 5000])
-def test_a_pack_with_another_number_of_entries_than_it_says(type_code: int, told: int) -> None:
+@pytest.mark.parametrize("reported", [0, 6, 5000])
+def test_a_pack_with_another_number_of_entries_than_it_says(type_code: int, reported: int) -> None:
     """Neither more of them nor fewer are believed."""
     pack = bytearray(listpacks.encode([b"%d" % number for number in range(600)]))
-    pack[4:6] = told.to_bytes(2, "little")
+    pack[4:6] = reported.to_bytes(2, "little")
     head = {18: b"\x01\x02", 25: _EARLIEST}.get(type_code, b"")
     for limits in (DEFAULT, Limits(zset_max_listpack_entries=9999, set_max_listpack_entries=9999)):
         with pytest.raises(RdbError) as error:
@@ -244,7 +244,7 @@ def _commands() -> list[tuple[bytes, ...]]:
         items = _items(rng, count)
         commands.append((b"RPUSH", *items))
         commands.append((b"SADD", *items))
-        commands.append((b"HSET", *(word for item in items for word in (item, rng.choice(items)))))
+        commands.append((b"HSET", *(arg for item in items for arg in (item, rng.choice(items)))))
         scores = [b"%d" % number for number in range(-3, 4)] + [
             b"1.5",
             b"-0",
@@ -253,7 +253,7 @@ def _commands() -> list[tuple[bytes, ...]]:
             b"1e300",
             b"0.1",
         ]
-        commands.append((b"ZADD", *(word for item in items for word in (rng.choice(scores), item))))
+        commands.append((b"ZADD", *(arg for item in items for arg in (rng.choice(scores), item))))
     for width in (10, 20, 40, 62):
         edge = 1 << width
         commands += [
@@ -274,9 +274,9 @@ def _commands() -> list[tuple[bytes, ...]]:
 def test_redis_server_restores_ours_and_we_load_its(start_redis: Callable[..., Any]) -> None:
     """Its DUMP → our value → our DUMP → its RESTORE: the same to DEBUG DIGEST-VALUE, in the same encoding."""
     with redis.Redis(port=start_redis("--enable-debug-command", "yes").port) as client:
-        for name, *words in _commands():
+        for name, *args in _commands():
             client.delete("theirs")
-            client.execute_command(name, "theirs", *words)
+            client.execute_command(name, "theirs", *args)
             payload = client.dump("theirs")
             value = load_payload(payload)
             assert isinstance(value, Collection)
@@ -289,7 +289,7 @@ def test_redis_server_restores_ours_and_we_load_its(start_redis: Callable[..., A
             for compress in (True, False):
                 client.restore("ours", 0, dump_payload(value, compress=compress), replace=True)
                 theirs, ours = client.execute_command("DEBUG", "DIGEST-VALUE", "theirs", "ours")
-                assert theirs == ours, (name, len(words))
+                assert theirs == ours, (name, len(args))
                 assert client.object("ENCODING", "ours") == encoding
             value_again = load_payload(client.dump("ours"), DEFAULT)
             assert _plain(value_again) == _plain(value)

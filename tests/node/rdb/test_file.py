@@ -294,10 +294,10 @@ def test_a_value_of_a_module_is_named_and_passed_over() -> None:
 
 
 def test_files_of_valkey_9_have_a_header_and_hashes_of_their_own() -> None:
-    """A field's deadline stands behind its value; -1 is none, and one that is over is a deadline too."""
+    """A field's expiry time follows its value; -1 is none, and one in the past still counts."""
     body = b"VALKEY080\xfa\x0avalkey-ver\x059.0.0\x16\x01h\x03"
-    for name, deadline_ms in ((b"a", -1), (b"b", 1 << 41), (b"c", 0)):
-        body += b"\x01" + name + b"\x01v" + deadline_ms.to_bytes(8, "little", signed=True)
+    for name, expire_at_ms in ((b"a", -1), (b"b", 1 << 41), (b"c", 0)):
+        body += b"\x01" + name + b"\x01v" + expire_at_ms.to_bytes(8, "little", signed=True)
     body += b"\xf3\x28" + b"j" * 40 + b"\x02\x01\x02\x45\x39\x45\x39\x01\x01l\x01\x01v\xff"
     for pieces in ([_sealed(body)], [_sealed(body)[at : at + 1] for at in range(len(body) + 8)]):
         aux, hashed, importing, other, end = _read(pieces)
@@ -305,7 +305,7 @@ def test_files_of_valkey_9_have_a_header_and_hashes_of_their_own() -> None:
         assert isinstance(hashed, Key)
         assert isinstance(hashed.value, Hash)
         assert dict(hashed.value.pairs()) == {b"a": b"v", b"b": b"v", b"c": b"v"}
-        assert [hashed.value.deadline(field) for field in (b"a", b"b", b"c")] == [None, 1 << 41, 1]
+        assert [hashed.value.expiry(field) for field in (b"a", b"b", b"c")] == [None, 1 << 41, 1]
         assert importing == SlotImport(frozenset((1, 2, 1337)))
         assert isinstance(other, Key)
         assert end == End(checked=True)

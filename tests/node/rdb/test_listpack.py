@@ -52,9 +52,9 @@ def test_encoding_is_that_of_redis() -> None:
     recorded = (
         "300000000a00846e696e6605842d696e6605816302dffd02816102010181620283322e350483696e660483696e6604ff"
     )
-    words = [b"ninf", b"-inf", b"c", b"-3", b"a", b"1", b"b", b"2.5", b"inf", b"inf"]
-    assert listpacks.encode(words).hex() == recorded
-    assert decode(bytes.fromhex(recorded)) == words
+    args = [b"ninf", b"-inf", b"c", b"-3", b"a", b"1", b"b", b"2.5", b"inf", b"inf"]
+    assert listpacks.encode(args).hex() == recorded
+    assert decode(bytes.fromhex(recorded)) == args
 
 
 def test_very_many_entries_have_no_count() -> None:

@@ -62,8 +62,8 @@ def _as_recorded(value: Any) -> Any:
     return list(map(_text, value))
 
 
-def _pairs(words: list[str]) -> list[list[str]]:
-    return [words[at : at + 2] for at in range(0, len(words), 2)]
+def _pairs(args: list[str]) -> list[list[str]]:
+    return [args[at : at + 2] for at in range(0, len(args), 2)]
 
 
 def _recorded(entry: dict[str, Any]) -> Any:
@@ -120,7 +120,7 @@ def test_files_of_the_newest_hold_what_was_put_in(name: str) -> None:
     values = {key: item.value for key, item in keys.items()}
     fields = values["fieldttl"]
     assert isinstance(fields, Hash)
-    assert (fields.deadline(b"f"), fields.deadline(b"g")) == (4102444800000, None)
+    assert (fields.expiry(b"f"), fields.expiry(b"g")) == (4102444800000, None)
     stream = values["stream"]
     assert isinstance(stream, Stream)
     stream.check()

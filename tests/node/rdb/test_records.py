@@ -91,13 +91,13 @@ def collection(rng: random.Random) -> Any:
 
 
 def expiring_hash(rng: random.Random) -> Hash:
-    """Small and big ones, some or all of whose fields have deadlines."""
+    """Small and big ones, some or all of whose fields have expiry times."""
     count = rng.choice([1, 2, 10, 120, 600])
     value = Hash.from_pairs(
         [(rng.choice(texts())[:64] + b"%d" % n, text(rng)) for n in range(count)], DEFAULT
     )
     for field in rng.sample(list(value), rng.choice([1, count // 2, count])):
-        value.set_deadline(field, rng.choice([1, NOW_MS, NOW_MS + rng.randrange(1 << 40)]))
+        value.set_expiry(field, rng.choice([1, NOW_MS, NOW_MS + rng.randrange(1 << 40)]))
     return value
 
 
@@ -118,24 +118,24 @@ def sample(seed: int, count: int) -> dict[bytes, Any]:
 
 @pytest.mark.parametrize("compress", [True, False])
 def test_a_table_is_written_as_its_keys_one_by_one(compress: bool) -> None:
-    """With their deadlines, and with what is known of their use."""
+    """With their expiry times, and with what is known of their use."""
     for seed in range(2):
         table = Table(sample(seed, 2000))
         rng = random.Random(seed)
-        deadlines = {key: rng.choice([1, NOW_MS, -5, 1 << 60]) for key in table if rng.random() < 0.3}
-        for key, deadline_ms in deadlines.items():
-            table.set_deadline(key, deadline_ms)
+        expiries = {key: rng.choice([1, NOW_MS, -5, 1 << 60]) for key in table if rng.random() < 0.3}
+        for key, expire_at_ms in expiries.items():
+            table.set_expiry(key, expire_at_ms)
         for key in table:
-            table.set_note(key, len(key))
+            table.set_lru(key, len(key))
 
-        def usage(note: int) -> tuple[int | None, int | None]:
-            return [(None, None), (note * 1000, None), (None, note % 256)][note % 3]
+        def usage(lru: int) -> tuple[int | None, int | None]:
+            return [(None, None), (lru * 1000, None), (None, lru % 256)][lru % 3]
 
         for known in (None, usage):
             one, other = FileWriter(compress=compress), FileWriter(compress=compress)
             pieces = [*one.table(table, known), one.end()]
             entries = (
-                (key, value, deadlines.get(key), *(known(len(key)) if known else (None, None)))
+                (key, value, expiries.get(key), *(known(len(key)) if known else (None, None)))
                 for key, value in table.items()
             )
             assert b"".join(pieces) == other.keys(entries) + other.end()
@@ -158,16 +158,16 @@ def _commands_of(key: bytes, value: Any) -> list[list[bytes]]:
 def test_a_table_makes_the_commands_of_its_keys() -> None:
     values = sample(5, 3000)
     table = Table(values)
-    deadlines = {key: NOW_MS + len(key) for key in list(values)[::3]}
-    for key, deadline_ms in deadlines.items():
-        table.set_deadline(key, deadline_ms)
-    pieces = list(commands.slot_commands(table, deadlines))
+    expiries = {key: NOW_MS + len(key) for key in list(values)[::3]}
+    for key, expire_at_ms in expiries.items():
+        table.set_expiry(key, expire_at_ms)
+    pieces = list(commands.slot_commands(table, expiries))
     expected = b""
     for key, value in table.items():
         requests = _commands_of(key, value)
-        if key in deadlines:
-            requests.append([b"PEXPIREAT", key, b"%d" % deadlines[key]])
-        expected += b"".join(hiredis.pack_command(tuple(words)) for words in requests)
+        if key in expiries:
+            requests.append([b"PEXPIREAT", key, b"%d" % expiries[key]])
+        expected += b"".join(hiredis.pack_command(tuple(args)) for args in requests)
     assert b"".join(piece for piece, _ in pieces) == expected
     assert sum(keys for _, keys in pieces) == len(values)
     assert len(pieces) > 10
@@ -195,7 +195,7 @@ def contents(databases: list[Database]) -> dict[tuple[int, bytes], Any]:
                 if not isinstance(value, bytes | int):
                     value.check()
                     shown = value.encoding(), dump_payload(value)
-                found[database.index, key] = (type(value), shown, database.deadline(key))
+                found[database.index, key] = (type(value), shown, database.expiry(key))
     return found
 
 
@@ -263,8 +263,8 @@ def small_image(rng: random.Random) -> bytes:
         Hash.from_pairs([(b"f%d" % n, b"v" * size) for n in range(4)], DEFAULT) for size in (5, 70)
     )
     for value in (small_expiring, big_expiring):
-        value.set_deadline(b"f1", NOW_MS)
-        value.set_deadline(b"f3", NOW_MS + (1 << 33))
+        value.set_expiry(b"f1", NOW_MS)
+        value.set_expiry(b"f3", NOW_MS + (1 << 33))
     values = [
         rng.randbytes(30),
         b"ab" * 40,
@@ -300,7 +300,7 @@ def fuzz(seed: int, tries: int) -> None:
     rng = random.Random(seed)
     image = small_image(rng)
     start = image.index(b"aof-base") + 10
-    told = set()
+    reported = set()
     for _ in range(tries):
         damaged = bytearray(image)
         at = rng.randrange(start, len(image) - 9)
@@ -316,8 +316,8 @@ def fuzz(seed: int, tries: int) -> None:
         with little_memory():
             results = [outcome(bytes(damaged), compiled=compiled) for compiled in (True, False)]
         assert results[0] == results[1]
-        told.add(type(results[0]))
-    assert told == {dict, str}
+        reported.add(type(results[0]))
+    assert reported == {dict, str}
 
 
 @pytest.mark.parametrize("type_code", [0, 1, 2, 4, 5, 10, 11, 14, 16, 17, 18, 20, 24, 25])

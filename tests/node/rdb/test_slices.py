@@ -52,7 +52,7 @@ def _expiring_hash(count: int) -> Hash:
     value = Hash.from_pairs([(name, b"v" + name) for name in _names(count)], DEFAULT)
     for number, name in enumerate(_names(count)):
         if number % 3:
-            value.set_deadline(name, 2_000_000_000_000 + number)
+            value.set_expiry(name, 2_000_000_000_000 + number)
     return value
 
 
@@ -109,7 +109,7 @@ def test_a_file_has_them_in_bounded_pieces(name: str) -> None:
 @pytest.mark.parametrize("count", [_STEP_ELEMENTS - 1, _STEP_ELEMENTS, 500])
 def test_a_small_hash_with_more_fields_than_a_step(count: int, field_expiry: FieldExpiry) -> None:
     value = Hash.from_pairs([(name, b"v") for name in _names(count)], DEFAULT)
-    value.set_deadline(b"name:1", 2_000_000_000_000)
+    value.set_expiry(b"name:1", 2_000_000_000_000)
     steps = dump_slices(value, field_expiry)
     assert sum(1 for _ in islice(steps, 100)) < 100, "it does not end"
     payload = b"".join(_run(dump_slices(value, field_expiry))[0])
@@ -124,7 +124,7 @@ def test_hashes_with_deadlines_for_either_family(field_expiry: FieldExpiry) -> N
     loaded, steps = _run(load_slices(payload))
     assert steps >= len(value) / _STEP_ELEMENTS
     if field_expiry is FieldExpiry.APART:
-        assert loaded.next_deadline() is None
+        assert loaded.next_expiry() is None
         assert dict(loaded.pairs()) == dict(value.pairs())
     else:
         assert _described(loaded) == _described(value)
@@ -165,7 +165,7 @@ def _described(value: Any) -> tuple[object, ...]:
         return (value,)
     value.check()
     if isinstance(value, Hash):
-        return value.encoding(), {f: (text, value.deadline(f)) for f, text in value.pairs()}
+        return value.encoding(), {f: (text, value.expiry(f)) for f, text in value.pairs()}
     if isinstance(value, Set):
         return value.encoding(), set(value)
     if isinstance(value, Stream):

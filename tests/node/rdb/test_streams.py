@@ -215,7 +215,7 @@ def test_version_4_has_ids_of_producers() -> None:
 
 
 def test_a_stream_without_producers_has_none() -> None:
-    """Redis tells its settings all the same."""
+    """Redis saves its settings all the same."""
     body = _three().lengths(5, 3, 5, 4, 4).lengths(0)
     assert _load(26, body.lengths(100, 100, 0, 0, 0)).producers is None
 
@@ -261,7 +261,7 @@ def _given_back(*ids: int) -> Body:
 
 @pytest.mark.parametrize("ids", [(3,), (BASE, BASE), (make_id(7, 3),)])
 def test_an_entry_given_back_that_cannot_be(ids: tuple[int, ...]) -> None:
-    """It is not pending, told twice, or a consumer's."""
+    """It is not pending, listed twice, or a consumer's."""
     with pytest.raises(RdbError, match=r"a released \(XNACK\) entry that is not pending"):
         _load(27, _given_back(*ids).raw(bytes(_producers().out)))
 

@@ -97,13 +97,13 @@ def test_hashes_whose_fields_expire_have_a_type_of_each_family(
     """A payload says the first version that knows it, so that an older server says what is wrong."""
     for count in (3, 1000):
         value = Hash.from_pairs([(b"%d" % number, b"v") for number in range(count)], DEFAULT)
-        value.set_deadline(b"1", 1 << 41)
+        value.set_expiry(b"1", 1 << 41)
         payload = dump_payload(value, field_expiry=field_expiry)
         assert int.from_bytes(payload[-10:-8], "little") == version
         loaded = load_payload(payload)
         assert isinstance(loaded, Hash)
         assert dict(loaded.pairs()) == dict(value.pairs())
-        assert [loaded.deadline(field) for field in (b"0", b"1")] == [None, 1 << 41]
+        assert [loaded.expiry(field) for field in (b"0", b"1")] == [None, 1 << 41]
 
 
 def _sealed(body: bytes, version: int = 10) -> bytes:

@@ -38,7 +38,7 @@ def test_every_command_of_the_reference_exists() -> None:
 
 
 @pytest.fixture(scope="module")
-def words() -> set[str]:
+def args() -> set[str]:
     """Every word of upper-case letters in the tests that run commands."""
     found: set[str] = set()
     for directory in (TESTS / "compat", TESTS / "node" / "commands", TESTS / "node" / "engine"):
@@ -48,6 +48,6 @@ def words() -> set[str]:
 
 
 @pytest.mark.parametrize("name", _names(DATA_GROUPS))
-def test_every_data_command_is_tested(name: str, words: set[str]) -> None:
+def test_every_data_command_is_tested(name: str, args: set[str]) -> None:
     """By name, in a differential or a unit test."""
-    assert set(name.upper().split("|")) <= words
+    assert set(name.upper().split("|")) <= args

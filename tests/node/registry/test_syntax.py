@@ -17,7 +17,7 @@ UNDESCRIBED = {b"command", b"debug", b"quit", b"replconf"}
 OPEN_ENDED = {b"psync"}
 """More arguments than are described are allowed."""
 LENIENT = {b"hotkeys|start"}
-"""Redis lets fewer words pass than it needs, and says which are missing."""
+"""Redis lets fewer arguments pass than it needs, and says which are missing."""
 
 
 def test_values_have_a_type_and_what_is_shown() -> None:

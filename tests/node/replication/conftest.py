@@ -32,8 +32,8 @@ class HandReplica:
 
     def __init__(self, client: Any, port: int = 7001) -> None:
         self.node: Node = client.node
-        self.session: Client = client.session
-        self.session.address, self.session.local_address = b"10.0.0.7:4242", b"10.0.0.1:7000"
+        self.server_side: Client = client.server_side
+        self.server_side.address, self.server_side.local_address = b"10.0.0.7:4242", b"10.0.0.1:7000"
         self.transport = client.transport
         self.feed = client.feed
         self.port = port
@@ -41,7 +41,7 @@ class HandReplica:
     def say(self, *args: bytes | str | int) -> bytes:
         """A request's direct reply. What a replica gets after its handshake is left for `take`."""
         answer: bytes = self.feed(command([a if isinstance(a, bytes) else str(a).encode() for a in args]))
-        if not self.session.is_replica:
+        if not self.server_side.is_replica:
             return answer
         self.transport.sent += answer
         return b""
@@ -59,8 +59,8 @@ class HandReplica:
         self.greet()
         assert self.say("PSYNC", "?", -1) == b""
         line, _, rest = self.take().partition(b"\r\n")
-        word, replid, offset = line.split(b" ")
-        assert word == b"+FULLRESYNC"
+        arg, replid, offset = line.split(b" ")
+        assert arg == b"+FULLRESYNC"
         head, _, rest = rest.partition(b"\r\n")
         assert head[:1] == b"$"
         length = int(head[1:])
@@ -117,12 +117,12 @@ class Conversation:
     async def request(self) -> list[bytes]:
         """The next request of the replica."""
         count = int((await self.stream.read_line())[1:])
-        words = []
+        args = []
         for _ in range(count):
             length = int((await self.stream.read_line())[1:])
-            words.append(await self.stream.read_exactly(length))
+            args.append(await self.stream.read_exactly(length))
             await self.stream.read_line()
-        return words
+        return args
 
     async def say(self, data: bytes) -> None:
         await self.stream.send(data)
@@ -145,8 +145,8 @@ class Conversation:
         assert await self.acknowledged() == offset
 
     async def acknowledged(self) -> int:
-        word, ack, offset = await self.request()
-        assert (word, ack) == (b"REPLCONF", b"ACK")
+        arg, ack, offset = await self.request()
+        assert (arg, ack) == (b"REPLCONF", b"ACK")
         return int(offset)
 
 
@@ -156,9 +156,9 @@ def snapshot_of(*databases: dict[bytes, Any], expire_at_ms: dict[bytes, int] | N
         database = Database(index, Changes(), Policy())
         for key, value in content.items():
             database.put(key, key_slot(key), value)
-        for key, deadline_ms in (expire_at_ms or {}).items():
+        for key, at_ms in (expire_at_ms or {}).items():
             if key in content:
-                database.set_deadline(key, deadline_ms)
+                database.set_expiry(key, at_ms)
         made.append(database)
     return b"".join(Snapshots(made, Log(), Forks(Log()), list, lambda: None).pieces())
 

@@ -88,8 +88,8 @@ async def test_what_stood_before_an_open_transaction_counts(
     await trio.testing.wait_all_tasks_blocked()
     offset = 1000 + len(before)
     assert node.replication.offset() == offset
-    _, told, keys, _ = replica.full_sync()
-    assert (told, keys[0, b"n"]) == (offset, 1)
+    _, reported, keys, _ = replica.full_sync()
+    assert (reported, keys[0, b"n"]) == (offset, 1)
     whole = b"".join(map(encode_command, TRANSACTION))
     rest = whole[len(b"".join(map(encode_command, TRANSACTION[:2]))) :]
     await linked.say(rest[:-1])

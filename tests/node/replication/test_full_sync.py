@@ -113,8 +113,8 @@ async def test_old_data_go_when_the_file_is_whole(
     take = load.SnapshotLoader.feed
 
     async def feed(self: Any, data: bytes) -> bool:
-        told = client.call("INFO", "persistence").decode()
-        seen.append((client.error("GET", "old"), "\r\nloading:1\r\n" in "\r\n" + told))
+        reported = client.call("INFO", "persistence").decode()
+        seen.append((client.error("GET", "old"), "\r\nloading:1\r\n" in "\r\n" + reported))
         assert node.replication.data_age_ms(node.clock.now_ms) is None
         assert node.replication.stream.backlog is None
         return await take(self, data)
@@ -171,7 +171,7 @@ async def test_a_trial_load_follows_rdb_version_check(node: Node, snapshot_of: A
 async def test_old_data_are_served_beside_the_new(
     node: Node, primary: Any, client: Any, snapshot_of: Any
 ) -> None:
-    """repl-diskless-load swapdb: INFO tells it, and what would disturb it is refused."""
+    """repl-diskless-load swapdb: INFO reports it, and what would disturb it is refused."""
     node.config.store(directives.REPL_DISKLESS_LOAD, "swapdb")
     client.call("SET", "old", "data")
     node.replication.follow("p", 1)
@@ -180,8 +180,8 @@ async def test_old_data_are_served_beside_the_new(
     snapshot = snapshot_of({b"new": b"data"})
     await conversation.say(b"+FULLRESYNC %b 5\r\n$%d\r\n" % (REPLID, len(snapshot)) + snapshot[:-3])
     await trio.testing.wait_all_tasks_blocked()
-    told = client.call("INFO", "persistence").decode().split("\r\n")
-    assert {"loading:0", "async_loading:1", f"loading_total_bytes:{len(snapshot)}"} <= set(told)
+    reported = client.call("INFO", "persistence").decode().split("\r\n")
+    assert {"loading:0", "async_loading:1", f"loading_total_bytes:{len(snapshot)}"} <= set(reported)
     assert client.call("GET", "old") == b"data"
     assert client.error("REPLICAOF", "h", 1) == "LOADING Shoal is loading the dataset in memory"
     await conversation.say(snapshot[-3:])

@@ -22,7 +22,7 @@ PING = command([b"PING"])
 
 
 def test_full_synchronisation_of_a_small_data_set(node: Node, client: Any, replica: Any) -> None:
-    """The snapshot shows the data at the offset told; the stream goes on from the next byte."""
+    """The snapshot shows the data at the reported offset; the stream goes on from the next byte."""
     client.call("SET", "k", "v")
     node.databases[3].put(b"n", 0, 17)
     replid, offset, keys, stream = replica.full_sync()
@@ -57,7 +57,7 @@ def test_offset_advances_while_the_backlog_lives_without_replicas(
     node: Node, client: Any, replica: Any
 ) -> None:
     replica.full_sync()
-    replica.session.close()
+    replica.server_side.close()
     before = node.replication.offset()
     client.call("SET", "k", "v")
     assert node.replication.offset() > before
@@ -95,7 +95,7 @@ def test_continues_from_the_backlog(node: Node, client: Any, new_replica: Callab
     replid, offset, _, _ = first.full_sync()
     client.call("SET", "k", "v")
     sent = first.take()
-    first.session.close()
+    first.server_side.close()
     client.call("SET", "k", "w")
     again = new_replica()
     again.greet()
@@ -157,7 +157,7 @@ def test_backlog_freed_after_its_time_without_replicas(node: Node, replica: Any,
     advance(3_601_000)
     node.replication.primary.every_second()
     assert node.replication.stream.backlog is not None  # there is a replica, if a silent one
-    replica.session.close()
+    replica.server_side.close()
     advance(3_601_000)
     node.replication.primary.every_second()
     assert node.replication.stream.backlog is None
@@ -256,7 +256,7 @@ def test_a_replica_is_in_step_when_it_has_said_so(node: Node, replica: Any) -> N
     assert node.replication.replicas_in_step() == 0
     replica.say("REPLCONF", "ACK", 0)
     assert node.replication.replicas_in_step() == 1
-    node.clients.remove(replica.session)
+    node.clients.remove(replica.server_side)
     assert node.replication.replicas_in_step() == 0
 
 
@@ -338,7 +338,7 @@ def test_offset_is_held_during_a_failover(node: Node, client: Any, replica: Any,
     client.call("SET", "k", "v")
     replica.take()
     offset = node.replication.offset()
-    node.databases[0].set_deadline(b"k", node.clock.now_ms + 1000)
+    node.databases[0].set_expiry(b"k", node.clock.now_ms + 1000)
     node.replication.hold_offset(node.clock.now_ms + 50_000)
     client.raw("WAIT", 1, 0)
     advance(40_000)
@@ -404,7 +404,7 @@ def test_min_replicas_to_write(node: Node, client: Any, replica: Any, advance: A
     assert client.error("SET", "k", "v").startswith("NOREPLICAS ")
     replica.say("REPLCONF", "ACK", 1)
     assert StateFlag.FEW_REPLICAS not in node.server_state
-    replica.session.close()
+    replica.server_side.close()
     assert StateFlag.FEW_REPLICAS in node.server_state
 
 

@@ -17,10 +17,10 @@ from node.resp.client import encode_command
 
 REPLID = b"c" * 40
 
-Words = list[str]
+Argv = list[str]
 
 
-def wire(*commands: Words) -> bytes:
+def wire(*commands: Argv) -> bytes:
     return b"".join(map(encode_command, commands))
 
 
@@ -55,7 +55,7 @@ BEHIND = ["SET", "behind", "1"]
     ],
 )
 async def test_the_stream_ends_before_it(
-    node: Node, primary: Any, linked: Any, client: Any, stored: Any, commands: list[Words], said: str
+    node: Node, primary: Any, linked: Any, client: Any, stored: Any, commands: list[Argv], said: str
 ) -> None:
     """Neither it counts, nor what follows; the next link brings all data, since they have what it did."""
     await linked.say(wire(BEFORE, *commands, BEHIND))
@@ -63,12 +63,12 @@ async def test_the_stream_ends_before_it(
     assert stored(node) == {b"k": b"v", b"before": 1}
     assert node.replication.offset() == 1000 + len(wire(BEFORE))
     assert not node.replication.link_up
-    told = client.call("INFO", "replication").decode().split("\r\n")
-    assert {"master_link_status:down", "slave_priority:0"} <= set(told)
-    assert any(line.startswith(f"master_stream_error:{said}") for line in told), told
+    reported = client.call("INFO", "replication").decode().split("\r\n")
+    assert {"master_link_status:down", "slave_priority:0"} <= set(reported)
+    assert any(line.startswith(f"master_stream_error:{said}") for line in reported), reported
     assert any(
         line.startswith("master_link_error:Cannot apply the replication stream of MASTER p:1")
-        for line in told
+        for line in reported
     )
     assert "unexpected_error_replies:1\r\n" in client.call("INFO", "stats").decode()
     assert await again.greet() == [b"PSYNC", b"?", b"-1"]
@@ -88,9 +88,9 @@ async def test_a_snapshot_makes_up_for_it(
     assert stored(node).keys() == {b"a", b"behind"}
     assert node.replication.link_up
     assert not node.replication.is_stuck
-    told = client.call("INFO", "replication").decode()
-    assert "master_stream_error" not in told
-    assert "slave_priority:100\r\n" in told
+    reported = client.call("INFO", "replication").decode()
+    assert "master_stream_error" not in reported
+    assert "slave_priority:100\r\n" in reported
 
 
 @pytest.mark.parametrize(
@@ -102,7 +102,7 @@ async def test_a_snapshot_makes_up_for_it(
     ],
 )
 async def test_nobody_goes_on_from_half_a_transaction(
-    node: Node, primary: Any, linked: Any, stored: Any, commands: list[Words], can_go_on: bool
+    node: Node, primary: Any, linked: Any, stored: Any, commands: list[Argv], can_go_on: bool
 ) -> None:
     """An error that is found while it runs leaves a part of it: the data are at no point of the history."""
     await linked.say(wire(*commands))

@@ -41,7 +41,7 @@ async def test_gives_back_the_file_without_the_mark(node: Node, tmp_path: Path, 
     assert list(tmp_path.iterdir()) == []
     assert spool.size_bytes == len(data)
     assert spool.rest == (MARK if has_mark else b"")
-    await spool.look_over()
+    await spool.verify()
     for _ in range(2):
         spool.rewind()
         pieces = []
@@ -57,7 +57,7 @@ async def test_a_damaged_byte_is_found(node: Node, tmp_path: Path, at: int) -> N
     data[at] ^= 0x40
     spool = await spooled(tmp_path, bytes(data))
     with pytest.raises(RdbError):
-        await spool.look_over()
+        await spool.verify()
     spool.discard()
 
 
@@ -65,14 +65,14 @@ async def test_a_damaged_byte_is_found(node: Node, tmp_path: Path, at: int) -> N
 async def test_a_file_cut_short_is_found(node: Node, tmp_path: Path, size: int) -> None:
     spool = await spooled(tmp_path, snapshot(node)[:size])
     with pytest.raises(RdbError):
-        await spool.look_over()
+        await spool.verify()
     spool.discard()
 
 
 async def test_a_file_without_a_checksum_is_believed(node: Node, tmp_path: Path) -> None:
     """rdbchecksum no, on the primary: zeros stand in its place."""
     spool = await spooled(tmp_path, snapshot(node)[:-8] + bytes(8))
-    await spool.look_over()
+    await spool.verify()
     spool.discard()
 
 

@@ -75,19 +75,19 @@ async def test_tasks_that_share_a_client_get_their_own_replies() -> None:
     client, peer, requests = scripted()
     answers: dict[str, object] = {}
 
-    async def ask(word: str) -> None:
-        answers[word] = await client.call("ECHO", word)
+    async def ask(arg: str) -> None:
+        answers[arg] = await client.call("ECHO", arg)
 
     async def echo() -> None:
         for _ in range(3):
             request = bytes(await requests.receive_some())
-            word = request.split(b"\r\n")[4]
-            await peer.send_all(b"$%d\r\n%b\r\n" % (len(word), word))
+            arg = request.split(b"\r\n")[4]
+            await peer.send_all(b"$%d\r\n%b\r\n" % (len(arg), arg))
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(echo)
-        for word in ("one", "three", "fifteen"):
-            nursery.start_soon(ask, word)
+        for arg in ("one", "three", "fifteen"):
+            nursery.start_soon(ask, arg)
     assert answers == {"one": b"one", "three": b"three", "fifteen": b"fifteen"}
 
 

@@ -17,7 +17,7 @@ MAX_UNAUTHENTICATED_BULK_BYTES = 16384
 
 
 def _encoded(request: list[bytes]) -> bytes:
-    return b"*%d\r\n" % len(request) + b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in request)
+    return b"*%d\r\n" % len(request) + b"".join(b"$%d\r\n%b\r\n" % (len(arg), arg) for arg in request)
 
 
 def _fed(chunks: list[bytes], max_bulk_bytes: int = MB) -> tuple[list[list[bytes]], bytes | None]:
@@ -40,11 +40,11 @@ def _cut(data: bytes, cuts: list[int]) -> list[bytes]:
     return [data[start:end] for start, end in pairwise(points)]
 
 
-_WORDS = st.one_of(
+_ARGS = st.one_of(
     st.binary(max_size=40),
     st.sampled_from([b"", b"\r\n", b"*1\r\n", b"$3\r\nabc\r\n", b"*0\r\n", b"%1\r\n", b"x" * 300]),
 )
-_REQUESTS = st.lists(st.lists(_WORDS, min_size=1, max_size=5), max_size=6)
+_REQUESTS = st.lists(st.lists(_ARGS, min_size=1, max_size=5), max_size=6)
 _CUTS = st.lists(st.integers(0, 10_000), max_size=6)
 
 # Pieces of what a broken or hostile client sends.

@@ -29,19 +29,19 @@ _CALLS = [
 _VALUES = ["'x'", "'12'", "7", "-3", "2^53", "0.1", "''", f"'{'y' * 50}'", f"'{'y' * 300}'"]
 
 
-def _word(rng: random.Random, word: str | float) -> str:
-    if word == "K":
+def _arg(rng: random.Random, arg: str | float) -> str:
+    if arg == "K":
         return f"'{rng.choice(_KEYS)}'"
-    if word == "V":
+    if arg == "V":
         return rng.choice(
             ["'x'", "'12'", "7", "-3", "2^53", "0.1", "'" + "y" * rng.choice([0, 50, 300]) + "'"]
         )
-    return repr(word)
+    return repr(arg)
 
 
 def _call(rng: random.Random) -> str:
-    words = ", ".join(_word(rng, word) for word in rng.choice(_CALLS))
-    return f"redis.{rng.choice(['call', 'pcall', 'pcall'])}({words})"
+    args = ", ".join(_arg(rng, arg) for arg in rng.choice(_CALLS))
+    return f"redis.{rng.choice(['call', 'pcall', 'pcall'])}({args})"
 
 
 def _text(rng: random.Random) -> str:
@@ -93,8 +93,8 @@ def test_a_loaded_script_runs_for_any_user_with_the_rights(new_peer: Any, rules:
     name = peer.exchange([command([b"SCRIPT", b"LOAD", text])])[5:-2]
     peer.exchange([command([b"ACL", b"SETUSER", b"app", b"on", b"nopass", *rules.split()])])
     assert peer.exchange([command([b"AUTH", b"app", b"x"])]) == b"+OK\r\n"
-    for words in ([b"EVAL", text, b"1", b"k"], [b"EVALSHA", name, b"14", *[b"k"] * 14]):
-        assert peer.exchange([command(words)]) == b"*2\r\n:2\r\n$1\r\n2\r\n"
+    for args in ([b"EVAL", text, b"1", b"k"], [b"EVALSHA", name, b"14", *[b"k"] * 14]):
+        assert peer.exchange([command(args)]) == b"*2\r\n:2\r\n$1\r\n2\r\n"
 
 
 _LIBRARY = b"""#!lua name=lib

@@ -11,17 +11,17 @@ from hiredis import ReplyError
 LIBRARY = "#!lua name={0}\nredis.register_function('{1}', function() return '{0}' end)"
 
 
-def calls_of(client: Any, *words: str) -> int:
+def calls_of(client: Any, *args: str) -> int:
     """How many functions Python calls for a command."""
     count = 0
 
-    def note(_frame: object, event: str, _argument: object) -> None:
+    def record(_frame: object, event: str, _argument: object) -> None:
         nonlocal count
         count += event.endswith("call")
 
-    sys.setprofile(note)
+    sys.setprofile(record)
     try:
-        client.call(*words)
+        client.call(*args)
     finally:
         sys.setprofile(None)
     return count

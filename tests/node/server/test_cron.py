@@ -42,7 +42,7 @@ async def test_rounds_are_rare_until_something_happens(
 ) -> None:
     await trio.sleep(5.5)
     assert rounds == [0, 1, 2, 3, 4, 5]
-    node.loop.settle()
+    node.loop.end_turn()
     await trio.sleep(0.4)
     assert rounds[6:] == pytest.approx([5.6])
 
@@ -53,7 +53,7 @@ async def test_a_part_gets_its_round_in_time(
     """But at most ten a second: what cannot be done yet stays due."""
     due_s = 0.3
     node.cron.due_in_s.append(lambda: due_s - trio.current_time())
-    node.loop.settle()
+    node.loop.end_turn()
     await trio.sleep(0.55)
     assert rounds == pytest.approx([0, 0.1, 0.3, 0.4, 0.5])
     due_s = math.inf
@@ -75,7 +75,7 @@ async def test_keys_expire_in_time_while_nothing_happens(
     update()
     client.call("PSETEX", "a", 1234, "x")
     client.call("PSETEX", "b", 20, "x")
-    node.loop.settle()
+    node.loop.end_turn()
     await trio.sleep(0.101)
     assert node.databases[0].count == 1
     await trio.sleep(1.13)
@@ -91,7 +91,7 @@ async def test_while_clients_keep_asking_the_task_sleeps(
     node.cron.every_round.append(lambda: tasks.append(trio.lowlevel.current_task()))
     for _ in range(45):
         node.cron.keep_up()
-        node.loop.settle()
+        node.loop.end_turn()
         await trio.sleep(0.02)
     assert rounds == pytest.approx([0.08 * number for number in range(12)])
     assert set(tasks) == {trio.lowlevel.current_task()}
@@ -113,7 +113,7 @@ async def test_keys_that_expire_one_after_the_other_are_gathered(
     node.cron.on_expired.append(passes.append)
     for ms in range(1, 501):
         client.call("PSETEX", ms, ms, "x")
-    node.loop.settle()
+    node.loop.end_turn()
     await trio.sleep(0.56)
     assert node.databases[0].count == 0
     assert len(passes) <= 11

@@ -136,7 +136,7 @@ class Peer:
         await self.say(b"REQUEST-FAILOVER", b"1")
         await self.expect(b"FAILOVER-GRANTED", b"1")
 
-    async def expect(self, *words: bytes) -> list[bytes]:
+    async def expect(self, *args: bytes) -> list[bytes]:
         """The message that begins so, SYNCSLOTS left out; signs of life and probes before it are skipped, and
         the latter sent back.
         """
@@ -144,15 +144,15 @@ class Peer:
             heard = await self.next()
             if heard[:2] == [b"CLUSTER", b"SYNCSLOTS"]:
                 heard = heard[2:]
-            if heard[0] == b"ACK" and words[0] != b"ACK":
+            if heard[0] == b"ACK" and args[0] != b"ACK":
                 if len(heard) > 1:
                     await self.say(b"ACK", heard[1])
                 continue
-            assert tuple(heard[: len(words)]) == words, heard
+            assert tuple(heard[: len(args)]) == args, heard
             return heard
 
-    async def say(self, *words: bytes) -> None:
-        await self._stream.send_all(message(*words))
+    async def say(self, *args: bytes) -> None:
+        await self._stream.send_all(message(*args))
 
     async def send(self, data: bytes) -> None:
         await self._stream.send_all(data)

@@ -65,16 +65,16 @@ class Target:
     def __init__(self, node: Node, client: Any) -> None:
         self.fake = FakeNode()
         self.client = client
-        staging = Staging(node.databases, node.changes, node.table, lambda _db, _words: None, SLOTS)
+        staging = Staging(node.databases, node.changes, node.table, lambda _db, _args: None, SLOTS)
         self.job = Job(
             b"n" * 40, True, SLOTS, "s" * 40, "t" * 40, State.WAIT_ACK, 0, Log(level="warning"), lambda: 0
         )
-        self.incoming = Import(self.job, staging, client.session, self.fake)
+        self.incoming = Import(self.job, staging, client.server_side, self.fake)
 
-    def hears(self, *words: bytes) -> list[bytes]:
-        """What it says to that: the words behind SYNCSLOTS."""
+    def hears(self, *args: bytes) -> list[bytes]:
+        """What it says to that: the arguments behind SYNCSLOTS."""
         self.client.transport.sent = b""
-        assert self.incoming.take([*SYNC, *words])
+        assert self.incoming.take([*SYNC, *args])
         return [b" ".join(said[2:]) for said in RequestParser().feed(self.client.transport.sent)]
 
     def up_to_paused(self) -> None:
@@ -167,9 +167,9 @@ def test_a_node_that_hands_over_slots_itself_uses_no_grant(target: Target) -> No
     assert target.fake.did == ["took over above 7"]
 
 
-@pytest.mark.parametrize("word", [b"SNAPSHOT-EOF", b"PAUSED", b"FAILOVER-GRANTED", b"NO-SUCH"])
-def test_what_comes_out_of_turn_ends_it(target: Target, word: bytes) -> None:
-    target.hears(word)
+@pytest.mark.parametrize("arg", [b"SNAPSHOT-EOF", b"PAUSED", b"FAILOVER-GRANTED", b"NO-SUCH"])
+def test_what_comes_out_of_turn_ends_it(target: Target, arg: bytes) -> None:
+    target.hears(arg)
     assert target.job.state is State.CLEANING_UP
     assert "Unexpected state machine transition" in target.job.message
     assert target.client.transport.closed
@@ -181,10 +181,10 @@ def test_data_before_the_first_ack_end_it(target: Target) -> None:
     assert target.job.state is State.CLEANING_UP
 
 
-@pytest.mark.parametrize("words", [[b"SET", b"{b}", b"v"], [b"NOSUCH"], [b"SET", KEY]])
-def test_a_command_that_fails_ends_it(target: Target, words: list[bytes]) -> None:
+@pytest.mark.parametrize("args", [[b"SET", b"{b}", b"v"], [b"NOSUCH"], [b"SET", KEY]])
+def test_a_command_that_fails_ends_it(target: Target, args: list[bytes]) -> None:
     target.hears(b"ACK")
-    target.incoming.take(words)
+    target.incoming.take(args)
     assert target.job.state is State.CLEANING_UP
     assert "Failed to process a command from the source" in target.job.message
 
@@ -230,5 +230,5 @@ def test_what_is_staged_is_deleted_in_batches(target: Target) -> None:
     for number in range(300):
         target.incoming.take([b"SET", b"{a}%d" % number, b"v"])
     batches = list(deletions(target.incoming.staging))
-    assert [(db_index, len(words) - 1) for db_index, words in batches] == [(0, 128), (0, 128), (0, 44)]
+    assert [(db_index, len(args) - 1) for db_index, args in batches] == [(0, 128), (0, 128), (0, 44)]
     assert target.incoming.staging.count == 0

@@ -16,7 +16,7 @@ from node.resp.request import RequestParser
 from node.slot_migration.cleanup import DELETE_BATCH, SlotCleanup
 from node.slot_migration.feed import Feed
 from node.slot_migration.job import Job, State
-from node.slot_migration.slot_gate import SlotGate
+from node.slot_migration.slot_pause import SlotPause
 from node.slot_migration.snapshot import snapshot
 from node.slot_migration.staging import Staging, StagingError
 from node.slot_migration.tracking import Tracking
@@ -29,80 +29,82 @@ OTHER = b"{b}1"
 
 
 @pytest.fixture
-def gate(node: Node, monkeypatch: pytest.MonkeyPatch) -> SlotGate:
+def slot_pause(node: Node, monkeypatch: pytest.MonkeyPatch) -> SlotPause:
     """Is consulted for the node's requests, as in a cluster."""
-    made = SlotGate(node.server_state, node.clients.end_block)
-    monkeypatch.setattr(node, "migrations", SimpleNamespace(gate=made.check))
+    made = SlotPause(node.server_state, node.clients.end_block)
+    monkeypatch.setattr(node, "migrations", SimpleNamespace(slot_pause=made.check))
     node.dispatcher = node.make_dispatcher()
     node.dispatcher.containment = node.containment
     node.loop.connect_to(node.dispatcher, None)
     return made
 
 
-@pytest.mark.usefixtures("gate")
+@pytest.mark.usefixtures("slot_pause")
 def test_nothing_waits_while_nothing_is_held(client: Any) -> None:
     assert client.raw("SET", KEY, "v") == b"+OK\r\n"
 
 
-def test_writes_to_held_slots_wait_and_reads_do_not(gate: SlotGate, client: Any) -> None:
-    gate.close(SLOTS, reads=False)
+def test_writes_to_held_slots_wait_and_reads_do_not(slot_pause: SlotPause, client: Any) -> None:
+    slot_pause.close(SLOTS, reads=False)
     assert client.raw("GET", KEY) == b"$-1\r\n"
     assert client.raw("SET", OTHER, "v") == b"+OK\r\n"
     assert client.raw("SET", KEY, "v") is None
-    assert client.session.blocked.retry
+    assert client.server_side.blocked.retry
 
 
-def test_reads_wait_too_once_the_other_side_may_have_taken_over(gate: SlotGate, client: Any) -> None:
-    gate.close(SLOTS, reads=False)
-    gate.close(SLOTS, reads=True)
+def test_reads_wait_too_once_the_other_side_may_have_taken_over(slot_pause: SlotPause, client: Any) -> None:
+    slot_pause.close(SLOTS, reads=False)
+    slot_pause.close(SLOTS, reads=True)
     assert client.raw("GET", OTHER) == b"$-1\r\n"
     assert client.raw("GET", KEY) is None
 
 
-def test_a_waiting_request_runs_when_the_slots_are_open(node: Node, gate: SlotGate, client: Any) -> None:
-    gate.close(SLOTS, reads=False)
+def test_a_waiting_request_runs_when_the_slots_are_open(
+    node: Node, slot_pause: SlotPause, client: Any
+) -> None:
+    slot_pause.close(SLOTS, reads=False)
     assert client.raw("SET", KEY, "v") is None
-    gate.open(SLOTS)
-    assert client.session.blocked is None
+    slot_pause.open(SLOTS)
+    assert client.server_side.blocked is None
     assert client.transport.sent == b"+OK\r\n"
     assert StateFlag.SLOTS_HELD not in node.server_state
 
 
-def test_only_writes_to_throttled_slots_wait(node: Node, gate: SlotGate, client: Any) -> None:
-    gate.throttle(SLOTS)
-    assert not gate.is_on, "eviction goes on"
+def test_only_writes_to_throttled_slots_wait(node: Node, slot_pause: SlotPause, client: Any) -> None:
+    slot_pause.throttle(SLOTS)
+    assert not slot_pause.is_on, "eviction goes on"
     assert client.raw("GET", KEY) == b"$-1\r\n"
     assert client.raw("SET", OTHER, "v") == b"+OK\r\n"
     assert client.raw("PUBLISH", "channel", "v") == b":0\r\n"
     assert client.raw("SET", KEY, "v") is None
-    gate.unthrottle(SLOTS)
+    slot_pause.unthrottle(SLOTS)
     assert client.transport.sent == b"+OK\r\n"
     assert StateFlag.SLOTS_HELD not in node.server_state
 
 
-def test_the_end_of_throttling_does_not_end_a_pause(gate: SlotGate, client: Any) -> None:
-    gate.throttle(SLOTS)
+def test_the_end_of_throttling_does_not_end_a_pause(slot_pause: SlotPause, client: Any) -> None:
+    slot_pause.throttle(SLOTS)
     assert client.raw("SET", KEY, "v") is None
-    gate.close(SLOTS, reads=False)
-    gate.unthrottle(SLOTS)
+    slot_pause.close(SLOTS, reads=False)
+    slot_pause.unthrottle(SLOTS)
     assert client.transport.sent == b""
-    gate.open(SLOTS)
+    slot_pause.open(SLOTS)
     assert client.transport.sent == b"+OK\r\n"
 
 
-def test_a_client_that_goes_away_is_forgotten(node: Node, gate: SlotGate, client: Any) -> None:
-    gate.close(SLOTS, reads=False)
+def test_a_client_that_goes_away_is_forgotten(node: Node, slot_pause: SlotPause, client: Any) -> None:
+    slot_pause.close(SLOTS, reads=False)
     assert client.raw("SET", KEY, "v") is None
-    client.session.close()
-    assert gate._waiting == []
-    gate.open(SLOTS)
+    client.server_side.close()
+    assert slot_pause._waiting == []
+    slot_pause.open(SLOTS)
     assert client.transport.sent == b""
     assert node.databases[0].count == 0
 
 
-def test_the_primarys_commands_are_not_held(gate: SlotGate, client: Any) -> None:
-    gate.close(SLOTS, reads=True)
-    client.session.from_primary = True
+def test_the_primarys_commands_are_not_held(slot_pause: SlotPause, client: Any) -> None:
+    slot_pause.close(SLOTS, reads=True)
+    client.server_side.from_primary = True
     assert client.raw("SET", KEY, "v") == b"+OK\r\n"
 
 
@@ -146,7 +148,7 @@ def test_a_change_that_ends_a_migration_reaches_the_other_sinks(node: Node, clie
     feed = Feed(node.propagation.sinks, lambda: node.table)
     feed.begin(SLOTS, lambda _: feed.end(SLOTS), FieldExpiry.REDIS)
     propagated: list[list[bytes]] = []
-    on_propagated(node, lambda _db, words: propagated.append(words))
+    on_propagated(node, lambda _db, args: propagated.append(args))
     client.call("SET", KEY, "v")
     assert propagated == [[b"SET", KEY, b"v"]]
 
@@ -155,22 +157,26 @@ def test_a_change_that_ends_a_migration_reaches_the_other_sinks(node: Node, clie
 
 
 @pytest.fixture
-def told() -> list[list[bytes]]:
+def propagated() -> list[list[bytes]]:
     return []
 
 
 @pytest.fixture
-def staging(node: Node, told: list[list[bytes]]) -> Staging:
-    return Staging(node.databases, node.changes, node.table, lambda _db, words: told.append(words), SLOTS)
+def staging(node: Node, propagated: list[list[bytes]]) -> Staging:
+    return Staging(node.databases, node.changes, node.table, lambda _db, args: propagated.append(args), SLOTS)
 
 
 def test_what_is_staged_is_nowhere_to_be_seen_until_it_is_published(
-    node: Node, client: Any, staging: Staging, told: list[list[bytes]]
+    node: Node, client: Any, staging: Staging, propagated: list[list[bytes]]
 ) -> None:
-    for words in ([b"SET", KEY, b"v"], [b"RPUSH", b"{a}l", b"x"], [b"PEXPIREAT", KEY, b"9999999999999"]):
-        staging.apply(client.session, words)
+    for args in ([b"SET", KEY, b"v"], [b"RPUSH", b"{a}l", b"x"], [b"PEXPIREAT", KEY, b"9999999999999"]):
+        staging.apply(client.server_side, args)
     assert (client.call("DBSIZE"), client.call("KEYS", "*"), client.call("RANDOMKEY")) == (0, [], None)
-    assert told == [[b"SET", KEY, b"v"], [b"RPUSH", b"{a}l", b"x"], [b"PEXPIREAT", KEY, b"9999999999999"]]
+    assert propagated == [
+        [b"SET", KEY, b"v"],
+        [b"RPUSH", b"{a}l", b"x"],
+        [b"PEXPIREAT", KEY, b"9999999999999"],
+    ]
     client.call("SET", OTHER, "there before", "PX", 1000)
     assert staging.publish() == 2
     assert client.call("DBSIZE") == 3
@@ -183,27 +189,27 @@ def test_what_is_staged_is_nowhere_to_be_seen_until_it_is_published(
     "odd", [[b"LPUSH", KEY, b"x"], [b"SET", OTHER, b"v"], [b"SET", KEY], [b"SELECT", b"0"], [b"NONE", KEY]]
 )
 def test_a_batch_is_staged_up_to_what_is_not_ordinary(
-    node: Node, client: Any, staging: Staging, told: list[list[bytes]], odd: list[bytes]
+    node: Node, client: Any, staging: Staging, propagated: list[list[bytes]], odd: list[bytes]
 ) -> None:
-    on_propagated(node, lambda _db, _words: None)
+    on_propagated(node, lambda _db, _args: None)
     ordinary = [[b"SET", KEY, b"1"], [b"INCR", KEY], [b"SADD", b"{a}s", b"m"], [b"SPOP", b"{a}s"]]
-    assert staging.apply_ordinary(client.session, [*ordinary, odd, [b"INCR", KEY]]) == len(ordinary)
-    assert told == [*ordinary[:3], [b"SREM", b"{a}s", b"m"]]
+    assert staging.apply_ordinary(client.server_side, [*ordinary, odd, [b"INCR", KEY]]) == len(ordinary)
+    assert propagated == [*ordinary[:3], [b"SREM", b"{a}s", b"m"]]
     assert staging.publish() == 1
     assert client.call("GET", KEY) == b"2"
 
 
 def test_keys_whose_time_is_over_are_the_sources_business(client: Any, staging: Staging) -> None:
-    staging.apply(client.session, [b"SET", KEY, b"1"])
-    staging.apply(client.session, [b"PEXPIREAT", KEY, b"1000"])
-    staging.apply(client.session, [b"INCR", KEY])
-    staging.apply(client.session, [b"PERSIST", KEY])
+    staging.apply(client.server_side, [b"SET", KEY, b"1"])
+    staging.apply(client.server_side, [b"PEXPIREAT", KEY, b"1000"])
+    staging.apply(client.server_side, [b"INCR", KEY])
+    staging.apply(client.server_side, [b"PERSIST", KEY])
     staging.publish()
     assert client.call("GET", KEY) == b"2"
 
 
 @pytest.mark.parametrize(
-    "words",
+    "args",
     [
         [b"SET", OTHER, b"v"],
         [b"MSET", KEY, b"v", OTHER, b"v"],
@@ -215,33 +221,33 @@ def test_keys_whose_time_is_over_are_the_sources_business(client: Any, staging: 
     ],
 )
 def test_what_cannot_be_part_of_an_import_is_refused(
-    node: Node, client: Any, staging: Staging, words: list[bytes]
+    node: Node, client: Any, staging: Staging, args: list[bytes]
 ) -> None:
-    staging.apply(client.session, [b"SET", b"{a}string", b"v"])
+    staging.apply(client.server_side, [b"SET", b"{a}string", b"v"])
     with pytest.raises(StagingError):
-        staging.apply(client.session, words)
+        staging.apply(client.server_side, args)
     assert not node.changes.log
 
 
 def test_a_replica_does_not_pass_over_what_it_cannot_stage(
-    node: Node, client: Any, staging: Staging, told: list[list[bytes]]
+    node: Node, client: Any, staging: Staging, propagated: list[list[bytes]]
 ) -> None:
     """The primary's import goes on; what a replica lacks of it would be lost with the primary."""
     unused: Any = None
     tracking = Tracking(unused, unused, unused, unused, unused)
-    client.session.from_primary = True
-    tracking.follow(client.session)
+    client.server_side.from_primary = True
+    tracking.follow(client.server_side)
     job = Job(b"j" * 40, True, SLOTS, "", "", State.ON_PRIMARY, 0, node.log, lambda: 0)
     tracking.add(job, "", staging)
-    assert node.dispatcher.execute(client.session, [b"SET", KEY, b"v"]) == b""
-    refused = node.dispatcher.execute(client.session, [b"SET", KEY, b"w", b"IFNEWER"])
+    assert node.dispatcher.execute(client.server_side, [b"SET", KEY, b"v"]) == b""
+    refused = node.dispatcher.execute(client.server_side, [b"SET", KEY, b"w", b"IFNEWER"])
     assert refused == b"-ERR Slot import: ERR syntax error\r\n"
-    assert told == [[b"SET", KEY, b"v"]]
+    assert propagated == [[b"SET", KEY, b"v"]]
 
 
 def test_transactions_bounds_mean_nothing(client: Any, staging: Staging) -> None:
-    for words in ([b"MULTI"], [b"INCR", KEY], [b"EXEC"], [b"SELECT", b"0"]):
-        staging.apply(client.session, words)
+    for args in ([b"MULTI"], [b"INCR", KEY], [b"EXEC"], [b"SELECT", b"0"]):
+        staging.apply(client.server_side, args)
     assert staging.count == 1
 
 
@@ -260,8 +266,8 @@ def test_a_snapshot_makes_what_was_there(node: Node, client: Any, staging: Stagi
     before = [client.call("DUMP", key) for key in keys]
     pieces = b"".join(snapshot(node.databases, SLOTS, FieldExpiry.REDIS))
     node.databases[0].clear()
-    for words in RequestParser().feed(pieces):
-        staging.apply(client.session, words)
+    for args in RequestParser().feed(pieces):
+        staging.apply(client.server_side, args)
     staging.publish()
     kinds = [client.call("TYPE", key) for key in keys]
     for key, kind, dump in zip(keys, kinds, before, strict=True):
@@ -275,8 +281,8 @@ def test_a_snapshot_makes_what_was_there(node: Node, client: Any, staging: Stagi
 
 
 @pytest.fixture
-def slot_cleanup(node: Node, told: list[list[bytes]]) -> SlotCleanup:
-    return SlotCleanup(node.databases, lambda _db, words: told.append(words))
+def slot_cleanup(node: Node, propagated: list[list[bytes]]) -> SlotCleanup:
+    return SlotCleanup(node.databases, lambda _db, args: propagated.append(args))
 
 
 def _fill(client: Any, count: int) -> None:
@@ -285,19 +291,19 @@ def _fill(client: Any, count: int) -> None:
 
 
 def test_lifted_slots_are_out_of_sight_at_once_and_deleted_by_and_by(
-    node: Node, client: Any, slot_cleanup: SlotCleanup, told: list[list[bytes]]
+    node: Node, client: Any, slot_cleanup: SlotCleanup, propagated: list[list[bytes]]
 ) -> None:
     _fill(client, 3 * DELETE_BATCH)
     assert slot_cleanup.take(SLOTS) == 3 * DELETE_BATCH
     assert client.call("DBSIZE") == 0
-    assert told == []
+    assert propagated == []
     while slot_cleanup.work(0.001):
         pass
     assert slot_cleanup.count == 0
-    assert sorted(key for words in told for key in words[1:]) == sorted(
+    assert sorted(key for args in propagated for key in args[1:]) == sorted(
         b"{a}%d" % number for number in range(3 * DELETE_BATCH)
     )
-    assert len(node.databases[0].deadlines) == 0
+    assert len(node.databases[0].expiries) == 0
     node.databases[0].check()
 
 
@@ -317,25 +323,25 @@ def test_deadlines_of_lifted_keys_end_nothing(
 
 
 def test_what_is_abandoned_leaves_no_deadline(
-    node: Node, client: Any, slot_cleanup: SlotCleanup, told: list[list[bytes]]
+    node: Node, client: Any, slot_cleanup: SlotCleanup, propagated: list[list[bytes]]
 ) -> None:
     _fill(client, 10)
     slot_cleanup.take(SLOTS)
     slot_cleanup.abandon()
-    assert told == []
-    assert len(node.databases[0].deadlines) == 0
+    assert propagated == []
+    assert len(node.databases[0].expiries) == 0
     assert not slot_cleanup.work(1)
 
 
 def test_a_slot_that_comes_back_is_finished_first(
-    node: Node, client: Any, slot_cleanup: SlotCleanup, told: list[list[bytes]]
+    node: Node, client: Any, slot_cleanup: SlotCleanup, propagated: list[list[bytes]]
 ) -> None:
-    """Else a deadline of before would be the new key's."""
+    """Else an expiry time of before would be the new key's."""
     _fill(client, 300)
     slot_cleanup.take(SLOTS)
     assert slot_cleanup.pending(SLOTS) == 300
     slot_cleanup.finish(SLOTS)
     client.call("SET", b"{a}1", "new")
     assert client.call("PTTL", b"{a}1") == -1
-    assert sum(len(words) - 1 for words in told) == 300
+    assert sum(len(args) - 1 for args in propagated) == 300
     node.databases[0].check()

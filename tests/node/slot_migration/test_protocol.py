@@ -20,12 +20,12 @@ def _job(slots: SlotSet) -> Job:
     return Job(NAME, False, slots, SOURCE, "d" * 40, State.CONNECTING, 1_000, Log(), lambda: 2_000)
 
 
-def _bulks(*words: bytes) -> bytes:
-    return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in words)
+def _bulks(*args: bytes) -> bytes:
+    return b"*%d\r\n" % len(args) + b"".join(b"$%d\r\n%b\r\n" % (len(arg), arg) for arg in args)
 
 
 def test_establish_is_valkeys_command() -> None:
-    """Eight words and two more a range, in this order."""
+    """Eight arguments and two more a range, in this order."""
     job = _job(SlotSet([0, 1, 2, 100]))
     expected = (
         b"*12\r\n$7\r\nCLUSTER\r\n$9\r\nSYNCSLOTS\r\n$9\r\nESTABLISH\r\n$6\r\nSOURCE\r\n$40\r\n"
@@ -34,44 +34,44 @@ def test_establish_is_valkeys_command() -> None:
         + NAME
         + b"\r\n$10\r\nSLOTSRANGE\r\n$1\r\n0\r\n$1\r\n2\r\n$3\r\n100\r\n$3\r\n100\r\n"
     )
-    assert _bulks(*protocol.establish_words(job)) == expected
+    assert _bulks(*protocol.establish_args(job)) == expected
 
 
-@pytest.mark.parametrize("word", [b"ACK", b"SNAPSHOT-EOF", b"PAUSED", b"REQUEST-FAILOVER"])
-def test_a_message_is_three_bulk_strings(word: bytes) -> None:
+@pytest.mark.parametrize("arg", [b"ACK", b"SNAPSHOT-EOF", b"PAUSED", b"REQUEST-FAILOVER"])
+def test_a_message_is_three_bulk_strings(arg: bytes) -> None:
     """sendSyncSlotsMessage."""
-    assert protocol.message(word) == _bulks(b"CLUSTER", b"SYNCSLOTS", word)
+    assert protocol.message(arg) == _bulks(b"CLUSTER", b"SYNCSLOTS", arg)
 
 
 def test_finish_has_a_message_only_when_there_is_one() -> None:
-    """Seven or nine words."""
+    """Seven or nine arguments."""
     job = _job(SlotSet([5]))
-    words = [b"CLUSTER", b"SYNCSLOTS", b"FINISH", b"STATE", b"success", b"NAME", NAME]
-    assert protocol.finish_words(job, success=True) == words
+    args = [b"CLUSTER", b"SYNCSLOTS", b"FINISH", b"STATE", b"success", b"NAME", NAME]
+    assert protocol.finish_args(job, success=True) == args
     job.message = "why"
-    words[4] = b"failed"
-    assert protocol.finish_words(job, success=False) == [*words, b"MESSAGE", b"why"]
+    args[4] = b"failed"
+    assert protocol.finish_args(job, success=False) == [*args, b"MESSAGE", b"why"]
 
 
 def test_establish_is_read_in_any_order() -> None:
     """Its options are order agnostic."""
-    words = [b"CLUSTER", b"SYNCSLOTS", b"establish", b"slotsrange", b"1", b"3", b"9", b"9", b"name", NAME]
-    words += [b"source", SOURCE.encode()]
-    order = protocol.read_establish(words, lambda _slot: None)
+    args = [b"CLUSTER", b"SYNCSLOTS", b"establish", b"slotsrange", b"1", b"3", b"9", b"9", b"name", NAME]
+    args += [b"source", SOURCE.encode()]
+    order = protocol.read_establish(args, lambda _slot: None)
     assert order == (SOURCE, NAME, SlotSet([1, 2, 3, 9]))
 
 
 def test_what_we_write_we_read() -> None:
     job = _job(SlotSet([0, 7, 8, 16383]))
-    order = protocol.read_establish(protocol.establish_words(job), lambda _slot: None)
+    order = protocol.read_establish(protocol.establish_args(job), lambda _slot: None)
     assert order == (SOURCE, NAME, job.slots)
     job.message = "é"
-    finish = protocol.read_finish(protocol.finish_words(job, success=False))
+    finish = protocol.read_finish(protocol.finish_args(job, success=False))
     assert finish == (False, NAME, "é")
 
 
 @pytest.mark.parametrize(
-    ("words", "text"),
+    ("args", "text"),
     [
         ([b"NAME", b"x"], "ERR syntax error"),
         ([b"NAME", NAME, b"NAME", NAME], "ERR syntax error"),
@@ -86,9 +86,9 @@ def test_what_we_write_we_read() -> None:
         ),
     ],
 )
-def test_establish_with_mistakes(words: list[bytes], text: str) -> None:
+def test_establish_with_mistakes(args: list[bytes], text: str) -> None:
     with pytest.raises(CommandError) as caught:
-        protocol.read_establish([b"CLUSTER", b"SYNCSLOTS", b"ESTABLISH", *words], lambda _slot: None)
+        protocol.read_establish([b"CLUSTER", b"SYNCSLOTS", b"ESTABLISH", *args], lambda _slot: None)
     assert caught.value.text.decode() == text
 
 

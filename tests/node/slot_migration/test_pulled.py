@@ -29,8 +29,8 @@ class FakeChannel:
         self.sent = b""
         self._say, self._said = trio.open_memory_channel[list[bytes]](10)
 
-    async def say(self, *words: bytes) -> None:
-        await self._say.send([b"CLUSTER", b"SYNCSLOTS", *words])
+    async def say(self, *args: bytes) -> None:
+        await self._say.send([b"CLUSTER", b"SYNCSLOTS", *args])
 
     async def hear(self) -> list[list[bytes]]:
         try:
@@ -48,8 +48,8 @@ class FakeChannel:
     async def aclose(self) -> None:
         pass
 
-    def words(self) -> list[bytes]:
-        return [b" ".join(words) for words in RequestParser().feed(self.sent)]
+    def args(self) -> list[bytes]:
+        return [b" ".join(args) for args in RequestParser().feed(self.sent)]
 
 
 class FakeSnapshot:
@@ -170,10 +170,10 @@ async def play(source: Source, nursery: trio.Nursery) -> None:
 async def test_the_way_to_the_hand_over(source: Source, autojump_clock: Any) -> None:
     async with trio.open_nursery() as nursery:
         await play(source, nursery)
-        assert source.second.words() == [
+        assert source.second.args() == [
             b"FUNCTIONS", b"SELECT 0", b"SET a 1", b"CLUSTER SYNCSLOTS SNAPSHOT-EOF",
         ]  # fmt: skip
-        assert source.main.words() == [b"INCR a", b"CLUSTER SYNCSLOTS STREAM-EOF"]
+        assert source.main.args() == [b"INCR a", b"CLUSTER SYNCSLOTS STREAM-EOF"]
         assert source.fake.did == ["hold all"]
         source.export.taken_over()
     assert source.job.state is State.SUCCESS

@@ -43,17 +43,17 @@ class FakeNode:
     def out_of_memory(self) -> bool:
         return False
 
-    def settle(self) -> None:
+    def end_turn(self) -> None:
         pass
 
 
 @pytest.fixture
 async def pull(node: Node, client: Any) -> Pull:
-    staging = Staging(node.databases, node.changes, node.table, lambda _db, _words: None, SLOTS)
+    staging = Staging(node.databases, node.changes, node.table, lambda _db, _args: None, SLOTS)
     state = State.WAITING_FOR_PAUSED
     job = Job(b"n" * 40, True, SLOTS, "s" * 40, "t" * 40, state, 0, Log(level="warning"), lambda: 0)
     host: Any = FakeNode()
-    return Pull(job, staging, client.session, host)
+    return Pull(job, staging, client.server_side, host)
 
 
 def _set(number: int) -> bytes:
@@ -91,6 +91,6 @@ async def test_changes_that_wait_for_the_snapshot_are_no_more_than_allowed(pull:
         await pull._follow(source)
         nursery.cancel_scope.cancel()
     assert pull._changes_bytes == 0
-    assert pull._host.longest_changes_bytes > 1000  # which INFO tells
+    assert pull._host.longest_changes_bytes > 1000  # which INFO reports
     (value,) = [partition.get(KEY) for partition in pull.staging.databases[0].partitions()]
     assert value == b"%0100d" % 49

@@ -17,11 +17,11 @@ def test_number_and_end_are_those_that_openssl_tells(tmp_path: Path):
         path = tmp_path / "ca.crt"
         authority.cert_pem.write_to_path(path)
         context = ssl.create_default_context(cafile=str(path))
-        [told] = context.get_ca_certs()
+        [reported] = context.get_ca_certs()
         found = read_certificate(str(path))
         assert (found.serial, found.expires_s) == (
-            told["serialNumber"],
-            ssl.cert_time_to_seconds(str(told["notAfter"])),
+            reported["serialNumber"],
+            ssl.cert_time_to_seconds(str(reported["notAfter"])),
         )
 
 

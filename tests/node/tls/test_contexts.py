@@ -29,8 +29,8 @@ def test_without_tls_directives_there_are_no_contexts(make_tls: Make) -> None:
 
 
 def test_who_must_show_a_certificate(make_tls: Make) -> None:
-    for word, mode in (("yes", ssl.CERT_REQUIRED), ("no", ssl.CERT_NONE), ("optional", ssl.CERT_OPTIONAL)):
-        contexts = make_tls(tls_auth_clients=word).contexts
+    for arg, mode in (("yes", ssl.CERT_REQUIRED), ("no", ssl.CERT_NONE), ("optional", ssl.CERT_OPTIONAL)):
+        contexts = make_tls(tls_auth_clients=arg).contexts
         assert contexts is not None
         assert contexts.clients.verify_mode == mode
         assert contexts.bus.verify_mode == ssl.CERT_REQUIRED  # nodes, always

@@ -12,7 +12,7 @@ import redis
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.values.glob import by_places, by_regex, compile_glob, parse
+from node.values.glob import by_positions, by_regex, compile_glob, parse
 
 CASES = [
     (b"", b"", True),
@@ -69,7 +69,7 @@ TEXT = st.lists(ALPHABET, max_size=12).map(b"".join)
 def test_all_ways_to_match_agree(pattern: bytes, string: bytes, nocase: bool) -> None:
     runs = parse(pattern, nocase)
     expected = compile_glob(pattern, nocase)(string)
-    assert by_places(runs)(string) is by_regex(runs)(string) is (expected and string != b"")
+    assert by_positions(runs)(string) is by_regex(runs)(string) is (expected and string != b"")
 
 
 @pytest.mark.parametrize("nocase", [False, True])
@@ -116,7 +116,7 @@ def test_keys_of_redis_server_agree(start_redis: Callable[..., Any]) -> None:
         replies = _replies(client, [b"KEYS"], patterns)
     for pattern, reply in zip(patterns, replies, strict=True):
         assert set(filter(compile_glob(pattern), keys)) == set(reply), pattern
-        assert set(filter(by_places(parse(pattern, False)), keys)) == set(reply) - {b""}, pattern
+        assert set(filter(by_positions(parse(pattern, False)), keys)) == set(reply) - {b""}, pattern
 
 
 def test_patterns_without_case_of_redis_server_agree(start_redis: Callable[..., Any]) -> None:

@@ -37,7 +37,7 @@ MEMORY = "memory"  # its request is a policy, and the bytes that maxmemory leave
 SAME_EVERYWHERE = frozenset((b"hll-sparse-max-bytes", b"stream-idmp-maxsize"))
 """These directives change what a command stores, as in Redis, so a replay needs the original's values."""
 
-_POLICIES = [policy.encode() for policy in MAXMEMORY_POLICY.kind.words]
+_POLICIES = [policy.encode() for policy in MAXMEMORY_POLICY.kind.choices]
 _SUBSCRIPTIONS = (
     [[b"PSUBSCRIBE", b"*"]],
     [[b"HELLO", b"3"], [b"PSUBSCRIBE", b"__key*:*"], [b"SUBSCRIBE", b"news"]],

@@ -241,14 +241,14 @@ class Standalone(Nodes):
         """MIGRATE sends times to live, so an expiry time may shift by as long as the transfer took."""
         start_ms = _now_ms()
         self.other.call(b"FLUSHALL")
-        for index, places in groupby(original, lambda place: b"%d" % place[0]):
+        for index, locations in groupby(original, lambda location: b"%d" % location[0]):
             migrate = [b"MIGRATE", *self.other.address, b"", index, b"60000", b"KEYS"]
-            self.primary.ask([[b"SELECT", index], migrate + [name for _, name in places]])
+            self.primary.ask([[b"SELECT", index], migrate + [name for _, name in locations]])
         copy = read_data_set(self.other)
         took_ms = _now_ms() - start_ms + 1
-        for place in copy.keys() & original.keys():
-            times_ms = original[place].expires_ms, copy[place].expires_ms
+        for location in copy.keys() & original.keys():
+            times_ms = original[location].expires_ms, copy[location].expires_ms
             if NEVER not in times_ms and max(times_ms) - min(times_ms) <= took_ms:
-                copy[place] = copy[place]._replace(expires_ms=times_ms[0])
+                copy[location] = copy[location]._replace(expires_ms=times_ms[0])
         _compare_alive(original, copy)
         _compare_alive({}, read_data_set(self.primary))

@@ -16,7 +16,7 @@ from random_commands.generator import Request
 from random_commands.nodes import Node
 
 NEVER = -1
-Place = tuple[int, bytes]
+Location = tuple[int, bytes]
 """A database and a key."""
 
 _LAST_INDEX = b"%d" % (2**64 - 2)
@@ -44,7 +44,7 @@ class Key(NamedTuple):
     content: Any
 
 
-DataSet = dict[Place, Key]
+DataSet = dict[Location, Key]
 
 
 def read_data_set(node: Node) -> DataSet:
@@ -126,12 +126,12 @@ def _stream(stream: dict[bytes, Any]) -> dict[bytes, Any]:
 def alive_at(data_set: DataSet, time_ms: int) -> DataSet:
     """Without the keys and fields that expire until then."""
     alive = {}
-    for place, key in data_set.items():
+    for location, key in data_set.items():
         content = key.content
         if key.kind == b"hash":
             content = {field: held for field, held in content.items() if not 0 <= held[1] <= time_ms}
         if content and not 0 <= key.expires_ms <= time_ms:
-            alive[place] = key._replace(content=content)
+            alive[location] = key._replace(content=content)
     return alive
 
 

@@ -17,7 +17,7 @@ def prepared(values: Values, title: str, request: list[bytes]) -> list[list[byte
     if title == "spop" and len(request) == 2:
         request.append(b"1000000")
     elif title == "bitfield" and b"FAIL" in map(bytes.upper, request):
-        # If every write fails, Redis extends the string but tells neither replicas nor clients.
+        # If every write fails, Redis extends the string but neither propagates that nor notifies clients.
         request += [b"OVERFLOW", b"WRAP", b"INCRBY", b"u1", b"0", b"1"]
     elif title == "xadd" and b"*" in request:
         if values.ids_in_future:

@@ -59,7 +59,7 @@ LONG_SIZES = (
     70_000,
 )
 BURSTS = (5, 17, 17, 40, 40, 127, 128, 129, 300, 511, 512, 513, 2500)
-PLACES = ((13.4, 52.5), (0.0, 0.0), (179.9, 10.0), (-179.9, -84.9), (-70.0, 85.0))
+LOCATIONS = ((13.4, 52.5), (0.0, 0.0), (179.9, 10.0), (-179.9, -84.9), (-70.0, 85.0))
 
 
 class Values:
@@ -85,7 +85,7 @@ class Values:
         self._times_used = 0
         self.ids_in_future = rng.random() < 0.4
         self._first_id_ms = self._last_id_ms = FUTURE_ID_MS if self.ids_in_future else 1
-        self._place = rng.choice(PLACES)
+        self._location = rng.choice(LOCATIONS)
         self._spread = rng.choice((0.5, 5, 60))
         self._dimensions = rng.choice((1, 3, 3, 17, 70))
         self.projection = [b"REDUCE", b"2"] if self._dimensions > 2 and rng.random() < 0.2 else []
@@ -119,7 +119,7 @@ class Values:
     # --- keys and elements ---
 
     def key(self) -> bytes:
-        """Now and then a key of another type. Places keep apart: other scores would make equal distances."""
+        """Sometimes a key of another type. Geo keys stay apart: other scores would give equal distances."""
         if self.random() > 0.03 or self.family == b"geo":
             return self.key_of(self.family)
         family = self.pick(self.families)
@@ -279,7 +279,7 @@ class Values:
     def id_bound(self, open_end: bytes) -> bytes:
         return open_end if self.random() < 0.5 else self.pick((b"", b"", b"(")) + self.id()
 
-    # --- places and vectors ---
+    # --- locations and vectors ---
 
     def _coordinate(self, center: float, limit: float) -> bytes:
         if self.random() < self.edginess / 5 and not self._next_in_burst:
@@ -288,10 +288,10 @@ class Values:
         return b"%.6f" % (degrees if abs(degrees) < limit else math.copysign(2 * limit, degrees) - degrees)
 
     def longitude(self) -> bytes:
-        return self._coordinate(self._place[0], 180)
+        return self._coordinate(self._location[0], 180)
 
     def latitude(self) -> bytes:
-        return self._coordinate(self._place[1], 85.05112878)
+        return self._coordinate(self._location[1], 85.05112878)
 
     def distance(self) -> bytes:
         if self.is_edge():

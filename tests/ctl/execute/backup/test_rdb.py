@@ -250,5 +250,5 @@ def test_a_valkey_9_file_is_split_into_payloads(piece_bytes: int) -> None:
     hashed, plain = (item for item in cut(data, piece_bytes) if isinstance(item, Entry))
     value = load_payload(hashed.payload)
     assert isinstance(value, Hash)
-    assert value.deadline(b"f") == 1 << 41
+    assert value.expiry(b"f") == 1 << 41
     assert (plain.key, plain.string) == (b"k", b"v")

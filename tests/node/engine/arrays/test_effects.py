@@ -1,4 +1,4 @@
-"""What others are told of a change of an array, and what its files hold."""
+"""What is propagated for a change of an array, and what its files hold."""
 
 from __future__ import annotations
 
@@ -36,18 +36,18 @@ def test_changes_are_notified_and_propagated(client: Any, new_client: Any) -> No
     assert client.call("CONFIG", "GET", "notify-keyspace-events")[1] == b"gaK"
     listener = new_client()
     listener.call("SUBSCRIBE", "__keyspace@0__:a")
-    told: list[str] = []
-    on_propagated(client.node, lambda _db, said: told.append(b" ".join(said).decode()))
-    for words, events in CHANGES.items():
-        told.clear()
+    propagated: list[str] = []
+    on_propagated(client.node, lambda _db, said: propagated.append(b" ".join(said).decode()))
+    for args, events in CHANGES.items():
+        propagated.clear()
         listener.transport.sent = b""
-        client.call(*words.split())
-        client.node.loop.settle()
-        assert told == ([words] if events else [])
+        client.call(*args.split())
+        client.node.loop.end_turn()
+        assert propagated == ([args] if events else [])
         assert [
             each
             for each in listener.transport.sent.decode().split()
-            if each in ("del", *words.lower().split()[:1])
+            if each in ("del", *args.lower().split()[:1])
         ] == events
 
 
@@ -58,8 +58,8 @@ def test_a_rewritten_append_only_file_makes_the_same(client: Any) -> None:
     }
     for cursor in (None, 0, 77, 2**64 - 2):
         array = Array.from_items(elements.items(), DEFAULT, cursor)
-        for words in value_commands(b"a", array):
-            client.call(*words)
+        for args in value_commands(b"a", array):
+            client.call(*args)
         assert client.call("DUMP", "a") == dump_payload(array)
         client.call("DEL", "a")
 

@@ -61,8 +61,8 @@ class Model:
 
     def set_some(self) -> None:
         pairs = [(self._index(), self._text()) for _ in range(self.rng.randint(1, 5))]
-        words = [word for pair in pairs for word in pair]
-        assert self._call("ARMSET", "a", *words) == len(dict(pairs).keys() - self.elements)
+        args = [arg for pair in pairs for arg in pair]
+        assert self._call("ARMSET", "a", *args) == len(dict(pairs).keys() - self.elements)
         self.elements.update(pairs)
 
     def remove_some(self) -> None:

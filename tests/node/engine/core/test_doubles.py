@@ -65,5 +65,5 @@ def test_text_is_read_as_arguments_are() -> None:
     "text", [b"", b"1e400", b"-1e400", b" 1", b"inf", b"0x1p3", b"1 ", b"nan", b"x", b"1\0x"]
 )
 def test_a_bound_may_be_out_of_range(text: bytes) -> None:
-    told = text.partition(b"\0")[0].lstrip()
-    assert doubles.bound(text) == (c_float(told) if told else 0.0)
+    reported = text.partition(b"\0")[0].lstrip()
+    assert doubles.bound(text) == (c_float(reported) if reported else 0.0)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from node.engine.core import disposal
+from node.engine.core import lazyfree
 from node.engine.core.memory import in_use
 from node.engine.keyspace.partition import Table
 
@@ -52,7 +52,7 @@ def test_pages_go_back_with_their_last_record() -> None:
     assert used < held
     kept = PAGE_BYTES * len(tables)  # one page of each size
     tables.clear()
-    while disposal.free_for(1):  # large things go little by little
+    while lazyfree.free_for(1):  # large things go little by little
         pass
     assert in_use()[1] - before <= kept
 

@@ -1,4 +1,4 @@
-"""Hashes against a plain dict, over long histories: small, big, with deadlines, under changing limits."""
+"""Hashes against a plain dict, over long histories: small, big, with expiry times, under changing limits."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ VALUES = [b"", b"1", b"-7", b"f1", b"\xfe\xfd\xff", b"v" * 60, b"w" * 254, b"w" 
 
 
 class Model:
-    """A node's hash `h`, and what it should hold: values, and deadlines where there are any."""
+    """A node's hash `h`, and what it should hold: values, and expiry times where there are any."""
 
     def __init__(self, client: Any, node: Node, seed: int) -> None:
         self.rng = random.Random(seed)
         self.values: dict[bytes, bytes] = {}
-        self.deadlines: dict[bytes, int] = {}
+        self.expiries: dict[bytes, int] = {}
         self._call = client.call
         self._node = node
         self._fields = FIELDS[: self.rng.choice([7, 40, len(FIELDS)])]
@@ -41,12 +41,12 @@ class Model:
     def _forget(self, fields: list[bytes]) -> None:
         for field in fields:
             self.values.pop(field, None)
-            self.deadlines.pop(field, None)
+            self.expiries.pop(field, None)
 
     def set(self) -> None:
         given = {field: self.rng.choice(self._values) for field in self._some()}
-        words = [word for pair in given.items() for word in pair]
-        assert self._call(b"HSET", b"h", *words) == len(given.keys() - self.values.keys())
+        args = [arg for pair in given.items() for arg in pair]
+        assert self._call(b"HSET", b"h", *args) == len(given.keys() - self.values.keys())
         self._forget(list(given))
         self.values |= given
 
@@ -74,21 +74,21 @@ class Model:
         replies = self._call(b"HPEXPIRE", b"h", ttl_ms, b"FIELDS", len(fields), *fields)
         assert replies == [1 if field in self.values else -2 for field in fields]
         at = self._node.clock.now_ms + ttl_ms
-        self.deadlines |= {field: at for field in fields if field in self.values}
+        self.expiries |= {field: at for field in fields if field in self.values}
 
     def persist(self) -> None:
         fields = self._some()
         self._call(b"HPERSIST", b"h", b"FIELDS", len(fields), *fields)
         for field in fields:
-            self.deadlines.pop(field, None)
+            self.expiries.pop(field, None)
 
     def wait(self) -> None:
         self._node.clock.now_ms += self.rng.randrange(5)
         if self.rng.random() < 0.5:
             self._node.cron.expire(1.0)
-        self._forget([field for field, at in self.deadlines.items() if at <= self._node.clock.now_ms])
+        self._forget([field for field, at in self.expiries.items() if at <= self._node.clock.now_ms])
 
-    def look(self) -> None:
+    def check_reads(self) -> None:
         """All that reads."""
         fields = self._some()
         assert self._call(b"HMGET", b"h", *fields) == [self.values.get(field) for field in fields]
@@ -102,7 +102,7 @@ class Model:
             assert set(drawn) <= set(self.values)
         assert set(self._call(b"HRANDFIELD", b"h", -9)) <= set(self.values)
         left = self._call(b"HPEXPIRETIME", b"h", b"FIELDS", len(fields), *fields)
-        assert left == [self.deadlines.get(field, -1 if field in self.values else -2) for field in fields]
+        assert left == [self.expiries.get(field, -1 if field in self.values else -2) for field in fields]
 
     def scan(self) -> None:
         found, cursor = {}, b"0"
@@ -125,27 +125,36 @@ class Model:
         database.check()
         value = database.peek(b"h", key_slot(b"h"), self._node.clock.now_ms)
         fields = {} if value is None else {name: (text, at) for name, text, at in value.fields()}
-        assert fields == {field: (text, self.deadlines.get(field, 0)) for field, text in self.values.items()}
+        assert fields == {field: (text, self.expiries.get(field, 0)) for field, text in self.values.items()}
 
 
 @pytest.mark.parametrize("seed", range(16))
 def test_random_histories(client: Any, node: Node, seed: int) -> None:
     node.clock.is_stopped = True
     model = Model(client, node, seed)
-    steps = [model.set, model.set, model.set, model.count, model.remove, model.take, model.look, model.scan]
+    steps = [
+        model.set,
+        model.set,
+        model.set,
+        model.count,
+        model.remove,
+        model.take,
+        model.check_reads,
+        model.scan,
+    ]
     if seed % 2:
         steps += [model.time, model.persist, model.wait]
     steps.append(model.restore)
     for _ in range(300):
         model.rng.choice(steps)()
-    model.look()  # nothing is left whose time is over
+    model.check_reads()  # nothing is left whose time is over
     model.check()
 
 
 def test_a_command_removes_what_it_names_of_very_many_expired_fields(client: Any, node: Node) -> None:
     """And a thousand others; the rest is hidden, and removed in the background."""
     fields = [b"f%d" % number for number in range(5000)]
-    client.call(b"HSET", b"h", b"stays", b"1", *(word for field in fields for word in (field, b"5")))
+    client.call(b"HSET", b"h", b"stays", b"1", *(arg for field in fields for arg in (field, b"5")))
     client.call(b"HPEXPIRE", b"h", 10, b"FIELDS", len(fields), *fields)
     node.clock.now_ms += 10
     assert client.call(b"HINCRBY", b"h", fields[-1], 1) == 1

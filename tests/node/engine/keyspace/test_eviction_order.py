@@ -56,19 +56,19 @@ class Dataset:
 
     def make_volatile(self) -> None:
         for index, key in self.keys():
-            self.databases[index].set_deadline(key, LATER_MS)
+            self.databases[index].set_expiry(key, LATER_MS)
 
 
 def add(database: Database, key: bytes, idle_s: int = 0, frequency: int = 255) -> None:
     database.put(key, key_slot(key), b"v")
-    database.set_note(key, key_slot(key), database.uses.made(NOW_MS, idle_s, frequency))
+    database.set_lru(key, key_slot(key), database.uses.made(NOW_MS, idle_s, frequency))
 
 
 @pytest.mark.parametrize("policy", POLICIES)
 def test_every_eligible_key_is_evicted_and_no_other(policy):
     data = Dataset(policy, 300, 0, 50)
     for key in (b"k3", b"k7", b"k40"):
-        data.databases[2].set_deadline(key, LATER_MS)
+        data.databases[2].set_expiry(key, LATER_MS)
     evicted = data.evict(1000)
     if policy.startswith("volatile"):
         assert evicted == {(2, b"k3"), (2, b"k7"), (2, b"k40")}
@@ -87,7 +87,7 @@ def test_the_keys_nearest_to_expiry_are_evicted_first(count):
     data = Dataset("volatile-ttl", count, count)
     order = random.Random(3).sample(range(count), count)
     for rank, number in enumerate(order):
-        data.databases[number % 2].set_deadline(b"k%d" % number, LATER_MS + rank * 100)
+        data.databases[number % 2].set_expiry(b"k%d" % number, LATER_MS + rank * 100)
     soon = set(order[: count // 2])
     evicted = data.evict_numbers(count // 10)
     assert sum(number in soon for number in evicted) > 0.97 * len(evicted)
@@ -117,7 +117,7 @@ def test_few_volatile_keys_among_many_are_all_found(tag):
     data = Dataset("volatile-lru", 20_000, tag=tag)
     volatile = {b"%bk%d" % (tag, number) for number in range(0, 20_000, 1000)}
     for key in volatile:
-        data.databases[0].set_deadline(key, LATER_MS)
+        data.databases[0].set_expiry(key, LATER_MS)
     assert {key for _, key in data.evict(1000)} == volatile
 
 

@@ -1,4 +1,4 @@
-"""Keys expire in the order of their deadlines, however these were set, moved and taken back."""
+"""Keys expire in the order of their expiry times, however these were set, moved and taken back."""
 
 from __future__ import annotations
 
@@ -28,25 +28,25 @@ def test_against_a_dict(node: Any, client: Any, advance: Any, tag: bytes, keys: 
         now_ms = node.clock.now_ms
         for _ in range(max(keys, 500)):
             key, choice = b"%b%d" % (tag, rng.randrange(keys)), rng.random()
-            deadline_ms = rng.choice([now_ms + 500, now_ms + rng.randrange(1, 3000), FAR_MS + keys])
+            expire_at_ms = rng.choice([now_ms + 500, now_ms + rng.randrange(1, 3000), FAR_MS + keys])
             if choice < 0.6:
-                client.call("SET", key, "v", "PXAT", deadline_ms)
-                model[key] = deadline_ms
+                client.call("SET", key, "v", "PXAT", expire_at_ms)
+                model[key] = expire_at_ms
             elif choice < 0.7:
                 client.call("DEL", key)
                 model.pop(key, None)
             elif key in model:
-                client.call(*(("PERSIST", key) if choice < 0.8 else ("PEXPIREAT", key, deadline_ms)))
-                model[key] = None if choice < 0.8 else deadline_ms
+                client.call(*(("PERSIST", key) if choice < 0.8 else ("PEXPIREAT", key, expire_at_ms)))
+                model[key] = None if choice < 0.8 else expire_at_ms
         database.check()
         timed = {key: at_ms for key, at_ms in model.items() if at_ms is not None}
-        assert sorted(database.deadlines) == sorted(timed)
+        assert sorted(database.expiries) == sorted(timed)
         advance(700)
         due = sorted(at_ms for at_ms in timed.values() if at_ms <= node.clock.now_ms)
         expired.clear()
         while database.expire_due(node.clock.now_ms, 7):
             node.apply_changes()
-        node.loop.settle()
+        node.loop.end_turn()
         assert all(client.call("EXISTS", key) == 0 for key in expired)
         gone = [model.pop(key) for key in expired]
         assert gone == due
@@ -56,7 +56,7 @@ def test_against_a_dict(node: Any, client: Any, advance: Any, tag: bytes, keys: 
 def test_a_deadline_that_is_set_again_and_again_takes_no_more_memory(node: Any, client: Any) -> None:
     for number in range(100):
         client.call("SET", b"{tag}%d" % number, "v", *(("EX", 100) if number < 2 else ()))
-    before = node.databases[0].deadlines.memory_bytes()
+    before = node.databases[0].expiries.memory_bytes()
     for _ in range(1000):
         client.call("PEXPIREAT", "{tag}0", node.clock.now_ms + 5000)
-    assert node.databases[0].deadlines.memory_bytes() < before + 200
+    assert node.databases[0].expiries.memory_bytes() < before + 200

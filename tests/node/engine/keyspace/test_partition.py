@@ -56,12 +56,12 @@ def test_keys_and_values_of_any_length_come_back_as_they_were():
 
 def test_a_deadline_is_kept_with_the_key_and_goes_with_a_new_value():
     table = Table({b"k": b"value", b"i": 7})
-    table.set_deadline(b"k", 1_700_000_000_000)
-    table.set_deadline(b"i", 5)
-    table.set_deadline(b"k", 1_800_000_000_000)
-    table.set_deadline(b"missing", 1)
+    table.set_expiry(b"k", 1_700_000_000_000)
+    table.set_expiry(b"i", 5)
+    table.set_expiry(b"k", 1_800_000_000_000)
+    table.set_expiry(b"missing", 1)
     assert dict(table.items()) == {b"k": b"value", b"i": 7}
-    table.set_deadline(b"i", None)
+    table.set_expiry(b"i", None)
     table[b"k"] = b"new"
     table.check()
     assert dict(table.items()) == {b"k": b"new", b"i": 7}
@@ -69,38 +69,38 @@ def test_a_deadline_is_kept_with_the_key_and_goes_with_a_new_value():
 
 @pytest.mark.parametrize("seed", range(6))
 def test_a_note_is_kept_with_the_key_whatever_becomes_of_its_record(seed):
-    """Records grow and shrink by values, deadlines and the notes themselves."""
+    """Records grow and shrink by values, expiry times and the LRU/LFU data itself."""
     rng = random.Random(seed)
-    table, held, notes = Table(), {}, {}
+    table, held, lru_by_key = Table(), {}, {}
     keys = [b"k%d" % number * rng.choice([1, 1, 100]) for number in range(60)]
     for _ in range(10_000):
         key = rng.choice(keys)
-        match rng.choice(["put", "put", "note", "deadline", "pop"]):
+        match rng.choice(["put", "put", "lru", "expiry", "pop"]):
             case "put":
                 held[key] = _value(rng)
                 table.put(key, held[key])
-            case "note":
-                note = rng.choice([0, 1, 2**32 - 1, rng.randrange(2**32)])
-                table.set_note(key, note)
+            case "lru":
+                lru = rng.choice([0, 1, 2**32 - 1, rng.randrange(2**32)])
+                table.set_lru(key, lru)
                 if key in held:
-                    notes[key] = note
-            case "deadline":
-                table.set_deadline(key, rng.choice([None, 1, 2**40]))
+                    lru_by_key[key] = lru
+            case "expiry":
+                table.set_expiry(key, rng.choice([None, 1, 2**40]))
             case "pop":
                 assert table.pop(key) == held.pop(key, None)
-                notes.pop(key, None)
-        assert table.note_of(key) == notes.get(key, 0)
+                lru_by_key.pop(key, None)
+        assert table.lru_of(key) == lru_by_key.get(key, 0)
         assert table.get(key) == held.get(key)
     table.check()
     assert dict(table.items()) == held
-    assert {key: table.note_of(key) for key in held} == {key: notes.get(key, 0) for key in held}
+    assert {key: table.lru_of(key) for key in held} == {key: lru_by_key.get(key, 0) for key in held}
 
 
 def test_a_note_takes_four_bytes_and_only_where_there_is_one():
     table = Table({b"k" * 10: b"v" * 10, b"k" * 11: b"v" * 13})
     sizes = [table.record_bytes(key) for key in table]
     for key in list(table):
-        table.set_note(key, 1)
+        table.set_lru(key, 1)
     assert sorted(sizes) == [24, 28]
     assert {key: table.record_bytes(key) for key in table} == {b"k" * 10: 28, b"k" * 11: 32}
 

@@ -1,4 +1,4 @@
-"""Notes of use say what happened to a key."""
+"""LRU/LFU data says what happened to a key."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def clock() -> UseClock:
 def test_a_note_says_what_a_model_remembers(clock, seed):
     """Over random histories of one key, and changing observations. Each use counts, whatever the chance."""
     rng = random.Random(seed)
-    now_ms, note = NOW_MS + rng.randrange(DAY_MS), 0
+    now_ms, lru = NOW_MS + rng.randrange(DAY_MS), 0
     decay_minutes = rng.choice([0, 1, 7])
     clock.set_pace(0, decay_minutes)
     observed, since_ms, used_ms, counter = NOTHING, 0, None, 5
@@ -31,7 +31,7 @@ def test_a_note_says_what_a_model_remembers(clock, seed):
             observed, since_ms, used_ms, counter = rng.choice([TIMES, FREQUENCIES]), now_ms, None, 5
             clock.observe(observed, now_ms)
             if rng.random() < 0.5:
-                note = 0  # a new key; else an old one, whose note says nothing now
+                lru = 0  # a new key; else an old one, whose LRU/LFU data says nothing now
         creates, touches = rng.random() < 0.5, rng.random() < 0.8
         was_ms = since_ms if used_ms is None else used_ms
         faded = (
@@ -40,11 +40,11 @@ def test_a_note_says_what_a_model_remembers(clock, seed):
             else counter
         )
         if observed == TIMES:
-            assert clock.idle_ms(note, now_ms) == pytest.approx(now_ms - was_ms, abs=100)
+            assert clock.idle_ms(lru, now_ms) == pytest.approx(now_ms - was_ms, abs=100)
         else:
-            assert clock.frequency(note, now_ms) == faded
-        note = clock.used(note, now_ms, creates, touches)
-        assert 0 < note < 2**32 or (used_ms is None and not creates and not touches)
+            assert clock.frequency(lru, now_ms) == faded
+        lru = clock.used(lru, now_ms, creates, touches)
+        assert 0 < lru < 2**32 or (used_ms is None and not creates and not touches)
         if used_ms is None and creates:
             used_ms, counter = now_ms, 5
         elif touches:
@@ -54,8 +54,8 @@ def test_a_note_says_what_a_model_remembers(clock, seed):
 def test_whole_seconds_pass_as_whole_seconds(clock):
     clock.observe(TIMES, NOW_MS)
     for late_ms in (1, 49, 99):
-        note = clock.made(NOW_MS + late_ms)
-        assert clock.idle_ms(note, NOW_MS + late_ms + 60_000) == 60_000
+        lru = clock.made(NOW_MS + late_ms)
+        assert clock.idle_ms(lru, NOW_MS + late_ms + 60_000) == 60_000
 
 
 def test_times_of_months_ago_are_told(clock):
@@ -82,8 +82,8 @@ def test_counters_grow_as_the_documentation_says(clock, uses, least, most):
     clock.observe(FREQUENCIES, NOW_MS)
     counters = []
     for _ in range(3):
-        note = clock.made(NOW_MS)
+        lru = clock.made(NOW_MS)
         for _ in range(uses):
-            note = clock.used(note, NOW_MS, False, True)
-        counters.append(clock.frequency(note, NOW_MS))
+            lru = clock.used(lru, NOW_MS, False, True)
+        counters.append(clock.frequency(lru, NOW_MS))
     assert least <= sum(counters) / 3 <= most

@@ -58,22 +58,22 @@ def test_the_least_used_go(node, policy):
     order = random.Random(3).sample(NAMES, len(NAMES))
     database = node.databases[0]
     fill(database)
-    for place, name in enumerate(order):
-        node.accesses.restore(database, name, place, 255 - place * 255 // len(order))
+    for position, name in enumerate(order):
+        node.accesses.restore(database, name, position, 255 - position * 255 // len(order))
     gone = [order.index(name) for _, name in evict(node, policy, len(NAMES) // 10)]
-    assert sum(place >= len(order) // 2 for place in gone) > 0.97 * len(gone)
-    assert sum(place >= len(order) * 8 // 10 for place in gone) > 0.6 * len(gone)
+    assert sum(position >= len(order) // 2 for position in gone) > 0.97 * len(gone)
+    assert sum(position >= len(order) * 8 // 10 for position in gone) > 0.6 * len(gone)
 
 
 def test_the_next_to_end_go_and_none_without_a_deadline(node):
     database = node.databases[0]
     fill(database)
     order = random.Random(3).sample(NAMES, len(NAMES) // 4)
-    for place, name in enumerate(order):
-        database.set_deadline(name, node.clock.now_ms + 10_000 + place)
+    for position, name in enumerate(order):
+        database.set_expiry(name, node.clock.now_ms + 10_000 + position)
     gone = [order.index(name) for _, name in evict(node, "volatile-ttl", len(order) // 10)]
-    assert sum(place < len(order) // 2 for place in gone) > 0.97 * len(gone)
-    assert len(database.deadlines) == len(order) - len(gone)
+    assert sum(position < len(order) // 2 for position in gone) > 0.97 * len(gone)
+    assert len(database.expiries) == len(order) - len(gone)
 
 
 def test_by_chance_each_is_as_likely(node):

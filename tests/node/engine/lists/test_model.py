@@ -99,17 +99,17 @@ class Model:
             self.items.insert(0 if to_left else len(self.items), item)
             assert self._call(b"LMOVE", b"l", b"l", *sides) == item
 
-    def look(self) -> None:
+    def check_reads(self) -> None:
         size, index, item = len(self.items), self._index(), self._one()
         assert self._call(b"LLEN", b"l") == size
         assert self._call(b"LINDEX", b"l", index) == (self.items[index] if -size <= index < size else None)
         start = self.rng.randrange(size + 1)
         assert self._call(b"LRANGE", b"l", start, start + 300) == self.items[start : start + 301]
         assert self._call(b"LRANGE", b"l", -start - 1, -1) == self.items[-start - 1 :]
-        found = [place for place, one in enumerate(self.items) if one == item]
+        found = [position for position, one in enumerate(self.items) if one == item]
         assert self._call(b"LPOS", b"l", item, b"COUNT", 0) == found
         assert self._call(b"LPOS", b"l", item, b"RANK", -2, b"COUNT", 3) == found[::-1][1:4]
-        near = [place for place in found if place < 9]
+        near = [position for position in found if position < 9]
         assert self._call(b"LPOS", b"l", item, b"MAXLEN", 9, b"COUNT", 2) == near[:2]
 
     def change_limits(self) -> None:
@@ -122,7 +122,7 @@ class Model:
             assert self._call(b"PEXPIRE", b"l", 10) == 1
             self._node.clock.now_ms += 11
             self.items = []
-            self.rng.choice([self.push, self.pop, self.set_one, self.insert, self.remove, self.look])()
+            self.rng.choice([self.push, self.pop, self.set_one, self.insert, self.remove, self.check_reads])()
 
     def check(self) -> None:
         database = self._node.databases[0]
@@ -142,14 +142,14 @@ def test_random_histories(client: Any, node: Node, seed: int) -> None:
     model = Model(client, node, seed)
     steps = [
         model.push, model.push, model.push, model.pop, model.trim, model.set_one, model.insert, model.insert,
-        model.remove, model.move, model.look, model.change_limits, model.expire,
+        model.remove, model.move, model.check_reads, model.change_limits, model.expire,
     ]  # fmt: skip
     for number in range(500):
         model.rng.choice(steps)()
         if number % 10 == 0:
-            model.look()
+            model.check_reads()
             model.check()
-    model.look()
+    model.check_reads()
     model.check()
 
 
@@ -269,5 +269,7 @@ def test_a_list_is_compact_again_that_was_thinned_out_or_had_long_elements(clien
 
 def test_elements_are_found_by_their_index_among_a_million() -> None:
     value = List.from_items([b"%d" % number for number in range(1_000_000)], DEFAULT)
-    places = [0, 1, 254, 255, 256, 499_999, 500_000, 777_777, 999_998, 999_999]
-    assert [value.slice(place, place + 1) for place in places] == [[b"%d" % place] for place in places]
+    slots = [0, 1, 254, 255, 256, 499_999, 500_000, 777_777, 999_998, 999_999]
+    assert [value.slice(position, position + 1) for position in slots] == [
+        [b"%d" % position] for position in slots
+    ]

@@ -9,24 +9,24 @@ import pytest
 import redis
 
 
-def words(count: int, first: int = 0) -> list[str]:
+def args(count: int, first: int = 0) -> list[str]:
     return [f"m{number}" for number in range(first, first + count)]
 
 
-Words = list[Any]
-HISTORIES: dict[str, list[Words]] = {
-    "most of a table is popped": [["SADD", "s", *words(300)], ["SPOP", "s", 295]],
-    "most is popped and many stay": [["SADD", "s", *words(3000)], ["SPOP", "s", 2700]],
+Argv = list[Any]
+HISTORIES: dict[str, list[Argv]] = {
+    "most of a table is popped": [["SADD", "s", *args(300)], ["SPOP", "s", 295]],
+    "most is popped and many stay": [["SADD", "s", *args(3000)], ["SPOP", "s", 2700]],
     "integers of a table stay": [["SADD", "s", *range(1000)], ["SPOP", "s", 995]],
-    "few of a table are popped": [["SADD", "s", *words(300)], ["SPOP", "s", 250]],
+    "few of a table are popped": [["SADD", "s", *args(300)], ["SPOP", "s", 250]],
     "only integers are left": [["SADD", "s", "a", *range(6)], ["SREM", "s", "a"], ["SPOP", "s", 4]],
     "a popped set keeps its deadline": [
-        ["SADD", "s", *words(300)],
+        ["SADD", "s", *args(300)],
         ["EXPIRE", "s", 1000],
         ["SPOP", "s", 295],
         ["TTL", "s"],
     ],
-    "the same members many times": [["SADD", "s", *words(10)], ["SADD", "s", *words(10) * 13]],
+    "the same members many times": [["SADD", "s", *args(10)], ["SADD", "s", *args(10) * 13]],
     "a union of integers": [
         ["SADD", "a", *range(300)],
         ["SADD", "b", *range(200, 400)],
@@ -37,25 +37,25 @@ HISTORIES: dict[str, list[Words]] = {
         ["SADD", "b", *range(300, 600)],
         ["SUNIONSTORE", "s", "a", "b"],
     ],
-    "a mixed union": [["SADD", "a", *range(100)], ["SADD", "b", *words(100)], ["SUNIONSTORE", "s", "a", "b"]],
+    "a mixed union": [["SADD", "a", *range(100)], ["SADD", "b", *args(100)], ["SUNIONSTORE", "s", "a", "b"]],
     "integers that strings have in common": [
         ["SADD", "a", "x", 1, 2],
         ["SADD", "b", "y", 1, 2],
         ["SINTERSTORE", "s", "a", "b"],
     ],
     "little that tables have in common": [
-        ["SADD", "a", *words(300)],
-        ["SADD", "b", *words(150, 250)],
+        ["SADD", "a", *args(300)],
+        ["SADD", "b", *args(150, 250)],
         ["SINTERSTORE", "s", "a", "b"],
     ],
     "few are left of many": [
-        ["SADD", "a", *words(300)],
-        ["SADD", "b", *words(290)],
+        ["SADD", "a", *args(300)],
+        ["SADD", "b", *args(290)],
         ["SDIFFSTORE", "s", "a", "b"],
     ],
     "few are left when several were taken away": [
-        ["SADD", "a", *words(300)],
-        ["SADD", "b", *words(100)],
+        ["SADD", "a", *args(300)],
+        ["SADD", "b", *args(100)],
         ["SDIFFSTORE", "s", "a", *"bbbbb"],
     ],
     "a string comes to integers": [["SADD", "s", "1" * 17, 5], ["SADD", "s", "x"]],

@@ -14,8 +14,8 @@ from node.base.integers import parse_integer
 
 KEYS = [b"a", b"b", b"c", b"d"]
 INTEGERS = [b"%d" % number for number in (*range(-40, 90), 2**15, -(2**15) - 1, 2**31, 2**63 - 1, -(2**63))]
-WORDS = [b"", b"a", b"ab", b"\xff", b"\xfe\xfd", b"a\0", b"007", b"+1", b"-0", b"9223372036854775808"]
-MEMBERS = [*INTEGERS[:60], *WORDS, *(b"member:%d" % number for number in range(250)), b"x" * 64, b"x" * 300]
+ARGS = [b"", b"a", b"ab", b"\xff", b"\xfe\xfd", b"a\0", b"007", b"+1", b"-0", b"9223372036854775808"]
+MEMBERS = [*INTEGERS[:60], *ARGS, *(b"member:%d" % number for number in range(250)), b"x" * 64, b"x" * 300]
 LIMITS = {
     b"set-max-intset-entries": [0, 5, 40, 512],
     b"set-max-listpack-entries": [0, 5, 40, 128],
@@ -91,7 +91,7 @@ class Model:
         assert len(repeated) == (count if members else 0)
         assert {*chosen, *repeated} <= members
 
-    def look(self) -> None:
+    def check_reads(self) -> None:
         key, members = self._key(), self._some(40)
         there = self.sets.get(key, set())
         assert self._call(b"SMISMEMBER", key, *members) == [member in there for member in members]
@@ -147,7 +147,15 @@ class Model:
 @pytest.mark.parametrize("seed", range(16))
 def test_random_histories(client: Any, node: Node, advance: Callable[[int], None], seed: int) -> None:
     model = Model(client, node, advance, seed)
-    often = [model.add, model.remove, model.move, model.pop_one, model.choose, model.look, model.combine]
+    often = [
+        model.add,
+        model.remove,
+        model.move,
+        model.pop_one,
+        model.choose,
+        model.check_reads,
+        model.combine,
+    ]
     for _ in range(600):
         model.rng.choice([*often, *often, model.add, model.pop, model.let_expire, model.change_limits])()
         if model.rng.random() < 0.05:
@@ -156,7 +164,7 @@ def test_random_histories(client: Any, node: Node, advance: Callable[[int], None
 
 
 def test_members_of_any_length(client: Any, node: Node) -> None:
-    """A record tells lengths in other ways from 255 and 65,536 bytes on."""
+    """A record stores lengths in other ways from 255 and 65,536 bytes on."""
     client.call(b"CONFIG", b"SET", b"set-max-listpack-value", 1 << 20)
     sizes = [0, 1, 254, 255, 256, 65_535, 65_536, 200_000]
     for encoding in (b"listpack", b"hashtable"):

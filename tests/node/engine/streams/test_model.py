@@ -44,7 +44,7 @@ class Model:
         if id > LAST - (1 << 101):
             return
         pairs = self.rng.choice([1, 1, 1, 2, 3])
-        items = [word for _ in range(pairs) for word in (self.rng.choice(TEXTS[:3]), self.rng.choice(TEXTS))]
+        items = [arg for _ in range(pairs) for arg in (self.rng.choice(TEXTS[:3]), self.rng.choice(TEXTS))]
         assert self._call("XADD", "s", format_id(id), *items) == format_id(id)
         self.entries[id], self.last_id, self.added = items, id, self.added + 1
 
@@ -80,7 +80,7 @@ class Model:
         assert len(self.entries) - removed >= min(length, len(self.entries))
         self._drop(sorted(self.entries)[:removed])
 
-    def look(self) -> None:
+    def check_reads(self) -> None:
         low, high = self._some(), self._some()
         count = self.rng.choice([1, 2, 500])
         between = [[format_id(id), items] for id, items in sorted(self.entries.items()) if low <= id <= high]
@@ -107,7 +107,7 @@ class Model:
 def test_random_histories(client: Any, node: Node, seed: int) -> None:
     model = Model(client, node, seed)
     model.add()
-    steps = [model.add] * 6 + [model.remove, model.remove, model.look, model.look, model.trim]
+    steps = [model.add] * 6 + [model.remove, model.remove, model.check_reads, model.check_reads, model.trim]
     steps += [model.trim_nodes, model.add_many, model.limit]
     for number in range(500):
         model.rng.choice(steps)()
@@ -206,17 +206,17 @@ class Deliveries:
         for id in lost:
             del self.owners[id]
 
-    def look(self) -> None:
+    def check_reads(self) -> None:
         low, high = sorted(self.rng.choices(self.ids, k=2))
         consumer = self._consumer()
-        told = [
+        reported = [
             [format_id(id), name, self._now_ms - time_ms, times]
             for id, (name, time_ms, times) in sorted(self.owners.items())
             if low <= id <= high
         ]
         bounds = format_id(low), format_id(high), 1000
-        assert self._call("XPENDING", "s", "g", *bounds) == told
-        own = [each for each in told if each[1] == consumer]
+        assert self._call("XPENDING", "s", "g", *bounds) == reported
+        own = [each for each in reported if each[1] == consumer]
         assert self._call("XPENDING", "s", "g", *bounds, consumer) == own
 
     def check(self) -> None:
@@ -239,7 +239,7 @@ def test_groups_have_what_was_delivered(client: Any, node: Node, advance: Any, s
         model.deliver,
         model.acknowledge,
         model.claim,
-        model.look,
+        model.check_reads,
     ]
     steps += [model.claim_all, model.delete]
     for number in range(400):
@@ -275,7 +275,7 @@ def test_thousands_are_acknowledged_in_any_order(client: Any, node: Node) -> Non
 def test_lag_is_known_where_the_place_of_a_group_is_certain(client: Any) -> None:
     """As in Redis 7.4: what was deleted or trimmed unread does not count for ever."""
 
-    def told() -> tuple[int | None, int | None]:
+    def reported() -> tuple[int | None, int | None]:
         group = client.call("XINFO", "GROUPS", "s")[0]
         return group[9], group[11]
 
@@ -283,21 +283,21 @@ def test_lag_is_known_where_the_place_of_a_group_is_certain(client: Any) -> None
         client.call("XADD", "s", f"{ms}-0", "f", "v")
     client.call("XGROUP", "CREATE", "s", "g", 0, "ENTRIESREAD", 0)
     read = "XREADGROUP", "GROUP", "g", "c", "NOACK", "COUNT", 1, "STREAMS", "s", ">"
-    assert told() == (0, 6)
+    assert reported() == (0, 6)
     client.call(*read)
-    assert told() == (1, 5)
+    assert reported() == (1, 5)
     client.call("XDEL", "s", "3-0")
-    assert told() == (1, None)  # does it count, or is it before?
+    assert reported() == (1, None)  # does it count, or is it before?
     client.call(*read)
-    assert told() == (None, None)
+    assert reported() == (None, None)
     for _ in range(3):
         client.call(*read)
-    assert told() == (6, 0)
+    assert reported() == (6, 0)
     client.call("XADD", "s", "7-0", "f", "v")
     client.call("XADD", "s", "8-0", "f", "v")
-    assert told() == (6, 2)
+    assert reported() == (6, 2)
     client.call("XTRIM", "s", "MAXLEN", 1)
-    assert told() == (6, 1)
+    assert reported() == (6, 1)
 
 
 # IDs and nodes

@@ -39,9 +39,7 @@ def _id(rng: random.Random) -> bytes:
 
 def _added(rng: random.Random) -> list[bytes]:
     fields = [b"field"] if rng.random() < 0.7 else [rng.choice(FIELDS) for _ in range(rng.randrange(4))]
-    return [
-        word for field in fields for word in (field, rng.choice(VALUES[: 6 if rng.random() < 0.8 else 11]))
-    ]
+    return [arg for field in fields for arg in (field, rng.choice(VALUES[: 6 if rng.random() < 0.8 else 11]))]
 
 
 def _request(rng: random.Random) -> list[bytes]:
@@ -125,8 +123,8 @@ def test_adding_trimming_and_reading(new_peer):
     assert peer.exchange([command([b"XLEN", b"s"])]) == b":201\r\n"
     last = b"*1\r\n*2\r\n$15\r\n1700000000001-0\r\n*2\r\n$1\r\nf\r\n$1\r\nv\r\n"
     assert peer.exchange([command(b"XRANGE s 1700000000001 + COUNT 9".split())]) == last
-    told = b"*1\r\n*2\r\n$1\r\ns\r\n" + last
-    assert peer.exchange([command(b"XREAD BLOCK 5 STREAMS s 1700000000000-299".split())]) == told
+    reported = b"*1\r\n*2\r\n$1\r\ns\r\n" + last
+    assert peer.exchange([command(b"XREAD BLOCK 5 STREAMS s 1700000000000-299".split())]) == reported
     assert peer.exchange([command(b"XREAD STREAMS s 1700000000001".split())]) == b"*-1\r\n"
 
 

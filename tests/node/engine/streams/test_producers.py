@@ -13,7 +13,7 @@ from propagated import on_propagated
 
 
 def _stream(client: Any) -> Stream:
-    stream = client.session.peek(b"s")
+    stream = client.server_side.peek(b"s")
     assert isinstance(stream, Stream)
     return stream
 
@@ -47,11 +47,11 @@ def test_the_oldest_ids_of_a_producer_go_first(client: Any) -> None:
 
 def test_other_settings_make_a_stream_forget(client: Any) -> None:
     first = client.call("XADD", "s", "IDMP", "p", "i", "*", "f", "v")
-    told: list[list[bytes]] = []
-    on_propagated(client.node, lambda _db, words: told.append(words))
+    propagated: list[list[bytes]] = []
+    on_propagated(client.node, lambda _db, args: propagated.append(args))
     client.call("XCFGSET", "s", "IDMP-MAXSIZE", 100)  # as it is
     assert client.call("XADD", "s", "IDMP", "p", "i", "*", "f", "v") == first
-    assert told == []
+    assert propagated == []
     client.call("XCFGSET", "s", "IDMP-MAXSIZE", 99)
     assert client.call("XADD", "s", "IDMP", "p", "i", "*", "f", "v") != first
 
@@ -78,8 +78,8 @@ def test_fields_in_any_order_make_the_same_id(client: Any) -> None:
 
 
 def test_a_redis_primary_tells_duplicates_too(client: Any) -> None:
-    """It says `*` then, and has added nothing; what it has added it tells by its ID."""
-    client.session.from_primary = True
+    """It says `*` then, and has added nothing; what it has added it propagates by its ID."""
+    client.server_side.from_primary = True
     now_ms = client.node.clock.now_ms
     client.call("XADD", "s", "IDMP", "p", "i", f"{now_ms}-1", "f", "v")
     client.call("XADD", "s", "IDMP", "p", "i", "*", "f", "v")
@@ -101,7 +101,7 @@ def test_replicas_and_files_of_commands_know_as_much(
     for _ in range(300):
         name, given = rng.choice(["p", "q"]), str(rng.randrange(12))
         now_ms = client.node.clock.now_ms
-        ids = {key: told for key, told in known[name].items() if told[1] > now_ms - 1000}
+        ids = {key: propagated for key, propagated in known[name].items() if propagated[1] > now_ms - 1000}
         id = client.call("XADD", "s", "IDMP", name, given, "*", "f", "v")
         if given in ids:
             assert ids[given][0] == id
@@ -114,8 +114,8 @@ def test_replicas_and_files_of_commands_know_as_much(
     assert copied.producers is not None
     assert copied.producers.sent == stream.producers.sent
     client.call("RENAME", "s", "t")
-    for words in value_commands(b"s", stream):
-        client.call(*words)
+    for args in value_commands(b"s", stream):
+        client.call(*args)
     again = _stream(client).producers
     assert again is not None
     assert again.sent == stream.producers.sent

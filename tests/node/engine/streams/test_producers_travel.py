@@ -18,14 +18,14 @@ def newest(start_peer: Callable[..., Any]) -> Any:
 
 def test_what_a_producer_sends_again_is_known_on_either_side(client: Any, newest: Any) -> None:
     """Even when its fields make the ID, and after the stream went there or came from there."""
-    words = ["f", "v", "g", "w" * 300, "f", "v", "", ""]
+    args = ["f", "v", "g", "w" * 300, "f", "v", "", ""]
     with redis.Redis(host=newest.host, port=newest.port) as peer:
         for number, (fields, given) in enumerate(
-            [(words, ("IDMPAUTO", "p")), (["f", "v"], ("IDMP", "p", "i"))]
+            [(args, ("IDMPAUTO", "p")), (["f", "v"], ("IDMP", "p", "i"))]
         ):
             ours, theirs = f"ours{number}", f"theirs{number}"
             id = client.call("XADD", ours, *given, "*", *fields)
-            peer.restore(ours, 0, dump_payload(client.session.peek(ours.encode())))
+            peer.restore(ours, 0, dump_payload(client.server_side.peek(ours.encode())))
             assert peer.execute_command("XADD", ours, *given, "*", *fields) == id
             id = peer.execute_command("XADD", theirs, *given, "*", *fields[2:], *fields[:2])
             client.call("RESTORE", theirs, 0, peer.dump(theirs))

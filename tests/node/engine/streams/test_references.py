@@ -1,5 +1,5 @@
 """Entries and the groups that refer to them against plain dicts, over long histories: what is given back,
-claimed by age, deleted and trimmed with respect to groups. A second node does what replicas are told, and has
+claimed by age, deleted and trimmed with respect to groups. A second node applies what is propagated, and has
 the same.
 """
 
@@ -68,8 +68,8 @@ class Model:
         now_ms: int = self._client.node.clock.now_ms
         return now_ms
 
-    def _call(self, *words: Any) -> Any:
-        return self._client.call(*words)
+    def _call(self, *args: Any) -> Any:
+        return self._client.call(*args)
 
     def _ids(self) -> list[int]:
         """Some that may be there."""
@@ -117,8 +117,8 @@ class Model:
                 group.put(id, None, 0, count)
                 given += 1
         options += ["FORCE"] if forces else []
-        words = "XNACK", "s", name, mode, "IDS", len(ids), *map(format_id, ids), *options
-        assert self._call(*words) == given
+        args = "XNACK", "s", name, mode, "IDS", len(ids), *map(format_id, ids), *options
+        assert self._call(*args) == given
 
     def read(self) -> None:
         """What is old enough, by age, then what is new."""
@@ -134,15 +134,15 @@ class Model:
             if id in self.entries and (owner is None or self._now_ms - time_ms >= idle_ms):
                 expected.append([format_id(id), [b"f", b"v"], self._now_ms - time_ms, count])
         expected = expected[:most]
-        claimed = [id for id in group.pending if any(format_id(id) == told[0] for told in expected)]
-        for id in sorted(claimed, key=lambda id: [told[0] for told in expected].index(format_id(id))):
+        claimed = [id for id in group.pending if any(format_id(id) == reported[0] for reported in expected)]
+        for id in sorted(claimed, key=lambda id: [reported[0] for reported in expected].index(format_id(id))):
             group.put(id, consumer, self._now_ms, min(group.pending[id][2] + 1, MOST))
         for id in [id for id in self.entries if id > group.last][: most - len(expected)]:
             expected.append([format_id(id), [b"f", b"v"], 0, 0])
             group.put(id, consumer, self._now_ms, 1)
             group.last = id
-        words = "GROUP", name, consumer, "COUNT", most, "CLAIM", idle_ms, "STREAMS", "s", ">"
-        assert self._call("XREADGROUP", *words) == ([[b"s", expected]] if expected else None)
+        args = "GROUP", name, consumer, "COUNT", most, "CLAIM", idle_ms, "STREAMS", "s", ">"
+        assert self._call("XREADGROUP", *args) == ([[b"s", expected]] if expected else None)
 
     def _delete(self, id: int, mode: str) -> int:
         if mode == "ACKED" and self._is_referred_to(id):

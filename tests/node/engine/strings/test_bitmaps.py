@@ -74,7 +74,7 @@ def test_the_first_string_is_combined_with_all_others(client: Any, operation: st
     rng = random.Random(operation)
     for _ in range(60):
         sources = [rng.randbytes(rng.choice(LENGTHS)) for _ in range(rng.randint(2, 4))]
-        client.call("MSET", *(word for pair in enumerate(sources) for word in pair))
+        client.call("MSET", *(arg for pair in enumerate(sources) for arg in pair))
         size = max(map(len, sources))
         first, *rest = [int.from_bytes(source.ljust(size, b"\0"), "big") for source in sources]
         others = reduce(or_, rest)

@@ -1,4 +1,4 @@
-"""What replicas are told of SET, DELEX and DELIFEQ that compare, and of MSETEX."""
+"""What is propagated for SET, DELEX and DELIFEQ that compare, and of MSETEX."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from propagated import on_propagated
 
 
 @pytest.mark.parametrize(
-    ("words", "expected"),
+    ("args", "expected"),
     [
         ("SET k w IFEQ v", ["SET k w"]),
         ("SET k w IFNE x GET KEEPTTL", ["SET k w KEEPTTL"]),
@@ -25,18 +25,18 @@ from propagated import on_propagated
         ("MSETEX 1 a 1 PXAT 9999999999999", ["SET a 1 PXAT 9999999999999"]),
     ],
 )
-def test_replicas_are_told_what_every_version_knows(client: Any, words: str, expected: list[str]) -> None:
+def test_replicas_are_told_what_every_version_knows(client: Any, args: str, expected: list[str]) -> None:
     client.call("SET", "k", "v")
-    told: list[str] = []
-    on_propagated(client.node, lambda _db, said: told.append(b" ".join(said).decode()))
-    client.call(*words.split())
-    client.node.loop.settle()
-    assert [each for each in told if each not in ("MULTI", "EXEC")] == expected
+    propagated: list[str] = []
+    on_propagated(client.node, lambda _db, said: propagated.append(b" ".join(said).decode()))
+    client.call(*args.split())
+    client.node.loop.end_turn()
+    assert [each for each in propagated if each not in ("MULTI", "EXEC")] == expected
 
 
 @pytest.mark.parametrize("request_", ["SET k {} EX 500", "SETEX k 500 {}", "MSETEX 1 k {} EX 500"])
 def test_a_key_with_a_deadline_is_set_as_a_new_one_is(client: Any, request_: str) -> None:
-    def told(value: str) -> list[object]:
+    def propagated(value: str) -> list[object]:
         client.call(*request_.format(value).split())
         return [client.call("GET", "k"), client.call("OBJECT", "ENCODING", "k"), client.call("TTL", "k")]
 
@@ -44,9 +44,9 @@ def test_a_key_with_a_deadline_is_set_as_a_new_one_is(client: Any, request_: str
     before = [("SET", "k", each) for each in values] + [("SETRANGE", "k", 0, "edited"), ("RPUSH", "k", 1)]
     for value, making in product(values, before):
         client.call("DEL", "k")
-        expected = told(value)
+        expected = propagated(value)
         client.call("DEL", "k")
         client.call(*making)
         client.call("EXPIRE", "k", 9000)
-        assert told(value) == expected
+        assert propagated(value) == expected
         assert b"keys=1,expires=1," in client.call("INFO", "keyspace")

@@ -1,4 +1,4 @@
-"""What replicas are told of INCREX."""
+"""What is propagated for INCREX."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from propagated import on_propagated
 
 
 @pytest.mark.parametrize(
-    ("words", "expected"),
+    ("args", "expected"),
     [
         ("INCREX k", ["SET k 6 KEEPTTL"]),
         ("INCREX k BYFLOAT 0.5", ["SET k 5.5 KEEPTTL"]),
@@ -23,11 +23,11 @@ from propagated import on_propagated
         ("INCREX new EXAT 1", []),
     ],
 )
-def test_replicas_are_told_of_a_set(client: Any, words: str, expected: list[str]) -> None:
+def test_replicas_are_told_of_a_set(client: Any, args: str, expected: list[str]) -> None:
     client.call("SET", "k", 5)
     client.call("SET", "t", 5, "EX", 100)
-    told: list[str] = []
-    on_propagated(client.node, lambda _db, said: told.append(b" ".join(said).decode()))
-    client.call(*words.split())
-    client.node.loop.settle()
-    assert told == expected
+    propagated: list[str] = []
+    on_propagated(client.node, lambda _db, said: propagated.append(b" ".join(said).decode()))
+    client.call(*args.split())
+    client.node.loop.end_turn()
+    assert propagated == expected

@@ -21,7 +21,7 @@ def _request(rng: random.Random) -> list[bytes]:
             [b"SETEX", key, rng.choice(NUMBERS), values[0]],
             [b"PSETEX", key, b"%d" % rng.randrange(60), values[0]],
             [b"GET", key],
-            [b"MSET", *(word for pair in zip(keys, values, strict=True) for word in pair)],
+            [b"MSET", *(arg for pair in zip(keys, values, strict=True) for arg in pair)],
             [b"MSET", *keys],
             [b"MGET", *keys],
             [b"INCR", key],

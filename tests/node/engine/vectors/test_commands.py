@@ -19,10 +19,10 @@ SETS = [
 
 
 def test_info(client: Any) -> None:
-    for words in SETS:
-        client.call(*words)
-    told = client.call("VINFO", "r")
-    assert dict(zip(told[::2], told[1::2], strict=True)) == {
+    for args in SETS:
+        client.call(*args)
+    reported = client.call("VINFO", "r")
+    assert dict(zip(reported[::2], reported[1::2], strict=True)) == {
         b"quant-type": b"int8",
         b"hnsw-m": 16,
         b"vector-dim": 2,
@@ -30,17 +30,17 @@ def test_info(client: Any) -> None:
         b"size": 1,
         b"max-level": 0,
         b"attributes-count": 0,
-        b"vset-uid": told[15],
+        b"vset-uid": reported[15],
         b"hnsw-max-node-uid": 1,
     }
 
 
 def test_a_refused_request_changes_nothing(client: Any) -> None:
-    for words in SETS:
-        client.call(*words)
+    for args in SETS:
+        client.call(*args)
     before = [client.call("DUMP", key) for key in ("v", "f", "bits", "r")]
-    for words in ("VADD v VALUES 2 1 2 a", "VADD v VALUES 3 1 2 3 a SETATTR", "VADD new VALUES 2 1 2 a M 1"):
-        client.error(*words.split())
+    for args in ("VADD v VALUES 2 1 2 a", "VADD v VALUES 3 1 2 3 a SETATTR", "VADD new VALUES 2 1 2 a M 1"):
+        client.error(*args.split())
     assert [client.call("DUMP", key) for key in ("v", "f", "bits", "r")] == before
     assert client.call("EXISTS", "new") == 0
 
@@ -54,9 +54,9 @@ def test_no_number_is_as_far_from_all_as_a_right_angle(client: Any) -> None:
 
 def test_who_watches_a_set_learns_of_changes(client: Any, new_client: Callable[[], Any]) -> None:
     client.call("VADD", "v", "VALUES", 2, 1, 2, "a")
-    for words in ("VADD v VALUES 2 2 2 a", "VSETATTR v a {}", "VREM v a"):
+    for args in ("VADD v VALUES 2 2 2 a", "VSETATTR v a {}", "VREM v a"):
         client.call("WATCH", "v")
-        new_client().call(*words.split())
+        new_client().call(*args.split())
         client.call("MULTI")
         client.call("PING")
         assert client.call("EXEC") is None

@@ -117,9 +117,9 @@ def test_the_same_commands_make_the_same_graph(client: Any, new_client: Any) -> 
     pool = clustered(rng, 300, 8)
     for _ in range(900):
         name = rng.randrange(300)
-        words = [b"FP32", blob(rng.choice(pool)), name] if rng.random() < 0.7 else [name]
+        args = [b"FP32", blob(rng.choice(pool)), name] if rng.random() < 0.7 else [name]
         for key in ("one", "other"):
-            client.call("VADD" if len(words) > 1 else "VREM", key, *words)
+            client.call("VADD" if len(args) > 1 else "VREM", key, *args)
     for name in client.call("VRANGE", "one", "-", "+"):
         assert client.call("VLINKS", "one", name) == client.call("VLINKS", "other", name)
 

@@ -37,9 +37,9 @@ def filled(client: Any) -> Any:
 
 def begin(client: Any, *options: bytes) -> LongSearch:
     """A search as it is before somebody runs it."""
-    words = [b"VSIM", b"v", b"FP32", vector(random.Random(2)), *options]
-    assert type(VSIM(client.session, words)) is not bytes
-    return begun_search(words)
+    args = [b"VSIM", b"v", b"FP32", vector(random.Random(2)), *options]
+    assert type(VSIM(client.server_side, args)) is not bytes
+    return begun_search(args)
 
 
 def end(search: LongSearch) -> list[bytes]:
@@ -77,8 +77,8 @@ def test_a_search_finds_what_was_there_all_the_time(
                 there.discard(number)
             elif what < 0.8:
                 attributes = f'{{"n": {number}}}'
-                words = ("VADD", "v", "FP32", vector(rng), number, "M", 4, "EF", 4, "SETATTR", attributes)
-                assert filled.call(*words) == (number not in there)
+                args = ("VADD", "v", "FP32", vector(rng), number, "M", 4, "EF", 4, "SETATTR", attributes)
+                assert filled.call(*args) == (number not in there)
                 there.add(number)
             elif number in there:
                 filled.call(

@@ -43,14 +43,14 @@ class Model:
     def _some(self) -> list[bytes]:
         return self.rng.sample(self._members, self.rng.randrange(1, min(6, len(self._members))))
 
-    def _told(self, entries: list[Entry]) -> list[bytes]:
+    def _as_reply(self, entries: list[Entry]) -> list[bytes]:
         return [member for _, member in entries]
 
     def add(self) -> None:
         given = {member: self.rng.choice(SCORES) for member in self._some()}
-        words = [word for member, score in given.items() for word in (repr(float(score)).encode(), member)]
+        args = [arg for member, score in given.items() for arg in (repr(float(score)).encode(), member)]
         new = sum(member not in self.scores for member in given)
-        assert self._call(b"ZADD", b"z", *words) == new
+        assert self._call(b"ZADD", b"z", *args) == new
         self.scores |= {member: float(score) for member, score in given.items()}
 
     def add_greater(self) -> None:
@@ -87,11 +87,11 @@ class Model:
         least = self.rng.random() < 0.5
         expected = (self.entries if least else self.entries[::-1])[:2]
         found = self._call(b"ZPOPMIN" if least else b"ZPOPMAX", b"z", b"2")
-        assert found[::2] == self._told(expected)
+        assert found[::2] == self._as_reply(expected)
         for _, member in expected:
             del self.scores[member]
 
-    def look(self) -> None:
+    def check_reads(self) -> None:
         """All that reads, of a few members and a range."""
         entries, scores = self.entries, self.scores
         for member in self._some():
@@ -101,11 +101,11 @@ class Model:
         between = [entry for entry in entries if low < entry[0] <= high]
         bounds = b"(" + repr(low).encode(), repr(high).encode()
         assert self._call(b"ZCOUNT", b"z", *bounds) == len(between)
-        assert self._call(b"ZRANGE", b"z", *bounds, b"BYSCORE") == self._told(between)
-        assert self._call(b"ZREVRANGEBYSCORE", b"z", *bounds[::-1], b"LIMIT", 1, 3) == self._told(
+        assert self._call(b"ZRANGE", b"z", *bounds, b"BYSCORE") == self._as_reply(between)
+        assert self._call(b"ZREVRANGEBYSCORE", b"z", *bounds[::-1], b"LIMIT", 1, 3) == self._as_reply(
             between[::-1][1:4]
         )
-        assert self._call(b"ZREVRANGE", b"z", 0, 4) == self._told(entries[::-1][:5])
+        assert self._call(b"ZREVRANGE", b"z", 0, 4) == self._as_reply(entries[::-1][:5])
         sample = self._call(b"ZRANDMEMBER", b"z", 7)
         assert len(set(sample)) == min(7, len(entries))
         assert set(sample) <= set(scores)
@@ -131,7 +131,7 @@ def test_random_histories(client: Any, node: Node, seed: int) -> None:
         model.remove,
         model.remove_range,
         model.pop,
-        model.look,
+        model.check_reads,
     ]
     for _ in range(400):
         model.rng.choice(steps)()

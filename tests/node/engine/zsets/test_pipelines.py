@@ -28,7 +28,7 @@ def _request(rng: random.Random) -> list[bytes]:
     key = rng.choice([b"short", b"long", b"odd", b"text"])
     score = rng.choice(SCORES) if rng.random() < 0.3 else b"%d" % rng.randrange(20)
     count = rng.randrange(1, 100) if key == b"long" else rng.randrange(1, 4)
-    entries = [word for _ in range(count) for word in (b"%d" % rng.randrange(50), _member(rng, key))]
+    entries = [arg for _ in range(count) for arg in (b"%d" % rng.randrange(50), _member(rng, key))]
     first, last = b"%d" % rng.randrange(-100, 100), b"%d" % rng.randrange(-100, 100)
     scores = rng.choice([[], [b"WITHSCORES"], [b"withscores"], [b"REV"]])
     return rng.choice(

@@ -39,10 +39,10 @@ def make_node(tmp_path: Path) -> Callable[..., Node]:
 
 @pytest.fixture
 def pack() -> Callable[..., bytes]:
-    """Words → a command as it stands in a file."""
+    """Arguments → a command as it stands in a file."""
 
-    def encode(*words: bytes | str) -> bytes:
-        return bytes(hiredis.pack_command(words))
+    def encode(*args: bytes | str) -> bytes:
+        return bytes(hiredis.pack_command(args))
 
     return encode
 
@@ -62,7 +62,7 @@ def written(node: Node, tmp_path: Path) -> Callable[[], list[list[bytes]]]:
     """The commands in the increment, after a turn's end."""
 
     def read() -> list[list[bytes]]:
-        node.loop.settle()
+        node.loop.end_turn()
         data = (tmp_path / "appendonlydir" / "appendonly.aof.1.incr.aof").read_bytes()
         items = list(Scanner().feed(data))
         return [argv for item in items if isinstance(item, Batch) for argv in item.commands]

@@ -18,9 +18,9 @@ Run = Callable[..., tuple[int, str]]
 
 @pytest.fixture
 def run() -> Run:
-    """The tool with these words: its status and what it said. `answer` is what it gets when it asks."""
+    """The tool with these arguments: its status and what it said. `answer` is what it gets when it asks."""
 
-    def call(*words: str | Path, answer: bool | None = None) -> tuple[int, str]:
+    def call(*args: str | Path, answer: bool | None = None) -> tuple[int, str]:
         lines: list[str] = []
 
         def ask(question: str) -> bool:
@@ -28,7 +28,7 @@ def run() -> Run:
             lines.append(question)
             return answer
 
-        return main([str(word) for word in words], lines.append, ask), "\n".join(lines)
+        return main([str(arg) for arg in args], lines.append, ask), "\n".join(lines)
 
     return call
 
@@ -98,11 +98,11 @@ def test_damage_in_the_middle_is_never_cut(run: Run, directory: Path, pack: Pack
 
 def test_what_no_server_writes_is_damage(directory: Path, pack: Pack) -> None:
     last = directory / "a.2.incr.aof"
-    for bad, place in ((pack("EXEC"), 0), (pack("MULTI") * 2, len(pack("MULTI")))):
+    for bad, offset in ((pack("EXEC"), 0), (pack("MULTI") * 2, len(pack("MULTI")))):
         last.write_bytes(pack("SET", "a", "1") + bad + pack("SET", "b", "1"))
         found = examine(str(last))
-        assert found.whole_bytes == len(pack("SET", "a", "1"))
-        assert found.problem.endswith(f"at offset {found.whole_bytes + place}")
+        assert found.valid_bytes == len(pack("SET", "a", "1"))
+        assert found.problem.endswith(f"at offset {found.valid_bytes + offset}")
         assert not found.cuttable
 
 

@@ -58,15 +58,15 @@ def test_what_no_file_has_is_gone(client: Any) -> None:
 
 def test_nobody_is_told(client: Any, written: Callable[[], list[list[bytes]]]) -> None:
     """Neither the files nor replicas: for them nothing has changed."""
-    told: list[list[bytes]] = []
+    propagated: list[list[bytes]] = []
     before, total = written(), client.node.changes.total
-    on_propagated(client.node, lambda _db, argv: told.append(argv))
+    on_propagated(client.node, lambda _db, argv: propagated.append(argv))
     client.call("DEBUG", "LOADAOF")
     assert written() == before
-    assert told == []
+    assert propagated == []
     assert client.node.changes.total == total
     client.call("SET", "s", "new")
-    assert told == [[b"SET", b"s", b"new"]]
+    assert propagated == [[b"SET", b"s", b"new"]]
     assert written()[-1] == [b"SET", b"s", b"new"]
 
 
@@ -114,7 +114,7 @@ def test_files_that_cannot_be_loaded_end_the_process(
     def end(status: int) -> None:
         raise EndError(status)
 
-    client.node.loop.settle()
+    client.node.loop.end_turn()
     monkeypatch.setattr(os, "_exit", end)
     with (tmp_path / "appendonlydir" / "appendonly.aof.1.incr.aof").open("ab") as file:
         file.write(b"nonsense\r\n")

@@ -170,7 +170,7 @@ async def test_a_torn_file_that_is_not_the_last_refuses_all(
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("args", "said"),
     [
         (
             ("NOSUCH", "a"),
@@ -193,15 +193,15 @@ async def test_a_command_that_is_not_understood_refuses_the_file(
     make_node: Callable[..., Node],
     pack: Pack,
     tmp_path: Path,
-    words: tuple[str, ...],
+    args: tuple[str, ...],
     said: str,
     in_transaction: bool,
 ) -> None:
     """redis-server passes over all but the first two: a write is lost, or made in another database."""
     good = pack("SET", "a", "1") + (pack("MULTI") if in_transaction else b"")
-    _manifest(tmp_path, ("a.1", good + pack(*words) + pack("EXEC") * in_transaction))
-    told = said.format(path=f"{tmp_path}/appendonlydir/a.1", offset=len(good))
-    assert told in await _refused(make_node, tmp_path)
+    _manifest(tmp_path, ("a.1", good + pack(*args) + pack("EXEC") * in_transaction))
+    reported = said.format(path=f"{tmp_path}/appendonlydir/a.1", offset=len(good))
+    assert reported in await _refused(make_node, tmp_path)
 
 
 async def test_what_the_manifest_names_must_be_there(
@@ -243,7 +243,7 @@ async def test_commands_run_as_the_primarys(
     node = make_node(appendonly=True, appendfilename="a")
     await load_data(node)
     assert node.databases[3].count == 2, "a key whose time is over is there for the PERSIST that follows"
-    assert not node.databases[3].deadlines
+    assert not node.databases[3].expiries
     assert node.changes.total == 0
 
 

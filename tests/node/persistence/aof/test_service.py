@@ -86,8 +86,8 @@ def test_changes_are_written_at_the_turns_end_with_their_database(client: Any, w
 
 
 def test_a_transaction_is_written_whole(client: Any, written: Written) -> None:
-    for words in (("MULTI",), ("SET", "a", "1"), ("GET", "a"), ("INCR", "a"), ("EXEC",)):
-        client.call(*words)
+    for args in (("MULTI",), ("SET", "a", "1"), ("GET", "a"), ("INCR", "a"), ("EXEC",)):
+        client.call(*args)
     assert written() == [[b"MULTI"], [b"SELECT", b"0"], [b"SET", b"a", b"1"], [b"INCR", b"a"], [b"EXEC"]]
 
 
@@ -109,7 +109,7 @@ def test_times_are_annotated_once_a_second(client: Any, increment: Path) -> None
     for _ in range(3):
         for _ in range(3):
             client.call("INCR", "a")
-            node.loop.settle()
+            node.loop.end_turn()
         node.clock.now_ms += 1000
     stamps = [line for line in increment.read_bytes().splitlines() if line.startswith(b"#")]
     first_s = node.clock.now_ms // 1000 - 3
@@ -133,7 +133,7 @@ def test_always_syncs_once_a_turn(client: Any, disk: Disk, written: Written) -> 
     assert client.feed(b"".join(b"SET k%d x\r\n" % number for number in range(100))) == b"+OK\r\n" * 100
     assert len(written()) == 101
     assert disk.syncs == 1
-    client.node.loop.settle()
+    client.node.loop.end_turn()
     assert disk.syncs == 1
     assert client.call("WAITAOF", 1, 0, 0) == [1, 0]
 
@@ -142,7 +142,7 @@ def test_no_and_everysec_sync_nothing_in_the_turn(client: Any, disk: Disk) -> No
     for policy in ("no", "everysec"):
         _config(client, "appendfsync", policy)
         client.call("SET", "a", policy)
-        client.node.loop.settle()
+        client.node.loop.end_turn()
     assert disk.syncs == 0
 
 
@@ -154,14 +154,14 @@ async def test_everysec_syncs_in_a_thread_once_a_second(
     async with trio.open_nursery() as nursery:
         nursery.start_soon(aof.run)
         client.call("SET", "a", "1")
-        client.node.loop.settle()
+        client.node.loop.end_turn()
         synced = trio.Event()
         aof.writer.on_synced.append(synced.set)
         await synced.wait()
         assert disk.syncs == 1
         aof.writer.on_synced.clear()
         client.call("SET", "a", "2")
-        client.node.loop.settle()
+        client.node.loop.end_turn()
         assert not aof.writer.syncing, "the second is not over"
         assert 0.5 < aof.writer.due_in_s() <= 1
         nursery.cancel_scope.cancel()
@@ -174,13 +174,13 @@ def test_a_write_waits_for_a_sync_for_two_seconds(
     now_s = [1000.0]
     monkeypatch.setattr(writer.time, "monotonic", lambda: now_s[0])
     client.call("SET", "a", "1")
-    node.loop.settle()
+    node.loop.end_turn()
     assert node.aof.writer.syncing, "the thread has been asked, and never answers here"
     size = increment.stat().st_size
     client.call("SET", "b", "1")
     for step_s in (0.0, 1.0, 0.9):
         now_s[0] += step_s
-        node.loop.settle()
+        node.loop.end_turn()
         assert increment.stat().st_size == size
     assert node.aof.writer.delayed_fsync == 0
     now_s[0] += 0.2
@@ -195,11 +195,11 @@ def test_a_child_that_writes_may_have_the_disk(client: Any, disk: Disk) -> None:
     node = client.node
     node.forks.claim("rdb")
     client.call("SET", "a", "1")
-    node.loop.settle()
+    node.loop.end_turn()
     assert disk.syncs == 0
     node.forks.release()
     client.call("SET", "a", "1")
-    node.loop.settle()
+    node.loop.end_turn()
     assert disk.syncs == 1
 
 
@@ -266,7 +266,7 @@ def test_a_replica_that_cannot_write_ends_unless_it_may_go_on(client: Any, disk:
     for _ in range(2):
         disk.takes = 0
         node.propagation.propagate(0, [b"SET", b"a", b"1"])
-        node.loop.settle()
+        node.loop.end_turn()
     assert (
         capfd.readouterr().out.count("Replica is applying a command even though it is unable to write") == 1
     )
@@ -283,10 +283,10 @@ def test_what_cannot_be_synced_ends_a_replica_too(
     node = client.node
     node.replication.follow("127.0.0.1", 1)
     monkeypatch.setattr(node.aof.writer, "sync_error", "Input/output error")
-    node.loop.settle()
+    node.loop.end_turn()
     node.propagation.propagate(0, [b"SET", b"a", b"1"])
     with pytest.raises(EndError, match="unable to write command to disk: Input/output error"):
-        node.loop.settle()
+        node.loop.end_turn()
 
 
 @pytest.mark.usefixtures("deadly")
@@ -309,7 +309,7 @@ async def test_a_sync_that_fails_refuses_writes_until_one_succeeds(
         nursery.start_soon(node.aof.run)
         disk.sync_fails = True
         client.call("SET", "a", "1")
-        node.loop.settle()
+        node.loop.end_turn()
         await wait_until_async(lambda: node.aof.writer.error, "the sync fails")
         assert "Input/output error" in client.error("SET", "a", "1")
         assert StateFlag.AOF_FAILED in node.server_state

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
-from peers import notes_of
+from peers import lru_data_of
 
 ONE_KEY = [
     "GET {}", "SET {} 1", "INCR {}", "GETBIT {} 1", "STRLEN {}", "TTL {}", "TYPE {}", "EXPIRE {} 100",
@@ -32,7 +32,7 @@ def _requests(*first: str) -> Callable[[random.Random], list[bytes]]:
         if chosen < 0.1:
             return [rng.choice(SEVERAL).encode(), *keys]
         if chosen < 0.15:
-            return [b"MSET", *(word for key in keys for word in (key, b"1"))]
+            return [b"MSET", *(arg for key in keys for arg in (key, b"1"))]
         if chosen < 0.2:
             return [b"CLIENT", b"NO-TOUCH", rng.choice([b"ON", b"OFF"])]
         if chosen < 0.22:
@@ -45,20 +45,20 @@ def _requests(*first: str) -> Callable[[random.Random], list[bytes]]:
 @pytest.mark.parametrize("seed", range(6))
 def test_times_are_noted_alike(compare, seed):
     node = compare(seed, _requests("CONFIG SET maxmemory-policy allkeys-lru"))
-    assert notes_of(node.databases[0])
+    assert lru_data_of(node.databases[0])
 
 
 @pytest.mark.parametrize("seed", range(6))
 def test_frequencies_are_noted_alike(compare, seed):
     """With a factor of 0 each use counts, so nothing depends on chance."""
     first = "CONFIG SET maxmemory-policy allkeys-lfu lfu-log-factor 0"
-    assert notes_of(compare(seed, _requests(first)).databases[0])
+    assert lru_data_of(compare(seed, _requests(first)).databases[0])
 
 
 def test_use_is_noted_once_the_policy_needs_it(new_peer):
     peer = new_peer()
     peer.exchange([b"CONFIG SET maxmemory-policy allkeys-lru\r\n", b"SET k v\r\nGET k\r\n"])
-    assert set(notes_of(peer.node.databases[0])) == {b"k"}
+    assert set(lru_data_of(peer.node.databases[0])) == {b"k"}
 
 
 ASKED = b"*3\r\n$6\r\nOBJECT\r\n$8\r\nIDLETIME\r\n$1\r\nk\r\n"
@@ -74,8 +74,8 @@ SCRIPT = b"return{redis.call('OBJECT','IDLETIME','k')}"
     ],
 )
 def test_the_first_question_begins_the_observation(new_peer, requests, answer):
-    """It changes how commands run, while one does: the requests behind it are noted."""
+    """It changes how commands run, while one does: the requests behind it are recorded."""
     peer = new_peer()
     stored, read = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n", b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n"
     assert peer.exchange([stored + requests + read]) == b"+OK\r\n" + answer + b"$1\r\nv\r\n"
-    assert set(notes_of(peer.node.databases[0])) == {b"k"}
+    assert set(lru_data_of(peer.node.databases[0])) == {b"k"}

@@ -1,6 +1,6 @@
 """Starts several nodes at once: the modules are imported once, and each node is forked from that process.
 
-    python -m node together [FILE [--sentinel]]...
+    python -m node forkserver [FILE [--sentinel]]...
 
 Imports take most of the startup time. So `ctl cluster create` lets one process do them for all nodes on this
 machine, which share that memory until they write to it.
@@ -29,11 +29,11 @@ LOG = "node.log"
 _ARG_START, _ARG_END = 45, 46  # field indexes in /proc/self/stat, counted from 0 after the process name
 
 
-def start_together(words: Sequence[str], start: Callable[[list[str]], int]) -> int:
+def run_forkserver(args: Sequence[str], start: Callable[[list[str]], int]) -> int:
     """Returns the result of `start` in each forked node; the forking process exits here."""
     load_all()
     import_module("node.slot_migration.service")  # otherwise each cluster node would import it itself
-    nodes = _by_node([word for word in words if word.strip()] or _words())
+    nodes = _by_node([arg for arg in args if arg.strip()] or _read_args())
     if any("--sentinel" in arguments for arguments in nodes):
         load_for_sentinels()
         import_module("node.sentinel.service")
@@ -47,25 +47,25 @@ def start_together(words: Sequence[str], start: Callable[[list[str]], int]) -> i
     os._exit(0)  # at once: there is nothing to clean up
 
 
-def _words() -> list[str]:
+def _read_args() -> list[str]:
     """Reads the arguments from standard input; empty if the input ends before the terminator."""
-    words = b""
-    while not words.endswith(b"\0\0"):
+    args = b""
+    while not args.endswith(b"\0\0"):
         piece = os.read(0, 65536)
         if not piece:
             return []
-        words += piece
-    return [os.fsdecode(word) for word in words[:-2].split(b"\0")]
+        args += piece
+    return [os.fsdecode(arg) for arg in args[:-2].split(b"\0")]
 
 
-def _by_node(words: Sequence[str]) -> list[list[str]]:
+def _by_node(args: Sequence[str]) -> list[list[str]]:
     """Groups the arguments by node: a file, and --sentinel if that follows."""
     nodes: list[list[str]] = []
-    for word in words:
-        if word == "--sentinel" and nodes:
-            nodes[-1].append(word)
+    for arg in args:
+        if arg == "--sentinel" and nodes:
+            nodes[-1].append(arg)
         else:
-            nodes.append([word])
+            nodes.append([arg])
     return nodes
 
 
@@ -90,7 +90,7 @@ def _show(arguments: Sequence[str]) -> None:
     with open("/proc/self/stat", "rb") as stat:
         fields = stat.read().rpartition(b")")[2].split()
     begin, end = int(fields[_ARG_START]), int(fields[_ARG_END])
-    words = sys.orig_argv[: sys.orig_argv.index("together")] + [*arguments]
-    shown = b"".join(os.fsencode(word) + b"\0" for word in words)
+    args = sys.orig_argv[: sys.orig_argv.index("forkserver")] + [*arguments]
+    shown = b"".join(os.fsencode(arg) + b"\0" for arg in args)
     if 0 < len(shown) <= end - begin:
         ctypes.memmove(begin, shown.ljust(end - begin, b"\0"), end - begin)

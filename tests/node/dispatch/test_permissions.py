@@ -55,18 +55,18 @@ def test_what_is_allowed_is_what_acl_dryrun_says(new_peer: Any, rules: str) -> N
     reader = hiredis.Reader()
 
     def call(*requests: list[bytes]) -> list[Any]:
-        reader.feed(peer.exchange([b"".join(hiredis.pack_command(tuple(words)) for words in requests)]))
+        reader.feed(peer.exchange([b"".join(hiredis.pack_command(tuple(args)) for args in requests)]))
         return [reader.gets() for _ in requests]
 
     call([b"ACL", b"SETUSER", b"app", b"reset", b"on", b"nopass", *rules.encode().split()])
     requests = [_request(rng) for _ in range(300)]
-    told = call(*([b"ACL", b"DRYRUN", b"app", *words] for words in requests))
+    reported = call(*([b"ACL", b"DRYRUN", b"app", *args] for args in requests))
     assert call([b"AUTH", b"app", b"x"]) == [b"OK"]
-    for words, said, reply in zip(requests, told, call(*requests), strict=True):
+    for args, said, reply in zip(requests, reported, call(*requests), strict=True):
         refused = isinstance(reply, hiredis.ReplyError) and "NOPERM" in str(reply)
-        if words[0] == b"EVAL" or isinstance(said, hiredis.ReplyError):  # DRYRUN does not look into scripts
+        if args[0] == b"EVAL" or isinstance(said, hiredis.ReplyError):  # DRYRUN does not look into scripts
             continue
-        assert refused == (said != b"OK"), (words, said, reply)
+        assert refused == (said != b"OK"), (args, said, reply)
 
 
 SCRIPTS = [
@@ -178,8 +178,8 @@ def test_no_command_reaches_another_database(new_peer: Any) -> None:
     rng = random.Random(9)
     peer = new_peer()
 
-    def ask(*words: bytes) -> bytes:
-        return bytes(peer.exchange([hiredis.pack_command(words)]))
+    def ask(*args: bytes) -> bytes:
+        return bytes(peer.exchange([hiredis.pack_command(args)]))
 
     for index in (b"1", b"3"):
         ask(b"SELECT", index)

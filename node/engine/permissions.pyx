@@ -48,7 +48,7 @@ cdef class Patterns:
         return False
 
 
-cdef class Rights:
+cdef class PermissionCache:
     """The current permissions of one user."""
 
     def __init__(self, find, reads_every_key):

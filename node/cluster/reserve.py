@@ -10,10 +10,10 @@ from __future__ import annotations
 import os
 from mmap import PAGESIZE, mmap
 
-ROOM_BYTES = 64 * 1024
+RESERVE_BYTES = 64 * 1024
 
 
-class Room:
+class Reserve:
     """Space after the current contents of `descriptor`'s file, which must be open for reading and appending.
 
     Raises OSError if the space cannot be allocated.
@@ -21,10 +21,10 @@ class Room:
 
     def __init__(self, descriptor: int) -> None:
         end = os.fstat(descriptor).st_size
-        if os.write(descriptor, b"\n" * ROOM_BYTES) != ROOM_BYTES:
+        if os.write(descriptor, b"\n" * RESERVE_BYTES) != RESERVE_BYTES:
             raise OSError("no room")
         start = end - end % PAGESIZE
-        self._memory = mmap(descriptor, end - start + ROOM_BYTES, offset=start)
+        self._memory = mmap(descriptor, end - start + RESERVE_BYTES, offset=start)
         self._at = end - start
 
     def add(self, lines: bytes) -> bool:

@@ -7,26 +7,26 @@ from typing import Any
 
 import pytest
 
-from node.engine.core import disposal, memory
+from node.engine.core import lazyfree, memory
 
 MEMBERS = 20_000
 
 pytestmark = pytest.mark.usefixtures("nothing_waits")
 
 
-def _words(kind: str, start: int) -> list[str | int]:
+def _args(kind: str, start: int) -> list[str | int]:
     """A command that adds a thousand elements from `start` on to the key `k`."""
     members = [f"member:{number}" for number in range(start, start + 1000)]
     if kind == "set":
         return ["SADD", "k", *members]
     if kind == "hash":
-        fields = [word for name in members for word in (name, "v" * 9)]
+        fields = [arg for name in members for arg in (name, "v" * 9)]
         return ["HSETEX", "k", "EX", 1000, "FIELDS", 1000, *fields]
     if kind == "zset":
-        return ["ZADD", "k", *(word for at, name in enumerate(members, start) for word in (at, name))]
+        return ["ZADD", "k", *(arg for at, name in enumerate(members, start) for arg in (at, name))]
     if kind == "list":
         return ["RPUSH", "k", *(name * 20 for name in members)]
-    return ["ARMSET", "k", *(word for at, name in enumerate(members, start) for word in (at, name))]
+    return ["ARMSET", "k", *(arg for at, name in enumerate(members, start) for arg in (at, name))]
 
 
 def fill(client: Any, kind: str) -> None:
@@ -38,13 +38,13 @@ def fill(client: Any, kind: str) -> None:
             for number in range(start // 4, start // 4 + 250):
                 client.call("VADD", "k", "VALUES", 2, number, 1, f"member:{number}")
         else:
-            client.call(*_words(kind, start))
+            client.call(*_args(kind, start))
 
 
 def pieces() -> int:
     """Frees all that waits; how many pieces it was."""
     count = 1
-    while disposal.free_for(0):
+    while lazyfree.free_for(0):
         count += 1
     return count
 
@@ -56,14 +56,14 @@ def test_every_type_goes_in_slices_and_entirely(client: Any, kind: str) -> None:
     fill(client, kind)
     assert client.call("TYPE", "k").decode() == kind
     assert client.call("UNLINK", "k") == 1
-    assert disposal.pending() == 1
+    assert lazyfree.pending() == 1
     assert pieces() > 1
-    assert (disposal.pending(), disposal.freed()) == (0, 1)
+    assert (lazyfree.pending(), lazyfree.freed()) == (0, 1)
     assert memory.in_use()[0] == before
 
 
 @pytest.mark.parametrize(
-    "words",
+    "args",
     [
         ["DEL", "k"],
         ["SET", "k", "x"],
@@ -76,13 +76,13 @@ def test_every_type_goes_in_slices_and_entirely(client: Any, kind: str) -> None:
         ["FLUSHDB", "ASYNC"],
     ],
 )
-def test_nobody_waits_whatever_takes_a_value_away(client: Any, node: Any, words: list[str]) -> None:
+def test_nobody_waits_whatever_takes_a_value_away(client: Any, node: Any, args: list[str]) -> None:
     fill(client, "set")
     client.call("SADD", "other", "a")
-    client.call(*words)
-    assert node.disposal.pending >= 1
+    client.call(*args)
+    assert node.lazyfree.pending >= 1
     rounds = 1
-    while node.disposal.work(0):
+    while node.lazyfree.work(0):
         rounds += 1
     assert rounds > 3
 
@@ -92,7 +92,7 @@ def test_an_expired_value_too(client: Any, node: Any, advance: Callable[[int], N
     client.call("PEXPIRE", "k", 10)
     advance(20)
     assert node.databases[0].expire_due(node.clock.now_ms, 10) == 1
-    assert disposal.pending() == 1
+    assert lazyfree.pending() == 1
 
 
 def test_a_string_is_given_back_a_megabyte_at_a_time(client: Any) -> None:
@@ -106,11 +106,11 @@ def test_all_keys_of_a_slot_go_in_slices(client: Any, node: Any) -> None:
         client.call("SET", f"{{slot}}{number}", "x")
     client.call("FLUSHALL", "ASYNC")
     rounds = 1
-    while node.disposal.work(0):
-        assert node.disposal.pending == 5000
+    while node.lazyfree.work(0):
+        assert node.lazyfree.pending == 5000
         rounds += 1
     assert rounds > 4
-    assert (node.disposal.pending, node.disposal.freed) == (0, 5000)
+    assert (node.lazyfree.pending, node.lazyfree.freed) == (0, 5000)
 
 
 def test_a_command_frees_little_of_many_values(client: Any) -> None:
@@ -118,11 +118,11 @@ def test_a_command_frees_little_of_many_values(client: Any) -> None:
     for key in range(100):
         client.call("SADD", key, *members)
     client.call("UNLINK", *range(100))
-    assert 80 <= disposal.pending() < 100
+    assert 80 <= lazyfree.pending() < 100
 
 
 @pytest.mark.parametrize(
-    ("directive", "words"),
+    ("directive", "args"),
     [
         ("lazyfree-lazy-user-del", ["DEL", "k"]),
         ("lazyfree-lazy-server-del", ["SET", "k", "x"]),
@@ -131,15 +131,15 @@ def test_a_command_frees_little_of_many_values(client: Any) -> None:
     ],
 )
 def test_directives_have_it_freed_at_once(
-    client: Any, node: Any, advance: Callable[[int], None], directive: str, words: list[str]
+    client: Any, node: Any, advance: Callable[[int], None], directive: str, args: list[str]
 ) -> None:
     client.call("CONFIG", "SET", directive, "no")
     fill(client, "set")
-    if words[0] == "GET":
+    if args[0] == "GET":
         client.call("PEXPIRE", "k", 10)
         advance(20)
-    client.call(*words)
-    assert node.disposal.is_idle
+    client.call(*args)
+    assert node.lazyfree.is_idle
     client.call("CONFIG", "SET", directive, "yes")
 
 
@@ -147,5 +147,5 @@ def test_unlink_waits_for_nothing_whatever_del_does(client: Any) -> None:
     client.call("CONFIG", "SET", "lazyfree-lazy-user-del", "no")
     fill(client, "set")
     client.call("UNLINK", "k")
-    assert disposal.pending() == 1
+    assert lazyfree.pending() == 1
     client.call("CONFIG", "SET", "lazyfree-lazy-user-del", "yes")

@@ -1,11 +1,11 @@
-"""What INFO tells of fields that a service hands to it."""
+"""What INFO reports for fields that a service hands to it."""
 
 from __future__ import annotations
 
 from node.observe.info import Info, Provider, Sources
 
 
-def told_by(*groups: Sources | Provider) -> dict[str, object]:
+def info_fields(*groups: Sources | Provider) -> dict[str, object]:
     """Names and values of now."""
     info = Info()
     for fields in groups:

@@ -1,6 +1,6 @@
 """Lazy freeing of the keys of databases that were flushed with ASYNC or replaced.
 
-Like large values, they are freed in the cron's time slices, slot by slot: see `node.engine.core.disposal`.
+Like large values, they are freed in the cron's time slices, slot by slot: see `node.engine.core.lazyfree`.
 """
 
 from __future__ import annotations
@@ -8,10 +8,10 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable, Sized
 
-from node.engine.core import disposal as engine
+from node.engine.core import lazyfree as engine
 
 
-class Disposal:
+class LazyFree:
     """Only drops references to partitions, so a partition that is still held elsewhere stays intact."""
 
     def __init__(self) -> None:

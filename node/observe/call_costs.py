@@ -22,7 +22,7 @@ OnLarge = Callable[[Client, Command, list[bytes], int, int], None]
 """Client, command, request, and the sizes of request and reply, at least one of which is large."""
 
 
-class CloserLook:
+class CallCosts:
     """One per node. Requests from `request_bytes` and replies from `reply_bytes` up are large. `costs` holds
     the costs per key; it is None while keys are not tracked.
     """

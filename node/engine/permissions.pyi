@@ -6,7 +6,7 @@ Selector = tuple[frozenset[int] | None, list[tuple[bytes, int]] | None]
 class Patterns:
     def __init__(self, selectors: list[Selector], needed: int) -> None: ...
 
-class Rights:
+class PermissionCache:
     def __init__(
         self,
         find: Callable[[Any], bool | Patterns],

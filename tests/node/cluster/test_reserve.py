@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from node.cluster.room import ROOM_BYTES, Room
+from node.cluster.reserve import RESERVE_BYTES, Reserve
 
 
 def _file(path: Path, text: bytes) -> int:
@@ -16,27 +16,27 @@ def _file(path: Path, text: bytes) -> int:
 def test_lines_are_in_the_file_at_once(tmp_path: Path) -> None:
     path, begin = tmp_path / "file", b"x" * 5_000 + b"\n"
     descriptor = _file(path, begin)
-    room = Room(descriptor)
+    reserve = Reserve(descriptor)
     try:
-        assert room.add(b"one\n")
-        assert room.add(b"two\nthree\n")
+        assert reserve.add(b"one\n")
+        assert reserve.add(b"two\nthree\n")
         assert path.read_bytes().rstrip(b"\n") == begin + b"one\ntwo\nthree"
     finally:
-        room.close()
+        reserve.close()
         os.close(descriptor)
-    assert len(path.read_bytes()) == len(begin) + ROOM_BYTES
+    assert len(path.read_bytes()) == len(begin) + RESERVE_BYTES
 
 
 def test_what_does_not_fit_is_not_added(tmp_path: Path) -> None:
     """An empty line always stays at the end."""
     path = tmp_path / "file"
     descriptor = _file(path, b"begin\n")
-    room = Room(descriptor)
+    reserve = Reserve(descriptor)
     try:
-        assert room.add(b"y" * (ROOM_BYTES - 10) + b"\n")
-        assert not room.add(b"123456789\n")
-        assert room.add(b"1234567\n")
+        assert reserve.add(b"y" * (RESERVE_BYTES - 10) + b"\n")
+        assert not reserve.add(b"123456789\n")
+        assert reserve.add(b"1234567\n")
     finally:
-        room.close()
+        reserve.close()
         os.close(descriptor)
     assert path.read_bytes().endswith(b"y\n1234567\n\n")

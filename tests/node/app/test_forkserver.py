@@ -1,4 +1,4 @@
-"""Nodes that one process starts: node.app.together, as `python -m node together`."""
+"""Nodes that one process starts: node.app.forkserver, as `python -m node forkserver`."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ def files(tmp_path: Path, free_port: Callable[[], int]) -> list[Path]:
 @pytest.fixture(params=["named at once", "named later"])
 def forking(request: pytest.FixtureRequest, files: list[Path]) -> Iterator[Forking]:
     at_once = request.param == "named at once"
-    words = [*map(str, files), "--sentinel"]
-    command = [sys.executable, "-m", "node", "together", *(words if at_once else [" " * 1024])]
+    args = [*map(str, files), "--sentinel"]
+    command = [sys.executable, "-m", "node", "forkserver", *(args if at_once else [" " * 1024])]
     with subprocess.Popen(command, 0, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         assert process.stdin is not None
         if not at_once:
-            process.stdin.write(b"".join(os.fsencode(word) + b"\0" for word in words) + b"\0")
+            process.stdin.write(b"".join(os.fsencode(arg) + b"\0" for arg in args) + b"\0")
         yield process
 
 
@@ -73,7 +73,7 @@ def test_each_is_a_node_of_its_own(forking: Forking, files: list[Path]) -> None:
             wait_until(lambda file=file: answers(file))  # type: ignore[misc]
             assert os.getsid(pid) == pid
             shown = Path(f"/proc/{pid}/cmdline").read_bytes().rstrip(b"\0").split(b"\0")
-            assert shown == [os.fsencode(word) for word in (sys.executable, "-m", "node", str(file), *more)]
+            assert shown == [os.fsencode(arg) for arg in (sys.executable, "-m", "node", str(file), *more)]
             assert f"pid={pid}," in (file.parent / "node.log").read_text()
     finally:
         for pid in pids:
@@ -97,5 +97,5 @@ def test_forks_choose_differently() -> None:
         "if os.fork() == 0: print(RNG.random(), flush=True); os._exit(0)\n"
         "os.wait(); print(RNG.random())"
     )
-    told = subprocess.run([sys.executable, "-c", code], capture_output=True, check=True).stdout.split()
-    assert len(set(told)) == 2
+    reported = subprocess.run([sys.executable, "-c", code], capture_output=True, check=True).stdout.split()
+    assert len(set(reported)) == 2

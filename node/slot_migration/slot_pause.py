@@ -24,7 +24,7 @@ from node.registry.spec import Flag
 _MAY_WRITE = Flag.WRITE | Flag.MAY_REPLICATE
 
 
-class SlotGate:
+class SlotPause:
     """The slots that are held; `end_block` comes from node.client.registry."""
 
     def __init__(self, server_state: ServerState, end_block: Callable[[Client], None]) -> None:

@@ -1,4 +1,4 @@
-"""Lazy freeing of large objects: see disposal.pyx."""
+"""Lazy freeing of large objects: see lazyfree.pyx."""
 
 cdef enum:  # why an object is freed
     REPLACED = 0  # overwritten by another value, or now empty

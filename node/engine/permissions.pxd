@@ -1,4 +1,4 @@
-"""A cache of a user's ACL permissions: see rights.pyx."""
+"""A cache of a user's ACL permissions: see permissions.pyx."""
 
 cdef class Patterns:
     cdef list selectors  # (databases, patterns of keys with what each allows)
@@ -8,7 +8,7 @@ cdef class Patterns:
     cdef bint allow(self, int database, const char** keys, const size_t* sizes, const int* argv, int count) except -1
 
 
-cdef class Rights:
+cdef class PermissionCache:
     cdef object _find
     cdef object reads_every_key
     cdef dict _known
