@@ -131,7 +131,7 @@ def test_random_histories(plain: Any) -> None:
     plain.check_sequences(_history, range(150))
 
 
-def test_a_shape_is_told_as_there(pair: Any) -> None:
+def test_arinfo_reports_the_same_shape(pair: Any) -> None:
     """Of arrays to which elements were added alone."""
     pair.start(2)
     for index, count in [(0, 3), (3, 9), (100, 1), (8000, 12), (4096 * 2048, 1), (LAST, 1)]:

@@ -335,7 +335,7 @@ def test_random_sequences_for_long(run):
         run(_sequence(seed), 2 + seed % 2)
 
 
-def test_a_key_that_runs_out_inside_of_the_transaction_that_made_it_serves_nobody(run):
+def test_a_key_that_expires_inside_of_the_transaction_that_made_it_serves_no_client(run):
     pushes = script("1 BLPOP a 0\n0 MULTI\n0 RPUSH a x\n0 PEXPIRE a 1")
     lasts = (0, [b"EVAL", b"for _ = 1, 10000000 do end", b"0"])
     run([*pushes, lasts, *script("0 EXEC\n0 EXISTS a")], 2)

@@ -364,10 +364,10 @@ def _sequence(seed: int) -> list[tuple[str, list[bytes]]]:
     return Generator(seed).sequence()
 
 
-def test_random_places_are_found_alike(pair):
+def test_random_locations_are_found_alike(pair):
     pair.check_sequences(_sequence, range(60))
 
 
 @pytest.mark.slow
-def test_random_places_are_found_alike_for_long(pair):
+def test_random_locations_are_found_alike_for_long(pair):
     pair.check_sequences(_sequence, range(60, 1500))

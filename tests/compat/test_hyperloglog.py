@@ -155,7 +155,7 @@ def test_our_self_test_passes(pair):
 
 
 @pytest.mark.parametrize("step", [1, 7, 500])
-def test_from_empty_to_dense_the_strings_are_the_same_at_every_look(pair, step):
+def test_from_empty_to_dense_the_strings_match_at_every_step(pair, step):
     requests = []
     for start in range(0, 4000, step):
         elements = [b"element:%d" % number for number in range(start, start + step)]

@@ -371,5 +371,5 @@ def _polygons(seed: int) -> list[Request]:
 
 
 @pytest.mark.judge(VALKEY)
-def test_random_polygons_have_the_same_places_in_them(pair: Any) -> None:
+def test_random_polygons_have_the_same_locations_in_them(pair: Any) -> None:
     pair.check_sequences(_polygons, range(10))

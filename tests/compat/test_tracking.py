@@ -187,11 +187,11 @@ def test_script(sides, protocols):
 
 
 @pytest.mark.parametrize("protocols", [[2, 2, 2], [3, 3, 2]])
-def test_another_connection_hears(sides, protocols):
+def test_invalidations_are_redirected_to_another_connection(sides, protocols):
     run(*sides(protocols), REDIRECTED.strip().splitlines())
 
 
-def test_who_should_hear_is_gone(sides):
+def test_the_redirection_target_is_gone(sides):
     ours, theirs = sides([3, 3, 2])
     run(ours, theirs, ["0 CLIENT TRACKING ON REDIRECT ID1", "0 MGET a b"])
     for side in (ours, theirs):
@@ -244,7 +244,7 @@ def _is_notified(side, *lines: str, notified: bytes = b"") -> bool:
 
 
 @pytest.mark.parametrize("mode", [[], [b"BCAST"]])
-def test_expiry_is_told(sides, mode):
+def test_expiry_is_notified(sides, mode):
     for side in sides([3, 2]):
         side.step(0, [b"CLIENT", b"TRACKING", b"ON", *mode])
         ttl_ms, got = 25, b""
@@ -256,7 +256,7 @@ def test_expiry_is_told(sides, mode):
 
 
 @pytest.mark.parametrize("mode", [[], [b"BCAST"]])
-def test_eviction_is_told(sides, mode):
+def test_eviction_is_notified(sides, mode):
     for side in sides([3, 2]):
         side.step(1, [b"SET", b"some", b"v"])
         side.step(0, [b"CLIENT", b"TRACKING", b"ON", *mode])
@@ -285,7 +285,7 @@ def test_the_table_is_bounded(sides):
             side.step(1, [b"CONFIG", b"SET", b"tracking-table-max-keys", b"1000000"])
 
 
-def test_what_is_told_of_tracking(sides):
+def test_trackinginfo_matches(sides):
     for side in sides([3, 2]):
         side.step(0, [b"CLIENT", b"TRACKING", b"ON", b"BCAST", b"PREFIX", b"a", b"PREFIX", b"b"])
         side.step(1, [b"CLIENT", b"TRACKING", b"ON", b"REDIRECT", b"ID0"])

@@ -150,7 +150,7 @@ def test_ctl_understands_what_create_gives_it(compose: Any, monkeypatch: pytest.
     assert (result.exit_code, "no such host" in result.output) == (3, True)
 
 
-def test_containers_have_no_more_rights_than_they_need(compose: Any) -> None:
+def test_containers_have_no_more_privileges_than_they_need(compose: Any) -> None:
     for service in compose.services.values():
         assert service["cap_drop"] == ["ALL"]
         assert service["security_opt"] == ["no-new-privileges:true"]

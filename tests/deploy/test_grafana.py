@@ -85,7 +85,7 @@ tests:
 """
 
 
-def test_an_old_backup_is_told(root: Path, tmp_path: Path) -> None:
+def test_an_old_backup_is_reported(root: Path, tmp_path: Path) -> None:
     """By the node that knows of the latest one."""
     rules = root / "deploy" / "grafana" / "alerts.yml"
     (tmp_path / "late.yml").write_text(LATE.format(rules=rules))

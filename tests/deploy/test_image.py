@@ -51,7 +51,7 @@ def test_there_are_two_stages_of_one_base(stages: list[list[Instruction]]) -> No
     assert not any("apt-get" in text for text in texts(final, "RUN"))
 
 
-def test_the_image_is_not_made_without_the_compiled_plane(stages: list[list[Instruction]]) -> None:
+def test_the_image_is_not_built_without_the_compiled_modules(stages: list[list[Instruction]]) -> None:
     install, check = texts(stages[0], "RUN")[0], texts(stages[0], "RUN")[-1]
     assert {"gcc", "libc6-dev"} <= set(shlex.split(install))
     assert check.rpartition(" -c ")[2].strip('"') == "import node.app.node"
@@ -67,7 +67,9 @@ def test_both_programs_are_installed(stages: list[list[Instruction]], root: Path
     assert re.search(r"^shoal-node = ", scripts, re.MULTILINE)
 
 
-def test_the_node_runs_without_rights_and_is_process_1(stages: list[list[Instruction]], root: Path) -> None:
+def test_the_node_runs_without_privileges_and_is_process_1(
+    stages: list[list[Instruction]], root: Path
+) -> None:
     final = stages[1]
     assert texts(final, "USER") == ["shoal"]
     names = [instruction.name for instruction in final]

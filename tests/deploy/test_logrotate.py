@@ -11,7 +11,7 @@ from programs import program
 RULES = Path(__file__).parents[2] / "deploy" / "logrotate" / "shoal"
 
 
-def test_a_log_is_renamed_and_the_node_goes_on_in_a_new_one(tmp_path: Path) -> None:
+def test_a_log_is_renamed_and_the_node_continues_in_a_new_one(tmp_path: Path) -> None:
     rules, logs = tmp_path / "rules", tmp_path / "logs"
     logs.mkdir(mode=0o755)
     rules.write_text(RULES.read_text().replace("/var/log/shoal", str(logs)))

@@ -34,7 +34,7 @@ def services(compose_with: Callable[..., Any]) -> Mapping[str, Any]:
     return found
 
 
-def test_services_have_a_volume_and_no_more_rights_than_they_need(services: Mapping[str, Any]) -> None:
+def test_services_have_a_volume_and_no_more_privileges_than_they_need(services: Mapping[str, Any]) -> None:
     assert list(services) == [f"{kind}-{number}" for kind in ("server", "sentinel") for number in (1, 2, 3)]
     for name, service in services.items():
         assert set(service) <= KEYS
@@ -201,6 +201,6 @@ def test_units_are_fenced_in_as_that_of_a_node(root: Path, tmp_path: Path, name:
     assert (ended.returncode, ended.stderr) == (0, "")
 
 
-def test_a_server_leaves_time_for_a_fail_over(root: Path) -> None:
+def test_a_server_leaves_time_for_a_failover(root: Path) -> None:
     """30 s is the time after which sentinels give up on a silent server, unless they are told another."""
     assert int(value(lines(root, "shoal-server"), "RestartSec")) > 30

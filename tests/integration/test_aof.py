@@ -222,7 +222,7 @@ def test_a_full_disk_refuses_writes_until_there_is_space(shoal_node: Start, tmp_
     assert client.call("STRLEN", "b") == 1000
 
 
-def test_with_always_a_full_disk_ends_the_node_before_anybody_is_told(
+def test_with_fsync_always_a_full_disk_ends_the_node_before_any_reply(
     shoal_node: Start, tmp_path: Path
 ) -> None:
     node = shoal_node("--dir", str(tmp_path), "--appendonly", "yes", "--appendfsync", "always", "--save", "")

@@ -135,7 +135,7 @@ def test_hundreds_are_served_in_the_order_in_which_they_came(node):
         client.close()
 
 
-def test_those_who_wait_on_a_primary_that_becomes_a_replica_are_sent_away(shoal_node):
+def test_clients_that_wait_on_a_primary_that_becomes_a_replica_are_sent_away(shoal_node):
     node = shoal_node()
     client, other = node.connect(), node.connect()
     start(client, "BLPOP", "l", 0)
@@ -146,7 +146,7 @@ def test_those_who_wait_on_a_primary_that_becomes_a_replica_are_sent_away(shoal_
     assert client.is_closed()
 
 
-def test_those_who_wait_for_a_slot_that_moves_away_are_redirected(shoal_node):
+def test_clients_that_wait_for_a_slot_that_moves_away_are_redirected(shoal_node):
     nodes = [shoal_node("--cluster-enabled", "yes") for _ in range(2)]
     first, second = (node.connect() for node in nodes)
     assert first.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"

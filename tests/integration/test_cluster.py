@@ -306,7 +306,7 @@ def test_a_primary_that_was_stopped_acknowledges_nothing_that_waited_in_its_sock
         assert client.get("parked") == b"kept"
 
 
-def test_replicas_serve_reads_to_those_who_ask_for_it(cluster: LocalCluster) -> None:
+def test_replicas_serve_reads_to_clients_that_ask_for_it(cluster: LocalCluster) -> None:
     fill(cluster, 100)
     primary = cluster.owner_of(b"key:1")
     with cluster.node(primary) as node:

@@ -205,7 +205,7 @@ def test_a_crash_in_an_io_thread_is_reported(node_with):
     assert "io_threads__run in " in node.logged().partition("C stack")[2]
 
 
-def test_a_crash_in_a_saving_child_is_reported_and_the_node_goes_on(node_with):
+def test_a_crash_in_a_saving_child_is_reported_and_the_node_continues(node_with):
     node = node_with("--rdb-key-save-delay", "600000000")
     client = node.connect()
     client.call("SET", "a", 1)

@@ -101,7 +101,7 @@ def test_with_sync_writers_wait_and_the_changes_stay(shoal_node: Start, in_clust
     assert writer.reply() == 1
 
 
-def test_who_leaves_holds_nobody_up(shoal_node: Start) -> None:
+def test_a_disconnected_client_delays_no_others(shoal_node: Start) -> None:
     node = shoal_node()
     client, other = debugging(node, "SYNC", WRITES), node.connect()
     client.call("step")
@@ -120,7 +120,7 @@ def test_changes_are_not_kept_while_writes_are_paused(shoal_node: Start) -> None
     assert other.call("EXISTS", "k") == 0
 
 
-def test_an_aborted_script_cannot_go_on(shoal_node: Start) -> None:
+def test_an_aborted_script_cannot_continue(shoal_node: Start) -> None:
     script = "while true do pcall(function()\ncoroutine.wrap(function()\nlocal x = 1\nend)() end) end"
     client = debugging(shoal_node(), "YES", script)
     client.call("break", 3)

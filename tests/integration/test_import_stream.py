@@ -77,7 +77,7 @@ def test_the_sources_limits_for_clients_do_not_apply(cluster_node: Start) -> Non
     assert outcome(source)["state"] == "success"
 
 
-def test_the_sources_user_needs_no_rights_to_keys(cluster_node: Start) -> None:
+def test_the_sources_user_needs_no_permissions_to_keys(cluster_node: Start) -> None:
     source = cluster_node("--masteruser", "mover", "--masterauth", "secret")
     target = cluster_node()
     target.order("ACL", "SETUSER", "mover", "on", ">secret", "+cluster")
@@ -117,7 +117,7 @@ def test_a_target_that_holds_back_writes_of_clients_imports(cluster_node: Start,
 
 
 @pytest.mark.parametrize("server", [SHOAL, VALKEY])
-def test_a_target_that_is_late_for_the_hand_over_gets_the_slot(cluster_node: Start, server: str) -> None:
+def test_a_target_that_is_late_for_the_handover_gets_the_slot(cluster_node: Start, server: str) -> None:
     source, target = cluster_node(), cluster_node(server=server)
     form(source, target)
     source.client.set("{b}k", "v")

@@ -121,7 +121,7 @@ def test_the_new_owner_insists_after_a_restart(shards: Shards, who: str, ctl: Ca
     assert "no problems found" in ctl("check", f"127.0.0.1:{shards.a}")
 
 
-def test_the_heir_of_the_new_owner_insists(shards: Shards) -> None:
+def test_the_successor_of_the_new_owner_keeps_its_claim(shards: Shards) -> None:
     """It has restarted, too, and its primary is gone for good."""
     shards.move_by_keys()
     shards.kill(shards.of_b)

@@ -40,7 +40,7 @@ def pack(*requests):
     return b"".join(map(hiredis.pack_command, requests))
 
 
-def test_info_tells_of_their_work(node):
+def test_info_reports_their_work(node):
     client = in_thread(node)
     assert reported(client, "server", "io_threads_active") == 1
     assert reported(client, "stats", "io_threaded_writes_processed") > 0
@@ -135,7 +135,7 @@ def test_connections_end_from_either_side(node):
     wait_until(lambda: reported(client, "clients", "connected_clients") == connected)
 
 
-def test_a_child_saves_while_clients_go_on(node):
+def test_a_child_saves_while_clients_continue(node):
     client = in_thread(node)
     client.send(pack(*[("SET", f"k{number}", "v" * 100) for number in range(20_000)]))
     assert {client.reply() for _ in range(20_000)} == {b"OK"}

@@ -61,7 +61,7 @@ def test_the_reply_is_the_same_for_everybody(filled: Any) -> None:
     client.close()
 
 
-def test_who_has_gone_is_not_missed(filled: Any) -> None:
+def test_a_client_that_has_gone_is_not_missed(filled: Any) -> None:
     """The set goes too; nothing of either is left."""
     client, other = filled.connect(), filled.connect()
     other.call("COPY", "v", "copied")

@@ -437,7 +437,7 @@ def test_a_cut_ends_migrations_and_migrate(make_cluster: Callable[..., Cluster])
 
 
 @pytest.mark.slow
-def test_a_target_killed_before_the_hand_over_changes_nothing(make_cluster: Callable[..., Cluster]) -> None:
+def test_a_target_killed_before_the_handover_changes_nothing(make_cluster: Callable[..., Cluster]) -> None:
     """kill -9 while it imports: the source fails at once and goes on; the target comes back without keys."""
     cluster = make_cluster(3, 0)
     source, target, _ = cluster.primaries
@@ -456,7 +456,7 @@ def test_a_target_killed_before_the_hand_over_changes_nothing(make_cluster: Call
 
 
 @pytest.mark.slow
-def test_a_source_killed_before_the_hand_over_is_replaced_with_all_data(
+def test_a_source_killed_before_the_handover_is_replaced_with_all_data(
     make_cluster: Callable[..., Cluster],
 ) -> None:
     """kill -9 of the source while it streams: its replica has everything, the target drops what it had."""
@@ -478,7 +478,7 @@ def test_a_source_killed_before_the_hand_over_is_replaced_with_all_data(
 
 
 @pytest.mark.slow
-def test_a_target_killed_after_the_hand_over_is_replaced_with_all_data(
+def test_a_target_killed_after_the_handover_is_replaced_with_all_data(
     make_cluster: Callable[..., Cluster],
 ) -> None:
     """What was acknowledged before the hand-over is on the target's replica when the target takes over."""
@@ -583,7 +583,7 @@ def test_a_target_with_an_append_only_file(make_cluster: Callable[..., Cluster])
     assert target.digests(keys) == before
 
 
-def test_a_target_whose_disk_has_forgotten_the_hand_over(make_cluster: Callable[..., Cluster]) -> None:
+def test_a_target_whose_disk_has_forgotten_the_handover(make_cluster: Callable[..., Cluster]) -> None:
     """It loses power, and its last writes with it: its own files say that the slots are still to come. The
     source has deleted the keys, and the others know who has them.
     """

@@ -133,7 +133,7 @@ def slow_snapshot(source: Node) -> None:
 
 
 @pytest.mark.parametrize("pair", ["from Redis"], indirect=True)
-def test_a_source_that_stands_still_is_given_up(pair: Pair) -> None:
+def test_a_source_that_stands_still_is_abandoned(pair: Pair) -> None:
     source, target = pair
     target.client.config_set("repl-timeout", 1)
     with standing_still(source.server.process.pid):
@@ -157,7 +157,7 @@ def test_changes_that_wait_for_the_snapshot_have_a_limit(pair: Pair) -> None:
 
 
 @pytest.mark.parametrize("pair", ["from Shoal"], indirect=True)
-def test_a_target_that_stands_still_during_the_snapshot_is_given_up(pair: Pair) -> None:
+def test_a_target_that_stands_still_during_the_snapshot_is_abandoned(pair: Pair) -> None:
     """Its child would keep the source from saving."""
     source, target = pair
     fill(source, 3000, 20_000)

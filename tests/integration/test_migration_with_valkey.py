@@ -96,7 +96,7 @@ def test_a_command_that_is_not_understood_here_leaves_the_slot_where_it_is(pair:
     assert (valkey.dbsize(), shoal.dbsize()) == (40_001, 0)
 
 
-def test_info_tells_what_migrations_take(pair: Pair) -> None:
+def test_info_reports_what_migrations_take(pair: Pair) -> None:
     """So many bytes that a child writes the snapshot."""
     valkey, shoal = pair
     with valkey.pipeline(transaction=False) as pipe:

@@ -111,7 +111,7 @@ def test_nodes_of_redis_8_join_and_agree_on_their_secret(
     assert "Closing cluster bus link" not in ours.logged()
 
 
-def test_clients_are_told_the_ports_that_nodes_of_valkey_9_announce(
+def test_clients_get_the_ports_that_nodes_of_valkey_9_announce(
     shoal_node: Callable[..., Any], start_peer: Callable[..., Any]
 ) -> None:
     """And those of Valkey report what we announce."""

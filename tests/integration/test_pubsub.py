@@ -106,7 +106,7 @@ def next_message(pubsub: Any, **options: Any) -> Any:
     raise AssertionError("no message came")
 
 
-def test_what_is_published_at_any_node_is_heard_at_every_node(cluster: Cluster, redis_node: int) -> None:
+def test_what_is_published_at_any_node_is_received_at_every_node(cluster: Cluster, redis_node: int) -> None:
     """Also at a redis-server, and from one; and by those who subscribed by pattern."""
     everywhere = [*cluster.ports, redis_node]
     listeners = []
@@ -128,7 +128,7 @@ def test_what_is_published_at_any_node_is_heard_at_every_node(cluster: Cluster, 
         listener.close()
 
 
-def test_shard_channels_are_heard_in_their_shard_alone(cluster: Cluster) -> None:
+def test_shard_channels_are_received_in_their_shard_alone(cluster: Cluster) -> None:
     primary, replica = cluster.owner(b"orders")
     outside = next(port for port in cluster.ports if port not in (primary, replica))
     listeners = []
@@ -177,7 +177,7 @@ def test_redis_pys_cluster_client(cluster: Cluster) -> None:
         listener.close()
 
 
-def test_subscribers_of_a_slot_that_moves_are_told(cluster: Cluster) -> None:
+def test_subscribers_of_a_slot_that_moves_are_notified(cluster: Cluster) -> None:
     """An empty slot is handed to another primary and back."""
     channel = b"moving"
     slot = key_slot(channel)

@@ -163,7 +163,7 @@ def test_sigterm_saves_when_there_are_save_points(shoal, data: Path) -> None:
         assert sorted(os.listdir(data)) == (["dump.rdb"] if saved else [])
 
 
-def test_a_shutdown_whose_save_fails_is_given_up_unless_forced(shoal, data: Path) -> None:
+def test_a_shutdown_whose_save_fails_is_abandoned_unless_forced(shoal, data: Path) -> None:
     client = shoal(data)
     client.set("k", "v")
     (data / "dump.rdb").mkdir()
@@ -374,7 +374,7 @@ def in_step(primary: redis.Redis, replica: redis.Redis) -> bool:
 
 
 @pytest.mark.parametrize("primary_is", ["shoal", "redis"])
-def test_a_replica_that_restarts_goes_on_from_its_file(
+def test_a_replica_that_restarts_continues_from_its_file(
     shoal, start_redis, data: Path, tmp_path: Path, primary_is: str
 ) -> None:
     if primary_is == "shoal":
@@ -399,7 +399,7 @@ def test_a_replica_that_restarts_goes_on_from_its_file(
     assert (stats["sync_full"], stats["sync_partial_ok"]) == (1, 1)
 
 
-def test_redis_server_goes_on_from_the_file_of_our_replica(
+def test_redis_server_continues_from_the_file_of_our_replica(
     shoal, start_redis, data: Path, tmp_path: Path
 ) -> None:
     primary = shoal(tmp_path / "primary", "--save", "")
@@ -415,7 +415,7 @@ def test_redis_server_goes_on_from_the_file_of_our_replica(
     assert digest(theirs) == digest(primary)
 
 
-def test_the_replicas_of_a_primary_that_restarts_go_on(shoal, data: Path, tmp_path: Path) -> None:
+def test_the_replicas_of_a_primary_that_restarts_continue(shoal, data: Path, tmp_path: Path) -> None:
     """Keys that expired meanwhile are gone there too."""
     primary = shoal(data)
     port = primary.node.port

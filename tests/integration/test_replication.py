@@ -204,7 +204,7 @@ def test_disk_backed_primary(pair: Pair) -> None:
     assert replica.contents() == primary.contents()
 
 
-def test_replica_goes_on_after_a_cut_link(pair: Pair) -> None:
+def test_replica_continues_after_a_cut_link(pair: Pair) -> None:
     """From the backlog, without another snapshot."""
     primary, replica = pair[0]("--repl-diskless-sync-delay", "0"), pair[1]()
     replica.follow(primary)
@@ -223,7 +223,7 @@ def test_replica_goes_on_after_a_cut_link(pair: Pair) -> None:
     assert stats["sync_partial_ok"] >= 1
 
 
-def test_transactions_are_whole_on_replicas(pair: Pair) -> None:
+def test_transactions_are_atomic_on_replicas(pair: Pair) -> None:
     """Two counters that only move together are never seen apart, though the link is cut again and again."""
     primary = pair[0]("--repl-diskless-sync-delay", "0", "--repl-backlog-size", "100mb")
     replica = pair[1]()
@@ -260,7 +260,7 @@ def test_transactions_are_whole_on_replicas(pair: Pair) -> None:
     assert primary.client.info("stats")["sync_full"] == 1
 
 
-def test_what_is_published_is_heard_at_replicas(pair: Pair) -> None:
+def test_what_is_published_is_received_at_replicas(pair: Pair) -> None:
     primary, replica = pair[0]("--repl-diskless-sync-delay", "0"), pair[1]()
     replica.follow(primary)
     wait_until(replica.is_linked, "the replica is connected")
@@ -291,7 +291,7 @@ def test_chain(start: Callable[..., Server], redis_server_path: str) -> None:
         assert server.contents(3) == {b"b": b"2"}
 
 
-def test_siblings_go_on_with_a_promoted_replica(start: Callable[..., Server]) -> None:
+def test_siblings_continue_with_a_promoted_replica(start: Callable[..., Server]) -> None:
     """REPLICAOF NO ONE: the old history is known to the new primary, up to its own offset."""
     old, successor, sibling = start("shoal"), start("shoal"), start("shoal")
     for server in (successor, sibling):

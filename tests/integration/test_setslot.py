@@ -103,7 +103,7 @@ def test_without_a_timeout_nobody_waits(shard: Shard, shoal_node: Callable[..., 
     wait_until(lambda: is_open in str(replica.call("CLUSTER", "NODES")), "the replica has it")
 
 
-def test_the_heir_of_a_killed_primary_has_what_was_answered(
+def test_the_successor_of_a_killed_primary_has_all_acknowledged_writes(
     shard: Shard, shoal_node: Callable[..., Any]
 ) -> None:
     node = shoal_node(*OPTIONS)
@@ -130,7 +130,7 @@ def test_what_is_no_order(shard: Shard) -> None:
         assert shard.setslot(*args).startswith(error), args
 
 
-def test_redis_server_is_not_told(shard: Shard, start_redis: Callable[..., Any]) -> None:
+def test_setslot_is_not_propagated_to_redis_server(shard: Shard, start_redis: Callable[..., Any]) -> None:
     """It would refuse the order in its primary's stream; it hears of it by gossip, as from redis-server."""
     server = start_redis("--cluster-enabled", "yes", "--cluster-node-timeout", "30000")
     replica = shard.node.connect(("127.0.0.1", server.port))

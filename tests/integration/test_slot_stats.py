@@ -30,7 +30,7 @@ def _stats(client: Any, slot: int) -> dict[bytes, int]:
     return dict(zip(fields[::2], fields[1::2], strict=True))
 
 
-def test_keys_and_memory_are_always_told(client: Any) -> None:
+def test_keys_and_memory_are_always_reported(client: Any) -> None:
     client.call("SET", "{a}1", "v")
     client.call("SET", "{a}2", "v" * 10_000)
     found = _stats(client, A)

@@ -265,7 +265,7 @@ class TestTheWrongPort:
         node.wait_for_log("A client speaks TLS to the plain port: 127.0.0.1:")
         assert node.connect().call("PING") == b"PONG"
 
-    def test_those_who_say_nothing_take_the_place_of_clients(self, tls_node, client):
+    def test_silent_connections_count_towards_maxclients(self, tls_node, client):
         """maxclients holds for handshakes too; they end when the client does."""
         node = tls_node("--maxclients", "3")
         plain = node.connect()

@@ -54,7 +54,7 @@ def test_redis_py_keeps_what_it_reads(shoal_node) -> None:
         wait_until(lambda: cached.get("a") is None, "an emptied database is told")
 
 
-def test_readers_of_a_replica_are_told(shoal_node) -> None:
+def test_readers_of_a_replica_are_notified(shoal_node) -> None:
     """Of what its primary changes, and of another data set."""
     primary, replica = shoal_node(), shoal_node()
     writer, orders = primary.connect(), replica.connect()
@@ -76,7 +76,7 @@ def test_readers_of_a_replica_are_told(shoal_node) -> None:
     assert pushed(listener) is None
 
 
-def test_slots_that_go_are_told(shoal_node) -> None:
+def test_keys_of_lost_slots_are_invalidated(shoal_node) -> None:
     """Of all their keys that were read, and of those that were not there when they were."""
     one, other = (shoal_node("--cluster-enabled", "yes") for _ in range(2))
     orders, taker = one.connect(), other.connect()

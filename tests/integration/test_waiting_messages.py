@@ -76,7 +76,7 @@ READS: list[Request] = [["LRANGE", "a", 0, -1], ["LRANGE", "b", 0, -1]]
     ],
     ids=["tracking", "tracking of others", "notifications"],
 )
-def test_who_waited_hears_of_its_own_changes_behind_its_reply(
+def test_a_client_that_waited_is_notified_of_its_own_changes_after_its_reply(
     both: Callable[..., list[Heard]], peer: str, hears: list[Request]
 ) -> None:
     ours, theirs = both(

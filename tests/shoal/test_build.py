@@ -121,7 +121,7 @@ exec gcc "$@"
 """
 
 
-def test_who_interrupts_a_build_finds_nothing_half_built(build: Build, tmp_path: Path) -> None:
+def test_an_interrupted_build_leaves_no_partial_files(build: Build, tmp_path: Path) -> None:
     compiler = tmp_path / "stopped"
     compiler.write_text(STOPPED)
     compiler.chmod(0o755)

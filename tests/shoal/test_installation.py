@@ -49,7 +49,7 @@ def scratch(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.slow
-def test_the_wheel_has_the_compiled_data_plane_and_is_for_this_platform(built: Path) -> None:
+def test_the_wheel_has_the_compiled_modules_and_is_for_this_platform(built: Path) -> None:
     [wheel] = built.glob("*.whl")
     with zipfile.ZipFile(wheel) as archive:
         compiled = {name.partition(".")[0] for name in archive.namelist() if name.endswith(".so")}

@@ -17,7 +17,7 @@ def slow(kinds: str) -> Any:
 
 
 @pytest.mark.parametrize("kinds", [KINDS[0], *map(slow, KINDS[1:])])
-def test_a_replica_goes_on_from_its_file(lab: Any, kinds: str) -> None:
+def test_a_replica_continues_from_its_file(lab: Any, kinds: str) -> None:
     """The snapshot says where in the stream it stands: what was missed meanwhile comes from the backlog."""
     primary, replica, proxy = lab.pair(kinds)
     with redis.Redis(port=primary.port, db=3) as other:
@@ -35,7 +35,7 @@ def test_a_replica_goes_on_from_its_file(lab: Any, kinds: str) -> None:
 
 
 @pytest.mark.parametrize("kinds", [*map(slow, KINDS[:2]), KINDS[2]])
-def test_a_primary_goes_on_from_its_file(lab: Any, kinds: str) -> None:
+def test_a_primary_continues_from_its_file(lab: Any, kinds: str) -> None:
     """Its replica has not missed anything, and is spared a snapshot; the history has a new name."""
     primary, replica, _ = lab.pair(kinds)
     primary.call("SET", "k", "v")
@@ -53,7 +53,7 @@ def test_a_primary_goes_on_from_its_file(lab: Any, kinds: str) -> None:
 
 
 @pytest.mark.slow
-def test_a_killed_replica_is_made_anew(lab: Any) -> None:
+def test_a_killed_replica_is_recreated(lab: Any) -> None:
     """Without a file it has nothing to go on from."""
     primary, replica, proxy = lab.pair("shoal→shoal")
     primary.call("SET", "k", "v")

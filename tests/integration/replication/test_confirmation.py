@@ -79,7 +79,7 @@ def test_a_write_that_is_made_and_not_confirmed_says_so(
     go_on(replica, primary)
 
 
-def test_writes_go_on_when_the_replica_is_back(lab: Any, pair: tuple[Any, Any]) -> None:
+def test_writes_continue_when_the_replica_is_back(lab: Any, pair: tuple[Any, Any]) -> None:
     primary, replica = pair
     stop(replica, primary)
     assert refusal(primary, "INCR", "n").startswith("UNCONFIRMED ")

@@ -30,7 +30,7 @@ def with_a_failed_snapshot(lab: Any, kinds: str) -> tuple[Any, Any]:
 
 
 @pytest.mark.parametrize("kinds", KINDS)
-def test_it_goes_on_if_told_so(lab: Any, kinds: str) -> None:
+def test_it_continues_if_configured_to(lab: Any, kinds: str) -> None:
     """replica-ignore-disk-write-errors: its own clients hear MISCONF, its primary is obeyed."""
     primary, replica = with_a_failed_snapshot(lab, kinds)
     replica.call("CONFIG", "SET", "replica-read-only", "no")

@@ -50,7 +50,7 @@ def test_in_a_cluster_the_replica_takes_over(lab: Any) -> None:
 
 
 @pytest.mark.slow
-def test_alone_it_keeps_what_it_has_if_told_so(lab: Any) -> None:
+def test_a_lone_replica_keeps_its_data_if_configured_to(lab: Any) -> None:
     """Nobody can elect it: it serves its data, and says why it does not follow, until told otherwise."""
     primary, replica, _ = lab.pair("shoal→shoal")
     replica.call("CONFIG", "SET", "replica-refuse-empty-primary", "yes")

@@ -9,7 +9,7 @@ import redis
 
 
 @pytest.mark.parametrize("kind", ["shoal", "redis"])
-def test_a_replica_obeys_commands_that_were_taken_from_its_clients(lab: Any, kind: str) -> None:
+def test_a_replica_applies_commands_that_are_disabled_for_its_clients(lab: Any, kind: str) -> None:
     primary = lab.server(kind)
     replica = lab.server("shoal", "--rename-command", "FLUSHALL", "", "--rename-command", "SET", "put")
     replica.follow(primary.port)

@@ -54,7 +54,7 @@ class TestFile:
         assert f"sentinel myid {watching.ask('SENTINEL', 'MYID')}" in lines
         assert not [line for line in lines if line.startswith("save")]
 
-    def test_a_restarted_sentinel_goes_on_where_it_was(self, site, watching):
+    def test_a_restarted_sentinel_continues_where_it_was(self, site, watching):
         site.until(lambda: "known-replica" in watching.file.read_text(), "news are written")
         before = lines_of(watching)
         run_id = watching.ask("SENTINEL", "MYID")
@@ -64,7 +64,7 @@ class TestFile:
         assert [each["port"] for each in again.client.sentinel_slaves(NAME)] == [site.servers[1].port]
         assert sorted(lines_of(watching)) == sorted(before)
 
-    def test_redis_server_goes_on_with_it_and_we_with_its(self, site, watching):
+    def test_redis_server_continues_with_it_and_we_with_its(self, site, watching):
         """The same sentinel, whichever program runs it."""
         run_id = watching.ask("SENTINEL", "MYID")
         wait_until(lambda: any("known-replica" in line for line in lines_of(watching)), "the file has it all")
@@ -112,7 +112,7 @@ class TestBadFile:
             ),
         ],
     )  # fmt: skip
-    def test_the_line_and_the_reason_are_told(self, site, lines, reason):
+    def test_the_line_and_the_reason_are_reported(self, site, lines, reason):
         file, log = site.directory / "sentinel.conf", site.directory / "sentinel.log"
         file.write_text(lines + "\n")
         with log.open("wb") as output:

@@ -167,7 +167,7 @@ def test_periods_have_the_same_names(both):
     assert ours == theirs
 
 
-def test_hello_tells_the_mode_and_no_role(both):
+def test_hello_reports_the_mode_and_no_role(both):
     ours, theirs = (each.ask("HELLO") for each in both)
     assert ours[::2] == theirs[::2]
     assert ours[ours.index("mode") + 1] == "sentinel"

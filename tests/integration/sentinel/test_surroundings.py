@@ -38,7 +38,7 @@ class TestManners:
         site.until(lambda: master_of(sentinel)["port"] == site.servers[1].port, "the replica took over")
         assert site.servers[1].client.info("replication")["role"] == "master"
 
-    def test_a_wrong_password_is_told_and_a_right_one_taken_at_once(self, site):
+    def test_a_wrong_password_is_reported_and_a_right_one_used_at_once(self, site):
         site.quorum = 1
         site.server("shoal", "--requirepass", "secret", password="secret")
         sentinel = site.sentinel("shoal", f"sentinel auth-pass {NAME} wrong")
@@ -124,7 +124,7 @@ class TestScripts:
         path.chmod(0o755)
         return path, reported
 
-    def test_they_hear_of_warnings_and_of_a_new_primary(self, site, script):
+    def test_scripts_are_notified_of_warnings_and_of_a_new_primary(self, site, script):
         path, reported = script
         site.quorum = 1
         site.server("shoal")

@@ -48,7 +48,7 @@ def config(**values: object) -> Config:
     return made
 
 
-def test_all_that_is_wrong_in_a_file_is_told_with_the_line(node: Any, tmp_path: Path) -> None:
+def test_all_that_is_wrong_in_a_file_is_reported_with_the_line(node: Any, tmp_path: Path) -> None:
     path = tmp_path / "users.acl"
     path.write_text(WRONG)
     with pytest.raises(AclFileError) as caught:
@@ -153,7 +153,7 @@ def test_a_wrong_renaming_ends_the_start(args: tuple[str, ...], reason: str) -> 
     assert caught.value.line is line
 
 
-def test_comments_of_a_file_are_passed_over_and_kept(tmp_path: Path) -> None:
+def test_comments_of_a_file_are_skipped_and_kept(tmp_path: Path) -> None:
     path = tmp_path / "users.acl"
     path.write_bytes(
         b"\xef\xbb\xbf# ours\r\nuser default on nopass +@all ~* &*\r\n\r\n  # the app's\r\n"

@@ -65,7 +65,7 @@ def test_patterns_are_kept_once_with_all_that_was_allowed(node: Any) -> None:
         ("db=2147483647", "db=2147483647"),
     ],
 )
-def test_databases_are_told_where_they_are_limited(node: Any, rules: str, reported: str) -> None:
+def test_databases_are_reported_where_they_are_limited(node: Any, rules: str, reported: str) -> None:
     """As by Valkey 9.1, which says `alldbs` of all others: a word that Redis refuses."""
     user = made(node, *rules.split())
     assert user.describe().split()[3:-1] == reported.encode().split()
@@ -124,12 +124,12 @@ def test_a_wrong_rule_changes_nothing(node: Any, rule: str) -> None:
 @pytest.mark.parametrize(
     "rule", ["+nosuch", "-nosuch", "+@nosuch", "+config|nosuch", "-get|x", "+nosuch|x", "-select|0"]
 )
-def test_unknown_names_are_told_as_such(node: Any, rule: str) -> None:
+def test_unknown_names_are_reported_as_such(node: Any, rule: str) -> None:
     with pytest.raises(UnknownNameError):
         made(node, rule)
 
 
-def test_a_selector_may_be_spread_over_words() -> None:
+def test_a_selector_may_be_spread_over_arguments() -> None:
     args = b"on (~a +get) ( +set ~b ) >x".split()
     assert merged(args) == [b"on", b"(~a +get)", b"( +set ~b )", b">x"]
     with pytest.raises(UnmatchedError) as caught:

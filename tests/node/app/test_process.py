@@ -107,7 +107,7 @@ class TestServiceManager:
             yield listener
 
     @pytest.mark.parametrize("arg", ["systemd", "auto"])
-    def test_systemd_is_told(self, heard, log, arg):
+    def test_systemd_is_notified(self, heard, log, arg):
         config = Config()
         config.store(SUPERVISED, arg)
         manager = ServiceManager(config, log)
@@ -116,7 +116,7 @@ class TestServiceManager:
         manager.say_stopping()
         assert b"STOPPING=1" in heard.recv(1000)
 
-    def test_nobody_is_told_by_default(self, heard, log):
+    def test_nobody_is_notified_by_default(self, heard, log):
         ServiceManager(Config(), log).say_ready()
         with pytest.raises(BlockingIOError):
             heard.recv(1000)

@@ -45,7 +45,7 @@ async def ask(stream: trio.SocketStream, line: bytes) -> bytes:
     return await stream.receive_some(1 << 16)
 
 
-async def test_clients_hear_loading_until_everything_is_there(
+async def test_clients_get_loading_errors_until_the_load_is_complete(
     config: Config, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     go_on = trio.Event()

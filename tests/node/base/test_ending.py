@@ -37,12 +37,12 @@ def test_a_program_may_just_return() -> None:
     assert (ended.returncode, ended.stdout) == (0, "first\n")
 
 
-def test_a_message_is_told() -> None:
+def test_a_message_is_reported() -> None:
     ended = run("run_to_the_end(lambda: sys.exit('no such file'))")
     assert (ended.returncode, ended.stderr) == (1, "no such file\n")
 
 
-def test_an_exception_is_told() -> None:
+def test_an_exception_is_reported() -> None:
     ended = run("run_to_the_end(lambda: 1 / 0)")
     assert ended.returncode == 1
     assert "ZeroDivisionError" in ended.stderr

@@ -41,7 +41,7 @@ def faults(later: Later) -> Faults:
     return Faults(later.after)
 
 
-def test_peers_are_cut_off_until_the_time_is_over(faults: Faults, later: Later) -> None:
+def test_peers_are_cut_off_until_the_timeout(faults: Faults, later: Later) -> None:
     reported: list[tuple[str, frozenset[str]]] = []
     faults.on_cut.append(lambda peers: reported.append(("cut", peers)))
     faults.on_healed.append(lambda peers: reported.append(("healed", peers)))

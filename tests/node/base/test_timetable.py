@@ -22,7 +22,7 @@ class Sleeper(Timetable):
         self.woken += 1
 
 
-def test_who_sleeps_is_told_the_exact_time_and_woken_only_for_an_earlier_one() -> None:
+def test_the_sleeper_gets_the_exact_time_and_is_woken_only_for_an_earlier_one() -> None:
     table = Sleeper()
     assert table.will_wake(NOW_MS) == math.inf
     first = table.at(NOW_MS + 1, print)

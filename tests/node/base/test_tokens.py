@@ -25,7 +25,7 @@ from node.base.tokens import split_args
         (rb"a\nb", [rb"a\nb"]),
     ],
 )
-def test_words(line: bytes, args: list[bytes]) -> None:
+def test_lines_are_split_into_arguments(line: bytes, args: list[bytes]) -> None:
     assert split_args(line) == args
 
 
@@ -35,5 +35,5 @@ def test_unbalanced_quotes(line: bytes) -> None:
 
 
 @given(st.lists(st.binary(max_size=20), max_size=4))
-def test_quoted_words_are_read_back(args: list[bytes]) -> None:
+def test_quoted_arguments_are_read_back(args: list[bytes]) -> None:
     assert split_args(b" ".join(quote(arg) for arg in args)) == args

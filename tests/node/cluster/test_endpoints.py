@@ -30,14 +30,14 @@ def node(tmp_path) -> Node:
     "client",
     [b"172.30.77.131:50000", b"172.30.77.255:1", b"[fd00::7]:50000", b"[::ffff:172.30.77.200]:50000"],
 )
-def test_clients_inside_are_told_addresses(client: bytes) -> None:
+def test_clients_inside_get_addresses(client: bytes) -> None:
     assert audience(config(HOSTNAME + INSIDE), client).kind == "ip"
 
 
 @pytest.mark.parametrize(
     "client", [b"172.30.77.1:50000", b"127.0.0.1:50000", b"[2001:db8::1]:50000", b"/run/shoal.sock:0"]
 )
-def test_all_others_are_told_what_is_preferred(client: bytes) -> None:
+def test_other_clients_get_the_preferred_endpoint(client: bytes) -> None:
     assert audience(config(HOSTNAME + INSIDE), client).kind == "hostname"
     assert audience(config(INSIDE), client).kind == "ip"
 
@@ -77,12 +77,12 @@ def test_announced_addresses_are_for_the_clients_of_their_version_outside(
     assert audience(config(INSIDE), client).host(member) == reported
 
 
-def test_where_a_node_announces_no_address_for_clients_its_own_is_told() -> None:
+def test_where_a_node_announces_no_address_for_clients_its_own_is_reported() -> None:
     member = Member("a" * 40, "172.30.77.129", client_ipv4="203.0.113.5")
     assert audience(config(b""), b"[2001:db8::9]:50000").ip(member) == "172.30.77.129"
 
 
-def test_every_reply_tells_the_announced_address(client) -> None:
+def test_every_reply_reports_the_announced_address(client) -> None:
     """Whatever a client asks for the map of the cluster with, it is told one address of a node."""
     client.call("CLUSTER", "ADDSLOTSRANGE", "0", "16383")
     [[_first, _last, [host, *_]]] = client.call("CLUSTER", "SLOTS")
@@ -93,7 +93,7 @@ def test_every_reply_tells_the_announced_address(client) -> None:
     assert client.node.cluster.core.state.me.ip == "10.0.0.1"
 
 
-def test_every_reply_tells_the_announced_port_and_the_zone(client) -> None:
+def test_every_reply_reports_the_announced_port_and_the_zone(client) -> None:
     """The other nodes go on using the port of the node itself."""
     client.call("CONFIG", "SET", "cluster-announce-client-port", "30001", "availability-zone", "eu-1a")
     client.call("CLUSTER", "ADDSLOTSRANGE", "0", "16383")
@@ -118,7 +118,7 @@ def test_networks_are_shown_as_they_were_given() -> None:
 
 
 @pytest.mark.parametrize("tls_cluster", [b"no", b"yes"])
-def test_clients_are_told_ports_of_their_kind(tls_cluster: bytes) -> None:
+def test_clients_get_ports_of_their_kind(tls_cluster: bytes) -> None:
     """Whichever port the nodes themselves name first."""
     member = Member("a" * 40, port=7000, plain_port=7001)
     settings = config(b"tls-cluster " + tls_cluster)

@@ -60,7 +60,7 @@ def test_tls_cluster_decides_which_port_is_first():
     assert settings(b"tls-replication yes\n") == (1, 2, 17000, False, True)
 
 
-def test_a_tls_port_is_told_at_once(node, client):
+def test_a_tls_port_is_reported_at_once(node, client):
     client.call("CONFIG", "SET", "cluster-announce-tls-port", "7443")
     me = node.cluster.core.state.me
     assert (me.port, me.plain_port) == (7000, 7443)

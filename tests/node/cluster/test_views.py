@@ -22,7 +22,7 @@ from node.cluster import views
         ({"offset": 7, "failed": True}, "fail"),
     ],
 )
-def test_health_is_told_in_the_words_of_redis(facts: dict[str, Any], health: str) -> None:
+def test_health_is_reported_in_the_wording_of_redis(facts: dict[str, Any], health: str) -> None:
     """FAIL alone is `fail`: one node's suspicion says nothing to clients."""
     assert views.health(Member("b" * 40, is_replica=True, **facts), loading=False) == health
 

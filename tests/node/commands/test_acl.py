@@ -25,7 +25,7 @@ def login(client: Any, new_client: Callable[[], Any]) -> Callable[..., Any]:
     return make
 
 
-def test_what_is_denied_is_told_in_the_words_of_7_2(login: Any) -> None:
+def test_denials_use_the_wording_of_7_2(login: Any) -> None:
     bob = login("+@all", "-config", "~a*", "%R~b*", "&c*")
     assert (
         bob.error("CONFIG", "GET", "x")
@@ -60,7 +60,7 @@ def test_a_change_holds_for_the_next_command(client: Any, login: Any) -> None:
     assert bob.server_side.permissions is None
 
 
-def test_who_changes_itself_in_a_pipeline_is_bound_at_once(client: Any) -> None:
+def test_a_user_that_changes_itself_in_a_pipeline_is_restricted_at_once(client: Any) -> None:
     assert client.feed(b"ACL SETUSER default -get\r\nGET k\r\n").startswith(b"+OK\r\n-NOPERM")
 
 
@@ -103,7 +103,7 @@ def test_clients_of_a_deleted_user_are_disconnected(client: Any, login: Any) -> 
     assert not eve.transport.closed
 
 
-def test_who_deletes_itself_gets_the_reply_first(login: Any) -> None:
+def test_a_user_that_deletes_itself_gets_the_reply_first(login: Any) -> None:
     bob = login("+@all", "~*")
     assert bob.call("ACL", "DELUSER", "bob") == 1
     assert bob.server_side.closing
@@ -120,7 +120,7 @@ def test_who_deletes_itself_gets_the_reply_first(login: Any) -> None:
         ("SUBSCRIBE", "news", ("-get",), True),
     ],
 )
-def test_who_may_no_longer_listen_is_disconnected(
+def test_a_subscriber_that_loses_permission_is_disconnected(
     client: Any, login: Any, subscribe: str, channel: str, rules: tuple[str, ...], stays: bool
 ) -> None:
     bob = login("+@all", "~*", "&*")
@@ -138,7 +138,7 @@ def test_the_primarys_stream_is_nobodys_request(node: Any, login: Any) -> None:
     assert node.acl.denial(bob.server_side, get, [b"GET", b"k"]) is not None
 
 
-def test_a_script_is_told_so_and_its_denials_are_noted(node: Any, client: Any, login: Any) -> None:
+def test_denials_in_a_script_are_errors_and_are_logged(node: Any, client: Any, login: Any) -> None:
     bob = login("+@all", "~a")
     get = node.table.lookup(b"GET")
     assert node.acl.refusal_of_script(bob.server_side, get, [b"GET", b"a"]) is None
@@ -197,7 +197,7 @@ def test_requirepass_is_the_password_of_default(client: Any, new_client: Any) ->
     assert client.call("ACL", "LIST")[0].startswith(b"user default on nopass ")
 
 
-def test_acl_pubsub_default_is_what_new_users_may_hear(client: Any) -> None:
+def test_acl_pubsub_default_sets_the_channels_of_new_users(client: Any) -> None:
     client.call("CONFIG", "SET", "acl-pubsub-default", "allchannels")
     client.call("ACL", "SETUSER", "a", "(+get)")
     assert client.call("ACL", "LIST")[0] == b"user a off sanitize-payload &* -@all (&* -@all +get)"
@@ -238,7 +238,7 @@ def test_without_a_file_there_is_nothing_to_load_or_save(client: Any) -> None:
         assert "not configured to use an ACL file" in client.error("ACL", verb)
 
 
-def test_getuser_tells_selectors(client: Any) -> None:
+def test_getuser_reports_selectors(client: Any) -> None:
     client.call("HELLO", 3)
     client.call("ACL", "SETUSER", "bob", "+get", "~a", "(%W~b &c +set)", "(+ping db=2)")
     bob = client.call("ACL", "GETUSER", "bob")
@@ -251,7 +251,7 @@ def test_getuser_tells_selectors(client: Any) -> None:
     assert client.call("ACL", "GETUSER", "nobody") is None
 
 
-def test_getuser_tells_who_uses_which_password(client: Any, new_client: Any, tmp_path: Path) -> None:
+def test_getuser_reports_who_uses_which_password(client: Any, new_client: Any, tmp_path: Path) -> None:
     client.node.config.store(ACLFILE, str(tmp_path / "users"))
 
     def logins() -> dict[bytes, tuple[list[int], bool, bytes]]:

@@ -38,7 +38,7 @@ def test_waitaof_waits_for_the_turns_end(client: Any) -> None:
     assert client.transport.sent == b"+OK\r\n*2\r\n:1\r\n:0\r\n"
 
 
-def test_waitaof_times_out_and_tells_what_there_is(client: Any) -> None:
+def test_waitaof_times_out_and_reports_what_there_is(client: Any) -> None:
     node = client.node
     client.call("SET", "a", "1")
     node.loop.end_turn()
@@ -71,7 +71,7 @@ def test_waitaof_needs_an_aof_for_the_local_part(client: Any) -> None:
     assert client.call("WAITAOF", 0, 0, 0) == [0, 0]
 
 
-def test_who_waits_is_told_when_the_aof_is_switched_off(client: Any) -> None:
+def test_a_blocked_client_is_answered_when_the_aof_is_switched_off(client: Any) -> None:
     assert client.raw("WAITAOF", 1, 1, 0) is None
     client.node.config.set_many([(b"appendonly", b"no")], is_loading=False)
     assert client.transport.sent.startswith(b"-ERR WAITAOF cannot be used when numlocal is set")

@@ -14,7 +14,7 @@ def _value(node: Any, key: bytes) -> Any:
     return next(partition[key] for partition in node.databases[0].slots if partition and key in partition)
 
 
-def test_a_change_is_told_and_what_changes_nothing_is_not(client, events):
+def test_only_changes_are_propagated(client, events):
     client.call("SETBIT", "k", 7, 0)  # the string becomes longer
     client.call("SETBIT", "k", 7, 0)
     client.call("SETBIT", "k", 7, 1)

@@ -54,7 +54,7 @@ def sent(client):
          b"*2\r\n$1\r\nl\r\n*1\r\n*2\r\n$1\r\nb\r\n$1\r\n2\r\n", b"ZPOPMAX l 1"),
     ],
 )  # fmt: skip
-def test_each_gets_now_or_later_the_same_and_replicas_are_told_the_same(
+def test_reply_and_propagation_are_the_same_with_and_without_blocking(
     client, wait, propagated, request_, push, reply, as_propagated
 ):
     push_args = tuple(push.encode().split())
@@ -86,7 +86,7 @@ WAYS = {
 
 
 @pytest.mark.parametrize("way", WAYS)
-def test_any_way_a_key_can_come_to_be_wakes_those_who_wait_for_it(client, wait, way):
+def test_any_way_a_key_can_come_to_be_wakes_clients_that_wait_for_it(client, wait, way):
     client.call("RPUSH", "dumped", "x")
     payload = client.call("DUMP", "dumped")
     waiting = wait("BLPOP", "l", 0)
@@ -108,7 +108,7 @@ ZSET_WAYS = {
 
 
 @pytest.mark.parametrize("way", ZSET_WAYS)
-def test_any_way_a_sorted_set_can_come_to_be_wakes_those_who_wait_for_it(client, wait, way):
+def test_any_way_a_sorted_set_can_come_to_be_wakes_clients_that_wait_for_it(client, wait, way):
     waiting = wait("BZPOPMIN", "z", 0)
     for args in ZSET_WAYS[way]:
         client.call(*args)
@@ -121,7 +121,7 @@ def test_the_command_that_pushes_is_answered_as_if_nobody_waited(client, wait):
     assert client.call("LRANGE", "l", 0, -1) == [b"b", b"c"]
 
 
-def test_who_waited_first_gets_the_first_element(client, wait):
+def test_a_client_that_waited_first_gets_the_first_element(client, wait):
     waiting = [wait("BLPOP", "l", 0), wait("BRPOP", "l", 0), wait("BLPOP", "other", "l", 0)]
     client.call("RPUSH", "l", "a", "b", "c", "d")
     assert [sent(one)[-4:-2] for one in waiting] == [b"\na", b"\nd", b"\nb"]
@@ -137,7 +137,7 @@ def test_several_keys_are_looked_at_in_their_order(client, wait):
     assert sent(waiting) == b"*2\r\n$1\r\ny\r\n$1\r\n1\r\n"
 
 
-def test_a_chain_of_moves_feeds_those_who_wait_for_its_end(client, wait, propagated):
+def test_a_chain_of_moves_feeds_clients_that_wait_for_its_end(client, wait, propagated):
     last = wait("BLPOP", "c", 0)
     second = wait("BLMOVE", "b", "c", "LEFT", "LEFT", 0)
     first = wait("BLMOVE", "a", "b", "LEFT", "LEFT", 0)
@@ -148,7 +148,7 @@ def test_a_chain_of_moves_feeds_those_who_wait_for_its_end(client, wait, propaga
     assert [args[1] for args in propagated] == [b"RPUSH", b"LMOVE", b"LMOVE", b"LPOP"]
 
 
-def test_nobody_overtakes_by_another_key(client, wait):
+def test_no_client_jumps_the_queue_through_another_key(client, wait):
     """What a move puts into c is for who waits for c, not for who is served next by a."""
     mover = wait("BLMOVE", "a", "c", "LEFT", "LEFT", 0)
     first = wait("BLPOP", "c", 0)
@@ -166,7 +166,7 @@ def test_a_ring_of_moves_comes_to_rest(client, wait):
     assert client.call("LRANGE", "a", 0, -1) == [b"x"]
 
 
-def test_a_key_of_another_type_wakes_nobody(client, wait):
+def test_a_key_of_another_type_wakes_no_client(client, wait):
     lists, zsets = wait("BLPOP", "k", "l", 0), wait("BZPOPMIN", "k", 0)
     client.call("SET", "k", "x")
     client.call("DEL", "k")
@@ -263,7 +263,7 @@ def test_client_unblock_ends_a_wait_as_its_time_out_or_with_an_error(client, wai
     assert client.call("LLEN", "l") == 1
 
 
-def test_where_a_client_must_not_wait_its_time_is_over_at_once(client):
+def test_where_blocking_is_not_allowed_a_client_times_out_at_once(client):
     client.server_side.from_primary = True
     assert client.raw("BLPOP", "l", "0") == b"*-1\r\n"
     assert client.raw("BZMPOP", "0", "1", "z", "MIN") == b"*-1\r\n"

@@ -26,7 +26,7 @@ def test_writes_and_reads_are_sent_to_the_primary(replica):
     assert replica.raw("PING") == b"+PONG\r\n"
 
 
-def test_who_says_readonly_reads_here(replica):
+def test_a_readonly_client_reads_here(replica):
     assert replica.call("READONLY") == b"OK"
     assert replica.call("GET", "k") == b"v"
     assert replica.raw("SET", "k", "v") == REDIRECT

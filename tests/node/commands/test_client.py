@@ -32,7 +32,7 @@ def test_a_line_has_the_fields_of_redis_7_2_in_their_order_and_some_of_later_one
     assert " ".join(_fields(line[:-1])) == _FIELDS
 
 
-def test_a_line_tells_the_truth(client, advance):
+def test_a_client_list_line_has_current_values(client, advance):
     client.call("SELECT", 2)
     client.call("CLIENT", "SETNAME", "me")
     client.call("CLIENT", "SETINFO", "lib-name", "a-lib")
@@ -173,7 +173,7 @@ class TestUnblock:
         assert client.call("CLIENT", "UNBLOCK", waiting.server_side.id, "ERROR") == 1
         assert waiting.transport.sent == b"-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n"
 
-    def test_not_who_waits_for_the_end_of_a_pause(self, client, new_client):
+    def test_not_a_client_blocked_by_a_pause(self, client, new_client):
         other = new_client()
         client.call("CLIENT", "PAUSE", 1000, "WRITE")
         assert other.raw("SET", "k", "v") is None
@@ -191,7 +191,7 @@ class TestPause:
         assert other.server_side.blocked is None
         assert other.transport.sent == b"+OK\r\n"
 
-    def test_all_commands_wait_until_the_time_is_over(self, node, client, new_client, advance):
+    def test_all_commands_wait_until_the_timeout(self, node, client, new_client, advance):
         other = new_client()
         client.call("CLIENT", "PAUSE", 1000)
         assert other.raw("PING") is None
@@ -252,7 +252,7 @@ def test_a_list_of_many_clients_is_made_in_slices(node, client, new_client, adva
     assert b" flags=N " in lines[0]
 
 
-def test_who_asks_while_the_list_is_made_is_not_idle(node, client, new_client, advance):
+def test_a_client_that_asks_while_the_list_is_made_is_not_idle(node, client, new_client, advance):
     others = [new_client() for _ in range(1000)]
     assert client.raw("CLIENT", "LIST") is None
     advance(3000)

@@ -75,11 +75,11 @@ def shown(four, args: str) -> str:
         ("NOT-CAPA r", "asm"),
     ],
 )
-def test_who_is_listed(four, args, expected):
+def test_which_clients_are_listed(four, args, expected):
     assert shown(four, args) == expected
 
 
-def test_kill_closes_those_who_fit_every_option(four):
+def test_kill_closes_clients_that_fit_every_option(four):
     assert four.a.call("CLIENT", "KILL", "NAME", "alpha") == 0  # the caller is spared
     assert four.a.call("CLIENT", "KILL", "NOT-TYPE", "pubsub", "IDLE", 50) == 1
     assert four.a.call("CLIENT", "KILL", "ID", 2, 3, "DB", 3, "LIB-NAME", "redis-py") == 1

@@ -130,7 +130,7 @@ def test_the_reply_of_command_is_well_formed(client):
 
 
 @pytest.mark.parametrize("request_", [["COMMAND"], ["COMMAND", "DOCS"]])
-def test_the_first_description_of_all_is_made_in_slices_and_once_for_all_who_ask(
+def test_the_first_description_of_all_is_made_in_slices_and_once_for_all_clients_that_ask(
     node, new_client, advance, request_
 ):
     first, gone, last = new_client(), new_client(), new_client()

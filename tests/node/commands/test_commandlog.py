@@ -109,7 +109,7 @@ def test_the_log_keeps_so_many_entries(client, log):
     assert client.call("SLOWLOG", "LEN") == 0
 
 
-def test_get_gives_ten_unless_told_and_reset_forgets(client, log):
+def test_get_returns_ten_by_default_and_reset_clears(client, log):
     for number in range(12):
         client.call("GET", number)
     assert len(client.call("SLOWLOG", "GET")) == 10

@@ -38,7 +38,7 @@ def test_hello_changes_the_protocol_for_its_own_reply_and_keeps_it(client):
     assert client.raw("GET", "missing") == b"$-1\r\n"
 
 
-def test_hello_tells_the_role(node, client):
+def test_hello_reports_the_role(node, client):
     node.identity.is_replica = lambda: True
     reply = client.call("HELLO", 3)
     assert reply[b"role"] == b"replica"

@@ -15,7 +15,7 @@ def debug(node):
     node.config.store(directives.ENABLE_DEBUG_COMMAND, "yes")
 
 
-def test_status_tells_what_was_set_and_heal_ends_it(client):
+def test_status_reports_what_was_set_and_heal_ends_it(client):
     assert client.call("DEBUG", "FAULT", "STATUS") == [b"cut-off", [], b"sync-delay-ms", b"0"]
     assert client.call("DEBUG", "FAULT", "CUT-OFF", 1000, "127.0.0.1:7000", ID) == b"OK"
     assert client.call("DEBUG", "fault", "SLOW-SYNC", 20, 1000) == b"OK"

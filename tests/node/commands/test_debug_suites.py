@@ -63,7 +63,7 @@ def test_populate_makes_what_is_not_there(client, node):
     assert client.error("DEBUG", "POPULATE", 1, "a", "b") == "ERR value is out of range, must be positive"
 
 
-def test_tables_are_told(client):
+def test_tables_are_reported(client):
     client.call("SET", "a", 1, "EX", 100)
     text = client.call("DEBUG", "HTSTATS", 0)
     assert text.startswith(b"[Dictionary HT]\n number of elements: 1\n")
@@ -129,7 +129,7 @@ def test_bad_arguments(client, args, error):
     assert client.error("DEBUG", *args).startswith(error)
 
 
-def test_messages_of_a_type_are_passed_over(client, tmp_path, monkeypatch):
+def test_messages_of_a_type_are_skipped(client, tmp_path, monkeypatch):
     config = Config()
     settings = {directives.SAVE: (), directives.CLUSTER_ENABLED: True, directives.DIR: str(tmp_path)}
     for directive, value in {**settings, directives.ENABLE_DEBUG_COMMAND: "yes"}.items():

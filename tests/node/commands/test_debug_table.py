@@ -15,7 +15,7 @@ def debug(node):
     node.config.store(directives.ENABLE_DEBUG_COMMAND, "yes")
 
 
-def test_help_tells_every_subcommand_in_order(client):
+def test_help_reports_every_subcommand_in_order(client):
     syntax = [line.split()[0] for line in client.call("DEBUG", "help")[1:] if not line.startswith(b" ")]
     names = list(dict.fromkeys(syntax))
     assert names == [*sorted(names[:-1]), b"HELP"]

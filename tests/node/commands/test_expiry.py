@@ -26,7 +26,7 @@ def events(client):
 
 
 @pytest.mark.parametrize(("command", "amount"), [("EXPIRE", 1), ("PEXPIRE", 1000)])
-def test_a_key_is_gone_when_its_time_is_over(client, advance, events, propagated, command, amount):
+def test_a_key_is_gone_when_it_expires(client, advance, events, propagated, command, amount):
     client.call("SET", "k", "v")
     assert client.call(command, "k", amount) == 1
     advance(999)
@@ -52,7 +52,7 @@ def test_every_way_to_say_when_means_the_same_time(client):
 
 
 @pytest.mark.parametrize("command", ["TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME"])
-def test_no_key_and_no_deadline(client, command):
+def test_no_key_and_no_expiry(client, command):
     client.call("SET", "k", "v")
     assert client.call(command, "missing") == -2
     assert client.call(command, "k") == -1
@@ -96,7 +96,7 @@ def test_refusals_change_nothing(client, arguments, text):
 
 
 @pytest.mark.parametrize("command", [["EXPIRE", "k", "0"], ["PEXPIRE", "k", "-1"], ["EXPIREAT", "k", "1"]])
-def test_a_deadline_in_the_past_is_a_del(client, events, propagated, command):
+def test_an_expiry_in_the_past_is_a_del(client, events, propagated, command):
     client.call("SET", "k", "v")
     events.clear()
     propagated.clear()
@@ -105,7 +105,7 @@ def test_a_deadline_in_the_past_is_a_del(client, events, propagated, command):
     assert propagated == [b"UNLINK k"]
 
 
-def test_replicas_are_told_the_deadline_with_its_conditions(client, propagated):
+def test_the_expiry_is_propagated_with_its_conditions(client, propagated):
     client.call("SET", "k", "v")
     propagated.clear()
     client.call("EXPIRE", "k", "10", "NX")
@@ -121,7 +121,7 @@ def test_persist(client, events):
     assert events == [(b"persist", b"k")]
 
 
-def test_a_replica_hides_what_is_over_and_waits_for_its_primary(client, advance, events):
+def test_a_replica_hides_expired_keys_and_waits_for_its_primary(client, advance, events):
     client.call("SET", "k", "v", "PX", "10")
     events.clear()
     client.node.policy.expires = False
@@ -131,7 +131,7 @@ def test_a_replica_hides_what_is_over_and_waits_for_its_primary(client, advance,
     assert (events, client.node.databases[0].count) == ([], 1)
 
 
-def test_for_commands_of_the_primary_nothing_is_over(client, advance):
+def test_nothing_is_expired_for_commands_of_the_primary(client, advance):
     """Clocks differ: what the primary still counts on must be there for its commands."""
     client.call("SET", "n", "41", "PX", "10")
     client.node.policy.expires = False

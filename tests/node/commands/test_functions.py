@@ -98,7 +98,7 @@ def test_texts_that_are_refused(client: Any, text: str, error: str) -> None:
     assert client.error("FUNCTION", "LOAD", text) == error
 
 
-def test_a_library_that_loops_is_given_up(node: Any, client: Any) -> None:
+def test_a_library_that_loops_is_abandoned(node: Any, client: Any) -> None:
     text = client.error("FUNCTION", "LOAD", "#!lua name=x\nwhile true do end")
     assert text == "ERR Error registering functions: ERR FUNCTION LOAD timeout"
     assert client.call("FUNCTION", "LOAD", LIBRARY) == b"mine"
@@ -131,7 +131,7 @@ def test_dump_and_restore(client: Any) -> None:
     assert client.error("FUNCTION", "RESTORE", payload, "ODD").startswith("ERR Wrong restore policy given")
 
 
-def test_replicas_are_told_libraries_and_effects(node: Any, client: Any) -> None:
+def test_libraries_and_effects_are_propagated(node: Any, client: Any) -> None:
     propagated: list[list[bytes]] = []
     on_propagated(node, lambda _index, argv: propagated.append(argv))
     client.call("FUNCTION", "LOAD", LIBRARY)
@@ -188,7 +188,7 @@ redis.register_function('f', function() return math.floor(1.5) .. type(cjson) en
     assert client.call("FCALL", "f", 0) == b"1table"
 
 
-def test_libraries_of_a_data_set_that_used_more_go_on_working(
+def test_libraries_of_a_data_set_that_used_more_continue_working(
     node: Any, client: Any, capfd: pytest.CaptureFixture[str]
 ) -> None:
     text = b"#!lua name=old\nlocal m = math\nredis.register_function('f', function() return m.floor(2.5) end)"

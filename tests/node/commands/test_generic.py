@@ -69,7 +69,7 @@ def test_type_of_each(client):
     assert client.call("TYPE", "missing") == b"none"
 
 
-def test_rename_takes_the_deadline_along(client, events):
+def test_rename_takes_the_expiry_along(client, events):
     client.call("SET", "a", "1", "PX", "100")
     client.call("SET", "b", "2", "PX", "900")
     events.clear()
@@ -79,7 +79,7 @@ def test_rename_takes_the_deadline_along(client, events):
     client.node.databases[0].check()
 
 
-def test_rename_of_a_persistent_key_clears_the_deadline_of_the_other(client):
+def test_rename_of_a_persistent_key_clears_the_expiry_of_the_other(client):
     client.call("SET", "a", "1")
     client.call("SET", "b", "2", "PX", "100")
     client.call("RENAME", "a", "b")
@@ -122,7 +122,7 @@ def test_copy_is_a_value_of_its_own(client):
         assert client.call("DUMP", name) == before != client.call("DUMP", "other")
 
 
-def test_a_renamed_key_has_its_value_and_its_fields_deadlines(client, advance):
+def test_a_renamed_key_has_its_value_and_its_fields_expiries(client, advance):
     client.node.config.store(ENABLE_DEBUG_COMMAND, "yes")
     for name in make_each_type(client):
         digest = client.call("DEBUG", "DIGEST-VALUE", name)
@@ -148,7 +148,7 @@ def test_copy_to_another_database(client, events):
     assert client.call("PTTL", "b") == 100
 
 
-def test_copy_replaces_only_when_told(client):
+def test_copy_overwrites_only_with_replace(client):
     client.call("MSET", "a", "1", "b", "2")
     assert client.call("COPY", "a", "b") == 0
     assert client.call("COPY", "a", "b", "REPLACE") == 1
@@ -156,7 +156,7 @@ def test_copy_replaces_only_when_told(client):
     assert client.error("COPY", "a", "a") == "ERR source and destination objects are the same"
 
 
-def test_move_takes_value_and_deadline(client, events):
+def test_move_takes_value_and_expiry(client, events):
     client.call("SET", "a", "1", "PX", "100")
     events.clear()
     assert client.call("MOVE", "a", "1") == 1
@@ -224,7 +224,7 @@ def test_object_help_lists_every_subcommand(client):
         assert any(line.startswith(name) for line in lines)
 
 
-def test_restore_refuses_to_overwrite_unless_told(client):
+def test_restore_overwrites_only_with_replace(client):
     client.call("SET", "a", "hello")
     payload = client.call("DUMP", "a")
     assert client.error("RESTORE", "a", "0", payload) == "BUSYKEY Target key name already exists."
@@ -233,7 +233,7 @@ def test_restore_refuses_to_overwrite_unless_told(client):
     assert (client.call("GET", "b"), client.call("PTTL", "b")) == (b"hello", 100)
 
 
-def test_restore_of_something_that_is_over_leaves_nothing(client, events):
+def test_restore_with_a_past_expiry_leaves_nothing(client, events):
     client.call("SET", "a", "hello")
     payload = client.call("DUMP", "a")
     assert client.raw("RESTORE", "b", "1", payload, "ABSTTL") == b"+OK\r\n"

@@ -15,7 +15,7 @@ NEAR = ("FROMLONLAT", 15, 37, "BYRADIUS", 200, "km")
 FAR = ("FROMLONLAT", -100, 37, "BYRADIUS", 200, "km")
 
 
-def test_replicas_are_told_the_scores(client, events, propagated):
+def test_scores_are_propagated(client, events, propagated):
     assert client.call(*SICILY) == 2
     assert client.call("GEOADD", "g", "NX", "CH", 1, 2, "Palermo") == 0
     assert client.call("GEOADD", "g", "XX", "CH", "13.4", "38.1", "Palermo") == 1
@@ -25,14 +25,14 @@ def test_replicas_are_told_the_scores(client, events, propagated):
     assert len(propagated) == 2
 
 
-def test_after_a_geoadd_that_changed_nothing_the_next_command_is_told_as_it_came(client, propagated):
+def test_after_a_geoadd_that_changed_nothing_the_next_command_is_propagated_verbatim(client, propagated):
     client.call(*SICILY)
     client.call(*SICILY)
     client.call("SET", "k", "v")
     assert propagated[1:] == [[b"SET", b"k", b"v"]]
 
 
-def test_a_place_that_is_none_leaves_all_as_it_was(client, events):
+def test_an_invalid_location_changes_nothing(client, events):
     assert client.error("GEOADD", "g", 1, 2, "a", 181, 2, "b") == (
         "ERR invalid longitude,latitude pair 181.000000,2.000000"
     )
@@ -48,7 +48,7 @@ def test_a_place_that_is_none_leaves_all_as_it_was(client, events):
         (("GEORADIUSBYMEMBER", "g", "Palermo", 200, "km", "STOREDIST", "d"), b"georadiusstore"),
     ],
 )
-def test_a_stored_search_is_told_as_it_came(client, events, propagated, command, event):
+def test_a_stored_search_is_propagated_verbatim(client, events, propagated, command, event):
     client.call(*SICILY)
     events.clear()
     assert client.call(*command) == 2

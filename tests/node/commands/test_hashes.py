@@ -66,7 +66,7 @@ def test_a_command_that_fails_changes_nothing(client, events, propagated, args):
     assert client.call("HGET", "h", "text") == b"abc"
 
 
-def test_the_outcome_of_hincrbyfloat_is_told(client, propagated):
+def test_the_outcome_of_hincrbyfloat_is_propagated(client, propagated):
     client.call("HINCRBYFLOAT", "h", "f", "10.5")
     client.call("HINCRBYFLOAT", "h", "f", "0.1")
     assert propagated == [[b"HSET", b"h", b"f", b"10.5"], [b"HSET", b"h", b"f", b"10.6"]]

@@ -49,7 +49,7 @@ def run_cron(client) -> None:
     ("command", "amount"),
     [("HEXPIRE", 100), ("HPEXPIRE", 100_000), ("HEXPIREAT", None), ("HPEXPIREAT", None)],
 )
-def test_a_field_gets_its_deadline(client, node, command, amount):
+def test_a_field_gets_its_expiry(client, node, command, amount):
     now_ms = node.clock.now_ms = 1_700_000_000_000
     if amount is None:
         amount = (now_ms + 100_000) // (1000 if command == "HEXPIREAT" else 1)
@@ -119,7 +119,7 @@ def test_no_key_has_no_fields(client):
 
 
 @pytest.mark.usefixtures("hash_")
-def test_what_keeps_a_deadline_and_what_takes_it(client):
+def test_what_keeps_an_expiry_and_what_takes_it(client):
     expire(client, 100_000, "a", "b", "c")
     client.call("HINCRBY", "h", "a", 1)
     client.call("HINCRBYFLOAT", "h", "b", 1)
@@ -300,7 +300,7 @@ def test_the_key_goes_with_its_last_field(client, advance, events, propagated, d
 
 
 @pytest.mark.usefixtures("hash_")
-def test_a_deadline_that_is_over_removes_the_field(client, events, propagated, database):
+def test_an_expiry_in_the_past_removes_the_field(client, events, propagated, database):
     events.clear()
     propagated.clear()
     assert client.call("HPEXPIREAT", "h", 1, "FIELDS", 4, "a", "b", "a", "none") == [2, 2, -2, -2]
@@ -314,7 +314,7 @@ def test_a_deadline_that_is_over_removes_the_field(client, events, propagated, d
 
 
 @pytest.mark.usefixtures("hash_")
-def test_the_deadline_is_told_as_a_time(client, events, propagated):
+def test_the_expiry_is_propagated_as_an_absolute_time(client, events, propagated):
     events.clear()
     propagated.clear()
     now_ms = client.node.clock.now_ms
@@ -334,7 +334,7 @@ def test_the_deadline_is_told_as_a_time(client, events, propagated):
     ]
 
 
-def test_a_replica_obeys_though_its_clock_says_that_the_time_is_over(client, advance):
+def test_a_replica_applies_writes_to_keys_that_have_expired_by_its_clock(client, advance):
     """While the primary's commands run nothing is hidden, and nothing expires of itself."""
     client.node.policy.expires = False
     client.node.policy.from_primary = True
@@ -352,7 +352,7 @@ def test_a_replica_obeys_though_its_clock_says_that_the_time_is_over(client, adv
 
 
 @pytest.mark.usefixtures("hash_")
-def test_the_cron_removes_what_nobody_looks_at(client, advance, events, propagated, database):
+def test_the_cron_removes_expired_keys_that_are_never_accessed(client, advance, events, propagated, database):
     expire(client, 10, "a", "b")
     expire(client, 10_000, "c")
     events.clear()
@@ -434,7 +434,7 @@ def test_the_cron_removes_nothing_on_a_replica(client, advance, database):
     ],
 )
 @pytest.mark.usefixtures("hash_")
-def test_deadlines_go_where_the_hash_goes(client, advance, args):
+def test_expiries_go_where_the_hash_goes(client, advance, args):
     client.call("HPEXPIREAT", "h", FAR_MS, "FIELDS", 1, "b")
     expire(client, 10, "a")
     if args[0] == "RESTORE":
@@ -458,7 +458,7 @@ def test_deadlines_go_where_the_hash_goes(client, advance, args):
     [["DEL", "h"], ["SET", "h", "v"], ["FLUSHALL"], ["HDEL", "h", "a", "b", "c"], ["RENAME", "s", "h"]],
 )
 @pytest.mark.usefixtures("hash_")
-def test_a_key_that_is_gone_leaves_no_deadline(client, database, args):
+def test_a_key_that_is_gone_leaves_no_expiry(client, database, args):
     client.call("SET", "s", "v")
     expire(client, 10_000, "a", "b")
     client.call(*args)
@@ -467,7 +467,7 @@ def test_a_key_that_is_gone_leaves_no_deadline(client, database, args):
 
 
 @pytest.mark.usefixtures("hash_")
-def test_the_index_forgets_a_hash_without_deadlines(client, advance, database):
+def test_the_index_forgets_a_hash_without_expiries(client, advance, database):
     expire(client, 10, "a", "b")
     client.call("HPERSIST", "h", "FIELDS", 1, "a")
     client.call("HSET", "h", "b", "2")
@@ -479,7 +479,7 @@ def test_the_index_forgets_a_hash_without_deadlines(client, advance, database):
 
 
 @pytest.mark.usefixtures("hash_")
-def test_encoding_says_that_there_are_deadlines(client):
+def test_encoding_says_that_there_are_expiries(client):
     assert client.call("OBJECT", "ENCODING", "h") == b"listpack"
     expire(client, 1000, "a")
     assert client.call("OBJECT", "ENCODING", "h") == b"listpackex"

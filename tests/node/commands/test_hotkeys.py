@@ -33,7 +33,7 @@ def test_fields_are_those_of_redis(client, start_peer):
                     assert ours[name] == theirs[name], name
 
 
-def test_the_reply_is_a_map_for_who_speaks_resp3(client):
+def test_the_reply_is_a_map_in_resp3(client):
     client.call("HOTKEYS", "START", "METRICS", 1, "NET")
     client.call("SET", "k", "v")
     client.call("HELLO", 3)
@@ -86,7 +86,7 @@ def test_the_heaviest_of_more_keys_than_are_kept_are_found():
         assert weight == 200 * (100 - hot)  # none of them was ever forgotten
 
 
-def test_a_key_that_comes_late_is_found_and_not_told_to_be_heavier_than_it_is():
+def test_a_late_key_is_found_and_its_weight_is_not_overstated():
     heaviest = Heaviest()
     for cold in range(50_000):
         heaviest.record(b"cold%d" % cold, 10)

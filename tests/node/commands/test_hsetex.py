@@ -30,7 +30,7 @@ def expiries(client, *fields: str) -> list[int]:
         ([], -1),
     ],
 )
-def test_all_fields_get_the_deadline(client, args, expire_at_ms):
+def test_all_fields_get_the_expiry(client, args, expire_at_ms):
     client.call("HSET", "h", "a", "0")
     client.call("HPEXPIRE", "h", 7, "FIELDS", 1, "a")
     assert client.call("HSETEX", "h", *args, "FIELDS", 2, "a", "1", "b", "2") == 1
@@ -38,7 +38,7 @@ def test_all_fields_get_the_deadline(client, args, expire_at_ms):
     assert expiries(client, "a", "b") == [expire_at_ms, expire_at_ms]
 
 
-def test_deadlines_may_stay(client, events, propagated):
+def test_expiries_may_stay(client, events, propagated):
     client.call("HSETEX", "h", "PX", 50, "FIELDS", 1, "a", "1")
     events.clear()
     propagated.clear()
@@ -72,7 +72,7 @@ def test_all_or_none(client, propagated, key, condition, fields, reply):
 
 
 @pytest.mark.parametrize("args", [["EX", 0], ["PXAT", 5]])
-def test_a_time_that_is_over_removes_them(client, events, propagated, args):
+def test_a_past_expiry_removes_the_fields(client, events, propagated, args):
     client.call("HSET", "h", "a", "0", "b", "0")
     events.clear()
     propagated.clear()

@@ -7,7 +7,7 @@ from node.keyspace.changes import EventClass
 STRING = EventClass.STRING
 
 
-def test_only_what_changes_registers_is_told(client, events, propagated):
+def test_only_changes_of_registers_are_propagated(client, events, propagated):
     assert client.call("PFADD", "h") == 1
     assert client.call("PFADD", "h") == 0
     assert client.call("PFADD", "h", "a") == 1
@@ -16,7 +16,7 @@ def test_only_what_changes_registers_is_told(client, events, propagated):
     assert propagated == [[b"PFADD", b"h"], [b"PFADD", b"h", b"a"]]
 
 
-def test_an_estimate_is_kept_and_told_once_and_is_no_event(client, events, propagated):
+def test_an_estimate_is_kept_and_propagated_once_and_is_no_event(client, events, propagated):
     client.call("PFADD", "h", "a", "b")
     events.clear()
     propagated.clear()

@@ -38,7 +38,7 @@ def test_only_in_the_mode_is_a_client_a_source(client):
     assert b"id=%d " % client.server_side.id in client.call("CLIENT", "LIST", "FLAGS", "I")
 
 
-def test_keys_whose_time_is_over_stay_for_the_source_and_are_hidden_from_others(client, source, expire, node):
+def test_expired_keys_stay_for_the_source_and_are_hidden_from_others(client, source, expire, node):
     expire("k")
     node.cron.expire(1.0)
     assert (client.call("GET", "k"), client.call("EXISTS", "k"), client.call("TTL", "k")) == (None, 0, -2)
@@ -50,7 +50,7 @@ def test_keys_whose_time_is_over_stay_for_the_source_and_are_hidden_from_others(
     assert source.call("GET", "k") == b"5"
 
 
-def test_who_writes_to_such_a_key_finds_it_gone(client, source, expire, propagated):
+def test_a_client_that_writes_to_such_a_key_finds_it_gone(client, source, expire, propagated):
     expire("a", "b", "c")
     propagated.clear()
     assert client.call("INCR", "a") == 1
@@ -69,7 +69,7 @@ def test_who_writes_to_such_a_key_finds_it_gone(client, source, expire, propagat
     ]
 
 
-def test_a_deadline_that_is_past_removes_nothing(client, source):
+def test_an_expiry_in_the_past_removes_nothing(client, source):
     client.call("SET", "k", "v")
     assert client.call("EXPIRE", "k", -1) == 1
     assert (client.call("GET", "k"), source.call("GET", "k")) == (None, b"v")

@@ -83,7 +83,7 @@ _COMES_AND_GOES = {"Commandstats", "Latencystats", "Errorstats", "Keyspace"}
 
 
 @pytest.mark.parametrize("engine", ["redis-7.0.15", "redis-8.8", "valkey-9.1"])
-def test_every_field_of_redis_and_valkey_is_told(info, engine):
+def test_every_field_of_redis_and_valkey_is_reported(info, engine):
     reported = {name for fields in info("all").values() for name in fields}
     recorded = {name for name, title in _recorded(engine).items() if title not in _COMES_AND_GOES}
     assert recorded - reported == set()
@@ -142,7 +142,7 @@ def test_clients(info, node, new_client):
     assert reported["maxclients"] == "10000"
 
 
-def test_who_waits_for_the_end_of_a_pause_is_blocked(info, client, new_client):
+def test_a_client_that_waits_for_the_end_of_a_pause_is_blocked(info, client, new_client):
     client.call("CLIENT", "PAUSE", 1000, "WRITE")
     new_client().raw("SET", "k", "v")
     assert info("clients")["Clients"]["blocked_clients"] == "1"
@@ -150,7 +150,7 @@ def test_who_waits_for_the_end_of_a_pause_is_blocked(info, client, new_client):
     assert info("clients")["Clients"]["blocked_clients"] == "0"
 
 
-def test_a_pause_is_told_with_its_reason(info, client, node):
+def test_a_pause_is_reported_with_its_reason(info, client, node):
     def pause() -> list[str]:
         reported = info("clients")["Clients"]
         return [
@@ -172,7 +172,7 @@ def test_a_pause_is_told_with_its_reason(info, client, node):
     assert pause() == ["none", "none", "0"]
 
 
-def test_hashes_with_a_field_whose_time_is_over_are_stale(info, client):
+def test_hashes_with_an_expired_field_are_stale(info, client):
     def stale() -> str:
         return str(info("stats")["Stats"]["expired_keys_with_volatile_items_stale_perc"])
 
@@ -196,7 +196,7 @@ def test_the_main_thread_is_active_while_it_uses_the_processor(info):
     assert reported["used_active_time_main_thread"] == pytest.approx(used_s)
 
 
-def test_thousands_of_clients_are_asked_little_by_little(info, node, new_client, monkeypatch):
+def test_thousands_of_clients_are_asked_incrementally(info, node, new_client, monkeypatch):
     """To ask 5,000 took as long as 500 commands, for every look of a dashboard."""
     asked = []
 
@@ -302,12 +302,12 @@ def test_a_field_of_an_attribute_that_is_not_there_is_refused(node):
         node.info.add("weather", {"sky": Of(node.stats, "no_such")})
 
 
-def test_a_path_that_is_no_utf8_is_told_as_it_is(client, node):
+def test_a_path_that_is_no_utf8_is_reported_as_it_is(client, node):
     node.info.add("server", {"folder": lambda: os.fsdecode(b"/t\xff")})
     assert b"folder:/t\xff\r\n" in client.call("INFO", "server")
 
 
-def test_who_sent_something_lately_is_active(info, node, new_client):
+def test_a_client_that_sent_something_lately_is_active(info, node, new_client):
     other = new_client()
     assert info("clients")["Clients"]["active_clients"] == "2"
     other.server_side.last_seen_ms -= 600
@@ -315,7 +315,7 @@ def test_who_sent_something_lately_is_active(info, node, new_client):
     assert info("clients")["Clients"]["active_clients"] == "1"
 
 
-def test_keys_that_the_timer_removes_are_told_apart(info, client, node):
+def test_keys_that_the_timer_removes_are_distinguished(info, client, node):
     client.call("SET", "a", 1, "PX", 1)
     client.call("SET", "b", 1, "PX", 1)
     client.call("HSET", "h", "f", 1, "g", 2)

@@ -28,7 +28,7 @@ def test_usage_of_no_key(client):
     assert client.call("MEMORY", "USAGE", "k") is None
 
 
-def test_usage_grows_with_the_value_and_with_a_deadline(client):
+def test_usage_grows_with_the_value_and_with_an_expiry(client):
     client.call("SET", "k", "v")
     small = client.call("MEMORY", "USAGE", "k")
     assert 20 < small < 150

@@ -23,7 +23,7 @@ def lines(monitor) -> list[str]:
     return [line.split(" ", 1)[1] for line in reported]
 
 
-def test_commands_are_told_in_the_order_they_ran(client, monitor):
+def test_commands_are_shown_in_the_order_they_ran(client, monitor):
     client.call("SELECT", 3)
     client.call("SET", "a", b'x y\xff"\n')
     client.call("MULTI")
@@ -40,7 +40,7 @@ def test_commands_are_told_in_the_order_they_ran(client, monitor):
     ]
 
 
-def test_a_script_is_told_before_what_it_runs(client, monitor):
+def test_a_script_is_shown_before_what_it_runs(client, monitor):
     client.call("EVAL", "return redis.call('GET', KEYS[1])", 1, "a")
     assert lines(monitor) == [
         '[0 127.0.0.1:1] "EVAL" "return redis.call(\'GET\', KEYS[1])" "1" "a"',
@@ -48,7 +48,7 @@ def test_a_script_is_told_before_what_it_runs(client, monitor):
     ]
 
 
-def test_what_is_not_told(client, monitor):
+def test_commands_that_monitor_hides(client, monitor):
     """Administration, what is rejected, and secrets."""
     client.call("CONFIG", "GET", "port")
     client.error("GET")
@@ -57,13 +57,13 @@ def test_what_is_not_told(client, monitor):
     assert lines(monitor) == ['[0 127.0.0.1:1] "AUTH" "(redacted)" "(redacted)"']
 
 
-def test_what_fails_is_told(client, monitor):
+def test_failed_commands_are_shown(client, monitor):
     client.call("SET", "a", 1)
     client.error("LPUSH", "a", 1)
     assert lines(monitor)[1] == '[0 127.0.0.1:1] "LPUSH" "a" "1"'
 
 
-def test_pipelined_requests_are_told_each(client, monitor):
+def test_pipelined_requests_are_shown_each(client, monitor):
     client.feed(b"GET a\r\nGET b\r\n")
     assert lines(monitor) == ['[0 127.0.0.1:1] "GET" "a"', '[0 127.0.0.1:1] "GET" "b"']
 
@@ -74,12 +74,12 @@ def test_a_second_monitor_has_no_reply_and_changes_nothing(client, monitor):
     assert len(lines(monitor)) == 1
 
 
-def test_who_monitors_may_not_touch_keys(monitor):
+def test_a_monitor_may_not_access_keys(monitor):
     assert monitor.error("GET", "a") == "ERR Replica can't interact with the keyspace"
     assert monitor.error("SET", "a", 1) == "ERR Replica can't interact with the keyspace"
 
 
-def test_its_own_commands_are_told_behind_their_replies(monitor):
+def test_its_own_commands_are_shown_after_their_replies(monitor):
     reported = re.sub(rb"\+[0-9.]{17} ", b"+", monitor.raw("PING"))
     assert reported == b'+PONG\r\n+[0 127.0.0.1:1] "PING"\r\n'
     monitor.raw("MULTI")

@@ -31,7 +31,7 @@ class TestSave:
         assert client.error("BGSAVE") == "ERR Background save already in progress"
         assert client.error("BGSAVE", "SCHEDULE") == "ERR Background save already in progress"
 
-    def test_a_failure_is_told(self, client, saving, tmp_path: Path):
+    def test_a_failure_is_reported(self, client, saving, tmp_path: Path):
         (tmp_path / "dump.rdb").mkdir()
         assert client.error("SAVE") == "ERR Is a directory"
 

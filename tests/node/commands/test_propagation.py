@@ -393,7 +393,7 @@ def _same_time(a: bytes, b: bytes) -> bool:
 
 
 @pytest.mark.parametrize("name", SCRIPTS)
-def test_replicas_are_told_what_redis_server_tells(client, propagated_by_redis, name):
+def test_propagation_matches_redis_server(client, propagated_by_redis, name):
     propagated: list[list[bytes]] = []
     on_propagated(client.node, lambda _db, args: propagated.append(list(args)))
     client.call("CONFIG", "SET", "lazyfree-lazy-expire", "no", "lazyfree-lazy-server-del", "no")  # as there
@@ -409,7 +409,7 @@ def test_replicas_are_told_what_redis_server_tells(client, propagated_by_redis, 
         assert all(map(_same, propagated, theirs)), (line, propagated, theirs)
 
 
-def test_a_claim_of_an_entry_that_is_gone_is_told_as_an_acknowledgement(client):
+def test_a_claim_of_an_entry_that_is_gone_is_propagated_as_an_acknowledgement(client):
     """Redis says an XCLAIM, which its replicas understand as that."""
     for line in ("XADD s 1-1 f v", "XGROUP CREATE s g 0", "XREADGROUP GROUP g c STREAMS s >", "XDEL s 1-1"):
         client.call(*line.split())

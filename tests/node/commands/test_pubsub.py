@@ -104,7 +104,7 @@ def test_nothing_is_left_of_a_client_that_has_gone(node, subscriber):
     assert node.pubsub.patterns.match(b"pat") == []
 
 
-def test_reset_ends_subscriptions_without_a_word(subscriber, client):
+def test_reset_ends_subscriptions_silently(subscriber, client):
     assert subscriber.raw("RESET") == b"+RESET\r\n"
     assert client.raw("PUBLISH", "c", "m") == b":0\r\n"
     assert subscriber.raw("GET", "k") == b"$-1\r\n"
@@ -135,7 +135,7 @@ def crowd(new_client):
     return clients
 
 
-def test_who_publishes_to_very_many_goes_on_in_the_next_turn(node, client, crowd, advance):
+def test_a_client_that_publishes_to_very_many_continues_in_the_next_turn(node, client, crowd, advance):
     reply = b":%d\r\n" % len(crowd)
     assert client.feed(b"".join(b"PUBLISH c %d\r\n" % number for number in range(250))) == reply * 100
     for count in (100, 50):
@@ -181,7 +181,7 @@ def test_subscribers_have_an_output_buffer_limit_of_their_own(node, client, subs
     assert node.server.output_limit(subscriber.server_side) == limits.normal
 
 
-def test_what_is_published_is_told_to_replicas_and_to_no_file(node, client, propagated):
+def test_publish_is_propagated_to_replicas_but_not_to_the_aof(node, client, propagated):
     filed: list[list[bytes]] = []
 
     def write(_db, args):

@@ -56,7 +56,7 @@ SPREAD = [b"key:%d" % number for number in range(3000)]
 
 @pytest.mark.parametrize("names", [[], SPREAD[:1], SPREAD[:10], SPREAD, TAGGED[: PARTITION_KEYS - 1], TAGGED])
 @pytest.mark.parametrize("count", [1, 10, 1000, 10**9])
-def test_a_whole_scan_returns_each_key_once(database, names, count):
+def test_a_full_scan_returns_each_key_once(database, names, count):
     fill(database, names)
     if count == 1:
         names = names[:500]
@@ -198,7 +198,7 @@ def test_randomkey_is_any_key_that_is_there(client, advance):
     assert {client.call("RANDOMKEY") for _ in range(100)} == {b"a", b"b"}
 
 
-def test_randomkey_on_a_replica_where_everything_is_over(client, advance):
+def test_randomkey_on_a_replica_where_all_keys_are_expired(client, advance):
     client.call("SET", "over", "v", "PX", "10")
     client.node.policy.expires = False
     advance(11)

@@ -48,7 +48,7 @@ def test_replies_become_values(client: Any) -> None:
     ]  # fmt: skip
 
 
-def test_many_words_of_a_command(client: Any) -> None:
+def test_a_command_with_many_arguments(client: Any) -> None:
     script = "local t = {} for i = 1, 5000 do t[i] = i end return redis.call('RPUSH', 'k', unpack(t))"
     assert client.call("EVAL", script, 0) == 5000
     assert client.call("LINDEX", "k", 4999) == b"5000"
@@ -127,7 +127,7 @@ def test_flags(client: Any) -> None:
     assert client.call("EVAL", "#!lua flags=allow-oom,no-cluster\nreturn 1", 0) == 1
 
 
-def test_what_a_script_writes_is_told_as_one(node: Any, client: Any) -> None:
+def test_writes_of_a_script_are_propagated_as_one_transaction(node: Any, client: Any) -> None:
     propagated: list[list[bytes]] = []
     on_propagated(node, lambda _index, argv: propagated.append(argv))
     client.call("EVAL", "redis.call('SET', 'a', 1) redis.call('GET', 'a') return redis.call('INCR', 'a')", 0)
@@ -154,7 +154,9 @@ def test_in_a_transaction(client: Any) -> None:
     assert client.call("EXEC") == [1, 2]
 
 
-def test_who_waits_for_a_key_is_served_behind_the_script(client: Any, new_client: Callable[[], Any]) -> None:
+def test_a_client_that_waits_for_a_key_is_served_after_the_script(
+    client: Any, new_client: Callable[[], Any]
+) -> None:
     waiting = new_client()
     assert waiting.raw("BLPOP", "k", 0) is None
     script = "redis.call('RPUSH', 'k', 'x') return redis.call('LLEN', 'k')"
@@ -182,7 +184,9 @@ def test_bad_key_counts(client: Any) -> None:
     assert client.error("EVAL", "return 1", "x") == "ERR value is not an integer or out of range"
 
 
-def test_who_asks_for_the_debugger_gets_no_real_run(client: Any, new_client: Callable[[], Any]) -> None:
+def test_without_a_debugger_a_debugged_script_does_not_run(
+    client: Any, new_client: Callable[[], Any]
+) -> None:
     """Where it cannot be had; tests/integration/test_debugger.py has the rest."""
     write = ("EVAL", "return redis.call('SET', KEYS[1], 1)", 1, "k")
     name = client.call("SCRIPT", "LOAD", write[1])
@@ -255,7 +259,7 @@ def test_coroutines_are_killed_with_their_script(
         "('x'):rep(1e6)",
     ],
 )
-def test_long_calls_are_no_hiding_place(
+def test_script_kill_reaches_long_calls_of_c_functions(
     node: Any, client: Any, new_client: Callable[[], Any], work: str
 ) -> None:
     """Inside of a function written in C nothing counts instructions: the loop counts for 20,000 of them."""
@@ -275,7 +279,7 @@ def test_a_script_that_wrote_is_not_killed(node: Any, client: Any, new_client: C
     assert meddler.replies[0].startswith(b"-UNKILLABLE Sorry the script already executed write commands")
 
 
-def test_shutdown_ends_a_script_that_wrote_and_nobody_is_told(
+def test_shutdown_ends_a_script_that_wrote_and_propagates_nothing(
     node: Any, client: Any, new_client: Callable[[], Any]
 ) -> None:
     propagated: list[list[bytes]] = []
@@ -445,7 +449,7 @@ def test_scripts_and_their_commands_are_counted(client: Any) -> None:
     assert b"cmdstat_incr:calls=4," in stats
 
 
-def test_who_is_restricted_is_asked_for_each_command(client: Any, new_client: Callable[[], Any]) -> None:
+def test_a_restricted_user_is_checked_for_each_command(client: Any, new_client: Callable[[], Any]) -> None:
     client.call("ACL", "SETUSER", "u", "on", "nopass", "~k", "+@all", "-incr")
     other = new_client()
     other.call("AUTH", "u", "")

@@ -50,7 +50,7 @@ def test_async_frees_later(client, node):
     assert node.lazyfree.pending == 0
 
 
-def test_flushes_are_told_even_when_there_was_nothing(client, propagated):
+def test_flushes_are_propagated_even_when_there_was_nothing(client, propagated):
     client.call("FLUSHALL")
     client.call("SELECT", 2)
     client.call("FLUSHDB", "SYNC")
@@ -81,7 +81,7 @@ def test_time_is_the_time(client):
 
 
 @pytest.mark.parametrize("args", ["", "VERSION 5", "40 8", "version 6 1 1", "-5 999999"])
-def test_lolwut_draws_and_tells_the_version(client, args):
+def test_lolwut_draws_and_reports_the_version(client, args):
     text = client.call("LOLWUT", *args.split()).decode()
     assert "Redis ver. 8.8.0" in text
     assert all(len(line) <= 200 for line in text.splitlines())
@@ -93,7 +93,7 @@ class TestDebug:
         node.config.store(ENABLE_DEBUG_COMMAND, "local")
         return client
 
-    def test_who_may_use_it(self, client, node):
+    def test_which_clients_may_use_it(self, client, node):
         assert client.error("DEBUG", "JMAP").startswith(_DENIED)
         node.config.store(ENABLE_DEBUG_COMMAND, "local")
         assert client.raw("DEBUG", "JMAP") == b"+OK\r\n"

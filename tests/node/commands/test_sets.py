@@ -52,7 +52,7 @@ def test_events(client, events, args, expected):
     assert events == expected
 
 
-def test_what_spop_took_is_told(client, propagated):
+def test_members_popped_by_spop_are_propagated(client, propagated):
     client.call("SADD", "s", *range(3000))
     propagated.clear()
     one = client.call("SPOP", "s")

@@ -13,7 +13,7 @@ from node.keyspace.changes import EventClass
 GENERIC, LIST = EventClass.GENERIC, EventClass.LIST
 
 
-def test_what_is_stored_is_recorded_and_told(client, events, propagated):
+def test_what_is_stored_is_recorded_and_propagated(client, events, propagated):
     client.call("RPUSH", "l", "3", "1", "2")
     client.call("SET", "d", "v")
     events.clear()
@@ -140,7 +140,7 @@ def test_sorting_a_long_list(client):
     assert client.call("SORT", "l", "DESC", "LIMIT", 0, 1) == [b"10006"]
 
 
-def test_a_field_whose_time_is_over_is_gone_for_replicas_too(client, advance, propagated):
+def test_an_expired_field_is_gone_for_replicas_too(client, advance, propagated):
     client.call("RPUSH", "k", "1", "2")
     for name, text in (("1", "9"), ("2", "5")):
         client.call("HSET", f"h{name}", "f", text, "other", "x")

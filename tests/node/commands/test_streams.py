@@ -127,7 +127,7 @@ def test_a_consumer_knows_when_it_was_seen_and_when_it_got_something(client, adv
     assert client.call("XINFO", "CONSUMERS", "s", "g") == [fields]
 
 
-def test_xinfo_stream_full_tells_all(client, node, advance):
+def test_xinfo_stream_full_reports_all(client, node, advance):
     client.call("XADD", "s", "1-0", "f", "v")
     client.call("XADD", "s", "2-0", "f", "v")
     client.call("XGROUP", "CREATE", "s", "g", 0)
@@ -227,7 +227,7 @@ def test_every_reader_gets_the_entry_and_of_a_group_the_first(client, wait):
     assert client.call("XPENDING", "s", "g") == [2, b"5-0", b"6-0", [[b"a", b"1"], [b"b", b"1"]]]
 
 
-def test_who_waits_gets_what_came_while_others_were_served_at_once(client, wait):
+def test_a_client_that_waits_gets_what_came_while_others_were_served_at_once(client, wait):
     """A whole pipeline of entries is one wake for each of them; COUNT holds."""
     waiting = wait("XREAD", "COUNT", 1, "BLOCK", 0, "STREAMS", "s", "$")
     client.feed(b"XADD s 5-0 f v\r\nXADD s 6-0 f v\r\n")
@@ -250,7 +250,7 @@ def test_the_wait_ends_with_null(client, wait, advance, node, new_client, comman
     assert not node.effects.watchers
 
 
-def test_who_claims_hears_what_others_give_back(client, wait, propagated):
+def test_a_claiming_reader_gets_entries_that_others_release(client, wait, propagated):
     """Which is not a change that others are notified of; who only reads goes on waiting."""
     client.call("XADD", "s", "5-0", "f", "v")
     client.call("XGROUP", "CREATE", "s", "g", 0)
@@ -275,7 +275,7 @@ def test_who_claims_hears_what_others_give_back(client, wait, propagated):
     assert not client.node.blocking.claimed
 
 
-def test_who_claims_is_due_when_the_oldest_entry_is(client, wait, advance, node):
+def test_a_claiming_reader_wakes_when_the_oldest_entry_is_due(client, wait, advance, node):
     def step(ms):
         advance(ms)
         node.timers.run_due(node.clock.now_ms)
@@ -314,7 +314,7 @@ def test_a_group_that_goes_ends_the_wait(client, wait, change, reply):
     assert sent(waiting) == reply
 
 
-def test_a_key_of_another_type_is_passed_over_by_xread(client, wait):
+def test_a_key_of_another_type_is_skipped_by_xread(client, wait):
     waiting = wait("XREAD", "BLOCK", 0, "STREAMS", "other", "s", "$", "$")
     client.call("SET", "other", "v")
     assert sent(waiting) == b""
@@ -323,7 +323,7 @@ def test_a_key_of_another_type_is_passed_over_by_xread(client, wait):
 
 
 @pytest.mark.parametrize("way", ["RENAME t s", "COPY t s", "MOVE"])
-def test_a_stream_may_come_whole(client, wait, way):
+def test_a_stream_may_come_in_full(client, wait, way):
     if way == "MOVE":
         client.call("SELECT", 1)
         client.call("XADD", "s", "5-0", "f", "v")
@@ -336,7 +336,7 @@ def test_a_stream_may_come_whole(client, wait, way):
     assert sent(waiting) == ONE
 
 
-def test_who_waits_is_not_disturbed_by_acknowledgements(client, wait, node):
+def test_a_client_that_waits_is_not_disturbed_by_acknowledgements(client, wait, node):
     """Else every consumer would cost every other one time with each entry."""
     client.call("XADD", "s", "1-0", "f", "v")
     client.call("XGROUP", "CREATE", "s", "g", 0)
@@ -348,7 +348,7 @@ def test_who_waits_is_not_disturbed_by_acknowledgements(client, wait, node):
     assert waiter.server_side.now_ms < node.clock.now_ms, "it was tried again"
 
 
-def test_nobody_waits_where_it_is_not_allowed(client):
+def test_no_client_blocks_where_blocking_is_not_allowed(client):
     client.server_side.from_primary = True
     client.call("XGROUP", "CREATE", "s", "g", "$", "MKSTREAM")
     assert client.raw("XREAD", "BLOCK", 0, "STREAMS", "s", "$") == b"*-1\r\n"
@@ -398,7 +398,7 @@ def test_each_change_has_its_event(client, events):
     }
 
 
-def test_xadd_is_told_with_its_id_and_exact_trimming(client, node, propagated):
+def test_xadd_is_propagated_with_its_id_and_exact_trimming(client, node, propagated):
     client.call("CONFIG", "SET", "stream-node-max-entries", 2)
     now_ms = node.clock.now_ms
     cases = {
@@ -422,7 +422,7 @@ def test_xadd_is_told_with_its_id_and_exact_trimming(client, node, propagated):
         ), line
 
 
-def test_a_primary_may_tell_a_limit_with_exact_trimming(client):
+def test_a_primary_may_send_limit_with_exact_trimming(client):
     """As Redis does, whose replicas pass the limit over."""
     for ms in range(1, 9):
         client.call("XADD", "s", f"{ms}-0", "f", "v")
@@ -440,7 +440,7 @@ def test_a_delivery_time_of_the_primary_may_be_ahead_of_our_clock(client, node):
     assert str(later_ms) in str(client.call("XINFO", "STREAM", "s", "FULL"))
 
 
-def test_reading_through_a_group_is_told_as_what_it_did(client, node, propagated):
+def test_xreadgroup_is_propagated_as_its_effects(client, node, propagated):
     now_ms = node.clock.now_ms
     client.call("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM")
     for ms in (1, 2, 3):
@@ -474,7 +474,7 @@ def test_reading_through_a_group_is_told_as_what_it_did(client, node, propagated
         assert [b" ".join(args).decode() for args in propagated] == expected, line
 
 
-def test_what_a_client_that_waited_got_is_told(client, wait, propagated, node):
+def test_the_read_of_an_unblocked_client_is_propagated(client, wait, propagated, node):
     client.call("XGROUP", "CREATE", "s", "g", "$", "MKSTREAM")
     propagated.clear()
     wait("XREADGROUP", "GROUP", "g", "c", "BLOCK", 0, "STREAMS", "s", ">")
@@ -531,7 +531,7 @@ def _some_command(rng: random.Random) -> list[str]:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_a_replica_that_is_told_holds_the_same(client, node, propagated, seed, advance):
+def test_a_replica_ends_up_with_the_same_stream(client, node, propagated, seed, advance):
     """But for when consumers were seen, and the deliveries of the history, which are not propagated."""
     rng = random.Random(seed)
     node.clock.now_ms = 10

@@ -77,7 +77,7 @@ def test_set_under_a_condition(client, options, existing, stored):
     assert client.call("GET", "k") == stored
 
 
-def test_set_clears_the_time_to_live_unless_told_to_keep_it(client, advance):
+def test_set_clears_the_ttl_unless_keepttl(client, advance):
     client.call("SET", "k", "1", "PX", "100")
     client.call("SET", "k", "2", "KEEPTTL")
     assert client.call("PTTL", "k") == 100
@@ -85,7 +85,7 @@ def test_set_clears_the_time_to_live_unless_told_to_keep_it(client, advance):
     assert client.call("PTTL", "k") == -1
 
 
-def test_keepttl_does_not_revive_the_deadline_of_a_key_that_is_over(client, advance):
+def test_keepttl_does_not_revive_the_expiry_of_an_expired_key(client, advance):
     client.call("SET", "k", "1", "PX", "100")
     advance(101)
     client.call("SET", "k", "2", "KEEPTTL")
@@ -267,7 +267,7 @@ def test_each_change_is_an_event(client, events, command, expected):
         (["INCRBY", "k", "x"], []),
     ],
 )
-def test_replicas_are_told_outcomes(client, propagated, command, expected):
+def test_results_are_propagated(client, propagated, command, expected):
     client.call("SET", "k", "5", "PXAT", FAR_MS)
     propagated.clear()
     client.raw(*command)
@@ -277,7 +277,7 @@ def test_replicas_are_told_outcomes(client, propagated, command, expected):
     ]
 
 
-def test_on_a_replica_an_elapsed_deadline_removes_nothing(client):
+def test_on_a_replica_an_elapsed_expiry_removes_nothing(client):
     """Only the primary removes what is over: it propagates a DEL."""
     client.call("SET", "k", "v")
     client.node.policy.expires = False

@@ -132,7 +132,7 @@ class TestWhatIsRead:
         client.raw("XADD", "x", "2-1", "f", "v")
         assert pushed(reader) == invalidate("x")
 
-    def test_served_waiters_are_told_of(self, tracker, client, new_client):
+    def test_serving_a_blocked_client_invalidates_the_key(self, tracker, client, new_client):
         reader, waiter = tracker(), new_client()
         reader.raw("LLEN", "l")
         waiter.raw("BLPOP", "l", 0)
@@ -157,7 +157,7 @@ class TestEverything:
         node.tracking.invalidation.all_changed()
         assert pushed(reader) == ALL
 
-    def test_null_is_that_of_who_hears(self, new_client, client):
+    def test_null_uses_the_protocol_of_the_receiver(self, new_client, client):
         reader, hearer = new_client(), new_client()
         hearer.raw("SUBSCRIBE", "__redis__:invalidate")
         reader.raw("HELLO", 3)
@@ -225,7 +225,7 @@ def test_slots_that_are_not_ours_any_more(tracker, client, node):
 
 
 class TestLeaving:
-    def test_who_has_left_is_not_told(self, tracker, client, node):
+    def test_a_disconnected_client_is_not_notified(self, tracker, client, node):
         gone, stays = tracker(), tracker("BCAST", "PREFIX", "a", "PREFIX", "b")
         gone.raw("GET", "a")
         for each in (gone, stays):
@@ -311,7 +311,7 @@ class TestPrefixes:
         prefixes = client.call("CLIENT", "TRACKINGINFO")[b"prefixes"]
         assert prefixes == sorted(prefix.encode() for prefix in there)
 
-    def test_who_hears_all_can_name_none_beside(self, tracker):
+    def test_the_empty_prefix_overlaps_with_every_other(self, tracker):
         client = tracker("BCAST", "PREFIX", "a")
         client.raw("CLIENT", "TRACKING", "ON", "BCAST")
         assert client.call("CLIENT", "TRACKINGINFO")[b"prefixes"] == [b"", b"a"]

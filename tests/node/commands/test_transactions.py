@@ -108,7 +108,7 @@ def test_blocking_commands_do_not_block(client):
     assert client.raw("BLPOP", "l", "0") is None, "outside of a transaction it waits again"
 
 
-def test_who_waits_is_served_behind_the_transaction(client, other):
+def test_a_client_that_waits_is_served_after_the_transaction(client, other):
     """Not in its midst, though the list was there for a moment; first comes what the client itself took."""
     assert other.raw("BLPOP", "l", "0") is None
     assert run(client, "RPUSH l a b", "LPOP l", "LLEN l") == b"*3\r\n:2\r\n$1\r\na\r\n:1\r\n"
@@ -215,7 +215,7 @@ def test_a_single_change_stands_alone_and_none_leaves_no_trace(client, propagate
     assert propagated == []
 
 
-def test_a_key_found_expired_is_told_inside(client, propagated, advance):
+def test_a_lazy_expiry_is_propagated_inside_the_transaction(client, propagated, advance):
     client.raw("SET", "k", "v", "PX", 100)
     advance(200)
     propagated.clear()
@@ -225,7 +225,7 @@ def test_a_key_found_expired_is_told_inside(client, propagated, advance):
     ]  # fmt: skip
 
 
-def test_what_is_told_differently_is_so_inside(client, propagated, node):
+def test_commands_are_rewritten_inside_a_transaction_too(client, propagated, node):
     run(client, "SET k v EX 100", "SADD s a", "SPOP s")
     expiry = b"%d" % (node.clock.now_ms + 100_000)
     assert propagated == [
@@ -237,14 +237,14 @@ def test_what_is_told_differently_is_so_inside(client, propagated, node):
     ]
 
 
-def test_the_databases_of_changes_are_told(client):
+def test_the_databases_of_changes_are_propagated(client):
     propagated = []
     on_propagated(client.node, lambda index, args: propagated.append((index, *args)))
     run(client, "SELECT 1", "SET k v", "SELECT 2", "SET k v")
     assert propagated == [(1, b"MULTI"), (1, b"SET", b"k", b"v"), (2, b"SET", b"k", b"v"), (2, b"EXEC")]
 
 
-def test_what_those_who_waited_got_is_told_behind(client, other, propagated):
+def test_pops_of_unblocked_clients_are_propagated_after_exec(client, other, propagated):
     other.raw("BLPOP", "l", "0")
     run(client, "RPUSH l a", "RPUSH l b")
     assert propagated == [
@@ -270,7 +270,7 @@ def test_a_unit_inside_of_a_unit_is_part_of_it(client, propagated):
     assert not server_side.in_unit
 
 
-def test_what_only_replicas_are_told_is_in_no_file(client, propagated):
+def test_replica_only_propagation_skips_the_aof(client, propagated):
     log, server_side = client.node.propagation, client.server_side
     filed: list[list[bytes]] = []
 
@@ -381,7 +381,7 @@ def test_swapdb_touches_keys_that_are_there_on_either_side(client, other):
         ("over", "lives", True), ("lives", "over", True),
     ],
 )  # fmt: skip
-def test_swapdb_touches_no_key_whose_time_is_over(client, other, advance, here, there, touched):
+def test_swapdb_touches_no_expired_key(client, other, advance, here, there, touched):
     client.node.policy.active_expiry = False
     other.raw("SELECT", 1)
     for each, state in ((client, here), (other, there)):
@@ -413,7 +413,7 @@ def test_a_key_whose_time_passes_is_touched_though_nobody_removed_it(client, oth
     assert aborted(client)
 
 
-def test_a_key_that_was_over_at_watch_may_be_removed(client, other, advance):
+def test_a_key_that_was_expired_at_watch_may_be_removed(client, other, advance):
     client.raw("SET", "k", "v", "PX", 100)
     advance(200)
     client.raw("WATCH", "k")
@@ -421,7 +421,7 @@ def test_a_key_that_was_over_at_watch_may_be_removed(client, other, advance):
     assert not aborted(client)
 
 
-def test_a_key_that_was_over_at_watch_may_not_be_made_anew(client, other, advance):
+def test_a_key_that_was_expired_at_watch_may_not_be_recreated(client, other, advance):
     client.raw("SET", "k", "v", "PX", 100)
     advance(200)
     client.raw("WATCH", "k")
@@ -487,7 +487,7 @@ def test_a_watch_costs_nothing_when_nobody_watches(client, other, node):
     assert not node.watches.watched
 
 
-def test_client_list_and_info_tell_of_it(client, other, node):
+def test_client_list_and_info_report_it(client, other, node):
     client.raw("WATCH", "a", "b")
     other.raw("WATCH", "b")
     queue(client, "SET k vv", "GET k")

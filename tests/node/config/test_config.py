@@ -161,7 +161,7 @@ def test_a_failure_to_roll_back_is_reported() -> None:
     assert warnings == ["Failed applying restored failed CONFIG SET command: stuck"]
 
 
-def test_hooks_hear_of_changes_only_and_see_all_new_values() -> None:
+def test_hooks_are_called_for_changes_only_and_see_all_new_values() -> None:
     config = Config()
     heard: list[tuple[int, tuple[str, ...]]] = []
     config.on_change_of((PORT, BIND), lambda: heard.append((config[PORT], config[BIND])))

@@ -316,7 +316,7 @@ def test_what_may_mean_two_things_is_refused_with_its_line(text: bytes, reason: 
     assert "my" not in reported.partition(">>>")[2].partition("\n")[0]
 
 
-def test_a_first_word_without_dashes_is_a_file_and_perhaps_was_not_meant_to_be() -> None:
+def test_a_first_argument_without_dashes_is_a_file_and_perhaps_was_not_meant_to_be() -> None:
     assert "No such file or directory (did you mean --appendonly?)" in report("appendonly")
     assert "wrong number of arguments (did you mean --port?)" in report("port", "7000")
     assert "wrong number of arguments (did you mean --port?)" in report("my.conf", "port", "7000")

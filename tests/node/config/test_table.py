@@ -115,7 +115,7 @@ def test_a_directive_is_heeded_or_says_why_not(directive: Directive[object]) -> 
     assert not (directive.ignored and directive.later)
 
 
-def test_what_comes_later_is_told_to_whoever_asks_for_it() -> None:
+def test_setting_a_directive_without_effect_is_reported() -> None:
     config = Config()
     reported: list[str] = []
     config.warn = reported.append

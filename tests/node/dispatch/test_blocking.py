@@ -46,7 +46,7 @@ def test_the_first_to_come_is_the_first_to_be_served(client, wait):
     assert got(second, third) == [popped("q", "b"), popped("q", "c")]
 
 
-def test_a_change_of_another_key_or_another_database_wakes_nobody(client, wait, tried):
+def test_a_change_of_another_key_or_another_database_wakes_no_client(client, wait, tried):
     waiter = wait()
     tried.clear()
     client.call("RPUSH", "other", "a")
@@ -107,7 +107,7 @@ def test_a_client_that_is_gone_takes_nothing(client, wait, tried):
     assert tried == [waiter.server_side]
 
 
-def test_a_client_whose_time_is_over_is_forgotten(node, client, wait):
+def test_a_client_that_timed_out_is_forgotten(node, client, wait):
     waiter = wait("BLPOP q 0.05")
     node.timers.run_due(node.clock.steady_ms + 49)
     assert got(waiter) == [b""]

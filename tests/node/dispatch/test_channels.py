@@ -61,7 +61,7 @@ def test_a_message_reaches_only_the_subscribers_of_its_channel(new_peer: Any) ->
     assert client.received() == b"*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\nm\r\n"
 
 
-def test_who_publishes_to_very_many_goes_on_in_the_next_turn(new_peer: Any) -> None:
+def test_a_client_that_publishes_to_very_many_continues_in_the_next_turn(new_peer: Any) -> None:
     peer = new_peer()
     client = peer.another()
     client.exchange([command([b"SUBSCRIBE", b"c"])])

@@ -87,7 +87,7 @@ def test_a_request_alone_is_served_as_one_among_others(client):
 
 
 @pytest.mark.parametrize("slower_than_us", [b"0", b"1000000"])
-def test_a_call_alone_is_told_when_it_is_slow(client, slower_than_us):
+def test_a_call_alone_is_reported_when_it_is_slow(client, slower_than_us):
     served = _Served(type(client))
     served.serve([[b"CONFIG", b"SET", b"slowlog-log-slower-than", slower_than_us]])
     served.serve([[b"SLOWLOG", b"RESET"]])

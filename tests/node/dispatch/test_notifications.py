@@ -42,7 +42,7 @@ def test_the_keyspace_records_only_what_is_wanted(node, client):
     assert recorded("") == set()
 
 
-def test_expiry_is_told_when_it_happens(node, client, heard, advance):
+def test_expiry_is_notified_when_it_happens(node, client, heard, advance):
     take = heard("Ex")
     client.call("SET", "seen", "v", "PX", 100)
     client.call("SET", "unseen", "v", "PX", 100)
@@ -54,7 +54,7 @@ def test_expiry_is_told_when_it_happens(node, client, heard, advance):
     assert take() == [(b"__keyevent@0__:expired", b"unseen")]
 
 
-def test_fields_that_expire_are_told(node, client, heard, advance):
+def test_fields_that_expire_are_notified(node, client, heard, advance):
     take = heard("KA")
     client.call("HSET", "h", "a", 1, "b", 2)
     client.call("HPEXPIRE", "h", 100, "FIELDS", 1, "a")
@@ -78,7 +78,7 @@ def test_an_event_of_a_transaction_comes_when_its_command_has_run(client, heard)
     assert take() == [(b"__keyspace@0__:k", b"set"), (b"__keyspace@0__:k", b"del")]
 
 
-def test_a_miss_is_told_for_every_reader_and_no_change(node, client, heard):
+def test_keymiss_is_notified_for_every_read_and_is_no_change(node, client, heard):
     take = heard("Km")
     propagated: list[list[bytes]] = []
     on_propagated(node, lambda _db, args: propagated.append(args))
@@ -93,7 +93,7 @@ def test_a_miss_is_told_for_every_reader_and_no_change(node, client, heard):
     assert propagated == []
 
 
-def test_what_replicas_apply_is_told_there(node, client, heard):
+def test_replicas_notify_of_what_they_apply(node, client, heard):
     take = heard("K$")
     client.server_side.from_primary = True
     client.raw("SET", "k", "v")
@@ -107,7 +107,7 @@ def test_the_database_is_named(client, heard):
     assert take() == [(b"__keyspace@3__:k", b"set"), (b"__keyevent@3__:set", b"k")]
 
 
-def test_a_value_in_the_place_of_another(client, heard):
+def test_a_value_replaces_another(client, heard):
     take = heard("Eoc")
     client.call("SET", "k", "v")
     client.call("INCR", "n")

@@ -22,7 +22,7 @@ def test_another_command_ends_the_run(new_peer):
     assert peer.node.table.find(b"get").counts.calls == 50
 
 
-def test_who_asks_for_less_than_a_millisecond_is_told_of_each_call(new_peer):
+def test_a_threshold_below_a_millisecond_reports_each_call(new_peer):
     peer = new_peer()
     peer.exchange([command([b"CONFIG", b"SET", b"slowlog-log-slower-than", b"0"])])
     peer.exchange([command([b"GET", b"a"]) * 5])

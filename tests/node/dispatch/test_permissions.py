@@ -166,7 +166,7 @@ def _request_of_databases(rng: random.Random) -> list[bytes]:
 
 
 @pytest.mark.parametrize("rules", LIMITED)
-def test_rights_are_those_of_the_database_that_is_selected(new_peer: Any, rules: str) -> None:
+def test_permissions_are_those_of_the_database_that_is_selected(new_peer: Any, rules: str) -> None:
     """Also of one that a transaction or a script has selected."""
     rng = random.Random(rules)
     replies = _replies_either_way(new_peer, rules, [_request_of_databases(rng) for _ in range(1500)])

@@ -84,7 +84,7 @@ def test_long_strings_are_sent_as_they_were_when_read(new_peer, seed, has_sink):
 
 
 @pytest.mark.parametrize("size", [16_383, 16_384, 16_385])
-def test_a_long_value_whose_record_moves_for_a_note_of_its_use_is_sent_whole(new_peer, size):
+def test_a_long_value_whose_record_moves_to_get_lru_data_is_sent_intact(new_peer, size):
     peer = new_peer()
     values = {b"k%d" % number: b"%d" % number * size for number in range(8)}
     for key, value in values.items():
@@ -165,7 +165,7 @@ def test_only_a_write_to_its_key_serves_a_blocked_client(new_peer):
     assert waiting.received() == b"*2\r\n$1\r\nl\r\n$1\r\na\r\n"
 
 
-def test_who_waits_for_keys_is_asked_for_their_slots_only_in_a_cluster(new_peer, tmp_path):
+def test_a_client_that_waits_for_keys_is_asked_for_their_slots_only_in_a_cluster(new_peer, tmp_path):
     wait = command([b"BLPOP", b"a", b"b", b"0"])
     cluster, alone = new_peer(tmp_path), new_peer()
     assert cluster.exchange([wait]).startswith(b"-CROSSSLOT ")

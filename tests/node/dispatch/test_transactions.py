@@ -188,7 +188,7 @@ def test_a_transactions_pushes_to_its_own_client_follow_the_reply_of_exec(
         assert peer.exchange([command([b"GET", b"k"])]) == b"$1\r\n2\r\n"
 
 
-def test_who_wants_to_hear_of_missing_keys_does(new_peer: Any) -> None:
+def test_keymiss_events_reach_their_subscribers(new_peer: Any) -> None:
     """Also when that is configured while a transaction is open."""
     peer = new_peer()
     peer.exchange([b"HELLO 3\r\n", b"PSUBSCRIBE *\r\n", command([b"MULTI"]), command([b"GET", b"none"])])
@@ -261,19 +261,19 @@ def test_a_long_transaction_whose_exec_is_cut_in_two(new_peer: Any) -> None:
         (2_000_000, [b"GET", b"none"], b"$-1\r\n"),
     ],
 )
-def test_a_long_transaction_runs_whole(new_peer: Any, size: int, last: list[bytes], result: bytes) -> None:
+def test_a_long_transaction_runs_in_full(new_peer: Any, size: int, last: list[bytes], result: bytes) -> None:
     count = size // 30
     replies = new_peer().exchange_long(_long_transaction(size, command(last) + command([b"EXEC"])))
     results = b"".join(b":%d\r\n" % (number // 9 + 1) for number in range(count)) + result
     assert replies == b"+OK\r\n" + b"+QUEUED\r\n" * (count + 1) + b"*%d\r\n" % (count + 1) + results
 
 
-def test_a_long_transaction_is_discarded_whole(new_peer: Any) -> None:
+def test_a_long_transaction_is_discarded_in_full(new_peer: Any) -> None:
     sent = _long_transaction(300_000, command([b"DISCARD"])) + command([b"GET", b"{t}1"])
     assert new_peer().exchange_long(sent) == b"+OK\r\n" + b"+QUEUED\r\n" * 10_000 + b"+OK\r\n$-1\r\n"
 
 
-def test_who_waits_in_a_long_transaction_is_answered(new_peer: Any) -> None:
+def test_a_client_that_waits_in_a_long_transaction_is_answered(new_peer: Any) -> None:
     peer = new_peer()
     replies = peer.exchange_long(_long_transaction(400_000, b""))
     assert replies == b"+OK\r\n" + b"+QUEUED\r\n" * (400_000 // 30)

@@ -58,7 +58,7 @@ def test_what_serving_one_changes_serves_another(crowd):
     assert not crowd.node.blocking.waited
 
 
-def test_replicas_are_told_of_the_job_before_it_is_taken(crowd):
+def test_the_push_is_propagated_before_the_pop(crowd):
     propagated = []
     on_propagated(crowd.node, lambda db, args: propagated.append((db, *args)))
     crowd.send("one", "SELECT 3", "BLPOP q 5")
@@ -67,7 +67,7 @@ def test_replicas_are_told_of_the_job_before_it_is_taken(crowd):
     assert propagated == [(3, b"RPUSH", b"q", b"a"), (3, b"LPOP", b"q"), (3, b"SET", b"other", b"1")]
 
 
-def test_what_a_worker_sends_while_it_waits_is_answered_behind_its_job(crowd):
+def test_what_a_worker_sends_while_it_waits_is_answered_after_its_job(crowd):
     crowd.send("one", "BLPOP q 0")
     crowd.send("one", "PING", "BLPOP q 0")
     assert crowd.got("one") == b""
@@ -86,7 +86,7 @@ def test_a_worker_that_is_gone_takes_nothing(crowd):
     assert not crowd.node.clients.blocked
 
 
-def test_a_worker_whose_time_is_over_goes_on(crowd):
+def test_a_worker_that_timed_out_continues(crowd):
     crowd.send("one", "BLPOP q 5")
     crowd.node.clock.now_ms += 5000
     crowd.node.timers.run_due(crowd.node.clock.now_ms)
@@ -96,13 +96,13 @@ def test_a_worker_whose_time_is_over_goes_on(crowd):
     assert crowd.got("one") == b":1\r\n" + POPPED % b"a"
 
 
-def test_a_key_of_another_type_is_passed_over(crowd):
+def test_a_key_of_another_type_is_skipped(crowd):
     crowd.send("one", "BLPOP q 0")
     crowd.send("boss", "SET q x", "DEL q", "RPUSH q a")
     assert crowd.got("one") == POPPED % b"a"
 
 
-def test_who_watches_the_key_hears_of_it(crowd):
+def test_a_client_that_watches_the_key_is_notified_of_it(crowd):
     crowd.send("two", "WATCH q", "MULTI", "PING")
     crowd.send("one", "BLPOP q 0")
     crowd.send("boss", "RPUSH q a")
@@ -138,7 +138,7 @@ UNITS = {
 
 
 @pytest.mark.parametrize("unit", UNITS)
-def test_who_waits_is_served_when_a_unit_has_ended_and_who_watches_is_touched(crowd, unit):
+def test_the_end_of_a_unit_serves_blocked_clients_and_touches_watchers(crowd, unit):
     for _ in range(2):  # the second time the script is known
         crowd.send("one", "BLPOP q 0")
         crowd.send("two", "WATCH w")

@@ -73,7 +73,7 @@ async def test_the_target_is_asked_how_it_reads_fields_that_expire(
     assert await _settled(client) == b"+OK\r\n"
 
 
-async def test_no_key_is_told_without_a_connection(moving_node: Node, client: Any, target: Any) -> None:
+async def test_no_key_is_sent_without_a_connection(moving_node: Node, client: Any, target: Any) -> None:
     assert client.raw(*MOVE, "nope", 0, 1000) == b"+NOKEY\r\n"
     assert client.raw(*MOVE, "", 0, 1000, "KEYS", "a", "b") == b"+NOKEY\r\n"
     assert target.attempts == 0
@@ -196,7 +196,7 @@ async def test_a_target_that_is_not_there(moving_node: Node, client: Any, target
     assert client.call("GET", "k") == b"v"
 
 
-async def test_a_silent_target_is_given_up_after_the_time_out(
+async def test_a_silent_target_is_abandoned_after_the_time_out(
     moving_node: Node, client: Any, target: Any, autojump_clock: trio.testing.MockClock
 ) -> None:
     client.call("SET", "k", "v")
@@ -316,7 +316,7 @@ async def test_a_client_that_goes_away_does_not_stop_the_move(
 
 
 @pytest.mark.usefixtures("nothing_waits")
-async def test_big_values_arrive_whole_and_are_deleted_little_by_little(
+async def test_big_values_arrive_in_full_and_are_deleted_incrementally(
     moving_node: Node, client: Any, target: Any
 ) -> None:
     fields = [b"%s%d" % (kind, number) for number in range(30_000) for kind in (b"f", b"v")]

@@ -46,7 +46,7 @@ async def test_one_that_is_used_is_not_given_to_another(connections: Targets) ->
     assert connections.count == 0
 
 
-async def test_who_is_cut_off_is_talked_to_no_more(connections: Targets) -> None:
+async def test_a_cut_off_peer_gets_no_more_messages(connections: Targets) -> None:
     """Whoever waits for its answer fails at once, and not by time-out; others go on."""
     used, idle, other = [await connections.take(at, 1) for at in (HERE, HERE, THERE)]
     connections.give_back(idle)

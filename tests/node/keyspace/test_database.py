@@ -55,7 +55,7 @@ def test_reading_counts_hits_and_misses_and_peeking_does_not(database):
     assert (database.hits, database.misses) == (1, 1)
 
 
-def test_put_clears_a_deadline(database):
+def test_put_clears_an_expiry(database):
     put(database, b"a", expire_at_ms=100)
     assert database.expiry(b"a") == 100
     put(database, b"a")
@@ -70,7 +70,7 @@ def propagated(node) -> list[tuple[int, list[bytes]]]:
     return commands
 
 
-def test_a_key_expires_when_it_is_found_to_be_over(node, client):
+def test_a_key_expires_lazily_on_access(node, client):
     free_later(EXPIRED, later=True)  # the process has one setting, which other tests change
     client.call("CONFIG", "SET", "notify-keyspace-events", "Ex")
     client.call("SUBSCRIBE", "__keyevent@0__:expired")
@@ -93,7 +93,7 @@ def test_a_replica_hides_and_keeps(database, changes, policy):
     assert not changes
 
 
-def test_a_replica_keeps_a_key_whose_new_deadline_has_passed(replica):
+def test_a_replica_keeps_a_key_whose_new_expiry_has_passed(replica):
     replica.node.replication.follow("primary", 1)
     replica.call("SET", "a", "v")
     assert replica.call("PEXPIREAT", "a", 1) == 1

@@ -25,7 +25,7 @@ NO_OTHER = str(2**63 - 1)
         ("SET XNACK IDMP", "SET XNACK IDMP"),
     ],
 )
-def test_what_older_replicas_are_told(line: str, known: str | None) -> None:
+def test_commands_are_translated_for_older_replicas(line: str, known: str | None) -> None:
     argv = line.encode().split(b" ")
     expected = None if known is None else known.encode().split(b" ")
     assert known_to_older(argv) == expected

@@ -76,7 +76,7 @@ def test_as_many_keys_go_as_must(client, limit, used, policy):
 
 
 @pytest.mark.parametrize("policy", ["volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"])
-def test_keys_without_deadline_stay_and_writers_are_refused(client, limit, policy):
+def test_keys_without_expiry_stay_and_writers_are_refused(client, limit, policy):
     fill(client, 50)
     for number in range(20):
         client.call("EXPIRE", f"k{number}", 1000)
@@ -138,7 +138,7 @@ def test_the_next_request_after_a_lower_limit_is_refused(client):
     assert client.error("SET", "k", "v") == OOM
 
 
-def test_a_write_passes_as_soon_as_there_is_room(client, limit):
+def test_a_write_passes_as_soon_as_there_is_capacity(client, limit):
     fill(client, 50)
     limit(50 * KB)
     assert client.error("SET", "k", "v") == OOM
@@ -147,7 +147,7 @@ def test_a_write_passes_as_soon_as_there_is_room(client, limit):
     assert StateFlag.OUT_OF_MEMORY not in client.node.server_state
 
 
-def test_a_higher_limit_or_none_lets_writers_go_on(client, limit):
+def test_a_higher_limit_or_none_lets_writers_continue(client, limit):
     fill(client, 50)
     limit(10 * KB)
     assert client.error("SET", "k", "v") == OOM
@@ -194,7 +194,7 @@ def test_a_watched_key_that_is_evicted_aborts(client, limit, new_client):
 
 
 @pytest.mark.parametrize(("lazy", "verb"), [("no", b"DEL"), ("yes", b"UNLINK")])
-def test_replicas_and_the_aof_are_told(client, limit, lazy, verb):
+def test_evictions_are_propagated_to_replicas_and_the_aof(client, limit, lazy, verb):
     fill(client, 50)
     propagated: list[list[bytes]] = []
     on_propagated(client.node, lambda _index, argv: propagated.append(argv))
@@ -246,7 +246,7 @@ def test_what_waits_for_replicas_is_not_counted(client, limit, used):
     assert b"mem_not_counted_for_evict:1048576\r\n" in client.call("INFO", "memory")
 
 
-def test_a_lowered_limit_is_obeyed_in_slices(client, used, monkeypatch):
+def test_a_lowered_limit_is_enforced_in_slices(client, used, monkeypatch):
     """One look evicts for its slice of time; the rest is left to later ones."""
     fill(client, 3000)
     now_s = 1000.0
@@ -282,7 +282,7 @@ def test_what_writers_add_is_made_up_for_at_once(client, limit, used, monkeypatc
         assert used() < 320 * KB
 
 
-def test_the_time_over_the_limit_is_told(client, limit):
+def test_the_time_over_the_limit_is_reported(client, limit):
     fill(client, 50)
     limit(10 * KB)
     stats = client.call("INFO", "stats")

@@ -135,7 +135,7 @@ class TestManyKeys:
         assert client.server_side.blocked is None
         assert b"strings_sizes:0=1,1=1,2=2,4=4,8=8,16=16,32=18\r\n" in client.transport.sent
 
-    def test_who_asks_meanwhile_gets_a_count_of_its_own(self, client, new_client, node):
+    def test_a_client_that_asks_meanwhile_gets_a_count_of_its_own(self, client, new_client, node):
         """One that began when it asked: what it has written is in it."""
         client.raw("INFO", "keysizes")
         others = [new_client(), new_client()]
@@ -147,7 +147,7 @@ class TestManyKeys:
             assert b"lists_items:1=1\r\n" in other.transport.sent
             assert other.server_side.blocked is None
 
-    def test_who_leaves_is_forgotten(self, client, new_client, node):
+    def test_a_client_that_leaves_is_forgotten(self, client, new_client, node):
         client.raw("INFO", "keysizes")
         other = new_client()
         other.raw("INFO", "keysizes")

@@ -86,7 +86,7 @@ def test_a_module_comes_and_goes(client: Any, write: Callable[..., str]) -> None
     )
 
 
-def test_its_commands_are_told_everywhere(client: Any, write: Callable[..., str]) -> None:
+def test_its_commands_are_listed_everywhere(client: Any, write: Callable[..., str]) -> None:
     client.call("MODULE", "LOAD", write(ECHO))
     (info,) = client.call("COMMAND", "INFO", "echoes.one")
     assert info[:6] == [b"echoes.one", 2, [b"readonly", b"module", b"fast"], 1, 1, 1]
@@ -268,7 +268,7 @@ def propagated_by(client: Any) -> list[list[bytes]]:
     return commands
 
 
-def test_called_commands_are_told_as_one(client: Any, write: Callable[..., str]) -> None:
+def test_called_commands_are_propagated_as_one(client: Any, write: Callable[..., str]) -> None:
     client.call("MODULE", "LOAD", write(WRITER))
     propagated = propagated_by(client)
     client.call("SELECT", 3)
@@ -283,7 +283,7 @@ def test_called_commands_are_told_as_one(client: Any, write: Callable[..., str])
     assert client.call("EXEC") == [2]
 
 
-def test_its_own_changes_are_told_as_the_command_came(client: Any, write: Callable[..., str]) -> None:
+def test_direct_changes_propagate_the_command_verbatim(client: Any, write: Callable[..., str]) -> None:
     body = (
         "call.db.put(argv[1], call.slot, argv[2])\n"
         "call.changed(EventClass.STRING, b'set', argv[1])\n"
@@ -376,7 +376,7 @@ def test_an_open_transaction_does_not_outlive_it(
     assert other.error("EXEC").startswith("EXECABORT")
 
 
-def test_uses_of_its_keys_are_noted(client: Any, node: Node, write: Callable[..., str]) -> None:
+def test_uses_of_its_keys_are_recorded(client: Any, node: Node, write: Callable[..., str]) -> None:
     """LRU and LFU wrap handlers: those of a module too, and for as long as it is there."""
     client.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
     client.call("SET", "k", "v")
@@ -397,7 +397,7 @@ def test_uses_of_its_keys_are_noted(client: Any, node: Node, write: Callable[...
 @pytest.mark.parametrize(
     ("setting", "local", "other"), [("no", False, False), ("local", True, False), ("yes", True, True)]
 )
-def test_who_may_load(
+def test_which_clients_may_load(
     node: Node, client: Any, write: Callable[..., str], setting: str, local: bool, other: bool
 ) -> None:
     node.config.store(ENABLE_MODULE_COMMAND, setting)

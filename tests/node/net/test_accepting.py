@@ -113,13 +113,15 @@ def test_the_next_connection_follows_a_change(server: Listening, order: str, rep
     ],
     ids=range(7),
 )
-def test_who_has_not_logged_in_gets_no_further(server: Listening, sent: bytes, reply: bytes) -> None:
+def test_a_client_that_has_not_logged_in_gets_no_further(
+    server: Listening, sent: bytes, reply: bytes
+) -> None:
     server.order("CONFIG SET requirepass secret")
     assert reply in server.ask(server.connect()[0], sent)
 
 
 @pytest.mark.parametrize("sent", ["SUBSCRIBE c", "WATCH a", "CLIENT TRACKING ON", "MONITOR"])
-def test_services_hear_of_the_end_of_a_client_that_they_know(server: Listening, sent: str) -> None:
+def test_services_are_notified_of_the_end_of_a_client_that_they_know(server: Listening, sent: str) -> None:
     ended: list[Any] = []
     server.node.clients.on_removed.append(ended.append)
     client, accepted = server.connect()

@@ -95,7 +95,7 @@ def test_what_is_done_to_a_closed_client_has_no_effect(node, pair):
     assert client.id not in node.clients.by_id
 
 
-def test_a_blocked_client_goes_on_after_the_command_that_freed_it(node, pair):
+def test_a_blocked_client_continues_after_the_command_that_freed_it(node, pair):
     """Its waiting requests are not run inside the other's command, but before replies leave."""
     client = _connect(node, pair[0])
     node.clients.pause("test", node.clock.now_ms + 60_000, all_commands=False)
@@ -120,7 +120,7 @@ def test_many_short_requests_are_read_in_small_portions(node, pair):
 
 
 @pytest.mark.parametrize("size", [READ_BYTES, 5_000_000])
-def test_a_large_argument_is_received_whole_and_so_is_what_follows(node, pair, size):
+def test_a_large_argument_is_received_in_full_and_so_is_what_follows(node, pair, size):
     client = _connect(node, pair[0])
     large = random.Random(size).randbytes(size)
     _send(node, pair[1], command([b"SET", b"k", large, b"NX"]) + command([b"PING"]))
@@ -145,7 +145,7 @@ def test_replies_of_a_turn_leave_at_its_end_though_the_socket_is_writable_before
 
 
 @pytest.mark.parametrize("argv", [[b"GET", b"k"], [b"GETRANGE", b"k", b"0", b"-1"]])
-def test_who_reads_nothing_is_closed_before_its_replies_fill_the_memory(node, pair, argv):
+def test_a_client_that_reads_nothing_is_closed_before_its_replies_fill_the_memory(node, pair, argv):
     """The replies to GET reference the value, and those to GETRANGE copy it."""
     limits = node.config[CLIENT_OUTPUT_BUFFER_LIMIT]
     node.config.store(CLIENT_OUTPUT_BUFFER_LIMIT, limits._replace(normal=BufferLimit(3_000_000, 0, 0)))

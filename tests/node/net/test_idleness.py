@@ -55,7 +55,7 @@ async def test_other_threads_make_its_descriptor_readable() -> None:
     assert poll.poll(0)
 
 
-async def test_who_waits_for_a_moment_without_work_gets_it(autojump_clock: trio.testing.MockClock) -> None:
+async def test_a_task_that_waits_for_an_idle_moment_gets_it(autojump_clock: trio.testing.MockClock) -> None:
     idleness = await _begun()
     with trio.move_on_after(100):
         assert not idleness.may_wait()

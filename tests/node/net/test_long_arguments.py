@@ -22,7 +22,7 @@ def _exchange(peer: Any, data: bytes, piece_bytes: int) -> bytes:
 
 @pytest.mark.parametrize("piece_bytes", [3_000, 50_000, 150_000])
 @pytest.mark.parametrize("size", SIZES)
-def test_an_argument_arrives_whole(new_peer: Any, size: int, piece_bytes: int) -> None:
+def test_an_argument_arrives_in_full(new_peer: Any, size: int, piece_bytes: int) -> None:
     peer = new_peer()
     values = [random.Random(size + number).randbytes(size) for number in range(3)]
     requests = [command([b"SET", b"k%d" % number, value]) for number, value in enumerate(values)]

@@ -51,7 +51,7 @@ def loop(node: Node) -> EventLoop:
     return node.loop
 
 
-def test_a_turn_begins_no_further_socket_after_its_end_and_the_next_goes_on_there(
+def test_a_turn_begins_no_further_socket_after_its_end_and_the_next_continues_there(
     loop: EventLoop, stack: ExitStack
 ) -> None:
     """However many clients are busy, trio's other tasks get their time; nobody is served twice before all."""
@@ -68,7 +68,7 @@ def test_a_turn_begins_no_further_socket_after_its_end_and_the_next_goes_on_ther
     assert sorted(served) == sorted([0, 1, 2, 3, 4] * 2)
 
 
-def test_an_event_left_for_later_is_not_given_to_who_has_the_descriptor_now(
+def test_a_deferred_event_is_not_given_to_the_next_owner_of_the_descriptor(
     loop: EventLoop, stack: ExitStack
 ) -> None:
     served: list[int] = []

@@ -99,7 +99,7 @@ def test_protected_mode_is_explained_over_tls(node: Node) -> None:
     stranger.plain.close()
 
 
-def test_who_does_not_shake_hands_in_time_is_closed(
+def test_a_connection_is_closed_after_the_handshake_timeout(
     node: Node, peer: Peer, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
     """So a connection that says nothing holds a place for ten seconds, and not for ever."""

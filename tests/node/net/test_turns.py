@@ -85,7 +85,7 @@ def test_clients_that_did_not_fit_in_a_slice_are_served_first_in_the_next(node: 
     assert set(served) == set(clients)
 
 
-def test_one_client_who_sends_without_end_does_not_take_trios_time(node: Any, clients: Any) -> None:
+def test_one_client_that_sends_without_end_does_not_take_trios_time(node: Any, clients: Any) -> None:
     turns: list[None] = []
 
     def send_more(*_: object) -> None:

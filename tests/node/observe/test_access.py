@@ -20,7 +20,7 @@ def under(client):
     return choose
 
 
-def test_nothing_is_noted_until_somebody_asks(client):
+def test_no_access_is_recorded_until_requested(client):
     database = client.node.databases[0]
     client.call("SET", "k", "v")
     client.call("GET", "k")
@@ -60,7 +60,7 @@ def test_use_ends_idleness(client, advance, under, use):
 
 
 @pytest.mark.parametrize("look", [["EXISTS", "k"], ["TYPE", "k"], ["TTL", "k"], ["OBJECT", "ENCODING", "k"]])
-def test_looking_is_no_use(client, advance, under, look):
+def test_inspecting_a_key_does_not_touch_it(client, advance, under, look):
     under("volatile-lru")
     client.call("SET", "k", "v")
     advance(60_000)
@@ -89,7 +89,7 @@ def test_a_key_that_arrives_in_another_database_is_in_use(client, advance, under
     assert client.call("OBJECT", "IDLETIME", "k") == 0
 
 
-def test_what_is_noted_goes_with_the_key(client, under):
+def test_lru_data_goes_with_the_key(client, under):
     under("allkeys-lru")
     database = client.node.databases[0]
     client.call("MSET", "a", "1", "b", "2", "c", "3")
@@ -141,7 +141,7 @@ def test_a_frequency_does_not_fade_without_a_decay_time(client, advance, under):
     assert client.call("OBJECT", "FREQ", "k") == before
 
 
-def test_what_was_noted_under_another_policy_says_nothing(client, advance, under):
+def test_lru_data_from_another_policy_is_ignored(client, advance, under):
     under("allkeys-lru")
     client.call("SET", "k", "v")
     advance(60_000)

@@ -43,19 +43,19 @@ def _requests(*first: str) -> Callable[[random.Random], list[bytes]]:
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_times_are_noted_alike(compare, seed):
+def test_times_are_recorded_alike(compare, seed):
     node = compare(seed, _requests("CONFIG SET maxmemory-policy allkeys-lru"))
     assert lru_data_of(node.databases[0])
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_frequencies_are_noted_alike(compare, seed):
+def test_frequencies_are_recorded_alike(compare, seed):
     """With a factor of 0 each use counts, so nothing depends on chance."""
     first = "CONFIG SET maxmemory-policy allkeys-lfu lfu-log-factor 0"
     assert lru_data_of(compare(seed, _requests(first)).databases[0])
 
 
-def test_use_is_noted_once_the_policy_needs_it(new_peer):
+def test_use_is_recorded_once_the_policy_needs_it(new_peer):
     peer = new_peer()
     peer.exchange([b"CONFIG SET maxmemory-policy allkeys-lru\r\n", b"SET k v\r\nGET k\r\n"])
     assert set(lru_data_of(peer.node.databases[0])) == {b"k"}

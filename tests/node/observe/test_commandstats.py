@@ -49,7 +49,7 @@ def reported(client, section: str) -> dict[str, str]:
     return dict(line.split(":", 1) for line in lines if ":" in line)
 
 
-def test_info_tells_calls_and_their_time(client, node):
+def test_info_reports_calls_and_their_time(client, node):
     for _ in range(5):
         node.table.find(b"get").counts.add(TICK_NS)
     assert reported(client, "commandstats")["cmdstat_get"] == (
@@ -57,7 +57,7 @@ def test_info_tells_calls_and_their_time(client, node):
     )
 
 
-def test_failed_and_rejected_calls_are_told_apart(client):
+def test_failed_and_rejected_calls_are_distinguished(client):
     client.call("SET", "a", "x")
     client.error("LPUSH", "a", 1)
     client.error("LPUSH", "a")
@@ -74,7 +74,7 @@ def test_failed_and_rejected_calls_are_told_apart(client):
     assert stats["cmdstat_exec"].endswith(",failed_calls=1")
 
 
-def test_a_command_that_was_only_rejected_is_told(client):
+def test_a_command_that_was_only_rejected_is_reported(client):
     client.error("GET")
     assert reported(client, "commandstats")["cmdstat_get"] == (
         "calls=0,usec=0,usec_per_call=0.00,rejected_calls=1,failed_calls=0"
@@ -89,7 +89,7 @@ def test_resetstat_forgets_times(client, node):
     assert not {name for name in reported(client, "commandstats") if name.startswith("cmdstat_get")}
 
 
-def test_latencystats_tell_the_percentiles_asked_for_unless_tracking_is_off(client, node):
+def test_latencystats_report_the_percentiles_asked_for_unless_tracking_is_off(client, node):
     for elapsed_ns in (*[2000] * 64, TICK_NS):
         node.table.find(b"get").counts.add(elapsed_ns)
     client.call("CONFIG", "SET", "latency-tracking-info-percentiles", "50 99.9")

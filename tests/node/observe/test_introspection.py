@@ -37,7 +37,7 @@ def test_pipelining_changes_nothing(compare: Any, seed: int, reply: Any) -> None
     compare(seed, lambda rng: rng.choice(ASKED), reply)
 
 
-def test_what_ran_before_in_the_same_turn_is_told(new_peer: Any) -> None:
+def test_what_ran_before_in_the_same_turn_is_reported(new_peer: Any) -> None:
     """Counts and replicas' offsets of a pipeline wait for its end, unless somebody asks."""
     peer = new_peer()
     requests = [[b"SET", b"a", b"1"], [b"GET", b"a"], [b"GET", b"b"], [b"INFO", b"stats", b"commandstats"]]
@@ -66,7 +66,7 @@ def test_client_info_counts_the_requests_before_it_in_a_pipeline(new_peer: Any) 
         assert {"addr=127.0.0.1:1", "laddr=127.0.0.1:2", "cmd=client|info", "tot-cmds=1"} <= set(fields)
 
 
-def test_random_sections_are_whole(new_peer: Any) -> None:
+def test_random_sections_are_complete(new_peer: Any) -> None:
     """Sections are chosen by any arguments, in any order; each is reported once."""
     peer, rng = new_peer(), random.Random(1)
     names = [b"server", b"stats", b"cpu", b"memory", b"all", b"default", b"nosuch", b"everything"]

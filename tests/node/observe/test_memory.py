@@ -50,7 +50,7 @@ def test_what_is_used_is_resident():
     assert private < resident < total
 
 
-def test_a_look_costs_no_more_than_its_share(monkeypatch):
+def test_measuring_costs_no_more_than_its_share(monkeypatch):
     watch = MemoryWatch(int, int)
     now_s, measurements = 100.0, 0
 
@@ -91,7 +91,7 @@ def test_the_heap_of_lua_is_not_counted(client):
     assert memory.usage().used_bytes - before < MB / 4
 
 
-def test_a_fragmented_heap_makes_a_look_no_slower():
+def test_a_fragmented_heap_does_not_slow_a_measurement():
     """The C library's own statistics visit each of the 200,000 free chunks, which takes many milliseconds."""
 
     def cost_s() -> float:
@@ -108,7 +108,7 @@ def test_the_debug_allocator_of_python_is_left_alone():
     subprocess.run([sys.executable, "-X", "dev", "-c", MEASURE], capture_output=True, check=True)
 
 
-def test_peak_is_the_most_of_all_looks(monkeypatch):
+def test_peak_is_the_maximum_of_all_measurements(monkeypatch):
     watch = MemoryWatch(int, int)
     figures = iter([9 << 40, 1])
     monkeypatch.setattr(memory, "usage", lambda: Usage(next(figures), 0))

@@ -129,14 +129,14 @@ async def test_other_requests_are_refused(ask, request_text, status):
     assert (await ask(request_text)).split(b" ")[1] == status
 
 
-async def test_who_says_nothing_is_cut_off_and_others_are_served(ask, monkeypatch):
+async def test_a_client_that_says_nothing_is_cut_off_and_others_are_served(ask, monkeypatch):
     with monkeypatch.context() as soon:
         soon.setattr(metrics_http, "TIMEOUT_S", 0.05)
         assert await ask(b"GET /met") == b""
     assert (await ask(b"GET /metrics HTTP/1.1\r\n\r\n")).startswith(b"HTTP/1.1 200")
 
 
-async def test_the_places_are_bounded(ask, monkeypatch, node, nursery):
+async def test_the_number_of_connections_is_bounded(ask, monkeypatch, node, nursery):
     monkeypatch.setattr(metrics_http, "CLIENTS_MAX", 1)
     (listener,) = tcp_listeners(("127.0.0.1",), 0, 10)
     nursery.start_soon(serve_metrics, [listener], node.metrics, node.errors.report)

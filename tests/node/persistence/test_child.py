@@ -66,7 +66,7 @@ async def test_reports_keys_and_copied_memory(forks: Forks, monkeypatch: pytest.
     assert child.cow_peak_bytes >= child.cow_bytes
 
 
-async def test_a_failure_is_told_with_how_the_child_ended(
+async def test_a_failure_is_reported_with_how_the_child_ended(
     forks: Forks, capfd: pytest.CaptureFixture[str]
 ) -> None:
     def fail(reporter: Reporter) -> None:
@@ -122,6 +122,6 @@ def test_one_child_at_a_time(forks: Forks) -> None:
     forks.claim("rdb")
 
 
-def test_own_memory_is_told() -> None:
+def test_own_memory_is_reported() -> None:
     held = bytearray(os.urandom(8 << 20))
     assert unshared_bytes() > len(held)

@@ -31,7 +31,7 @@ def test_the_loading_flag_is_set_from_the_first_expectation_to_the_end() -> None
     assert StateFlag.LOADING not in server_state
 
 
-def test_info_tells_how_far_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_info_reports_how_far_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
     now_s = 1_000.0
     monkeypatch.setattr(module.time, "time", lambda: now_s)
     monkeypatch.setattr(module.time, "monotonic", lambda: now_s)
@@ -54,7 +54,7 @@ def test_info_tells_how_far_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
     assert "loading_total_bytes" not in info_fields(loading.info(), loading.status)
 
 
-def test_progress_is_told_to_those_who_must_not_sleep() -> None:
+def test_progress_callbacks_are_called_during_a_load() -> None:
     loading = Loading(ServerState())
     reported: list[Any] = []
     loading.on_progress.append(lambda: reported.append(1))

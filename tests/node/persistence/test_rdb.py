@@ -103,7 +103,7 @@ def test_pieces_of_any_size_will_do(filled: list[Database], image: bytes) -> Non
     assert contents(databases) == contents(filled)
 
 
-def test_a_primary_passes_over_keys_whose_time_is_over(image: bytes) -> None:
+def test_a_primary_skips_expired_keys(image: bytes) -> None:
     databases = make_databases()
     loader = load(RdbLoader(databases, now_ms=NOW_MS + 20_500), image)
     assert len(loader.expired) == 21
@@ -168,7 +168,7 @@ def test_a_position_that_is_incomplete_is_none(aux: dict[bytes, bytes]) -> None:
 
 
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "noeviction"])
-def test_uses_of_keys_are_told(filled: list[Database], policy: str) -> None:
+def test_lru_data_of_keys_is_passed_on(filled: list[Database], policy: str) -> None:
     """Each key has an idle time of its own, and a counter."""
     config, clock, databases = Config(), Clock(), make_databases()
     config.store(MAXMEMORY_POLICY, policy)
@@ -197,7 +197,7 @@ def file_of(tmp_path: Path) -> Callable[[bytes], RdbFile]:
     return make
 
 
-async def test_loading_tells_how_far_it_is(image: bytes, file_of: Callable[[bytes], RdbFile]) -> None:
+async def test_loading_reports_how_far_it_is(image: bytes, file_of: Callable[[bytes], RdbFile]) -> None:
     loading = Loading(ServerState())
     seen: list[dict[str, object]] = []
     loading.on_progress.append(lambda: seen.append(info_fields(loading.info(), loading.status)))

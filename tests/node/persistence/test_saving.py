@@ -176,7 +176,7 @@ def test_a_second_process_is_refused(bench: Bench, tmp_path: Path) -> None:
     second.saving.close()
 
 
-def test_who_saves_nothing_takes_no_lock(bench: Bench, tmp_path: Path) -> None:
+def test_a_node_that_saves_nothing_takes_no_lock(bench: Bench, tmp_path: Path) -> None:
     bench.set(b"save", b"")
     bench.saving.prepare()
     assert os.listdir(tmp_path) == []
@@ -359,7 +359,7 @@ def test_the_last_save(bench: Bench, points: bytes, wanted: bool | None, saves: 
     assert bench.files() == (["dump.rdb"] if saves else [])
 
 
-def test_a_last_save_that_fails_is_told(bench: Bench) -> None:
+def test_a_last_save_that_fails_is_reported(bench: Bench) -> None:
     bench.put(b"k", NOISE)
     with full_disk(), pytest.raises(SaveError):
         bench.saving.save_last(True)
@@ -423,7 +423,7 @@ def test_it_ends_with_the_next_write_of_its_primary(replica: Bench) -> None:
         replica.saving.tick()
 
 
-def test_it_goes_on_when_told_so_and_says_it_now_and_then(
+def test_it_continues_if_configured_to_and_logs_that_periodically(
     replica: Bench, capfd: pytest.CaptureFixture[str]
 ) -> None:
     replica.set(b"replica-ignore-disk-write-errors", b"yes")
@@ -433,7 +433,7 @@ def test_it_goes_on_when_told_so_and_says_it_now_and_then(
     assert capfd.readouterr().out.count("unable to write to disk") == 1
 
 
-def test_what_was_written_while_it_was_told_to_go_on_does_not_end_it(replica: Bench) -> None:
+def test_writes_made_while_errors_were_ignored_do_not_end_the_node(replica: Bench) -> None:
     replica.set(b"replica-ignore-disk-write-errors", b"yes")
     replica.put(b"k", b"v")
     replica.set(b"replica-ignore-disk-write-errors", b"no")

@@ -94,7 +94,7 @@ async def test_a_child_shows_the_moment_of_the_fork(put: Callable[..., None], sn
     assert {value for value, _ in found.values()} == {b"before" * 20}
 
 
-async def test_a_child_that_is_killed_is_told(put: Callable[..., None], snapshots: Snapshots) -> None:
+async def test_a_child_that_is_killed_is_reported(put: Callable[..., None], snapshots: Snapshots) -> None:
     for n in range(100):
         put(b"%d" % n, b"x" * 100_000)
     child = snapshots.fork()
@@ -104,7 +104,7 @@ async def test_a_child_that_is_killed_is_told(put: Callable[..., None], snapshot
         await whole(child)
 
 
-async def test_a_child_that_fails_is_told(
+async def test_a_child_that_fails_is_reported(
     snapshots: Snapshots, capfd: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(snapshot.RdbWriter, "end", None)

@@ -74,7 +74,7 @@ def test_a_flipped_bit(image: bytes, tmp_path: Path) -> None:
     assert any("the checksum does not match" in line for line in said)
 
 
-def test_what_follows_the_end_is_told(image: bytes, tmp_path: Path) -> None:
+def test_what_follows_the_end_is_reported(image: bytes, tmp_path: Path) -> None:
     path = tmp_path / "dump.rdb"
     path.write_bytes(image + b"rest")
     status, said = check(path)

@@ -176,7 +176,7 @@ def test_a_pack_with_another_number_of_entries_than_it_says(type_code: int, repo
     + [(code, _strings(_ziplist())) for code in (10, 12, 13)]
     + [(9, _strings(b"\x00\xff")), (11, _strings(b"\x02" + bytes(7)))],
 )
-def test_values_without_elements_are_told_apart(type_code: int, body: bytes) -> None:
+def test_values_without_elements_are_distinguished(type_code: int, body: bytes) -> None:
     """In a file such a key is passed over; RESTORE refuses it."""
     with pytest.raises(RdbEmptyError):
         load_payload(_sealed(type_code, body))

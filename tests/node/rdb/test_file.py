@@ -218,7 +218,7 @@ def test_old_and_new_records_are_understood() -> None:
         (b"REDIS0010\x00\x01k\x01v\xff12345678", 15, "the checksum does not match"),
     ],
 )
-def test_nonsense_is_refused_with_its_place(whole: bytes, offset: int, text: str) -> None:
+def test_nonsense_is_refused_with_its_position(whole: bytes, offset: int, text: str) -> None:
     for pieces in ([whole], [whole[at : at + 1] for at in range(len(whole))]):
         with pytest.raises(RdbError, match=text) as error:
             _read(pieces)
@@ -281,7 +281,7 @@ _MODULE_VALUE = (
 )
 
 
-def test_a_value_of_a_module_is_named_and_passed_over() -> None:
+def test_a_value_of_a_module_is_named_and_skipped() -> None:
     whole = b"REDIS0011\xfc" + bytes(8) + b"\x07\x01k" + _MODULE_VALUE + b"\x00\x01l\x01v\xff" + bytes(8)
     for pieces in ([whole], [whole[at : at + 1] for at in range(len(whole))]):
         assert _read(pieces) == [
@@ -317,7 +317,7 @@ def test_what_a_file_begins_with() -> None:
     assert [is_rdb(head) for head in (b"*1\r\n", b"REDISH"[:4] + b"X", b"VALKX")] == [False] * 3
 
 
-def test_collections_without_elements_are_passed_over() -> None:
+def test_collections_without_elements_are_skipped() -> None:
     """As Redis passes over such keys, which bugs of old versions left in files."""
     items = _read([b"REDIS0009\x01\x01k\x00\x00\x01l\x01v\xff" + bytes(8)])
     assert [(item.key, item.value) for item in items if isinstance(item, Key)] == [(b"l", b"v")]

@@ -122,7 +122,7 @@ def test_what_is_cut_says_how_much_is_missing(encoded: str, missing: int) -> Non
         ("c302052000", "before the start at byte 15"),
     ],
 )
-def test_nonsense_is_refused_with_its_place(encoded: str, text: str) -> None:
+def test_nonsense_is_refused_with_its_position(encoded: str, text: str) -> None:
     with pytest.raises(RdbError, match=text) as error:
         Reader(bytes.fromhex(encoded), base=10).read_string()
     assert not isinstance(error.value, RdbTruncatedError)

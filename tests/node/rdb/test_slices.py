@@ -117,7 +117,7 @@ def test_a_small_hash_with_more_fields_than_a_step(count: int, field_expiry: Fie
 
 
 @pytest.mark.parametrize("field_expiry", FieldExpiry)
-def test_hashes_with_deadlines_for_either_family(field_expiry: FieldExpiry) -> None:
+def test_hashes_with_expiries_for_either_family(field_expiry: FieldExpiry) -> None:
     value = _values()["hash with deadlines"]
     payload = b"".join(_run(dump_slices(value, field_expiry))[0])
     assert payload == dump_payload(value, compress=False, field_expiry=field_expiry)

@@ -266,7 +266,7 @@ def test_an_entry_given_back_that_cannot_be(ids: tuple[int, ...]) -> None:
         _load(27, _given_back(*ids).raw(bytes(_producers().out)))
 
 
-def test_what_pends_for_nobody_and_was_not_given_back_goes() -> None:
+def test_pending_entries_without_a_consumer_go_unless_released() -> None:
     body = _given_back().raw(bytes(_producers().out))
     assert list(_load(27, body).groups[b"g"].pending) == [make_id(7, 3)]
 
@@ -434,7 +434,7 @@ MISCOUNTED: dict[str, Callable[[], Body]] = {
 
 
 @pytest.mark.parametrize("name", MISCOUNTED)
-def test_entries_count_and_not_what_is_told_of_them(name: str) -> None:
+def test_the_entries_count_and_not_the_declared_length(name: str) -> None:
     """redis-server opens such files, and some of its versions wrote them."""
     stream = _load(15, MISCOUNTED[name]())
     assert [tuple(entry) for entry in stream.entries()] == ENTRIES
@@ -443,7 +443,7 @@ def test_entries_count_and_not_what_is_told_of_them(name: str) -> None:
 
 
 @pytest.mark.parametrize("count", [1 << 63, _UNKNOWN])
-def test_more_entries_than_can_be_told_are_an_error(count: int) -> None:
+def test_too_many_entries_to_encode_are_an_error(count: int) -> None:
     with pytest.raises(RdbError):
         load_payload(_sealed(19, bytes(_three().lengths(5, 3, 0, 0, count, 0).out)))
 

@@ -46,7 +46,7 @@ def test_a_reply_leaves_with_the_acknowledgement(node: Node, writer: Writer, rep
 
 
 @pytest.mark.parametrize("policy", ["refuse", "degrade"])
-def test_who_may_have_been_replaced_confirms_nothing(
+def test_a_primary_that_may_have_been_replaced_confirms_nothing(
     node: Node, writer: Writer, replica: Any, policy: str
 ) -> None:
     """An acknowledgement that comes then is of a write that the new primary may lack."""

@@ -43,7 +43,7 @@ def test_it_is_on_by_default_in_clusters(chosen: str, cluster: bool, refuses: bo
         ("auto", True, 0, StreamPosition(0, b"a" * 40, 7), False),  # so was one that held no keys
     ],
 )
-def test_who_comes_back_with_nothing_and_no_history_has_lost_its_data(
+def test_a_primary_that_returns_empty_and_without_history_has_lost_its_data(
     chosen: str, in_cluster: bool, keys: int, position: StreamPosition | None, lost: bool
 ) -> None:
     config = Config()

@@ -70,7 +70,7 @@ def test_only_the_one_that_was_named(node: Node, client: Any, new_replica: Calla
     assert node.replication.primary_address == ("10.0.0.7", named.port)
 
 
-def test_given_up_after_the_time(node: Node, client: Any, replica: Any, advance: Any) -> None:
+def test_abandoned_after_the_time(node: Node, client: Any, replica: Any, advance: Any) -> None:
     """Everything is as before: writes, expiry, the offset moves."""
     replica.full_sync()
     client.call("SET", "k", "v")

@@ -47,7 +47,7 @@ TRANSACTION = [["MULTI"], ["SET", "a", "1"], ["LPUSH", "l", "x"], ["EXEC"]]
 
 
 @pytest.mark.parametrize("piece", [1, 7, 1000])
-async def test_a_transaction_is_applied_and_counted_whole(
+async def test_a_transaction_is_applied_and_counted_in_full(
     node: Node, linked: Any, piece: int, stored: Any
 ) -> None:
     """However its bytes come and its slices are cut, nobody sees half of it, nor an offset inside of it."""
@@ -65,7 +65,7 @@ async def test_a_transaction_is_applied_and_counted_whole(
     assert stored(node)[b"a"] == 1
 
 
-async def test_a_link_lost_in_a_transaction_goes_on_before_it(
+async def test_a_link_lost_in_a_transaction_continues_before_it(
     node: Node, primary: Any, linked: Any, stored: Any
 ) -> None:
     await linked.say(b"".join(map(encode_command, TRANSACTION[:3])))
@@ -187,7 +187,7 @@ async def send_ignoring_loss(conversation: Any, data: bytes) -> None:
         return
 
 
-async def test_a_silent_primary_is_given_up(
+async def test_a_silent_primary_is_abandoned(
     autojump_clock: trio.testing.MockClock, node: Node, primary: Any, linked: Any
 ) -> None:
     """repl-timeout, 60 s."""
@@ -395,7 +395,7 @@ async def test_expiry_is_the_primarys(
 # --- What others see
 
 
-async def test_role_and_info_tell_the_primary(
+async def test_role_and_info_report_the_primary(
     node: Node, client: Any, primary: Any, snapshot_of: Any
 ) -> None:
     node.replication.follow("p", 1)

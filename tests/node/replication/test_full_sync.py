@@ -70,7 +70,7 @@ async def test_loads_a_snapshot_however_it_is_cut(
         database.check()
 
 
-async def test_serves_the_old_data_until_the_new_are_whole(
+async def test_serves_the_old_data_until_the_new_are_complete(
     node: Node, primary: Any, client: Any, snapshot_of: Any
 ) -> None:
     """A synchronisation that breaks off leaves everything as it was."""
@@ -90,7 +90,7 @@ async def test_serves_the_old_data_until_the_new_are_whole(
     assert client.call("GET", "new") == b"data"
 
 
-async def test_old_data_go_when_the_file_is_whole(
+async def test_old_data_are_freed_when_the_file_is_complete(
     node: Node,
     primary: Any,
     client: Any,

@@ -491,7 +491,7 @@ def test_acknowledgements_get_no_reply(replica: Any) -> None:
     assert replica.say("REPLCONF", "GETACK", "*") == b""
 
 
-def test_role_and_info_tell_the_replicas(node: Node, client: Any, replica: Any, advance: Any) -> None:
+def test_role_and_info_report_the_replicas(node: Node, client: Any, replica: Any, advance: Any) -> None:
     replica.full_sync()
     client.call("SET", "k", "v")
     offset = node.replication.offset()

@@ -101,7 +101,7 @@ async def test_a_snapshot_makes_up_for_it(
         ([["MULTI"], ["SET", "half", "1"], ["LPUSH", "k", "x"], BEHIND, ["EXEC"]], False),
     ],
 )
-async def test_nobody_goes_on_from_half_a_transaction(
+async def test_no_resume_from_half_a_transaction(
     node: Node, primary: Any, linked: Any, stored: Any, commands: list[Argv], can_go_on: bool
 ) -> None:
     """An error that is found while it runs leaves a part of it: the data are at no point of the history."""
@@ -148,7 +148,7 @@ async def test_copies_of_all_data_are_asked_for_less_and_less_often(
     assert trio.current_time() == before
 
 
-async def test_who_lacks_writes_does_not_replace_a_primary_without_data(
+async def test_a_replica_that_lacks_writes_does_not_replace_a_primary_without_data(
     node: Node, primary: Any, linked: Any, client: Any, snapshot_of: Any, capfd: Any
 ) -> None:
     orders: list[str] = []

@@ -117,7 +117,7 @@ async def test_the_end_of_the_stream_is_connection_lost() -> None:
         await client.call("GET", "k")
 
 
-async def test_who_is_turned_away_hears_why() -> None:
+async def test_a_rejected_connection_gets_the_reason() -> None:
     client, peer, _ = scripted()
     await peer.send_all(b"-DENIED protected mode\r\n")
     await peer.aclose()
@@ -150,7 +150,7 @@ async def test_the_stream_reads_a_psync_handshake() -> None:
     assert await client.stream.read_some() == b"$4\r\nPING\r\n"
 
 
-async def test_a_line_without_end_is_given_up() -> None:
+async def test_a_line_without_end_is_abandoned() -> None:
     client, peer, _ = scripted()
     await peer.send_all(b"x" * 200)
     with pytest.raises(ConnectionLost, match="more than 100 bytes"):

@@ -165,7 +165,7 @@ def test_bounds_are_tighter_before_login():
     assert error(b"*2\r\n$4\r\nAUTH\r\n$%d\r\n" % MAX_UNAUTHENTICATED_BULK_BYTES) is None
 
 
-def test_inline_words():
+def test_inline_arguments():
     data = b'SET k\t\'a b\' "\\x00\\n"\r\n\r\n  \nGET ""\n'
     assert _fed([data]) == ([[b"SET", b"k", b"a b", b"\x00\n"], [b"GET", b""]], None)
 

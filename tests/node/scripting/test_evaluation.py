@@ -87,7 +87,7 @@ def test_pipelining_changes_nothing(compare: Any, seed: int, reply: Any) -> None
 @pytest.mark.parametrize(
     "rules", [b"~* +@all", b"~* +@all -@dangerous", b"~k* +eval +evalsha +set +get +incr"]
 )
-def test_a_loaded_script_runs_for_any_user_with_the_rights(new_peer: Any, rules: bytes) -> None:
+def test_a_loaded_script_runs_for_any_user_with_the_permissions(new_peer: Any, rules: bytes) -> None:
     peer = new_peer()
     text = b"redis.call('SET', KEYS[1], 1) return {redis.call('INCR', KEYS[1]), redis.pcall('GET', KEYS[1])}"
     name = peer.exchange([command([b"SCRIPT", b"LOAD", text])])[5:-2]
@@ -162,7 +162,7 @@ def test_a_lupa_that_hides_luas_functions_is_named(new_peer: Any, monkeypatch: p
     assert peer.exchange([command([b"PING"])]) == b"+PONG\r\n"
 
 
-def test_a_watching_client_hears_of_what_a_script_changed(new_peer: Any) -> None:
+def test_a_watching_client_is_notified_of_what_a_script_changed(new_peer: Any) -> None:
     """The script is already compiled the second time."""
     peer, replies = new_peer(), []
     sent = command([b"EVAL", b"redis.call('SET', KEYS[1], 1) return redis.call('INCR', KEYS[1])", b"1", b"k"])

@@ -172,7 +172,7 @@ async def test_a_safe_one_leaves_a_voting_primary_alone_unless_forced(around, li
     await lifecycle.wait()
 
 
-async def test_a_safe_one_ends_who_does_not_vote(lifecycle, autojump_clock):
+async def test_a_safe_shutdown_ends_a_node_that_does_not_vote(lifecycle, autojump_clock):
     lifecycle.request_shutdown("because", options=ShutdownOptions(safe=True))
     await lifecycle.wait()
 

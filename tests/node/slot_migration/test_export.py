@@ -284,7 +284,7 @@ async def test_changes_during_the_snapshot_follow_it(source: Source, autojump_cl
     assert source.job.state is State.CANCELLED
 
 
-async def test_a_pause_that_is_too_long_is_given_up_and_another_follows(
+async def test_a_pause_that_is_too_long_is_abandoned_and_another_follows(
     source: Source, autojump_clock: Any
 ) -> None:
     """The target asks for the slots only in the third."""
@@ -428,7 +428,7 @@ async def test_a_lost_link_before_the_grant_ends_it_at_once(source: Source, auto
     assert source.job.message.startswith("Connection lost to target (closed the connection).")
 
 
-async def test_a_refused_establish_is_told(source: Source, autojump_clock: Any) -> None:
+async def test_a_refused_establish_is_reported(source: Source, autojump_clock: Any) -> None:
     async def target(peer: Peer) -> None:
         await peer.expect(b"ESTABLISH")
         await peer.send(b"-ERR Target node does not know the source node\r\n")

@@ -88,7 +88,7 @@ def target(node: Node, client: Any) -> Target:
     return Target(node, client)
 
 
-def test_the_way_to_the_take_over(target: Target) -> None:
+def test_the_way_to_the_takeover(target: Target) -> None:
     """Valkey's messages alone are enough."""
     assert target.hears(b"ACK") == [b"CAPA shoal-1"]
     assert target.job.state is State.RECEIVING
@@ -119,7 +119,7 @@ def test_the_slots_are_asked_for_when_the_replicas_have_all_or_time_is_over(targ
     assert target.client.transport.sent == b""
 
 
-def test_a_pause_that_was_given_up_is_not_answered(target: Target) -> None:
+def test_a_pause_that_was_abandoned_is_not_answered(target: Target) -> None:
     target.fake.has_replicas = True
     target.up_to_paused()
     target.hears(b"PAUSED", b"1")
@@ -196,7 +196,7 @@ def test_a_full_node_ends_it(target: Target) -> None:
     assert "OOM" in target.job.message
 
 
-def test_what_comes_after_the_take_over_means_nothing(target: Target) -> None:
+def test_what_comes_after_the_takeover_means_nothing(target: Target) -> None:
     target.up_to_paused()
     target.hears(b"PAUSED", b"1")
     target.hears(b"FAILOVER-GRANTED", b"1", b"50", b"7")
@@ -206,7 +206,7 @@ def test_what_comes_after_the_take_over_means_nothing(target: Target) -> None:
     assert target.fake.did == ["took over above 7"]
 
 
-def test_a_lost_link_before_the_take_over(target: Target) -> None:
+def test_a_lost_link_before_the_takeover(target: Target) -> None:
     target.up_to_paused()
     target.hears(b"PAUSED")
     target.incoming.link_lost()

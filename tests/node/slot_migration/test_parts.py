@@ -134,7 +134,7 @@ def test_changes_to_the_slots_are_fed_and_others_are_not(node: Node, client: Any
     ]
 
 
-def test_without_a_migration_nobody_is_told(node: Node) -> None:
+def test_without_a_migration_nothing_is_propagated(node: Node) -> None:
     feed = Feed(node.propagation.sinks, lambda: node.table)
     before = list(node.propagation.sinks)
     feed.begin(SLOTS, lambda _: None, FieldExpiry.REDIS)
@@ -199,7 +199,7 @@ def test_a_batch_is_staged_up_to_what_is_not_ordinary(
     assert client.call("GET", KEY) == b"2"
 
 
-def test_keys_whose_time_is_over_are_the_sources_business(client: Any, staging: Staging) -> None:
+def test_expired_keys_are_left_to_the_source(client: Any, staging: Staging) -> None:
     staging.apply(client.server_side, [b"SET", KEY, b"1"])
     staging.apply(client.server_side, [b"PEXPIREAT", KEY, b"1000"])
     staging.apply(client.server_side, [b"INCR", KEY])
@@ -229,7 +229,7 @@ def test_what_cannot_be_part_of_an_import_is_refused(
     assert not node.changes.log
 
 
-def test_a_replica_does_not_pass_over_what_it_cannot_stage(
+def test_a_replica_does_not_skip_what_it_cannot_stage(
     node: Node, client: Any, staging: Staging, propagated: list[list[bytes]]
 ) -> None:
     """The primary's import goes on; what a replica lacks of it would be lost with the primary."""
@@ -307,7 +307,7 @@ def test_lifted_slots_are_out_of_sight_at_once_and_deleted_by_and_by(
     node.databases[0].check()
 
 
-def test_deadlines_of_lifted_keys_end_nothing(
+def test_expiries_of_lifted_keys_end_nothing(
     node: Node, client: Any, slot_cleanup: SlotCleanup, advance: Callable[[int], None]
 ) -> None:
     _fill(client, 10)
@@ -322,7 +322,7 @@ def test_deadlines_of_lifted_keys_end_nothing(
     assert slot_cleanup.count == 0
 
 
-def test_what_is_abandoned_leaves_no_deadline(
+def test_what_is_abandoned_leaves_no_expiry(
     node: Node, client: Any, slot_cleanup: SlotCleanup, propagated: list[list[bytes]]
 ) -> None:
     _fill(client, 10)

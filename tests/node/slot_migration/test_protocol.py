@@ -106,7 +106,7 @@ def test_the_fields_of_a_job_begin_with_valkeys_in_its_order() -> None:
     ]  # fmt: skip
 
 
-def test_what_a_primary_of_redis_tells_its_replicas_is_read() -> None:
+def test_what_a_redis_primary_propagates_is_parsed() -> None:
     task = protocol.read_task(b"n" * 40 + b":" + b"s" * 40 + b":" + b"t" * 40 + b":import:connecting:0-3 7")
     assert task == (b"n" * 40, "s" * 40, True, "connecting", SlotSet([0, 1, 2, 3, 7]))
     for wrong in (b"", b"n:s:t:import", b"n:s:t:import:none:x"):

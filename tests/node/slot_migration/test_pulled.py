@@ -167,7 +167,7 @@ async def play(source: Source, nursery: trio.Nursery) -> None:
     await source.up_to_the_grant()
 
 
-async def test_the_way_to_the_hand_over(source: Source, autojump_clock: Any) -> None:
+async def test_the_way_to_the_handover(source: Source, autojump_clock: Any) -> None:
     async with trio.open_nursery() as nursery:
         await play(source, nursery)
         assert source.second.args() == [
@@ -213,7 +213,7 @@ async def test_writers_wait_for_the_targets_acknowledgement(source: Source, auto
         source.export.end(State.CANCELLED)
 
 
-async def test_a_target_that_never_catches_up_is_given_up(source: Source, autojump_clock: Any) -> None:
+async def test_a_target_that_never_catches_up_is_abandoned(source: Source, autojump_clock: Any) -> None:
     async with trio.open_nursery() as nursery:
         await stream_a_backlog(source, nursery)
         while not source.job.ended and trio.current_time() < 100:

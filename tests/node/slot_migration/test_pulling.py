@@ -60,7 +60,7 @@ def _set(number: int) -> bytes:
     return b"*3\r\n$3\r\nSET\r\n$4\r\n{a}1\r\n$100\r\n%0100d\r\n" % number
 
 
-async def test_a_source_that_stands_still_is_given_up(
+async def test_a_source_that_stands_still_is_abandoned(
     pull: Pull, autojump_clock: trio.testing.MockClock
 ) -> None:
     ours, theirs = trio.testing.memory_stream_pair()

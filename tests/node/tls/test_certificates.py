@@ -11,7 +11,7 @@ import trustme
 from node.tls.certificates import names_of, read_certificate
 
 
-def test_number_and_end_are_those_that_openssl_tells(tmp_path: Path):
+def test_number_and_end_are_those_that_openssl_reports(tmp_path: Path):
     for _ in range(20):  # numbers are random, and some begin with a zero
         authority = trustme.CA()
         path = tmp_path / "ca.crt"

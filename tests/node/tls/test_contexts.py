@@ -28,7 +28,7 @@ def test_without_tls_directives_there_are_no_contexts(make_tls: Make) -> None:
     assert tls.to_node() is None
 
 
-def test_who_must_show_a_certificate(make_tls: Make) -> None:
+def test_which_clients_must_present_a_certificate(make_tls: Make) -> None:
     for arg, mode in (("yes", ssl.CERT_REQUIRED), ("no", ssl.CERT_NONE), ("optional", ssl.CERT_OPTIONAL)):
         contexts = make_tls(tls_auth_clients=arg).contexts
         assert contexts is not None
@@ -63,7 +63,7 @@ def test_ciphers_and_their_order(make_tls: Make) -> None:
 
 
 @pytest.mark.parametrize("caching", ["yes", "no"])
-def test_sessions_are_taken_up_again_unless_caching_is_off(make_tls: Make, caching: str) -> None:
+def test_sessions_are_resumed_unless_caching_is_off(make_tls: Make, caching: str) -> None:
     """For TLS 1.3, where a session is a ticket."""
     tls = make_tls(tls_session_caching=caching, tls_auth_clients="no")
     client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

@@ -249,7 +249,7 @@ def test_a_peer_that_does_not_speak_tls(pair: Pair, said: bytes, reason: str) ->
             pass
 
 
-def test_the_client_hears_why_it_is_refused(make_tls: Callable[..., Tls], certificates: Path) -> None:
+def test_a_rejected_client_gets_the_reason(make_tls: Callable[..., Tls], certificates: Path) -> None:
     """It shows no certificate where one is required: an alert for it, and a reason for our log."""
     with _pair(make_tls(tls_protocols="TLSv1.2"), certificates) as pair:
         failure = ""

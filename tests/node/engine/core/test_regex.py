@@ -62,7 +62,7 @@ def test_matches(pattern: str, text: str, is_found: bool) -> None:
         ("((((){255}){255}){255}){255}", "Out of memory"),
     ],
 )
-def test_what_is_wrong_is_told(pattern: str, wrong: str) -> None:
+def test_errors_are_reported(pattern: str, wrong: str) -> None:
     with pytest.raises(ValueError, match=re.escape(wrong)):
         regex_matches(pattern.encode(), b"")
 

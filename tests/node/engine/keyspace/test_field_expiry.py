@@ -31,7 +31,7 @@ def test_nothing_is_due_before_its_time_and_everything_within_a_bucket_after():
     assert len(expiries) == 0
 
 
-def test_a_deadline_that_is_moved_counts_once():
+def test_an_expiry_that_is_moved_counts_once():
     expiries = FieldExpiries()
     expiries.set(b"a", 1000)
     expiries.set(b"a", 5000)
@@ -40,7 +40,7 @@ def test_a_deadline_that_is_moved_counts_once():
     expiries.check()
 
 
-def test_many_keys_of_one_deadline_are_taken_out_in_linear_time():
+def test_many_keys_of_one_expiry_are_taken_out_in_linear_time():
     """A batch costs about the same at the end as at the beginning."""
     expiries = FieldExpiries()
     keys = {b"%d" % number for number in range(100_000)}
@@ -55,7 +55,7 @@ def test_many_keys_of_one_deadline_are_taken_out_in_linear_time():
     assert median(seconds[-20:]) < 10 * median(seconds[:20])
 
 
-def test_next_ms_is_when_a_look_is_worthwhile():
+def test_next_ms_is_when_a_key_may_be_due():
     expiries = FieldExpiries()
     assert expiries.next_ms() is None
     expiries.set(b"a", 1000)
@@ -66,7 +66,7 @@ def test_next_ms_is_when_a_look_is_worthwhile():
     assert expiries.next_ms() is None
 
 
-def test_next_ms_forgets_deadlines_that_were_taken_back():
+def test_next_ms_forgets_expiries_that_were_taken_back():
     expiries = FieldExpiries()
     expiries.set(b"a", 1000)
     expiries.set(b"b", 9000)
@@ -76,7 +76,7 @@ def test_next_ms_forgets_deadlines_that_were_taken_back():
     assert next_ms > 9000
 
 
-def test_deadlines_that_keep_moving_do_not_pile_up():
+def test_expiries_that_keep_moving_do_not_pile_up():
     expiries = FieldExpiries()
     for ms in range(0, 1_000_000, 100):
         expiries.set(b"a", ms)
@@ -99,7 +99,7 @@ def test_clear_forgets_everything():
     ),
     st.integers(0, 3000),
 )
-def test_index_and_deadlines_agree(steps, now_ms):
+def test_index_and_expiries_agree(steps, now_ms):
     expiries = FieldExpiries()
     expected: dict[bytes, int] = {}
     for key, expire_at_ms in steps:
@@ -115,7 +115,7 @@ def test_index_and_deadlines_agree(steps, now_ms):
     assert set(found) <= {key for key, ms in expected.items() if ms <= now_ms}
 
 
-def test_absorbed_deadlines_are_as_if_they_had_been_set() -> None:
+def test_absorbed_expiries_are_as_if_they_had_been_set() -> None:
     """Before their index has moved, while it moves and after it."""
     ours, theirs, plain = FieldExpiries(), FieldExpiries(), FieldExpiries()
     for number in range(5000):

@@ -53,7 +53,7 @@ def test_against_a_dict(node: Any, client: Any, advance: Any, tag: bytes, keys: 
         assert client.call("DBSIZE") == len(model)
 
 
-def test_a_deadline_that_is_set_again_and_again_takes_no_more_memory(node: Any, client: Any) -> None:
+def test_an_expiry_that_is_set_again_and_again_takes_no_more_memory(node: Any, client: Any) -> None:
     for number in range(100):
         client.call("SET", b"{tag}%d" % number, "v", *(("EX", 100) if number < 2 else ()))
     before = node.databases[0].expiries.memory_bytes()

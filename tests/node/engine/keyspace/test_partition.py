@@ -54,7 +54,7 @@ def test_keys_and_values_of_any_length_come_back_as_they_were():
     table.check()
 
 
-def test_a_deadline_is_kept_with_the_key_and_goes_with_a_new_value():
+def test_an_expiry_is_kept_with_the_key_and_goes_with_a_new_value():
     table = Table({b"k": b"value", b"i": 7})
     table.set_expiry(b"k", 1_700_000_000_000)
     table.set_expiry(b"i", 5)
@@ -68,7 +68,7 @@ def test_a_deadline_is_kept_with_the_key_and_goes_with_a_new_value():
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_a_note_is_kept_with_the_key_whatever_becomes_of_its_record(seed):
+def test_lru_data_survives_every_change_of_the_record(seed):
     """Records grow and shrink by values, expiry times and the LRU/LFU data itself."""
     rng = random.Random(seed)
     table, held, lru_by_key = Table(), {}, {}
@@ -96,7 +96,7 @@ def test_a_note_is_kept_with_the_key_whatever_becomes_of_its_record(seed):
     assert {key: table.lru_of(key) for key in held} == {key: lru_by_key.get(key, 0) for key in held}
 
 
-def test_a_note_takes_four_bytes_and_only_where_there_is_one():
+def test_lru_data_takes_four_bytes_and_only_where_present():
     table = Table({b"k" * 10: b"v" * 10, b"k" * 11: b"v" * 13})
     sizes = [table.record_bytes(key) for key in table]
     for key in list(table):

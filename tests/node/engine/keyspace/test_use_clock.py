@@ -18,7 +18,7 @@ def clock() -> UseClock:
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_a_note_says_what_a_model_remembers(clock, seed):
+def test_lru_data_matches_a_model(clock, seed):
     """Over random histories of one key, and changing observations. Each use counts, whatever the chance."""
     rng = random.Random(seed)
     now_ms, lru = NOW_MS + rng.randrange(DAY_MS), 0
@@ -58,7 +58,7 @@ def test_whole_seconds_pass_as_whole_seconds(clock):
         assert clock.idle_ms(lru, NOW_MS + late_ms + 60_000) == 60_000
 
 
-def test_times_of_months_ago_are_told(clock):
+def test_times_of_months_ago_are_reported(clock):
     clock.observe(TIMES, NOW_MS)
     assert clock.idle_ms(clock.made(NOW_MS, 299 * 86_400), NOW_MS) == 299 * DAY_MS
     assert clock.idle_ms(clock.made(NOW_MS, 2**62), NOW_MS) == 300 * DAY_MS

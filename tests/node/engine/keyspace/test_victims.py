@@ -65,7 +65,7 @@ def test_the_least_used_go(node, policy):
     assert sum(position >= len(order) * 8 // 10 for position in gone) > 0.6 * len(gone)
 
 
-def test_the_next_to_end_go_and_none_without_a_deadline(node):
+def test_the_next_to_end_go_and_none_without_an_expiry(node):
     database = node.databases[0]
     fill(database)
     order = random.Random(3).sample(NAMES, len(NAMES) // 4)

@@ -272,7 +272,7 @@ def test_thousands_are_acknowledged_in_any_order(client: Any, node: Node) -> Non
     assert list(stream.groups[b"g"].pending) == [id << 64 for id in range(1, 5001)]
 
 
-def test_lag_is_known_where_the_place_of_a_group_is_certain(client: Any) -> None:
+def test_lag_is_known_where_the_position_of_a_group_is_certain(client: Any) -> None:
     """As in Redis 7.4: what was deleted or trimmed unread does not count for ever."""
 
     def reported() -> tuple[int | None, int | None]:

@@ -77,7 +77,7 @@ def test_fields_in_any_order_make_the_same_id(client: Any) -> None:
     )
 
 
-def test_a_redis_primary_tells_duplicates_too(client: Any) -> None:
+def test_a_redis_primary_propagates_duplicates_too(client: Any) -> None:
     """It says `*` then, and has added nothing; what it has added it propagates by its ID."""
     client.server_side.from_primary = True
     now_ms = client.node.clock.now_ms

@@ -94,7 +94,7 @@ def test_bits_are_set_and_read_one_by_one(client: Any) -> None:
     assert client.call("GETBIT", "k", 10**9) == 0
 
 
-def test_fields_of_any_width_and_place_keep_their_numbers_and_their_neighbours(client: Any) -> None:
+def test_fields_of_any_width_and_offset_keep_their_values_and_their_neighbours(client: Any) -> None:
     rng = random.Random(2)
     for _ in range(2000):
         signed = rng.random() < 0.5

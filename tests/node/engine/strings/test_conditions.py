@@ -25,7 +25,9 @@ from propagated import on_propagated
         ("MSETEX 1 a 1 PXAT 9999999999999", ["SET a 1 PXAT 9999999999999"]),
     ],
 )
-def test_replicas_are_told_what_every_version_knows(client: Any, args: str, expected: list[str]) -> None:
+def test_propagation_uses_commands_that_every_version_knows(
+    client: Any, args: str, expected: list[str]
+) -> None:
     client.call("SET", "k", "v")
     propagated: list[str] = []
     on_propagated(client.node, lambda _db, said: propagated.append(b" ".join(said).decode()))
@@ -35,7 +37,7 @@ def test_replicas_are_told_what_every_version_knows(client: Any, args: str, expe
 
 
 @pytest.mark.parametrize("request_", ["SET k {} EX 500", "SETEX k 500 {}", "MSETEX 1 k {} EX 500"])
-def test_a_key_with_a_deadline_is_set_as_a_new_one_is(client: Any, request_: str) -> None:
+def test_a_key_with_an_expiry_is_set_as_a_new_one_is(client: Any, request_: str) -> None:
     def propagated(value: str) -> list[object]:
         client.call(*request_.format(value).split())
         return [client.call("GET", "k"), client.call("OBJECT", "ENCODING", "k"), client.call("TTL", "k")]

@@ -23,7 +23,7 @@ from propagated import on_propagated
         ("INCREX new EXAT 1", []),
     ],
 )
-def test_replicas_are_told_of_a_set(client: Any, args: str, expected: list[str]) -> None:
+def test_it_is_propagated_as_set(client: Any, args: str, expected: list[str]) -> None:
     client.call("SET", "k", 5)
     client.call("SET", "t", 5, "EX", 100)
     propagated: list[str] = []

@@ -52,7 +52,7 @@ def test_no_number_is_as_far_from_all_as_a_right_angle(client: Any) -> None:
     assert client.call("VSIM", "v", "ELE", "one", "WITHSCORES")[3::2] == [b"0.5"] * 3
 
 
-def test_who_watches_a_set_learns_of_changes(client: Any, new_client: Callable[[], Any]) -> None:
+def test_a_client_that_watches_a_set_learns_of_changes(client: Any, new_client: Callable[[], Any]) -> None:
     client.call("VADD", "v", "VALUES", 2, 1, 2, "a")
     for args in ("VADD v VALUES 2 2 2 a", "VSETATTR v a {}", "VREM v a"):
         client.call("WATCH", "v")

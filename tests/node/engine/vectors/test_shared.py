@@ -124,7 +124,7 @@ def test_all_members_may_go_meanwhile(filled: Any) -> None:
     assert end(search) == []
 
 
-def test_threads_tell_when_they_are_done(filled: Any) -> None:
+def test_threads_signal_completion(filled: Any) -> None:
     searches = [begin(filled, b"TRUTH", b"COUNT", b"3") for _ in range(5)]
     expected = filled.call("VSIM", "v", "FP32", vector(random.Random(2)), "TRUTH", "COUNT", 3)
     threads = Threads()

@@ -106,7 +106,7 @@ def test_what_no_server_writes_is_damage(directory: Path, pack: Pack) -> None:
         assert not found.cuttable
 
 
-def test_a_damaged_base_is_told_with_the_offset(run: Run, directory: Path) -> None:
+def test_a_damaged_base_is_reported_with_the_offset(run: Run, directory: Path) -> None:
     base = directory / "a.1.base.rdb"
     data = bytearray(base.read_bytes())
     data[-1] ^= 1
@@ -151,7 +151,7 @@ def test_files_that_are_missing_and_wrong_calls(run: Run, directory: Path, tmp_p
 # Salvaging
 
 
-def test_an_aof_that_is_damaged_in_the_middle_is_salvaged_and_kept_whole(
+def test_an_aof_that_is_damaged_in_the_middle_is_salvaged_and_kept_in_full(
     run: Run, directory: Path, pack: Pack
 ) -> None:
     first, last = directory / "a.1.incr.aof", directory / "a.2.incr.aof"

@@ -56,7 +56,7 @@ def test_what_no_file_has_is_gone(client: Any) -> None:
     assert client.call("EXISTS", "stray") == 0
 
 
-def test_nobody_is_told(client: Any, written: Callable[[], list[list[bytes]]]) -> None:
+def test_a_reload_propagates_nothing(client: Any, written: Callable[[], list[list[bytes]]]) -> None:
     """Neither the files nor replicas: for them nothing has changed."""
     propagated: list[list[bytes]] = []
     before, total = written(), client.node.changes.total
@@ -76,7 +76,7 @@ def test_keys_still_expire(client: Any) -> None:
     assert client.call("EXISTS", "gone") == 0
 
 
-def test_who_watches_a_key_hears_of_it(client: Any, new_client: Callable[[], Any]) -> None:
+def test_a_client_that_watches_a_key_is_notified_of_it(client: Any, new_client: Callable[[], Any]) -> None:
     other = new_client()
     client.call("WATCH", "s")
     other.call("DEBUG", "LOADAOF")

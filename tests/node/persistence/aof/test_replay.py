@@ -50,7 +50,7 @@ def _value(node: Node, key: bytes) -> Any:
     return node.databases[0].peek(key, key_slot(key), now_ms=0)
 
 
-async def test_a_file_cut_at_any_byte_of_its_last_4_kb_is_loaded_as_far_as_it_is_whole(
+async def test_a_file_truncated_anywhere_in_its_last_4_kb_loads_up_to_the_last_complete_command(
     make_node: Callable[..., Node], pack: Pack, tmp_path: Path
 ) -> None:
     units = _units(pack, TAIL_BYTES)
@@ -247,7 +247,7 @@ async def test_commands_run_as_the_primarys(
     assert node.changes.total == 0
 
 
-async def test_a_command_that_fails_is_told_of_and_passed_over(
+async def test_a_failing_command_is_logged_and_skipped(
     make_node: Callable[..., Node], pack: Pack, tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
     _manifest(tmp_path, ("a.1", pack("SET", "a", "x") + pack("INCR", "a") + pack("SET", "b", "1")))
@@ -289,7 +289,7 @@ async def test_the_one_file_of_a_redis_before_7_becomes_the_base(
     assert _value(node, b"x") == 1
 
 
-async def test_who_turns_the_aof_on_keeps_the_snapshots_data(
+async def test_turning_the_aof_on_keeps_the_snapshots_data(
     make_node: Callable[..., Node], tmp_path: Path
 ) -> None:
     before = make_node()

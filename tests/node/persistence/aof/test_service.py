@@ -85,7 +85,7 @@ def test_changes_are_written_at_the_turns_end_with_their_database(client: Any, w
     ]
 
 
-def test_a_transaction_is_written_whole(client: Any, written: Written) -> None:
+def test_a_transaction_is_written_in_full(client: Any, written: Written) -> None:
     for args in (("MULTI",), ("SET", "a", "1"), ("GET", "a"), ("INCR", "a"), ("EXEC",)):
         client.call(*args)
     assert written() == [[b"MULTI"], [b"SELECT", b"0"], [b"SET", b"a", b"1"], [b"INCR", b"a"], [b"EXEC"]]
@@ -116,7 +116,7 @@ def test_times_are_annotated_once_a_second(client: Any, increment: Path) -> None
     assert stamps == [b"#TS:%d" % (first_s + n) for n in range(3)]
 
 
-def test_without_an_aof_nobody_is_told(make_node: Callable[..., Node]) -> None:
+def test_without_an_aof_nothing_is_propagated(make_node: Callable[..., Node]) -> None:
     """The hook costs nothing when it is not used."""
     node = make_node()
     trio.run(load_data, node)
@@ -257,7 +257,7 @@ def deadly(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("deadly")
-def test_a_replica_that_cannot_write_ends_unless_it_may_go_on(client: Any, disk: Disk, capfd: Any) -> None:
+def test_a_replica_that_cannot_write_ends_unless_it_may_continue(client: Any, disk: Disk, capfd: Any) -> None:
     """It has been told to keep what it cannot keep: replica-ignore-disk-write-errors."""
     node = client.node
     _config(client, "appendfsync", "no")
@@ -330,7 +330,7 @@ def test_a_rewrite_waits_for_another_child(client: Any) -> None:
     client.node.forks.release()
 
 
-def test_nobody_exits_while_the_first_base_is_in_the_making(client: Any) -> None:
+def test_shutdown_is_refused_while_the_first_base_is_written(client: Any) -> None:
     node = client.node
     _config(client, "appendonly", "no")
     node.forks.claim("rdb")

@@ -15,7 +15,7 @@ def test_every_state_knows_what_can_happen_while_the_node_runs(state: State) -> 
     assert set(NEXT[state]) >= set(Event) - {Event.LOADED}
 
 
-def test_who_is_off_stays_off_until_switched_on() -> None:
+def test_the_aof_stays_off_until_switched_on() -> None:
     assert {event for event, then in NEXT[State.OFF].items() if then is not State.OFF} == {
         Event.LOADED,
         Event.SWITCHED_ON,
