@@ -376,13 +376,13 @@ class Core:
     def _heartbeat(self, link: Link, sender: Member | None, ping: Ping) -> None:
         """PING, PONG or MEET."""
         header = ping.header
+        if sender is not None:
+            self._lost_claims.heard(link, sender, ping)
         if ping.type is not MessageType.PONG:
             if ping.type is MessageType.MEET or not self._ctx.me.ip:
                 self._handshake.learn_own_address(link)
             if sender is None and ping.type is MessageType.MEET:
                 self._handshake.met(link, header)
-            if sender is not None:
-                self._lost_claims.remind(link, sender, header)
             self._speaker.ping(link, MessageType.PONG)
         if not link.inbound:
             member = link.member

@@ -29,7 +29,7 @@ from gossip.epochs import Epochs
 from gossip.failover import Roles
 from gossip.health import Health
 from gossip.member import NO_SLOTS, Link, Member
-from gossip.messages import Header
+from gossip.messages import MessageType, Ping, Update
 from gossip.settings import StreamState
 from gossip.slots import SlotSet
 from gossip.speaker import Speaker
@@ -57,13 +57,27 @@ class LostClaims:
         self._health = health
         self._data_loss = data_loss
         self.stranded = NO_SLOTS
+        self._last_claims: dict[str, tuple[int, SlotSet]] = {}  # by node id: config epoch and slots
         self._left = NO_SLOTS
         self._left_ms = 0
 
-    def remind(self, link: Link, sender: Member, header: Header) -> None:
-        """Send a member its own last claim if its header is older. Only nodes with a run id understand it."""
-        if header.run and sender.votes and header.config_epoch < sender.config_epoch:
-            self._speaker.update(link, sender)
+    def heard(self, link: Link, sender: Member, ping: Ping) -> None:
+        """Answer a member's PING with its own last claim if the header is older. Only nodes with a run id
+        understand it.
+
+        The claim is remembered, because the first outdated heartbeat makes its other slots look unclaimed.
+        """
+        header, epoch = ping.header, sender.config_epoch
+        if not (header.run and sender.votes and header.config_epoch < epoch):
+            self._last_claims.pop(sender.node_id, None)
+            return
+        last = self._last_claims.get(sender.node_id)
+        if last is None or last[0] != epoch:
+            last = self._last_claims[sender.node_id] = epoch, sender.slots - self._ctx.state.unclaimed
+        if ping.type is not MessageType.PONG:
+            self._speaker.send(
+                link, Update(self._speaker.header(), sender.node_id, epoch, last[1] & sender.slots)
+            )
 
     def reminded(self, epoch: int, claimed: SlotSet) -> None:
         """Handle our own earlier claim, as reported in an UPDATE or repeated by one of our replicas."""

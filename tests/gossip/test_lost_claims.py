@@ -86,6 +86,17 @@ def test_a_slot_that_was_taken_over_is_known_to_others(cluster: InstantCluster) 
     assert again.core.knows_owners(SlotSet([SLOT, 16_383]))
 
 
+def test_an_outdated_heartbeat_takes_nothing_from_the_reminder(cluster: InstantCluster) -> None:
+    a, b, c = cluster.cluster(3)
+    outdated = b.header()
+    cluster.order(b, b.core.take_slots, SlotSet([SLOT]), a.me.config_epoch)
+    cluster.run(10)
+    for kind in (MessageType.PONG, MessageType.PING, MessageType.PING):
+        cluster.say(b, c, Ping(outdated, kind))
+    reminders = [each.slots for each in c.sent(Update) if each.node == b.id]
+    assert reminders == [b.me.slots] * 2
+
+
 def test_an_unclaimed_slot_goes_to_the_node_with_its_keys(cluster: InstantCluster) -> None:
     """A third node has given it to one that had it once, and does not want it."""
     a, b, _ = cluster.cluster(3)
