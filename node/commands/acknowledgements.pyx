@@ -84,8 +84,7 @@ cdef int replconf(Call call) except -1:
     if call.argc > 1 and call.arg_is(1, b"getack"):
         if (reader := replication.follower.applier) is not None:
             reader.is_awaited = True
-            if call.arg_is(2, b"aof"):
-                replication.follower.deps.hurry_sync()
+            reader.wants_sync |= call.arg_is(2, b"aof")
         return 0
     if call.argc == 1 or not call.arg_is(1, b"ack"):
         dispatcher.has_run_python = call.client.has_state = True

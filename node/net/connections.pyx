@@ -351,7 +351,7 @@ cdef inline uint32_t _polled(int events) noexcept:
 cdef bint _is_ordinary(Client client) noexcept:
     """Whether a thread may have the socket: nothing is sent to the client but the replies to what it sends."""
     return (
-        client.events == READABLE and client.blocked is None and client.postponed is None and not client.closing
+        client.events == READABLE and client.blocked is None and client.postponed is None and not (client.closing or client.depth)
         and not (client.held_writes.size or client.has_encrypted or client.is_paced or client.input.size > READ_BYTES)
         and not (client.is_replica or client.monitors or client.moves_slots or client.output.size > 8 * CHUNK_BYTES_MAX)
         and client.on_sent is None and client.subscriptions is None and client.tracked is None and client.intercept is None

@@ -62,6 +62,7 @@ class EventLoop(Turns):
         with trio.CancelScope() as self._parked:
             await trio.lowlevel.wait_readable(self.fileno())
         self.park(False)
+        await trio.lowlevel.checkpoint_if_cancelled()  # no write may follow the final save
 
     async def _wait_for_trio(self, idleness: Idleness) -> None:
         """Waits in place of trio for as long as clients keep coming."""

@@ -100,8 +100,11 @@ def _usage(objects_bytes: int, pages: tuple[int, int]) -> Usage:
 
 
 def _pages() -> tuple[int, int]:
-    """Private and all resident memory, in bytes."""
-    statm = os.open("/proc/self/statm", os.O_RDONLY)  # three system calls; `open` makes nine
+    """Private and all resident memory, in bytes; 0 while there is no descriptor to read them with."""
+    try:
+        statm = os.open("/proc/self/statm", os.O_RDONLY)  # three system calls; `open` makes nine
+    except OSError:
+        return 0, 0
     try:
         _, resident, shared, *_ = os.read(statm, 256).split()
     finally:

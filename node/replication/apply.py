@@ -90,7 +90,10 @@ class Applier(StreamReader):
 
     async def follow(self, connection: BufferedStream, rest: bytes, timeout_s: Callable[[], int]) -> None:
         """Applies `rest` and all that arrives, until cancelled. Raises LinkError or StreamError."""
-        self.socket, received = take_over(connection)
+        try:
+            self.socket, received = take_over(connection)
+        except OSError as failed:
+            raise ConnectionLost(self._peer, reason_of(failed)) from None
         self.plain_fd = -1 if isinstance(self.socket, TlsSocket) else self.socket.fileno()
         try:
             with self._tasks:
@@ -199,6 +202,9 @@ class Applier(StreamReader):
 
     def acknowledge(self) -> None:
         """Sends our offset; if that is not possible now, a task tries again."""
+        if self.wants_sync:
+            self.wants_sync = False
+            self._aof.writer.hurry()
         if not self._send_ack():
             self._ack_due.set()
 

@@ -155,8 +155,8 @@ cdef class Sender:
                 link.client.send_with_next(data)
             else:
                 link.client.write(data, len(data))
-                if link.client.is_connected:  # ahead of the replies that acknowledge these writes
-                    link.client.host.with_output.insert(0, link.client)
+            if link.client.output.size:  # ahead of the replies that acknowledge these writes
+                link.client.host.with_output.insert(0, link.client)
 
     cpdef bint acknowledged(self, Client client, int64_t offset, int64_t synced_offset=-1) except -1:
         """REPLCONF ACK; `synced_offset` is its FACK, what the replica has on disk. True if services were called."""

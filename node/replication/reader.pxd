@@ -15,7 +15,7 @@ cdef class StreamReader:
     cdef public int plain_fd  # its descriptor; -1 with TLS
     cdef readonly int64_t last_io_ms  # steady time
     cdef public int64_t slice_ns
-    cdef public bint is_awaited
+    cdef public bint is_awaited, wants_sync
     cdef public list long_restore
     cdef Stream _stream
     cdef Policy _policy

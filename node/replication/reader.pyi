@@ -13,6 +13,7 @@ class StreamReader:
     last_io_ms: int
     slice_ns: int
     is_awaited: bool
+    wants_sync: bool
     long_restore: list[bytes] | None
     read_offset: int
     def __init__(self, client: Client, stream: Stream, policy: Policy, dispatcher: Dispatcher) -> None: ...

@@ -27,8 +27,8 @@ cdef enum:
 cdef class StreamReader:
     """See node.replication.apply.Applier, which has the methods for all that is unusual.
 
-    `is_awaited`: the primary has asked for our offset. `long_restore` is a request that has not run yet, because
-    it can be prepared in slices.
+    `is_awaited`: the primary has asked for our offset, and with `wants_sync` to fsync first. `long_restore` is a
+    request that has not run yet, because it can be prepared in slices.
     """
 
     def __init__(self, Client client not None, Stream stream not None, Policy policy not None, Dispatcher dispatcher not None):

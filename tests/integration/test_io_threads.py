@@ -30,7 +30,7 @@ def reported(client, section, field):
 def in_thread(node):
     """A client whose socket a thread has."""
     client = node.connect()
-    assert client.call("PING") == b"PONG" or True
+    client.call("PING")
     before = reported(client, "stats", "io_threaded_reads_processed")
     wait_until(lambda: reported(client, "stats", "io_threaded_reads_processed") > before)
     return client
@@ -90,7 +90,7 @@ def test_a_client_that_reads_late_gets_all_in_order(node):
         assert client.reply() == b"%d" % number
 
 
-def test_states_in_which_the_reactor_takes_over(node):
+def test_states_in_which_the_event_loop_takes_over(node):
     """Each begins and ends with a client that a thread serves."""
     client, other = in_thread(node), in_thread(node)
     client.send(pack(("BLPOP", "l", 0), ("PING",)))
@@ -153,6 +153,20 @@ def test_other_clients_are_answered_during_a_long_script(node):
     assert other.call("SCRIPT", "KILL") == b"OK"
     assert isinstance(client.reply(), hiredis.ReplyError)
     assert client.call("PING") == b"PONG"
+
+
+def test_a_client_is_not_served_again_during_its_own_long_script(node):
+    client, other = in_thread(node), in_thread(node)
+    other.call("CONFIG", "SET", "busy-reply-threshold", 50)
+    client.send(pack(("CONFIG", "GET", "hz"), ("EVAL", "while true do end", 0), ("INCR", "n")))
+    wait_until(lambda: isinstance(other.call("GET", "k"), hiredis.ReplyError))
+    client.send(pack(("ECHO", "later")))
+    for _ in range(20):  # each takes a turn inside the script
+        assert isinstance(other.call("GET", "k"), hiredis.ReplyError)
+    assert other.call("SCRIPT", "KILL") == b"OK"
+    assert client.reply()[0] == b"hz"
+    assert "killed" in str(client.reply())
+    assert [client.reply(), client.reply()] == [1, b"later"]
 
 
 def test_the_last_replies_are_sent(shoal_node, threaded):
