@@ -59,8 +59,7 @@ cdef int _change(Call call, Kind kind, bint subscribes) except -1:
                 channels.unsubscribe(call.client, kind, call.argv[arg][:call.sizes[arg]], &confirmations)
         if call.client.reply_mode == ON or call.in_unit:
             return call.reply(confirmations.start, confirmations.size)
-        (<Dispatcher> call.dispatcher).commit(call)
-        return call.client.write(confirmations.start, confirmations.size)
+        return call.client.push_bytes(confirmations.start, confirmations.size)
     finally:
         close(&confirmations)
 

@@ -75,7 +75,7 @@ cdef class Checks:
             if client.is_connected:
                 call.commit(False)  # its replies may refer to a value that is evicted
             self._changes_seen = client.changes.total
-            self.deps.relieve_memory()
+            self.deps.relieve_memory(client.input.capacity - min(client.input.capacity, call.request_bytes))
             state = self.state.flags
         if client.from_primary:
             return ADMITTED

@@ -34,5 +34,5 @@ class CheckDeps(NamedTuple):
     route: Route | None  # None outside a cluster
     holds: Sequence[Hold]
     primary: Callable[[], tuple[str, int] | None]  # the one that this node follows
-    relieve_memory: Callable[[], None]
+    relieve_memory: Callable[[int], None]
     aof_error: Callable[[], str]

@@ -13,14 +13,17 @@ from cpython.object cimport PyObject
 from libc.stdint cimport int64_t
 from libc.string cimport memcmp
 
-from node.base.state cimport DURABLE, IMPORT_MODE
+from node.base.state cimport DURABLE, IMPORT_MODE, PAUSED
 from node.client.blocks cimport Block
 from node.client.modes cimport NO_SLOT, Transaction
 from node.dispatch.blocking cimport Entry
 from node.dispatch.call cimport Serve
 from node.dispatch.checks cimport ADMITTED, POSTPONED, REJECTED
 from node.engine.keyspace.database cimport Policy
+from node.engine.core.buffer cimport KEPT_BYTES, clear
+from node.engine.core.memory cimport resized
 from node.engine.core.numbers cimport parse_integer
+from node.engine.request cimport BULK_FRAME_BYTES
 from node.registry.command cimport BLOCKING, CLIENT, EXEC, GET, READONLY, SELECT, WRITE
 from node.resp.request cimport COMPLETE, INCOMPLETE, parse
 
@@ -32,6 +35,7 @@ from node.values.kinds import type_name
 
 cdef enum:
     COMMIT_BYTES = 65536  # replies are given to the client when they reach this size, and its limit is checked
+    CLAIM_AGAIN_MS = 10
     INTERCEPTED_BYTES = 16384  # of the requests in one list for `intercept_many`
 
 cdef tuple _HTTP = (b"POST", b"HOST:")  # from a browser that was tricked into talking to us
@@ -137,6 +141,7 @@ cdef class Dispatcher:
         cdef Client client = call.client
         self.observers.end_run(call)
         call.end_args()
+        clear(&call._keys)
         call.drop_reply(0)
         call.client = call.command = call.permissions = None
         self.depth -= 1
@@ -261,6 +266,9 @@ cdef class Dispatcher:
         if transaction.is_broken or (client.watch is not None and client.watch.is_touched):
             return 0
         flags = self.checks.flags_of(call)
+        if call.size_on_wire() > KEPT_BYTES:  # spare capacity would count against maxmemory
+            transaction.encoded.capacity = transaction.encoded.size + call.size_on_wire() + BULK_FRAME_BYTES
+            transaction.encoded.start = <char*> resized(transaction.encoded.start, transaction.encoded.capacity)
         call.encode(&transaction.encoded)
         transaction.commands.append(call.command)
         transaction.any_flags |= flags
@@ -520,6 +528,8 @@ cdef class Dispatcher:
         if is_served and call.lru_flag and not client.db.uses.counts_only_writes:
             self.effects.touch_keys(call)
         self.effects.apply(call, client)
+        if is_served and client.tracked is not None and waiter.command.reads_keys and client.tracked.tracks_reads():
+            self.effects.invalidation.remember(call)
         if call.waits and waiter.claims:
             if waiter.claim_timer is not None:
                 waiter.claim_timer.cancel()
@@ -530,6 +540,9 @@ cdef class Dispatcher:
 
     def _claim_due(self, Waiter waiter not None):
         self._clock.refresh()
+        if self.checks.state.flags & PAUSED:  # claiming is a write
+            waiter.claim_timer = self._timers.at(self._clock.steady_after(CLAIM_AGAIN_MS), partial(self._claim_due, waiter))
+            return
         self._retry(waiter, waiter.keys[0][1])
         self.serve_waiters()  # its changes may unblock other clients
 

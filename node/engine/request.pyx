@@ -24,6 +24,7 @@ from node.engine.keyspace.partition cimport Table as Partition
 from node.engine.core.buffer cimport append, clear, close, reserve as reserve_in
 from node.engine.core.crc16 cimport slot_of
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, parse_bound, parse_double, write_double
+from node.engine.core.lazyfree cimport EXPIRED
 from node.engine.core.memory cimport allocate, free, prefetch, resized
 from node.engine.core.numbers cimport parse_integer, write_integer
 from node.engine.core.records cimport HAS_LRU, TIMED, expiry_of, free_record, new_record, timed_record
@@ -130,6 +131,11 @@ cdef class Request:
         if self.argv_capacity > KEPT_ARGS:
             self.argv_capacity = 0
             self.reserve_args(FIRST_ARGS)
+            self._changes_capacity = max(self.change_count, <int> FIRST_CHANGES)
+            self.changes = <Change*> resized(self.changes, self._changes_capacity * sizeof(Change))
+            free(self.parts)
+            self.parts, self.part_count, self._parts_capacity = NULL, 0, 0
+        clear(&self.rewritten)
 
     # Keys
 
@@ -215,6 +221,9 @@ cdef class Request:
             key.record = record_at(key.entry)
             self.record_replaced(key, type_before)
             return
+        if self.find_hidden(key):  # on a writable replica, or just as a pause ends
+            self.db.remove_for(EXPIRED, key.record, key.slot, key.hashed)
+            self.db.expired_total += 1
         if key.table == NULL:
             with gil:
                 key.table = &(<Partition> self.db.partition(key.slot)).data
@@ -423,7 +432,7 @@ cdef class Request:
 
     cdef void drop_reply(self, size_t start) noexcept nogil:
         """Discards the reply that begins at offset `start`."""
-        self.out_bytes, self.is_cut = start, False
+        self.out_bytes, self.is_cut = min(start, self.out_bytes), False
 
     cdef bint reserve(self, size_t size) noexcept nogil:
         """Ensures capacity for `size` more bytes of reply; False if the reply is cut."""

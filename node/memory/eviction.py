@@ -127,7 +127,7 @@ class Eviction:
     def start_afresh(self) -> None:
         """To be called when `is_allowed` may have changed."""
         self._server_state.set(StateFlag.OUT_OF_MEMORY, False)
-        self._server_state.memory_alarm_bytes = 0  # so the next command calls `relieve`
+        self._server_state.memory_alarm_bytes = -_LIMIT_BYTES_MAX  # so the next command calls `relieve`
         if self._limit_bytes:
             self._go_on_soon()  # there may be none for a long time
         else:
@@ -195,19 +195,20 @@ class Eviction:
             return False
         return self._migrations is None or not self._migrations.is_holding
 
-    def relieve(self) -> None:
+    def relieve(self, input_bytes: int = 0) -> None:
         """Frees memory if it is above the limit, decides whether writes are refused, and sets the alarm.
 
-        Also called every 100 ms: memory grows without clients too, and shrinks by expiry.
+        `input_bytes` are not counted: they hold the calling client's other requests, and are about to be
+        freed. Also called every 100 ms: memory grows without clients too, and shrinks by expiry.
         """
         if not self._limit_bytes:
             return
-        not_counted_bytes = self.not_counted_bytes()
+        not_counted_bytes = self.not_counted_bytes() + input_bytes
         over_bytes, is_full = self._over_bytes(not_counted_bytes), False
         if over_bytes > 0 and self.is_allowed():
             self._watch.measure(SHARE)
             is_full = not self._free(not_counted_bytes)
-            not_counted_bytes = self.not_counted_bytes()
+            not_counted_bytes = self.not_counted_bytes() + input_bytes
             over_bytes = self._over_bytes(not_counted_bytes)
             is_full = is_full and over_bytes > 0
         self._left_bytes = max(over_bytes, 0)

@@ -57,8 +57,7 @@ class Commands:
         command = self._found(argv)
         client, before = call, (call.db, call.slot, call.reply)
         keys = [argv[position] for position, _ in command.keys_of(argv)] if command.has_keys else []
-        slots = list(map(key_slot, keys))
-        if not client.from_primary and not all(call.served[slot] == SlotMark.SERVED for slot in slots):
+        if not client.from_primary and not all(_is_served(client, key) for key in keys):
             return error(b"ERR %b: a key is in a slot that this node does not serve" % argv[0])
         call.reply = RESP2
         try:
@@ -80,3 +79,8 @@ class Commands:
         if command.is_propagated and not self._may_write:
             raise MisuseError(f"{self._title} calls {name}, but does not declare WRITE")
         return command
+
+
+def _is_served(client: Client, key: bytes) -> bool:
+    mark = client.served[key_slot(key)]
+    return mark == SlotMark.SERVED or (mark == SlotMark.MIGRATING and client.peek(key) is not None)

@@ -103,7 +103,7 @@ def test_the_report_has_signal_version_command_and_stacks(node_with):
 def test_the_c_stack_names_the_function_of_the_engine(node_with):
     report = crashed_by(node_with(), "NULLRECORD")
     assert "fault address 0x0\n" in report
-    assert re.match(r"  __pyx_f_\w+engine_7records_", section(report, "C stack"))
+    assert re.match(r"  __pyx_f_\w+engine_4core_7records_", section(report, "C stack"))
 
 
 @pytest.mark.parametrize("name", ["SIGSEGV", "SIGBUS", "SIGFPE", "SIGILL", "SIGABRT"])

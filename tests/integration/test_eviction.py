@@ -118,3 +118,11 @@ def test_redis_cli_finds_big_keys_by_memory(shoal_node):
     ).stdout
     assert re.search(r"Biggest +string found .*big.* has 100\d{3} bytes", found), found
     client.close()
+
+
+def test_a_large_request_that_was_served_is_not_counted_beside_its_value(shoal_node):
+    client = shoal_node("--maxmemory", "6mb", "--save", "").connect()
+    client.send(
+        hiredis.pack_command(("SET", "k", b"x" * 4 * MB)) + hiredis.pack_command(("SET", "small", "v"))
+    )
+    assert [client.reply(), client.reply()] == [b"OK", b"OK"]

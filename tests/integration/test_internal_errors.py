@@ -395,7 +395,7 @@ def test_delivering_a_message_from_another_node_fails(
 
 def test_a_service_fails_to_forget_a_client(subject: Subject) -> None:
     subject.victim.call("MONITOR")
-    subject.break_once("node.dispatch.pubsub:PubSub.forget")
+    subject.break_once("node.dispatch.tracking:Tracking.disable")
     subject.victim.close()
     subject.check()
     assert field(subject.other, "connected_clients") == "1"

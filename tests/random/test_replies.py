@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
@@ -38,8 +39,7 @@ def new_node(fork_node: Callable[..., ForkedNode], free_port: Callable[[], int],
     @contextmanager
     def running(*arguments: str) -> Iterator[Wire]:
         port = free_port()
-        directory = tmp_path / str(port)
-        directory.mkdir()
+        directory = Path(tempfile.mkdtemp(dir=tmp_path))
         node = Node("node", fork_node, port, directory, arguments)
         try:
             node.connect()
@@ -58,7 +58,8 @@ def fail(seed: int, turns: list[Any], failure: object, failure_of: Callable[[lis
     kept = shrink(turns, failure_of) if can_shrink else []
     lines = [f"client {turn.client}: {shown(request)}" for turn in kept for request in turn.step]
     last = (kept and failure_of(kept)) or f"{failure}\n(not shrunk: it is a time-out, or did not come again)"
-    pytest.fail("\n".join([f"SHOAL_SEED={seed} fails:", *lines[-60:], str(last)]), pytrace=False)
+    logs = getattr(failure, "__notes__", ())
+    pytest.fail("\n".join([f"SHOAL_SEED={seed} fails:", *lines[-60:], str(last), *logs]), pytrace=False)
 
 
 class Rivals(ExitStack):
@@ -81,6 +82,7 @@ class Rivals(ExitStack):
         try:
             return duel.first_difference(self._ours, self._theirs, turns)
         except (ConnectionError, TimeoutError) as error:
+            error.add_note(f"ours: {self._ours.log_end()}\ntheirs: {self._theirs.log_end()}")
             self.close()
             self._start()
             return error

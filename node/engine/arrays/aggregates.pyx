@@ -182,7 +182,8 @@ cdef void _add_integers(Walk* walk, long double* total) noexcept nogil:
         some += number
         at = next_at
         size += 1
-    total[0] += some
+    if at != walk.at:  # adding nothing must not turn -0 into 0
+        total[0] += some
     walk.at, walk.left = at, end - size
     walk.nth = size - walk.cells.run.sizes
 

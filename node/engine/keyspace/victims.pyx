@@ -38,7 +38,6 @@ cdef enum:
     SAMPLES_MAX = 64
     SIZE_SAMPLES = 5  # elements sampled to estimate the size of a big value
     MISSES_MAX = 8  # draws in a row of slots that have no candidates left
-    DRAWS_MIN = 64
     AHEAD = 8
 
 cdef enum:
@@ -144,7 +143,7 @@ cdef class Victims:
         if lottery is None:
             lottery = self._lotteries[db.index] = Lottery()
         while found < min(<Py_ssize_t> self._samples, keys):
-            if lottery.draws_left <= 0 or misses == MISSES_MAX or abs(keys - lottery.keys) > lottery.keys // 8 + DRAWS_MIN:
+            if lottery.draws_left <= 0 or misses == MISSES_MAX or abs(keys - lottery.keys) > lottery.keys // 8:
                 self._deal(db, lottery)
                 misses = 0
             lottery.draws_left -= not found
@@ -174,10 +173,12 @@ cdef class Victims:
 
     cdef size_t _weight(self, Keyspace db, int slot) noexcept:
         """A sample has all keys of a small slot, so such slots are equally likely."""
-        cdef PyObject* table = table_at(db.slots, slot)
-        cdef size_t keys = 0
-        if table != NULL:
-            keys = (<KeyExpiries> db.expiries).count_in(slot) if self._volatile else <size_t> (<Table> table).data.count
+        cdef PyObject* table
+        cdef size_t keys
+        if self._volatile:
+            keys = (<KeyExpiries> db.expiries).count_in(slot)
+        else:
+            keys = 0 if (table := table_at(db.slots, slot)) == NULL else (<Table> table).data.count
         return max(keys, <size_t> self._samples) if keys else 0
 
     cdef void _deal(self, Keyspace db, Lottery lottery) noexcept:
@@ -185,23 +186,25 @@ cdef class Victims:
         cdef size_t total = 0, filled = 0, ticket = 0
         cdef double step, position
         cdef uint32_t[SLOTS] weights
+        cdef uint16_t[SLOTS] slots
+        cdef size_t number
         cdef int slot
         for slot in range(SLOTS):
-            weights[slot] = self._weight(db, slot)
-            total += weights[slot]
-            filled += weights[slot] != 0
+            weights[filled], slots[filled] = self._weight(db, slot), slot
+            total += weights[filled]
+            filled += weights[filled] != 0
         lottery.ticket_count = min(8 * filled, <size_t> SLOTS)
         lottery.tickets = <uint16_t*> resized(lottery.tickets, lottery.ticket_count * sizeof(uint16_t))
         step = <double> total / lottery.ticket_count
         position, total = step * below(&self._random, 1024) / 1024, 0
-        for slot in range(SLOTS):
-            total += weights[slot]
+        for number in range(filled):
+            total += weights[number]
             while position < total and ticket < lottery.ticket_count:
-                lottery.tickets[ticket] = slot
+                lottery.tickets[ticket] = slots[number]
                 ticket += 1
                 position += step
         lottery.ticket_count, lottery.keys = ticket, self._candidates_in(db)
-        lottery.draws_left = lottery.keys // 8 + DRAWS_MIN
+        lottery.draws_left = lottery.keys // 8 + 1
         for slot in range(AHEAD):
             lottery.drawn[slot] = lottery.tickets[below(&self._random, ticket)]
 

@@ -32,6 +32,7 @@ cdef void propagate_stored(Request request, int arg) noexcept nogil:
         request.rewrite_arg(b"ZADD", 4)
         request.rewrite_arg(key.name, key.size)
         for _ in range(count):
-            next_member(&cursor, &member)
+            if not next_member(&cursor, &member):
+                return
             request.rewrite_arg(score, write_double(score, member.score))
             request.rewrite_arg(member.text, member.size)

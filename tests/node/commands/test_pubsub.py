@@ -198,3 +198,11 @@ def test_publish_is_propagated_to_replicas_but_not_to_the_aof(node, client, prop
     change = [b"SET", b"k", b"v"]
     assert propagated == [publish, [b"SPUBLISH", b"s", b"m"], [b"MULTI"], change, publish, [b"EXEC"]]
     assert filed == [change]
+
+
+def test_a_confirmation_without_replies_follows_earlier_messages_once(client):
+    client.call("HELLO", 3)
+    client.call("SUBSCRIBE", "a")
+    sent = client.feed(b"CLIENT REPLY OFF\r\nPUBLISH a text\r\nSUBSCRIBE b\r\nCLIENT REPLY ON\r\n")
+    message = b">3\r\n$7\r\nmessage\r\n$1\r\na\r\n$4\r\ntext\r\n"
+    assert sent == message + b">3\r\n$9\r\nsubscribe\r\n$1\r\nb\r\n:2\r\n+OK\r\n"

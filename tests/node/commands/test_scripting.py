@@ -9,7 +9,6 @@ from typing import Any
 import hiredis
 import pytest
 
-from node.base.state import StateFlag
 from node.config.table import BUSY_REPLY_THRESHOLD
 from propagated import on_propagated
 
@@ -334,7 +333,6 @@ def full(node: Any, client: Any, nothing_waits: None) -> Callable[[bool], None]:
 
     def choose(is_full: bool) -> None:
         client.call("CONFIG", "SET", "maxmemory", 1 if is_full else "1000gb")
-        node.server_state.set(StateFlag.OUT_OF_MEMORY, True)  # the flag alone refuses nothing
 
     choose(True)
     return choose

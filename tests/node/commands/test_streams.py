@@ -293,6 +293,18 @@ def test_a_claiming_reader_wakes_when_the_oldest_entry_is_due(client, wait, adva
     assert not node.blocking.claimed
 
 
+def test_a_claiming_reader_claims_nothing_while_writes_are_paused(client, wait, advance, node):
+    client.call("XADD", "s", "5-0", "f", "v")
+    client.call("XGROUP", "CREATE", "s", "g", 0)
+    client.call("XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", ">")
+    waiting = wait("XREADGROUP", "GROUP", "g", "b", "BLOCK", 0, "CLAIM", 100, "STREAMS", "s", ">")
+    client.call("CLIENT", "PAUSE", 1000, "WRITE")
+    for ms, has_claimed in ((200, False), (800, False), (20, True)):
+        advance(ms)
+        node.timers.run_due(node.clock.now_ms)
+        assert bool(sent(waiting)) == has_claimed
+
+
 NO_GROUP = b"-NOGROUP No such key 's' or consumer group 'g' in XREADGROUP with GROUP option\r\n"
 WRONG_TYPE = b"-WRONGTYPE Operation against a key holding the wrong kind of value\r\n"
 

@@ -97,6 +97,14 @@ class TestWhatIsRead:
         client.raw("MSET", *(arg for key in ("a", "b", "c", "d", "unread") for arg in (key, 1)))
         assert pushed(reader) == b"".join(map(invalidate, "abcd"))
 
+    def test_keys_of_a_read_that_was_blocked(self, tracker, client):
+        reader = tracker()
+        reader.raw("XREAD", "BLOCK", 0, "STREAMS", "s", "$")
+        client.call("XADD", "s", "*", "a", 1)
+        pushed(reader)
+        client.call("XADD", "s", "*", "a", 2)
+        assert pushed(reader) == invalidate("s")
+
     def test_once_until_it_is_read_again(self, tracker, client):
         reader = tracker()
         reader.raw("GET", "k")

@@ -8,6 +8,7 @@ import itertools
 import pytest
 
 from node.base.state import StateFlag
+from node.engine.core.memory import counted_bytes
 from node.memory import eviction as module
 from node.observe.memory import Usage
 from propagated import on_propagated
@@ -93,6 +94,26 @@ def test_the_limit_is_checked_before_each_command_of_a_pipeline(client, policy):
     replies = client.feed(b"".join(b"SETBIT k%d 8000000 1\r\n" % number for number in range(50)))
     assert 3 <= client.node.databases[0].count <= 6
     assert (b"-OOM" in replies) == (policy == "noeviction")
+
+
+@pytest.mark.parametrize("policy", ["allkeys-lfu", "volatile-ttl"])
+def test_with_few_keys_new_ones_are_candidates_too(client, limit, policy):
+    limit(41 * 1100, policy, maxmemory_samples="10")
+    for number in range(20):
+        client.call("SET", f"hot{number}", VALUE, "EX", 100_000)
+        for _ in range(100):
+            client.call("GET", f"hot{number}")
+    for number in range(400):
+        client.call("SET", f"cold{number}", VALUE, "EX", 100)
+    assert len(client.call("KEYS", "hot*")) >= 19
+
+
+def test_a_wide_request_leaves_no_memory_behind(client):
+    keys = [f"{{a}}{number}" for number in range(100_000)]
+    before = counted_bytes()
+    client.call("MSET", *[arg for key in keys for arg in (key, "v")])
+    client.call("DEL", *keys)
+    assert counted_bytes() - before < 1 << 20
 
 
 def test_the_longest_unused_go(client, limit, advance):

@@ -10,11 +10,13 @@ from typing import Any
 
 import pytest
 
+from gossip.slots import key_slot
 from node.acl.service import Acl
 from node.app.node import Node
 from node.config.config import Config
 from node.config.file import ConfigFileError, Line
 from node.config.table import ENABLE_MODULE_COMMAND, MAXMEMORY_POLICY, SAVE
+from node.dispatch.checks import SlotMark
 from node.registry.spec import DECLARED
 from propagated import on_propagated
 
@@ -469,3 +471,15 @@ def test_a_module_that_two_files_load_is_loaded_once(write: Callable[..., str]) 
     config.store(SAVE, ())
     node = Node(config, {"loadmodule": lines})
     assert list(node.modules.by_name) == [b"echoes"]
+
+
+def test_a_command_may_use_a_key_that_is_still_in_a_migrating_slot(
+    client: Any, write: Callable[..., str]
+) -> None:
+    body = "return commands.reply(call, b'GET', argv[1])"
+    path = write(HEAD + "NAME = 'reads'\n" + spec("b'READS.GET'", body, needs="Commands"))
+    assert client.call("MODULE", "LOAD", path) == b"OK"
+    client.call("SET", "{a}here", "v")
+    client.server_side.served[key_slot(b"a")] = SlotMark.MIGRATING
+    assert client.call("READS.GET", "{a}here") == b"v"
+    assert "does not serve" in client.error("READS.GET", "{a}gone")

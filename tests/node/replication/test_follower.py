@@ -314,6 +314,28 @@ async def test_following_the_same_primary_changes_nothing(node: Node, linked: An
     assert node.replication.link_up
 
 
+WRITES = ["SET k v", "SADD k v", "INCR k", "RENAME other k", "COPY other k", "LMOVE other k LEFT LEFT"]
+
+
+@pytest.mark.parametrize("write", WRITES)
+async def test_a_write_on_a_replica_replaces_an_expired_key(node: Node, client: Any, write: str) -> None:
+    client.call("SET", "k", "old", "PX", 10)
+    client.call("RPUSH", "other", "a", "b")
+    client.call("CONFIG", "SET", "replica-read-only", "no")
+    node.replication.follow("p", 1)
+    node.clock.now_ms += 11
+    client.call(*write.split())
+    assert client.call("TTL", "k") == -1
+    assert client.call("KEYS", "k") == [b"k"]
+    node.databases[0].check()
+
+
+async def test_a_request_to_sync_is_acknowledged(linked: Any) -> None:
+    getack = encode_command(["REPLCONF", "GETACK", "AOF"])
+    await linked.say(getack)
+    assert await linked.acknowledged() == 1000 + len(getack)
+
+
 async def test_roles_change_what_is_allowed(node: Node, client: Any) -> None:
     changes: list[bool] = []
     node.replication.on_role_change.append(lambda: changes.append(node.replication.is_primary))
