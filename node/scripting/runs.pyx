@@ -9,8 +9,6 @@ scripts that run for long.
 Source: https://redis.io/docs/interact/programmability/, "Read-only scripts"; lua-api, "Script flags".
 """
 
-cimport cython
-
 from node.base.clock cimport now_ns
 from node.base.state cimport AOF_FAILED, FEW_REPLICAS, OUT_OF_MEMORY, REPLICA, SAVE_FAILED, STALE as IS_STALE
 from node.client.modes cimport NO_SLOT
@@ -28,7 +26,6 @@ ENDED = b"ERR The script was stopped because the server is shutting down"
 """The `end` of a run whose writes must not be propagated."""
 
 
-@cython.auto_pickle(False)
 cdef class Run:
     """One run. `flags` are those that the script declares, or None. `name` is a SHA-1 or a function name."""
 
@@ -45,7 +42,6 @@ cdef class Run:
         return (now_ns() - self.started_ns) // 1000000
 
 
-@cython.auto_pickle(False)
 cdef class ScriptCalls(Commands):
     """`allows_all` (DEBUG SET-DISABLE-DENY-SCRIPTS) allows NOSCRIPT commands too."""
 
@@ -197,6 +193,9 @@ cdef class ScriptCalls(Commands):
             return b"ERR Command '%b' in script attempted to access keys that don't hash to the same slot" % call.command.title
         if call.slot == NO_SLOT:
             return None
+        if self._state.holds != NULL and self._state.holds[call.slot] and run.slot not in (NO_SLOT, call.slot):
+            if call.command.flags & WRITE:  # the script could not wait for a slot that it did not name
+                return _in_script(b"TRYAGAIN", call.command)
         cdef bint is_served = (<const char*> run.client.served)[call.slot] == SERVED
         if not is_served and self._dispatcher.checks.route(call, call.slot, call.slot == run.slot):
             return _in_script(call.error.start[:call.error.size], call.command)

@@ -202,3 +202,13 @@ def test_memory_and_odd_calls_end_alike_each_time(new_peer: Any, text: str, star
     for _ in range(2):
         assert peer.exchange([command([b"EVAL", text.encode(), b"1", b"big"])]).startswith(start)
         peer.exchange([command([b"DEL", b"n"])])
+
+
+def test_a_script_may_not_write_to_a_held_slot_that_it_did_not_name(new_peer, tmp_path):
+    peer = new_peer(tmp_path)
+    peer.node.cluster.router.served[:] = b"\x01" * 16384
+    peer.node.server_state.hold_slot(key_slot(b"moving"))
+    script = b"return redis.call(unpack(ARGV))"
+    refused = peer.exchange([command([b"EVAL", script, b"1", b"named", b"SET", b"moving", b"v"])])
+    assert b"undeclared keys were accessed during rehashing of the slot" in refused
+    assert peer.exchange([command([b"EVAL", script, b"1", b"named", b"GET", b"moving"])]) == b"$-1\r\n"
