@@ -1,7 +1,6 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Finds the boundaries of an AOF's commands with the request parser, without copying their arguments."""
 
-cimport cython
 from cpython.bytearray cimport PyByteArray_AS_STRING
 from libc.string cimport memset
 
@@ -21,7 +20,6 @@ cdef Parser _new_parser():
     return parser
 
 
-@cython.auto_pickle(False)
 cdef class Framer:
     """Follows the commands of one file. `multi_at` is the file offset of the open transaction's MULTI, or None."""
 

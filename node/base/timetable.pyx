@@ -5,7 +5,6 @@ A worker that waits for jobs starts a timer with each request and cancels it wit
 its index in the heap, and cancelling removes it at once.
 """
 
-cimport cython
 from cpython.list cimport PyList_GET_SIZE
 from libc.math cimport INFINITY
 from libc.stdint cimport int64_t
@@ -15,7 +14,6 @@ cdef inline bint _is_before(Timer timer, Timer other) noexcept:
     return timer.at_ms < other.at_ms or (timer.at_ms == other.at_ms and timer._number < other._number)
 
 
-@cython.auto_pickle(False)
 cdef class Timer:
     """One scheduled callback; `cancel()` forgets it."""
 
@@ -25,7 +23,6 @@ cdef class Timer:
             self._timetable._remove(self)
 
 
-@cython.auto_pickle(False)
 cdef class Timetable:
     """A heap of timers by steady time in milliseconds; equal times keep their order of creation.
 

@@ -1,10 +1,7 @@
 # cython: language_level=3
 """What a blocked client waits for."""
 
-cimport cython
 
-
-@cython.auto_pickle(False)
 cdef class Block:
     """Returned by a handler instead of a reply: the client blocks.
 

@@ -14,7 +14,6 @@ that turn (`HeldReplies`). Requests are still served meanwhile, and their replie
 Source: https://redis.io/docs/reference/protocol-spec/, "RESP3 Pushes"; redis.conf, "client-output-buffer-limit".
 """
 
-cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from cpython.ref cimport Py_DECREF, Py_INCREF
 from libc.string cimport memmove
@@ -32,7 +31,6 @@ cdef enum:
 cdef int64_t _MAX_BULK_BYTES = MAX_BULK_BYTES
 
 
-@cython.auto_pickle(False)
 cdef class HeldReplies:
     """The replies to the writes of one turn. `offset` and `since_ms` are for whoever decides when they leave."""
 
@@ -54,7 +52,6 @@ cdef class HeldReplies:
         return self.writes
 
 
-@cython.auto_pickle(False)
 cdef class Host:
     """What a client needs of the event loop. `server` has the limits, and logs what exceeds them."""
 
@@ -76,7 +73,6 @@ cdef class Host:
         raise NotImplementedError
 
 
-@cython.auto_pickle(False)
 cdef class Client:
     """For a handler: `slot` is that of the command's first key, `now_ms` the turn's time, and `reply` the
     encoder. `served` has a byte per slot, which is not zero if the slot's keys are served without routing.

@@ -1,14 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """What a client has asked for with MULTI, WATCH, SUBSCRIBE and CLIENT TRACKING. `node.dispatch` acts on it."""
 
-cimport cython
-
 from node.engine.core.buffer cimport close
 from node.engine.request cimport Request
 from node.resp.request cimport parse_encoded
 
 
-@cython.auto_pickle(False)
 cdef class Transaction:
     """The requests queued since MULTI. It `is_broken` once a request was rejected: EXEC will then run nothing.
 
@@ -37,7 +34,6 @@ cdef class Transaction:
         return found
 
 
-@cython.auto_pickle(False)
 cdef class Watch:
     """`keys` says, by database index and key, whether each key existed; None: it had already expired.
 
@@ -48,7 +44,6 @@ cdef class Watch:
         self.keys = {}
 
 
-@cython.auto_pickle(False)
 cdef class Subscriptions:
     """Channels, patterns and shard channels, each in order of subscription."""
 
@@ -56,7 +51,6 @@ cdef class Subscriptions:
         self.channels, self.patterns, self.shard_channels = {}, {}, {}
 
 
-@cython.auto_pickle(False)
 cdef class Tracked:
     """How one client's cache is kept up to date.
 

@@ -1,7 +1,6 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """The clients of a node by id, and which of them are blocked. `node.client.registry` adds CLIENT PAUSE."""
 
-cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING
 
 from node.base.timetable cimport Timer
@@ -16,7 +15,6 @@ INTERNAL_ERROR = b"-ERR Internal error; the server's log has the details\r\n"
 cdef bytes _POSTPONED = POSTPONED
 
 
-@cython.auto_pickle(False)
 cdef class ClientTable:
     """Ids are never reused. `blocked` has the clients in a blocking command, and those held back by a pause."""
 
@@ -90,7 +88,6 @@ cdef class ClientTable:
             self.abort(failed, [client])
 
 
-@cython.auto_pickle(False)
 cdef class _Timeout:
     """Ends the client's current block, which cancels the timer however it ends."""
 

@@ -5,7 +5,6 @@ turn. `node.commands.replication` has REPLCONF's other options.
 Source: https://redis.io/commands/wait/
 """
 
-cimport cython
 from libc.stdint cimport INT64_MAX, int64_t
 
 from node.client.blocks cimport Block
@@ -23,7 +22,6 @@ from node.registry.spec import ADMIN, ALLOW_BUSY, BLOCKING, LOADING, NOSCRIPT, S
 from node.replication.service import Replication
 
 
-@cython.auto_pickle(False)
 cdef class Wait(Block):
     cdef ClientTable clients
     cdef Client client

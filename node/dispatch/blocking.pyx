@@ -16,8 +16,6 @@ passes, or after a change that has no event name.
 Source: https://redis.io/commands/blpop/, "Blocking behavior", "What key is served first?".
 """
 
-cimport cython
-
 from node.dispatch.key_filter cimport count_key
 from node.engine.request cimport NOT_REWRITTEN, Request
 from node.registry.command cimport find_key_range
@@ -35,7 +33,6 @@ cdef bytes _KEYS = KEYS
 cdef bytes _OF_GROUP = b"group:"  # the start of `takes` for the readers of a consumer group
 
 
-@cython.auto_pickle(False)
 cdef class Waiter(Block):
     """One blocked client with its keys, in the order it named them."""
 
@@ -65,7 +62,6 @@ cdef class Entry:
     """A waiter in the queue of one of its keys."""
 
 
-@cython.auto_pickle(False)
 cdef class Blocking:
     """`waited` has the first queue of each database index and key; `claimed` counts the waiters that claim."""
 

@@ -6,7 +6,6 @@ and reuses it. The replies to a client's pipelined requests collect here, and ar
 together.
 """
 
-cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.string cimport memcpy
 
@@ -27,7 +26,6 @@ cdef enum:
     UNCHECKED_BYTES_MAX = 4 << 20  # of lent values: what the socket does not accept is copied, and needs memory
 
 
-@cython.auto_pickle(False)
 cdef class Call(Request):
     def __dealloc__(self):
         close(&self._keys)

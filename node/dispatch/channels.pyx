@@ -8,8 +8,6 @@ Shard channels belong to slots. When this node loses a slot, the subscribers of 
 unsubscribed and notified (`leave_slots`).
 """
 
-cimport cython
-
 from node.client.modes cimport Subscriptions
 from node.dispatch.call cimport append_bulk, append_length
 from node.engine.core.buffer cimport append, clear, close
@@ -19,7 +17,6 @@ cdef tuple _SUBSCRIBED = (b"subscribe", b"psubscribe", b"ssubscribe")  # by Kind
 cdef tuple _UNSUBSCRIBED = (b"unsubscribe", b"punsubscribe", b"sunsubscribe")
 
 
-@cython.auto_pickle(False)
 cdef class Channels:
     """`by_slot` has the audiences of the shard channels in each slot. `queued` counts this turn's messages.
 

@@ -7,7 +7,6 @@ service in Python: why a user may not do something, where a slot has gone, what 
 Source: the Redis cluster specification, "MOVED redirection"; the order and the messages are those of Redis 7.2.
 """
 
-cimport cython
 from libc.stdint cimport uint64_t
 
 from node.base.state cimport (
@@ -43,7 +42,6 @@ cdef bytes _SUBSCRIBED = (
 )
 
 
-@cython.auto_pickle(False)
 cdef class Checks:
     def __init__(self, ServerState state not None, deps):
         """`deps`: see node.dispatch.deps."""

@@ -8,7 +8,6 @@ changed keys are served. Transactions and scripts call `run` for each of their c
 other client's command runs in between, none blocks, and all changes are propagated together.
 """
 
-cimport cython
 from cpython.object cimport PyObject
 from libc.stdint cimport int64_t
 from libc.string cimport memcmp
@@ -42,7 +41,6 @@ cdef tuple _HTTP = (b"POST", b"HOST:")  # from a browser that was tricked into t
 cdef tuple _REDIRECTS = (b"MOVED ", b"ASK ", b"TRYAGAIN ", b"CROSSSLOT ", b"CLUSTERDOWN ", b"REDIRECT")
 
 
-@cython.auto_pickle(False)
 cdef class Dispatcher:
     """One per node. `containment` (node.server.containment) must be set before the first request."""
 

@@ -11,7 +11,6 @@ Each change is signalled at once, also inside a transaction: to WATCH, to blocke
 caches, as a keyspace notification, and to any `watchers`.
 """
 
-cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport strcmp
@@ -37,7 +36,6 @@ cdef enum:
 cdef dict _CLASSES = {kind.value: kind for kind in EventClass}
 
 
-@cython.auto_pickle(False)
 cdef class Effects:
     """The `watchers` get a list of all changes (`node.keyspace.changes.Change`); the `slot_watchers` get those
     in held slots and those of whole databases. `on_failure` gets an exception in signalling, and the client.

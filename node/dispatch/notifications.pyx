@@ -17,7 +17,6 @@ Four more channels name the hash fields that an event affects, each field prefix
 Source: https://redis.io/docs/manual/keyspace-notifications/, and subkeyspace-notifications beside it
 """
 
-cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.string cimport memset, strlen
 
@@ -28,7 +27,6 @@ from node.config import special
 from node.config.table import NOTIFY_KEYSPACE_EVENTS
 
 
-@cython.auto_pickle(False)
 cdef class Notifications:
     """Follows notify-keyspace-events."""
 

@@ -9,7 +9,6 @@ so the sum is exact. Only a call that is timed by itself can be slow: there are 
 or while time is counted by key or by slot.
 """
 
-cimport cython
 from libc.string cimport memcpy
 
 from node.base.clock cimport time_of_day, timespec
@@ -28,7 +27,6 @@ from node.observe.redaction import WITH_SECRETS, redacted
 cdef frozenset _WITH_SECRETS = frozenset(WITH_SECRETS)
 
 
-@cython.auto_pickle(False)
 cdef class Observers:
     def __init__(self, Counters stats not None, timing, call_costs, slot_counters, dict monitors not None):
         """`monitors` has the clients in MONITOR mode, by id."""

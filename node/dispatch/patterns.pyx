@@ -8,8 +8,6 @@ their last. A channel is looked up once for each text length in use, and only th
 The remaining patterns (`*a*`) are always tested.
 """
 
-cimport cython
-
 from node.engine.core.glob cimport matches
 
 import re
@@ -17,7 +15,6 @@ import re
 cdef object _find_special = re.compile(rb"[*?\[\\]").search
 
 
-@cython.auto_pickle(False)
 cdef class Patterns:
     def __cinit__(self):
         self._heads, self._tails, self._head_lengths, self._tail_lengths = {}, {}, {}, {}

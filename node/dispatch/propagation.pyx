@@ -10,7 +10,6 @@ expired. A unit enters the log at its end, wrapped in MULTI and EXEC if it has s
 reader gets all or none. A nested unit is part of the outer one.
 """
 
-cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.string cimport memcpy
 
@@ -26,7 +25,6 @@ cdef struct Entry:  # in a unit, before `count` encoded commands; not aligned
     int db, targets, count
 
 
-@cython.auto_pickle(False)
 cdef class PropagationLog:
     """`files` are those sinks that write a file. `targets` is where the running unit's further changes go.
 

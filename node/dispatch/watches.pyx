@@ -14,7 +14,6 @@ a stream, read it through a group, and acknowledge in the transaction.
 Source: https://redis.io/commands/watch/
 """
 
-cimport cython
 from libc.stdint cimport uint64_t
 from libc.string cimport strcmp, strncmp
 
@@ -25,7 +24,6 @@ from node.engine.core.records cimport TIMED, expiry_of
 from node.engine.core.table cimport hash_of, record_at
 
 
-@cython.auto_pickle(False)
 cdef class Watches:
     """`watched` has the watches of each database index and key."""
 

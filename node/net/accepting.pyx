@@ -1,7 +1,6 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Accepts connections, and makes their clients. PHP and serverless applications connect for every request."""
 
-cimport cython
 from libc.errno cimport EAGAIN, ECONNABORTED, EINTR, errno
 from libc.stdint cimport int64_t
 from libc.string cimport strerror
@@ -47,7 +46,6 @@ def accept(int listener, bytes only_address, int most, accepted not None):
         accepted(fd, <bytes> peer or only_address, only_address or <bytes> local)
 
 
-@cython.auto_pickle(False)
 cdef class Admission:
     """Who may connect, and what a new client starts with. The server keeps the public attributes up to date.
 

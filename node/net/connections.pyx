@@ -12,7 +12,6 @@ from, once it has sent anything; only a hang-up is noticed.
 belong to a thread. It is taken back as soon as the client does anything else.
 """
 
-cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from libc.errno cimport EAGAIN, ECONNABORTED, EINTR, errno
 from libc.stdlib cimport free, malloc
@@ -38,7 +37,6 @@ cdef enum:
     PACED_BYTES = 65536
 
 
-@cython.auto_pickle(False)
 cdef class Connections(Host):
     def __cinit__(self):
         self.sources, self._from_threads = [], []

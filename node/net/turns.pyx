@@ -12,7 +12,6 @@ delays a heartbeat for longer. If more sockets are ready than fit in a slice, th
 before it polls: no client is served twice before all are served once.
 """
 
-cimport cython
 from libc.errno cimport EINTR, errno
 from libc.string cimport strerror
 
@@ -34,7 +33,6 @@ cdef enum:
     WAIT_MS_MAX = 1 << 30
 
 
-@cython.auto_pickle(False)
 cdef class Turns(Connections):
     """The lists are callbacks:
 

@@ -6,7 +6,6 @@ A command has one of three kinds of handler. An *engine handler* touches data an
 All others are Python functions.
 """
 
-cimport cython
 from libc.stdint cimport int64_t
 from libc.string cimport memcpy, memset, strncasecmp
 
@@ -25,7 +24,6 @@ cdef class ServerHandler:
     """Made by `node.dispatch.call.server_handler`."""
 
 
-@cython.auto_pickle(False)
 cdef class Command:
     """`run(client, argv)` returns the encoded reply or a Block; a server handler has none, but may have a
     `service`. `counts` holds the call statistics. See `node.registry.spec.Traits` for the other attributes.
@@ -151,7 +149,6 @@ cdef int _after_keyword(const KeyRange* keys, Request request) noexcept nogil:
     return request.argc
 
 
-@cython.auto_pickle(False)
 cdef class CommandIndex:
     """Commands by name, ignoring case."""
 

@@ -7,13 +7,11 @@ count the bytes of the stream from 1, so the byte after offset n is at n + 1.
 Source: https://redis.io/docs/management/replication/, "How Redis replication works".
 """
 
-cimport cython
 from libc.string cimport memcpy
 
 from node.engine.core.memory cimport free, resized
 
 
-@cython.auto_pickle(False)
 cdef class Backlog:
     """Holds the bytes from offset `first` to offset `last` (`last` is `first - 1` when it is empty)."""
 

@@ -3,8 +3,6 @@
 releases the replies that waited for them. Each class is the base of the one in Python that has the rest.
 """
 
-cimport cython
-
 from node.client.client cimport HeldReplies
 
 from collections import deque
@@ -16,7 +14,6 @@ cdef bytes _GETACK = command([b"REPLCONF", b"GETACK", b"*"])
 cdef bytes _GETACK_SYNCED = command([b"REPLCONF", b"GETACK", b"AOF"])
 
 
-@cython.auto_pickle(False)
 cdef class Link:
     """See node.replication.replicas.Replica."""
 
@@ -28,7 +25,6 @@ cdef class Link:
         return self.is_online and not self.starts_on_ack
 
 
-@cython.auto_pickle(False)
 cdef class AckWaiter:
     """A wait for acknowledgements. `is_quiet`: its callback leaves no work for the services."""
 
@@ -38,7 +34,6 @@ cdef class AckWaiter:
             self.links = None
 
 
-@cython.auto_pickle(False)
 cdef class Links:
     """See node.replication.replicas.Replicas. The `on_ack` callbacks run after each acknowledgement."""
 
@@ -92,7 +87,6 @@ cdef class Links:
         return highest
 
 
-@cython.auto_pickle(False)
 cdef class ReplyQueue:
     """See node.replication.confirmation.Confirmation, which keeps the public attributes up to date."""
 
@@ -121,7 +115,6 @@ cdef class ReplyQueue:
         return 0
 
 
-@cython.auto_pickle(False)
 cdef class Sender:
     """See node.replication.primary.Primary. While `offset_held_until_ms` is ahead, nothing is added to the stream:
     a fail-over compares offsets. `has_too_few` says that writes are refused for lack of replicas.

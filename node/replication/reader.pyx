@@ -3,7 +3,6 @@
 asked. They are requests like any others, but in canonical form and without replies.
 """
 
-cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from cpython.exc cimport PyErr_SetFromErrno
 from libc.stdint cimport int64_t
@@ -23,7 +22,6 @@ cdef enum:
     LONG_BYTES = 65536
 
 
-@cython.auto_pickle(False)
 cdef class StreamReader:
     """See node.replication.apply.Applier, which has the methods for all that is unusual.
 

@@ -13,8 +13,6 @@ replicas. Without a backlog nothing is counted, since no replica could ask for i
 Source: https://redis.io/docs/management/replication/, "Replication ID explained".
 """
 
-cimport cython
-
 import secrets
 
 from node.keyspace.changes import ENCODED_MULTI
@@ -29,7 +27,6 @@ def new_replid():
     return secrets.token_hex(20).encode()
 
 
-@cython.auto_pickle(False)
 cdef class Stream:
     """`offset` is the last byte fed; `data_offset` is the end of this node's last change (PINGs and the like
     may follow it). `second_offset` is the first offset for which `replid2` is not valid. `is_torn` means that

@@ -8,7 +8,6 @@ scanned once while it arrives and once more when it is complete.
 Source: the RESP specification, "Sending commands to a Redis server" and "Inline commands".
 """
 
-cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport INT32_MAX, INT64_MAX
 from libc.string cimport memchr, memmove
@@ -155,7 +154,6 @@ cdef void parse_encoded(Request request, const char* data, size_t* length) noexc
     length[0] = parser.length
 
 
-@cython.auto_pickle(False)
 cdef class RequestParser:
     """Parses a stream of requests into lists of `bytes`.
 

@@ -4,7 +4,6 @@
 This is the part of `node.scripting.service.Scripting` that every run passes. Compiling a script is left to it.
 """
 
-cimport cython
 from libc.stdint cimport int64_t
 
 from node.client.modes cimport NO_SLOT
@@ -23,7 +22,6 @@ cdef enum:
     COLLECT_BYTES = 32 << 20  # an interpreter that holds more after a script collects its garbage
 
 
-@cython.auto_pickle(False)
 cdef class Evaluation:
     """`loaded` has the function libraries, or is None. `debugged` has the ids of the clients that want the debugger."""
 

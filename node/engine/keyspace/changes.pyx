@@ -5,7 +5,6 @@ These are keys that expired or were evicted, and the changes of Python code. An 
 in its request.
 """
 
-cimport cython
 from libc.string cimport memcpy
 
 from node.engine.core.buffer cimport clear as clear_buffer, close, reserve
@@ -13,7 +12,6 @@ from node.engine.core.buffer cimport clear as clear_buffer, close, reserve
 from node.engine.events import EventClass
 
 
-@cython.auto_pickle(False)
 cdef class Changes:
     """One per node; empty between commands, and true while it is not.
 

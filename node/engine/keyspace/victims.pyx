@@ -18,7 +18,6 @@ few keys have an expiry time, and however unevenly hash tags fill the slots.
 Source: https://redis.io/docs/reference/eviction/, "Approximated LRU algorithm".
 """
 
-cimport cython
 from cpython.object cimport PyObject
 from libc.stdint cimport INT64_MAX, int64_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memmove
@@ -54,7 +53,6 @@ cdef struct Candidate:
     int db, slot
 
 
-@cython.auto_pickle(False)
 cdef class Lottery:
     """Tickets for the slots of a database, in proportion to their candidates.
 
@@ -71,7 +69,6 @@ cdef class Lottery:
         free(self.tickets)
 
 
-@cython.auto_pickle(False)
 cdef class Victims:
     """`seed` decides all random choices."""
 

@@ -4,8 +4,6 @@
 A partial write is undone by truncating the file, so that the next write does not follow half a command.
 """
 
-cimport cython
-
 import os
 from contextlib import suppress
 
@@ -20,7 +18,6 @@ class AppendError(Exception):
         self.written = written
 
 
-@cython.auto_pickle(False)
 cdef class Appender:
     """A file open for appending. `size` counts the bytes in it."""
 

@@ -1,7 +1,6 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """What `node.persistence.aof.writer.AofWriter` does in every turn: it buffers the changes, and appends them."""
 
-cimport cython
 from libc.stdint cimport int64_t
 
 from node.base.clock cimport Clock, now_ns
@@ -11,7 +10,6 @@ from node.persistence.aof.appender import AppendError
 from node.resp.encode import command
 
 
-@cython.auto_pickle(False)
 cdef class AofBuffer:
     """A position in the log is a number of runs of commands that were `fed`. `written_fed` is the one up to which
     they are in the file, and `written_offset` the matching replication offset. `unwritten` is left from a failed

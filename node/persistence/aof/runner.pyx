@@ -1,7 +1,6 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Runs the commands of an AOF straight from its bytes, and drops the replies."""
 
-cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING
 from libc.stdint cimport INT64_MAX
 
@@ -14,7 +13,6 @@ cdef enum:
     COMMANDS_PER_RUN = 64
 
 
-@cython.auto_pickle(False)
 cdef class Runner:
     """Skips MULTI and EXEC: the caller passes a transaction only when it is known to be complete."""
 
