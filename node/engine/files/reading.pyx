@@ -5,12 +5,11 @@ A read that fails returns False. Either `missing` more bytes are needed, or the 
 in `wrong`. No length is trusted until its bytes have arrived.
 """
 
+from node.base.free_memory cimport can_allocate
 from node.engine.files.lzf cimport EXPANSION_MAX, unpack
 from node.engine.files.codes cimport INT8, INT32, LENGTH_32, LENGTH_64, LZF
 from node.engine.core.buffer cimport reserve
 from node.engine.core.numbers cimport write_integer
-
-from node.base.free_memory import can_allocate
 
 cdef uint64_t LARGE_BYTES = 1 << 20
 cdef uint64_t STRING_BYTES_MAX = <uint64_t> 1 << 40
@@ -20,7 +19,7 @@ cdef const char* _NO_MEMORY = b"not enough memory to decompress a string"
 NO_MEMORY = _NO_MEMORY.decode()
 
 
-cdef bint _has_memory(size_t size) noexcept with gil:
+cdef bint _has_memory(size_t size) noexcept nogil:
     """Whether a string can be decompressed into a buffer, which has half as much spare, and then copied."""
     return can_allocate(size * 5 // 2)
 
