@@ -10,18 +10,17 @@ A stream has none of this state until XADD names a producer or XCFGSET is called
 Source: https://redis.io/docs/latest/develop/data-types/streams/idempotency/; the running redis-server 8.8.
 """
 
-from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
+from node.engine.core.buffer cimport Buffer, append, close
 from node.engine.core.memory cimport allocate, free
+from node.engine.core.xxh3 cimport Hash128, xxh3_128
 from node.engine.streams.ids cimport ms_of
 from node.engine.streams.names cimport add_name, find_name, take_name
 
 cdef enum:
     LOOKED_THROUGH = 2  # producers checked per addition, so that cleanup outpaces new ones
-
-cdef object _xxh3 = None
 
 
 cdef Producers* new_producers(int64_t duration_s, int64_t most) noexcept nogil:
@@ -200,16 +199,7 @@ cdef inline uint64_t _turned(uint64_t number) noexcept nogil:
     return number << 1 | number >> 63
 
 
-cdef void _read_halves(const unsigned char* digest, uint64_t* halves) noexcept nogil:
-    """Splits a big-endian 128-bit digest into two halves, the low half first."""
-    cdef int byte
-    halves[0] = halves[1] = 0
-    for byte in range(8):
-        halves[1] = halves[1] << 8 | digest[byte]
-        halves[0] = halves[0] << 8 | digest[8 + byte]
-
-
-cdef void make_fields_id(const char** argv, const size_t* sizes, int count, char* id) noexcept with gil:
+cdef void make_fields_id(const char** argv, const size_t* sizes, int count, char* id) noexcept nogil:
     """Derives an idempotent ID of FIELDS_ID_BYTES from an entry's fields and values (IDMPAUTO).
 
     The ID matches Redis's, so an entry resent after a failover between Redis and Shoal is still recognised.
@@ -217,28 +207,21 @@ cdef void make_fields_id(const char** argv, const size_t* sizes, int count, char
     The order of the pairs does not matter. Each pair is hashed (XXH3, 128 bits) as field, field length,
     value. Each half of the ID is the sum of the hashes' same half, mixed with the XOR of their other half.
     """
-    global _xxh3
-    cdef uint64_t[2] halves, total, mixed
-    cdef bytes pair
-    cdef char* text
+    cdef Hash128 hashed, total = Hash128(0, 0), mixed = Hash128(0, 0)
+    cdef Buffer pair = Buffer(NULL, 0, 0)
     cdef uint64_t length
     cdef int arg
-    if _xxh3 is None:  # imported lazily: rarely needed
-        from xxhash import xxh3_128_digest
-        _xxh3 = xxh3_128_digest
-    total[0] = total[1] = mixed[0] = mixed[1] = 0
     for arg in range(0, count, 2):
-        length = sizes[arg]
-        pair = PyBytes_FromStringAndSize(NULL, sizes[arg] + sizeof(length) + sizes[arg + 1])
-        text = PyBytes_AS_STRING(pair)
-        memcpy(text, argv[arg], sizes[arg])
-        memcpy(text + sizes[arg], &length, sizeof(length))
-        memcpy(text + sizes[arg] + sizeof(length), argv[arg + 1], sizes[arg + 1])
-        _read_halves(<const unsigned char*> PyBytes_AS_STRING(_xxh3(pair)), halves)
-        total[0] += halves[0]
-        total[1] += halves[1]
-        mixed[0] ^= halves[0]
-        mixed[1] ^= halves[1]
-    total[0] ^= _turned(mixed[1])
-    total[1] ^= _turned(mixed[0])
-    memcpy(id, total, FIELDS_ID_BYTES)
+        length, pair.size = sizes[arg], 0
+        append(&pair, argv[arg], sizes[arg])
+        append(&pair, &length, sizeof(length))
+        append(&pair, argv[arg + 1], sizes[arg + 1])
+        hashed = xxh3_128(pair.start, pair.size)
+        total.low += hashed.low
+        total.high += hashed.high
+        mixed.low ^= hashed.low
+        mixed.high ^= hashed.high
+    close(&pair)
+    total.low ^= _turned(mixed.high)
+    total.high ^= _turned(mixed.low)
+    memcpy(id, &total, FIELDS_ID_BYTES)

@@ -7,19 +7,17 @@ A missing string is not equal to anything.
 Source: the pages of these commands, and the running servers.
 """
 
-from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 from libc.string cimport memcmp
 
 from node.engine.core.numbers cimport parse_integer, write_integer
 from node.engine.core.records cimport INTEGER, KIND, STRING, STRING_BYTES_MAX, TIMED
+from node.engine.core.xxh3 cimport xxh3_64
 from node.engine.request cimport FAILED
 from node.engine.strings.value cimport keep_bytes, keep_integer, put_string
 
 cdef enum:
     DIGEST_DIGITS = 16
-
-cdef object _xxh3 = None
 
 
 # Times to live
@@ -73,14 +71,6 @@ cdef void store_expiring(Request request, Key* key, int value, int64_t expire_at
 # Conditions
 
 
-cdef uint64_t _digest(const Text* text) noexcept with gil:
-    global _xxh3
-    if _xxh3 is None:  # rarely needed
-        from xxhash import xxh3_64_intdigest
-        _xxh3 = xxh3_64_intdigest
-    return _xxh3(PyBytes_FromStringAndSize(text.start, text.size))
-
-
 cdef bint _read_digest(Request request, int arg, uint64_t* digest) noexcept nogil:
     """Parses a digest; False if it is not hexadecimal and so cannot match. A wrong length is refused."""
     cdef int at, digit
@@ -101,7 +91,7 @@ cdef bint _read_digest(Request request, int arg, uint64_t* digest) noexcept nogi
 
 
 cdef void reply_digest(Request request, const Text* text) noexcept nogil:
-    cdef uint64_t digest = _digest(text)
+    cdef uint64_t digest = xxh3_64(text.start, text.size)
     cdef char[DIGEST_DIGITS] digits
     cdef int at, digit
     for at in range(DIGEST_DIGITS):
@@ -119,7 +109,7 @@ cdef int is_met(Request request, int condition, int compared, const Text* text) 
     if condition == IFEQ or condition == IFNE:
         is_equal = text.size == request.sizes[compared] and memcmp(text.start, request.argv[compared], text.size) == 0
         return is_equal == (condition == IFEQ)
-    is_equal = _read_digest(request, compared, &digest) and digest == _digest(text)
+    is_equal = _read_digest(request, compared, &digest) and digest == xxh3_64(text.start, text.size)
     return FAILED if request.error.size else is_equal == (condition == IFDEQ)
 
 
