@@ -5,8 +5,8 @@ A small set is scanned linearly, which is exact and no slower than the graph, un
 members are enough. A filter is evaluated only for members that are near enough to be in the result.
 
 Most searches take less time than handing them to a thread. A search that may take long runs in a thread
-(shared.pyx) while its client is blocked: `vsim` creates a `LongSearch`, and node/dispatch/searches.py assigns
-it a thread.
+(shared.pyx) while its client is blocked: `vsim` leaves a `Task`, and node/dispatch/searches.py takes it as a
+`LongSearch` and assigns it a thread.
 
 Source: Redis 8's page of the command, and its replies.
 """
@@ -19,9 +19,9 @@ from node.engine.command cimport engine_handler
 from node.engine.core.doubles cimport parse_double
 from node.engine.core.memory cimport allocate
 from node.engine.core.numbers cimport parse_integer
-from node.engine.core.records cimport key_bytes, key_of
+from node.engine.core.records cimport big_value, key_bytes, key_of
 from node.engine.request cimport MISSING, FAILED, Key, Request
-from node.engine.core.values cimport held
+from node.engine.core.values cimport Value, release, shared
 from node.engine.vectors.common cimport Given, close_given, fits, make_point, read_given, read_vector_set
 from node.engine.vectors.filter cimport Filter, close_filter, is_met, read_filter
 from node.engine.vectors.nodes cimport Graph, Node, Point, attributes_of, node_at, restore
@@ -251,8 +251,7 @@ cdef int vsim(Request request) noexcept nogil:
         if not question.stays and _is_long(graph, &plan):
             request.waits = True
             if request.can_wait:
-                with gil:
-                    _begin_long(&key, &question, &given, &point)
+                _begin_long(&key, &question, &given, &point)
                 return 0
             request.db.hits -= 1  # the command will run again and count the hit then
         else:
@@ -268,17 +267,18 @@ cdef int vsim(Request request) noexcept nogil:
 # Long searches
 
 
-cdef LongSearch _begun = None  # created by the last request
-
-
 cdef struct Task:  # all that a search needs
     Work work
+    Value* value  # a reference, which keeps the set alive if its key is deleted
     Graph* graph
     Question question
     Given given
     Point point
     Plan plan
     Search search
+
+
+cdef Task _begun  # left by the last request, for `begun_search`
 
 
 cdef void _run(Work* work) noexcept nogil:
@@ -292,7 +292,6 @@ cdef void _run(Work* work) noexcept nogil:
 cdef class LongSearch:
     """A search that can run in any thread. All methods but `run` and `stop` are for the command thread."""
 
-    cdef object _value  # keeps the set alive if its key is deleted
     cdef list _args  # the request's arguments, which the filter points into
     cdef Task _task
 
@@ -318,34 +317,30 @@ cdef class LongSearch:
         return PyBytes_FromStringAndSize(request.out, request.out_bytes)
 
     def close(self):
-        """Must always be called, while the search is not running. Frees the set if it has no other owner."""
+        """Must be called once, while the search is not running. Frees the set if it has no other owner."""
         end_shared(self._task.graph, &self._task.search)
         forget_search(&self._task.search)
         close_filter(&self._task.question.filter)
         close_given(&self._task.given)
-        self._value = None
+        release(self._task.value)
 
 
-cdef void _begin_long(const Key* key, const Question* question, const Given* given, const Point* point):
-    """Creates the `LongSearch`, which takes ownership of the parsed arguments."""
-    cdef LongSearch search = LongSearch()
-    cdef Task* task = &search._task
-    global _begun
-    search._value = held(key.record)
-    task.work.run = _run
-    task.graph = &vector_set(key.record).graph
-    task.question, task.given, task.point = question[0], given[0], point[0]
-    _make_plan(task.graph, &task.question, &task.plan)
-    begin_shared(task.graph, &task.search)
-    _begun = search
+cdef void _begin_long(const Key* key, const Question* question, const Given* given, const Point* point) noexcept nogil:
+    """Leaves a task, which takes ownership of the parsed arguments."""
+    _begun.work.run = _run
+    _begun.value, _begun.graph = shared(big_value(key.record)), &vector_set(key.record).graph
+    _begun.question, _begun.given, _begun.point = question[0], given[0], point[0]
 
 
 def begun_search(list argv not None):
     """The search of the VSIM that has just blocked its client. `argv` are that command's arguments."""
-    global _begun
-    cdef LongSearch search = _begun
-    _begun = None
-    search._args = argv
+    cdef LongSearch search = LongSearch()
+    cdef Task* task = &search._task
+    assert _begun.value != NULL, "no search was begun"
+    search._task, search._args = _begun, argv
+    _begun.value = NULL
+    _make_plan(task.graph, &task.question, &task.plan)
+    begin_shared(task.graph, &task.search)
     return search
 
 
