@@ -14,7 +14,6 @@ Source: https://redis.io/docs/reference/eviction/.
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
 
 from node.base.clock import Clock
 from node.config.config import Config
@@ -34,7 +33,6 @@ class Accesses:
         self._clock = clock
         self.uses = uses
         clock.on_step.append(follow_step)
-        uses.on_asked = partial(self._observe, TIMES)
         config.on_change(MAXMEMORY_POLICY, self._follow_policy)
         config.on_change_of((LFU_LOG_FACTOR, LFU_DECAY_TIME), self._follow_pace)
         self._follow_pace()
@@ -50,9 +48,7 @@ class Accesses:
 
     def _follow_policy(self, policy: str) -> None:
         self.uses.counts_only_writes = policy.endswith("lrm")
-        self._observe(_OBSERVED.get(policy[-3:], NOTHING))
-
-    def _observe(self, observed: int) -> None:
+        observed = _OBSERVED.get(policy[-3:], NOTHING)
         if observed != self.uses.observed:
             self.uses.observe(observed, self.now_ms)
 

@@ -7,7 +7,7 @@ Source: the pages of these commands; db.c of Redis 7.2 for the order of checks.
 from libc.stdint cimport INT32_MAX, INT32_MIN, int64_t
 from libc.string cimport memcmp, strlen
 
-from node.engine.keyspace.use_clock cimport FREQUENCIES, NOTHING
+from node.engine.keyspace.use_clock cimport FREQUENCIES, NOTHING, TIMES
 from node.engine.command cimport engine_handler
 from node.engine.core.lazyfree cimport DELETED, UNLINKED, because
 from node.engine.keys.value cimport adopt, encoding_of
@@ -17,6 +17,10 @@ from node.engine.core.values cimport big_bytes, type_name
 
 from node.registry.keyspec import key as key_at, keys
 from node.registry.spec import ACCESS, DELETE, DENYOOM, FAST, INSERT, OW, READONLY, RM, RO, RW, UPDATE, WRITE, compiled
+
+
+cdef extern from "Python.h":
+    Py_ssize_t PyList_GET_SIZE(object items) nogil
 
 
 cdef const char* SAME_OBJECT = b"ERR source and destination objects are the same"
@@ -94,8 +98,7 @@ cdef int idletime(Request request) noexcept nogil:
     if request.db.uses.observed == FREQUENCIES:
         return request.reply_error(IS_LFU)
     if request.db.uses.observed == NOTHING:
-        with gil:
-            request.db.uses.on_asked()
+        request.db.uses.observe(TIMES, request.now_ms)
     return request.reply_integer(request.db.uses.idle_ms(lru_of(key.record), request.now_ms) // 1000)
 
 
@@ -134,7 +137,6 @@ cdef int _rename(Request request, bint replace) noexcept nogil:
 cdef bint _database(Request request, int arg, const char* refusal, int* index) noexcept nogil:
     """Parses a database number; False if refused. In a cluster, a number above 0 gets the error `refusal`."""
     cdef int64_t number
-    cdef size_t count
     if not request.integer(arg, &number):
         return False
     if not INT32_MIN <= number <= INT32_MAX:
@@ -143,9 +145,7 @@ cdef bint _database(Request request, int arg, const char* refusal, int* index) n
     if request.db.is_clustered and number > 0:
         request.reply_error(refusal)
         return False
-    with gil:
-        count = len(request.db.databases or [None])
-    if not 0 <= number < <int64_t> count:
+    if not 0 <= number < (1 if request.db.databases is None else PyList_GET_SIZE(request.db.databases)):
         request.reply_error(b"ERR DB index is out of range")
         return False
     index[0] = <int> number

@@ -53,7 +53,7 @@ cdef class UseClock:
     def __init__(self, rng):
         self._chance = rng.getrandbits(64) | 1
 
-    def observe(self, observed, int64_t now_ms):
+    cpdef void observe(self, int observed, int64_t now_ms) noexcept nogil:
         """Starts a new observation period."""
         self.observed = observed
         self._number = self._number % 7 + 1
@@ -63,7 +63,7 @@ cdef class UseClock:
         """Sets how slowly a counter grows, and after how many minutes it drops by one (0: never)."""
         self._log_factor, self._decay_minutes = log_factor, decay_minutes
 
-    cpdef uint32_t made(self, int64_t now_ms, int64_t idle_s=-1, int64_t frequency=-1) noexcept:
+    cpdef uint32_t made(self, int64_t now_ms, int64_t idle_s=-1, int64_t frequency=-1) noexcept nogil:
         """The LRU/LFU value for a key created now, optionally with an idle time or counter from elsewhere.
 
         A negative value means not given. The value that is not being tracked is ignored.
@@ -76,7 +76,7 @@ cdef class UseClock:
         ticks = now_ms // MINUTE_MS & (MINUTES - 1)
         return self._number << NUMBER_SHIFT | <uint32_t> (ticks << 8 | (INITIAL if frequency < 0 else frequency))
 
-    cpdef uint32_t used(self, uint32_t lru, int64_t now_ms, bint creates, bint touches) noexcept:
+    cpdef uint32_t used(self, uint32_t lru, int64_t now_ms, bint creates, bint touches) noexcept nogil:
         """The LRU/LFU value of a key after a command on it.
 
         With `creates`, a key without a value counts as new. Without `touches`, other keys keep their value.
@@ -91,7 +91,7 @@ cdef class UseClock:
         counter = self.frequency(lru, now_ms)
         return self.made(now_ms, -1, counter + self._grows(counter))
 
-    cdef bint _grows(self, int64_t counter) noexcept:
+    cdef bint _grows(self, int64_t counter) noexcept nogil:
         """Whether this access increments the counter."""
         if counter <= INITIAL or counter == MOST:
             return counter != MOST
@@ -117,7 +117,7 @@ cdef class UseClock:
             return counter
         return max(counter - _passed(minute, (now_ms - _stepped_ms) // MINUTE_MS, MINUTES) // self._decay_minutes, 0)
 
-    cpdef int64_t rank(self, uint32_t lru, int64_t now_ms) noexcept:
+    cpdef int64_t rank(self, uint32_t lru, int64_t now_ms) noexcept nogil:
         """A key's eviction priority: higher the longer it is unused, or the less often it is used.
 
         Ranks computed at different times are comparable.
