@@ -18,9 +18,9 @@ from libc.math cimport ceil
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 from libc.string cimport memcpy, memmove, memset, strcmp, strlen
 
+from node.base.free_memory cimport can_allocate
 from node.engine.keyspace.key_expiry cimport add_key_expiry, drop_key_expiry
 from node.engine.keyspace.slots cimport table_at
-from node.engine.keyspace.partition cimport Table as Partition
 from node.engine.core.buffer cimport append, clear, close, reserve as reserve_in
 from node.engine.core.crc16 cimport slot_of
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, parse_bound, parse_double, write_double
@@ -32,8 +32,6 @@ from node.engine.core.table cimport (
     Bucket, bucket_of, find as find_entry, hash_of, insert, home_index, prefetch_entry, put_back, record_at, store_at, take,
 )
 from node.engine.core.values cimport type_name
-
-from node.base.free_memory import can_allocate
 
 
 cdef extern from "<string.h>" nogil:
@@ -147,8 +145,7 @@ cdef class Request:
 
     cdef Table* table_of(self, int slot) noexcept nogil:
         """The table of a slot's keys; NULL if the slot never had a key."""
-        cdef PyObject* partition = table_at(self.db.slots, slot)
-        return NULL if partition == NULL else &(<Partition> partition).data
+        return table_at(self.db.slots, slot)
 
     cdef const Located* locate(self, int arg) noexcept nogil:
         """The slot and hash of the key in an argument; computed once for a request."""
@@ -225,14 +222,11 @@ cdef class Request:
             self.db.remove_for(EXPIRED, key.record, key.slot, key.hashed)
             self.db.expired_total += 1
         if key.table == NULL:
-            with gil:
-                key.table = &(<Partition> self.db.partition(key.slot)).data
+            key.table = self.db.slots.create(key.slot)
         key.record = new_record(key.name, key.size, kind, <const char*> value, size, 0, NULL)
         key.entry = insert(key.table, key.record, key.hashed)
         self.db.count += 1
-        if key.table.count - 1 == self.db.longest:
-            with gil:
-                self.db.outgrown(key.slot)
+        self.db.longest = max(self.db.longest, key.table.count)
         if self.records_new:
             self.changed(key, c"n", b"new")
 
@@ -381,11 +375,8 @@ cdef class Request:
 
     cdef bint has_memory(self, size_t size) noexcept nogil:
         """Whether the command may allocate this much; False if the request is refused."""
-        if size <= LARGE_BYTES or self.from_primary:
+        if size <= LARGE_BYTES or self.from_primary or can_allocate(size):
             return True
-        with gil:
-            if can_allocate(size):
-                return True
         self.reply_error(b"OOM not enough memory for this command")
         return False
 
@@ -447,8 +438,7 @@ cdef class Request:
         return True
 
     cdef bint _may_grow(self, size_t size) noexcept nogil:
-        with gil:
-            return can_allocate(REPLY_COPIES * size)
+        return can_allocate(REPLY_COPIES * size)
 
     cdef int reply(self, const char* data, size_t size) noexcept nogil:
         if self.reserve(size):
@@ -530,12 +520,10 @@ cdef void prefetch_records(Slots slots, const int* slot_numbers, const uint64_t*
     A lookup follows three pointers, and would stall at each. Done stage by stage for all keys, the stalls overlap.
     """
     cdef const Table* tables[PREFETCHED_KEYS]
-    cdef PyObject* partition
     cdef Bucket* bucket
     cdef int number
     for number in range(count):
-        partition = NULL if slot_numbers[number] < 0 else table_at(slots, slot_numbers[number])
-        tables[number] = NULL if partition == NULL else &(<Partition> partition).data
+        tables[number] = NULL if slot_numbers[number] < 0 else table_at(slots, slot_numbers[number])
         prefetch(tables[number])
     for number in range(count):
         if tables[number] != NULL:

@@ -14,12 +14,11 @@ removed.
 
 from __future__ import annotations
 
-import random
 from collections.abc import Iterable, Iterator
 from itertools import chain, islice
 from typing import Any
 
-from gossip.slots import SLOT_COUNT, SlotSet
+from gossip.slots import SlotSet
 from node.engine.core.crc16 import key_slot
 from node.engine.hashes.object import Hash, take_due
 from node.engine.keyspace.database import Keyspace
@@ -36,14 +35,6 @@ Value = Any
 
 Partition = Table
 
-PARTITION_KEYS = 1024
-"""A slot with more keys than this is big, because of a hash tag or a keyspace of many millions. Random keys
-are drawn by probing positions; every slot that is not big gets as many positions as the longest of them.
-"""
-
-_LONGEST_FIRST = 1
-_RANDOM_TRIES = 100
-
 
 def count_in_slots(databases: Iterable[Database], slots: SlotSet | tuple[int, ...]) -> int:
     """The number of keys in these slots, summed over the databases."""
@@ -51,13 +42,9 @@ def count_in_slots(databases: Iterable[Database], slots: SlotSet | tuple[int, ..
 
 
 class Database(Keyspace):
-    """One numbered database. `slots[n]` is the partition of slot n, None until the slot gets a key.
+    """One numbered database. `slots[n]` is the partition of slot n, None until the slot gets a key."""
 
-    `_big_slots` are the slots that have grown beyond `PARTITION_KEYS` keys; no other slot has more than
-    `longest`. `random_key` needs both, and inserts maintain them at no cost.
-    """
-
-    __slots__ = ("_big_slots", "expired_fields_total")
+    __slots__ = ("expired_fields_total",)
 
     def __init__(self, index: int, changes: Changes, policy: Policy) -> None:
         self.index = index
@@ -73,8 +60,6 @@ class Database(Keyspace):
         self.changes = changes
         self.policy = policy
         self.uses = policy.uses
-        self.longest = _LONGEST_FIRST
-        self._big_slots: set[int] = set()
 
     # Reading
 
@@ -128,8 +113,7 @@ class Database(Keyspace):
         partition[key] = value
         if len(partition) != before:
             self.count += 1
-            if before == self.longest:
-                self.outgrown(slot)
+            self.longest = max(self.longest, before + 1)
             if self.changes.records_new:
                 self.changes.log.append((EventClass.NEW, b"new", key, self.index))
         elif self.field_expiries.at:
@@ -146,34 +130,21 @@ class Database(Keyspace):
     def adopt_strings(self, keys: list[bytes], values: list[bytes | int]) -> int:
         """Stores values without expiry under keys that should be new; returns how many already existed."""
         slots, expiries = self.slots, self.expiries
-        longest = self.longest
         there = 0
         for key, value, slot in zip(keys, values, map(key_slot, keys), strict=False):
             partition = slots[slot]
             if partition is None:
                 partition = slots[slot] = Table()
-                partition[key] = value
-                continue
             before = len(partition)
             if expiries and key in expiries:
                 expiries.forget_one(slot)
             partition[key] = value
             if len(partition) == before:
                 there += 1
-            elif before == longest:
-                self.outgrown(slot)
-                longest = self.longest
+            elif before == self.longest:
+                self.longest += 1
         self.count += len(keys) - there
         return there
-
-    def outgrown(self, slot: int) -> None:
-        """Called when a slot has grown to one key more than `longest`."""
-        if slot in self._big_slots:
-            return
-        if self.longest < PARTITION_KEYS:
-            self.longest = min(self.longest * 2, PARTITION_KEYS)
-            return
-        self._big_slots.add(slot)
 
     def remove(self, key: bytes, slot: int) -> Value | None:
         """Removes a key with its expiry time; returns its value, None when there was none."""
@@ -207,7 +178,6 @@ class Database(Keyspace):
         """Releases a slot's table if it has no keys left."""
         if not self.slots[slot]:
             self.slots[slot] = None
-            self._big_slots.discard(slot)
 
     def set_expiry(self, key: bytes, expire_at_ms: int) -> None:
         """The key must exist."""
@@ -264,9 +234,7 @@ class Database(Keyspace):
         self.slots.clear()
         self.expiries = KeyExpiries(self.slots)
         self.field_expiries = FieldExpiries()
-        self.count = 0
-        self.longest = _LONGEST_FIRST
-        self._big_slots = set()
+        self.count = self.longest = 0
         return partitions
 
     def lift_slot(self, slot: int) -> Partition | None:
@@ -275,7 +243,6 @@ class Database(Keyspace):
         if not partition:
             return None
         self.slots[slot] = None
-        self._big_slots.discard(slot)
         self.count -= len(partition)
         self.expiries.forget_slot(slot)
         if self.field_expiries.at:
@@ -289,8 +256,6 @@ class Database(Keyspace):
         for slot, partition in other.slots.filled():
             assert not slots[slot], "the slot has keys here"
             slots[slot] = partition
-            if slot in other._big_slots:
-                self._big_slots.add(slot)
         self.count += other.count
         self.longest = max(self.longest, other.longest)
         self.expiries.absorb(other.expiries)
@@ -305,7 +270,6 @@ class Database(Keyspace):
         self.field_expiries, other.field_expiries = other.field_expiries, self.field_expiries
         self.count, other.count = other.count, self.count
         self.longest, other.longest = other.longest, self.longest
-        self._big_slots, other._big_slots = other._big_slots, self._big_slots
 
     # Iteration
 
@@ -325,54 +289,6 @@ class Database(Keyspace):
         """Every key, including expired ones. The database must not change during iteration."""
         return chain.from_iterable(self.partitions())
 
-    def random_key(self, rng: random.Random) -> bytes | None:
-        """A key chosen uniformly at random; None if the database is empty."""
-        if not self.count:
-            return None
-        target = int(rng.random() * self.count)
-        for slot in self._big_slots:
-            partition = self.slots[slot]
-            assert partition is not None
-            if target < len(partition):
-                return partition.random_key(rng)
-            target -= len(partition)
-        return self._random_key_in_small(rng, target)
-
-    @property
-    def is_even(self) -> bool:
-        """Whether no slot has more than `longest` keys."""
-        return not self._big_slots
-
-    @property
-    def is_sparse(self) -> bool:
-        """Whether slots are so empty that finding a random key would probe many of them."""
-        return self.count * _RANDOM_TRIES < SLOT_COUNT * self.longest
-
-    def _random_key_in_small(self, rng: random.Random, target: int) -> bytes:
-        """A random key from the slots that are not big; `target` is a random number below their key count.
-
-        Probes a random slot and position. Every slot has `longest` positions, all equally likely. With few
-        keys probing is hopeless, but then counting up to `target` is quick.
-        """
-        slots, longest = self.slots, self.longest
-        for _ in range(0 if self.is_sparse else _RANDOM_TRIES):
-            position = rng.random() * SLOT_COUNT
-            slot = int(position)
-            partition = slots[slot]
-            if (
-                partition
-                and slot not in self._big_slots
-                and int((position - slot) * longest) < len(partition)
-            ):
-                return partition.random_key(rng)
-        big = {id(slots[slot]) for slot in self._big_slots}
-        for small in self.partitions():
-            if id(small) not in big:
-                if target < len(small):
-                    return next(islice(small, target, None))
-                target -= len(small)
-        raise AssertionError("count says more keys than the slots hold")
-
     def expire_due_fields(self, now_ms: int, limit: int) -> int:
         """Removes up to `limit` expired fields from each of up to `limit` hashes; returns the hash count."""
         visited = 0
@@ -389,11 +305,11 @@ class Database(Keyspace):
         for _, partition in self.slots.filled():
             for key, value in partition.items():
                 slot = key_slot(key)
-                assert self.slots[slot] is partition
+                assert self.slots[slot] == partition
                 assert type(value) is not Hash or value.next_expiry() is None or key in self.field_expiries.at
                 total += 1
             partition.check()
-            assert slot in self._big_slots or len(partition) <= self.longest <= PARTITION_KEYS
+            assert len(partition) <= self.longest
         assert total == self.count
         self.slots.check()
         self.expiries.check()

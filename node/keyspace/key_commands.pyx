@@ -88,7 +88,7 @@ cdef class KeyCommands:
         clear(&_out)
         while _out.size < bytes_max:
             if not self._left:
-                self._record = following(&self._table.data, &self._index, &self._position)
+                self._record = following(self._table.data, &self._index, &self._position)
                 if self._record == NULL:
                     self.goes_on = False
                     break

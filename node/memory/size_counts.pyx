@@ -5,16 +5,13 @@ Within a slot the cursor runs over the hashes with their bits reversed, as that 
 steps is not counted twice.
 """
 
-from cpython.object cimport PyObject
 from libc.stdint cimport uint32_t, uint64_t
 
 from node.engine.keyspace.slots cimport SLOTS, Slots, table_at
-from node.engine.keyspace.partition cimport Table
 from node.engine.core.memory cimport prefetch
 from node.engine.core.numbers cimport write_integer
 from node.engine.core.records cimport INTEGER, KIND, integer_of, key_bytes, key_of, value_bytes
-from node.engine.core.table cimport Bucket, hash_of, record_at
-from node.engine.core.table cimport Table as Records
+from node.engine.core.table cimport Bucket, Table, hash_of, record_at
 from node.engine.core.values cimport Type, type_name, type_of
 
 cdef enum:
@@ -58,11 +55,11 @@ cdef class Census:
     def step(self, Slots slots not None, size_t keys):
         """Counts whole buckets until it has seen `keys` keys; False when the pass is complete."""
         cdef size_t seen = 0
-        cdef PyObject* table
+        cdef Table* table
         while self._slot < SLOTS and seen < keys:
             table = table_at(slots, self._slot)
             if table != NULL:
-                seen += self._count_bucket(&(<Table> table).data)
+                seen += self._count_bucket(table)
             if table == NULL or self._cursor == ALL_HASHES:
                 self._slot, self._cursor = self._slot + 1, 0
         return self._slot < SLOTS
@@ -75,7 +72,7 @@ cdef class Census:
                 if self._counts[kind][bits]:
                     yield <bytes> self._names[kind], bits, self._counts[kind][bits]
 
-    cdef size_t _count_bucket(self, const Records* table) noexcept:
+    cdef size_t _count_bucket(self, const Table* table) noexcept:
         cdef const Bucket* bucket = table.directory[_reversed(<uint32_t> self._cursor) & ((<size_t> 1 << table.depth) - 1)]
         cdef uint64_t span = ALL_HASHES >> bucket.depth
         cdef bint is_joined = self._cursor % span  # a part of it was counted as a bucket of its own

@@ -6,16 +6,14 @@
 
 from cpython.array cimport array
 from cpython.bytes cimport PyBytes_FromStringAndSize
-from cpython.object cimport PyObject
 from libc.stdint cimport int64_t, uint64_t
 
 from node.engine.keyspace.slots cimport SLOTS, Slots, table_at
-from node.engine.keyspace.partition cimport Table
 from node.engine.core.buffer cimport Buffer, append, close, reserve
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport write_integer
 from node.engine.core.records cimport big_value, is_big, record_bytes
-from node.engine.core.table cimport Table as Records, following, table_bytes
+from node.engine.core.table cimport Table, following, table_bytes
 
 cdef enum:
     DIGITS_MAX = 20
@@ -31,7 +29,7 @@ cdef size_t _value_bytes(const char* record) noexcept nogil:
     return big_value(record).type.bytes(big_value(record), ELEMENTS) if is_big(record) else 0
 
 
-cdef size_t _bytes(const Records* table, size_t samples) noexcept nogil:
+cdef size_t _bytes(const Table* table, size_t samples) noexcept nogil:
     """Memory of a slot's keys in one database, estimated from `samples` of them."""
     cdef size_t total = 0, seen = 0, bucket = 0, position = 0
     cdef const char* record = NULL
@@ -48,21 +46,21 @@ cdef size_t _bytes(const Records* table, size_t samples) noexcept nogil:
 
 cdef size_t _count_in(list databases, Py_ssize_t slot):
     cdef size_t total = 0
-    cdef PyObject* table
+    cdef Table* table
     for slots in databases:
         table = table_at(<Slots> slots, <int> slot)
         if table != NULL:
-            total += (<Table> table).data.count
+            total += table.count
     return total
 
 
 cdef size_t _bytes_in(list databases, Py_ssize_t slot, size_t samples):
     cdef size_t total = 0
-    cdef PyObject* table
+    cdef Table* table
     for slots in databases:
         table = table_at(<Slots> slots, <int> slot)
         if table != NULL:
-            total += _bytes(&(<Table> table).data, samples)
+            total += _bytes(table, samples)
     return total
 
 

@@ -18,11 +18,11 @@ cdef Sample _sample_of_hashes(FieldExpiries expiries, int64_t now_ms) noexcept:
     """Of the first expiry times of their fields, without the mean."""
     cdef size_t index = 0, position = 0
     cdef Sample found = Sample(0, 0, 0)
-    cdef char* record = following(&expiries.at.data, &index, &position) if expiries.at.data.count else NULL
+    cdef char* record = following(expiries.at.data, &index, &position) if expiries.at.data.count else NULL
     while record != NULL and found.looked_at < SAMPLES:
         found.looked_at += 1
         found.over += integer_of(record) <= now_ms
-        record = following(&expiries.at.data, &index, &position)
+        record = following(expiries.at.data, &index, &position)
     return found
 
 

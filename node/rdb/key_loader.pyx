@@ -7,7 +7,6 @@ allocated for what was read, never for what is announced.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
-from cpython.object cimport PyObject
 from libc.stdint cimport INT64_MIN, int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
@@ -16,7 +15,6 @@ from node.engine.keyspace.key_expiry cimport KeyExpiries
 from node.engine.files.listpacks cimport Text
 from node.engine.files.codes cimport OP_EXPIRE_MS, OP_FREQ, OP_IDLE
 from node.engine.keyspace.slots cimport Slots, table_at
-from node.engine.keyspace.partition cimport Table
 from node.engine.keyspace.use_clock cimport UseClock
 from node.engine.core.buffer cimport Buffer, close
 from node.engine.core.crc16 cimport slot_of
@@ -24,7 +22,7 @@ from node.engine.files.reading cimport Input, has, read_length, read_string, rea
 from node.engine.files.value cimport Content, close_loaded, code_of, drop_content, is_known, load_value
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.core.records cimport HAS_LRU, new_record, write_lru
-from node.engine.core.table cimport find, hash_of, insert
+from node.engine.core.table cimport Table, find, hash_of, insert
 from node.engine.core.values cimport Loaded
 
 
@@ -57,17 +55,17 @@ cdef bint _read_metadata(Input* data, Metadata* metadata) noexcept nogil:
     return False
 
 
-cdef bint _store(Table table, Text* key, uint64_t hashed, const Content* content, int64_t expire_at_ms, uint32_t lru) except -1:
+cdef bint _store(Table* table, Text* key, uint64_t hashed, const Content* content, int64_t expire_at_ms, uint32_t lru) except -1:
     """Inserts the key; False if it already exists. `lru` is its LRU/LFU data, 0 for none."""
     cdef char* record
-    if find(&table.data, key.start, key.size, hashed) != NULL:
+    if find(table, key.start, key.size, hashed) != NULL:
         return False
     record = new_record(
         key.start, key.size, content.kind | (HAS_LRU if lru else 0), content.start, content.size, expire_at_ms, NULL
     )
     if lru:
         write_lru(record, lru)
-    insert(&table.data, record, hashed)
+    insert(table, record, hashed)
     return True
 
 
@@ -87,11 +85,9 @@ def adopt_keys(
     cdef const unsigned char* done = begin + start
     cdef Input at
     cdef Slots slots = database.slots
-    cdef PyObject* partition
     cdef KeyExpiries expiries = database.expiries
     cdef FieldExpiries field_expiries = database.field_expiries
-    cdef Py_ssize_t longest = database.longest, before
-    cdef Table table
+    cdef Table* table
     cdef Loaded value
     cdef Content content
     cdef Buffer name
@@ -116,12 +112,9 @@ def adopt_keys(
         if not is_known(code) or not read_string(&at, &name, &key) or not load_value(&at, code, &database.small, &value, &content):
             break
         slot = slot_of(key.start, key.size)
-        partition = table_at(slots, slot)
-        if partition == NULL:
-            slots.put(slot, Table())
-            partition = table_at(slots, slot)
-        table = <Table> partition
-        before = table.data.count
+        table = table_at(slots, slot)
+        if table == NULL:
+            table = slots.create(slot)
         hashed = hash_of(key.start, key.size)
         if not _store(table, &key, hashed, &content, metadata.expire_at_ms, lru):
             drop_content(&content)
@@ -133,9 +126,7 @@ def adopt_keys(
             field_expiries.put(key.start, key.size, hashed, value.due_ms)
         done = at.at
         count += 1
-        if before == longest:
-            database.outgrown(slot)
-            longest = database.longest
+        database.longest = max(database.longest, table.count)
     close_loaded(&value)
     close(&name)
     database.count += count

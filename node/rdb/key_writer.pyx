@@ -10,7 +10,6 @@ from libc.stdint cimport uint64_t
 
 from node.engine.files.codes cimport OP_EXPIRE_MS, OP_FREQ, OP_IDLE
 from node.engine.keyspace.slots cimport SLOTS, Slots, table_at
-from node.engine.keyspace.partition cimport Table
 from node.engine.core.buffer cimport Buffer, append, clear, reserve
 from node.engine.files.value cimport STRING_CODE, close_saving, save_value
 from node.engine.files.writing cimport write_length, write_string, write_time
@@ -19,8 +18,7 @@ from node.engine.core.records cimport (
     KIND, PACKED, TIMED, big_value, expiry_of, is_big, key_bytes, key_of, lru_of, record_bytes,
 )
 from node.engine.strings.big cimport big_string, is_big_string
-from node.engine.core.table cimport Table as Records
-from node.engine.core.table cimport Bucket, record_at
+from node.engine.core.table cimport Bucket, Table, record_at
 from node.engine.core.values cimport Saving
 
 
@@ -103,10 +101,6 @@ cdef void _fetch(const uint64_t* entries, size_t count) noexcept nogil:
             prefetch(big_value(record))
 
 
-cdef const Records* _records_of(Slots slots, int slot) noexcept nogil:
-    return &(<Table> table_at(slots, slot)).data
-
-
 cdef void _prefetch(Slots slots, int slot) noexcept nogil:
     """Prefetches the next slots' tables, buckets and records, one stage per call: most slots are small."""
     cdef const Bucket* bucket
@@ -115,10 +109,10 @@ cdef void _prefetch(Slots slots, int slot) noexcept nogil:
         return
     prefetch(table_at(slots, slot + 3))
     if table_at(slots, slot + 2) != NULL:
-        prefetch(_records_of(slots, slot + 2).directory[0])
-        prefetch(<const char*> _records_of(slots, slot + 2).directory[0] + LINE_BYTES)
+        prefetch(table_at(slots, slot + 2).directory[0])
+        prefetch(<const char*> table_at(slots, slot + 2).directory[0] + LINE_BYTES)
     if table_at(slots, slot + 1) != NULL:
-        bucket = _records_of(slots, slot + 1).directory[0]
+        bucket = table_at(slots, slot + 1).directory[0]
         for at in range(min(<size_t> AHEAD, bucket.capacity)):
             prefetch(record_at(&bucket.entries[at]))
 
@@ -163,13 +157,13 @@ cdef class TableWriter:
         cdef Saving* to = &self._saving
         cdef Bucket* bucket
         cdef const char* record
-        cdef const Records* table
+        cdef const Table* table
         while self._slot < SLOTS and table_at(self._slots, self._slot) == NULL:
             self._slot += 1
         if self._slot == SLOTS:
             self.goes_on = False
             return 0
-        table = _records_of(self._slots, self._slot)
+        table = table_at(self._slots, self._slot)
         bucket = table.directory[self._index]
         if self._index >> bucket.depth == 0:
             while self._position < bucket.capacity:

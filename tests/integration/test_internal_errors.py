@@ -466,11 +466,10 @@ def test_a_request_for_metrics_fails_and_the_next_one_shows_it(
         ("node.resp.encode:command", packed("SELECT 1") + packed("INCR n"), "while propagating"),
         ("node.resp.encode:command", b"SELECT 1\r\nINCR n\r\n", "while propagating"),
         ("node.server.server:Server._close_idle", b"", "outside any client's request"),
-        ("node.keyspace.database:Database.partition", packed("INCR n"), "in node.engine."),
         ("node.keyspace.database:Database.clear", packed("FLUSHALL"), "in FLUSHALL"),
         ("node.persistence.aof.replay:load_directory_now", packed("DEBUG LOADAOF"), "in DEBUG"),
     ],
-    ids=["propagation", "inline propagation", "cron", "engine", "keyless write", "reload"],
+    ids=["propagation", "inline propagation", "cron", "keyless write", "reload"],
 )
 def test_the_node_stops_without_acknowledging_or_saving(
     subject: Subject, function: str, requests: bytes, logged: str

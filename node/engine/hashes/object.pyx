@@ -155,7 +155,7 @@ def take_due(Partition partition not None, bytes name not None, int64_t now_ms, 
     cdef Field field
     cdef list taken = []
     cdef bytes each
-    key.entry = find(&partition.data, name, len(name), hash_of(name, len(name)))
+    key.entry = find(partition.data, name, len(name), hash_of(name, len(name)))
     if key.entry == NULL or not is_hash(record_at(key.entry)):
         raise KeyError(name)
     key.record = record_at(key.entry)

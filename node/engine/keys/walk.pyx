@@ -13,8 +13,6 @@ Source: the pages of these commands; db.c of Redis 7.2 for the order of checks; 
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memchr, memcmp, memcpy, strlen
 
-from cpython.bytearray cimport PyByteArray_AS_STRING
-
 from node.engine.command cimport engine_handler
 from node.engine.core.crc16 cimport slot_of, tag_of
 from node.engine.core.glob cimport matches
@@ -22,22 +20,26 @@ from node.engine.core.memory cimport free
 from node.engine.core.numbers cimport write_integer
 from node.engine.core.random cimport below, next_random
 from node.engine.core.records cimport TIMED, expiry_of, key_bytes, key_of
+from node.engine.keyspace.slots cimport table_at
 from node.engine.request cimport Request
 from node.engine.scan cimport (
     Records, Scan, is_wanted, read_cursor, read_number, read_options_of_clusters, read_options_of_keys, reply_cursor, scan_table,
 )
-from node.engine.core.table cimport hash_of, Table, following, hash_of, random_record
+from node.engine.core.table cimport Table, following, hash_of, random_record
 from node.engine.core.values cimport type_name
 
 from node.registry.keyspec import KeyFlag, key as key_at
 from node.registry.spec import FAST, READONLY, compiled
 
 
+cdef extern from "Python.h":
+    char* PyByteArray_AS_STRING(object array) nogil
+
+
 cdef enum:
     SLOTS = 16384
     SLOT_BITS = 14
     RANDOM_TRIES = 100
-    EVEN_KEYS = 1024  # a slot with fewer keys is never a big one: see node.keyspace.database
     DRAWS = 1000  # this many draws are faster than visiting all slots
     MARK_BYTES = 6
     CURSOR_BYTES_MAX = 40  # of CLUSTERSCAN: mark, tag, and a number of 20 digits
@@ -59,7 +61,7 @@ cdef int _next_slot(Request request, int slot, int end) noexcept nogil:
     """The first slot from `slot` on that has keys; `end` if there is none before `end`."""
     cdef const Table* table
     while slot < end:
-        table = request.table_of(slot)
+        table = table_at(request.db.slots, slot)
         if table != NULL and table.count:
             break
         slot += 1
@@ -201,11 +203,7 @@ cdef int clusterscan(Request request) noexcept nogil:
     cdef Records found
     cdef int slot, end, only
     cdef uint64_t cursor
-    cdef const char* readable = NULL
-    with gil:
-        if request.db.readable is not None:
-            readable = PyByteArray_AS_STRING(request.db.readable)
-    if readable == NULL:
+    if request.db.readable is None:
         return request.reply_error(b"ERR This instance has cluster support disabled")
     if not read_options_of_clusters(request, 2, &asked):
         return 0
@@ -222,7 +220,7 @@ cdef int clusterscan(Request request) noexcept nogil:
     elif slot < 0 or slot < only:
         _reply_cursor_in_cluster(request, b"0", 1, max(only, asked.slot, 0), 0)
     else:
-        end = slot + 1 if max(only, asked.slot) >= 0 else _end_of_run(readable, slot)
+        end = slot + 1 if max(only, asked.slot) >= 0 else _end_of_run(PyByteArray_AS_STRING(request.db.readable), slot)
         cursor = _gather(request, &asked, end, &found)
         if cursor:
             _reply_cursor_in_cluster(request, _mark, MARK_BYTES, cursor & (SLOTS - 1), cursor)
@@ -265,29 +263,32 @@ cdef char* _random_key(Request request) noexcept nogil:
     """A uniformly random record; NULL if there is none.
 
     Draws a slot and a position, as if every slot were as long as the longest, and retries if the position is
-    empty. If few draws would hit, it counts through the keys up to a random index instead.
+    empty. If no draw hits, it counts through the keys up to a random index instead. That also lowers `longest`,
+    which does not follow removals.
     """
     cdef const Table* table
+    cdef const Table* chosen = NULL
     cdef int64_t target
     cdef uint64_t drawn
+    cdef Py_ssize_t longest = 0
     cdef int _, slot
-    cdef bint is_even = request.db.longest < EVEN_KEYS
     if not request.db.count:
         return NULL
-    if not is_even:
-        with gil:
-            is_even = request.db.is_even
-    for _ in range(DRAWS if is_even else 0):
+    for _ in range(DRAWS):
         drawn = next_random(&request.random)
-        table = request.table_of(<int> (drawn & (SLOTS - 1)))
+        table = table_at(request.db.slots, <int> (drawn & (SLOTS - 1)))
         if table != NULL and <int64_t> ((drawn >> 32) * request.db.longest >> 32) < table.count:
             return random_record(table, &request.random)
     target = below(&request.random, request.db.count)
-    slot = _next_slot(request, 0, SLOTS)
-    while target >= request.table_of(slot).count:
-        target -= request.table_of(slot).count
-        slot = _next_slot(request, slot + 1, SLOTS)
-    return random_record(request.table_of(slot), &request.random)
+    for slot in range(SLOTS):
+        table = table_at(request.db.slots, slot)
+        if table != NULL:
+            if target >= 0:
+                chosen = table
+            target -= table.count
+            longest = max(longest, table.count)
+    request.db.longest = longest
+    return random_record(chosen, &request.random)
 
 
 cdef int randomkey(Request request) noexcept nogil:

@@ -1,17 +1,14 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
 """The part of a database that every command touches. The rest is in `node.keyspace.database`."""
 
-from cpython.object cimport PyObject
-
 from node.engine.core.crc16 cimport slot_of
 from node.engine.core.lazyfree cimport EXPIRED, because
 from node.engine.keyspace.field_expiry cimport take_expiry
 from node.engine.keyspace.key_expiry cimport KeyExpiries, drop_key_expiry
-from node.engine.keyspace.partition cimport Table
 from node.engine.keyspace.slots cimport table_at
 from node.engine.core.limits cimport limits_of
 from node.engine.core.records cimport KIND, TIMED, VALUE, expiry_of, free_record, key_bytes, key_of
-from node.engine.core.table cimport find, hash_of, record_at, take
+from node.engine.core.table cimport Table, find, hash_of, record_at, take
 from node.engine.core.values cimport part_due_ms
 
 import random
@@ -39,8 +36,8 @@ cdef class Keyspace:
 
     cdef uint64_t* entry_of(self, const char* key, size_t size, int slot, uint64_t hashed) noexcept nogil:
         """The table's entry for a key, even an expired one; NULL if there is none."""
-        cdef PyObject* table = table_at(self.slots, slot)
-        return NULL if table == NULL else find(&(<Table> table).data, key, size, hashed)
+        cdef Table* table = table_at(self.slots, slot)
+        return NULL if table == NULL else find(table, key, size, hashed)
 
     cdef void unindex(self, const char* record, int slot, uint64_t hashed) noexcept nogil:
         """Removes a key from the indexes of key and field expiry times."""
@@ -54,7 +51,7 @@ cdef class Keyspace:
         cdef int before = because(reason)
         self.changes.removed(self.index, key_of(record), key_bytes(record), hashed, reason)
         self.unindex(record, slot, hashed)
-        free_record(take(&(<Table> table_at(self.slots, slot)).data, key_of(record), key_bytes(record), hashed))
+        free_record(take(table_at(self.slots, slot), key_of(record), key_bytes(record), hashed))
         because(before)
         self.count -= 1
 

@@ -38,11 +38,11 @@ cdef class FieldExpiries:
         self.put(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key), expire_at_ms)
 
     cdef void put(self, const char* key, size_t size, uint64_t hashed, int64_t expire_at_ms) noexcept nogil:
-        cdef uint64_t* entry = find(&self.at.data, key, size, hashed)
+        cdef uint64_t* entry = find(self.at.data, key, size, hashed)
         if entry != NULL:
             memcpy(value_of(record_at(entry)), &expire_at_ms, 8)
         else:
-            insert(&self.at.data, new_record(key, size, INTEGER, <const char*> &expire_at_ms, 8, 0, NULL), hashed)
+            insert(self.at.data, new_record(key, size, INTEGER, <const char*> &expire_at_ms, 8, 0, NULL), hashed)
         self._push(expire_at_ms, hashed)
 
     def discard(self, bytes key not None):
@@ -50,7 +50,7 @@ cdef class FieldExpiries:
         return self.remove(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
 
     cdef bint remove(self, const char* key, size_t size, uint64_t hashed) noexcept nogil:
-        cdef char* record = take(&self.at.data, key, size, hashed)
+        cdef char* record = take(self.at.data, key, size, hashed)
         if record == NULL:
             return False
         free_record(record)
@@ -81,7 +81,7 @@ cdef class FieldExpiries:
                 self._pop()
                 continue
             key = PyBytes_FromStringAndSize(key_of(record), key_bytes(record))
-            free_record(take(&self.at.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), self._heap[0].hashed))
+            free_record(take(self.at.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), self._heap[0].hashed))
             self._pop()
             yield key
 
@@ -95,7 +95,7 @@ cdef class FieldExpiries:
 
     cdef char* _top(self) noexcept:
         """The record of the top entry; NULL if its expiry time was changed or removed."""
-        cdef char* record = find_hashed(&self.at.data, self._heap[0].hashed)
+        cdef char* record = find_hashed(self.at.data, self._heap[0].hashed)
         return NULL if record == NULL or integer_of(record) != self._heap[0].ms else record
 
     cdef void _push(self, int64_t ms, uint64_t hashed) noexcept nogil:
@@ -144,13 +144,13 @@ cdef class FieldExpiries:
     cdef void _refill(self) noexcept nogil:
         """Rebuilds the heap from the table."""
         cdef size_t index = 0, position = 0, at
-        cdef char* record = following(&self.at.data, &index, &position)
+        cdef char* record = following(self.at.data, &index, &position)
         self._size = 0
         while record != NULL:
             self._heap[self._size].ms = integer_of(record)
             self._heap[self._size].hashed = hash_of(key_of(record), key_bytes(record))
             self._size += 1
-            record = following(&self.at.data, &index, &position)
+            record = following(self.at.data, &index, &position)
         for at in range(self._size // 2, 0, -1):
             self._sink(at - 1)
 

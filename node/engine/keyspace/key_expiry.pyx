@@ -18,7 +18,6 @@ from libc.stdlib cimport qsort
 from libc.string cimport memset
 
 from node.engine.keyspace.slots cimport PAGE_BITS, SLOTS, table_at
-from node.engine.keyspace.partition cimport Table as Partition
 from node.engine.core.crc16 cimport slot_of
 from node.engine.core.memory cimport allocate, free, resized
 from node.engine.core.random cimport below as random_below
@@ -360,7 +359,7 @@ cdef class KeyExpiries:
 
     cdef const Table* _table_of(self, int slot) noexcept nogil:
         """The slot's table, which must exist."""
-        return &(<Partition> table_at(self._slots, slot)).data
+        return table_at(self._slots, slot)
 
     cdef const char* _timed(self, bytes key) noexcept:
         """The key's record if it has an expiry time, else NULL."""

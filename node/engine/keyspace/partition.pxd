@@ -1,13 +1,12 @@
-"""Tables of packed records, for Python code: see table.pyx."""
+"""Reference-counted tables, and their handles for Python code: see partition.pyx."""
 
 from libc.stdint cimport uint32_t, uint64_t
 
-from node.engine.core.table cimport Bucket
 from node.engine.core.table cimport Table as Records
 
 
 cdef class Table:
-    cdef Records data
+    cdef Records* data
 
     cdef int store(
         self, const char* key, size_t key_size, uint64_t hashed, int kind, const char* value, size_t value_size
@@ -17,4 +16,9 @@ cdef class Table:
     cdef list _keys_in(self, size_t index)
     cdef int _has_still(self, Py_ssize_t count) except -1
     cpdef bint put(self, bytes key, value) except -1
-    cdef char* _random(self, object rng) except NULL
+
+
+cdef Records* new_table() noexcept nogil
+cdef Records* share_table(Records* table) noexcept nogil
+cdef void release_table(Records* table) noexcept nogil
+cdef Table handle_of(Records* table)

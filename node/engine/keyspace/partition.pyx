@@ -1,17 +1,18 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """A table of records that Python code uses like a dict from byte strings to values.
 
+The table itself is a C struct with a reference count, so that a handler can create one. A `Table` is a handle: it owns one
+reference, and equals any other handle of the same table. A database's slot owns another reference.
+
 Strings, floats, True and 64-bit integers are stored inline; a long string is a big value that the record references.
 
 The engine's collections appear as wrapper objects (node.engine.core.values).
 """
 
-import sys
-
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from node.engine.core.lazyfree cimport because, let_go
-from node.engine.core.memory cimport allocate, free
+from node.engine.core.memory cimport give_block, take_block
 from node.engine.core.records cimport (
     DOUBLE, INTEGER, KIND, HAS_LRU, STRING, STRING_BYTES_MAX, TRUE, TYPE, VALUE, big_value, free_record,
     is_big, key_bytes, key_of, lru_of, record_bytes, share_value, timed_record,
@@ -36,41 +37,74 @@ cdef inline object _own_value(const char* record):
     return value_object(record)
 
 
-cdef bint _free_large(void* table, size_t* at) noexcept nogil:
+cdef struct Counted:
+    Records records
+    size_t owners
+
+
+cdef Records* new_table() noexcept nogil:
+    """An empty table, with one reference."""
+    cdef Counted* table = <Counted*> take_block(sizeof(Counted))
+    table.owners = 1
+    open_table(&table.records)
+    return &table.records
+
+
+cdef Records* share_table(Records* table) noexcept nogil:
+    """Adds a reference to a table from `new_table`, and returns it."""
+    (<Counted*> table).owners += 1
+    return table
+
+
+cdef void release_table(Records* table) noexcept nogil:
+    """Drops a reference. The last one frees the table with its records; lazily, if it has several buckets."""
+    (<Counted*> table).owners -= 1
+    if (<Counted*> table).owners:
+        return
+    if table.depth:
+        let_go(table, _free_some)
+    else:
+        close_table(table)
+        give_block(<char*> table, sizeof(Counted))
+
+
+cdef bint _free_some(void* table, size_t* at) noexcept nogil:
     if close_some(<Records*> table, at):
         return True
-    free(table)
+    give_block(<char*> table, sizeof(Counted))
     return False
+
+
+cdef Table handle_of(Records* table):
+    cdef Table handle = Table.__new__(Table)
+    handle.data = share_table(table)
+    return handle
 
 
 cdef class Table:
     """Maps byte strings to values, which are never None."""
 
-    def __cinit__(self, items=None):
-        open_table(&self.data)
-
     def __init__(self, items=None):
+        self.data = new_table()
         if items:
             for key, value in items.items():
                 self.put(key, value)
 
     def __dealloc__(self):
-        cdef Records* large
-        if self.data.directory == &self.data.only:  # one bucket
-            close_table(&self.data)
-        else:
-            large = <Records*> allocate(sizeof(Records))
-            large[0] = self.data
-            let_go(large, _free_large)
+        if self.data != NULL:
+            release_table(self.data)
+
+    def __eq__(self, other):
+        return isinstance(other, Table) and (<Table> other).data == self.data
 
     cdef int store(
         self, const char* key, size_t key_size, uint64_t hashed, int kind, const char* value, size_t value_size
     ) except -1:
         """Sets a key's value, without an expiry time; 1 if the key is new. See `new_record` for `value`."""
-        cdef uint64_t* entry = find(&self.data, key, key_size, hashed)
+        cdef uint64_t* entry = find(self.data, key, key_size, hashed)
         if entry != NULL:
             kind |= record_at(entry)[0] & HAS_LRU
-        return store_at(&self.data, entry, key, key_size, hashed, kind, value, value_size)
+        return store_at(self.data, entry, key, key_size, hashed, kind, value, value_size)
 
     # As a mapping
 
@@ -82,21 +116,21 @@ cdef class Table:
 
     def __contains__(self, bytes key not None):
         cdef const char* text = PyBytes_AS_STRING(key)
-        return find(&self.data, text, PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key)) != NULL
+        return find(self.data, text, PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key)) != NULL
 
     def get(self, bytes key not None, default=None):
-        cdef uint64_t* entry = find(&self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
+        cdef uint64_t* entry = find(self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
         return default if entry == NULL else _own_value(record_at(entry))
 
     def read(self, bytes key not None):
         """A key's value, for reading only: a small collection is copied, as in `items`. Raises KeyError."""
-        cdef uint64_t* entry = find(&self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
+        cdef uint64_t* entry = find(self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
         if entry == NULL:
             raise KeyError(key)
         return _own_value(record_at(entry))
 
     def __getitem__(self, bytes key not None):
-        cdef uint64_t* entry = find(&self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
+        cdef uint64_t* entry = find(self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
         if entry == NULL:
             raise KeyError(key)
         return _own_value(record_at(entry))
@@ -135,7 +169,7 @@ cdef class Table:
         raise TypeError(f"{type(value).__name__} is not a value")
 
     def pop(self, bytes key not None, default=None):
-        cdef char* record = take(&self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
+        cdef char* record = take(self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
         if record == NULL:
             return default
         value = _own_value(record)
@@ -144,7 +178,7 @@ cdef class Table:
 
     def free(self, bytes key not None, int reason):
         """Removes a key and frees its value, now or later: see node.engine.core.lazyfree. False when it is not there."""
-        cdef char* record = take(&self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
+        cdef char* record = take(self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
         cdef int before
         if record == NULL:
             return False
@@ -228,20 +262,20 @@ cdef class Table:
     def set_expiry(self, bytes key not None, expire_at_ms):
         """Sets a key's expiry in Unix milliseconds, None for never. Does nothing if the key is missing."""
         cdef uint64_t hashed = <uint64_t> <Py_hash_t> hash(key)
-        cdef uint64_t* entry = find(&self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), hashed)
+        cdef uint64_t* entry = find(self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), hashed)
         if entry != NULL:
             record = timed_record(record_at(entry), expire_at_ms or 0)
             put_back(entry, record)
 
     def lru_of(self, bytes key not None):
         """A key's LRU/LFU data, 0 if it has none."""
-        cdef uint64_t* entry = find(&self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
+        cdef uint64_t* entry = find(self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
         return 0 if entry == NULL else lru_of(record_at(entry))
 
     def set_lru(self, bytes key not None, uint32_t lru):
         """Sets a key's LRU/LFU data. Does nothing if the key is missing."""
         cdef uint64_t hashed = <uint64_t> <Py_hash_t> hash(key)
-        cdef uint64_t* entry = find(&self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), hashed)
+        cdef uint64_t* entry = find(self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), hashed)
         if entry != NULL:
             self._set_lru_at(entry, lru)
 
@@ -250,48 +284,24 @@ cdef class Table:
         set_lru_at(entry, lru)
         return 0
 
-    # Random keys
-
-    cdef char* _random(self, object rng) except NULL:
-        """A uniformly random record. The table must not be empty.
-
-        Draws a directory entry and a position up to the largest bucket's capacity. The draw is accepted if a
-        record is at that position and the entry is the first one that points to its bucket.
-        """
-        cdef size_t size = <size_t> 1 << self.data.depth, index, position
-        cdef double drawn
-        cdef Bucket* bucket
-        while True:
-            drawn = rng.random() * size
-            index = <size_t> drawn
-            position = <size_t> ((drawn - index) * self.data.positions_max)
-            bucket = self.data.directory[index]
-            if index >> bucket.depth == 0 and position < bucket.capacity and bucket.entries[position]:
-                return record_at(&bucket.entries[position])
-
-    def random_key(self, rng):
-        """A uniformly random key. The table must not be empty."""
-        cdef char* record = self._random(rng)
-        return PyBytes_FromStringAndSize(key_of(record), key_bytes(record))
-
     # As a whole
 
     def absorb(self, Table other not None):
         """Moves all records of `other` into this table. The tables must have no key in common."""
-        absorb(&self.data, &other.data)
+        absorb(self.data, other.data)
 
     def table_bytes(self):
         """Memory of the table, without its records."""
-        return sys.getsizeof(self) + table_bytes(&self.data)
+        return sizeof(Counted) + table_bytes(self.data)
 
     def record_bytes(self, bytes key not None):
         """Memory of a key's record, excluding any object it references; 0 if the key is missing."""
-        cdef uint64_t* entry = find(&self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
+        cdef uint64_t* entry = find(self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
         return 0 if entry == NULL else record_bytes(record_at(entry))
 
     def value_bytes(self, bytes key not None, size_t samples):
         """Memory of a key's value outside its record, measured on `samples` elements (0: all)."""
-        cdef uint64_t* entry = find(&self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
+        cdef uint64_t* entry = find(self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
         if entry == NULL or not is_big(record_at(entry)):
             return 0
         return big_value(record_at(entry)).type.bytes(big_value(record_at(entry)), samples)
@@ -318,7 +328,7 @@ cdef class Table:
                 hashed = hash_of(key_of(record), key_bytes(record))
                 assert hashed >> TAG_SHIFT == bucket.entries[at] >> TAG_SHIFT
                 assert (hashed ^ index) & ((<uint64_t> 1 << bucket.depth) - 1) == 0
-                assert find(&self.data, key_of(record), key_bytes(record), hashed) == &bucket.entries[at]
+                assert find(self.data, key_of(record), key_bytes(record), hashed) == &bucket.entries[at]
                 value = _own_value(record)
                 if isinstance(value, Held):
                     value.check()

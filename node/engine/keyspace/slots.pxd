@@ -1,6 +1,6 @@
 """The tables of a database, by slot: see slots.pyx."""
 
-from cpython.object cimport PyObject
+from node.engine.core.table cimport Table
 
 
 cdef enum:
@@ -11,12 +11,13 @@ cdef enum:
 
 
 cdef class Slots:
-    cdef (PyObject**)[PAGES] pages
+    cdef (Table**)[PAGES] pages
     cdef readonly size_t tables_bytes
 
-    cdef int put(self, int slot, object table) except -1
+    cdef Table* create(self, int slot) noexcept nogil
+    cdef void _put(self, int slot, Table* table) noexcept nogil
 
 
-cdef inline PyObject* table_at(Slots slots, int slot) noexcept nogil:
-    """The `node.engine.keyspace.partition.Table` of a slot, NULL while it has none. It is the database's."""
+cdef inline Table* table_at(Slots slots, int slot) noexcept nogil:
+    """The table of a slot, NULL while it has none."""
     return slots.pages[slot >> PAGE_BITS][slot & (PAGE_SLOTS - 1)]

@@ -7,18 +7,17 @@ its last. So an empty database is small, and a lookup is as fast as in a list. A
 
 import sys
 
-from cpython.ref cimport Py_INCREF, Py_XDECREF
 from libc.string cimport memset
 
-from node.engine.keyspace.partition cimport Table
+from node.engine.keyspace.partition cimport Table as Partition, handle_of, new_table, release_table, share_table
 from node.engine.core.memory cimport allocate, free
-from node.engine.core.table cimport Table as Records, table_bytes
+from node.engine.core.table cimport Table, table_bytes
 
 
-cdef PyObject* _nothing[PAGE_SLOTS]
+cdef Table* _nothing[PAGE_SLOTS]
 
 
-cdef bint _is_empty(PyObject** page) noexcept:
+cdef bint _is_empty(Table** page) noexcept nogil:
     cdef int at
     for at in range(PAGE_SLOTS):
         if page[at] != NULL:
@@ -26,7 +25,7 @@ cdef bint _is_empty(PyObject** page) noexcept:
     return True
 
 
-cdef void _count_in(Records* table, size_t* tally) noexcept:
+cdef void _count_in(Table* table, size_t* tally) noexcept nogil:
     """Moves the table's bytes to another tally; NULL: to none."""
     cdef size_t size = table_bytes(table)
     if table.tally != NULL:
@@ -36,13 +35,8 @@ cdef void _count_in(Records* table, size_t* tally) noexcept:
         tally[0] += size
 
 
-cdef inline bint _counts_in(PyObject* table, const size_t* tally) noexcept:
-    """False for NULL, and for a table that another database has taken over."""
-    return table != NULL and (<Table> table).data.tally == tally
-
-
 cdef class Slots:
-    """`slots[n]` is the table of slot n, or None. `tables_bytes` is the memory of all tables, without their records."""
+    """`slots[n]` is a handle of slot n's table, or None. `tables_bytes` is the memory of all tables, without their records."""
 
     def __cinit__(self):
         cdef int number
@@ -56,65 +50,72 @@ cdef class Slots:
         return SLOTS
 
     def __getitem__(self, Py_ssize_t slot):
-        cdef PyObject* table
+        cdef Table* table
         if not 0 <= slot < SLOTS:
             raise IndexError(slot)
         table = table_at(self, <int> slot)
-        return None if table == NULL else <object> table
+        return None if table == NULL else handle_of(table)
 
-    def __setitem__(self, Py_ssize_t slot, Table table):
+    def __setitem__(self, Py_ssize_t slot, Partition table):
         if not 0 <= slot < SLOTS:
             raise IndexError(slot)
-        self.put(<int> slot, table)
+        if table is None:
+            self._put(<int> slot, NULL)
+        else:
+            self._put(<int> slot, share_table(table.data))
 
-    cdef int put(self, int slot, object table) except -1:
-        """Sets the table of a slot; None removes it."""
-        cdef PyObject** page = self.pages[slot >> PAGE_BITS]
-        cdef PyObject* before = page[slot & (PAGE_SLOTS - 1)]
-        if before == <PyObject*> table:
-            return 0
-        if table is not None:
-            if page == _nothing:
-                page = self.pages[slot >> PAGE_BITS] = <PyObject**> allocate(sizeof(_nothing))
-                memset(page, 0, sizeof(_nothing))
-            Py_INCREF(table)
-            _count_in(&(<Table> table).data, &self.tables_bytes)
-            page[slot & (PAGE_SLOTS - 1)] = <PyObject*> table
-        elif before != NULL:
+    cdef Table* create(self, int slot) noexcept nogil:
+        """Gives a slot its table."""
+        cdef Table* table = new_table()
+        self._put(slot, table)
+        return table
+
+    cdef void _put(self, int slot, Table* table) noexcept nogil:
+        """Sets the table of a slot, and takes over a reference to it; NULL removes the table."""
+        cdef Table** page = self.pages[slot >> PAGE_BITS]
+        cdef Table* before = table_at(self, slot)
+        if before != NULL:
+            if before.tally == &self.tables_bytes:  # else another database has taken it over
+                _count_in(before, NULL)
+            release_table(before)
             page[slot & (PAGE_SLOTS - 1)] = NULL
-            if _is_empty(page):
-                self.pages[slot >> PAGE_BITS] = _nothing
-                free(page)
-        if _counts_in(before, &self.tables_bytes):
-            _count_in(&(<Table> before).data, NULL)
-        Py_XDECREF(before)
-        return 0
+        if table != NULL:
+            if page == _nothing:
+                page = self.pages[slot >> PAGE_BITS] = <Table**> allocate(sizeof(_nothing))
+                memset(page, 0, sizeof(_nothing))
+            _count_in(table, &self.tables_bytes)
+            page[slot & (PAGE_SLOTS - 1)] = table
+        elif page != _nothing and _is_empty(page):
+            self.pages[slot >> PAGE_BITS] = _nothing
+            free(page)
 
     def filled(self):
         """The slots that have keys, each with its table."""
         cdef list found = []
-        cdef PyObject* table
+        cdef Table* table
         cdef int number, at
         for number in range(PAGES):
             if self.pages[number] != _nothing:
                 for at in range(PAGE_SLOTS):
                     table = self.pages[number][at]
-                    if table != NULL and (<Table> table).data.count:
-                        found.append((number << PAGE_BITS | at, <object> table))
+                    if table != NULL and table.count:
+                        found.append((number << PAGE_BITS | at, handle_of(table)))
         return found
 
     def clear(self):
         """Drops all tables."""
         cdef int number, at
-        cdef PyObject** page
+        cdef Table** page
         for number in range(PAGES):
             page = self.pages[number]
             if page != _nothing:
                 self.pages[number] = _nothing
                 for at in range(PAGE_SLOTS):
-                    if _counts_in(page[at], &self.tables_bytes):
-                        (<Table> page[at]).data.tally = NULL
-                    Py_XDECREF(page[at])
+                    if page[at] == NULL:
+                        continue
+                    if page[at].tally == &self.tables_bytes:
+                        page[at].tally = NULL  # without measuring it, which would read every bucket
+                    release_table(page[at])
                 free(page)
         self.tables_bytes = 0
 
@@ -124,7 +125,7 @@ cdef class Slots:
         cdef int slot
         for slot in range(SLOTS):
             if table_at(self, slot) != NULL:
-                total += table_bytes(&(<Table> table_at(self, slot)).data)
+                total += table_bytes(table_at(self, slot))
         assert total == self.tables_bytes
 
     def __sizeof__(self):

@@ -18,19 +18,17 @@ few keys have an expiry time, and however unevenly hash tags fill the slots.
 Source: https://redis.io/docs/reference/eviction/, "Approximated LRU algorithm".
 """
 
-from cpython.object cimport PyObject
 from libc.stdint cimport INT64_MAX, int64_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memmove
 
 from node.engine.core.lazyfree cimport EVICTED
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.keyspace.key_expiry cimport KeyExpiries
-from node.engine.keyspace.partition cimport Table
 from node.engine.keyspace.slots cimport PAGE_BITS, PAGE_SLOTS, SLOTS, table_at
 from node.engine.core.memory cimport free, prefetch, resized
 from node.engine.core.random cimport below, next_random
 from node.engine.core.records cimport TIMED, big_value, expiry_of, is_big, key_bytes, key_of, lru_of, record_bytes
-from node.engine.core.table cimport Bucket, bucket_of, find_hashed, hash_of, record_at
+from node.engine.core.table cimport Bucket, Table, bucket_of, find_hashed, hash_of, record_at
 
 cdef enum:
     POOL_KEYS = 16
@@ -116,14 +114,14 @@ cdef class Victims:
     cdef Py_ssize_t _remove(self, const Candidate* best) except -1:
         """Returns the bytes freed; 0 if the key is gone or may not be evicted."""
         cdef Keyspace db = self._databases[best.db]
-        cdef PyObject* table = table_at(db.slots, best.slot)
-        cdef char* record = NULL if table == NULL else find_hashed(&(<Table> table).data, best.hashed)
+        cdef Table* table = table_at(db.slots, best.slot)
+        cdef char* record = NULL if table == NULL else find_hashed(table, best.hashed)
         cdef Py_ssize_t size
         if record == NULL or self._volatile and not record[0] & TIMED:
             return 0
         size = record_bytes(record) + (big_value(record).type.bytes(big_value(record), SIZE_SAMPLES) if is_big(record) else 0)
         db.remove_for(EVICTED, record, best.slot, best.hashed)
-        if not (<Table> table).data.count:
+        if not table.count:
             db.trim(best.slot)
         return size
 
@@ -155,27 +153,27 @@ cdef class Victims:
     cdef int _draw_slot(self, Keyspace db, Lottery lottery) noexcept:
         """Slots are drawn a few samples ahead, so that each pointer on the way to their keys can be prefetched."""
         cdef int slot = lottery.drawn[0]
-        cdef PyObject* table
+        cdef Table* table
         memmove(lottery.drawn, &lottery.drawn[1], (AHEAD - 1) * sizeof(int))
         cdef int last = lottery.tickets[below(&self._random, lottery.ticket_count)]
         lottery.drawn[AHEAD - 1] = last
         prefetch(&db.slots.pages[last >> PAGE_BITS][last & (PAGE_SLOTS - 1)])
         if (table := table_at(db.slots, lottery.drawn[4])) != NULL:
-            prefetch(&(<Table> table).data)
-            prefetch(&(<Table> table).data.count)
+            prefetch(table)
+            prefetch(&table.count)
         if (table := table_at(db.slots, lottery.drawn[1])) != NULL:
-            prefetch((<Table> table).data.directory[0])
-            prefetch(<char*> (<Table> table).data.directory[0] + 64)
+            prefetch(table.directory[0])
+            prefetch(<char*> table.directory[0] + 64)
         return slot
 
     cdef size_t _weight(self, Keyspace db, int slot) noexcept:
         """A sample has all keys of a small slot, so such slots are equally likely."""
-        cdef PyObject* table
+        cdef Table* table
         cdef size_t keys
         if self._volatile:
             keys = (<KeyExpiries> db.expiries).count_in(slot)
         else:
-            keys = 0 if (table := table_at(db.slots, slot)) == NULL else (<Table> table).data.count
+            keys = 0 if (table := table_at(db.slots, slot)) == NULL else table.count
         return max(keys, <size_t> self._samples) if keys else 0
 
     cdef void _deal(self, Keyspace db, Lottery lottery) noexcept:
@@ -207,13 +205,13 @@ cdef class Victims:
 
     cdef int _draw(self, Keyspace db, int slot, const char** records) noexcept:
         """Takes neighbouring keys from a random position in the slot's table; returns how many."""
-        cdef PyObject* table = table_at(db.slots, slot)
+        cdef Table* table = table_at(db.slots, slot)
         cdef Bucket* bucket
         cdef size_t at, _
         cdef int count = 0
-        if table == NULL or not (<Table> table).data.count:
+        if table == NULL or not table.count:
             return 0
-        bucket = bucket_of(&(<Table> table).data, next_random(&self._random))
+        bucket = bucket_of(table, next_random(&self._random))
         at = below(&self._random, bucket.capacity)
         for _ in range(bucket.capacity):
             if bucket.entries[at]:

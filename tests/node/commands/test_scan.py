@@ -14,7 +14,7 @@ from node.client.client import Client
 from node.commands import load_all
 from node.engine.keyspace.partition import BUCKET_KEYS
 from node.keyspace.changes import Changes
-from node.keyspace.database import PARTITION_KEYS, Database, Policy
+from node.keyspace.database import Database, Policy
 from node.registry.spec import DECLARED
 
 load_all()
@@ -50,11 +50,11 @@ def walk(database: Database, count: int) -> list[list[bytes]]:
             return pages
 
 
-TAGGED = [b"{tag}%d" % number for number in range(5 * PARTITION_KEYS)]
+TAGGED = [b"{tag}%d" % number for number in range(5 * BUCKET_KEYS)]
 SPREAD = [b"key:%d" % number for number in range(3000)]
 
 
-@pytest.mark.parametrize("names", [[], SPREAD[:1], SPREAD[:10], SPREAD, TAGGED[: PARTITION_KEYS - 1], TAGGED])
+@pytest.mark.parametrize("names", [[], SPREAD[:1], SPREAD[:10], SPREAD, TAGGED[: BUCKET_KEYS - 1], TAGGED])
 @pytest.mark.parametrize("count", [1, 10, 1000, 10**9])
 def test_a_full_scan_returns_each_key_once(database, names, count):
     fill(database, names)

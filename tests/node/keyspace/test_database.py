@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from collections import Counter
 
 import pytest
@@ -11,13 +10,14 @@ from hypothesis import strategies as st
 
 from gossip.slots import key_slot
 from node.engine.core.lazyfree import EXPIRED, free_later
+from node.engine.keyspace.partition import BUCKET_KEYS
 from node.keyspace.changes import Changes
-from node.keyspace.database import PARTITION_KEYS, Database, Policy
+from node.keyspace.database import Database, Policy
 from node.resp.encode import command
 from propagated import on_propagated
 
 SLOT = key_slot(b"tag")
-TAGGED = [b"{tag}%d" % number for number in range(4 * PARTITION_KEYS)]
+TAGGED = [b"{tag}%d" % number for number in range(4 * BUCKET_KEYS)]
 
 
 @pytest.fixture
@@ -146,59 +146,66 @@ def test_swapping_exchanges_contents_and_not_numbers(database, changes, policy):
     other.check()
 
 
-def test_random_keys_are_chosen_evenly_among_all(database):
+def test_random_keys_are_chosen_evenly_among_all(client):
+    database = client.node.databases[0]
     names = [*TAGGED[:20], b"alone"]
     put(database, *names)
-    rng = random.Random(7)
-    drawn = Counter(database.random_key(rng) for _ in range(21 * 200))
+    drawn = Counter(client.call("RANDOMKEY") for _ in range(21 * 200))
     assert set(drawn) == set(names)
     assert max(drawn.values()) < 2 * min(drawn.values())
 
 
-def test_random_keys_are_chosen_evenly_among_thousands(database):
+def test_random_keys_are_chosen_evenly_among_thousands(client):
     """Where slots are tried, those of one key and of seven each have their share."""
+    database = client.node.databases[0]
     alone = [b"key:%d" % number for number in range(3000)]
     together = [b"{%d}%d" % (tag, number) for tag in range(100) for number in range(7)]
     put(database, *alone, *together)
-    rng = random.Random(7)
     draws = 10_000
-    drawn = Counter(database.random_key(rng) for _ in range(draws))
+    drawn = Counter(client.call("RANDOMKEY") for _ in range(draws))
     for names in (together, alone, [name for name in together if name.endswith(b"}0")]):
         expected = draws * len(names) / database.count
         assert abs(sum(drawn[name] for name in names) - expected) < 5 * expected**0.5
 
 
-def test_random_keys_of_a_split_slot(database):
-    put(database, *TAGGED)
-    rng = random.Random(7)
-    drawn = {database.random_key(rng) for _ in range(2000)}
+def test_random_keys_of_a_slot_that_has_shrunk(client):
+    put(client.node.databases[0], *TAGGED)
+    client.call("DEL", *TAGGED[50:])
+    drawn = Counter(client.call("RANDOMKEY") for _ in range(50 * 200))
+    assert set(drawn) == set(TAGGED[:50])
+    assert all(100 < count < 320 for count in drawn.values())
+
+
+def test_random_keys_of_a_split_slot(client):
+    put(client.node.databases[0], *TAGGED)
+    drawn = {client.call("RANDOMKEY") for _ in range(2000)}
     assert len(drawn) > 1500
     assert drawn <= set(TAGGED)
 
 
-def test_random_keys_are_chosen_evenly_whatever_the_size_of_their_slot(database, changes, policy):
+def test_random_keys_are_chosen_evenly_whatever_the_size_of_their_slot(client):
     """Slots of one key, of a few and of thousands: none of them is drawn more often than its keys deserve."""
     few = [b"{%d}%d" % (tag, number) for tag in range(500) for number in range(tag % 20)]
+    other, database = client.node.databases[:2]
     put(database, *few, *TAGGED)
-    other = Database(1, changes, policy)
     database.swap_contents(other)
     database.check()
     other.check()
-    rng = random.Random(7)
     draws = 10_000
-    drawn = Counter(other.random_key(rng) for _ in range(draws))
+    drawn = Counter(client.call("RANDOMKEY") for _ in range(draws))
     for names in (TAGGED, [name for name in few if name.endswith(b"}0")], few):
         expected = draws * len(names) / other.count
         assert abs(sum(drawn[name] for name in names) - expected) < 5 * expected**0.5
     other.lift_slot(SLOT)
     other.check()
-    assert other.random_key(rng) in few
+    assert client.call("RANDOMKEY") in few
     put(database, b"alone")
-    assert database.random_key(rng) == b"alone"
+    client.call("SELECT", 1)
+    assert client.call("RANDOMKEY") == b"alone"
 
 
 def test_a_slot_of_thousands_of_keys_is_split_and_behaves_as_before(database):
-    put(database, *TAGGED[:PARTITION_KEYS])
+    put(database, *TAGGED[:BUCKET_KEYS])
     put(database, *TAGGED)
     partition = database.slots[SLOT]
     assert (len(partition), database.count, database.slot_count(SLOT)) == (len(TAGGED),) * 3

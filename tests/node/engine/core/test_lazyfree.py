@@ -51,7 +51,7 @@ def pieces() -> int:
 
 @pytest.mark.parametrize("kind", ["set", "hash", "zset", "list", "array", "stream", "vectorset"])
 def test_every_type_goes_in_slices_and_entirely(client: Any, kind: str) -> None:
-    client.call("SET", "small", "x")
+    client.call("SET", "{k}small", "x")  # the slot's table stays
     before = memory.in_use()[0]
     fill(client, kind)
     assert client.call("TYPE", "k").decode() == kind

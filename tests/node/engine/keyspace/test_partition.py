@@ -103,13 +103,3 @@ def test_lru_data_takes_four_bytes_and_only_where_present():
         table.set_lru(key, 1)
     assert sorted(sizes) == [24, 28]
     assert {key: table.record_bytes(key) for key in table} == {b"k" * 10: 28, b"k" * 11: 32}
-
-
-def test_each_key_is_drawn_with_the_same_chance():
-    rng = random.Random(5)
-    table = Table({b"%d" % number: True for number in range(3 * BUCKET_KEYS)})
-    for number in range(3 * BUCKET_KEYS - 50):
-        table.pop(b"%d" % number)
-    drawn = [table.random_key(rng) for _ in range(50 * 200)]
-    assert set(drawn) == set(table)
-    assert all(100 < drawn.count(key) < 320 for key in set(drawn))

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import gc
 import random
 import sys
 
 import pytest
 
+from node.engine.core.memory import counted_bytes
 from node.engine.keyspace.partition import Table
 from node.engine.keyspace.slots import Slots
 
@@ -25,7 +27,7 @@ def test_it_holds_what_a_dict_holds() -> None:
         else:
             slots[slot] = None
             model.pop(slot, None)
-        assert slots[slot] is model.get(slot)
+        assert slots[slot] == model.get(slot)
     assert slots.filled() == sorted(model.items())
     assert [slots[slot] for slot in range(len(slots))] == [model.get(slot) for slot in range(16384)]
 
@@ -51,16 +53,22 @@ def test_it_grows_and_shrinks_with_its_tables() -> None:
     assert slots.filled() == []
 
 
-def test_tables_are_let_go_of() -> None:
-    slots, table = Slots(), _table()
-    before = sys.getrefcount(table)
+def test_a_table_is_freed_with_its_last_slot_or_handle() -> None:
+    value = bytes(10_000)
+    gc.collect()
+    before = counted_bytes()
+    slots, table = Slots(), Table({b"k": value})
     for slot in (1, 1, 200):
         slots[slot] = table
-    assert sys.getrefcount(table) == before + 2
+    del table
     slots[1] = None
-    assert sys.getrefcount(table) == before + 1
+    handle = slots[200]
     del slots
-    assert sys.getrefcount(table) == before
+    assert handle is not None
+    assert handle[b"k"] == value
+    assert counted_bytes() - before > len(value)
+    del handle
+    assert counted_bytes() - before < len(value) / 10
 
 
 @pytest.mark.parametrize("slot", [-1, 16384, 1 << 40])
