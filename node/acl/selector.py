@@ -109,13 +109,10 @@ class Selector:
     def _allows_channel(self, channel: bytes, use: ChannelUse) -> bool:
         return allows_channel(self.channels, channel, use.is_pattern)
 
-    def reads_every_key(self, name: bytes, database: int, written: bytes | None) -> bool:
-        """Whether command `name` may read every key of a database, and write the key `written` if given."""
-        if not self.commands.allows_named(name) or not (self.databases is None or database in self.databases):
-            return False
-        return self.all_keys or (
-            bool(self.keys.get(b"*", Access.NONE) & Access.READ)
-            and (written is None or self._allows_key(written, Access.WRITE.value))
+    def reads_every_key(self, name: bytes) -> bool:
+        """Whether command `name` may read every key of the selector's databases."""
+        return self.commands.allows_named(name) and (
+            self.all_keys or bool(self.keys.get(b"*", Access.NONE) & Access.READ)
         )
 
     # Descriptions, in rule syntax

@@ -32,6 +32,7 @@ from node.base.errors import CommandError
 from node.base.quoting import quote
 from node.client.client import Client
 from node.client.lines import client_line
+from node.client.modes import Kind
 from node.client.registry import Clients
 from node.config.config import Config
 from node.config.file import COMMAND_LINE, ConfigFileError, Line
@@ -264,7 +265,7 @@ class Acl:
 
     def denial(self, client: Client, command: Command, argv: list[bytes]) -> Denial | None:
         """Why `client` may not run a request; None if it may. Logs nothing."""
-        if not client.permissions is not None or client.from_primary:
+        if client.permissions is None or client.from_primary:
             return None
         return self.denial_of(self._user_of(client), client, command, argv)
 
@@ -442,7 +443,7 @@ def _request(client: Client, command: Command, argv: list[bytes]) -> Request:
 
 
 def _context(client: Client) -> Context:
-    return Context.TOPLEVEL if client.transaction is None else Context.MULTI
+    return Context.MULTI if client.in_transaction else Context.TOPLEVEL
 
 
 def _unmatched(arg: bytes) -> str:
@@ -469,11 +470,8 @@ def _lost_channels(before: User, user: User) -> dict[bytes, Matcher] | None:
 
 def _listens_beyond(client: Client, allowed: dict[bytes, Matcher]) -> bool:
     """Whether the client has a subscription that is no longer allowed."""
-    mine = client.subscriptions
-    if mine is None:
-        return False
-    plain = [*mine.channels, *mine.shard_channels]
-    return any(pattern not in allowed for pattern in mine.patterns) or any(
+    plain = client.subscribed_to(Kind.CHANNEL) + client.subscribed_to(Kind.SHARD_CHANNEL)
+    return any(pattern not in allowed for pattern in client.subscribed_to(Kind.PATTERN)) or any(
         not allows_channel(allowed, channel, is_pattern=False) for channel in plain
     )
 

@@ -12,7 +12,7 @@ from hmac import compare_digest
 from typing import NamedTuple
 
 from node.acl.selector import Selector
-from node.acl.uses import names_databases, needed_of, uses_database
+from node.acl.uses import Access, names_databases, needed_of, uses_database
 from node.client.client import Client
 from node.engine.permissions import Patterns, PermissionCache
 from node.registry.command import Command
@@ -74,7 +74,7 @@ class User:
     def permissions(self) -> PermissionCache:
         """The cache of this user's permissions; created for its first client."""
         if self._permissions is None:
-            self._permissions = PermissionCache(self._allowance, self._reads_every_key)
+            self._permissions = PermissionCache(self._allowance, self._sorting)
         return self._permissions
 
     def forget_permissions(self) -> None:
@@ -119,9 +119,17 @@ class User:
             return bool(limits)
         return Patterns(limits, needed_of(command))
 
-    def _reads_every_key(self, name: bytes, database: int, written: bytes | None) -> bool:
-        """Whether a single selector lets a command read every key of a database, and write `written`."""
-        return any(selector.reads_every_key(name, database, written) for selector in self.selectors)
+    def _sorting(self, name: bytes) -> Patterns:
+        """Where a single selector lets a command read every key, and which keys it may then write."""
+        limits = [
+            (
+                each.databases,
+                None if each.all_keys else [(key, access.value) for key, access in each.keys.items()],
+            )
+            for each in self.selectors
+            if each.reads_every_key(name)
+        ]
+        return Patterns(limits, Access.WRITE.value)
 
     def accepts(self, given: bytes) -> bool:
         """Whether the user may log in with the password of this hash. Every password is compared."""

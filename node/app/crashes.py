@@ -12,7 +12,6 @@ from node.config.table import CRASH_LOG_ENABLED, HIDE_USER_DATA_FROM_LOG
 from node.dispatch import crash_commands
 from node.dispatch.dispatcher import Dispatcher
 from node.observe.log import Log
-from node.observe.redaction import WITH_SECRETS
 
 
 def report_crashes(config: Config, log: Log) -> None:
@@ -24,6 +23,6 @@ def report_crashes(config: Config, log: Log) -> None:
 
 def report_commands(config: Config, dispatcher: Dispatcher) -> None:
     """Adds the running commands to the report; their arguments too, unless hide-user-data-from-log is on."""
-    crash_commands.watch(dispatcher, WITH_SECRETS)
+    crash_commands.watch(dispatcher)
     crash_commands.hide_arguments(config[HIDE_USER_DATA_FROM_LOG])
     config.on_change(HIDE_USER_DATA_FROM_LOG, crash_commands.hide_arguments)

@@ -195,9 +195,7 @@ class Parts:
     def _make_clients(self) -> None:
         """Clients, and the blocking and notification services."""
         config = self.config
-        self.clients = Clients(
-            self.clock, self.server_state, self.timers, self.errors.report, self.stats.add_error
-        )
+        self.clients = Clients(self.clock, self.server_state, self.timers, self.stats, self.errors.report)
         self.acl = Acl(config, self.log, self.clock, self.clients)
         self.propagation = PropagationLog(self.changes.sinks)
         self.blocking = Blocking(self.clients)
@@ -262,7 +260,7 @@ class Parts:
         stream = Stream()
         writer = AofWriter(
             config, log, self.clock, self.server_state, self.forks, self.propagation, self.loop, self.faults,
-            stream.get_offset, self._has_primary,
+            stream, self._has_primary,
         )  # fmt: skip
         self.aof = Aof(
             config, log, self.clock, self.databases, self.propagation, self.loop, self.forks, self.snapshots,
@@ -411,13 +409,12 @@ class Parts:
             self.loads,
             self.searches,
             self.replication,
+            self.replication.primary,
             self.aof,
             self.saving,
             self.reload,
             self.loading,
             self.forks,
-            self.blocking,
-            self.watches,
             self.scripting,
             self.pubsub,
             self.tracking,

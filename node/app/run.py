@@ -75,7 +75,7 @@ class Life:
         """Runs until shutdown; returns the exit status. Raises ListenError, CannotStartError."""
         parts = self._parts
         config, log = parts.config, parts.log
-        with shutdown_signals(config, parts.lifecycle, log), short_pauses():
+        with shutdown_signals(config, parts.lifecycle, log), short_pauses(parts.loop.before_sleep):
             fit_open_files(config, log)
             keep_for_large_values()
             self._prepare_saving()

@@ -28,7 +28,7 @@ class SentinelLife:
         parts = self._parts
         config, log = parts.config, parts.log
         parts.cron.round_ms = ROUND_MS
-        with shutdown_signals(config, parts.lifecycle, log), short_pauses():
+        with shutdown_signals(config, parts.lifecycle, log), short_pauses(parts.loop.before_sleep):
             fit_open_files(config, log)
             try:
                 parts.tls.configure()

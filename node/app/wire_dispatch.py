@@ -19,14 +19,15 @@ _LAZY = {
 
 
 def wire_serving(parts: Parts) -> None:
-    watches = parts.watches
     parts.loop.server = parts.server
-    parts.loop.hold_replies = parts.replication.primary.confirmation.hold
+    parts.loop.holder = parts.replication.primary.confirmation
     parts.dispatcher.containment = parts.containment
     parts.propagation.on_failure = parts.containment.propagation_failed
     parts.effects.on_failure = parts.containment.observer_failed
-    parts.clients.on_removed.append(watches.unwatch)
-    parts.replication.on_data_replaced += [watches.all_replaced, parts.tracking.invalidation.all_changed]
+    parts.replication.on_data_replaced += [
+        parts.watches.all_replaced,
+        parts.tracking.invalidation.all_changed,
+    ]
     parts.clients.on_pause.append(parts.replication.choose_expiry)
     parts.loop.before_sleep.append(parts.cron.stir)
     parts.loop.now_and_then.append(parts.cron.keep_up)

@@ -11,7 +11,7 @@ from node.cluster.views import backup_info, copies_info, links
 from node.cluster.views import info_lines as cluster_lines
 from node.config import table as directives
 from node.observe.clients_survey import ClientsSurvey
-from node.observe.info import Fields, Info, Of, Size
+from node.observe.info import Fields, Info, Of
 from node.observe.metrics import NodeMetrics
 from node.observe.never import add_never
 from node.observe.pause_info import PauseInfo
@@ -66,7 +66,7 @@ def _add_info(parts: Parts) -> None:
         parts.lazyfree,
         parts.table,
         clients,
-        parts.clients.blocked,
+        parts.clients,
         lambda: len(parts.replication.stream.backlog or ()),
     )
     add_sections(info, observed)
@@ -74,14 +74,14 @@ def _add_info(parts: Parts) -> None:
     info.add("clients", PauseInfo(parts.clients, parts.clock).fields())
     info.add(
         "clients",
-        {"watching_clients": parts.watches.count_watching, "total_watched_keys": Size(parts.watches.watched)},
+        {"watching_clients": parts.watches.count_watching, "total_watched_keys": parts.watches.count_keys},
     )
     info.add("clients", parts.tracking.info_clients())
     info.add("clients", parts.pubsub.info_clients())
     info.add(
         "clients",
         {
-            "total_blocking_keys": Size(parts.blocking.waited),
+            "total_blocking_keys": parts.blocking.count_keys,
             "total_blocking_keys_on_nokey": parts.blocking.count_keys_of_groups,
         },
     )

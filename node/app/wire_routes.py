@@ -31,7 +31,7 @@ def _follow_routes(parts: Parts, cluster: Cluster) -> None:
         slots = SlotSet() if primary is None else primary.slots
         parts.slot_counters.forget(slots.__contains__)
     router = cluster.router
-    if parts.blocking.waited:
+    if parts.clients.blocked_count:
         parts.timers.at(parts.clock.steady_ms, lambda: _end_lost_waits(parts.blocking, router))
     if parts.pubsub.has_shard_channels:
         parts.timers.at(parts.clock.steady_ms, lambda: parts.pubsub.leave_slots(router.keeps_channels))
@@ -42,10 +42,10 @@ def _follow_routes(parts: Parts, cluster: Cluster) -> None:
 def _end_lost_waits(blocking: Blocking, router: Router) -> None:
     """Redirects clients that are blocked on keys whose slots have moved away."""
 
-    def verdict(client: Client, keys: list[bytes]) -> bytes | None:
+    def verdict(client: Client, key: bytes) -> bytes | None:
         command = client.last_command
         reads = command is not None and bool(command.flags & Flag.READONLY)
-        return router.route_waiting(client, key_slot(keys[0]), reads)
+        return router.route_waiting(client, key_slot(key), reads)
 
     blocking.recheck(verdict)
 

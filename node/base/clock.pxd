@@ -1,6 +1,6 @@
 """Reads the system clocks; see clock.pyx for the cached time."""
 
-from libc.stdint cimport int64_t
+from libc.stdint cimport INT64_MAX, int64_t
 
 
 cdef extern from "<time.h>" nogil:
@@ -32,8 +32,10 @@ cdef class Clock:
     cdef int64_t _latest_ms
     cdef public bint is_stopped  # time passes only when `now_ms` is set
 
-    cdef int refresh(self) except -1
-    cpdef int64_t steady_after(self, int64_t delay_ms) noexcept
+    cdef int refresh(self) except -1 nogil
 
-    cdef inline int64_t steady(self) noexcept:
+    cdef inline int64_t steady(self) noexcept nogil:
         return self.now_ms - self.stepped_ms
+
+    cdef inline int64_t after(self, int64_t delay_ms) noexcept nogil:
+        return self.steady() + min(delay_ms, INT64_MAX - self.steady())

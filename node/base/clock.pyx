@@ -8,8 +8,6 @@ time, ignores steps of the wall clock, never goes backwards, and counts time in 
 The kernel keeps the wall clock at a constant offset from the boot clock, so a change in that offset is a step.
 """
 
-from libc.stdint cimport INT64_MAX
-
 
 cdef extern from "<time.h>":
     int CLOCK_BOOTTIME
@@ -17,7 +15,7 @@ cdef extern from "<time.h>":
 cdef int64_t MS = 1000000  # nanoseconds
 
 
-cdef inline int64_t _read_ns(int clock) noexcept:
+cdef inline int64_t _read_ns(int clock) noexcept nogil:
     cdef timespec now
     clock_gettime(clock, &now)
     return <int64_t> now.tv_sec * 1000000000 + now.tv_nsec
@@ -41,7 +39,7 @@ cdef class Clock:
         self.refresh()
         return self.now_ms
 
-    cdef int refresh(self) except -1:
+    cdef int refresh(self) except -1 nogil:
         cdef int64_t before_ns = _read_ns(CLOCK_BOOTTIME), unix_ns = _read_ns(CLOCK_REALTIME)
         cdef int64_t least_ns = unix_ns - _read_ns(CLOCK_BOOTTIME), most_ns = unix_ns - before_ns
         cdef int64_t now_ms = unix_ns // MS, stepped_ms = self.stepped_ms
@@ -54,16 +52,19 @@ cdef class Clock:
         self.now_ms = now_ms
         if self.stepped_ms != now_ms - self._latest_ms:
             self.stepped_ms = now_ms - self._latest_ms
-            for notify in self.on_step:
-                notify(self.stepped_ms)
+            with gil:
+                self._stepped()
         return 0
+
+    def _stepped(self):
+        for notify in self.on_step:
+            notify(self.stepped_ms)
 
     def update_steady(self):
         """Reads the clocks; returns steady time."""
         self.update()
         return self.steady_ms
 
-    cpdef int64_t steady_after(self, int64_t delay_ms) noexcept:
+    def steady_after(self, int64_t delay_ms):
         """The steady time `delay_ms` after the last update, at most the largest that 64 bits hold."""
-        cdef int64_t steady_ms = self.steady()
-        return steady_ms + min(delay_ms, INT64_MAX - steady_ms)
+        return self.after(delay_ms)

@@ -8,19 +8,21 @@ So objects that survive two young collections are frozen: the collector ignores 
 counting frees them. A collection then visits at most 25,000 objects, about 5 ms. The price is that a cycle
 this old is never collected. So long-lived objects must break their cycles when they end (a closed connection
 drops its client), and the keyspace must contain no cycles.
+
+The event loop starts the collections. Python would start one in any thread, which could then free the
+engine's memory while the loop, which holds no GIL, is using the allocator.
 """
 
 from __future__ import annotations
 
 import gc
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 YOUNG_OBJECTS = 5000
 """Net number of new containers that triggers a young collection."""
 
 YOUNG_ROUNDS = 5
-_NEVER = 2**31 - 1
 
 
 @contextmanager
@@ -35,21 +37,23 @@ def undisturbed() -> Iterator[None]:
 
 
 @contextmanager
-def short_pauses() -> Iterator[None]:
-    """Within this context, no collection takes more than a few milliseconds."""
-    before = gc.get_threshold()
+def short_pauses(hooks: list[Callable[[], None]]) -> Iterator[None]:
+    """Within this context, collections take a few milliseconds, and run only when `hooks` are called."""
     gc.collect(1)  # a full collection takes 20 ms and finds only about 30 objects left by the imports
     gc.freeze()
-    gc.set_threshold(YOUNG_OBJECTS, YOUNG_ROUNDS, _NEVER)
-    gc.callbacks.append(_freeze_survivors)
+    gc.disable()
+    hooks.append(_collect_if_due)
     try:
         yield
     finally:
-        gc.callbacks.remove(_freeze_survivors)
-        gc.set_threshold(*before)
+        hooks.remove(_collect_if_due)
+        gc.enable()
         gc.unfreeze()
 
 
-def _freeze_survivors(phase: str, info: dict[str, int]) -> None:
-    if phase == "stop" and info["generation"] >= 1:
-        gc.freeze()
+def _collect_if_due() -> None:
+    young, rounds, _ = gc.get_count()
+    if young > YOUNG_OBJECTS:
+        gc.collect(1 if rounds >= YOUNG_ROUNDS else 0)
+        if rounds >= YOUNG_ROUNDS:
+            gc.freeze()

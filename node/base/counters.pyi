@@ -1,4 +1,5 @@
 class Counters:
+    replication_input_bytes: int
     replication_output_bytes: int
     connections_received: int
     connections_rejected: int
@@ -19,4 +20,3 @@ class Counters:
     turns_ns: int
 
     def reset_counters(self) -> None: ...
-    def add_error(self, text: bytes) -> None: ...

@@ -1,10 +1,8 @@
 # cython: language_level=3
 """Per-request and per-turn counters, kept where compiled code can update them cheaply."""
 
-from libc.string cimport memchr
-
-cdef enum:
-    ERROR_CODES_MAX = 128
+from libc.stdlib cimport free, malloc
+from libc.string cimport memchr, memcmp, memcpy
 
 
 cdef class Counters:
@@ -15,6 +13,9 @@ cdef class Counters:
     counts the turns that had requests.
     """
 
+    def __dealloc__(self):
+        _forget_errors(self)
+
     def reset_counters(self) -> None:
         self.commands_processed = self.commands_ns = 0
         self.reads_processed = self.writes_processed = self.input_bytes = self.output_bytes = 0
@@ -22,16 +23,29 @@ cdef class Counters:
         self.batches = self._batches_then = self.requests = 0
         self.turns = self.serving_turns = self.turns_ns = 0
         self.connections_received = self.connections_rejected = self.error_replies = 0
-        self.errors = {}
+        _forget_errors(self)
 
-    def add_error(self, bytes text not None):
+    @property
+    def errors(self):
+        return {each.code[:each.size]: each.count for each in self._errors[:self._error_codes]}
+
+    cdef void count_error(self, const char* text, size_t size) noexcept nogil:
         """`text` is an error reply without its dash; its first word is the code."""
-        self.count_error(text, len(text))
-
-    cdef int count_error(self, const char* text, size_t size) except -1:
         cdef const char* space = <const char*> memchr(text, c" ", size)
-        cdef bytes code = text[:size if space == NULL else space - text]
+        cdef char* code
+        cdef int number
+        size = size if space == NULL else <size_t> (space - text)
         self.error_replies += 1
-        if len(self.errors) < ERROR_CODES_MAX or code in self.errors:
-            self.errors[code] = self.errors.get(code, 0) + 1
-        return 0
+        for number in range(self._error_codes):
+            if self._errors[number].size == size and memcmp(self._errors[number].code, text, size) == 0:
+                self._errors[number].count += 1
+                return
+        if self._error_codes < ERROR_CODES_MAX and (code := <char*> malloc(size + 1)) != NULL:
+            self._errors[self._error_codes] = ErrorCount(<char*> memcpy(code, text, size), size, 1)
+            self._error_codes += 1
+
+
+cdef void _forget_errors(Counters counters) noexcept:
+    while counters._error_codes:
+        counters._error_codes -= 1
+        free(counters._errors[counters._error_codes].code)

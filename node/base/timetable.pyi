@@ -2,7 +2,6 @@ from collections.abc import Callable
 
 class Timer:
     at_ms: int
-    callback: Callable[[], None] | None
     def cancel(self) -> None: ...
 
 class Timetable:

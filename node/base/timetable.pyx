@@ -5,22 +5,52 @@ A worker that waits for jobs starts a timer with each request and cancels it wit
 its index in the heap, and cancelling removes it at once.
 """
 
-from cpython.list cimport PyList_GET_SIZE
+cimport cython
 from libc.math cimport INFINITY
-from libc.stdint cimport int64_t
+from libc.stdlib cimport abort, free, realloc
 
 
-cdef inline bint _is_before(Timer timer, Timer other) noexcept:
+cdef inline bint _is_before(Timer timer, Timer other) noexcept nogil:
     return timer.at_ms < other.at_ms or (timer.at_ms == other.at_ms and timer._number < other._number)
 
 
+@cython.no_gc_clear
 cdef class Timer:
-    """One scheduled callback; `cancel()` forgets it."""
+    """One callback. Compiled code may keep a timer of its own, and `start` it again and again."""
 
-    cpdef cancel(self):
+    def __dealloc__(self):
+        Timer.stop(self)
+
+    def cancel(self):
         """Does nothing if the timer has already fired or been cancelled."""
-        if self.callback is not None:
-            self._timetable._remove(self)
+        self.stop()
+        if self in self._timetable._owned:
+            self._timetable._owned.remove(self)
+            self.callback = None  # it may refer to whatever keeps this timer
+
+    cdef void start(self, int64_t at_ms) noexcept nogil:
+        """The timer must not be running."""
+        self._timetable._last += 1
+        self.at_ms, self._number = at_ms, self._timetable._last
+        if self._timetable._count == self._timetable._capacity:
+            self._timetable._grow()
+        self._timetable._count += 1
+        self._timetable._rise(self, self._timetable._count - 1)
+        if at_ms < self._timetable.wakes_ms:
+            self._timetable.wakes_ms = at_ms
+            with gil:
+                self._timetable.wake()
+
+    cdef void stop(self) noexcept nogil:
+        cdef PyObject* last
+        if self._position < 0:
+            return
+        self._timetable._count -= 1
+        last = self._timetable._heap[self._timetable._count]
+        if last != <PyObject*> self:
+            self._timetable._sink(<Timer> last, self._position)
+            self._timetable._rise(<Timer> last, (<Timer> last)._position)
+        self._position = -1
 
 
 cdef class Timetable:
@@ -30,24 +60,26 @@ cdef class Timetable:
     late: an earlier timer calls `wake`.
     """
 
-    def __init__(self):
-        self._heap = []
-        self.wakes_ms = INFINITY
+    def __cinit__(self):
+        self._owned, self.wakes_ms = set(), INFINITY
+
+    def __dealloc__(self):
+        free(self._heap)
 
     def __len__(self):
-        return PyList_GET_SIZE(self._heap)
+        return self._count
+
+    cdef Timer new_timer(self, callback):
+        """A timer that is not running, and runs only while the caller keeps it."""
+        cdef Timer timer = Timer.__new__(Timer)
+        timer.callback, timer._timetable, timer._position = callback, self, -1
+        return timer
 
     cpdef Timer at(self, int64_t at_ms, callback):
         """Calls `callback` at `at_ms`, but not before the task's next turn."""
-        cdef Timer timer = Timer()
-        timer.at_ms, timer.callback, timer._timetable = at_ms, callback, self
-        self._last += 1
-        timer._number = self._last
-        self._heap.append(timer)
-        self._rise(timer, PyList_GET_SIZE(self._heap) - 1)
-        if at_ms < self.wakes_ms:
-            self.wakes_ms = at_ms
-            self.wake()
+        cdef Timer timer = self.new_timer(callback)
+        self._owned.add(timer)
+        timer.start(at_ms)
         return timer
 
     def wake(self):
@@ -60,51 +92,41 @@ cdef class Timetable:
         each time it blocks while no other is blocked.
         """
         if self.wakes_ms <= now_ms or self.wakes_ms == INFINITY:
-            self.wakes_ms = <double> (<Timer> self._heap[0]).at_ms if self._heap else <double> INFINITY
+            self.wakes_ms = <double> (<Timer> self._heap[0]).at_ms if self._count else <double> INFINITY
         return self.wakes_ms
 
     def take_due(self, int64_t now_ms):
-        """Removes the first timer and returns its callback if it is due, else None."""
-        cdef Timer timer
-        if not self._heap:
+        """Stops the first timer and returns its callback if it is due, else None."""
+        if not self._count or (<Timer> self._heap[0]).at_ms > now_ms:
             return None
-        timer = self._heap[0]
-        if timer.at_ms > now_ms:
-            return None
+        cdef Timer timer = <Timer> self._heap[0]
         callback = timer.callback
-        self._remove(timer)
+        timer.cancel()
         return callback
 
-    cdef int _rise(self, Timer timer, Py_ssize_t position) except -1:
-        cdef Timer above
-        while position:
-            above = self._heap[(position - 1) // 2]
-            if not _is_before(timer, above):
-                break
-            self._heap[position], above._position = above, position
+    cdef void _grow(self) noexcept nogil:
+        self._capacity = 2 * self._capacity + 16
+        self._heap = <PyObject**> realloc(self._heap, self._capacity * sizeof(PyObject*))
+        if self._heap == NULL:
+            abort()
+
+    cdef void _put(self, Timer timer, Py_ssize_t position) noexcept nogil:
+        self._heap[position] = <PyObject*> timer
+        timer._position = position
+
+    cdef void _rise(self, Timer timer, Py_ssize_t position) noexcept nogil:
+        while position and _is_before(timer, <Timer> self._heap[(position - 1) // 2]):
+            self._put(<Timer> self._heap[(position - 1) // 2], position)
             position = (position - 1) // 2
-        self._heap[position], timer._position = timer, position
-        return 0
+        self._put(timer, position)
 
-    cdef int _sink(self, Timer timer, Py_ssize_t position) except -1:
-        cdef Py_ssize_t below = 2 * position + 1, count = PyList_GET_SIZE(self._heap)
-        cdef Timer first
-        while below < count:
-            if below + 1 < count and _is_before(self._heap[below + 1], self._heap[below]):
+    cdef void _sink(self, Timer timer, Py_ssize_t position) noexcept nogil:
+        cdef Py_ssize_t below = 2 * position + 1
+        while below < self._count:
+            if below + 1 < self._count and _is_before(<Timer> self._heap[below + 1], <Timer> self._heap[below]):
                 below += 1
-            first = self._heap[below]
-            if not _is_before(first, timer):
+            if not _is_before(<Timer> self._heap[below], timer):
                 break
-            self._heap[position], first._position = first, position
+            self._put(<Timer> self._heap[below], position)
             position, below = below, 2 * below + 1
-        self._heap[position], timer._position = timer, position
-        return 0
-
-    cdef int _remove(self, Timer timer) except -1:
-        cdef Timer last = self._heap.pop()
-        cdef Py_ssize_t position = timer._position
-        timer.callback = timer._timetable = None
-        if last is not timer:
-            self._sink(last, position)
-            self._rise(last, last._position)
-        return 0
+        self._put(timer, position)

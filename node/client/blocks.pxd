@@ -2,10 +2,16 @@
 
 from libc.stdint cimport int64_t
 
+from node.base.timetable cimport Timer
+
 
 cdef class Block:
     cdef readonly bytes kind
-    cdef readonly object deadline_ms
     cdef readonly bint retry, may_time_out
-    cdef public object timer
+    cdef bint is_counted  # as a blocked client, in INFO
+    cdef bint has_deadline
+    cdef int64_t until_ms
+    cdef Timer timer  # None until it first has a deadline
     cdef object _timed_out, _cancel
+
+    cdef void end(self) noexcept nogil

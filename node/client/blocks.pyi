@@ -1,15 +1,12 @@
 from collections.abc import Callable
-from typing import Protocol
 
-class Cancellable(Protocol):
-    def cancel(self) -> None: ...
+POSTPONED: bytes
 
 class Block:
     kind: bytes
     deadline_ms: int | None
     retry: bool
     may_time_out: bool
-    timer: Cancellable | None
     def __init__(
         self,
         kind: bytes,

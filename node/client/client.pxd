@@ -1,18 +1,20 @@
 """See client.pyx."""
 
 from cpython.object cimport PyObject
-from libc.stdint cimport int64_t, uint64_t
+from libc.stdint cimport int64_t
 
 from node.base.clock cimport Clock
 from node.base.counters cimport Counters
 from node.client.blocks cimport Block
-from node.client.modes cimport Subscriptions, Tracked, Transaction, Watch
+from node.client.held cimport Batch, Held
+from node.client.modes cimport Tracked, Transaction
 from node.client.output cimport Output, iovec
+from node.client.queue cimport Queue
+from node.client.topics cimport Interests, drop_interests
 from node.engine.core.buffer cimport Buffer
 from node.engine.keyspace.changes cimport Changes
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.permissions cimport PermissionCache
-from node.registry.command cimport Command
 from node.resp.request cimport Parser
 
 
@@ -30,45 +32,31 @@ cdef enum:  # the events of a socket that the loop waits for; hang-ups are alway
 cdef class Client
 
 
-cdef class HeldReplies:
-    cdef public int64_t offset, since_ms
-    cdef list clients
-    cdef int writes  # replies that are not errors
-    cdef bint is_released
-    cdef bytes error
-
-
 cdef class Host:
     cdef Clock clock
     cdef Counters stats
     cdef public object server
     cdef public size_t query_limit_bytes
-    cdef list with_output, with_pushes, resumed
-    cdef HeldReplies holding  # of this turn, or None
+    cdef Queue replicas, with_output, with_pushes  # the clients to flush at the end of the turn, in this order
+    cdef Queue resumed
+    cdef Batch* holding  # of this turn, or NULL
     cdef bint is_parked
 
-    cdef int wake(self) except -1
-    cdef int watch(self, Client client, int events) except -1
-    cdef size_t send_at_once(self, Client client, iovec* parts, int count, bint with_next) except? 0
-    cdef int disconnect(self, Client client, str reason) except -1
-
-
-cdef struct HeldWrite:  # the reply to a write, in a client's held output
-    uint64_t start
-    size_t size
-    bint is_error
-    PyObject* replies  # the HeldReplies of its turn
+    cdef void wake(self) noexcept nogil
+    cdef int watch(self, Client client, int events) except -1 nogil
+    cdef size_t send_at_once(self, Client client, iovec* parts, int count, bint with_next) except? 0 nogil
+    cdef int disconnect(self, Client client, str reason) except -1 with gil
 
 
 cdef class Client:
     # Identity
-    cdef readonly object id
+    cdef readonly int64_t id
     cdef public bytes address, local_address, name, lib_name, lib_version, user, password
     cdef public bint over_tls, authenticated
     cdef readonly PermissionCache permissions  # of a restricted user, else None
     cdef public int64_t created_ms, last_seen_ms  # steady time
     cdef public int64_t total_commands
-    cdef public Command last_command
+    cdef PyObject* command  # its last, or NULL
     # Its role
     cdef public bint is_replica, from_primary
     cdef public bint moves_slots  # another node's link for a slot migration: client limits do not apply
@@ -79,9 +67,12 @@ cdef class Client:
     cdef readonly int protocol
     cdef public ReplyMode reply_mode
     cdef public bint readonly, asking, follows_redirects, imports, no_evict, no_touch
-    cdef public Transaction transaction
-    cdef public Watch watch
-    cdef readonly Subscriptions subscriptions  # None rather than empty
+    cdef Transaction* transaction  # or NULL
+    cdef Interests watched  # keys
+    cdef bint is_touched  # one of them has changed; it then watches none
+    cdef Interests[3] subscriptions  # by Kind
+    cdef readonly bint is_subscribed
+    cdef Interests interests  # all others
     cdef public Tracked tracked
     cdef bint has_state  # a service may know it, and must be notified when it is gone
     # What a handler sees
@@ -96,7 +87,8 @@ cdef class Client:
     cdef bint in_script
     # Its progress
     cdef int depth  # how many of its commands are running, one inside the other
-    cdef readonly Block blocked
+    cdef PyObject* block  # while it is blocked, one of the next three; else NULL
+    cdef Block python_block, key_block, replica_block
     cdef list postponed  # the request to run again when it resumes
     cdef bint holds_reply  # the reply that ends the block belongs to a write in the durable mode
     cdef public bint closing  # no further request is run
@@ -111,28 +103,41 @@ cdef class Client:
     cdef int events
     cdef Parser parser
     cdef Buffer input
-    cdef Output output, held
-    cdef Buffer held_writes
-    cdef size_t first_held_write
-    cdef list deferred  # pushes that follow the running command's reply, or None
+    cdef Output output
+    cdef Held held
+    cdef Buffer deferred  # pushes that follow the running command's reply
     cdef list on_sent  # or None
-    cdef bint is_scheduled  # it is in one of the host's lists of clients to flush
+    cdef bint is_scheduled  # it is in one of the host's queues of clients to flush
     cdef bint is_paced, has_overflowed
     cdef int64_t soft_limit_since_ms
 
-    cdef int write(self, const char* data, size_t size) except -1
-    cdef int schedule(self) except -1
-    cdef int push_bytes(self, const char* data, size_t size) except -1
-    cpdef push(self, bytes message)
-    cdef bint admits_reply(self) noexcept
-    cdef int hold_write(self, size_t offset, size_t size, bint is_error) except -1
-    cdef int release_held(self) except -1
-    cdef void drop_held(self) noexcept
-    cpdef int answer(self, bytes reply) except -1
-    cpdef resume(self)
-    cpdef size_t output_bytes(self) noexcept
+    cdef void write(self, const char* data, size_t size) noexcept nogil
+    cdef void schedule(self) noexcept nogil
+    cdef void push_bytes(self, const char* data, size_t size) noexcept nogil
+    cdef bint admits_reply(self) noexcept nogil
+    cdef void answer(self, const char* reply, size_t size) noexcept nogil
+    cdef void hold_write(self, size_t offset, size_t size, bint is_error) noexcept nogil
+    cdef void end_transaction(self) noexcept nogil
+    cdef void leave_topics(self) noexcept nogil
+    cdef void proceed(self) noexcept nogil
     cpdef size_t pending_bytes(self) except? 0
-    cdef bint is_over_output_limit(self) except -1
-    cpdef bint check_output_limit(self) except -1
+    cdef bint is_over_output_limit(self) except -1 with gil
+    cdef int enforce_output_limit(self) except -1 nogil
     cpdef close(self, str reason=*)
     cpdef close_after_reply(self)
+
+    cdef inline size_t unsent_bytes(self) noexcept nogil:
+        return self.output.size + self.held.output.size + self.has_encrypted
+
+    cdef inline bint is_holding(self) noexcept nogil:
+        return self.held.writes.size != 0
+
+    cdef inline Output* open_output(self) noexcept nogil:
+        """Where the replies of a client that is connected are appended."""
+        self.schedule()
+        return &self.held.output if self.is_holding() else &self.output
+
+    cdef inline void unwatch(self) noexcept nogil:
+        self.is_touched = False
+        if self.watched.count:
+            drop_interests(&self.watched)

@@ -8,18 +8,20 @@ All output to such a client is dropped. The sockets themselves belong to the eve
 not land in the middle of a reply, so one for a client whose command is running is deferred until that reply
 is complete. Other pushes are sent after all the turn's replies, so that even very many delay no reply.
 
-**In the durable mode**, output is held from the first reply to a write on, until replicas have the writes of
-that turn (`HeldReplies`). Requests are still served meanwhile, and their replies queue behind.
+Clients are *borrowed* (`node.base.borrowed`) wherever C keeps one. A client leaves its topics when it is removed,
+and the event loop keeps it until it is in none of its queues.
 
 Source: https://redis.io/docs/reference/protocol-spec/, "RESP3 Pushes"; redis.conf, "client-output-buffer-limit".
 """
 
-from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
-from cpython.ref cimport Py_DECREF, Py_INCREF
-from libc.string cimport memmove
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 
+from node.client.held cimport drop_held, hold_reply, new_batch, release_batch
+from node.client.modes cimport Kind, free_transaction, requests_of
 from node.client.output cimport append_output, count_chunks, move_output
-from node.engine.core.buffer cimport close as close_buffer, reserve
+from node.client.queue cimport enqueue
+from node.client.topics cimport Interest, add_interest
+from node.engine.core.buffer cimport append, close as close_buffer
 
 from node.engine.core.crc16 import key_slot
 from node.resp.encode import RESP2, RESP3
@@ -31,45 +33,29 @@ cdef enum:
 cdef int64_t _MAX_BULK_BYTES = MAX_BULK_BYTES
 
 
-cdef class HeldReplies:
-    """The replies to the writes of one turn. `offset` and `since_ms` are for whoever decides when they leave."""
-
-    def __cinit__(self):
-        self.clients = []
-
-    def release(self):
-        """Lets the replies go, each after the output that its client holds before it."""
-        cdef Client client
-        self.is_released = True
-        for client in self.clients:
-            client.schedule()
-        self.clients.clear()
-
-    def fail(self, bytes error not None):
-        """Like `release`, with `error` in place of each successful write's reply; returns how many."""
-        self.error = error
-        self.release()
-        return self.writes
-
-
 cdef class Host:
     """What a client needs of the event loop. `server` has the limits, and logs what exceeds them."""
 
-    def __cinit__(self):
-        self.with_output, self.with_pushes, self.resumed = [], [], []
+    def __dealloc__(self):
+        close_buffer(&self.replicas.items)
+        close_buffer(&self.with_output.items)
+        close_buffer(&self.with_pushes.items)
+        close_buffer(&self.resumed.items)
+        if self.holding != NULL:
+            release_batch(self.holding)
 
-    cdef int wake(self) except -1:
+    cdef void wake(self) noexcept nogil:
         """Called while `is_parked`, when a client needs a turn."""
         raise NotImplementedError
 
-    cdef int watch(self, Client client, int events) except -1:
+    cdef int watch(self, Client client, int events) except -1 nogil:
         raise NotImplementedError
 
-    cdef size_t send_at_once(self, Client client, iovec* parts, int count, bint with_next) except? 0:
+    cdef size_t send_at_once(self, Client client, iovec* parts, int count, bint with_next) except? 0 nogil:
         """Sends without queueing, if nothing has to leave before; returns how many bytes the socket accepted."""
         raise NotImplementedError
 
-    cdef int disconnect(self, Client client, str reason) except -1:
+    cdef int disconnect(self, Client client, str reason) except -1 with gil:
         raise NotImplementedError
 
 
@@ -82,7 +68,7 @@ cdef class Client:
     for a client whose connection belongs to someone else.
     """
 
-    def __init__(self, id, list databases not None, Changes changes not None, bytearray served not None):
+    def __init__(self, int64_t id, list databases not None, Changes changes not None, bytearray served not None):
         self.id, self.databases, self.db, self.changes, self.served = id, databases, databases[0], changes, served
         self.address = self.local_address = self.name = self.lib_name = self.lib_version = self.password = b""
         self.user, self.authenticated = b"default", True
@@ -92,8 +78,11 @@ cdef class Client:
 
     def __dealloc__(self):
         close_buffer(&self.input)
+        close_buffer(&self.deferred)
         move_output(&self.output, NULL, self.output.size)
-        Client.drop_held(self)
+        drop_held(&self.held)
+        free_transaction(self.transaction)
+        Client.leave_topics(self)
 
     # What a handler sees
 
@@ -118,9 +107,7 @@ cdef class Client:
     @property
     def database(self):
         """The current request's database; in a transaction, a queued SELECT may have changed it."""
-        if self.transaction is None or self.transaction.selected is None:
-            return self.db
-        return self.transaction.selected
+        return self.db if self.transaction == NULL or self.transaction.selected == NULL else <object> self.transaction.selected
 
     def changed(self, kind, bytes event not None, bytes key not None):
         """Records that `key` changed; `event` is the name used in keyspace notifications."""
@@ -153,6 +140,58 @@ cdef class Client:
 
     # Its state
 
+    @property
+    def last_command(self):
+        return None if self.command == NULL else <object> self.command
+
+    @property
+    def blocked(self):
+        """The `Block` that it waits in, or None."""
+        return None if self.block == NULL else <object> self.block
+
+    @property
+    def in_transaction(self):
+        return self.transaction != NULL
+
+    @property
+    def queued_bytes(self):
+        """The size of the arguments in its transaction."""
+        return 0 if self.transaction == NULL else self.transaction.size_bytes
+
+    def queued_requests(self):
+        """The command and the arguments of each request in its transaction."""
+        return [] if self.transaction == NULL else requests_of(self.transaction)
+
+    def break_transaction(self):
+        """Makes EXEC fail."""
+        if self.transaction != NULL:
+            self.transaction.is_broken = True
+
+    def discard_transaction(self):
+        self.end_transaction()
+
+    cdef void end_transaction(self) noexcept nogil:
+        """Ends its transaction, if one is open, and its watch."""
+        free_transaction(self.transaction)
+        self.transaction, self.asking = NULL, False
+        self.unwatch()
+
+    def subscribed_to(self, Kind kind):
+        """The names, in order of subscription."""
+        cdef Interest* interest = self.subscriptions[<int> kind].first
+        cdef list names = []
+        while interest != NULL:
+            names.append(interest.topic.name[:interest.topic.size])
+            interest = interest.next_own
+        return names
+
+    cdef void leave_topics(self) noexcept nogil:
+        cdef int kind
+        drop_interests(&self.watched)
+        drop_interests(&self.interests)
+        for kind in range(3):
+            drop_interests(&self.subscriptions[kind])
+
     def speak(self, encoder):
         """Switches to another protocol version."""
         self.protocol = self.reply_version = encoder.version
@@ -160,7 +199,7 @@ cdef class Client:
     @property
     def in_subscriber_mode(self):
         """Whether only a few commands are allowed, because RESP2 messages look like replies."""
-        return self.subscriptions is not None and self.protocol == 2
+        return self.is_subscribed and self.protocol == 2
 
     def restrict(self, user):
         """Applies the user's current permissions."""
@@ -174,18 +213,15 @@ cdef class Client:
 
     # Output
 
-    cdef int write(self, const char* data, size_t size) except -1:
+    cdef void write(self, const char* data, size_t size) noexcept nogil:
         """Queues replies."""
         if self.is_connected:
-            append_output(&self.held if self.held_writes.size else &self.output, data, size)
-            self.schedule()
-        return 0
+            append_output(self.open_output(), data, size)
 
-    cdef int schedule(self) except -1:
+    cdef void schedule(self) noexcept nogil:
         if not self.is_scheduled and self.is_connected:
             self.is_scheduled = True
-            self.host.with_output.append(self)
-        return 0
+            enqueue(&self.host.with_output, <void*> self)
 
     def send(self, bytes data not None):
         """Queues bytes. Inside a transaction they follow its reply."""
@@ -209,31 +245,28 @@ cdef class Client:
         if self.is_connected:
             self.host.uncork(self)
 
-    cpdef push(self, bytes message):
+    def push(self, bytes message not None):
         """Queues a message that is not a reply."""
         self.push_bytes(PyBytes_AS_STRING(message), PyBytes_GET_SIZE(message))
 
-    cdef int push_bytes(self, const char* data, size_t size) except -1:
+    cdef void push_bytes(self, const char* data, size_t size) noexcept nogil:
         """Never closes the connection, because the caller is looping over clients."""
         if not self.is_connected or self.has_overflowed:
-            return 0
+            return
         if self.depth:
-            if self.deferred is None:
-                self.deferred = []
-            self.deferred.append(PyBytes_FromStringAndSize(data, size))
-            return 0
-        append_output(&self.held if self.held_writes.size else &self.output, data, size)
+            append(&self.deferred, data, size)
+            return
+        append_output(&self.held.output if self.is_holding() else &self.output, data, size)
         if not self.is_scheduled:
             self.is_scheduled = True
-            self.host.with_pushes.append(self)
+            enqueue(&self.host.with_pushes, <void*> self)
             if self.host.is_parked:
                 self.host.wake()
         if size > LONG_PUSH_BYTES and self.is_over_output_limit():
             self.has_overflowed = True
-            self.resume()
-        return 0
+            self.proceed()
 
-    cdef bint admits_reply(self) noexcept:
+    cdef bint admits_reply(self) noexcept nogil:
         """Whether CLIENT REPLY lets the current request's reply through. Advances the SKIP state."""
         if self.reply_mode == ON:
             return True
@@ -243,15 +276,14 @@ cdef class Client:
             self.reply_mode = ON
         return False
 
-    cpdef int answer(self, bytes reply) except -1:
+    cdef void answer(self, const char* reply, size_t size) noexcept nogil:
         """Queues the reply to the request that blocked the client."""
         cdef bint is_held = self.holds_reply
         self.holds_reply = False
-        if not self.admits_reply():
-            return 0
-        if is_held:
-            self.hold_write(0, PyBytes_GET_SIZE(reply), PyBytes_AS_STRING(reply)[0] == c"-")
-        return self.write(PyBytes_AS_STRING(reply), PyBytes_GET_SIZE(reply))
+        if self.admits_reply():
+            if is_held:
+                self.hold_write(0, size, reply[0] == c"-")
+            self.write(reply, size)
 
     def answer_paced(self, list chunks not None):
         """Like `answer`, with a long reply of which each turn sends only a part."""
@@ -263,88 +295,38 @@ cdef class Client:
 
     def when_sent(self, callback):
         """Calls `callback` once when all output is sent; never if the connection closes first."""
-        if not self.output_bytes():
+        if not self.unsent_bytes():
             callback()
         elif self.on_sent is None:
             self.on_sent = [callback]
         else:
             self.on_sent.append(callback)
 
-    # Replies that wait for replicas
-
-    cdef int hold_write(self, size_t offset, size_t size, bint is_error) except -1:
-        """Holds the reply to a write, which starts `offset` bytes into what is written next."""
-        cdef HeldReplies replies
-        cdef HeldWrite* write
-        if not self.is_connected:
-            return 0
-        if self.host.holding is None:
-            self.host.holding = HeldReplies.__new__(HeldReplies)
-        replies = self.host.holding
-        write = <HeldWrite*> reserve(&self.held_writes, sizeof(HeldWrite))
-        if not self.held_writes.size or (write - 1).replies != <PyObject*> replies:
-            replies.clients.append(self)
-        write[0] = HeldWrite(self.held.consumed + self.held.size + offset, size, is_error, <PyObject*> replies)
-        Py_INCREF(replies)
-        self.held_writes.size += sizeof(HeldWrite)
-        replies.writes += not is_error
-        return 0
-
-    cdef int release_held(self) except -1:
-        """Moves the held output that may leave now to the output. None of its commands may be running."""
-        cdef HeldWrite* writes = <HeldWrite*> self.held_writes.start
-        cdef size_t at = self.first_held_write, count = self.held_writes.size // sizeof(HeldWrite)
-        cdef bytes error
-        while at < count and (<HeldReplies> writes[at].replies).is_released:
-            error = (<HeldReplies> writes[at].replies).error
-            if error is not None and not writes[at].is_error:
-                move_output(&self.held, &self.output, writes[at].start - self.held.consumed)
-                move_output(&self.held, NULL, writes[at].size)
-                append_output(&self.output, PyBytes_AS_STRING(error), PyBytes_GET_SIZE(error))
-            Py_DECREF(<object> writes[at].replies)
-            at += 1
-        if at == count:
-            move_output(&self.held, &self.output, self.held.size)
-            close_buffer(&self.held_writes)
-            at = 0
-        elif at > self.first_held_write:
-            move_output(&self.held, &self.output, writes[at].start - self.held.consumed)
-            if at > count // 2:
-                self.held_writes.size = (count - at) * sizeof(HeldWrite)
-                memmove(writes, writes + at, self.held_writes.size)
-                at = 0
-        self.first_held_write = at
-        return 0
-
-    cdef void drop_held(self) noexcept:
-        cdef HeldWrite* writes = <HeldWrite*> self.held_writes.start
-        cdef size_t at
-        for at in range(self.first_held_write, self.held_writes.size // sizeof(HeldWrite)):
-            Py_DECREF(<object> writes[at].replies)
-        self.first_held_write = 0
-        close_buffer(&self.held_writes)
-        move_output(&self.held, NULL, self.held.size)
+    cdef void hold_write(self, size_t offset, size_t size, bint is_error) noexcept nogil:
+        """Holds the reply to a write (`node.client.held`), which starts `offset` bytes into what is written next."""
+        if self.is_connected:
+            if self.host.holding == NULL:
+                self.host.holding = new_batch()
+            if hold_reply(&self.held, self.host.holding, offset, size, is_error):
+                add_interest(&self.host.holding.clients, &self.interests, <void*> self)
 
     # Limits
 
-    cpdef size_t output_bytes(self) noexcept:
+    def output_bytes(self):
         """The bytes waiting to be sent."""
-        return self.output.size + self.held.size + self.has_encrypted
+        return self.unsent_bytes()
 
     def output_parts(self):
         """The number of pieces waiting to be sent."""
-        return count_chunks(&self.output) + count_chunks(&self.held)
+        return count_chunks(&self.output) + count_chunks(&self.held.output)
 
     cpdef size_t pending_bytes(self) except? 0:
         """The buffered bytes of an incomplete request and of waiting requests."""
         return self.input.size + (0 if self.postponed is None else <size_t> sum(map(len, self.postponed)))
 
-    cdef bint is_over_output_limit(self) except -1:
-        cdef size_t size = self.output_bytes()
+    cdef bint is_over_output_limit(self) except -1 with gil:
+        cdef size_t size = self.unsent_bytes()
         cdef int64_t now_ms = self.host.clock.steady()
-        if not size:
-            self.soft_limit_since_ms = 0
-            return False
         limit = self.host.server.output_limit(self)
         if limit.hard_bytes and size > limit.hard_bytes:
             return True
@@ -354,12 +336,19 @@ cdef class Client:
         self.soft_limit_since_ms = self.soft_limit_since_ms or now_ms
         return now_ms - self.soft_limit_since_ms > limit.soft_seconds * 1000
 
-    cpdef bint check_output_limit(self) except -1:
+    def check_output_limit(self):
         """Closes a client that does not read its output; returns whether it is still connected."""
-        if self.is_connected and (self.has_overflowed or self.is_over_output_limit()):
-            self.host.server.output_limit_exceeded(self)
-            self.close("the output buffer limit was exceeded")
+        self.enforce_output_limit()
         return self.is_connected
+
+    cdef int enforce_output_limit(self) except -1 nogil:
+        if not self.unsent_bytes():
+            self.soft_limit_since_ms = 0
+        if self.is_connected and (self.has_overflowed or (self.unsent_bytes() and self.is_over_output_limit())):
+            with gil:
+                self.host.server.output_limit_exceeded(self)
+                self.close("the output buffer limit was exceeded")
+        return 0
 
     def may_queue(self, size):
         """Whether a reply that is being built may grow to this size. If not, the connection will close."""
@@ -372,10 +361,13 @@ cdef class Client:
 
     # Resuming and closing
 
-    cpdef resume(self):
+    def resume(self):
         """Continues with the requests that waited, once the turn's commands are done."""
+        self.proceed()
+
+    cdef void proceed(self) noexcept nogil:
         if self.is_connected and (self.input.size or self.postponed is not None or not self.events & READABLE or self.has_overflowed):
-            self.host.resumed.append(self)
+            enqueue(&self.host.resumed, <void*> self)
             if self.host.is_parked:
                 self.host.wake()
 

@@ -13,6 +13,7 @@ from libc.stdint cimport int64_t
 from libc.string cimport strlen
 
 from node.client.client cimport READABLE, WRITABLE, Client
+from node.client.modes cimport CHANNEL, PATTERN, SHARD_CHANNEL, queued_count
 from node.engine.core.buffer cimport Buffer, append, clear, reserve
 from node.engine.core.numbers cimport write_integer
 
@@ -58,17 +59,17 @@ cdef bytes _taken():
 
 cdef int _put_flags(Client client) except -1:
     cdef size_t start = _out.size
-    cdef object tracked = client.tracked, watch = client.watch
+    cdef object tracked = client.tracked
     _put_if(b"S", client.is_replica)
     _put_if(b"O", client.monitors)
     _put_if(b"M", client.from_primary)
-    _put_if(b"P", client.subscriptions is not None)
-    _put_if(b"x", client.transaction is not None)
-    _put_if(b"b", client.blocked is not None)
+    _put_if(b"P", client.is_subscribed)
+    _put_if(b"x", client.transaction != NULL)
+    _put_if(b"b", client.block != NULL)
     _put_if(b"t", tracked is not None)
     _put_if(b"R", tracked is not None and tracked.is_broken)
     _put_if(b"B", tracked is not None and tracked.broadcasts)
-    _put_if(b"d", watch is not None and watch.is_touched)
+    _put_if(b"d", client.is_touched)
     _put_if(b"c", client.closing)
     _put_if(b"U", (<bytes?> client.address).endswith(b":0"))
     _put_if(b"r", client.readonly)
@@ -80,9 +81,8 @@ cdef int _put_flags(Client client) except -1:
 
 
 cdef int _put_line(Client client, int64_t now_ms, list argv) except -1:
-    cdef object command = client.last_command, transaction = client.transaction
-    cdef object subscriptions = client.subscriptions, watch = client.watch, tracked = client.tracked
-    cdef int64_t query_bytes = client.pending_bytes(), output_bytes = client.output_bytes()
+    cdef object command = client.last_command, tracked = client.tracked
+    cdef int64_t query_bytes = client.pending_bytes(), output_bytes = client.unsent_bytes()
     cdef int64_t argument_bytes = 0 if argv is None else sum([len(arg) for arg in argv])
     _put_number(b"id=", client.id)
     _put_text(b" addr=", client.address)
@@ -95,14 +95,14 @@ cdef int _put_line(Client client, int64_t now_ms, list argv) except -1:
     _put_flags(client)
     _put_text(b" capa=", capabilities(client))
     _put_number(b" db=", client.db.index)
-    _put_number(b" sub=", 0 if subscriptions is None else len(subscriptions.channels))
-    _put_number(b" psub=", 0 if subscriptions is None else len(subscriptions.patterns))
-    _put_number(b" ssub=", 0 if subscriptions is None else len(subscriptions.shard_channels))
-    _put_number(b" multi=", -1 if transaction is None else len(transaction))
-    _put_number(b" watch=", 0 if watch is None else len(watch.keys))
+    _put_number(b" sub=", client.subscriptions[<int> CHANNEL].count)
+    _put_number(b" psub=", client.subscriptions[<int> PATTERN].count)
+    _put_number(b" ssub=", client.subscriptions[<int> SHARD_CHANNEL].count)
+    _put_number(b" multi=", -1 if client.transaction == NULL else <int64_t> queued_count(client.transaction))
+    _put_number(b" watch=", client.watched.count)
     _put_number(b" qbuf=", query_bytes)
     _put_number(b" qbuf-free=0 argv-mem=", argument_bytes)
-    _put_number(b" multi-mem=", 0 if transaction is None else transaction.size_bytes)
+    _put_number(b" multi-mem=", client.queued_bytes)
     _put_number(b" rbs=0 rbp=0 obl=0 oll=", client.output_parts() if output_bytes else 0)
     _put_number(b" omem=", output_bytes)
     _put_number(b" tot-mem=", CLIENT_BYTES + query_bytes + output_bytes + argument_bytes + (sys.getsizeof(argv) if argv else 0))
@@ -122,7 +122,7 @@ cdef int _put_line(Client client, int64_t now_ms, list argv) except -1:
 def not_at_rest(clients):
     """Replicas, and clients that may hold input or output. Most are idle; asking each took milliseconds."""
     cdef Client client
-    return [client for client in clients if client.is_replica or client.output_bytes() or client.pending_bytes() or client.blocked]
+    return [client for client in clients if client.is_replica or client.unsent_bytes() or client.pending_bytes() or client.block]
 
 
 def count_seen(clients, int64_t after_ms):

@@ -1,21 +1,9 @@
-from node.keyspace.database import Database
-from node.registry.command import Command
+from enum import IntEnum
 
-class Transaction:
-    is_broken: bool
-    selected: Database | None
-    size_bytes: int
-    def __len__(self) -> int: ...
-    def requests(self) -> list[tuple[Command, list[bytes]]]: ...
-
-class Watch:
-    keys: dict[tuple[int, bytes], bool | None]
-    is_touched: bool
-
-class Subscriptions:
-    channels: dict[bytes, None]
-    patterns: dict[bytes, None]
-    shard_channels: dict[bytes, None]
+class Kind(IntEnum):
+    CHANNEL = ...
+    PATTERN = ...
+    SHARD_CHANNEL = ...
 
 class Tracked:
     redirect_id: int

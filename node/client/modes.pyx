@@ -1,54 +1,40 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What a client has asked for with MULTI, WATCH, SUBSCRIBE and CLIENT TRACKING. `node.dispatch` acts on it."""
+"""What a client has asked for with MULTI and CLIENT TRACKING. `node.dispatch` acts on it."""
+
+from libc.string cimport memset
 
 from node.engine.core.buffer cimport close
+from node.engine.core.memory cimport give_block, take_block
 from node.engine.request cimport Request
 from node.resp.request cimport parse_encoded
 
 
-cdef class Transaction:
-    """The requests queued since MULTI. It `is_broken` once a request was rejected: EXEC will then run nothing.
-
-    `selected` is the database of the last queued SELECT, or None. `size_bytes` is the size of all arguments.
-    """
-
-    def __cinit__(self):
-        self.commands, self.all_flags, self.slot = [], -1, NO_SLOT
-
-    def __dealloc__(self):
-        close(&self.encoded)
-
-    def __len__(self):
-        return len(self.commands)
-
-    def requests(self):
-        """Each request's command and arguments."""
-        cdef Request request = Request()
-        cdef size_t at = 0, length
-        cdef list found = []
-        for command in self.commands:
-            length = self.encoded.size - at
-            parse_encoded(request, self.encoded.start + at, &length)
-            found.append((command, request.arguments()))
-            at += length
-        return found
+cdef Transaction* new_transaction() noexcept nogil:
+    cdef Transaction* transaction = <Transaction*> take_block(sizeof(Transaction))
+    memset(transaction, 0, sizeof(Transaction))
+    transaction.all_flags, transaction.slot = -1, NO_SLOT
+    return transaction
 
 
-cdef class Watch:
-    """`keys` says, by database index and key, whether each key existed; None: it had already expired.
-
-    Once it `is_touched`, it no longer watches anything.
-    """
-
-    def __cinit__(self):
-        self.keys = {}
+cdef void free_transaction(Transaction* transaction) noexcept nogil:
+    """NULL is ignored."""
+    if transaction != NULL:
+        close(&transaction.encoded)
+        close(&transaction.commands)
+        give_block(<char*> transaction, sizeof(Transaction))
 
 
-cdef class Subscriptions:
-    """Channels, patterns and shard channels, each in order of subscription."""
-
-    def __cinit__(self):
-        self.channels, self.patterns, self.shard_channels = {}, {}, {}
+cdef list requests_of(const Transaction* transaction):
+    """Each request's command and arguments."""
+    cdef Request request = Request()
+    cdef size_t index, at = 0, length
+    cdef list found = []
+    for index in range(queued_count(transaction)):
+        length = transaction.encoded.size - at
+        parse_encoded(request, transaction.encoded.start + at, &length)
+        found.append((<object> queued_command(transaction, index), request.arguments()))
+        at += length
+    return found
 
 
 cdef class Tracked:
@@ -61,4 +47,4 @@ cdef class Tracked:
     """
 
     def __cinit__(self):
-        self.redirect_id, self.prefixes = 0, []
+        self.prefixes = []

@@ -26,6 +26,8 @@ cdef struct Output:  # all zeros: empty
 
 
 cdef void append_output(Output* output, const char* data, size_t size) noexcept nogil
-cdef int gather_output(const Output* output, iovec* parts, int most) noexcept nogil
+cdef int view_output(const Output* output, size_t offset, iovec* parts, int most) noexcept nogil
 cdef void move_output(Output* source, Output* target, size_t size) noexcept nogil
+cdef void copy_output(const Output* source, Output* target) noexcept nogil
+cdef bytes output_as_bytes(const Output* output)
 cdef size_t count_chunks(const Output* output) noexcept nogil

@@ -1,6 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """A queue of bytes that wait for a socket. It holds no memory while it is empty, and never moves its content."""
 
+from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.string cimport memcpy
 
 from node.engine.core.memory cimport allocate, free
@@ -30,14 +31,16 @@ cdef void append_output(Output* output, const char* data, size_t size) noexcept 
         size -= portion
 
 
-cdef int gather_output(const Output* output, iovec* parts, int most) noexcept nogil:
-    """Fills `parts` with the first chunks; returns how many."""
+cdef int view_output(const Output* output, size_t offset, iovec* parts, int most) noexcept nogil:
+    """Fills `parts` with the first chunks from `offset` on; returns how many."""
     cdef Chunk* chunk = output.first
     cdef int count = 0
     while chunk != NULL and count < most:
-        parts[count].iov_base, parts[count].iov_len = <char*> chunk.data + chunk.start, chunk.end - chunk.start
+        if offset < chunk.end - chunk.start:
+            parts[count] = iovec(<char*> chunk.data + chunk.start + offset, chunk.end - chunk.start - offset)
+            count += 1
+        offset -= min(offset, chunk.end - chunk.start)
         chunk = chunk.next
-        count += 1
     return count
 
 
@@ -59,6 +62,23 @@ cdef void move_output(Output* source, Output* target, size_t size) noexcept nogi
             free(chunk)
     if source.first == NULL:
         source.last = NULL
+
+
+cdef void copy_output(const Output* source, Output* target) noexcept nogil:
+    cdef const Chunk* chunk = source.first
+    while chunk != NULL:
+        append_output(target, <const char*> chunk.data + chunk.start, chunk.end - chunk.start)
+        chunk = chunk.next
+
+
+cdef bytes output_as_bytes(const Output* output):
+    cdef bytes whole = PyBytes_FromStringAndSize(NULL, output.size)
+    cdef const Chunk* chunk = output.first
+    cdef char* at = whole
+    while chunk != NULL:
+        memcpy(at, <const char*> chunk.data + chunk.start, chunk.end - chunk.start)
+        at, chunk = at + (chunk.end - chunk.start), chunk.next
+    return whole
 
 
 cdef size_t count_chunks(const Output* output) noexcept nogil:

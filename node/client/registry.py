@@ -13,11 +13,12 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 
 from node.base.clock import Clock
+from node.base.counters import Counters
 from node.base.state import ServerState, StateFlag
 from node.base.timers import Timer, Timers
+from node.client.blocks import POSTPONED as POSTPONED
 from node.client.blocks import Block
 from node.client.client import Client
-from node.client.table import POSTPONED as POSTPONED
 from node.client.table import ClientTable
 
 Report = Callable[[BaseException, Client | None], None]
@@ -40,10 +41,10 @@ class Clients(ClientTable):
         clock: Clock,
         server_state: ServerState,
         timers: Timers,
+        stats: Counters,
         report: Report,
-        count_error: Callable[[bytes], None],
     ) -> None:
-        super().__init__(clock, timers, report, count_error)
+        super().__init__(clock, timers, stats, report)
         self._server_state = server_state
         self._timers = timers
         self._timer: Timer | None = None

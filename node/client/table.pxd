@@ -1,6 +1,7 @@
 """See table.pyx."""
 
 from node.base.clock cimport Clock
+from node.base.counters cimport Counters
 from node.base.timetable cimport Timetable
 from node.client.blocks cimport Block
 from node.client.client cimport Client
@@ -8,14 +9,18 @@ from node.client.client cimport Client
 
 cdef class ClientTable:
     cdef readonly Clock clock
-    cdef readonly dict by_id, blocked
+    cdef readonly dict by_id
+    cdef readonly Py_ssize_t blocked_count, deadline_count
     cdef readonly object next_ids
     cdef readonly list on_removed
     cdef Timetable _timers
-    cdef object _report, _count_error
+    cdef Counters _stats
+    cdef object _report
 
     cpdef add(self, Client client)
     cpdef remove(self, Client client)
     cpdef block(self, Client client, Block block)
-    cpdef unblock(self, Client client, bytes reply)
-    cpdef end_block(self, Client client)
+    cdef int start_block(self, Client client, Block block) except -1 nogil
+    cdef void finish_block(self, Client client, const char* reply, size_t size) noexcept nogil
+    cdef void stop_block(self, Client client) noexcept nogil
+    cdef void _cancel(self, Client client) noexcept with gil

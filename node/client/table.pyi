@@ -1,25 +1,26 @@
 from collections.abc import Callable, Iterable, Iterator
 
 from node.base.clock import Clock
+from node.base.counters import Counters
 from node.base.timetable import Timetable
 from node.client.blocks import Block
 from node.client.client import Client
 
-POSTPONED: bytes
 INTERNAL_ERROR: bytes
 
 class ClientTable:
     clock: Clock
     by_id: dict[int, Client]
-    blocked: dict[int, Client]
+    blocked_count: int
+    deadline_count: int
     next_ids: Iterator[int]
     on_removed: list[Callable[[Client], None]]
     def __init__(
         self,
         clock: Clock,
         timers: Timetable,
+        stats: Counters,
         report: Callable[[BaseException, Client | None], None],
-        count_error: Callable[[bytes], None],
     ) -> None: ...
     def __iter__(self) -> Iterator[Client]: ...
     def add(self, client: Client) -> None: ...

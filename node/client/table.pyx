@@ -1,27 +1,24 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """The clients of a node by id, and which of them are blocked. `node.client.registry` adds CLIENT PAUSE."""
 
-from cpython.bytes cimport PyBytes_AS_STRING
+from cpython.object cimport PyObject
 
-from node.base.timetable cimport Timer
+from node.registry.command cimport Command
 
 from itertools import count
 
-POSTPONED = b"postponed"
-"""The kind of a block that CLIENT UNBLOCK does not end: its request waits to start, or runs over several turns."""
-
 INTERNAL_ERROR = b"-ERR Internal error; the server's log has the details\r\n"
-
-cdef bytes _POSTPONED = POSTPONED
 
 
 cdef class ClientTable:
-    """Ids are never reused. `blocked` has the clients in a blocking command, and those held back by a pause."""
+    """Ids are never reused. `blocked_count` counts the clients in a blocking command, and those held back by a
+    pause; `deadline_count` those of them that have a timeout.
+    """
 
-    def __init__(self, Clock clock not None, Timetable timers not None, report, count_error):
-        """`report` logs and counts an internal error; `count_error` counts the text of an error reply."""
-        self.clock, self._timers, self._report, self._count_error = clock, timers, report, count_error
-        self.by_id, self.blocked, self.on_removed, self.next_ids = {}, {}, [], count(1)
+    def __init__(self, Clock clock not None, Timetable timers not None, Counters stats not None, report):
+        """`report` logs and counts an internal error."""
+        self.clock, self._timers, self._stats, self._report = clock, timers, stats, report
+        self.by_id, self.on_removed, self.next_ids = {}, [], count(1)
 
     def __iter__(self):
         return iter(list(self.by_id.values()))
@@ -31,15 +28,19 @@ cdef class ClientTable:
         self.by_id[client.id] = client
 
     cpdef remove(self, Client client):
+        cdef Block block
         self.by_id.pop(client.id, None)
-        self.end_block(client)
-        if not client.has_state and client.host is not None:
-            return
-        for callback in self.on_removed:
-            try:
-                callback(client)
-            except Exception as failed:  # the other services must still forget the client
-                self._report(failed, client)
+        self.stop_block(client)
+        for block in (client.key_block, client.replica_block):
+            if block is not None:
+                block.timer = None  # it refers to the client
+        if client.has_state or client.host is None:
+            for callback in self.on_removed:
+                try:
+                    callback(client)
+                except Exception as failed:  # the other services must still forget the client
+                    self._report(failed, client)
+        client.leave_topics()
 
     def abort(self, error, clients=()):
         """Reports a bug in serving these clients, and closes them after their current reply. A blocked client
@@ -56,36 +57,65 @@ cdef class ClientTable:
 
     cpdef block(self, Client client, Block block):
         """Makes the client wait, and arms its timeout."""
-        client.blocked = block
-        if block.retry or block.kind != _POSTPONED:
-            self.blocked[client.id] = client
-        if block.deadline_ms is not None:
-            block.timer = self._timers.at(self.clock.steady_after(block.deadline_ms - client.now_ms), _Timeout(self, client))
+        self.stop_block(client)
+        client.python_block = block
+        self.start_block(client, block)
 
-    cpdef unblock(self, Client client, bytes reply):
+    cdef int start_block(self, Client client, Block block) except -1 nogil:
+        """Like `block`, with one that the client keeps."""
+        if block.has_deadline:
+            if block.timer is None:
+                with gil:
+                    block.timer = self._timers.new_timer(_Timeout(self, client))
+            block.timer.start(self.clock.after(block.until_ms - client.now_ms))
+        client.block = <PyObject*> block
+        self.blocked_count += block.is_counted
+        self.deadline_count += block.is_counted and block.has_deadline
+        return 0
+
+    def unblock(self, Client client not None, bytes reply not None):
         """Replies to a blocked client and resumes it."""
-        self.end_block(client)
         client.postponed = None
-        if PyBytes_AS_STRING(reply)[0] == c"-":
-            if client.last_command is not None:
-                client.last_command.counts.failed += 1
-            self._count_error(reply[1:len(reply) - 2])
-        client.answer(reply)
-        client.resume()
+        self.finish_block(client, reply, len(reply))
 
-    cpdef end_block(self, Client client):
+    cdef void finish_block(self, Client client, const char* reply, size_t size) noexcept nogil:
+        self.stop_block(client)
+        if size and reply[0] == c"-":
+            if client.command != NULL:
+                _count_failure(<Command> client.command)
+            self._stats.count_error(reply + 1, size - 3)
+        client.answer(reply, size)
+        client.proceed()
+
+    def end_block(self, Client client not None):
         """Clears the client's block without replying."""
-        cdef Block block = client.blocked
-        if block is None:
+        self.stop_block(client)
+
+    cdef void stop_block(self, Client client) noexcept nogil:
+        cdef PyObject* block = client.block
+        if block == NULL:
             return
-        client.blocked = None
-        self.blocked.pop(client.id, None)
-        if block.timer is not None:
-            (<Timer> block.timer).cancel()
+        client.block = NULL
+        self.blocked_count -= (<Block> block).is_counted
+        if (<Block> block).has_deadline:
+            self.deadline_count -= (<Block> block).is_counted
+            (<Block> block).timer.stop()
+        if block == <PyObject*> client.python_block:
+            self._cancel(client)
+        else:
+            (<Block> block).end()
+
+    cdef void _cancel(self, Client client) noexcept with gil:
+        cdef Block block = client.python_block
+        client.python_block = block.timer = None
         try:
             block.cancel()
         except Exception as failed:  # the caller may be serving another client
             self.abort(failed, [client])
+
+
+cdef inline void _count_failure(Command command) noexcept nogil:
+    command.counts.failed += 1
 
 
 cdef class _Timeout:

@@ -33,9 +33,8 @@ class CombinedCommand(Command):
 
 def as_one(client: Client, execute: Command, flags: int) -> tuple[Command, list[bytes]]:
     """The client's open transaction as a command with these flags, and its request."""
-    assert client.transaction is not None
     combined, argv, database = CombinedCommand(execute, flags), [execute.name], client.db
-    for command, request in client.transaction.requests():
+    for command, request in client.queued_requests():
         index = parse_integer(request[1]) if command.name == b"SELECT" else None
         if index is not None and 0 <= index < len(client.databases):
             database = client.databases[index]

@@ -3,26 +3,27 @@
 
 from libc.stdint cimport INT32_MAX, INT32_MIN, int64_t
 
+from node.base.borrowed cimport length_of
 from node.base.clock cimport time_of_day, timespec
 from node.dispatch.call cimport Call, server_handler
 
 from node.registry.spec import FAST, LOADING, STALE, compiled
 
 
-cdef int ping(Call call) except -1:
+cdef int ping(Call call) except -1 nogil:
     if call.argc > 2:
         return call.reply_error(b"ERR wrong number of arguments for 'ping' command")
-    if call.client.subscriptions is not None and call.client.protocol == 2:  # every reply is an array there
+    if call.client.is_subscribed and call.client.protocol == 2:  # every reply is an array there
         call.reply(b"*2\r\n$4\r\npong\r\n", 14)
         return echo(call) if call.argc == 2 else call.reply_bulk(b"", 0)
     return echo(call) if call.argc == 2 else call.reply(b"+PONG\r\n", 7)
 
 
-cdef int echo(Call call) except -1:
+cdef int echo(Call call) except -1 nogil:
     return call.reply_bulk(call.argv[1], call.sizes[1])
 
 
-cdef int select(Call call) except -1:
+cdef int select(Call call) except -1 nogil:
     cdef int64_t index
     if not call.integer(1, &index):
         return 0
@@ -30,13 +31,15 @@ cdef int select(Call call) except -1:
         return call.reply_error(b"ERR value is out of range, value must between -2147483648 and 2147483647")
     if call.db.is_clustered and index:
         return call.reply_error(b"ERR SELECT is not allowed in cluster mode")
-    if not 0 <= index < len(call.client.databases):
+    if not 0 <= index < length_of(call.client.databases):
         return call.reply_error(b"ERR DB index is out of range")
-    call.client.db = call.client.databases[index]
+    if index != call.client.db.index:
+        with gil:
+            call.client.db = call.client.databases[index]
     return call.reply(b"+OK\r\n", 5)
 
 
-cdef int time(Call call) except -1:
+cdef int time(Call call) except -1 nogil:
     cdef timespec now = time_of_day()  # not the cached time of the turn
     call.reply(b"*2\r\n", 4)
     call.reply_integer_bulk(now.tv_sec)

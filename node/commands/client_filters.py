@@ -50,7 +50,7 @@ def client_type(client: Client) -> bytes:
         return b"master"
     if client.is_replica:
         return b"replica"
-    return b"normal" if client.subscriptions is None else b"pubsub"
+    return b"pubsub" if client.is_subscribed else b"normal"
 
 
 class Chosen(NamedTuple):

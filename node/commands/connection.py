@@ -12,7 +12,6 @@ from node.client.client import Client, ReplyMode
 from node.commands.identity import checked_name
 from node.dispatch.pubsub import PubSub
 from node.dispatch.tracking import Tracking
-from node.dispatch.watches import Watches
 from node.modules.service import Modules
 from node.observe.identity import Identity
 from node.observe.monitor import Monitors
@@ -48,11 +47,10 @@ def quit_(client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"RESET", arity=1, group="connection", since="6.2.0", flags=_CONNECTION_FLAGS, categories=_CATEGORIES,
-    complexity="O(1)", needs=(Acl, Watches, PubSub, Monitors, Tracking),
+    complexity="O(1)", needs=(Acl, PubSub, Monitors, Tracking),
 )  # fmt: skip
 def reset(
     acl: Acl,
-    watches: Watches,
     pubsub: PubSub,
     monitors: Monitors,
     tracking: Tracking,
@@ -62,8 +60,7 @@ def reset(
     """Resets the connection to its initial state."""
     if client.is_replica or client.from_primary:
         raise CommandError(b"ERR can only reset normal client connections")
-    client.transaction = None
-    watches.unwatch(client)
+    client.discard_transaction()
     pubsub.forget(client)
     monitors.remove(client)
     tracking.disable(client)

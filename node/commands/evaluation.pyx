@@ -11,27 +11,27 @@ from node.registry.spec import (
 from node.scripting.service import Scripting
 
 
-cdef int eval_(Call call) except -1:
+cdef int eval_(Call call) except -1 with gil:
     return (<Evaluation> call.command.service).eval(call, False, False)
 
 
-cdef int eval_ro(Call call) except -1:
+cdef int eval_ro(Call call) except -1 with gil:
     return (<Evaluation> call.command.service).eval(call, False, True)
 
 
-cdef int evalsha(Call call) except -1:
+cdef int evalsha(Call call) except -1 with gil:
     return (<Evaluation> call.command.service).eval(call, True, False)
 
 
-cdef int evalsha_ro(Call call) except -1:
+cdef int evalsha_ro(Call call) except -1 with gil:
     return (<Evaluation> call.command.service).eval(call, True, True)
 
 
-cdef int fcall(Call call) except -1:
+cdef int fcall(Call call) except -1 with gil:
     return (<Evaluation> call.command.service).fcall(call, False)
 
 
-cdef int fcall_ro(Call call) except -1:
+cdef int fcall_ro(Call call) except -1 with gil:
     return (<Evaluation> call.command.service).fcall(call, True)
 
 

@@ -16,21 +16,21 @@ cpdef bytes checked_name(bytes value, bytes what=b"Client names"):
     return value
 
 
-cdef int id_(Call call) except -1:
+cdef int id_(Call call) except -1 nogil:
     return call.reply_integer(call.client.id)
 
 
-cdef int getname(Call call) except -1:
+cdef int getname(Call call) except -1 with gil:
     cdef bytes name = call.client.name
     return call.reply_bulk(name, len(name)) if name else call.reply_null()
 
 
-cdef int setname(Call call) except -1:
+cdef int setname(Call call) except -1 with gil:
     call.client.name = checked_name(call.argv[2][:call.sizes[2]])
     return call.reply(b"+OK\r\n", 5)
 
 
-cdef int setinfo(Call call) except -1:
+cdef int setinfo(Call call) except -1 with gil:
     cdef bytes attribute = call.argv[2][:call.sizes[2]], value = call.argv[3][:call.sizes[3]]
     if call.arg_is(2, b"lib-name"):
         call.client.lib_name = checked_name(value, attribute)

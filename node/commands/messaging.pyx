@@ -7,9 +7,11 @@ family answers with pushes, one per channel. They are therefore sent even when C
 Source: https://redis.io/commands/?group=pubsub
 """
 
+from node.base.borrowed cimport length_of
 from node.client.client cimport ON
+from node.client.modes cimport CHANNEL, PATTERN, SHARD_CHANNEL, Kind
 from node.dispatch.call cimport Call, server_handler
-from node.dispatch.channels cimport CHANNEL, PATTERN, SHARD_CHANNEL, Channels, Kind
+from node.dispatch.channels cimport Channels, Message
 from node.dispatch.dispatcher cimport Dispatcher
 from node.dispatch.propagation cimport TO_REPLICAS
 from node.engine.core.buffer cimport Buffer, close
@@ -21,72 +23,71 @@ from node.registry.spec import DENYOOM, FAST, LOADING, MAY_REPLICATE, NOSCRIPT, 
 cdef Py_ssize_t _TURN_MESSAGES = TURN_MESSAGES
 
 
-cdef int _publish(Call call, bint is_sharded) except -1:
-    cdef Dispatcher dispatcher = <Dispatcher> call.dispatcher
-    cdef Channels channels = <Channels> call.command.service
-    cdef bytes channel = call.argv[1][:call.sizes[1]]
-    call.reply_integer(channels.deliver(channel, call.argv[2], call.sizes[2], is_sharded))
+cdef int _publish(Call call, Dispatcher dispatcher, Channels channels, bint is_sharded) except -1 nogil:
+    call.reply_integer(channels.deliver(Message(call.argv[1], call.sizes[1], call.argv[2], call.sizes[2]), is_sharded))
     if channels.forward is not None:
         dispatcher.has_run_python = True
-        channels.forward(channel, call.argv[2][:call.sizes[2]], is_sharded)
-    elif dispatcher.log.sinks and not call.client.is_loader:
+        with gil:
+            channels.forward(call.argv[1][:call.sizes[1]], call.argv[2][:call.sizes[2]], is_sharded)
+    elif length_of(dispatcher.log.sinks) and not call.client.is_loader:
         call.encode(dispatcher.log.open(call.db.index, TO_REPLICAS, 1))
         dispatcher.log.close()
     if channels.queued >= _TURN_MESSAGES:
-        channels.hold_back(call.client)
+        with gil:
+            channels.hold_back(call.client)
     return 0
 
 
-cdef int publish(Call call) except -1:
-    return _publish(call, False)
+cdef int publish(Call call) except -1 nogil:
+    return _publish(call, <Dispatcher> call.dispatcher, <Channels> call.command.service, False)
 
 
-cdef int spublish(Call call) except -1:
-    return _publish(call, True)
+cdef int spublish(Call call) except -1 nogil:
+    return _publish(call, <Dispatcher> call.dispatcher, <Channels> call.command.service, True)
 
 
-cdef int _change(Call call, Kind kind, bint subscribes) except -1:
-    cdef Channels channels = <Channels> call.command.service
+cdef int _change(Call call, Kind kind, bint subscribes) except -1 nogil:
+    cdef void* channels = <void*> call.command.service
     cdef Buffer confirmations = Buffer(NULL, 0, 0)
     cdef int arg
-    try:
-        if call.argc == 1:
-            channels.unsubscribe_all(call.client, kind, &confirmations)
-        for arg in range(1, call.argc):
-            if subscribes:
-                channels.subscribe(call.client, kind, call.argv[arg][:call.sizes[arg]], &confirmations)
-            else:
-                channels.unsubscribe(call.client, kind, call.argv[arg][:call.sizes[arg]], &confirmations)
-        if call.client.reply_mode == ON or call.in_unit:
-            return call.reply(confirmations.start, confirmations.size)
-        return call.client.push_bytes(confirmations.start, confirmations.size)
-    finally:
-        close(&confirmations)
+    if call.argc == 1:
+        (<Channels> channels).unsubscribe_all(call.client, kind, &confirmations)
+    for arg in range(1, call.argc):
+        if subscribes:
+            (<Channels> channels).subscribe(call.client, kind, call.argv[arg], call.sizes[arg], &confirmations)
+        else:
+            (<Channels> channels).unsubscribe(call.client, kind, call.argv[arg], call.sizes[arg], &confirmations)
+    if call.client.reply_mode == ON or call.in_unit:
+        call.reply(confirmations.start, confirmations.size)
+    else:
+        call.client.push_bytes(confirmations.start, confirmations.size)
+    close(&confirmations)
+    return 0
 
 
-cdef int subscribe(Call call) except -1:
+cdef int subscribe(Call call) except -1 nogil:
     return _change(call, CHANNEL, True)
 
 
-cdef int psubscribe(Call call) except -1:
+cdef int psubscribe(Call call) except -1 nogil:
     return _change(call, PATTERN, True)
 
 
-cdef int ssubscribe(Call call) except -1:
+cdef int ssubscribe(Call call) except -1 nogil:
     if call.in_unit:
         return call.reply_error(b"ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client")
     return _change(call, SHARD_CHANNEL, True)
 
 
-cdef int unsubscribe(Call call) except -1:
+cdef int unsubscribe(Call call) except -1 nogil:
     return _change(call, CHANNEL, False)
 
 
-cdef int punsubscribe(Call call) except -1:
+cdef int punsubscribe(Call call) except -1 nogil:
     return _change(call, PATTERN, False)
 
 
-cdef int sunsubscribe(Call call) except -1:
+cdef int sunsubscribe(Call call) except -1 nogil:
     return _change(call, SHARD_CHANNEL, False)
 
 

@@ -9,6 +9,7 @@ from collections.abc import Iterable
 
 from node.base.errors import CommandError
 from node.client.client import Client
+from node.client.modes import Kind
 from node.dispatch.pubsub import PubSub
 from node.registry.help import help_reply
 from node.registry.spec import (
@@ -43,7 +44,7 @@ def _matching(names: Iterable[bytes], argv: list[bytes]) -> bytes:
 )  # fmt: skip
 def channels(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
     """Returns the channels that clients are subscribed to, all or those that match a pattern."""
-    return _matching(pubsub.channels(), argv)
+    return _matching(pubsub.names(Kind.CHANNEL), argv)
 
 
 @command(
@@ -52,7 +53,7 @@ def channels(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
 )  # fmt: skip
 def shardchannels(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
     """Returns the shard channels that clients are subscribed to, all or those that match a pattern."""
-    return _matching(pubsub.shard_channels(), argv)
+    return _matching(pubsub.names(Kind.SHARD_CHANNEL), argv)
 
 
 @command(
@@ -61,7 +62,7 @@ def shardchannels(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
 )  # fmt: skip
 def numsub(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
     """Returns how many clients are subscribed to each of the channels."""
-    counts = [(bulk(name), integer(pubsub.audience_size(name))) for name in argv[2:]]
+    counts = [(bulk(name), integer(pubsub.audience_size(Kind.CHANNEL, name))) for name in argv[2:]]
     return array([part for pair in counts for part in pair])
 
 
@@ -71,7 +72,7 @@ def numsub(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
 )  # fmt: skip
 def shardnumsub(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
     """Returns how many clients are subscribed to each of the shard channels."""
-    counts = [(bulk(name), integer(pubsub.shard_audience_size(name))) for name in argv[2:]]
+    counts = [(bulk(name), integer(pubsub.audience_size(Kind.SHARD_CHANNEL, name))) for name in argv[2:]]
     return array([part for pair in counts for part in pair])
 
 
@@ -81,7 +82,7 @@ def shardnumsub(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
 )  # fmt: skip
 def numpat(pubsub: PubSub, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns how many different patterns clients are subscribed to."""
-    return integer(pubsub.pattern_count)
+    return integer(pubsub.count(Kind.PATTERN))
 
 
 @command(

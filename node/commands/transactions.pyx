@@ -7,10 +7,10 @@ keys of them all, and runs them as one unit, unless one was rejected (EXECABORT)
 Source: https://redis.io/docs/interact/transactions/; the cluster specification, "Multi-keys operations".
 """
 
-from libc.string cimport strlen
+from cpython.object cimport PyObject
+from libc.string cimport memmove, strlen
 
-from node.client.client cimport Client
-from node.client.modes cimport Transaction
+from node.client.modes cimport Transaction, free_transaction, new_transaction, queued_command, queued_count
 from node.dispatch.call cimport Call, server_handler
 from node.dispatch.dispatcher cimport Dispatcher
 from node.engine.request cimport LARGE_BYTES, Request
@@ -26,67 +26,65 @@ cdef enum:
 cdef const char* _TOO_LARGE = b"-OOM the command was executed, but its reply is too large\r\n"
 
 
-cdef int multi(Call call) except -1:
-    if call.client.transaction is not None:
+cdef int multi(Call call) except -1 nogil:
+    if call.client.transaction != NULL:
         return call.reply_error(b"ERR MULTI calls can not be nested")
-    call.client.transaction = Transaction.__new__(Transaction)
+    call.client.transaction = new_transaction()
     return call.reply(b"+OK\r\n", 5)
 
 
-cdef int exec_(Call call) except -1:
-    cdef Dispatcher dispatcher = <Dispatcher> call.dispatcher
-    cdef Client client = call.client
-    cdef Transaction transaction = client.transaction
-    cdef Command command = call.command
+cdef int exec_(Call call) except -1 nogil:
+    cdef Transaction* transaction = call.client.transaction
+    if transaction == NULL:
+        return call.reply_error(b"ERR EXEC without MULTI")
+    cdef bint is_touched = (<Dispatcher> call.dispatcher).effects.watches.is_touched(call.client)
+    call.client.transaction = NULL  # ours from here on
+    call.client.end_transaction()
+    try:
+        if transaction.is_broken:
+            return call.reply_error(b"EXECABORT Transaction discarded because of previous errors.")
+        return call.reply_null_array() if is_touched else _run_as_unit(<Dispatcher> call.dispatcher, call, transaction)
+    finally:
+        free_transaction(transaction)
+
+
+cdef int _run_as_unit(Dispatcher dispatcher, Call call, const Transaction* transaction) except -1 nogil:
+    """Afterwards the call is EXEC's again."""
+    cdef PyObject* command = <PyObject*> call.command
     cdef const char* name = call.argv[0]
     cdef size_t name_bytes = call.sizes[0], request_bytes = call.size_on_wire()
-    cdef bint is_touched, was_in_unit
-    if transaction is None:
-        return call.reply_error(b"ERR EXEC without MULTI")
-    is_touched = dispatcher.effects.watches.is_touched(client)
-    dispatcher.discard(client)
-    if transaction.is_broken:
-        return call.reply_error(b"EXECABORT Transaction discarded because of previous errors.")
-    if is_touched:
-        return call.reply_null_array()
-    arguments = call.argument_list  # may own the name
-    was_in_unit = dispatcher.enter_unit(client)
+    cdef bint was_in_unit = dispatcher.enter_unit(call.client)
     try:
-        _run_all(dispatcher, call, transaction)
+        return _run_all(dispatcher, call, transaction)
     finally:
         dispatcher.observers.end_run(call)
         call.begin_args(1)
-        call.argv[0], call.sizes[0], call.argument_list = name, name_bytes, arguments
-        call.encoded, call.request_bytes = NULL, request_bytes
-        call.prepare(command)
+        call.argv[0], call.sizes[0], call.encoded, call.request_bytes = name, name_bytes, NULL, request_bytes
+        call.prepare(<Command> command)
         call.begin_changes()
         call.key_count, call.slot, call.queued_bytes = 0, transaction.slot, MULTI_BYTES + transaction.encoded.size
-        dispatcher.leave_unit(client, was_in_unit)
-    return 0
+        dispatcher.leave_unit(call.client, was_in_unit)
 
 
-cdef int _run_all(Dispatcher dispatcher, Call call, Transaction transaction) except -1:
+cdef int _run_all(Dispatcher dispatcher, Call call, const Transaction* transaction) except -1 nogil:
     """Runs the queued requests in `call`, so that each reply follows the one before."""
-    cdef Client client = call.client
-    cdef Command command
-    cdef size_t at = 0, start, begin = call.out_bytes, granted = LARGE_BYTES
-    call.reply_length(c"*", len(transaction.commands))
-    for command in transaction.commands:
+    cdef size_t index, at = 0, start, begin = call.out_bytes, granted = LARGE_BYTES
+    call.reply_length(c"*", queued_count(transaction))
+    for index in range(queued_count(transaction)):
         call.encoded, call.request_bytes = transaction.encoded.start + at, transaction.encoded.size - at
         parse_encoded(call, call.encoded, &call.request_bytes)
         at += call.request_bytes
-        call.prepare(command)
+        call.prepare(<Command> queued_command(transaction, index))
         start = call.out_bytes
-        if client.permissions is not None and not dispatcher.checks.is_permitted(call):
-            if (error := dispatcher.checks.deps.acl.refusal_in_exec(client, command, call.arguments())) is not None:
-                call.reply_bytes(b"-%b\r\n" % error)
-                continue
+        if call.permissions is not None and not dispatcher.checks.is_permitted(call) and _is_refused(dispatcher, call):
+            continue
         dispatcher.run(call)
-        if client.from_primary and call.out[start] == c"-":  # the commands after it assume data that we do not have
-            client.last_command, error = command, call.out[start:call.out_bytes]
-            call.drop_reply(begin)
-            return call.reply_bytes(error)
-        if command.engine_handler == NULL and call.out_bytes > granted:  # the engine checks by itself
+        if call.from_primary and call.out[start] == c"-":  # the commands after it assume data that we do not have
+            call.client.command = <PyObject*> call.command
+            memmove(call.out + begin, call.out + start, call.out_bytes - start)
+            call.out_bytes -= start - begin
+            return 0
+        if call.command.engine_handler == NULL and call.out_bytes > granted:  # the engine checks by itself
             if Request._may_grow(call, call.out_bytes):
                 granted = call.out_bytes + call.out_bytes // 4
             else:
@@ -95,25 +93,31 @@ cdef int _run_all(Dispatcher dispatcher, Call call, Transaction transaction) exc
     return 0
 
 
-cdef int discard(Call call) except -1:
-    if call.client.transaction is None:
+cdef bint _is_refused(Dispatcher dispatcher, Call call) except -1 with gil:
+    error = dispatcher.checks.deps.acl.refusal_in_exec(call.client, call.command, call.arguments())
+    if error is not None:
+        call.reply_bytes(b"-%b\r\n" % error)
+    return error is not None
+
+
+cdef int discard(Call call) except -1 nogil:
+    if call.client.transaction == NULL:
         return call.reply_error(b"ERR DISCARD without MULTI")
-    (<Dispatcher> call.dispatcher).discard(call.client)
+    call.client.end_transaction()
     return call.reply(b"+OK\r\n", 5)
 
 
-cdef int watch(Call call) except -1:
+cdef int watch(Call call) except -1 nogil:
     cdef int arg
-    if call.client.transaction is not None:
+    if call.client.transaction != NULL:
         return call.reply_error(b"ERR WATCH inside MULTI is not allowed")
-    call.client.has_state = True
     for arg in range(1, call.argc):
-        (<Dispatcher> call.dispatcher).effects.watches.watch(call.client, call.argv[arg][:call.sizes[arg]])
+        (<Dispatcher> call.dispatcher).effects.watches.watch(call.client, call.argv[arg], call.sizes[arg])
     return call.reply(b"+OK\r\n", 5)
 
 
-cdef int unwatch(Call call) except -1:
-    (<Dispatcher> call.dispatcher).effects.watches.unwatch(call.client)
+cdef int unwatch(Call call) except -1 nogil:
+    call.client.unwatch()
     return call.reply(b"+OK\r\n", 5)
 
 

@@ -1,58 +1,44 @@
 """See blocking.pyx."""
 
+from cpython.object cimport PyObject
+
 from node.base.timetable cimport Timer
 from node.client.blocks cimport Block
-from node.client.client cimport Client
+from node.client.queue cimport Queue
 from node.client.table cimport ClientTable
+from node.client.topics cimport Interests, Topic, Topics
 from node.dispatch.call cimport Call
-from node.dispatch.key_filter cimport KeyFilter
-from node.engine.request cimport Request
-from node.registry.command cimport Command
-
-
-cdef class Blocking
-cdef class Entry
+from node.engine.core.buffer cimport Buffer
+from node.engine.request cimport Change, Request
 
 
 cdef class Waiter(Block):
-    cdef readonly Client client
-    cdef readonly list keys  # database index and key
-    cdef Command command
-    cdef list argv  # as the client sent it
-    cdef list retried  # the request to try when a key changes
+    cdef PyObject* client
+    cdef PyObject* command
+    cdef Interests keys
+    cdef Buffer requests  # as the client sent it, and then the one to try when a key changes, if that differs
+    cdef size_t retried_at  # the offset of the one to try
     cdef int first, last  # its keys, of which a retry names only the changed one; 0: it names all
-    cdef bytes takes
     cdef bint claims
     cdef Timer claim_timer
     cdef object at_end  # called when the wait ends, or None
-    cdef list _entries
-    cdef Blocking _blocking
 
-    cdef list args_for(self, bytes key)
-
-
-cdef class Queue:
-    cdef bytes takes
-    cdef Entry first, last
-    cdef Queue other  # the next queue of the same key, with another `takes`
-
-
-cdef class Entry:
-    cdef Waiter waiter
-    cdef Queue queue
-    cdef Entry previous, next
+    cdef void load_sent(self, Call call) noexcept nogil
+    cdef void load_retry(self, Call call, const Topic* key) noexcept nogil
+    cdef void _end_rest(self) noexcept with gil
 
 
 cdef class Blocking:
-    cdef readonly dict waited, claimed
-    cdef dict ready
-    cdef KeyFilter filter
+    cdef Topics keys
+    cdef Queue ready  # pinned topics
     cdef ClientTable _clients
     cdef Request _scratch
+    cdef Buffer _takes
 
-    cdef Waiter wait(self, Call call)
-    cdef int _enqueue(self, Waiter waiter, tuple name) except -1
-    cdef int _forget(self, Waiter waiter) except -1
-    cdef int _drop(self, tuple name, Queue queue) except -1
-    cdef int changed(self, int db, bytes key, const char* event) except -1
-    cdef int database_replaced(self, int db) except -1
+    cdef int wait(self, Call call) except -1 nogil
+    cdef int _enqueue(self, Call call, Waiter waiter) except -1 nogil
+    cdef void make_ready(self, Topic* key) noexcept nogil
+    cdef Topic* next_ready(self) noexcept nogil
+    cdef void changed(self, const Change* change) noexcept nogil
+    cdef void database_replaced(self, int db) noexcept nogil
+    cdef Py_ssize_t _count_keys(self, const char* takes) noexcept

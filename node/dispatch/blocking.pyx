@@ -16,9 +16,17 @@ passes, or after a change that has no event name.
 Source: https://redis.io/commands/blpop/, "Blocking behavior", "What key is served first?".
 """
 
-from node.dispatch.key_filter cimport count_key
-from node.engine.request cimport NOT_REWRITTEN, Request
-from node.registry.command cimport find_key_range
+from libc.string cimport memcmp, memmove, strlen
+
+from node.base.borrowed cimport size_of, text_of
+from node.client.client cimport Client
+from node.client.queue cimport dequeue, enqueue
+from node.client.topics cimport (
+    Walk, add_interest, add_topic, close_topics, detail_of, drop_interests, first_topic, next_topic, open_topics,
+)
+from node.engine.core.buffer cimport append, clear, close
+from node.engine.request cimport NOT_REWRITTEN
+from node.registry.command cimport Command, find_key_range
 from node.resp.request cimport parse_encoded
 
 cdef enum:
@@ -26,170 +34,177 @@ cdef enum:
     GROUP_AT = 2
     CLAIM_AT = 4
 
-KEYS = b"keys"
-"""The `kind` of a block on keys."""
+    # Bits of a topic's mark
+    READY = 1
+    CLAIMED = 2
 
-cdef bytes _KEYS = KEYS
-cdef bytes _OF_GROUP = b"group:"  # the start of `takes` for the readers of a consumer group
+cdef const char* _OF_GROUP = b"group:"  # the start of what the readers of a consumer group take
 
 
 cdef class Waiter(Block):
-    """One blocked client with its keys, in the order it named them."""
+    """A client's wait for keys. Each is a topic, whose detail is what its waiters take."""
+
+    def __init__(self, Client client not None):
+        super().__init__(b"keys", None, None, None)
+        self.client = <PyObject*> client
+
+    def __dealloc__(self):
+        drop_interests(&self.keys)
+        close(&self.requests)
 
     def timed_out(self):
-        return b"*-1\r\n" if self.client.protocol == 2 else b"_\r\n"
+        return b"*-1\r\n" if (<Client> self.client).protocol == 2 else b"_\r\n"
 
-    def cancel(self):
-        self._blocking._forget(self)
-        if self.at_end is not None:
-            self.at_end()
+    cdef void end(self) noexcept nogil:
+        drop_interests(&self.keys)
+        if not (<Client> self.client).depth:  # else a retry is using them
+            clear(&self.requests)
+        if self.claim_timer is not None or self.at_end is not None:
+            self._end_rest()
 
-    cdef list args_for(self, bytes key):
-        """The request to try after `key` has changed."""
-        cdef list args = self.retried
+    cdef void _end_rest(self) noexcept with gil:
+        at_end, timer, self.at_end, self.claim_timer = self.at_end, self.claim_timer, None, None
+        if timer is not None:
+            timer.cancel()
+        if at_end is not None:
+            at_end()
+
+    cdef void load_sent(self, Call call) noexcept nogil:
+        """Makes the request that blocked the client the call's."""
+        call.encoded, call.request_bytes = self.requests.start, self.requests.size
+        parse_encoded(call, call.encoded, &call.request_bytes)
+        call.prepare(<Command> self.command)
+
+    cdef void load_retry(self, Call call, const Topic* key) noexcept nogil:
+        """Likewise the request to try after `key` has changed."""
+        call.encoded, call.request_bytes = self.requests.start + self.retried_at, self.requests.size - self.retried_at
+        parse_encoded(call, call.encoded, &call.request_bytes)
+        call.prepare(<Command> self.command)
         if self.last > self.first:
-            args = args[:self.first] + [key] + args[self.last + 1:]
-            if self.command.ranges[0].count_at >= 0:
-                args[self.first - 1] = b"1"
-        return args
-
-
-cdef class Queue:
-    """Waiters on one key with the same `takes`, oldest first. Finding the first and removing any is O(1)."""
-
-
-cdef class Entry:
-    """A waiter in the queue of one of its keys."""
+            call.argv[self.first], call.sizes[self.first] = key.name, key.size
+            memmove(call.argv + self.first + 1, call.argv + self.last + 1, (call.argc - self.last - 1) * sizeof(char*))
+            memmove(call.sizes + self.first + 1, call.sizes + self.last + 1, (call.argc - self.last - 1) * sizeof(size_t))
+            call.argc -= self.last - self.first
+            if call.command.ranges[0].count_at >= 0:
+                call.argv[self.first - 1], call.sizes[self.first - 1] = b"1", 1
+            call.encoded, call.request_bytes = NULL, 0
 
 
 cdef class Blocking:
-    """`waited` has the first queue of each database index and key; `claimed` counts the waiters that claim."""
-
     def __init__(self, ClientTable clients not None):
-        self._clients, self.waited, self.claimed, self.ready = clients, {}, {}, {}
-        self._scratch = Request()
+        self._clients, self._scratch = clients, Request()
 
-    cdef Waiter wait(self, Call call):
-        """Queues the client of a request that `waits`. The caller blocks it."""
-        cdef Waiter waiter = Waiter.__new__(Waiter)
-        cdef size_t length
-        cdef int first, last
+    def __cinit__(self):
+        open_topics(&self.keys, False)
+
+    def __dealloc__(self):
+        close_topics(&self.keys)
+        close(&self.ready.items)
+        close(&self._takes)
+
+    cdef int wait(self, Call call) except -1 nogil:
+        """Blocks the client of a request that `waits`."""
+        if call.client.key_block is None:
+            with gil:
+                call.client.key_block = Waiter(call.client)
+        return self._enqueue(call, <Waiter> call.client.key_block)
+
+    cdef int _enqueue(self, Call call, Waiter waiter) except -1 nogil:
+        cdef Topic* key
+        cdef size_t length = call.retry_bytes
+        cdef int arg, first, last
         find_key_range(&call.command.ranges[0], call, &first, &last)
-        waiter.kind, waiter.deadline_ms, waiter.may_time_out = _KEYS, call.wait_until_ms or None, True
-        waiter.client, waiter.command, waiter.takes = call.client, call.command, call.command.spec.takes
-        waiter.argv = waiter.retried = call.arguments()
-        if call.rewritten_count == NOT_REWRITTEN:
-            waiter.first, waiter.last = first, last
-        else:
-            length = call.retry_bytes
-            parse_encoded(self._scratch, call.rewritten.start + call.rewritten.size, &length)
-            waiter.retried = self._scratch.arguments()
-        if waiter.takes == _OF_GROUP:
-            # If one consumer finds nothing new, neither would the others of its group.
-            waiter.takes += waiter.retried[GROUP_AT]
-            waiter.claims = waiter.retried[CLAIM_AT] == b"CLAIM"
-            if waiter.claims:
-                waiter.takes += b" " + waiter.retried[CLAIM_AT + 1]
-        keys = waiter.argv[first:last + 1]
-        waiter.keys = [(call.db.index, key) for key in (keys if first == last else dict.fromkeys(keys))]
-        waiter._blocking, waiter._entries = self, []
-        for name in waiter.keys:
-            self._enqueue(waiter, name)
-        return waiter
-
-    cdef int _enqueue(self, Waiter waiter, tuple name) except -1:
-        cdef Queue queue = self.waited.get(name), before = None
-        cdef Entry entry = Entry.__new__(Entry)
-        while queue is not None and queue.takes != waiter.takes:
-            before, queue = queue, queue.other
-        if queue is None:
-            queue = Queue.__new__(Queue)
-            queue.takes = waiter.takes
-            if before is None:
-                self.waited[name] = queue
-                count_key(&self.filter, name[1], 1)
-            else:
-                before.other = queue
-        entry.waiter, entry.queue, entry.previous = waiter, queue, queue.last
-        if queue.last is None:
-            queue.first = entry
-        else:
-            queue.last.next = entry
-        queue.last = entry
-        waiter._entries.append(entry)
-        if waiter.claims:
-            self.claimed[name] = self.claimed.get(name, 0) + 1
-        return 0
-
-    cdef int _forget(self, Waiter waiter) except -1:
-        cdef Entry entry
-        cdef Py_ssize_t number
-        if waiter.claim_timer is not None:
-            waiter.claim_timer.cancel()
-        for number in range(len(waiter._entries)):
-            entry, name = waiter._entries[number], waiter.keys[number]
-            if entry.previous is None:
-                entry.queue.first = entry.next
-            else:
-                entry.previous.next = entry.next
-            if entry.next is None:
-                entry.queue.last = entry.previous
-            else:
-                entry.next.previous = entry.previous
-            entry.previous = entry.next = None
-            if entry.queue.first is None:
-                self._drop(name, entry.queue)
-            if waiter.claims:
-                self.claimed[name] -= 1
-                if not self.claimed[name]:
-                    del self.claimed[name]
-        waiter._entries.clear()
-        return 0
-
-    cdef int _drop(self, tuple name, Queue queue) except -1:
-        """Removes an empty queue."""
-        cdef Queue first = self.waited[name]
-        if first is not queue:
-            while first.other is not queue:
-                first = first.other
-            first.other = queue.other
-        elif queue.other is None:
-            del self.waited[name]
-            count_key(&self.filter, name[1], -1)
-        else:
-            self.waited[name] = queue.other
+        waiter.command, waiter.until_ms, waiter.has_deadline = <PyObject*> call.command, call.wait_until_ms, call.wait_until_ms != 0
+        waiter.requests.size, waiter.retried_at, waiter.first, waiter.last, waiter.claims = 0, 0, first, last, False
+        call.encode(&waiter.requests)
+        clear(&self._takes)
+        append(&self._takes, text_of(call.command.waits_for), size_of(call.command.waits_for))
+        if call.rewritten_count != NOT_REWRITTEN:
+            waiter.retried_at, waiter.first, waiter.last = waiter.requests.size, 0, 0
+            append(&waiter.requests, call.rewritten.start + call.rewritten.size, length)
+            if _starts_with(self._takes.start, self._takes.size, _OF_GROUP):
+                # If one consumer finds nothing new, neither would the others of its group.
+                parse_encoded(self._scratch, waiter.requests.start + waiter.retried_at, &length)
+                waiter.claims = self._scratch.arg_is(CLAIM_AT, b"claim")
+                if waiter.claims:
+                    append(&self._takes, self._scratch.argv[CLAIM_AT + 1], self._scratch.sizes[CLAIM_AT + 1])
+                append(&self._takes, b" ", 1)
+                append(&self._takes, self._scratch.argv[GROUP_AT], self._scratch.sizes[GROUP_AT])
+        self._clients.start_block(call.client, waiter)
+        for arg in range(first, last + 1):
+            key = add_topic(&self.keys, call.db.index, call.argv[arg], call.sizes[arg], self._takes.start, self._takes.size)
+            key.mark |= CLAIMED if waiter.claims else 0
+            if key.interests.last == NULL or key.interests.last.own != &waiter.keys:  # else it has named the key before
+                add_interest(key, &waiter.keys, <void*> waiter)
+        if waiter.claims:  # its first retry finds out when the next is due
+            self.make_ready(waiter.keys.first.topic)
         return 0
 
     # Keys change
 
-    cdef int changed(self, int db, bytes key, const char* event) except -1:
-        cdef tuple name = (db, key)
-        if name in (self.waited if event[0] else self.claimed):
-            self.ready[name] = None
-        return 0
+    cdef void make_ready(self, Topic* key) noexcept nogil:
+        if not key.mark & READY:
+            key.mark |= READY
+            key.pins += 1
+            enqueue(&self.ready, key)
 
-    cdef int database_replaced(self, int db) except -1:
+    cdef Topic* next_ready(self) noexcept nogil:
+        """A key whose waiters must be tried, for the caller to `unpin`; NULL if there is none."""
+        cdef Topic* key = <Topic*> dequeue(&self.ready)
+        if key != NULL:
+            key.mark &= ~READY
+        return key
+
+    cdef void changed(self, const Change* change) noexcept nogil:
+        cdef Topic* key = first_topic(&self.keys, change.key, change.size, change.hashed)
+        while key != NULL:
+            if key.db == change.db and (change.event[0] or key.mark & CLAIMED):
+                self.make_ready(key)
+            key = key.other
+
+    cdef void database_replaced(self, int db) noexcept nogil:
         """After SWAPDB and the like, any awaited key of the database may exist."""
-        for name in self.waited:
-            if name[0] == db:
-                self.ready[name] = None
-        return 0
+        cdef Walk walk = Walk(0, 0, NULL)
+        while next_topic(&self.keys, &walk) != NULL:
+            if walk.topic.db == db:
+                self.make_ready(walk.topic)
 
     def recheck(self, verdict):
-        """Unblocks the clients for which `verdict(client, keys)` returns a reply, as after a slot move."""
+        """Unblocks the clients for which `verdict(client, first key)` returns a reply, as after a slot move."""
         cdef Client client
-        for client in list(self._clients.blocked.values()):
-            if type(client.blocked) is Waiter:
-                reply = verdict(client, [key for _, key in (<Waiter> client.blocked).keys])
-                if reply is not None:
+        cdef const Topic* key
+        for client in list(self._clients.by_id.values()):
+            if client.block == <PyObject*> client.key_block:
+                key = (<Waiter> client.key_block).keys.first.topic
+                if (reply := verdict(client, key.name[:key.size])) is not None:
                     self._clients.unblock(client, reply)
+
+    # INFO
+
+    def count_keys(self):
+        """How many keys have a blocked client."""
+        return self._count_keys(b"")
 
     def count_keys_of_groups(self):
         """How many keys have a blocked reader of a consumer group, which is also woken when the key is deleted."""
-        cdef Queue queue
+        return self._count_keys(_OF_GROUP)
+
+    cdef Py_ssize_t _count_keys(self, const char* takes) noexcept:
+        cdef Walk walk = Walk(0, 0, NULL)
+        cdef const Topic* other
         cdef Py_ssize_t count = 0
-        for queue in self.waited.values():
-            while queue is not None and not queue.takes.startswith(_OF_GROUP):
-                queue = queue.other
-            count += queue is not None
+        while next_topic(&self.keys, &walk) != NULL:
+            if _is_taken(walk.topic, takes):
+                other = walk.topic.other
+                while other != NULL and not (other.db == walk.topic.db and _is_taken(other, takes)):
+                    other = other.other
+                count += other == NULL
         return count
+
+
+cdef inline bint _is_taken(const Topic* key, const char* takes) noexcept nogil:
+    return key.interests.count and _starts_with(detail_of(key), key.detail_size, takes)
+
+
+cdef inline bint _starts_with(const char* text, size_t size, const char* start) noexcept nogil:
+    return size >= strlen(start) and memcmp(text, start, strlen(start)) == 0

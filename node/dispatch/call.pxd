@@ -21,8 +21,8 @@ cdef struct Lent:  # a long string that a reply references instead of copying
 
 
 cdef class Call(Request):
-    cdef object dispatcher
-    cdef Client client
+    cdef PyObject* dispatcher
+    cdef Client client  # borrowed, like `command`: assign only with `borrow_client` and `borrow_command`
     cdef Command command  # None between commands
     # The request as it was received
     cdef const char* encoded  # NULL unless it is canonical
@@ -43,34 +43,45 @@ cdef class Call(Request):
     cdef uint64_t[PREFETCHED_MAX] _next_hashes
     cdef int _prefetched_arg, _prefetched, _next
     # The run of requests that is being timed: see observers.pyx
-    cdef Command repeated
+    cdef PyObject* repeated
     cdef int repeats
     cdef int64_t repeats_since_ns
 
-    cdef int read_next(self, CommandIndex commands, const char* data, size_t size) except -1
-    cdef int _prefetch(self, CommandIndex commands, const char* data, size_t size) except -1
+    cdef int read_next(self, CommandIndex commands, const char* data, size_t size) except -1 nogil
+    cdef int _prefetch(self, CommandIndex commands, const char* data, size_t size) except -1 nogil
     cdef int use_args(self, list arguments) except -1
-    cdef int prepare(self, Command command) except -1
-    cdef int locate_keys(self) except -1
-    cdef void _add_key(self, int arg) noexcept
-    cdef size_t size_on_wire(self) noexcept
-    cdef void encode(self, Buffer* into) noexcept
+    cdef void prepare(self, Command command) noexcept nogil
+    cdef int locate_keys(self) except -1 nogil
+    cdef int _ask_for_keys(self) except -1 with gil
+    cdef void _add_key(self, int arg) noexcept nogil
+    cdef size_t size_on_wire(self) noexcept nogil
+    cdef void encode(self, Buffer* into) noexcept nogil
     cdef int fail(self, bytes error) except -1
     cdef int reply_bytes(self, bytes reply) except -1
     cdef bytes take_reply(self)
-    cdef int commit(self, bint may_send) except -1
+    cdef int commit(self, bint may_send) except -1 nogil
 
-    cdef inline const int* keys(self) noexcept:
+    cdef inline const int* keys(self) noexcept nogil:
         """After `locate_keys`: the indexes of the arguments that are keys."""
         return <const int*> self._keys.start
 
-    cdef inline size_t reply_end(self) noexcept:
+    cdef inline size_t reply_end(self) noexcept nogil:
         """The size of all replies that the client has not been given yet."""
         return self.out_bytes + self.lent_bytes
 
 
-# Runs a command, and writes its reply or sets its error. It may also raise CommandError.
-ctypedef int (*Serve)(Call call) except -1
+cdef extern from * nogil:
+    """
+    #define shoal_borrow_client(call, value) ((call)->client = (value))
+    #define shoal_borrow_command(call, value) ((call)->command = (value))
+    """
+    void borrow_client "shoal_borrow_client"(Call call, Client client)
+    void borrow_command "shoal_borrow_command"(Call call, Command command)
+
+
+# Runs a command, and writes its reply or sets its error. One that uses Python is declared `with gil`, and may raise
+# CommandError.
+ctypedef int (*Serve)(Call call) except -1 nogil
 
 cdef ServerHandler server_handler(Serve run)
 cdef void encode_args(Buffer* into, const char** argv, const size_t* sizes, int argc) noexcept nogil

@@ -6,6 +6,7 @@ and reuses it. The replies to a client's pipelined requests collect here, and ar
 together.
 """
 
+cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.string cimport memcpy
 
@@ -15,7 +16,7 @@ from node.engine.core.buffer cimport append, close, reserve
 from node.engine.core.crc16 cimport slot_of
 from node.engine.core.numbers cimport write_integer
 from node.engine.core.records cimport HAS_LRU, STRING_BYTES_MAX
-from node.engine.request cimport BULK_FRAME_BYTES, prefetch_records
+from node.engine.request cimport BULK_FRAME_BYTES, borrow_db, borrow_permissions, prefetch_records
 from node.engine.core.table cimport hash_of
 from node.registry.command cimport BLOCKING, find_key_range
 from node.resp.request cimport COMPLETE, Parser, parse
@@ -26,13 +27,16 @@ cdef enum:
     UNCHECKED_BYTES_MAX = 4 << 20  # of lent values: what the socket does not accept is copied, and needs memory
 
 
+@cython.no_gc
 cdef class Call(Request):
     def __dealloc__(self):
+        borrow_client(self, None)
+        borrow_command(self, None)
         close(&self._keys)
 
     # The request
 
-    cdef int read_next(self, CommandIndex commands, const char* data, size_t size) except -1:
+    cdef int read_next(self, CommandIndex commands, const char* data, size_t size) except -1 nogil:
         """Parses the client's next request, with the results of `parse`. `data` is the rest of its input."""
         cdef Parser* parser = &self.client.parser
         cdef int status
@@ -48,7 +52,7 @@ cdef class Call(Request):
             self._next += 1
         return COMPLETE
 
-    cdef int _prefetch(self, CommandIndex commands, const char* data, size_t size) except -1:
+    cdef int _prefetch(self, CommandIndex commands, const char* data, size_t size) except -1 nogil:
         """Prefetches a key of each of the next requests. They probably have it where the first one has."""
         cdef Parser parser = self.client.parser
         cdef PyObject* command
@@ -78,41 +82,45 @@ cdef class Call(Request):
         self.encoded, self.request_bytes = NULL, 0
         return self.set_args(arguments)
 
-    cdef int prepare(self, Command command) except -1:
+    cdef void prepare(self, Command command) noexcept nogil:
         """Makes the request one of `command`, in the client's current context."""
-        cdef Client client = self.client
-        self.command, self.db, self.permissions, self.in_unit = command, client.db, client.permissions, client.in_unit
-        self.now_ms, self.version, self.from_primary = client.now_ms, client.reply_version, client.from_primary
+        borrow_command(self, command)
+        borrow_db(self, self.client.db)
+        borrow_permissions(self, self.client.permissions)
+        self.now_ms, self.version = self.client.now_ms, self.client.reply_version
+        self.in_unit, self.from_primary = self.client.in_unit, self.client.from_primary
         self.can_wait = command.flags & BLOCKING != 0
         self.tries_again, self.key_count, self.queued_bytes = False, NOT_LOCATED, 0
         self.lru_flag = HAS_LRU if self.db.uses.observed else 0
-        self.follow(client.changes)
-        return 0
+        self.follow(self.client.changes)
 
-    cdef int locate_keys(self) except -1:
+    cdef int locate_keys(self) except -1 nogil:
         """Finds the keys and their slot. A malformed request has none: its handler reports what is wrong."""
-        cdef Command command
         cdef int number, first, last
         if self.key_count != NOT_LOCATED:
             return 0
-        command = self.command
         self.key_count, self._keys.size, self.slot, self.is_cross_slot = 0, 0, NO_SLOT, False
-        if command.range_count < 0:
-            try:
-                for first, _ in command.keys_of(self.arguments()):
-                    self._add_key(first)
-            except ValueError:
-                return 0
-        for number in range(command.range_count):
-            if not find_key_range(&command.ranges[number], self, &first, &last):
+        if self.command.range_count < 0:
+            return self._ask_for_keys()
+        for number in range(self.command.range_count):
+            if not find_key_range(&self.command.ranges[number], self, &first, &last):
                 self.key_count, self.slot, self.is_cross_slot = 0, NO_SLOT, False
                 break
             while first <= last:
                 self._add_key(first)
-                first += command.ranges[number].step
+                first += self.command.ranges[number].step
         return 0
 
-    cdef void _add_key(self, int arg) noexcept:
+    cdef int _ask_for_keys(self) except -1 with gil:
+        try:
+            found = self.command.keys_of(self.arguments())
+        except ValueError:
+            return 0
+        for arg, _ in found:
+            self._add_key(arg)
+        return 0
+
+    cdef void _add_key(self, int arg) noexcept nogil:
         cdef int slot = self.locate(arg).slot
         (<int*> reserve(&self._keys, sizeof(int)))[0] = arg
         self._keys.size += sizeof(int)
@@ -121,7 +129,7 @@ cdef class Call(Request):
             self.slot = slot
         self.is_cross_slot |= slot != self.slot
 
-    cdef size_t size_on_wire(self) noexcept:
+    cdef size_t size_on_wire(self) noexcept nogil:
         cdef char[20] digits
         cdef int arg
         if not self.request_bytes:
@@ -130,7 +138,7 @@ cdef class Call(Request):
                 self.request_bytes += 5 + write_integer(digits, self.sizes[arg]) + self.sizes[arg]
         return self.request_bytes
 
-    cdef void encode(self, Buffer* into) noexcept:
+    cdef void encode(self, Buffer* into) noexcept nogil:
         """Appends the request in canonical form."""
         if self.encoded != NULL:
             append(into, self.encoded, self.request_bytes)
@@ -182,10 +190,9 @@ cdef class Call(Request):
         self.forget_reply()
         return reply
 
-    cdef int commit(self, bint may_send) except -1:
+    cdef int commit(self, bint may_send) except -1 nogil:
         """Gives the replies to the client. `may_send`: no change has to be written or replicated before them."""
         cdef iovec[2 * LENT_MAX + 1] parts
-        cdef Client client = self.client
         cdef size_t start = 0, sent = 0
         cdef int number, count = 2 * self.lent_count + 1
         if not self.out_bytes:
@@ -195,11 +202,11 @@ cdef class Call(Request):
             parts[2 * number + 1] = iovec(<void*> self._lent[number].start, self._lent[number].size)
             start = self._lent[number].at
         parts[count - 1] = iovec(self.out + start, self.out_bytes - start)
-        if may_send and self.reply_end() >= DIRECT_BYTES and client.is_connected:
-            sent = client.host.send_at_once(client, parts, count, False)
+        if may_send and self.reply_end() >= DIRECT_BYTES and self.client.is_connected:
+            sent = self.client.host.send_at_once(self.client, parts, count, False)
         for number in range(count):
             if sent < parts[number].iov_len:
-                client.write(<char*> parts[number].iov_base + sent, parts[number].iov_len - sent)
+                self.client.write(<char*> parts[number].iov_base + sent, parts[number].iov_len - sent)
             sent -= min(sent, parts[number].iov_len)
         self.lent_count = self.lent_bytes = 0
         self.forget_reply()

@@ -3,32 +3,38 @@
 from libc.stdint cimport int64_t
 
 from node.client.client cimport Client
+from node.client.modes cimport Kind
 from node.client.table cimport ClientTable
+from node.client.topics cimport Interest, Topic, Topics
 from node.dispatch.patterns cimport Patterns
 from node.engine.core.buffer cimport Buffer
 
-cdef enum Kind:
-    CHANNEL
-    PATTERN
-    SHARD_CHANNEL
+
+cdef struct Message:
+    const char* channel
+    size_t channel_size
+    const char* text
+    size_t size
 
 
 cdef class Channels:
-    cdef readonly dict by_channel, by_pattern, by_slot
-    cdef readonly Patterns patterns
+    cdef Topics _channels, _shard_channels
+    cdef Patterns _patterns
     cdef readonly ClientTable clients
     cdef public object forward
     cdef public Py_ssize_t queued
     cdef readonly Py_ssize_t subscriber_count
     cdef int64_t _queued_ms
-    cdef Buffer _message
+    cdef Buffer _encoded, _matching
 
-    cdef int subscribe(self, Client client, Kind kind, bytes name, Buffer* confirmations) except -1
-    cdef int unsubscribe(self, Client client, Kind kind, bytes name, Buffer* confirmations) except -1
-    cdef int unsubscribe_all(self, Client client, Kind kind, Buffer* confirmations) except -1
-    cdef Py_ssize_t deliver(self, bytes channel, const char* message, size_t size, bint is_sharded) except -1
-    cdef Py_ssize_t _send(self, dict audience, bytes head, bytes pattern, bytes channel, const char* message, size_t size) except -1
+    cdef Topics* _topics(self, Kind kind) noexcept nogil
+    cdef void subscribe(self, Client client, Kind kind, const char* name, size_t size, Buffer* confirmations) noexcept nogil
+    cdef void unsubscribe(self, Client client, Kind kind, const char* name, size_t size, Buffer* confirmations) noexcept nogil
+    cdef void unsubscribe_all(self, Client client, Kind kind, Buffer* confirmations) noexcept nogil
+    cdef void _leave(self, Client client, Kind kind, Interest* interest, Buffer* confirmations) noexcept nogil
+    cdef Py_ssize_t deliver(self, Message message, bint is_sharded) noexcept nogil
+    cdef Py_ssize_t _send(self, const Topic* audience, Kind kind, const Message* message) noexcept nogil
 
-    cdef inline bint has_listeners(self) noexcept:
+    cdef inline bint has_listeners(self) noexcept nogil:
         """Whether anybody is subscribed to a channel or a pattern."""
-        return len(self.by_channel) or len(self.by_pattern)
+        return self._channels.count or self._patterns.all.count

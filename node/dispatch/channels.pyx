@@ -8,145 +8,180 @@ Shard channels belong to slots. When this node loses a slot, the subscribers of 
 unsubscribed and notified (`leave_slots`).
 """
 
-from node.client.modes cimport Subscriptions
+from libc.string cimport strlen
+
+from node.client.modes cimport CHANNEL, PATTERN, SHARD_CHANNEL
+from node.client.topics cimport (
+    Walk, add_interest, add_topic, close_topics, drop_interest, find_interest, find_topic, next_topic, open_topics, pin_all, unpin,
+    unpin_all,
+)
 from node.dispatch.call cimport append_bulk, append_length
+from node.dispatch.patterns cimport add_pattern, close_patterns, match_patterns, open_patterns
 from node.engine.core.buffer cimport append, clear, close
 from node.engine.core.crc16 cimport slot_of
 
-cdef tuple _SUBSCRIBED = (b"subscribe", b"psubscribe", b"ssubscribe")  # by Kind
-cdef tuple _UNSUBSCRIBED = (b"unsubscribe", b"punsubscribe", b"sunsubscribe")
+from functools import cache
+
+# By Kind
+cdef const char** _SUBSCRIBED = [b"subscribe", b"psubscribe", b"ssubscribe"]
+cdef const char** _UNSUBSCRIBED = [b"unsubscribe", b"punsubscribe", b"sunsubscribe"]
+cdef const char** _HEADS = [b"*3\r\n$7\r\nmessage\r\n", b"*4\r\n$8\r\npmessage\r\n", b"*3\r\n$8\r\nsmessage\r\n"]
 
 
 cdef class Channels:
-    """`by_slot` has the audiences of the shard channels in each slot. `queued` counts this turn's messages.
+    """`queued` counts this turn's messages.
 
     `forward(channel, message, is_sharded)` sends a message that was published here to the other nodes of a
     cluster; it is None outside one.
     """
 
     def __init__(self, ClientTable clients not None):
-        self.by_channel, self.by_pattern, self.by_slot, self.patterns, self.clients = {}, {}, {}, Patterns(), clients
+        self.clients = clients
+
+    def __cinit__(self):
+        open_topics(&self._channels, False)
+        open_topics(&self._shard_channels, False)
+        open_patterns(&self._patterns)
 
     def __dealloc__(self):
-        close(&self._message)
+        close_topics(&self._channels)
+        close_topics(&self._shard_channels)
+        close_patterns(&self._patterns)
+        close(&self._encoded)
+        close(&self._matching)
+
+    cdef Topics* _topics(self, Kind kind) noexcept nogil:
+        return &self._channels if kind == CHANNEL else &self._patterns.all if kind == PATTERN else &self._shard_channels
 
     # Subscriptions
 
-    cdef int subscribe(self, Client client, Kind kind, bytes name, Buffer* confirmations) except -1:
-        cdef dict audiences = self.by_channel if kind == CHANNEL else self.by_pattern
-        if client.subscriptions is None:
-            client.subscriptions, client.has_state = Subscriptions.__new__(Subscriptions), True
-            self.subscriber_count += 1
-        if kind == SHARD_CHANNEL:
-            audiences = self.by_slot.setdefault(slot_of(name, len(name)), {})
-        elif kind == PATTERN and name not in audiences:
-            self.patterns.add(name)
-        (<dict> audiences.setdefault(name, {}))[client] = _names(client, kind)[name] = None
-        return _confirm(confirmations, client, kind, _SUBSCRIBED[<int> kind], name)
+    cdef void subscribe(self, Client client, Kind kind, const char* name, size_t size, Buffer* confirmations) noexcept nogil:
+        cdef Topic* topic
+        if kind == PATTERN:
+            topic = add_pattern(&self._patterns, name, size)
+        else:
+            topic = add_topic(self._topics(kind), 0, name, size, b"", 0)
+        if find_interest(topic, &client.subscriptions[<int> kind]) == NULL:
+            add_interest(topic, &client.subscriptions[<int> kind], <void*> client)
+        self.subscriber_count += not client.is_subscribed
+        client.is_subscribed = client.has_state = True
+        _confirm(confirmations, client, kind, _SUBSCRIBED[<int> kind], name, size)
 
-    cdef int unsubscribe(self, Client client, Kind kind, bytes name, Buffer* confirmations) except -1:
-        cdef Subscriptions subscriptions = client.subscriptions
-        cdef dict audience, audiences = self.by_channel if kind == CHANNEL else self.by_pattern
-        if subscriptions is not None and name in _names(client, kind):
-            if kind == SHARD_CHANNEL:
-                audiences = self.by_slot[slot_of(name, len(name))]
-            audience = audiences[name]
-            del audience[client], _names(client, kind)[name]
-            if not audience:
-                del audiences[name]
-                if kind == PATTERN:
-                    self.patterns.remove(name)
-                elif kind == SHARD_CHANNEL and not audiences:
-                    del self.by_slot[slot_of(name, len(name))]
-            if not (subscriptions.channels or subscriptions.patterns or subscriptions.shard_channels):
-                client.subscriptions = None
-                self.subscriber_count -= 1
-        return _confirm(confirmations, client, kind, _UNSUBSCRIBED[<int> kind], name)
+    cdef void unsubscribe(self, Client client, Kind kind, const char* name, size_t size, Buffer* confirmations) noexcept nogil:
+        cdef Interest* interest = find_interest(find_topic(self._topics(kind), name, size), &client.subscriptions[<int> kind])
+        if interest == NULL:
+            _confirm(confirmations, client, kind, _UNSUBSCRIBED[<int> kind], name, size)
+        else:
+            self._leave(client, kind, interest, confirmations)
 
-    cdef int unsubscribe_all(self, Client client, Kind kind, Buffer* confirmations) except -1:
-        for name in (client.subscriptions is not None and list(_names(client, kind))) or (None,):
-            self.unsubscribe(client, kind, name, confirmations)
-        return 0
+    cdef void unsubscribe_all(self, Client client, Kind kind, Buffer* confirmations) noexcept nogil:
+        if not client.subscriptions[<int> kind].count:
+            _confirm(confirmations, client, kind, _UNSUBSCRIBED[<int> kind], NULL, 0)
+        while client.subscriptions[<int> kind].count:
+            self._leave(client, kind, client.subscriptions[<int> kind].first, confirmations)
+
+    cdef void _leave(self, Client client, Kind kind, Interest* interest, Buffer* confirmations) noexcept nogil:
+        cdef Topic* topic = interest.topic
+        topic.pins += 1
+        drop_interest(interest)
+        client.is_subscribed = client.subscriptions[0].count + client.subscriptions[1].count + client.subscriptions[2].count != 0
+        self.subscriber_count -= not client.is_subscribed
+        _confirm(confirmations, client, kind, _UNSUBSCRIBED[<int> kind], topic.name, topic.size)
+        unpin(topic)
 
     def forget(self, Client client not None):
         """Ends all subscriptions of a client without confirmations, on RESET or disconnect."""
-        if client.subscriptions is not None:
-            self.unsubscribe_all(client, CHANNEL, NULL)
-            self.unsubscribe_all(client, PATTERN, NULL)
-            self.unsubscribe_all(client, SHARD_CHANNEL, NULL)
+        self.unsubscribe_all(client, CHANNEL, NULL)
+        self.unsubscribe_all(client, PATTERN, NULL)
+        self.unsubscribe_all(client, SHARD_CHANNEL, NULL)
 
     def leave_slots(self, is_ours):
         """Ends subscriptions to shard channels in slots that we do not own, and notifies the clients."""
+        cdef Buffer pinned = Buffer(NULL, 0, 0)
+        cdef Topic* channel
         cdef Client client
-        for slot in [slot for slot in self.by_slot if not is_ours(slot)]:
-            for channel, audience in list(self.by_slot[slot].items()):
-                for client in list(audience):
-                    self._message.size = 0
-                    self.unsubscribe(client, SHARD_CHANNEL, channel, &self._message)
-                    client.push_bytes(self._message.start, self._message.size)
+        is_ours = cache(is_ours)
+        pin_all(&self._shard_channels, &pinned)
+        try:
+            for channel in (<Topic**> pinned.start)[:self._shard_channels.count]:
+                while channel.interests.count and not is_ours(slot_of(channel.name, channel.size)):
+                    client, self._encoded.size = <Client> channel.interests.first.holder, 0
+                    self._leave(client, SHARD_CHANNEL, channel.interests.first, &self._encoded)
+                    client.push_bytes(self._encoded.start, self._encoded.size)
+        finally:
+            unpin_all(&pinned)
 
     # Messages
 
     def receive(self, bytes channel not None, bytes message not None, bint sharded=False):
         """Delivers a message from another node."""
-        try:
-            self.deliver(channel, message, len(message), sharded)
-        except Exception as failed:  # or one message would end every node that it reaches
-            self.clients.abort(failed)
+        self.deliver(Message(channel, len(channel), message, len(message)), sharded)
 
-    cdef Py_ssize_t deliver(self, bytes channel, const char* message, size_t size, bint is_sharded) except -1:
+    cdef Py_ssize_t deliver(self, Message message, bint is_sharded) noexcept nogil:
         """Returns the number of receivers."""
-        cdef Py_ssize_t count
-        cdef dict audiences = self.by_slot.get(slot_of(channel, len(channel))) if is_sharded else self.by_channel
-        head = b"*3\r\n$8\r\nsmessage\r\n" if is_sharded else b"*3\r\n$7\r\nmessage\r\n"
-        count = self._send(audiences.get(channel), head, None, channel, message, size) if audiences else 0
-        if self.by_pattern and not is_sharded:
-            for pattern in self.patterns.match(channel):
-                count += self._send(self.by_pattern[pattern], b"*4\r\n$8\r\npmessage\r\n", pattern, channel, message, size)
+        cdef Kind kind = SHARD_CHANNEL if is_sharded else CHANNEL
+        cdef Py_ssize_t count = self._send(find_topic(self._topics(kind), message.channel, message.channel_size), kind, &message)
+        cdef size_t at
+        if self._patterns.all.count and not is_sharded:
+            match_patterns(&self._patterns, message.channel, message.channel_size, &self._matching)
+            for at in range(self._matching.size // sizeof(Topic*)):
+                count += self._send((<Topic**> self._matching.start)[at], PATTERN, &message)
+            clear(&self._matching)
         if self._queued_ms != self.clients.clock.now_ms:
             self.queued, self._queued_ms = 0, self.clients.clock.now_ms
         self.queued += count
         return count
 
-    cdef Py_ssize_t _send(self, dict audience, bytes head, bytes pattern, bytes channel, const char* message, size_t size) except -1:
-        cdef Buffer* out = &self._message
-        cdef Client client
-        if audience is None:
+    cdef Py_ssize_t _send(self, const Topic* audience, Kind kind, const Message* message) noexcept nogil:
+        cdef Buffer* out = &self._encoded
+        cdef const Interest* each
+        if audience == NULL:
             return 0
         out.size = 0
-        append(out, <char*> head, len(head))
-        if pattern is not None:
-            append_bulk(out, pattern, len(pattern))
-        append_bulk(out, channel, len(channel))
-        append_bulk(out, message, size)
-        for client in audience:
-            out.start[0] = c"*" if client.protocol == 2 else c">"
-            client.push_bytes(out.start, out.size)
+        append(out, _HEADS[<int> kind], strlen(_HEADS[<int> kind]))
+        if kind == PATTERN:
+            append_bulk(out, audience.name, audience.size)
+        append_bulk(out, message.channel, message.channel_size)
+        append_bulk(out, message.text, message.size)
+        each = audience.interests.first
+        while each != NULL:
+            out.start[0] = c"*" if (<Client> each.holder).protocol == 2 else c">"
+            (<Client> each.holder).push_bytes(out.start, out.size)
+            each = each.next
         clear(out)
-        return len(audience)
+        return audience.interests.count
+
+    # Introspection
+
+    def count(self, Kind kind):
+        """How many names have subscribers."""
+        return self._topics(kind).count
+
+    def names(self, Kind kind):
+        cdef Walk walk = Walk(0, 0, NULL)
+        cdef list names = []
+        while next_topic(self._topics(kind), &walk) != NULL:
+            names.append(walk.topic.name[:walk.topic.size])
+        return names
+
+    def audience_size(self, Kind kind, bytes name not None):
+        cdef const Topic* topic = find_topic(self._topics(kind), name, len(name))
+        return 0 if topic == NULL else topic.interests.count
 
 
-cdef dict _names(Client client, Kind kind):
-    if kind == SHARD_CHANNEL:
-        return client.subscriptions.shard_channels
-    return client.subscriptions.channels if kind == CHANNEL else client.subscriptions.patterns
-
-
-cdef int _confirm(Buffer* out, Client client, Kind kind, bytes event, bytes name) except -1:
-    """Channels and patterns are counted together, and shard channels by themselves. `out` may be NULL."""
-    cdef Subscriptions mine = client.subscriptions
-    cdef size_t count = 0
+cdef void _confirm(Buffer* out, Client client, Kind kind, const char* event, const char* name, size_t size) noexcept nogil:
+    """Channels and patterns are counted together, and shard channels by themselves. `out` and `name` may be NULL."""
     if out == NULL:
-        return 0
-    if mine is not None:
-        count = len(mine.shard_channels) if kind == SHARD_CHANNEL else len(mine.channels) + len(mine.patterns)
+        return
     append_length(out, c"*" if client.reply_version == 2 else c">", 3)
-    append_bulk(out, event, len(event))
-    if name is not None:
-        append_bulk(out, name, len(name))
+    append_bulk(out, event, strlen(event))
+    if name != NULL:
+        append_bulk(out, name, size)
     elif client.reply_version == 2:
         append(out, b"$-1\r\n", 5)
     else:
         append(out, b"_\r\n", 3)
-    append_length(out, c":", count)
-    return 0
+    if kind == SHARD_CHANNEL:
+        append_length(out, c":", client.subscriptions[<int> SHARD_CHANNEL].count)
+    else:
+        append_length(out, c":", client.subscriptions[<int> CHANNEL].count + client.subscriptions[<int> PATTERN].count)

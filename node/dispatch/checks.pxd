@@ -21,13 +21,16 @@ cdef class Checks:
     cdef bint is_clustered
     cdef int64_t _changes_seen  # when memory was last relieved
 
-    cdef int admit(self, Call call) except -1
-    cdef int check_state(self, Call call, int flags) except -1
-    cdef bint _lacks_memory(self, Call call) noexcept
-    cdef bint is_permitted(self, Call call) except -1
-    cdef int flags_of(self, Call call) except -1
-    cdef int route(self, Call call, int slot, bint asking) except -1
-    cdef int _redirect(self, Call call, int flags) except -1
-    cdef bint _may_be_held(self, Call call) except -1
+    cdef int admit(self, Call call) except -1 nogil
+    cdef int ask_acl(self, Call call) except -1 with gil
+    cdef int check_state(self, Call call, int flags) except -1 nogil
+    cdef bint _lacks_memory(self, Call call) noexcept nogil
+    cdef bint is_permitted(self, Call call) except -1 nogil
+    cdef int flags_of(self, Call call) except -1 nogil
+    cdef int route(self, Call call, int slot, bint asking) except -1 with gil
+    cdef int _redirect(self, Call call) except -1 with gil
+    cdef int _pause(self, Call call, int flags) except -1 with gil
+    cdef bint _may_be_held(self, Call call) except -1 nogil
+    cdef int _hold(self, Call call) except -1 with gil
     cdef int _postpone(self, Call call, block) except -1
     cdef tuple _as_one(self, Call call)

@@ -1,17 +1,21 @@
 """See dispatcher.pyx."""
 
+from cpython.object cimport PyObject
+from libc.stdint cimport int64_t
+
 from node.base.clock cimport Clock
 from node.base.counters cimport Counters
 from node.base.timetable cimport Timetable
 from node.client.client cimport Client
 from node.client.table cimport ClientTable
-from node.dispatch.blocking cimport Blocking, Queue, Waiter
+from node.client.topics cimport Topic
+from node.dispatch.blocking cimport Blocking, Waiter
 from node.dispatch.call cimport Call
 from node.dispatch.checks cimport Checks
 from node.dispatch.effects cimport Effects
 from node.dispatch.observers cimport Observers
 from node.dispatch.propagation cimport PropagationLog
-from node.registry.command cimport Command, CommandIndex
+from node.registry.command cimport CommandIndex
 
 
 cdef class Dispatcher:
@@ -27,31 +31,41 @@ cdef class Dispatcher:
     cdef Counters stats
     cdef Timetable _timers
     cdef CommandIndex commands, declared_commands
+    cdef list _known  # every command that there ever was, since clients borrow them
     cdef list calls  # one for each level of nesting
     cdef int depth
     cdef bint has_run_python  # in this turn: services may have work for its end
     cdef bint _serves_waiters
 
-    cdef size_t serve(self, Client client, const char* data, size_t size) except? 0
-    cdef size_t _intercept_many(self, Call call, const char* data, size_t size) except? 0
-    cdef Call enter(self, Client client)
-    cdef int leave(self, Call call) except -1
-    cdef int process(self, Call call) except -1
-    cdef Command lookup(self, Call call)
-    cdef int _admit(self, Call call) except -1
-    cdef bint _intercept(self, Call call) except -1
-    cdef int _reject(self, Call call) except -1
-    cdef int _queue(self, Call call) except -1
-    cdef int run(self, Call call) except -1
-    cdef int _invoke(self, Call call) except -1
-    cdef int _run_python(self, Call call) except -1
-    cdef int write_error(self, Call call) except -1
-    cdef int commit(self, Call call) except -1
-    cdef bint enter_unit(self, Client client) noexcept
-    cdef int leave_unit(self, Client client, bint was_in_unit) except -1
-    cpdef discard(self, Client client)
-    cdef int _wait(self, Call call, size_t start) except -1
-    cdef int serve_waiters(self) except -1
-    cdef int _serve_queue(self, Queue queue, bytes key) except -1
-    cdef bint _retry(self, Waiter waiter, bytes key) except -1
-    cdef bytes _try_again(self, Call call, Waiter waiter, bytes key)
+    cdef size_t serve(self, Client client, const char* data, size_t size) except? 0 nogil
+    cdef size_t _serve(self, Call call, const char* data, size_t size) except? 0 nogil
+    cdef int _process_postponed(self, Call call) except -1 with gil
+    cdef int _end_for_protocol_error(self, Call call) except -1 with gil
+    cdef size_t _intercept_many(self, Call call, const char* data, size_t size) except? 0 with gil
+    cdef PyObject* enter(self, Client client) except NULL nogil
+    cdef void leave(self, Call call) noexcept nogil
+    cdef int process(self, Call call) except -1 nogil
+    cdef int _process(self, Call call, Client client) except -1 nogil
+    cdef bint _intercept(self, Call call) except -1 with gil
+    cdef PyObject* lookup(self, Call call) noexcept nogil
+    cdef int _admit(self, Call call) except -1 nogil
+    cdef int _refuse_unknown(self, Call call, PyObject* command) except -1 with gil
+    cdef int _reject(self, Call call) except -1 nogil
+    cdef int _queue(self, Call call) except -1 nogil
+    cdef int run(self, Call call) except -1 nogil
+    cdef int _invoke(self, Call call) except -1 nogil
+    cdef int _call_handler(self, Call call) except -1 nogil
+    cdef int _handler_failed(self, Call call, size_t start) except -1 with gil
+    cdef int _run_python(self, Call call) except -1 with gil
+    cdef void write_error(self, Call call) noexcept nogil
+    cdef int commit(self, Call call) except -1 nogil
+    cdef bint enter_unit(self, Client client) noexcept nogil
+    cdef int leave_unit(self, Client client, bint was_in_unit) except -1 nogil
+    cdef int _wait(self, Call call, size_t start) except -1 nogil
+    cdef int serve_waiters(self) except -1 nogil
+    cdef int _serve_key(self, const Topic* key) except -1 nogil
+    cdef bint _retry(self, Waiter waiter, const Topic* key) except -1 nogil
+    cdef int _try_again(self, Call call, Waiter waiter, const Topic* key) except -1 nogil
+    cdef bint _is_still_permitted(self, Call call, Waiter waiter) except -1 nogil
+    cdef int _retry_failed(self, Call call, Waiter waiter) except -1 with gil
+    cdef int _claim_later(self, Waiter waiter, int64_t delay_ms) except -1 with gil

@@ -6,30 +6,33 @@ checked (checks.pyx), and either queues it for EXEC or calls `run`. `run` calls 
 its observers (observers.pyx) and applies its changes (effects.pyx). Then the clients that are blocked on the
 changed keys are served. Transactions and scripts call `run` for each of their commands, inside a *unit*: no
 other client's command runs in between, none blocks, and all changes are propagated together.
+
+The path needs no GIL (`node.base.borrowed`). What is declared `with gil` takes it, for a command written in
+Python or for an unusual answer.
 """
 
-from cpython.object cimport PyObject
-from libc.stdint cimport int64_t
 from libc.string cimport memcmp
 
+from node.base.borrowed cimport item_at, length_of, raise_pending
 from node.base.state cimport DURABLE, IMPORT_MODE, PAUSED
 from node.client.blocks cimport Block
 from node.client.modes cimport NO_SLOT, Transaction
-from node.dispatch.blocking cimport Entry
-from node.dispatch.call cimport Serve
+from node.client.queue cimport Queue, dequeue, enqueue, has_items
+from node.client.topics cimport Interest, unpin
+from node.dispatch.call cimport Serve, borrow_client, borrow_command
 from node.dispatch.checks cimport ADMITTED, POSTPONED, REJECTED
-from node.engine.keyspace.database cimport Policy
-from node.engine.core.buffer cimport KEPT_BYTES, clear
+from node.engine.core.buffer cimport KEPT_BYTES, Buffer, append, clear, close
 from node.engine.core.memory cimport resized
 from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport BULK_FRAME_BYTES
-from node.registry.command cimport BLOCKING, CLIENT, EXEC, GET, READONLY, SELECT, WRITE
+from node.registry.command cimport BLOCKING, CLIENT, EXEC, GET, READONLY, SELECT, WRITE, Command
 from node.resp.request cimport COMPLETE, INCOMPLETE, parse
 
 from contextlib import contextmanager
 from functools import partial
 
 from node.base.errors import CommandError
+from node.observe.redaction import WITH_SECRETS
 from node.values.kinds import type_name
 
 cdef enum:
@@ -39,6 +42,10 @@ cdef enum:
 
 cdef tuple _HTTP = (b"POST", b"HOST:")  # from a browser that was tricked into talking to us
 cdef tuple _REDIRECTS = (b"MOVED ", b"ASK ", b"TRYAGAIN ", b"CROSSSLOT ", b"CLUSTERDOWN ", b"REDIRECT")
+
+# For catching an exception: see `raise_pending`
+ctypedef int (*Invoking)(Dispatcher dispatcher, Call call) noexcept nogil
+ctypedef int (*Retrying)(Dispatcher dispatcher, Call call, Waiter waiter, const Topic* key) noexcept nogil
 
 
 cdef class Dispatcher:
@@ -50,52 +57,68 @@ cdef class Dispatcher:
     ):
         self.table, self.stats, self.clients, self._clock, self._timers = table, stats, clients, clients.clock, timers
         self.checks, self.effects, self.observers = checks, effects, observers
-        self.log, self._blocking, self.calls = effects.log, effects.blocking, []
+        self.log, self._blocking, self.calls, self._known = effects.log, effects.blocking, [], []
         table.on_change.append(self._follow_table)
         self._follow_table()
 
     def _follow_table(self):
+        cdef Command command
         self.commands, self.declared_commands = self.table.index, self.table.declared_index
+        for top in (*self.table.commands.values(), *self.table.declared.values()):
+            for command in (top, *(top.subcommands or {}).values()):
+                if not command.number:
+                    self._known.append(command)
+                    command.number, command.has_secrets = len(self._known), command.name in WITH_SECRETS
 
     # A client's requests
 
-    cdef size_t serve(self, Client client, const char* data, size_t size) except? 0:
+    cdef size_t serve(self, Client client, const char* data, size_t size) except? 0 nogil:
         """Runs the complete requests in `data` until the client is blocked or closing; returns the bytes consumed."""
-        cdef Call call = self.enter(client)
+        cdef PyObject* call = self.enter(client)
+        try:
+            return self._serve(<Call> call, data, size)
+        finally:
+            self.leave(<Call> call)
+
+    cdef size_t _serve(self, Call call, const char* data, size_t size) except? 0 nogil:
         cdef size_t at = 0, requests = 0, intercepted
         cdef int status
-        try:
-            if client.postponed is not None:
-                arguments, client.postponed = client.postponed, None
-                call.use_args(arguments)
-                self.process(call)
-            while at < size and client.blocked is None and not client.closing:
-                if client.intercept_many is not None and (intercepted := self._intercept_many(call, data + at, size - at)):
-                    at += intercepted
-                    continue
-                status = call.read_next(self.commands, data + at, size - at)
-                if status == INCOMPLETE:
-                    break
-                if status != COMPLETE:
-                    client.host.server.protocol_error(client, call.error.start[:call.error.size])
-                    self.write_error(call)
-                    client.close_after_reply()
-                    break
-                at += call.request_bytes
-                if call.argc:
-                    requests += 1
-                    self.process(call)
-                if call.reply_end() > COMMIT_BYTES:
-                    self.commit(call)
-                    client.check_output_limit()
-            self.stats.batches += requests != 0
-            self.stats.requests += requests
-            self.commit(call)
-        finally:
-            self.leave(call)
+        if call.client.postponed is not None:
+            self._process_postponed(call)
+        while at < size and call.client.block == NULL and not call.client.closing:
+            if call.client.intercept_many is not None and (intercepted := self._intercept_many(call, data + at, size - at)):
+                at += intercepted
+                continue
+            status = call.read_next(self.commands, data + at, size - at)
+            if status == INCOMPLETE:
+                break
+            if status != COMPLETE:
+                self._end_for_protocol_error(call)
+                break
+            at += call.request_bytes
+            if call.argc:
+                requests += 1
+                self._process(call, call.client)
+            if call.reply_end() > COMMIT_BYTES:
+                self.commit(call)
+                call.client.enforce_output_limit()
+        self.stats.batches += requests != 0
+        self.stats.requests += requests
+        self.commit(call)
         return at
 
-    cdef size_t _intercept_many(self, Call call, const char* data, size_t size) except? 0:
+    cdef int _process_postponed(self, Call call) except -1 with gil:
+        arguments, call.client.postponed = call.client.postponed, None
+        call.use_args(arguments)
+        return self.process(call)
+
+    cdef int _end_for_protocol_error(self, Call call) except -1 with gil:
+        call.client.host.server.protocol_error(call.client, call.error.start[:call.error.size])
+        self.write_error(call)
+        call.client.close_after_reply()
+        return 0
+
+    cdef size_t _intercept_many(self, Call call, const char* data, size_t size) except? 0 with gil:
         cdef Client client = call.client
         cdef list requests = [], ends = [0]
         cdef size_t at = 0
@@ -114,7 +137,7 @@ cdef class Dispatcher:
 
     def execute(self, Client client not None, list argv not None):
         """Runs a request for a client without a connection, and returns the reply."""
-        cdef Call call = self.enter(client)
+        cdef Call call = <Call> self.enter(client)
         try:
             call.use_args(argv)
             self.process(call)
@@ -123,36 +146,40 @@ cdef class Dispatcher:
         finally:
             self.leave(call)
 
-    cdef Call enter(self, Client client):
+    cdef PyObject* enter(self, Client client) except NULL nogil:
         """The `Call` of the next level, for requests of `client` until `leave`."""
-        cdef Call call
-        if self.depth == len(self.calls):
-            self.calls.append(call := Call())
-            call.dispatcher = self
-        call = self.calls[self.depth]
-        call.client, call._next, call._prefetched = client, 0, 0
+        if self.depth == length_of(self.calls):
+            with gil:
+                self.calls.append(Call())
+        cdef PyObject* call = item_at(self.calls, self.depth)
+        borrow_client(<Call> call, client)
+        (<Call> call).dispatcher = <PyObject*> self
+        (<Call> call)._next = (<Call> call)._prefetched = 0
         self.depth += 1
         client.depth += 1
         return call
 
-    cdef int leave(self, Call call) except -1:
-        cdef Client client = call.client
+    cdef void leave(self, Call call) noexcept nogil:
         self.observers.end_run(call)
         call.end_args()
         clear(&call._keys)
         call.drop_reply(0)
-        call.client = call.command = call.permissions = None
+        if call.has_lists():
+            with gil:
+                call.drop_lists()
         self.depth -= 1
-        client.depth -= 1
-        if client.deferred is not None and not client.depth:
-            messages, client.deferred = client.deferred, None
-            for message in messages:
-                client.push(message)
-        return 0
+        call.client.depth -= 1
+        if call.client.deferred.size and not call.client.depth:
+            call.client.push_bytes(call.client.deferred.start, call.client.deferred.size)
+            close(&call.client.deferred)
+        borrow_client(call, None)
+        borrow_command(call, None)
 
-    cdef int process(self, Call call) except -1:
+    cdef int process(self, Call call) except -1 nogil:
         """Serves a request that does not belong to a unit. Its reply follows the earlier ones in `call`."""
-        cdef Client client = call.client
+        return self._process(call, call.client)
+
+    cdef int _process(self, Call call, Client client) except -1 nogil:
         cdef size_t start, end
         cdef bint asking = client.asking, is_held = False
         cdef int verdict
@@ -163,112 +190,117 @@ cdef class Dispatcher:
         start, end = call.out_bytes, call.reply_end()
         if verdict == REJECTED:
             self._reject(call)
-        elif verdict == ADMITTED and client.transaction is not None and call.command.is_queued:
+        elif verdict == ADMITTED and client.transaction != NULL and call.command.is_queued:
             self._queue(call)
         elif verdict == ADMITTED:
             is_held = self.checks.state.flags & DURABLE and _may_write(call)
             self.run(call)
-        if client.blocked is not None and client.blocked.retry:
-            client.postponed, client.asking = call.arguments(), asking
-            call.command = None
+        if client.block != NULL and (<Block> client.block).retry:
+            with gil:
+                client.postponed, client.asking = call.arguments(), asking
+            borrow_command(call, None)
             return 0
-        if client.blocked is not None and call.out_bytes == start:
+        if client.block != NULL and call.out_bytes == start:
             client.holds_reply = is_held
         elif not client.admits_reply():
             call.drop_reply(start)
         elif is_held and call.out_bytes > start:
             client.hold_write(end, call.reply_end() - end, call.out[start] == c"-")
-        if client.tracked is not None and client.transaction is None and (call.command is None or call.command.identity != CLIENT):
+        if client.tracked is not None and client.transaction == NULL and (call.command is None or call.command.identity != CLIENT):
             client.tracked.caching = False  # it lasts for one command or transaction
         if not client.is_loader:
             client.total_commands += 1
             self.stats.commands_processed += 1
-        if self._blocking.ready:
+        if has_items(&self._blocking.ready):
             self.serve_waiters()
-        if client.deferred is not None and client.depth == 1:
-            messages, client.deferred = client.deferred, None
-            for message in messages:
-                call.reply_bytes(message)
-        call.command = None
+        if client.deferred.size and client.depth == 1:
+            call.reply(client.deferred.start, client.deferred.size)
+            close(&client.deferred)
+        borrow_command(call, None)
         return 0
 
-    cdef bint _intercept(self, Call call) except -1:
+    cdef bint _intercept(self, Call call) except -1 with gil:
         self.commit(call)
         self.log.drain()
         self.has_run_python = True
         try:
             return call.client.intercept(call.arguments())
         except CommandError as refused:
-            call.client.last_command = None
+            call.client.command = NULL
             call.fail(refused.text)
             self.write_error(call)
             return True
 
-    cdef Command lookup(self, Call call):
-        """The request's command or subcommand; None if there is none. rename-command does not bind the primary."""
-        cdef CommandIndex commands = self.declared_commands if call.client.from_primary else self.commands
-        cdef PyObject* found = commands.find(call.argv[0], call.sizes[0])
+    cdef PyObject* lookup(self, Call call) noexcept nogil:
+        """The request's command or subcommand; NULL if there is none. rename-command does not bind the primary."""
+        cdef PyObject* found
+        if call.client.from_primary:
+            found = self.declared_commands.find(call.argv[0], call.sizes[0])
+        else:
+            found = self.commands.find(call.argv[0], call.sizes[0])
         if found != NULL and (<Command> found).subcommand_index is not None and call.argc > 1:
             found = (<Command> found).subcommand_index.find(call.argv[1], call.sizes[1])
-        return None if found == NULL else <Command> found
+        return found
 
-    cdef int _admit(self, Call call) except -1:
+    cdef int _admit(self, Call call) except -1 nogil:
         """Sets the call's command, if it has one that can run, and checks it."""
-        cdef Client client = call.client
-        cdef Command command = self.lookup(call)
+        cdef PyObject* command = self.lookup(call)
         cdef int verdict
         # Whatever may change data, or let others do so, must not move a value that a reply references.
-        if call.lent_count and (command is None or command.identity != GET):
+        if call.lent_count and (command == NULL or (<Command> command).identity != GET):
             self.commit(call)
-        if command is None or not command.takes(call.argc):
-            client.last_command = call.command = None
-            client.asking &= client.transaction is not None
-            if command is not None:
-                command.counts.rejected += 1
-                call.fail(b"ERR wrong number of arguments for '%b' command" % command.title)
-            elif call.arguments()[0].upper() in _HTTP and client.is_connected:
-                client.host.server.abort_http(client)
-            else:
-                call.fail(_unknown(self.table, call.arguments()))
-            return REJECTED
-        if command.engine_handler == NULL and command.server_handler == NULL and client.transaction is None:
+        if command == NULL or not (<Command> command).takes(call.argc):
+            return self._refuse_unknown(call, command)
+        call.client.command = command
+        call.prepare(<Command> command)
+        if call.command.engine_handler == NULL and call.command.server_handler == NULL and call.client.transaction == NULL:
             self.commit(call)  # a handler in Python may write to the client itself
-        client.last_command = command
-        call.prepare(command)
         verdict = self.checks.admit(call)
-        command.counts.rejected += verdict == REJECTED
+        call.command.counts.rejected += verdict == REJECTED
         self.has_run_python |= verdict == POSTPONED
         return verdict
 
-    cdef int _reject(self, Call call) except -1:
+    cdef int _refuse_unknown(self, Call call, PyObject* command) except -1 with gil:
+        """There is no such command, or none with this number of arguments."""
+        cdef Client client = call.client
+        borrow_command(call, None)
+        client.command = NULL
+        client.asking &= client.transaction != NULL
+        if command != NULL:
+            (<Command> command).counts.rejected += 1
+            call.fail(b"ERR wrong number of arguments for '%b' command" % (<Command> command).title)
+        elif call.arguments()[0].upper() in _HTTP and client.is_connected:
+            client.host.server.abort_http(client)
+        else:
+            call.fail(_unknown(self.table, call.arguments()))
+        return REJECTED
+
+    cdef int _reject(self, Call call) except -1 nogil:
         """Breaks the client's transaction; a rejected EXEC discards it."""
-        cdef bytes error
         if not call.error.size:
             return 0
         if call.arg_is(0, b"exec"):
-            self.discard(call.client)
-            error = call.error.start[:call.error.size]
-            if not error.startswith(_REDIRECTS):
-                call.fail(b"EXECABORT Transaction discarded because of: " + error.removeprefix(b"ERR "))
-        elif call.client.transaction is not None:
+            call.client.end_transaction()
+            _word_as_aborted(call)
+        elif call.client.transaction != NULL:
             call.client.transaction.is_broken = True
-        return self.write_error(call)
+        self.write_error(call)
+        return 0
 
-    cdef int _queue(self, Call call) except -1:
+    cdef int _queue(self, Call call) except -1 nogil:
         """Keeps a request for EXEC, unless that will run nothing. The query buffer limit bounds the queue."""
-        cdef Client client = call.client
-        cdef Transaction transaction = client.transaction
+        cdef Transaction* transaction = call.client.transaction
         cdef int64_t index
         cdef int arg, flags
         call.reply(b"+QUEUED\r\n", 9)
-        if transaction.is_broken or (client.watch is not None and client.watch.is_touched):
+        if transaction.is_broken or call.client.is_touched:
             return 0
         flags = self.checks.flags_of(call)
         if call.size_on_wire() > KEPT_BYTES:  # spare capacity would count against maxmemory
             transaction.encoded.capacity = transaction.encoded.size + call.size_on_wire() + BULK_FRAME_BYTES
             transaction.encoded.start = <char*> resized(transaction.encoded.start, transaction.encoded.capacity)
         call.encode(&transaction.encoded)
-        transaction.commands.append(call.command)
+        append(&transaction.commands, &call.client.command, sizeof(PyObject*))
         transaction.any_flags |= flags
         transaction.all_flags &= flags
         transaction.has_script |= call.command.runs_script
@@ -278,86 +310,75 @@ cdef class Dispatcher:
             transaction.is_cross_slot |= transaction.slot != NO_SLOT and transaction.slot != call.slot
             transaction.slot = call.slot
         if call.command.identity == SELECT and parse_integer(call.argv[1], call.sizes[1], &index):
-            if 0 <= index < len(client.databases):
-                transaction.selected = client.databases[index]
-        if client.is_connected and transaction.size_bytes > client.host.query_limit_bytes:
-            client.host.server.query_limit_exceeded(client)
-            client.close()
+            if 0 <= index < length_of(call.client.databases):
+                transaction.selected = item_at(call.client.databases, index)
+        if call.client.is_connected and transaction.size_bytes > call.client.host.query_limit_bytes:
+            with gil:
+                call.client.host.server.query_limit_exceeded(call.client)
+                call.client.close()
         return 0
-
-    cpdef discard(self, Client client):
-        """Ends the client's transaction, if one is open, and its watch."""
-        client.transaction, client.asking = None, False
-        self.effects.watches.unwatch(client)
 
     # Running a command
 
-    cdef int run(self, Call call) except -1:
+    cdef int run(self, Call call) except -1 nogil:
         """Runs a prepared request that has passed its checks, and applies its changes."""
-        cdef Client client = call.client
-        cdef Command command = call.command
-        cdef Effects effects = self.effects
         cdef size_t start = call.out_bytes, end = call.reply_end()
-        cdef int64_t start_ns = 0 if client.is_loader else self.observers.begin(call)
-        cdef bint has_failed
+        cdef bint has_failed, is_observed = not call.client.is_loader
+        cdef int64_t start_ns = self.observers.begin(call) if is_observed else 0
+        if call.command.runs_script and is_observed and length_of(self.observers.monitors):
+            self.observers.feed_monitors(call)  # before its commands
+        if (<Invoking> Dispatcher._invoke)(self, call) < 0:
+            self._handler_failed(call, start)
+        has_failed = call.error.size or (call.out_bytes > start and call.out[start] == c"-")
+        if call.error.size:
+            call.drop_reply(start)
+            self.write_error(call)
+        if is_observed:
+            call.command.counts.failed += has_failed
+            self.observers.end(call, start_ns, call.reply_end() - end)
+        if call.lru_flag and call.command.touches_keys and not has_failed and not call.db.uses.counts_only_writes:
+            self.effects.touch_keys(call)
+        if call.change_count or self.effects.changes.removals.size or self.effects.changes.has_logged():
+            self.effects.apply(call, call.client)
+        if call.client.tracked is not None and call.command.reads_keys and call.client.tracked.tracks_reads():
+            self.effects.invalidation.remember(call)
+        return 0
+
+    cdef int _invoke(self, Call call) except -1 nogil:
+        """In import mode, the client that copies sees expired keys, and a write removes them."""
+        if not self.checks.state.flags & IMPORT_MODE or call.db.policy.from_primary or call.command.server_handler != NULL:
+            return self._call_handler(call)
+        call.db.policy.from_primary = call.client.imports
+        call.db.policy.expires = call.command.flags & WRITE and call.db.policy.would_expire
         try:
-            if command.runs_script and self.observers.monitors and not client.is_loader:
-                self.observers.feed_monitors(call)  # before its commands
-            self._invoke(call)
+            return self._call_handler(call)
+        finally:
+            call.db.policy.from_primary = False
+            call.db.policy.expires = call.db.policy.would_expire and not call.db.policy.imports
+
+    cdef int _call_handler(self, Call call) except -1 nogil:
+        cdef size_t start = call.out_bytes
+        if call.command.engine_handler != NULL:
+            call.may_lend = call.command.identity == GET and call.client.is_connected and not call.in_unit
+            call.run(call.command.engine_handler)
+            call.may_lend = False
+            return self._wait(call, start) if call.waits and not call.error.size else 0
+        call.begin_changes()
+        return self._run_python(call) if call.command.server_handler == NULL else (<Serve> call.command.server_handler)(call)
+
+    cdef int _handler_failed(self, Call call, size_t start) except -1 with gil:
+        try:
+            raise_pending()
         except CommandError as refused:
             call.fail(refused.text)
         except Exception as failed:  # a bug costs only this client
             call.drop_reply(start)
             call.begin_changes()
-            call.fail(self.containment.handler_failed(failed, client, command, call.arguments()))
-        has_failed = call.error.size or (call.out_bytes > start and call.out[start] == c"-")
-        if call.error.size:
-            call.drop_reply(start)
-            self.write_error(call)
-        if not client.is_loader:
-            command.counts.failed += has_failed
-            try:
-                self.observers.end(call, start_ns, call.reply_end() - end)
-            except Exception as failed:  # the command's changes must still be applied
-                self.containment.observer_failed(failed, client)
-        if call.lru_flag and command.touches_keys and not has_failed and not client.db.uses.counts_only_writes:
-            effects.touch_keys(call)
-        if call.change_count or effects.changes.removals.size or effects.changes.log or effects.changes.rewritten is not None:
-            effects.apply(call, client)
-        if client.tracked is not None and command.reads_keys and client.tracked.tracks_reads():
-            effects.invalidation.remember(call)
+            call.fail(self.containment.handler_failed(failed, call.client, call.command, call.arguments()))
         return 0
 
-    cdef int _invoke(self, Call call) except -1:
-        """Calls the handler. In import mode, the client that copies sees expired keys, and a write removes them."""
-        cdef Command command = call.command
-        cdef Policy policy = call.db.policy
-        cdef size_t start = call.out_bytes
-        cdef bint is_importing = self.checks.state.flags & IMPORT_MODE and not policy.from_primary and not command.server_handler
-        if is_importing:
-            policy.from_primary = call.client.imports
-            policy.expires = command.flags & WRITE and policy.would_expire
-        try:
-            if command.engine_handler != NULL:
-                call.may_lend = command.identity == GET and call.client.is_connected and not call.client.in_unit
-                call.run(command.engine_handler)
-                call.may_lend = False
-                if call.waits and not call.error.size:
-                    self._wait(call, start)
-            elif command.server_handler != NULL:
-                call.begin_changes()
-                (<Serve> command.server_handler)(call)
-            else:
-                self._run_python(call)
-        finally:
-            if is_importing:
-                policy.from_primary = False
-                policy.expires = policy.would_expire and not policy.imports
-        return 0
-
-    cdef int _run_python(self, Call call) except -1:
+    cdef int _run_python(self, Call call) except -1 with gil:
         cdef Client client = call.client
-        call.begin_changes()
         self.log.drain()
         if not call.command.is_quiet:
             client.has_state = self.has_run_python = True
@@ -372,7 +393,7 @@ cdef class Dispatcher:
         self.has_run_python = True
         return 0
 
-    cdef int write_error(self, Call call) except -1:
+    cdef void write_error(self, Call call) noexcept nogil:
         """Makes the call's error its reply, and counts it."""
         cdef size_t at
         for at in range(call.error.size):
@@ -380,11 +401,9 @@ cdef class Dispatcher:
                 call.error.start[at] = c" "
         if not call.client.is_loader:
             self.stats.count_error(call.error.start, call.error.size)
-        call.reply(b"-", 1)
-        call.reply(call.error.start, call.error.size)
-        return call.reply(b"\r\n", 2)
+        _reply_with_error(call)
 
-    cdef int commit(self, Call call) except -1:
+    cdef int commit(self, Call call) except -1 nogil:
         return call.commit(not self.log.is_dirty and not self.has_run_python) if call.client.is_connected else 0
 
     def apply_changes(self, Client client=None):
@@ -400,16 +419,16 @@ cdef class Dispatcher:
 
     # Units
 
-    cdef bint enter_unit(self, Client client) noexcept:
+    cdef bint enter_unit(self, Client client) noexcept nogil:
         """Returns what `leave_unit` needs."""
         cdef bint was_in_unit = client.in_unit
         client.in_unit = True
         self.log.depth += 1
         return was_in_unit
 
-    cdef int leave_unit(self, Client client, bint was_in_unit) except -1:
+    cdef int leave_unit(self, Client client, bint was_in_unit) except -1 nogil:
         client.in_unit = was_in_unit
-        if self._blocking.ready and not was_in_unit:
+        if has_items(&self._blocking.ready) and not was_in_unit:
             self._clock.refresh()  # the unit may have outlasted the time to live of a key that it created
         return self.log.end_unit()
 
@@ -424,7 +443,7 @@ cdef class Dispatcher:
 
     def run_within(self, Client client not None, Command command not None, list argv not None):
         """Runs a command inside a unit, without any check; returns the reply."""
-        cdef Call call = self.enter(client)
+        cdef Call call = <Call> self.enter(client)
         try:
             call.use_args(argv)
             call.prepare(command)
@@ -435,131 +454,158 @@ cdef class Dispatcher:
 
     # Clients that wait
 
-    cdef int _wait(self, Call call, size_t start) except -1:
+    cdef int _wait(self, Call call, size_t start) except -1 nogil:
         """An engine handler has found nothing to take, or work that is too long to do at once."""
-        cdef Client client = call.client
-        cdef Waiter waiter
         call.drop_reply(start)
         if not call.command.flags & BLOCKING:
+            call.begin_changes()
             return self._run_python(call)
-        if client.in_unit or client.from_primary:  # it times out at once; a move replies with one element
+        if call.in_unit or call.from_primary:  # it times out at once; a move replies with one element
             return call.reply_null() if call.command.range_count > 1 else call.reply_null_array()
-        waiter = self._blocking.wait(call)
-        self.clients.block(client, waiter)
-        if waiter.claims:  # its first retry finds out when the next is due
-            self._blocking.ready[waiter.keys[0]] = None
-        return 0
+        return self._blocking.wait(call)
 
-    cdef int serve_waiters(self) except -1:
+    cdef int serve_waiters(self) except -1 nogil:
         """Serves blocked clients until no key is ready, since serving one may unblock another."""
-        cdef dict ready = self._blocking.ready
-        cdef Queue queue
-        cdef list queues
+        cdef Topic* key
         if self._serves_waiters or self.log.depth:
             return 0
-        self._serves_waiters = True
-        try:
-            while ready:
-                name = next(iter(ready))
-                del ready[name]
-                queue, queues = self._blocking.waited.get(name), []
-                while queue is not None:
-                    queues.append(queue)
-                    queue = queue.other
-                for queue in queues:
-                    self._serve_queue(queue, (<tuple> name)[1])
-        finally:
-            self._serves_waiters = False
+        while (key := self._blocking.next_ready()) != NULL:
+            self._serves_waiters = True
+            try:
+                self._serve_key(key)
+            finally:
+                self._serves_waiters = False
+                unpin(key)
         return 0
 
-    cdef int _serve_queue(self, Queue queue, bytes key) except -1:
-        cdef Entry entry = queue.first
-        cdef Waiter waiter
-        cdef list waiters = []
-        if queue.takes:
-            while queue.first is not None and self._retry(queue.first.waiter, key):
+    cdef int _serve_key(self, const Topic* key) except -1 nogil:
+        cdef const Interest* each = key.interests.first
+        cdef Queue readers = Queue(Buffer(NULL, 0, 0), 0)
+        cdef void* reader
+        if key.detail_size:
+            while key.interests.count and self._retry(<Waiter> key.interests.first.holder, key):
                 pass
             return 0
-        while entry is not None:
-            waiters.append(entry.waiter)
-            entry = entry.next
-        for waiter in waiters:
-            if waiter.client.blocked is waiter:
-                self._retry(waiter, key)
+        while each != NULL:
+            enqueue(&readers, each.holder)
+            each = each.next
+        try:
+            while (reader := dequeue(&readers)) != NULL:
+                if (<Waiter> reader).keys.count:
+                    self._retry(<Waiter> reader, key)
+        finally:
+            close(&readers.items)
         return 0
 
-    cdef bint _retry(self, Waiter waiter, bytes key) except -1:
+    cdef bint _retry(self, Waiter waiter, const Topic* key) except -1 nogil:
         """Tries one waiter after `key` has changed; True if it is no longer blocked."""
-        cdef Client client = waiter.client
-        cdef Call call = self.enter(client)
+        cdef PyObject* call = self.enter(<Client> waiter.client)
         try:
-            reply = self._try_again(call, waiter, key)
-            if reply is not None and client.blocked is waiter:
-                self.clients.unblock(client, reply)
-        except Exception as failed:  # a bug costs only this client
-            self.containment.retry_failed(failed, client, waiter.command, waiter.argv)
+            if (<Retrying> Dispatcher._try_again)(self, <Call> call, waiter, key) < 0:
+                self._retry_failed(<Call> call, waiter)
+            elif (<Call> call).out_bytes and waiter.keys.count:
+                self.clients.finish_block(<Client> waiter.client, (<Call> call).out, (<Call> call).out_bytes)
         finally:
-            self.leave(call)
-        return client.blocked is not waiter
+            (<Call> call).forget_reply()
+            self.leave(<Call> call)
+        if not waiter.keys.count:
+            clear(&waiter.requests)
+        return not waiter.keys.count
 
-    cdef bytes _try_again(self, Call call, Waiter waiter, bytes key):
-        """The reply; None if there is still nothing to take."""
-        cdef Client client = waiter.client
+    cdef int _try_again(self, Call call, Waiter waiter, const Topic* key) except -1 nogil:
+        """Writes no reply if there is still nothing to take."""
         cdef bint is_served
-        client.now_ms = self._clock.now_ms
-        call.use_args(waiter.args_for(key))
-        call.prepare(waiter.command)
-        if client.permissions is not None and (error := self.checks.deps.acl.refusal(client, waiter.command, waiter.argv)) is not None:
-            return b"-%b\r\n" % error
+        call.client.now_ms = self._clock.now_ms
+        if call.client.permissions is not None and not self._is_still_permitted(call, waiter):
+            return 0
+        waiter.load_retry(call, key)
         call.tries_again = not waiter.first
-        call.run(waiter.command.engine_handler)
+        call.run(call.command.engine_handler)
         is_served = not call.waits and not call.error.size
-        if call.waits:
+        if not is_served:
             call.drop_reply(0)
         # A source key of the wrong type is skipped; a destination of the wrong type is an error.
-        elif call.error.size and not (waiter.first and _is_wrong_type(call) and not _holds(client, key, waiter.takes)):
-            call.reply_bytes(b"-%b\r\n" % call.error.start[:call.error.size])
+        if not call.waits and call.error.size and not (waiter.first and _is_wrong_type(call) and not _holds(call, key)):
+            _reply_with_error(call)
         if is_served and waiter.first:
             self.effects.changes.total += 1 - call.change_count  # as in Redis, one change for all events
         if is_served and call.out_bytes >= self.observers.large_reply_bytes:
             self.observers.report_large(call, call.out_bytes)
-        if is_served and call.lru_flag and not client.db.uses.counts_only_writes:
+        if is_served and call.lru_flag and not call.db.uses.counts_only_writes:
             self.effects.touch_keys(call)
-        self.effects.apply(call, client)
-        if is_served and client.tracked is not None and waiter.command.reads_keys and client.tracked.tracks_reads():
+        self.effects.apply(call, call.client)
+        if is_served and call.client.tracked is not None and call.command.reads_keys and call.client.tracked.tracks_reads():
             self.effects.invalidation.remember(call)
-        if call.waits and waiter.claims:
-            if waiter.claim_timer is not None:
-                waiter.claim_timer.cancel()
-            if call.wait_until_ms:
-                due_ms = self._clock.steady_after(call.wait_until_ms - call.now_ms)
-                waiter.claim_timer = self._timers.at(due_ms, partial(self._claim_due, waiter))
-        return call.take_reply() if call.out_bytes else None
+        if call.waits and waiter.claims and waiter.keys.count:
+            self._claim_later(waiter, max(call.wait_until_ms - call.now_ms, 0) if call.wait_until_ms else -1)
+        return 0
 
-    def _claim_due(self, Waiter waiter not None):
+    cdef bint _is_still_permitted(self, Call call, Waiter waiter) except -1 nogil:
+        """If not, the call has its reply."""
+        waiter.load_sent(call)
+        if self.checks.is_permitted(call) or self.checks.ask_acl(call) == ADMITTED:
+            return True
+        _reply_with_error(call)
+        return False
+
+    cdef int _retry_failed(self, Call call, Waiter waiter) except -1 with gil:
+        try:
+            raise_pending()
+        except Exception as failed:  # a bug costs only this client
+            waiter.load_sent(call)
+            self.containment.retry_failed(failed, call.client, call.command, call.arguments())
+        return 0
+
+    cdef int _claim_later(self, Waiter waiter, int64_t delay_ms) except -1 with gil:
+        """A negative delay: never."""
+        if waiter.claim_timer is not None:
+            waiter.claim_timer.cancel()
+        if delay_ms >= 0:
+            waiter.claim_timer = self._timers.at(self._clock.after(delay_ms), partial(self._claim_due, <Client> waiter.client))
+        return 0
+
+    def _claim_due(self, Client client not None):
+        cdef Waiter waiter = client.key_block
         self._clock.refresh()
         if self.checks.state.flags & PAUSED:  # claiming is a write
-            waiter.claim_timer = self._timers.at(self._clock.steady_after(CLAIM_AGAIN_MS), partial(self._claim_due, waiter))
+            self._claim_later(waiter, CLAIM_AGAIN_MS)
             return
-        self._retry(waiter, waiter.keys[0][1])
+        cdef Topic* key = waiter.keys.first.topic
+        key.pins += 1
+        try:
+            self._retry(waiter, key)
+        finally:
+            unpin(key)
         self.serve_waiters()  # its changes may unblock other clients
 
 
-cdef bint _may_write(Call call) noexcept:
+cdef bint _may_write(Call call) noexcept nogil:
     """Whether the reply to a request may acknowledge a write. A script may write, unless it is run read-only."""
-    cdef Transaction transaction = call.client.transaction
-    if transaction is not None:
+    cdef const Transaction* transaction = call.client.transaction
+    if transaction != NULL:
         return call.command.identity == EXEC and (transaction.any_flags & WRITE or transaction.has_script)
     return call.command.flags & WRITE or (call.command.runs_script and not call.command.flags & READONLY)
 
 
-cdef bint _is_wrong_type(Call call) noexcept:
+cdef void _reply_with_error(Call call) noexcept nogil:
+    call.reply(b"-", 1)
+    call.reply(call.error.start, call.error.size)
+    call.reply(b"\r\n", 2)
+
+
+cdef int _word_as_aborted(Call call) except -1 with gil:
+    cdef bytes error = call.error.start[:call.error.size]
+    return 0 if error.startswith(_REDIRECTS) else call.fail(b"EXECABORT Transaction discarded because of: " + error.removeprefix(b"ERR "))
+
+
+cdef bint _is_wrong_type(Call call) noexcept nogil:
     return call.error.size > 9 and memcmp(call.error.start, b"WRONGTYPE", 9) == 0
 
 
-cdef bint _holds(Client client, bytes key, bytes kind) except -1:
-    value = client.peek(key)
-    return value is not None and type_name(value) == kind
+cdef bint _holds(Call call, const Topic* key) except -1 with gil:
+    """Whether the key has the type that the command takes from."""
+    value = call.client.peek(key.name[:key.size])
+    return value is not None and type_name(value) == call.command.waits_for
 
 
 cdef bytes _unknown(table, list argv):

@@ -8,9 +8,10 @@ from node.dispatch.invalidation cimport Invalidation
 from node.dispatch.notifications cimport Notifications
 from node.dispatch.propagation cimport PropagationLog
 from node.dispatch.watches cimport Watches
+from node.engine.core.buffer cimport Buffer
 from node.engine.keyspace.changes cimport Changes
 from node.engine.keyspace.use_clock cimport UseClock
-from node.engine.request cimport Change
+from node.engine.request cimport Change, Part
 
 
 cdef class Effects:
@@ -26,12 +27,17 @@ cdef class Effects:
     cdef readonly list watchers, slot_watchers
     cdef public object on_failure
     cdef list _seen, _seen_in_slots
+    cdef Buffer _fields
 
-    cdef int apply(self, Call call, Client client) except -1
-    cdef int _propagate(self, Call call, Client client) except -1
-    cdef int _signal_all(self, Call call, Client client) except -1
-    cdef int _call_each(self, list watchers, list changes, Client client) except -1
-    cdef int _signal(self, const Change* change, list fields, Client client) except -1
-    cdef int _signal_database(self, int db) except -1
-    cdef int _record_modification(self, const Change* change, Client client) except -1
-    cdef int touch_keys(self, Call call) except -1
+    cdef int apply(self, Call call, Client client) except -1 nogil
+    cdef int _propagate(self, Call call, Client client) except -1 nogil
+    cdef int _propagate_removals(self) except -1 nogil
+    cdef int _propagate_logged(self) except -1 with gil
+    cdef void _signal_all(self, Call call, Client client) noexcept nogil
+    cdef void _signal_removals(self) noexcept nogil
+    cdef void _signal_logged(self, Client client) noexcept with gil
+    cdef void _signal(self, const Change* change, const Part* fields, int field_count, Client client) noexcept nogil
+    cdef void _show(self, const Change* change, bint is_held) noexcept with gil
+    cdef void _call_watchers(self, Client client) noexcept with gil
+    cdef void _record_modification(self, const Change* change, Client client) noexcept nogil
+    cdef int touch_keys(self, Call call) except -1 nogil

@@ -11,21 +11,21 @@ Each change is signalled at once, also inside a transaction: to WATCH, to blocke
 caches, as a keyspace notification, and to any `watchers`.
 """
 
-from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport strcmp
 
-from node.dispatch.call cimport append_bulk
-from node.dispatch.key_filter cimport may_have
+from node.base.borrowed cimport count_in, item_at, length_of
+from node.dispatch.call cimport append_bulk, append_length
 from node.dispatch.propagation cimport TO_ALL
-from node.engine.core.buffer cimport Buffer, append
+from node.engine.core.buffer cimport append, clear, close
 from node.engine.core.crc16 cimport slot_of
-from node.engine.core.lazyfree cimport EVICTED, may_wait
-from node.engine.keyspace.changes cimport Removal, next_removal
-from node.engine.keyspace.database cimport Keyspace
+from node.engine.core.lazyfree cimport EVICTED, EXPIRED, may_wait
 from node.engine.core.records cimport lru_of
+from node.engine.core.table cimport hash_of, record_at, set_lru_at
+from node.engine.keyspace.changes cimport EMPTIED, FIELD, FIELDS_EXPIRED, MISSED, Removal, name_of, next_removal
+from node.engine.keyspace.database cimport Keyspace
 from node.engine.request cimport NOT_REWRITTEN, Located
-from node.engine.core.table cimport hash_of, set_lru_at, record_at
 from node.registry.command cimport MAY_REPLICATE, WRITE
 
 from node.engine.events import EventClass
@@ -38,7 +38,7 @@ cdef dict _CLASSES = {kind.value: kind for kind in EventClass}
 
 cdef class Effects:
     """The `watchers` get a list of all changes (`node.keyspace.changes.Change`); the `slot_watchers` get those
-    in held slots and those of whole databases. `on_failure` gets an exception in signalling, and the client.
+    in held slots and those of whole databases. `on_failure` gets an exception of a watcher, and the client.
     """
 
     def __init__(
@@ -48,155 +48,184 @@ cdef class Effects:
         self._databases, self.changes, self._state, self.log = databases, changes, state, log
         self.watches, self.blocking, self.invalidation, self._notifications = watches, blocking, invalidation, notifications
         self._uses = (<Keyspace> databases[0]).uses
-        self.watchers, self.slot_watchers = [], []
+        self.watchers, self.slot_watchers, self._seen, self._seen_in_slots = [], [], [], []
 
-    cdef int apply(self, Call call, Client client) except -1:
+    def __dealloc__(self):
+        close(&self._fields)
+
+    cdef int apply(self, Call call, Client client) except -1 nogil:
         """Applies and clears all recorded changes. Without `call`, none is propagated as a request."""
-        cdef Changes changes = self.changes
         if client is None or not client.is_loader:
-            if self.log.sinks:
+            if length_of(self.log.sinks):
                 self._propagate(call, client)
             if (
-                self.watches.watched or self.blocking.waited or self.invalidation.clients or self.watchers or self.slot_watchers
-                or self._uses.counts_only_writes or (self._notifications.is_on and self._notifications.channels.has_listeners())
+                self.watches.keys.count or self.blocking.keys.count or count_in(self.invalidation.clients)
+                or length_of(self.watchers) or length_of(self.slot_watchers) or self._uses.counts_only_writes
+                or (self._notifications.is_on and self._notifications.channels.has_listeners())
             ):
-                try:
-                    self._signal_all(call, client)
-                except Exception as failed:  # the command has run, and is propagated
-                    self.on_failure(failed, client)
+                self._signal_all(call, client)
         if call is not None:
-            changes.total += call.change_count
+            self.changes.total += call.change_count
             call.change_count = 0
-        if changes.removals.size or changes.log or changes.rewritten is not None:
-            changes.clear()
+        clear(&self.changes.removals)
+        if self.changes.has_logged():
+            with gil:
+                self.changes.clear()
         return 0
 
-    cdef int _propagate(self, Call call, Client client) except -1:
-        cdef Changes changes = self.changes
-        cdef PropagationLog log = self.log
-        cdef const Removal* removal = <const Removal*> changes.removals.start
-        cdef Buffer* buffer
-        cdef bint is_unit = client is not None and (
-            changes.removals.size or changes.log or (call is not None and call.rewritten_count > 1)
-        )
-        log.depth += is_unit
-        while changes.removals.size and <const char*> removal < changes.removals.start + changes.removals.size:
-            # A replica that evicts does so for itself.
-            if removal.reason != EVICTED or not (<Keyspace> self._databases[0]).policy.is_replica:
-                buffer = log.open(removal.db, TO_ALL, 1)
-                if may_wait(removal.reason):
-                    append(buffer, b"*2\r\n$6\r\nUNLINK\r\n", 16)
-                else:
-                    append(buffer, b"*2\r\n$3\r\nDEL\r\n", 13)
-                append_bulk(buffer, <const char*> (removal + 1), removal.size)
-                log.close()
-            removal = next_removal(removal)
-        for db, argv in changes.expired:
-            log.append_list(db, TO_ALL, argv)
-        if changes.rewritten is not None:
-            for db, argv in changes.rewritten:
-                log.append_list(db, TO_ALL, argv)
-        elif call is not None and (call.change_count or len(changes.log) > changes.expired_logged):
-            if call.rewritten_count > 0:
-                append(log.open(client.db.index, TO_ALL, call.rewritten_count), call.rewritten.start, call.rewritten.size)
-                log.close()
-            elif call.rewritten_count == NOT_REWRITTEN and call.command.flags & (WRITE | MAY_REPLICATE):
-                call.encode(log.open(client.db.index, TO_ALL, 1))
-                log.close()
-        return log.end_unit() if is_unit else 0
+    # Propagating
 
-    cdef int _signal_all(self, Call call, Client client) except -1:
-        cdef Changes changes = self.changes
-        cdef const Removal* removal = <const Removal*> changes.removals.start
+    cdef int _propagate(self, Call call, Client client) except -1 nogil:
+        cdef bint is_unit = client is not None and (
+            self.changes.removals.size or length_of(self.changes.log) or (call is not None and call.rewritten_count > 1)
+        )
+        self.log.depth += is_unit
+        if self.changes.removals.size:
+            self._propagate_removals()
+        if self.changes.has_logged():
+            self._propagate_logged()
+        if call is not None and self.changes.rewritten is None and (
+            call.change_count or length_of(self.changes.log) > self.changes.expired_logged
+        ):
+            if call.rewritten_count > 0:
+                append(self.log.open(client.db.index, TO_ALL, call.rewritten_count), call.rewritten.start, call.rewritten.size)
+                self.log.close()
+            elif call.rewritten_count == NOT_REWRITTEN and call.command.flags & (WRITE | MAY_REPLICATE):
+                call.encode(self.log.open(client.db.index, TO_ALL, 1))
+                self.log.close()
+        return self.log.end_unit() if is_unit else 0
+
+    cdef int _propagate_removals(self) except -1 nogil:
+        """One HDEL is enough for a hash's last fields, because a replica removes the key with them too."""
+        cdef const Removal* removal = self.changes.first_removal()
+        cdef const Removal* field = NULL
+        cdef Buffer* out
+        cdef size_t fields = 0
+        cdef bint is_replica = (<Keyspace> item_at(self._databases, 0)).policy.is_replica  # it evicts for itself
+        while self.changes.is_removal(removal):
+            if removal.reason == FIELD:
+                field = field if fields else removal
+                fields += 1
+            elif removal.reason in (EXPIRED, FIELDS_EXPIRED) or (removal.reason == EVICTED and not is_replica):
+                out = self.log.open(removal.db, TO_ALL, 1)
+                append_length(out, c"*", 2 + fields)
+                if fields:
+                    append_bulk(out, b"HDEL", 4)
+                elif may_wait(removal.reason):
+                    append_bulk(out, b"UNLINK", 6)
+                else:
+                    append_bulk(out, b"DEL", 3)
+                append_bulk(out, name_of(removal), removal.size)
+                while fields:
+                    append_bulk(out, name_of(field), field.size)
+                    field, fields = next_removal(field), fields - 1
+                self.log.close()
+            removal = next_removal(removal)
+        return 0
+
+    cdef int _propagate_logged(self) except -1 with gil:
+        for db, argv in self.changes.expired + (self.changes.rewritten or []):
+            self.log.append_list(db, TO_ALL, argv)
+        return 0
+
+    # Signalling
+
+    cdef void _signal_all(self, Call call, Client client) noexcept nogil:
+        cdef int number, first, part = 0
+        if self.changes.removals.size:
+            self._signal_removals()
+        if length_of(self.changes.log):
+            self._signal_logged(client)
+        for number in range(0 if call is None else call.change_count):
+            first = part
+            while part < call.part_count and call.parts[part].change == number:
+                part += 1
+            self._signal(&call.changes[number], &call.parts[first] if part > first else NULL, part - first, client)
+        if length_of(self._seen) or length_of(self._seen_in_slots):
+            self._call_watchers(client)
+
+    cdef void _signal_removals(self) noexcept nogil:
+        cdef const Removal* removal = self.changes.first_removal()
         cdef Change change
-        cdef bytes event, key
-        cdef list fields
-        cdef int number, part = 0
-        cdef bint is_replaced = False
-        self._seen = [] if self.watchers else None
-        self._seen_in_slots = None
-        while changes.removals.size and <const char*> removal < changes.removals.start + changes.removals.size:
-            change = Change(b"expired", <const char*> (removal + 1), removal.size, removal.hashed, removal.db, c"x")
+        cdef Part field
+        while self.changes.is_removal(removal):
+            change = Change(b"expired", name_of(removal), removal.size, removal.hashed, removal.db, c"x")
             if removal.reason == EVICTED:
                 change.event, change.kind = b"evicted", c"e"
-            self._signal(&change, None, None)
+            elif removal.reason == FIELDS_EXPIRED:
+                change.event, change.kind = b"hexpired", c"h"
+            elif removal.reason == EMPTIED:
+                change.event, change.kind = b"del", c"g"
+            if removal.reason == MISSED:
+                change.event = b"keymiss"
+                self._notifications.publish(&change, NULL, 0)
+            elif removal.reason != FIELD:
+                self._signal(&change, <const Part*> self._fields.start, self._fields.size // sizeof(Part), None)
+                clear(&self._fields)
+            elif self.changes.records_parts:
+                field = Part(name_of(removal), removal.size, 0)
+                append(&self._fields, &field, sizeof(field))
             removal = next_removal(removal)
-        for number in range(len(changes.log)):
-            kind, event, key, db = changes.log[number]
+
+    cdef void _signal_logged(self, Client client) noexcept with gil:
+        cdef Change change
+        cdef bytes event, key
+        cdef bint is_replaced = False
+        for kind, event, key, db in self.changes.log:
             change = Change(event, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), hash_of(key, len(key)), db, kind)
-            self._signal(&change, changes.parts.get(number), client)
-            is_replaced |= change.kind == DATABASE
-        for number in range(0 if call is None else call.change_count):
-            fields = None
-            while part < call.part_count and call.parts[part].change == number:
-                fields = fields or []
-                fields.append(PyBytes_FromStringAndSize(call.parts[part].name, call.parts[part].size))
-                part += 1
-            self._signal(&call.changes[number], fields, client)
-        if self._seen_in_slots is not None:
-            self._call_each(self.slot_watchers, self._seen_in_slots, client)
-        if self._seen is not None:
-            self._call_each(self.watchers, self._seen, client)
-        if is_replaced and self.invalidation.clients:
+            if change.kind == DATABASE:
+                is_replaced = True
+                self._show(&change, True)
+                self.watches.database_replaced(db)
+                self.blocking.database_replaced(db)
+            else:
+                self._signal(&change, NULL, 0, client)
+        if is_replaced:
             self.invalidation.all_changed()
-        return 0
 
-    cdef int _call_each(self, list watchers, list changes, Client client) except -1:
-        for watcher in watchers.copy():  # a watcher with nothing left to watch removes itself
-            try:
-                watcher(changes)
-            except Exception as failed:
-                self.on_failure(failed, client)
-        return 0
-
-    cdef int _signal(self, const Change* change, list fields, Client client) except -1:
+    cdef void _signal(self, const Change* change, const Part* fields, int field_count, Client client) noexcept nogil:
         """`client` made the change; None: no client did."""
-        cdef Notifications notifications = self._notifications
         cdef bint is_held = self._state.holds != NULL and self._state.holds[slot_of(change.key, change.size)]
-        if self._seen is not None:
-            self._seen.append(_as_tuple(change))
-        if is_held or change.kind == DATABASE:
-            self._seen_in_slots = self._seen_in_slots or []
-            self._seen_in_slots.append(_as_tuple(change))
-        if change.kind == DATABASE:
-            return self._signal_database(change.db)
-        if may_have(&self.watches.filter, change.hashed):
-            self.watches.changed(change.db, change.key[:change.size], change.event)
-        if may_have(&self.blocking.filter, change.hashed):
-            self.blocking.changed(change.db, change.key[:change.size], change.event)
-        if notifications.wanted[<int> change.kind] and change.event[0] and notifications.channels.has_listeners():
-            try:
-                notifications.publish(change.event, change.key, change.size, change.db)
-                if fields is not None:
-                    notifications.publish_fields(change.event, change.key[:change.size], change.db, fields)
-            except Exception as failed:  # the others must still learn of the change
-                self.on_failure(failed, client)
-        if self.invalidation.clients and self.invalidation.concerns(change):
-            try:
-                self.invalidation.key_changed(change.key[:change.size], client)
-            except Exception as failed:
-                self.on_failure(failed, client)
+        if is_held or length_of(self.watchers):
+            self._show(change, is_held)
+        if self.watches.keys.count:
+            self.watches.changed(change)
+        if self.blocking.keys.count:
+            self.blocking.changed(change)
+        if self._notifications.wanted[<int> change.kind] and change.event[0] and self._notifications.channels.has_listeners():
+            self._notifications.publish(change, fields, field_count)
+        if count_in(self.invalidation.clients):
+            self.invalidation.changed(change, 0 if client is None else client.id)
         if self._uses.counts_only_writes and client is not None:
             self._record_modification(change, client)
-        return 0
 
-    cdef int _signal_database(self, int db) except -1:
-        self.watches.database_replaced(db)
-        return self.blocking.database_replaced(db)
+    cdef void _show(self, const Change* change, bint is_held) noexcept with gil:
+        """Keeps a change for the watchers."""
+        cdef tuple shown = (_CLASSES[change.kind], change.event, change.key[:change.size], change.db)
+        self._seen.append(shown)
+        if is_held:
+            self._seen_in_slots.append(shown)
+
+    cdef void _call_watchers(self, Client client) noexcept with gil:
+        seen, self._seen, seen_in_slots, self._seen_in_slots = self._seen, [], self._seen_in_slots, []
+        for watchers, changes in ((self.slot_watchers, seen_in_slots), (self.watchers, seen)):
+            for watcher in watchers.copy() if changes else ():  # a watcher with nothing left to watch removes itself
+                try:
+                    watcher(changes)
+                except Exception as failed:  # the command has run, and is propagated
+                    self.on_failure(failed, client)
 
     # The use of keys, for eviction: see node.observe.access
 
-    cdef int _record_modification(self, const Change* change, Client client) except -1:
-        cdef Keyspace db = self._databases[change.db]
+    cdef void _record_modification(self, const Change* change, Client client) noexcept nogil:
         cdef uint64_t* entry
         if change.kind in b"noc" or strcmp(change.event, b"restore") == 0:
-            return 0  # these accompany another change, and RESTORE sets the time itself
-        entry = db.entry_of(change.key, change.size, slot_of(change.key, change.size), change.hashed)
+            return  # these accompany another change, and RESTORE sets the time itself
+        entry = _entry_of(self._databases, change)
         if entry != NULL:
             set_lru_at(entry, self._uses.made(client.now_ms))
-        return 0
 
-    cdef int touch_keys(self, Call call) except -1:
+    cdef int touch_keys(self, Call call) except -1 nogil:
         """Records that a command, which has run, used its keys. MOVE and COPY create one in another database."""
         cdef const Located* key
         cdef const Change* change
@@ -209,12 +238,11 @@ cdef class Effects:
         for number in range(call.change_count):
             change = &call.changes[number]
             if change.db != call.client.db.index:
-                db = <Keyspace> self._databases[change.db]
-                _touch(call, db.entry_of(change.key, change.size, slot_of(change.key, change.size), change.hashed))
+                _touch(call, _entry_of(self._databases, change))
         return 0
 
 
-cdef inline void _touch(Call call, uint64_t* entry) noexcept:
+cdef inline void _touch(Call call, uint64_t* entry) noexcept nogil:
     cdef uint32_t before, after
     cdef bint touches = not call.client.no_touch or call.command.always_touches
     if entry != NULL:
@@ -224,5 +252,5 @@ cdef inline void _touch(Call call, uint64_t* entry) noexcept:
             set_lru_at(entry, after)
 
 
-cdef tuple _as_tuple(const Change* change):
-    return _CLASSES[change.kind], change.event, change.key[:change.size], change.db
+cdef inline uint64_t* _entry_of(list databases, const Change* change) noexcept nogil:
+    return (<Keyspace> item_at(databases, change.db)).entry_of(change.key, change.size, slot_of(change.key, change.size), change.hashed)

@@ -4,179 +4,216 @@
 `node.dispatch.tracking` explains the design.
 """
 
-from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
-from cpython.dict cimport PyDict_GetItem
-from cpython.list cimport PyList_GET_SIZE
-from cpython.object cimport PyObject
+from libc.stdint cimport uint64_t
+from libc.stdlib cimport qsort
+from libc.string cimport memcmp, strcmp, strlen, strncmp
 
-from node.client.modes cimport Tracked
-from node.dispatch.tracked_keys cimport TrackedKeys
-from node.engine.request cimport Change
-
-from node.resp.encode import RESP2, RESP3, bulk, bulks, integer
-
-CHANNEL = b"__redis__:invalidate"
-
-cdef bytes _PUSH = b">2\r\n" + bulk(b"invalidate")
-cdef bytes _MESSAGE = b"*3\r\n" + bulk(b"message") + bulk(CHANNEL)
-cdef bytes _OF_ALL = _PUSH + RESP3.null
-
-# Events that affect only a stream's groups: reading the stream itself gives the same result as before.
-cdef frozenset _SILENT = frozenset(
-    (b"", b"xgroup-createconsumer", b"xgroup-delconsumer", b"xgroup-setid", b"xgroup-destroy", b"xsetid")
+from node.client.topics cimport (
+    Interest, Length, add_interest, add_topic, close_topics, drop_interest, find_interest, find_topic, length_at, open_topics,
 )
+from node.dispatch.call cimport append_bulk, append_length
+from node.dispatch.tracked_keys cimport holder_at
+from node.engine.core.buffer cimport append, clear, close
+from node.engine.core.records cimport INTEGER, free_record, integer_of, key_bytes, key_of
+from node.engine.core.table cimport close_table, find, following, open_table, store_at
 
+cdef const char* _PUSH = b">2\r\n$10\r\ninvalidate\r\n"
+cdef const char* _MESSAGE = b"*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n"  # for a RESP2 client
+cdef const char* _BROKEN = b">2\r\n$21\r\ntracking-redir-broken\r\n"
 
-cdef class _Audience:
-    """The BCAST clients of one prefix, and its keys changed in this turn, each with its last writer."""
-
-    cdef dict clients, changed
-
-    def __cinit__(self):
-        self.clients, self.changed = {}, {}
-
-
-cdef bytes _as_message(bytes push):
-    """Converts a push to the Pub/Sub message that a RESP2 client gets instead."""
-    return _MESSAGE + (RESP2.null if push is _OF_ALL else push[len(_PUSH):])
+cdef enum:
+    NOBODY = 0  # in place of the id of a key's writer
+    ALL_KEYS = 0  # in place of a number of keys
 
 
 cdef class Invalidation:
-    def __init__(self, dict clients not None):
-        """`clients` maps ids to all clients."""
-        self.keys = TrackedKeys()
-        self.clients, self.audiences = {}, {}
-        self._lengths, self._changed = [], {}
-        self._all_clients = clients
+    def __cinit__(self):
+        self.keys, self.clients = TrackedKeys(), set()
+        open_topics(&self._by_id, False)
+        open_topics(&self._prefixes, True)
+        open_table(&self._changed)
 
-    cpdef bint has_too_many(self) noexcept:
-        """Whether more than `keys_max` keys are tracked."""
-        return self.keys_max != 0 and len(self.keys) > self.keys_max
+    def __dealloc__(self):
+        close_topics(&self._by_id)
+        close_topics(&self._prefixes)
+        close_table(&self._changed)
+        close(&self._names)
+        close(&self._push)
 
-    # BCAST clients
+    def introduce(self, Client client not None):
+        """Makes a client known by its id while it exists: one that tracks, or that others redirect to."""
+        if self._find(client.id) == NULL:
+            add_interest(add_topic(&self._by_id, 0, <const char*> &client.id, 8, b"", 0), &client.interests, <void*> client)
 
-    def hear(self, client, list prefixes not None):
-        """Subscribes a client to all changes under these prefixes."""
-        for prefix in prefixes:
-            (<_Audience> self.audiences.setdefault(prefix, _Audience())).clients[client.id] = client
-        self._lengths = sorted(set(map(len, self.audiences)))
-
-    def ignore(self, client, list prefixes not None):
-        """Unsubscribes a client from these prefixes."""
-        cdef _Audience audience
-        for prefix in prefixes:
-            audience = self.audiences[prefix]
-            del audience.clients[client.id]
-            if not audience.clients:
-                del self.audiences[prefix]
-                self._changed.pop(prefix, None)
-        self._lengths = sorted(set(map(len, self.audiences)))
-
-    cdef int broadcast(self) except -1:
-        """Sends the invalidations collected in this turn. Called before replies are sent."""
-        if self._changed:
-            changed, self._changed = self._changed, {}
-            try:
-                self._broadcast(changed)
-            except Exception as failed:  # a client drops its cache when it loses the connection
-                self.on_failure(failed, self.clients.values())
-        return 0
-
-    cdef int _broadcast(self, dict changed) except -1:
-        cdef _Audience audience
-        cdef dict keys
-        for _, found in sorted(changed.items()):
-            audience = found
-            keys, audience.changed = audience.changed, {}
-            names = sorted(keys)
-            push = _PUSH + bulks(names)
-            for client in list(audience.clients.values()):
-                tracked = client.tracked
-                if not tracked.no_loop:
-                    self._notify(client, push)
-                elif of_others := [name for name in names if keys[name] is not client]:
-                    self._notify(client, _PUSH + bulks(of_others))
-        return 0
+    cdef void* _find(self, int64_t id) noexcept nogil:
+        cdef const Topic* topic = find_topic(&self._by_id, <const char*> &id, 8)
+        return NULL if topic == NULL else topic.interests.first.holder
 
     # Reads and changes
 
-    cdef int remember(self, Call call) except -1:
+    cdef int remember(self, Call call) except -1 nogil:
         """Records that a tracking client has read the request's keys."""
         cdef int number, arg
         call.locate_keys()
         for number in range(call.key_count):
             arg = call.keys()[number]
             self.keys.hold(call.argv[arg], call.sizes[arg], call.client.id)
-        if self.has_too_many():
-            self.on_too_many()
+        if self.keys_max and self.keys._table.count > self.keys_max:
+            with gil:
+                self.on_too_many()
         return 0
 
-    cdef bint concerns(self, const Change* change) except -1:
-        """Whether any client must be notified of the change."""
-        if not self.keys.has(change.key, change.size) and not PyList_GET_SIZE(self._lengths):
-            return False
-        return change.event not in _SILENT
-
-    cdef int key_changed(self, bytes key, by) except -1:
-        """Invalidates a key that the client `by` changed (None: no client did)."""
-        if self.keys.has(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key)):
-            self._forget(key, by)
-        if PyList_GET_SIZE(self._lengths):
-            self._record(key, by)
-        return 0
+    cdef void changed(self, const Change* change, int64_t writer) noexcept nogil:
+        cdef const Length* length
+        cdef size_t index = 0
+        if _is_silent(change.event):
+            return
+        self._forget(change.key, change.size, writer)
+        while (length := length_at(&self._prefixes, index, change.size)) != NULL:
+            if find_topic(&self._prefixes, change.key, length.size) != NULL:
+                store_at(
+                    &self._changed, find(&self._changed, change.key, change.size, change.hashed), change.key, change.size,
+                    change.hashed, INTEGER, <const char*> &writer, 8,
+                )
+                return
+            index += 1
 
     def forget(self, bytes key not None):
         """Stops tracking a key and notifies the clients that cached it."""
-        self._forget(key, None)
+        self._forget(key, len(key), NOBODY)
 
-    def _forget(self, bytes key, by):
-        cdef bytes push = _PUSH + bulks((key,))
-        cdef PyObject* client
-        for id in self.keys.take(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key)):
-            client = PyDict_GetItem(self.clients, id)
-            if client == NULL:
-                continue  # the client has disconnected or stopped tracking
-            tracked = (<object> client).tracked
-            if not tracked.broadcasts and (<object> client is not by or not tracked.no_loop):
-                self._notify(<object> client, push)
-
-    cdef int _record(self, bytes key, by) except -1:
-        cdef Py_ssize_t length, size = PyBytes_GET_SIZE(key)
-        cdef PyObject* found
-        cdef bytes prefix
-        for length in self._lengths:
-            if length > size:
-                break
-            prefix = PyBytes_FromStringAndSize(PyBytes_AS_STRING(key), length)
-            found = PyDict_GetItem(self.audiences, prefix)
-            if found != NULL:
-                (<_Audience> found).changed[key] = by
-                self._changed[prefix] = <_Audience> found
-        return 0
+    cdef void _forget(self, const char* key, size_t size, int64_t writer) noexcept nogil:
+        cdef char* record = self.keys.take(key, size)
+        cdef void* client
+        cdef size_t position = 0
+        cdef uint64_t id
+        if record == NULL:
+            return
+        clear(&self._names)
+        append_bulk(&self._names, key, size)
+        while id := holder_at(record, position):
+            position += 1
+            client = self._find(id)
+            if client != NULL and (<Client> client).tracked is not None and not (<Client> client).tracked.broadcasts:
+                if id != <uint64_t> writer or not (<Client> client).tracked.no_loop:
+                    self._notify(<Client> client, 1)
+        free_record(record)
 
     def all_changed(self):
         """Invalidates all keys: a database was flushed or swapped, or another data set was loaded."""
         self.keys.clear()
-        for client in list(self.clients.values()):
-            if client.tracked is not None:
-                self._notify(client, _OF_ALL)
+        for client in self.clients:
+            self._notify(client, ALL_KEYS)
 
-    cdef int _notify(self, Client client, bytes push) except -1:
-        """Sends an invalidation to a client or to its redirect target."""
-        cdef Tracked tracked = client.tracked
-        cdef Client target
-        if not tracked.redirect_id:
+    cdef void _notify(self, Client client, size_t count) noexcept nogil:
+        """Sends the `count` keys in `_names` to a client or to its redirect target."""
+        cdef Buffer* push = &self._push
+        cdef void* target = self._find(client.tracked.redirect_id) if client.tracked.redirect_id else <void*> client
+        clear(push)
+        if target == NULL:
+            client.tracked.is_broken = True
             if client.protocol == 3:
-                client.push(push)
-            return 0
-        target = self._all_clients.get(tracked.redirect_id)
-        if target is None:
-            tracked.is_broken = True
-            if client.protocol == 3:
-                gone = [bulk(b"tracking-redir-broken"), integer(tracked.redirect_id)]
-                client.push(RESP3.push(gone))
-        elif target.protocol == 3:
-            target.push(push)
-        elif target.subscriptions is not None:
-            target.push(_as_message(push))
-        return 0
+                append(push, _BROKEN, strlen(_BROKEN))
+                append_length(push, c":", client.tracked.redirect_id)
+                client.push_bytes(push.start, push.size)
+            return
+        cdef bint is_resp3 = (<Client> target).protocol == 3
+        if not is_resp3 and not (client.tracked.redirect_id and (<Client> target).is_subscribed):
+            return
+        append(push, _PUSH if is_resp3 else _MESSAGE, strlen(_PUSH if is_resp3 else _MESSAGE))
+        if count != ALL_KEYS:
+            append_length(push, c"*", count)
+            append(push, self._names.start, self._names.size)
+        elif is_resp3:
+            append(push, b"_\r\n", 3)
+        else:
+            append(push, b"$-1\r\n", 5)
+        (<Client> target).push_bytes(push.start, push.size)
+
+    # BCAST clients
+
+    def hear(self, Client client not None, list prefixes not None):
+        """Subscribes a client to all changes under these prefixes."""
+        cdef Topic* topic
+        cdef bytes prefix
+        for prefix in prefixes:
+            topic = add_topic(&self._prefixes, 0, prefix, len(prefix), b"", 0)
+            if find_interest(topic, &client.interests) == NULL:
+                add_interest(topic, &client.interests, <void*> client)
+
+    def ignore(self, Client client not None, list prefixes not None):
+        """Unsubscribes a client from these prefixes, which it hears."""
+        cdef bytes prefix
+        for prefix in prefixes:
+            drop_interest(find_interest(find_topic(&self._prefixes, prefix, len(prefix)), &client.interests))
+
+    def count_prefixes(self):
+        return self._prefixes.count
+
+    cdef void broadcast(self) noexcept nogil:
+        """Sends the changes of this turn, before the replies. In sorted order, the keys of a prefix are together."""
+        cdef Buffer listed = Buffer(NULL, 0, 0)
+        cdef const char* record
+        cdef const Length* length
+        cdef const Topic* prefix
+        cdef size_t bucket = 0, position = 0, at, end, index, count = self._changed.count
+        if not count:
+            return
+        while (record := following(&self._changed, &bucket, &position)) != NULL:
+            append(&listed, &record, sizeof(record))
+        cdef const char** records = <const char**> listed.start
+        qsort(records, count, sizeof(record), _compare)
+        for at in range(count):
+            index = 0
+            while (length := length_at(&self._prefixes, index, key_bytes(records[at]))) != NULL:
+                index += 1
+                if at and _starts_alike(records[at - 1], records[at], length.size):
+                    continue
+                prefix, end = find_topic(&self._prefixes, key_of(records[at]), length.size), at + 1
+                if prefix != NULL:
+                    while end < count and _starts_alike(records[end], records[at], length.size):
+                        end += 1
+                    self._broadcast(prefix, records + at, end - at)
+        close(&listed)
+        close_table(&self._changed)
+        open_table(&self._changed)
+
+    cdef void _broadcast(self, const Topic* prefix, const char** records, size_t count) noexcept nogil:
+        cdef const Interest* each = prefix.interests.first
+        cdef int64_t not_by, encoded_for = -2
+        cdef size_t encoded = 0
+        while each != NULL:
+            not_by = (<Client> each.holder).id if (<Client> each.holder).tracked.no_loop else -1
+            if not_by != encoded_for:
+                encoded, encoded_for = self._encode(records, count, not_by), not_by
+            if encoded:
+                self._notify(<Client> each.holder, encoded)
+            each = each.next
+
+    cdef size_t _encode(self, const char** records, size_t count, int64_t not_by) noexcept nogil:
+        """Puts the keys that another client has changed last into `_names`; returns how many."""
+        cdef size_t at, encoded = 0
+        clear(&self._names)
+        for at in range(count):
+            if integer_of(records[at]) != not_by:
+                append_bulk(&self._names, key_of(records[at]), key_bytes(records[at]))
+                encoded += 1
+        return encoded
+
+
+cdef bint _is_silent(const char* event) noexcept nogil:
+    """Whether an event affects only a stream's groups: reading the stream itself gives the same result as before."""
+    if event[0] != c"x":
+        return not event[0]
+    return not strcmp(event, b"xsetid") or (not strncmp(event, b"xgroup-", 7) and strcmp(event, b"xgroup-create"))
+
+
+cdef inline bint _starts_alike(const char* record, const char* other, size_t size) noexcept nogil:
+    return key_bytes(record) >= size and memcmp(key_of(record), key_of(other), size) == 0
+
+
+cdef int _compare(const void* one, const void* other) noexcept nogil:
+    cdef const char* first = (<const char**> one)[0]
+    cdef const char* second = (<const char**> other)[0]
+    cdef int order = memcmp(key_of(first), key_of(second), min(key_bytes(first), key_bytes(second)))
+    return order if order else -1 if key_bytes(first) < key_bytes(second) else 1

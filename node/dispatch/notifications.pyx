@@ -4,7 +4,7 @@
 `notify-keyspace-events` selects classes of events and their channels: `__keyspace@0__:key` (K) with the event
 name as the message, `__keyevent@0__:event` (E) with the key name. The changes that commands, expiry and
 eviction record are published in order when the command ends. Only the keyspace can detect some classes, and
-it records them only while they are enabled: key misses (m, published at once), new keys (n), overwritten
+it records them only while they are enabled: key misses (m), new keys (n), overwritten
 values (o) and changes of a key's type (c).
 
 Four more channels name the hash fields that an event affects, each field prefixed with its length:
@@ -17,9 +17,9 @@ Four more channels name the hash fields that an event affects, each field prefix
 Source: https://redis.io/docs/manual/keyspace-notifications/, and subkeyspace-notifications beside it
 """
 
-from cpython.bytes cimport PyBytes_FromStringAndSize
-from libc.string cimport memset, strlen
+from libc.string cimport memchr, memset, strlen
 
+from node.dispatch.channels cimport Message
 from node.engine.core.buffer cimport append, clear, close, reserve
 from node.engine.core.numbers cimport write_integer
 
@@ -37,14 +37,15 @@ cdef class Notifications:
 
     def __dealloc__(self):
         close(&self._name)
+        close(&self._text)
 
     def _follow(self, flags):
         self._to_keyspace, self._to_keyevent = flags & special.NOTIFY_KEYSPACE, flags & special.NOTIFY_KEYEVENT
-        self._field_channels = flags & (
-            special.NOTIFY_SUBKEYSPACE | special.NOTIFY_SUBKEYEVENT | special.NOTIFY_SUBKEYSPACEITEM | special.NOTIFY_SUBKEYSPACEEVENT
-        )
+        self._to_subkeyspace, self._to_subkeyevent = flags & special.NOTIFY_SUBKEYSPACE, flags & special.NOTIFY_SUBKEYEVENT
+        self._to_items, self._to_both = flags & special.NOTIFY_SUBKEYSPACEITEM, flags & special.NOTIFY_SUBKEYSPACEEVENT
+        names_fields = self._to_subkeyspace or self._to_subkeyevent or self._to_items or self._to_both
         if not (self._to_keyspace or self._to_keyevent):  # only hashes have fields
-            flags &= special.NOTIFY_HASH if self._field_channels else 0
+            flags &= special.NOTIFY_HASH if names_fields else 0
         self.is_on = False
         memset(self.wanted, 0, sizeof(self.wanted))
         for letter, bit in (special.EVENT_LETTERS | special.REPLACED_LETTERS).items():
@@ -52,39 +53,67 @@ cdef class Notifications:
                 self.is_on = self.wanted[letter[0]] = True
         self._changes.records_new = flags & special.NOTIFY_NEW
         self._changes.records_replaced = flags & (special.NOTIFY_OVERWRITTEN | special.NOTIFY_TYPE_CHANGED)
-        self._changes.records_parts = self._field_channels and flags & special.NOTIFY_HASH
-        self._changes.on_missed = self._missed if flags & special.NOTIFY_KEY_MISS else None
+        self._changes.records_parts = names_fields and flags & special.NOTIFY_HASH
+        self._changes.records_missed = flags & special.NOTIFY_KEY_MISS
+        self.is_on |= self._changes.records_missed
 
-    def _missed(self, bytes key not None, int db):
-        if self.channels.has_listeners():
-            self.publish(b"keymiss", key, len(key), db)
-
-    cdef int publish(self, const char* event, const char* key, size_t size, int db) except -1:
+    cdef void publish(self, const Change* change, const Part* fields, int field_count) noexcept nogil:
         if self._to_keyspace:
-            self.channels.deliver(self._channel(b"__keyspace@", db, key, size), event, strlen(event), False)
+            self._begin(b"__keyspace@", change.db, change.key, change.size)
+            self._deliver(change.event, strlen(change.event))
         if self._to_keyevent:
-            self.channels.deliver(self._channel(b"__keyevent@", db, event, strlen(event)), key, size, False)
-        return 0
+            self._begin(b"__keyevent@", change.db, change.event, strlen(change.event))
+            self._deliver(change.key, change.size)
+        if field_count:
+            self._publish_fields(change, fields, field_count)
 
-    cdef bytes _channel(self, const char* kind, int db, const char* name, size_t size):
-        clear(&self._name)
+    cdef void _publish_fields(self, const Change* change, const Part* fields, int count) noexcept nogil:
+        cdef size_t event_size = strlen(change.event)
+        cdef int at
+        if self._to_subkeyspace:
+            self._begin(b"__subkeyspace@", change.db, change.key, change.size)
+            append(&self._text, change.event, event_size)
+            append(&self._text, b"|", 1)
+            self._deliver_fields(fields, count)
+        if self._to_subkeyevent:
+            self._begin(b"__subkeyevent@", change.db, change.event, event_size)
+            _append_with_length(&self._text, change.key, change.size)
+            append(&self._text, b"|", 1)
+            self._deliver_fields(fields, count)
+        if self._to_items and memchr(change.key, c"\n", change.size) == NULL:  # else the key's end would be ambiguous
+            for at in range(count):
+                self._begin(b"__subkeyspaceitem@", change.db, change.key, change.size)
+                append(&self._name, b"\n", 1)
+                append(&self._name, fields[at].name, fields[at].size)
+                self._deliver(change.event, event_size)
+        if self._to_both:
+            self._begin(b"__subkeyspaceevent@", change.db, change.event, event_size)
+            append(&self._name, b"|", 1)
+            append(&self._name, change.key, change.size)
+            self._deliver_fields(fields, count)
+
+    cdef void _begin(self, const char* kind, int db, const char* name, size_t size) noexcept nogil:
+        """Starts the name of the channel."""
         append(&self._name, kind, strlen(kind))
         self._name.size += write_integer(reserve(&self._name, 20), db)
         append(&self._name, b"__:", 3)
         append(&self._name, name, size)
-        return PyBytes_FromStringAndSize(self._name.start, self._name.size)
 
-    cdef int publish_fields(self, bytes event, bytes key, int db, list fields) except -1:
-        cdef bytes name, message, listed = b",".join([b"%d:%b" % (len(field), field) for field in fields])
-        cdef list messages = []
-        if self._field_channels & special.NOTIFY_SUBKEYSPACE:
-            messages.append((b"__subkeyspace@", key, event + b"|" + listed))
-        if self._field_channels & special.NOTIFY_SUBKEYEVENT:
-            messages.append((b"__subkeyevent@", event, b"%d:%b|%b" % (len(key), key, listed)))
-        if self._field_channels & special.NOTIFY_SUBKEYSPACEITEM and b"\n" not in key:  # else the key's end would be ambiguous
-            messages += [(b"__subkeyspaceitem@", key + b"\n" + field, event) for field in fields]
-        if self._field_channels & special.NOTIFY_SUBKEYSPACEEVENT:
-            messages.append((b"__subkeyspaceevent@", event + b"|" + key, listed))
-        for kind, name, message in messages:
-            self.channels.deliver(self._channel(kind, db, name, len(name)), message, len(message), False)
-        return 0
+    cdef void _deliver(self, const char* text, size_t size) noexcept nogil:
+        self.channels.deliver(Message(self._name.start, self._name.size, text, size), False)
+        clear(&self._name)
+
+    cdef void _deliver_fields(self, const Part* fields, int count) noexcept nogil:
+        """They follow the text so far."""
+        cdef int at
+        for at in range(count):
+            append(&self._text, b",", at != 0)
+            _append_with_length(&self._text, fields[at].name, fields[at].size)
+        self._deliver(self._text.start, self._text.size)
+        clear(&self._text)
+
+
+cdef void _append_with_length(Buffer* out, const char* text, size_t size) noexcept nogil:
+    out.size += write_integer(reserve(out, 20), size)
+    append(out, b":", 1)
+    append(out, text, size)

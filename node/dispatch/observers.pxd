@@ -1,5 +1,6 @@
 """See observers.pyx."""
 
+from cpython.object cimport PyObject
 from libc.stdint cimport int64_t, uint64_t
 
 from node.base.clock cimport now_ns
@@ -12,7 +13,7 @@ from node.observe.key_costs cimport KeyCosts
 cdef class Observers:
     cdef Counters _stats
     cdef object _timing, _call_costs, _slot_counters
-    cdef dict monitors
+    cdef list monitors
     cdef bint by_run
     cdef int64_t _slow_ns
     cdef size_t large_request_bytes, large_reply_bytes
@@ -25,21 +26,22 @@ cdef class Observers:
     cdef int64_t _carried_ns
     cdef Buffer _line
 
-    cdef int end(self, Call call, int64_t start_ns, size_t reply_bytes) except -1
-    cdef void end_run(self, Call call) noexcept
-    cdef int report_large(self, Call call, size_t reply_bytes) except -1
-    cdef int _report_slow(self, Call call, int64_t elapsed_ns) except -1
-    cdef int _count_slot(self, Call call, int64_t elapsed_ns, size_t reply_bytes) except -1
-    cdef int feed_monitors(self, Call call) except -1
+    cdef void end(self, Call call, int64_t start_ns, size_t reply_bytes) noexcept nogil
+    cdef void end_run(self, Call call) noexcept nogil
+    cdef void report_large(self, Call call, size_t reply_bytes) noexcept with gil
+    cdef void _report_slow(self, Call call, int64_t elapsed_ns) noexcept with gil
+    cdef void _count_keys(self, Call call, int64_t elapsed_ns, size_t reply_bytes) noexcept with gil
+    cdef void _count_slot(self, Call call, int64_t elapsed_ns, size_t reply_bytes) noexcept nogil
+    cdef void feed_monitors(self, Call call) noexcept nogil
 
-    cdef inline int64_t begin(self, Call call) noexcept:
+    cdef inline int64_t begin(self, Call call) noexcept nogil:
         """Returns the time at which the call starts; 0 if it is timed as part of a run."""
-        if call.command is call.repeated and call.argc <= call.command.short_args and self.by_run:
+        if <PyObject*> call.command == call.repeated and call.argc <= call.command.short_args and self.by_run:
             if not call.repeats:
                 call.repeats_since_ns = now_ns()
             call.repeats += 1
             return 0
         if call.repeats:
             self.end_run(call)
-        call.repeated = call.command
+        call.repeated = <PyObject*> call.command
         return now_ns()

@@ -11,5 +11,5 @@ class Observers:
         timing: Timing,
         call_costs: CallCosts,
         slot_counters: SlotCounters,
-        monitors: dict[int, Client],
+        monitors: list[Client],
     ) -> None: ...

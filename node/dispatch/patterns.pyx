@@ -8,59 +8,58 @@ their last. A channel is looked up once for each text length in use, and only th
 The remaining patterns (`*a*`) are always tested.
 """
 
+from libc.string cimport memchr
+
+from node.client.topics cimport Interest, Length, add_interest, add_topic, close_topics, find_topic, length_at, open_topics
+from node.engine.core.buffer cimport append
 from node.engine.core.glob cimport matches
 
-import re
 
-cdef object _find_special = re.compile(rb"[*?\[\\]").search
-
-
-cdef class Patterns:
-    def __cinit__(self):
-        self._heads, self._tails, self._head_lengths, self._tail_lengths = {}, {}, {}, {}
-
-    def add(self, bytes pattern not None):
-        """The pattern must not be in the set yet."""
-        texts, lengths, text = self._index_of(pattern)
-        if text not in texts:
-            texts[text] = {}
-            lengths[len(text)] = lengths.get(len(text), 0) + 1
-        texts[text][pattern] = None
-
-    def remove(self, bytes pattern not None):
-        """The pattern must be in the set."""
-        texts, lengths, text = self._index_of(pattern)
-        del texts[text][pattern]
-        if not texts[text]:
-            del texts[text]
-            lengths[len(text)] -= 1
-            if not lengths[len(text)]:
-                del lengths[len(text)]
-
-    def _index_of(self, bytes pattern):
-        special = _find_special(pattern)
-        head = pattern if special is None else pattern[:special.start()]
-        if head or b"[" in pattern or b"\\" in pattern:
-            return self._heads, self._head_lengths, head
-        return self._tails, self._tail_lengths, pattern[max(pattern.rfind(b"*"), pattern.rfind(b"?")) + 1:]
-
-    cpdef list match(self, bytes channel):
-        """The patterns that match, in no particular order."""
-        cdef list found = []
-        cdef Py_ssize_t length, size = len(channel)
-        for length in self._head_lengths:
-            if length <= size:
-                _test(self._heads.get(channel[:length]), channel, found)
-        for length in self._tail_lengths:
-            if length <= size:
-                _test(self._tails.get(channel[size - length:]), channel, found)
-        return found
+cdef void open_patterns(Patterns* patterns) noexcept nogil:
+    open_topics(&patterns.all, False)
+    open_topics(&patterns.heads, True)
+    open_topics(&patterns.tails, True)
 
 
-cdef int _test(dict patterns, bytes channel, list found) except -1:
-    cdef bytes pattern
-    if patterns is not None:
-        for pattern in patterns:
-            if matches(pattern, len(pattern), channel, len(channel), False):
-                found.append(pattern)
-    return 0
+cdef void close_patterns(Patterns* patterns) noexcept nogil:
+    close_topics(&patterns.all)
+    close_topics(&patterns.heads)
+    close_topics(&patterns.tails)
+
+
+cdef Topic* add_pattern(Patterns* patterns, const char* pattern, size_t size) noexcept nogil:
+    """Like `add_topic`. The pattern leaves the index when its topic is freed."""
+    cdef Topic* topic = add_topic(&patterns.all, 0, pattern, size, b"", 0)
+    cdef size_t head = 0, tail = size
+    if topic.own.count:
+        return topic
+    while head < size and pattern[head] not in b"*?[\\":
+        head += 1
+    if head or memchr(pattern, c"[", size) != NULL or memchr(pattern, c"\\", size) != NULL:
+        add_interest(add_topic(&patterns.heads, 0, pattern, head, b"", 0), &topic.own, topic)
+        return topic
+    while tail and pattern[tail - 1] not in b"*?":
+        tail -= 1
+    add_interest(add_topic(&patterns.tails, 0, pattern + tail, size - tail, b"", 0), &topic.own, topic)
+    return topic
+
+
+cdef void match_patterns(const Patterns* patterns, const char* channel, size_t size, Buffer* found) noexcept nogil:
+    """Appends the address of each pattern that matches, in no particular order."""
+    cdef const Length* length
+    cdef size_t index = 0
+    while (length := length_at(&patterns.heads, index, size)) != NULL:
+        _test(find_topic(&patterns.heads, channel, length.size), channel, size, found)
+        index += 1
+    index = 0
+    while (length := length_at(&patterns.tails, index, size)) != NULL:
+        _test(find_topic(&patterns.tails, channel + size - length.size, length.size), channel, size, found)
+        index += 1
+
+
+cdef void _test(const Topic* text, const char* channel, size_t size, Buffer* found) noexcept nogil:
+    cdef const Interest* each = NULL if text == NULL else text.interests.first
+    while each != NULL:
+        if matches((<Topic*> each.holder).name, (<Topic*> each.holder).size, channel, size, False):
+            append(found, &each.holder, sizeof(Topic*))
+        each = each.next

@@ -1,5 +1,7 @@
 """See propagation.pyx."""
 
+from libc.stdint cimport int64_t
+
 from node.engine.core.buffer cimport Buffer
 
 
@@ -9,8 +11,21 @@ cpdef enum:  # who gets a command; the values are those of redis.set_repl
     TO_ALL = 3
 
 
+cdef class Writer:
+    cdef int end_turn(self) except -1 nogil
+
+
+cdef class Sink(Writer):
+    cdef bint is_file
+    cdef int selected  # the database of the last command; -1: the next one is preceded by SELECT
+    cdef public int64_t offset
+
+    cdef int take(self, int db, const char* commands, size_t size) except -1 nogil
+    cdef void put(self, const char* data, size_t size) noexcept nogil
+
+
 cdef class PropagationLog:
-    cdef readonly list sinks, files
+    cdef readonly list sinks
     cdef public int targets
     cdef public object on_failure
     cdef readonly int depth
@@ -21,10 +36,13 @@ cdef class PropagationLog:
     cdef size_t _last  # the offset of the unit's last command
     cdef bint _is_mixed  # its commands have different targets
 
-    cdef Buffer* open(self, int db, int targets, int count) except NULL
-    cdef int close(self) except -1
+    cdef Buffer* open(self, int db, int targets, int count) except NULL nogil
+    cdef int close(self) except -1 nogil
     cdef int append_list(self, int db, int targets, list argv) except -1
-    cdef Buffer* _pending_for(self, int db, int targets) except NULL
-    cpdef int drain(self) except -1
-    cpdef int end_unit(self) except -1
-    cdef int _commit(self, int targets) except -1
+    cdef Buffer* _pending_for(self, int db, int targets) except NULL nogil
+    cdef int drain(self) except -1 nogil
+    cdef int _feed(self, const Buffer* commands) except -1 nogil
+    cdef int _failed(self) except -1 with gil
+    cdef int end_unit(self) except -1 nogil
+    cdef void drop_unit(self) noexcept nogil
+    cdef int _commit(self, int targets) except -1 nogil

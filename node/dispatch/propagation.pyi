@@ -1,18 +1,22 @@
 from collections.abc import Callable
 
-from node.keyspace.changes import Sink
+from node.keyspace.changes import SinkFunction
 
 TO_FILES: int
 TO_REPLICAS: int
 TO_ALL: int
 
+class Writer: ...
+
+class Sink(Writer):
+    offset: int
+    def feed(self, db: int, commands: bytes) -> None: ...
+
 class PropagationLog:
-    sinks: list[Sink]
-    files: list[Sink]
+    sinks: list[Sink | SinkFunction]
     targets: int
     depth: int
     on_failure: Callable[[Exception], None]
-    def __init__(self, sinks: list[Sink]) -> None: ...
+    def __init__(self, sinks: list[Sink | SinkFunction]) -> None: ...
     def propagate(self, db: int, argv: list[bytes], targets: int = ...) -> None: ...
-    def drain(self) -> int: ...
-    def drop_unit(self) -> None: ...
+    def flush(self) -> None: ...

@@ -10,14 +10,22 @@ expired. A unit enters the log at its end, wrapped in MULTI and EXEC if it has s
 reader gets all or none. A nested unit is part of the outer one.
 """
 
-from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
-from libc.string cimport memcpy
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
+from cpython.object cimport PyObject
+from libc.stdio cimport snprintf
+from libc.string cimport memcmp, memcpy
 
+from node.base.borrowed cimport is_instance, item_at, length_of, raise_pending
 from node.dispatch.call cimport append_bulk, append_length
 from node.engine.core.buffer cimport append, clear, close as close_buffer
 
 cdef enum:
     DRAIN_BYTES = 65536
+    MULTI_BYTES = 15
+
+cdef const char* _MULTI = b"*1\r\n$5\r\nMULTI\r\n"
+
+ctypedef int (*Feeding)(PropagationLog log, const Buffer* commands) noexcept nogil
 
 
 cdef struct Entry:  # in a unit, before `count` encoded commands; not aligned
@@ -25,14 +33,48 @@ cdef struct Entry:  # in a unit, before `count` encoded commands; not aligned
     int db, targets, count
 
 
+cdef class Writer:
+    """What has work at the end of a turn in which anything was propagated, before the replies are sent."""
+
+    cdef int end_turn(self) except -1 nogil:
+        return 0
+
+
+cdef class Sink(Writer):
+    """A reader of the log that makes one sequence of bytes of it. `offset` is the length of that."""
+
+    def __cinit__(self):
+        self.selected = -1
+
+    def feed(self, int db, bytes commands not None):
+        """Takes encoded commands that are not in the log."""
+        self.take(db, commands, len(commands))
+
+    cdef int take(self, int db, const char* commands, size_t size) except -1 nogil:
+        """MULTI belongs to no database: a SELECT that the transaction needs comes after it."""
+        cdef char[64] select
+        cdef size_t head = 0
+        if db != self.selected:
+            self.selected = db
+            head = MULTI_BYTES if size >= MULTI_BYTES and memcmp(commands, _MULTI, MULTI_BYTES) == 0 else 0
+            self.put(commands, head)
+            self.put(select, snprintf(select, 64, b"*2\r\n$6\r\nSELECT\r\n$%d\r\n%d\r\n", snprintf(NULL, 0, b"%d", db), db))
+        self.put(commands + head, size - head)
+        return 0
+
+    cdef void put(self, const char* data, size_t size) noexcept nogil:
+        raise NotImplementedError
+
+
 cdef class PropagationLog:
-    """`files` are those sinks that write a file. `targets` is where the running unit's further changes go.
+    """A sink is a `Sink`, or a function (`node.keyspace.changes.SinkFunction`) that gets what replicas get. `targets` is
+    where the running unit's further changes go.
 
     `on_failure` gets an exception of a sink, and does not return: the sink has missed a change.
     """
 
     def __init__(self, list sinks not None):
-        self.sinks, self.files, self.targets = sinks, [], TO_ALL
+        self.sinks, self.targets = sinks, TO_ALL
 
     def __dealloc__(self):
         close_buffer(&self._pending)
@@ -44,6 +86,10 @@ cdef class PropagationLog:
             self.append_list(db, targets, argv)
             self.drain()
 
+    def flush(self):
+        """Like `drain`, for Python code."""
+        self.drain()
+
     cdef int append_list(self, int db, int targets, list argv) except -1:
         cdef Buffer* buffer = self.open(db, targets, 1)
         cdef bytes argument
@@ -52,7 +98,7 @@ cdef class PropagationLog:
             append_bulk(buffer, PyBytes_AS_STRING(argument), PyBytes_GET_SIZE(argument))
         return self.close()
 
-    cdef Buffer* open(self, int db, int targets, int count) except NULL:
+    cdef Buffer* open(self, int db, int targets, int count) except NULL nogil:
         """The buffer to append `count` encoded commands to, before `close`. Several need a unit."""
         cdef Entry entry = Entry(0, db, targets & self.targets, count)
         if not self.depth:
@@ -62,7 +108,7 @@ cdef class PropagationLog:
         append(&self._unit, &entry, sizeof(Entry))
         return &self._unit
 
-    cdef int close(self) except -1:
+    cdef int close(self) except -1 nogil:
         cdef size_t size
         if self.depth:
             size = self._unit.size - self._last - sizeof(Entry)
@@ -71,32 +117,53 @@ cdef class PropagationLog:
             self.drain()
         return 0
 
-    cdef Buffer* _pending_for(self, int db, int targets) except NULL:
+    cdef Buffer* _pending_for(self, int db, int targets) except NULL nogil:
         if db != self._pending_db or targets != self._pending_targets:
             self.drain()
             self._pending_db, self._pending_targets = db, targets
         self.is_dirty = True
         return &self._pending
 
-    cpdef int drain(self) except -1:
+    cdef int drain(self) except -1 nogil:
         """Gives the sinks all that is in the log."""
-        cdef int db = self._pending_db, targets = self._pending_targets
-        if not self._pending.size:
+        cdef Buffer commands = self._pending
+        cdef int result
+        if not commands.size:
             return 0
-        data = PyBytes_FromStringAndSize(self._pending.start, self._pending.size)
-        clear(&self._pending)
+        self._pending = Buffer(NULL, 0, 0)  # a function may propagate
+        result = (<Feeding> PropagationLog._feed)(self, &commands)
+        clear(&commands)
+        if self._pending.start == NULL:
+            self._pending = commands
+        else:
+            close_buffer(&commands)
+        return self._failed() if result < 0 else 0
+
+    cdef int _feed(self, const Buffer* commands) except -1 nogil:
+        cdef int db = self._pending_db, targets = self._pending_targets
+        cdef Py_ssize_t at = 0
+        cdef PyObject* sink
+        while at < length_of(self.sinks):
+            sink = item_at(self.sinks, at)
+            if is_instance(sink, <PyObject*> Sink):
+                if targets & (TO_FILES if (<Sink> sink).is_file else TO_REPLICAS):
+                    (<Sink> sink).take(db, commands.start, commands.size)
+            elif targets & TO_REPLICAS:
+                with gil:
+                    (<object> sink)(db, commands.start[:commands.size])
+            at += 1
+        return 0
+
+    cdef int _failed(self) except -1 with gil:
         try:
-            for sink in self.sinks:
-                if targets == TO_ALL or targets == (TO_FILES if sink in self.files else TO_REPLICAS):
-                    sink(db, data)
+            return raise_pending()
         except Exception as failed:  # the change must not be skipped, whatever the cause
             self.on_failure(failed)
             raise
-        return 0
 
     # Units
 
-    cpdef int end_unit(self) except -1:
+    cdef int end_unit(self) except -1 nogil:
         self.depth -= 1
         if self.depth or not self._unit.size:
             return 0
@@ -108,12 +175,12 @@ cdef class PropagationLog:
         self.drop_unit()
         return self.close()
 
-    def drop_unit(self):
+    cdef void drop_unit(self) noexcept nogil:
         """Discards the unit's commands, as when the node exits in the middle of it."""
         clear(&self._unit)
         self._is_mixed = False
 
-    cdef int _commit(self, int targets) except -1:
+    cdef int _commit(self, int targets) except -1 nogil:
         """Appends those commands of the unit that have these targets."""
         cdef Entry entry
         cdef Buffer* pending = NULL
@@ -129,7 +196,7 @@ cdef class PropagationLog:
             if not entry.targets & targets:
                 continue
             if pending == NULL and count > 1:
-                append(self._pending_for(entry.db, targets), b"*1\r\n$5\r\nMULTI\r\n", 15)
+                append(self._pending_for(entry.db, targets), _MULTI, MULTI_BYTES)
             pending = self._pending_for(entry.db, targets)
             append(pending, self._unit.start + at - entry.size, entry.size)
         if count > 1:

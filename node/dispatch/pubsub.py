@@ -1,4 +1,4 @@
-"""Publish and subscribe: pacing and introspection. `node.dispatch.channels` has the subscriptions.
+"""Publish and subscribe: pacing and INFO. `node.dispatch.channels` has the subscriptions.
 
 Once `TURN_MESSAGES` have been queued, a publisher is held until the next turn, so that a stream of messages
 to a large audience takes no more of a turn than a single message does.
@@ -8,15 +8,15 @@ Source: https://redis.io/docs/interact/pubsub/; the Redis cluster specification,
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from functools import partial
 
 from node.base.timers import Timers
 from node.client.blocks import Block
 from node.client.client import Client
+from node.client.modes import Kind
 from node.client.registry import POSTPONED, Clients
 from node.dispatch.channels import Channels
-from node.engine.core.crc16 import key_slot
-from node.observe.info import Of, Size, Sources
+from node.observe.info import Of, Sources
 
 TURN_MESSAGES = 10_000
 
@@ -34,7 +34,7 @@ class PubSub(Channels):
 
     @property
     def has_shard_channels(self) -> bool:
-        return bool(self.by_slot)
+        return self.count(Kind.SHARD_CHANNEL) > 0
 
     def hold_back(self, client: Client) -> None:
         """Defers the client's next request to a later turn, so that others run and messages get sent."""
@@ -54,25 +54,7 @@ class PubSub(Channels):
             self.clients.end_block(client)
             client.resume()
 
-    # Introspection
-
-    def channels(self) -> Iterable[bytes]:
-        """The channels that have subscribers, not counting patterns."""
-        return self.by_channel.keys()
-
-    def shard_channels(self) -> Iterable[bytes]:
-        return (channel for channels in self.by_slot.values() for channel in channels)
-
-    def audience_size(self, channel: bytes) -> int:
-        return len(self.by_channel.get(channel, ()))
-
-    def shard_audience_size(self, channel: bytes) -> int:
-        return len(self.by_slot.get(key_slot(channel), {}).get(channel, ()))
-
-    @property
-    def pattern_count(self) -> int:
-        """How many different patterns somebody is subscribed to."""
-        return len(self.by_pattern)
+    # INFO
 
     def info_clients(self) -> Sources:
         """Fields of INFO clients."""
@@ -81,7 +63,7 @@ class PubSub(Channels):
     def info_stats(self) -> Sources:
         """Fields of INFO stats."""
         return {
-            "pubsub_channels": Size(self.by_channel),
-            "pubsub_patterns": Size(self.by_pattern),
-            "pubsubshard_channels": lambda: sum(map(len, self.by_slot.values())),
+            "pubsub_channels": partial(self.count, Kind.CHANNEL),
+            "pubsub_patterns": partial(self.count, Kind.PATTERN),
+            "pubsubshard_channels": partial(self.count, Kind.SHARD_CHANNEL),
         }

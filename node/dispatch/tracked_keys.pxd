@@ -9,6 +9,8 @@ cdef class TrackedKeys:
     cdef Table _table
     cdef readonly Py_ssize_t item_count  # pairs of a key and a client
 
-    cdef bint has(self, const char* key, size_t size) noexcept nogil
     cdef void hold(self, const char* key, size_t size, uint64_t id) noexcept nogil
-    cdef list take(self, const char* key, size_t size)
+    cdef char* take(self, const char* key, size_t size) noexcept nogil
+
+
+cdef uint64_t holder_at(const char* record, size_t position) noexcept nogil

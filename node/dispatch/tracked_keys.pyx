@@ -6,7 +6,7 @@ with zeros so that it is seldom reallocated.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
-from libc.stdint cimport uint64_t
+from libc.stdint cimport UINT64_MAX, uint64_t
 from libc.string cimport memcpy, memmove, memset
 
 from node.engine.core.records cimport STRING, changed_record, free_record, key_bytes, key_of, new_record, value_bytes, value_of
@@ -22,6 +22,11 @@ cdef inline uint64_t _id_at(const char* ids, size_t position) noexcept nogil:
     cdef uint64_t id
     memcpy(&id, ids + position * ID_BYTES, ID_BYTES)
     return id
+
+
+cdef uint64_t holder_at(const char* record, size_t position) noexcept nogil:
+    """The id of one of the clients that cached a key; 0 after the last."""
+    return _id_at(value_of(record), position) if position < value_bytes(record) // ID_BYTES else 0
 
 
 cdef size_t _position_for(const char* ids, size_t count, uint64_t id) noexcept nogil:
@@ -47,10 +52,6 @@ cdef class TrackedKeys:
 
     def __len__(self):
         return self._table.count
-
-    cdef bint has(self, const char* key, size_t size) noexcept nogil:
-        """Whether any client has cached the key."""
-        return self._table.count != 0 and find(&self._table, key, size, hash_of(key, size)) != NULL
 
     cdef void hold(self, const char* key, size_t size, uint64_t id) noexcept nogil:
         """Records that client `id`, which must be above 0, has cached the key."""
@@ -80,26 +81,25 @@ cdef class TrackedKeys:
         memcpy(ids, &id, ID_BYTES)
         self.item_count += 1
 
-    cdef list take(self, const char* key, size_t size):
-        """Removes a key; returns the ids of the clients that cached it."""
-        cdef char* record = take_record(&self._table, key, size, hash_of(key, size))
-        cdef list holders = []
-        cdef size_t position
-        if record == NULL:
-            return holders
-        for position in range(value_bytes(record) // ID_BYTES):
-            if not _id_at(value_of(record), position):
-                break
-            holders.append(_id_at(value_of(record), position))
-        free_record(record)
-        self.item_count -= len(holders)
-        return holders
+    cdef char* take(self, const char* key, size_t size) noexcept nogil:
+        """Removes a key; returns its record for `holder_at`, which the caller frees. NULL if nobody has cached it."""
+        cdef char* record = take_record(&self._table, key, size, hash_of(key, size)) if self._table.count else NULL
+        if record != NULL:
+            self.item_count -= _position_for(value_of(record), value_bytes(record) // ID_BYTES, UINT64_MAX)
+        return record
 
     def add(self, bytes key not None, uint64_t id):
         self.hold(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), id)
 
     def pop(self, bytes key not None):
-        return self.take(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key))
+        """Removes a key; returns the ids of the clients that cached it."""
+        cdef char* record = self.take(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key))
+        cdef list holders = []
+        if record != NULL:
+            while id := holder_at(record, len(holders)):
+                holders.append(id)
+            free_record(record)
+        return holders
 
     def names(self):
         """All keys."""

@@ -55,8 +55,8 @@ class Tracking:
         self._clock = clock
         self._timers = timers
         self._rng = random.Random()
-        self.invalidation = Invalidation(clients.by_id)
-        self.invalidation.on_failure = clients.abort
+        self.invalidation = Invalidation()
+        self._clients = clients
         self._keys = self.invalidation.keys
         self._to_check: list[bytes] = []  # keys whose slots still need checking
         self._is_ours: Callable[[int], bool] = lambda _slot: True
@@ -84,17 +84,18 @@ class Tracking:
         if before is not None:
             wanted.caching = before.caching
         else:
-            self.invalidation.clients[client.id] = client
+            self.invalidation.clients.add(client)
+        for known in (client.id, wanted.redirect_id or client.id):
+            self.invalidation.introduce(self._clients.by_id.get(known, client))
         client.tracked = wanted
 
     def disable(self, client: Client) -> None:
         """CLIENT TRACKING OFF, RESET; also safe for a client that does not track or has closed."""
-        tracked, client.tracked = client.tracked, None
-        if tracked is None:
+        if client.tracked is None:
             return
-        del self.invalidation.clients[client.id]
-        if tracked.prefixes:
-            self.invalidation.ignore(client, tracked.prefixes)
+        self.invalidation.ignore(client, client.tracked.prefixes)
+        self.invalidation.clients.remove(client)
+        client.tracked = None
         if not self.invalidation.clients:
             self._keys.clear()
             self._to_check.clear()
@@ -108,7 +109,7 @@ class Tracking:
     def _shrink(self) -> None:
         """Drops keys until the table is within its limit: one batch now, the rest in later turns."""
         for _ in range(_FORGET_KEYS):
-            if not self.invalidation.has_too_many():
+            if not 0 < self.invalidation.keys_max < len(self._keys):
                 return
             self.invalidation.forget(self._keys.random(self._rng))
         if not self._is_shrinking:
@@ -159,7 +160,7 @@ class Tracking:
         return {
             "tracking_total_keys": Size(self._keys),
             "tracking_total_items": Of(self._keys, "item_count"),
-            "tracking_total_prefixes": Size(self.invalidation.audiences),
+            "tracking_total_prefixes": self.invalidation.count_prefixes,
         }
 
 

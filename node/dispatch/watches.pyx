@@ -17,109 +17,135 @@ Source: https://redis.io/commands/watch/
 from libc.stdint cimport uint64_t
 from libc.string cimport strcmp, strncmp
 
-from node.dispatch.key_filter cimport count_key
+from node.base.borrowed cimport item_at
+from node.client.topics cimport (
+    Interest, Walk, add_interest, add_topic, close_topics, find_interest, first_topic, next_topic, open_topics, pin_all, unpin,
+    unpin_all,
+)
+from node.engine.core.buffer cimport Buffer
 from node.engine.core.crc16 cimport slot_of
-from node.engine.keyspace.database cimport Keyspace
 from node.engine.core.records cimport TIMED, expiry_of
-from node.engine.core.table cimport hash_of, record_at
+from node.engine.core.table cimport record_at
+from node.engine.keyspace.database cimport Keyspace
+
+cdef enum:  # the state of a key; an interest's mark has the one that its client saw
+    MISSING
+    PRESENT
+    EXPIRED  # but still there
 
 
 cdef class Watches:
-    """`watched` has the watches of each database index and key."""
-
     def __init__(self, Clock clock not None, list databases not None):
-        self._clock, self._databases, self.watched = clock, databases, {}
+        self._clock, self._databases = clock, databases
 
-    cdef int watch(self, Client client, bytes key) except -1:
-        cdef tuple name = (client.db.index, key)
-        if client.watch is None:
-            client.watch = Watch.__new__(Watch)
-        if client.watch.is_touched or name in client.watch.keys:
-            return 0
-        client.watch.keys[name] = self._exists(name)
-        (<dict> self.watched.setdefault(name, {}))[client.watch] = None
-        count_key(&self.filter, key, 1)
-        return 0
+    def __cinit__(self):
+        open_topics(&self.keys, False)
 
-    cpdef unwatch(self, Client client):
-        if client.watch is not None:
-            self._forget_keys(client.watch)
-            client.watch = None
+    def __dealloc__(self):
+        close_topics(&self.keys)
 
-    cdef bint is_touched(self, Client client) except -1:
+    cdef void watch(self, Client client, const char* key, size_t size) noexcept nogil:
+        cdef Topic* topic
+        if not client.is_touched:
+            topic = add_topic(&self.keys, client.db.index, key, size, b"", 0)
+            if find_interest(topic, &client.watched) == NULL:
+                add_interest(topic, &client.watched, <void*> client).mark = self._state_of(topic)
+
+    cdef bint is_touched(self, Client client) noexcept nogil:
         """Whether a key that the client watches has changed since."""
-        if client.watch is None:
-            return False
-        for name, existed in client.watch.keys.items():
-            if existed is not None and self._exists(name) is None:
+        cdef const Interest* watch = client.watched.first
+        while watch != NULL:
+            if watch.mark != EXPIRED and self._state_of(watch.topic) == EXPIRED:
                 return True
-        return client.watch.is_touched
+            watch = watch.next_own
+        return client.is_touched
 
-    cdef int _touch(self, Watch watch) except -1:
-        watch.is_touched = True
-        return self._forget_keys(watch)
-
-    cdef int _forget_keys(self, Watch watch) except -1:
-        cdef dict watches
-        cdef tuple name
-        for name in watch.keys:
-            watches = self.watched[name]
-            del watches[watch]
-            if not watches:
-                del self.watched[name]
-            count_key(&self.filter, name[1], -1)
-        watch.keys.clear()
-        return 0
-
-    cdef object _exists(self, tuple name):
-        """True or False; None if the key has expired but is still there."""
-        cdef Keyspace db = self._databases[name[0]]
-        cdef bytes key = name[1]
-        cdef uint64_t* entry = db.entry_of(key, len(key), slot_of(key, len(key)), hash_of(key, len(key)))
+    cdef int _state_of(self, const Topic* key) noexcept nogil:
+        cdef uint64_t* entry = (<Keyspace> item_at(self._databases, key.db)).entry_of(
+            key.name, key.size, slot_of(key.name, key.size), key.hashed
+        )
         if entry == NULL:
-            return False
-        return None if record_at(entry)[0] & TIMED and expiry_of(record_at(entry)) <= self._clock.now_ms else True
+            return MISSING
+        return EXPIRED if record_at(entry)[0] & TIMED and expiry_of(record_at(entry)) <= self._clock.now_ms else PRESENT
 
     # Keys change
 
-    cdef int changed(self, int db, bytes key, const char* event) except -1:
+    cdef void changed(self, const Change* change) noexcept nogil:
         """Deliveries and acknowledgements have an empty event name."""
-        cdef tuple name = (db, key)
-        cdef bint is_of_groups = not event[0] or strncmp(event, b"xgroup-", 7) == 0 or strcmp(event, b"xsetid") == 0
-        cdef Watch watch
-        for watch in list(self.watched.get(name, ())):
-            existed = watch.keys[name]
-            if existed is None and self._exists(name) is False:
-                watch.keys[name] = False  # the client already saw it as missing
-            elif not (existed and is_of_groups):
-                self._touch(watch)
-        return 0
+        cdef Topic* key = first_topic(&self.keys, change.key, change.size, change.hashed)
+        cdef Interest* watch
+        while key != NULL and key.db != change.db:
+            key = key.other
+        if key == NULL:
+            return
+        cdef bint is_of_groups = not change.event[0] or not strncmp(change.event, b"xgroup-", 7) or not strcmp(change.event, b"xsetid")
+        key.pins += 1
+        watch = key.interests.first
+        while watch != NULL:
+            if watch.mark == EXPIRED and self._state_of(key) == MISSING:
+                watch.mark = MISSING  # the client already saw it as missing
+                watch = watch.next
+            else:
+                watch = watch.next if watch.mark == PRESENT and is_of_groups else _touch(watch)
+        unpin(key)
 
-    def database_replaced(self, db):
-        """Called when a database was flushed or its contents were replaced."""
-        cdef Watch watch
-        for name in [name for name in self.watched if name[0] == db]:
-            exists = self._exists(name)
-            for watch in list(self.watched.get(name, ())):
-                if watch.keys[name] or exists:
-                    self._touch(watch)
+    cdef void database_replaced(self, int db) noexcept nogil:
+        """Called when a database was flushed or its contents were replaced; -1: all."""
+        cdef Buffer pinned = Buffer(NULL, 0, 0)
+        cdef Topic* key
+        cdef Interest* watch
+        cdef size_t at
+        cdef int state
+        pin_all(&self.keys, &pinned)
+        for at in range(self.keys.count):
+            key = (<Topic**> pinned.start)[at]
+            watch, state = key.interests.first if db < 0 or key.db == db else NULL, self._state_of(key)
+            while watch != NULL:
+                if watch.mark == PRESENT or state == PRESENT:
+                    watch = _touch(watch)
                 else:
-                    watch.keys[name] = exists
+                    watch.mark = state
+                    watch = watch.next
+        unpin_all(&pinned)
 
     def all_replaced(self):
         """Called when another data set has replaced ours."""
-        for db in {db for db, _ in self.watched}:
-            self.database_replaced(db)
+        self.database_replaced(-1)
 
     def recheck(self):
         """Touches the watched keys that disappeared without a change event, as when a slot is dropped."""
-        cdef Watch watch
-        for name in list(self.watched):
-            if self._exists(name) is False:
-                for watch in list(self.watched.get(name, ())):
-                    if watch.keys[name]:
-                        self._touch(watch)
+        cdef Buffer pinned = Buffer(NULL, 0, 0)
+        cdef Interest* watch
+        cdef size_t at
+        pin_all(&self.keys, &pinned)
+        for at in range(self.keys.count):
+            watch = (<Topic**> pinned.start)[at].interests.first if self._state_of((<Topic**> pinned.start)[at]) == MISSING else NULL
+            while watch != NULL:
+                watch = _touch(watch) if watch.mark == PRESENT else watch.next
+        unpin_all(&pinned)
+
+    # INFO
+
+    def count_keys(self):
+        return self.keys.count
 
     def count_watching(self):
         """How many clients are watching keys."""
-        return len({watch for watches in self.watched.values() for watch in watches})
+        cdef Walk walk = Walk(0, 0, NULL)
+        cdef const Interest* watch
+        cdef size_t count = 0
+        while next_topic(&self.keys, &walk) != NULL:
+            watch = walk.topic.interests.first
+            while watch != NULL:
+                count += watch.previous_own == NULL
+                watch = watch.next
+        return count
+
+
+cdef Interest* _touch(Interest* watch) noexcept nogil:
+    """Returns the next watch of the same key, which must be pinned."""
+    cdef Interest* following = watch.next
+    cdef void* client = watch.holder
+    (<Client> client).unwatch()
+    (<Client> client).is_touched = True
+    return following

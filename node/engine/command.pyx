@@ -8,7 +8,9 @@ declares such a command (node.registry.spec). Python code can call it like a han
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 
-from node.engine.request cimport NOT_REWRITTEN
+from node.engine.keyspace.database cimport Keyspace
+from node.engine.permissions cimport PermissionCache
+from node.engine.request cimport NOT_REWRITTEN, borrow_db, borrow_permissions
 
 from node.base.errors import CommandError
 from node.engine.events import EventClass
@@ -40,13 +42,16 @@ cdef class EngineHandler:
 cdef Request run_args(EngineHandler command, client, list argv):
     """Returns `called`, which has the result until the next run."""
     cdef Request request = called
+    cdef Keyspace db = client.db
+    cdef PermissionCache permissions = client.permissions
     request.set_args(argv)
-    request.db, request.now_ms, request.version = client.db, client.now_ms, client.reply.version
-    request.out_bytes, request.in_unit = 0, client.in_unit
-    request.from_primary, request.permissions = client.from_primary, client.permissions
+    borrow_db(request, db)
+    borrow_permissions(request, permissions)
+    request.now_ms, request.version = client.now_ms, client.reply.version
+    request.out_bytes, request.in_unit, request.from_primary = 0, client.in_unit, client.from_primary
     request.follow(client.changes)
     request.run(command.run)
-    request.db = request.on_missed = request.permissions = request.argument_list = None  # their node may shut down
+    request.drop_lists()
     return request
 
 

@@ -1,16 +1,14 @@
 """A cache of a user's ACL permissions: see permissions.pyx."""
 
 cdef class Patterns:
-    cdef list selectors  # (databases, patterns of keys with what each allows)
-    cdef int needed
+    cdef list _selectors
 
-    cdef bint _has(self, list selector, const char* key, size_t size)
-    cdef bint allow(self, int database, const char** keys, const size_t* sizes, const int* argv, int count) except -1
+    cdef bint allow(self, int database, const char** argv, const size_t* sizes, const int* keys, int count) noexcept nogil
 
 
 cdef class PermissionCache:
-    cdef object _find
-    cdef object reads_every_key
-    cdef dict _known
+    cdef object _find, _find_sorting
+    cdef list known  # by `Command.number`: True, False, Patterns, or None until `learn` is called
+    cdef Patterns sort, sort_ro  # where they may read every key, and which keys SORT may then write
 
-    cdef object of(self, object command)
+    cdef int learn(self, object command, int number) except -1

@@ -8,8 +8,6 @@ class Patterns:
 
 class PermissionCache:
     def __init__(
-        self,
-        find: Callable[[Any], bool | Patterns],
-        reads_every_key: Callable[[bytes, int, bytes | None], bool],
+        self, find: Callable[[Any], bool | Patterns], find_sorting: Callable[[bytes], Patterns]
     ) -> None: ...
     def forget(self) -> None: ...

@@ -1,4 +1,4 @@
-# cython: language_level=3, boundscheck=False, wraparound=False
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """A cache of a user's ACL permissions, so that they need not be evaluated for each request.
 
 Nearly every application has a restricted user. That user's permissions for a command are worked out once
@@ -6,11 +6,18 @@ Nearly every application has a restricted user. That user's permissions for a co
 left to the ACL, which checks each request in full.
 """
 
-from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
-from cpython.dict cimport PyDict_GetItem
-from cpython.object cimport PyObject
+from libc.limits cimport INT_MAX
+from libc.string cimport memcmp
 
+from node.base.borrowed cimport item_at, length_of, size_of, text_of
 from node.engine.core.glob cimport matches
+
+from array import array
+
+
+cdef class Selector:
+    cdef bytes databases  # an array of int; None: all
+    cdef list patterns  # None: all keys
 
 
 cdef class Patterns:
@@ -20,51 +27,62 @@ cdef class Patterns:
 
     def __init__(self, list selectors not None, int needed):
         """`needed` is the access that the command needs to its keys, as bits of node.acl.uses."""
-        self.selectors, self.needed = selectors, needed
+        cdef Selector selector
+        self._selectors = []
+        for databases, patterns in selectors:
+            self._selectors.append(selector := Selector())
+            selector.databases = None if databases is None else array("i", [each for each in databases if each <= INT_MAX]).tobytes()
+            selector.patterns = None if patterns is None else [each for each, allowed in patterns if allowed & needed == needed]
 
-    cdef bint allow(self, int database, const char** keys, const size_t* sizes, const int* argv, int count) except -1:
-        """Whether the keys at the argument indexes `argv` are allowed in a database."""
+    cdef bint allow(self, int database, const char** argv, const size_t* sizes, const int* keys, int count) noexcept nogil:
+        """Whether the keys at the argument indexes `keys` are allowed in a database."""
+        cdef Py_ssize_t number
         cdef int at
-        for databases, patterns in self.selectors:
-            if databases is not None and database not in <frozenset> databases:
-                continue
-            if patterns is None:
-                return True
-            for at in range(count):
-                if not self._has(<list> patterns, keys[argv[at]], sizes[argv[at]]):
-                    break
-            else:
-                return True
+        for number in range(length_of(self._selectors)):
+            if _has_database(<Selector> item_at(self._selectors, number), database):
+                for at in range(count):
+                    if not _has_key(<Selector> item_at(self._selectors, number), argv[keys[at]], sizes[keys[at]]):
+                        break
+                else:
+                    return True
         return False
 
-    cdef bint _has(self, list selector, const char* key, size_t size):
-        cdef bytes pattern
-        cdef int allowed
-        for pattern, allowed in selector:
-            if allowed & self.needed == self.needed and matches(
-                PyBytes_AS_STRING(pattern), PyBytes_GET_SIZE(pattern), key, size, False
-            ):
-                return True
-        return False
+
+cdef bint _has_database(Selector selector, int database) noexcept nogil:
+    cdef size_t at
+    if selector.databases is None:
+        return True
+    for at in range(size_of(selector.databases) // sizeof(int)):
+        if memcmp(text_of(selector.databases) + at * sizeof(int), &database, sizeof(int)) == 0:
+            return True
+    return False
+
+
+cdef bint _has_key(Selector selector, const char* key, size_t size) noexcept nogil:
+    cdef Py_ssize_t at
+    if selector.patterns is None:
+        return True
+    for at in range(length_of(selector.patterns)):
+        if matches(text_of(<bytes> item_at(selector.patterns, at)), size_of(<bytes> item_at(selector.patterns, at)), key, size, False):
+            return True
+    return False
 
 
 cdef class PermissionCache:
     """The current permissions of one user."""
 
-    def __init__(self, find, reads_every_key):
-        """`find` returns for a command True, Patterns, or False if each request must be checked. Commands
-        that read keys they do not name call `reads_every_key`: see node.acl.user.
+    def __init__(self, find, find_sorting):
+        """`find` returns for a command True, Patterns, or False if each request must be checked. `find_sorting`
+        returns the Patterns for a command, by name, that reads keys which it does not name: see node.acl.user.
         """
-        self._find, self.reads_every_key = find, reads_every_key
-        self._known = {}
+        self._find, self._find_sorting = find, find_sorting
+        self.forget()
 
     def forget(self):
         """Clears the cache. Call it when the set of commands or the meaning of rules changes."""
-        self._known.clear()
+        self.known, self.sort, self.sort_ro = [], self._find_sorting(b"SORT"), self._find_sorting(b"SORT_RO")
 
-    cdef object of(self, object command):
-        cdef PyObject* known = PyDict_GetItem(self._known, command)
-        if known != NULL:
-            return <object> known
-        found = self._known[command] = self._find(command)
-        return found
+    cdef int learn(self, object command, int number) except -1:
+        self.known += [None] * (number + 1 - len(self.known))
+        self.known[number] = self._find(command)
+        return 0

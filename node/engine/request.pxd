@@ -3,6 +3,7 @@
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memcpy
 
+from node.base.borrowed cimport length_of
 from node.engine.core.buffer cimport Buffer
 from node.engine.keyspace.changes cimport Changes
 from node.engine.keyspace.database cimport Keyspace
@@ -61,11 +62,12 @@ cdef class Request:
     cdef size_t* sizes
     cdef int argc
     cdef int argv_capacity
-    cdef list argument_list  # the same as `bytes`, or None
+    cdef list _given, _listed  # owns the arguments after `set_args`; the last result of `arguments`
+    cdef uint64_t _listed_number
     cdef Located* _located  # by argument
     cdef uint64_t _number
     # The client
-    cdef Keyspace db
+    cdef Keyspace db  # borrowed, like `permissions`: assign only with `borrow_db` and `borrow_permissions`
     cdef int64_t now_ms
     cdef int version  # of the protocol
     cdef PermissionCache permissions  # of a restricted user, else None
@@ -99,29 +101,32 @@ cdef class Request:
     cdef bint records_new  # also record the creation of a key as a change
     cdef bint records_replaced  # also record overwritten values, and the type changes they cause
     cdef bint records_parts  # record which parts each change affects
-    cdef object on_missed  # called with each missing key and the database's number; may be None
 
     cdef void run(self, int (*handler)(Request request) noexcept nogil) noexcept nogil
     cdef void begin_changes(self) noexcept nogil
     cdef void reserve_args(self, int count) noexcept nogil
     cdef int set_args(self, list arguments) except -1
     cdef list arguments(self)
-    cdef void end_args(self) noexcept
+    cdef void end_args(self) noexcept nogil
+    cdef void drop_lists(self) noexcept
     cdef const Located* locate(self, int arg) noexcept nogil
 
-    cdef inline void begin_args(self, int count) noexcept:
+    cdef inline void begin_args(self, int count) noexcept nogil:
         """Starts a request of `count` arguments, which the caller fills in."""
         if count > self.argv_capacity:
             self.reserve_args(count)
-        self.argc, self.argument_list = count, None
+        self.argc = count
         self._number += 1
+
+    cdef inline bint has_lists(self) noexcept nogil:
+        return self._listed is not None
 
     cdef inline void remember_key(self, int arg, int slot, uint64_t hashed) noexcept nogil:
         self._located[arg] = Located(hashed, self._number, slot)
 
-    cdef inline void follow(self, Changes changes) noexcept:
+    cdef inline void follow(self, Changes changes) noexcept nogil:
         """Takes over what the node wants recorded of changes."""
-        self.is_followed, self.on_missed = len(changes.sinks) != 0, changes.on_missed
+        self.is_followed = length_of(changes.sinks) != 0
         self.records_new, self.records_replaced = changes.records_new, changes.records_replaced
         self.records_parts = changes.records_parts
 
@@ -173,6 +178,15 @@ cdef class Request:
     cdef int reply_null_array(self) noexcept nogil
     cdef void put_head(self, size_t position, char kind, int64_t length) noexcept nogil
     cdef void put_before(self, size_t position, size_t start) noexcept nogil
+
+
+cdef extern from * nogil:
+    """
+    #define shoal_borrow_db(request, value) ((request)->db = (value))
+    #define shoal_borrow_permissions(request, value) ((request)->permissions = (value))
+    """
+    void borrow_db "shoal_borrow_db"(Request request, Keyspace db)
+    void borrow_permissions "shoal_borrow_permissions"(Request request, PermissionCache permissions)
 
 
 cdef void prefetch_records(Slots slots, const int* slot_numbers, const uint64_t* hashes, int count) noexcept nogil

@@ -12,13 +12,16 @@ passes the client's output limit, it is cut: what does not fit its buffer is not
 its end, and `run` replaces the reply with an error. Only a handler that reads its own reply checks `is_cut`.
 """
 
+cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from cpython.object cimport PyObject
 from libc.math cimport ceil
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 from libc.string cimport memcpy, memmove, memset, strcmp, strlen
 
+from node.base.borrowed cimport item_at
 from node.base.free_memory cimport can_allocate
+from node.engine.keyspace.changes cimport MISSED
 from node.engine.keyspace.key_expiry cimport add_key_expiry, drop_key_expiry
 from node.engine.keyspace.slots cimport table_at
 from node.engine.core.buffer cimport append, clear, close, reserve as reserve_in
@@ -52,6 +55,7 @@ cdef enum:
 cdef const char* _RAN = b"-OOM the command was executed, but its reply is too large\r\n"
 
 
+@cython.no_gc
 cdef class Request:
     """The current request. The same object is reused for one request after another."""
 
@@ -65,6 +69,8 @@ cdef class Request:
         self.version = 2
 
     def __dealloc__(self):
+        borrow_db(self, None)
+        borrow_permissions(self, None)
         free(self.out)
         free(self.argv)
         free(self.sizes)
@@ -113,18 +119,24 @@ cdef class Request:
         for arg in range(self.argc):
             argument = arguments[arg]
             self.argv[arg], self.sizes[arg] = PyBytes_AS_STRING(argument), PyBytes_GET_SIZE(argument)
-        self.argument_list = arguments
+        self._given = self._listed = arguments
+        self._listed_number = self._number
         return 0
 
     cdef list arguments(self):
         """The request as a list of `bytes`; always the same list."""
         cdef int arg
-        if self.argument_list is None:
-            self.argument_list = [PyBytes_FromStringAndSize(self.argv[arg], self.sizes[arg]) for arg in range(self.argc)]
-        return self.argument_list
+        if self._listed is None or self._listed_number != self._number:
+            self._listed = [PyBytes_FromStringAndSize(self.argv[arg], self.sizes[arg]) for arg in range(self.argc)]
+            self._listed_number = self._number
+        return self._listed
 
-    cdef void end_args(self) noexcept:
-        """Lets go of the arguments, and of the memory for very many."""
+    cdef void drop_lists(self) noexcept:
+        """Lets go of the lists of `set_args` and `arguments`, if the request `has_lists`. It must have ended."""
+        self._given = self._listed = None
+
+    cdef void end_args(self) noexcept nogil:
+        """Ends the request, and frees the memory for very many arguments."""
         self.begin_args(0)
         if self.argv_capacity > KEPT_ARGS:
             self.argv_capacity = 0
@@ -140,8 +152,7 @@ cdef class Request:
     cdef void select(self, int index) noexcept nogil:
         """Switches to this database. `Key`s found in another database stay valid."""
         if index != self.db.index:
-            with gil:
-                self.db = self.db.databases[index]
+            borrow_db(self, <Keyspace> item_at(self.db.databases, index))
 
     cdef Table* table_of(self, int slot) noexcept nogil:
         """The table of a slot's keys; NULL if the slot never had a key."""
@@ -201,9 +212,8 @@ cdef class Request:
             self.db.hits += 1
             return True
         self.db.misses += 1
-        if self.on_missed is not None:
-            with gil:
-                self.on_missed(PyBytes_FromStringAndSize(key.name, key.size), self.db.index)
+        if self.db.changes.records_missed:
+            self.db.changes.removed(self.db.index, key.name, key.size, key.hashed, MISSED)
         return False
 
     cdef void put(self, Key* key, int kind, const void* value, size_t size) noexcept nogil:

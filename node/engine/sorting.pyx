@@ -13,7 +13,6 @@ sorted key's hash tag.
 Source: the SORT page; sort.c of Redis 7.2 for the handling of equal and missing weights.
 """
 
-from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t
 from libc.stdlib cimport qsort
 from libc.string cimport memchr, memcmp, memset
@@ -185,9 +184,10 @@ cdef bint _is_of_one_slot(const char* text, size_t size) noexcept nogil:
     return True
 
 
-cdef bint _reads_every_key(Request request, const Options* options, bint may_store) noexcept with gil:
-    target = PyBytes_FromStringAndSize(request.argv[options.target], request.sizes[options.target]) if options.target else None
-    return request.permissions.reads_every_key(b"SORT" if may_store else b"SORT_RO", request.db.index, target)
+cdef bint _reads_every_key(Request request, const Options* options, bint may_store) noexcept nogil:
+    if may_store:
+        return request.permissions.sort.allow(request.db.index, request.argv, request.sizes, &options.target, options.target != 0)
+    return request.permissions.sort_ro.allow(request.db.index, NULL, NULL, NULL, 0)
 
 
 # Lookups in other keys

@@ -67,7 +67,7 @@ class KeysInFlight:
         """A Block if the request would write a key in flight: it waits, and is then run again."""
         if not self._waiting or not command.has_keys or command.flags & Flag.READONLY:
             return None
-        if client.transaction is not None and command.name != b"EXEC":
+        if client.in_transaction and command.name != b"EXEC":
             return None
         try:
             keys = command.keys_of(argv)

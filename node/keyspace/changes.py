@@ -15,11 +15,7 @@ reported to clients that watch the key, block on it or subscribe to its notifica
 Propagated = tuple[int, list[bytes]]
 """A command as it is propagated, with its database index."""
 
-
-Sink = Callable[[int, bytes], None]
+SinkFunction = Callable[[int, bytes], None]
 """Reads the propagation log: takes a database index and commands, encoded as arrays of bulk strings."""
 
 Watcher = Callable[[list[Change]], None]
-
-ENCODED_MULTI = b"*1\r\n$5\r\nMULTI\r\n"
-"""MULTI belongs to no database: a SELECT that the transaction needs comes after it."""

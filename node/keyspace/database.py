@@ -20,7 +20,8 @@ from typing import Any
 
 from gossip.slots import SlotSet
 from node.engine.core.crc16 import key_slot
-from node.engine.hashes.object import Hash, take_due
+from node.engine.hashes.common import expire_fields
+from node.engine.hashes.object import Hash
 from node.engine.keyspace.database import Keyspace
 from node.engine.keyspace.database import Policy as Policy
 from node.engine.keyspace.field_expiry import FieldExpiries
@@ -44,7 +45,7 @@ def count_in_slots(databases: Iterable[Database], slots: SlotSet | tuple[int, ..
 class Database(Keyspace):
     """One numbered database. `slots[n]` is the partition of slot n, None until the slot gets a key."""
 
-    __slots__ = ("expired_fields_total",)
+    __slots__ = ()
 
     def __init__(self, index: int, changes: Changes, policy: Policy) -> None:
         self.index = index
@@ -56,7 +57,6 @@ class Database(Keyspace):
         self.hits = 0
         self.misses = 0
         self.expired_total = 0
-        self.expired_fields_total = 0
         self.changes = changes
         self.policy = policy
         self.uses = policy.uses
@@ -66,8 +66,8 @@ class Database(Keyspace):
     def read(self, key: bytes, slot: int, now_ms: int) -> Value | None:
         """The value a client reads, None when there is none; counts a hit or a miss."""
         value = self.inspect(key, slot, now_ms)
-        if value is None and self.changes.on_missed is not None:
-            self.changes.on_missed(key, self.index)
+        if value is None:
+            self.changes.missed(self.index, key)
         return value
 
     def inspect(self, key: bytes, slot: int, now_ms: int) -> Value | None:
@@ -198,29 +198,6 @@ class Database(Keyspace):
 
     # Expiry times of fields
 
-    def expire_fields(
-        self, key: bytes, slot: int, now_ms: int, limit: int, named: Iterable[bytes] = ()
-    ) -> bool:
-        """Removes expired fields of a hash: those in `named` and up to `limit` others. The key is removed
-        with its last field. Returns whether any field had expired.
-
-        Called for keys that are due in `field_expiries`. Nothing is removed on a replica.
-        """
-        if not self.policy.expires or self.policy.from_primary:
-            return False
-        partition: Any = self.slots[slot]
-        over = take_due(partition, key, now_ms, limit, named)
-        value: Hash = partition.get(key)
-        emptied = not len(value)
-        if emptied:
-            self.remove(key, slot)
-        else:
-            self._watch_fields(key, value)
-        if over:
-            self.expired_fields_total += len(over)
-            self.changes.fields_expired(self.index, key, over, emptied)
-        return bool(over)
-
     def _watch_fields(self, key: bytes, value: Hash) -> None:
         due_ms = value.next_expiry()
         if due_ms is None:
@@ -293,7 +270,7 @@ class Database(Keyspace):
         """Removes up to `limit` expired fields from each of up to `limit` hashes; returns the hash count."""
         visited = 0
         for key in self.field_expiries.due(now_ms):
-            self.expire_fields(key, key_slot(key), now_ms, limit)
+            expire_fields(self, key, now_ms, limit)
             visited += 1
             if visited == limit:
                 break

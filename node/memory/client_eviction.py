@@ -60,7 +60,4 @@ def _counts(client: Client) -> bool:
 
 def kept_bytes(client: Client) -> int:
     """The bytes buffered for a client."""
-    queue = client.transaction
-    transport = client
-    queued_bytes = 0 if queue is None else queue.size_bytes
-    return transport.output_bytes() + transport.pending_bytes() + queued_bytes
+    return client.output_bytes() + client.pending_bytes() + client.queued_bytes

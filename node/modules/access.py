@@ -14,6 +14,7 @@ from typing import Any
 from node.base.integers import INT64_MAX, INT64_MIN
 from node.client.client import Client
 from node.engine.core.crc16 import key_slot
+from node.engine.hashes.common import expire_fields
 from node.keyspace.database import Database, Value
 from node.modules.collection import Collection, Home
 from node.modules.values import BY_TYPE_NAME, Hash
@@ -164,7 +165,7 @@ class ModuleDatabase:
 
     def expire_fields(self, key: bytes, slot: int, now_ms: int, limit: int = sys.maxsize) -> bool:
         """Removes up to `limit` expired fields of a hash; returns whether the key went with the last one."""
-        self._db.expire_fields(key, slot, now_ms, limit)
+        expire_fields(self._db, key, now_ms, limit)
         return self._db.peek(key, slot, now_ms) is None
 
 

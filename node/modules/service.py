@@ -214,10 +214,8 @@ class Modules:
                 on_unload()
         gone = set(module.commands)
         for client in self._clients:
-            if client.transaction is not None and any(
-                each in gone for each, _ in client.transaction.requests()
-            ):
-                client.transaction.is_broken = True
+            if any(each in gone for each, _ in client.queued_requests()):
+                client.break_transaction()
         assert self._table is not None, "bind comes first"
         self._table.remove(command.name for command in module.holders)
         del self.by_name[name]

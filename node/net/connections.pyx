@@ -19,7 +19,9 @@ from libc.string cimport memcpy, memset, strerror
 from posix.unistd cimport close
 
 from node.client.client cimport READABLE, WRITABLE
-from node.client.output cimport CHUNK_BYTES_MAX, Output, append_output, gather_output, move_output
+from node.client.held cimport drop_held, release_held
+from node.client.output cimport CHUNK_BYTES_MAX, Output, append_output, move_output, view_output
+from node.client.queue cimport dequeue, enqueue, queue_length
 from node.engine.core.buffer cimport Buffer, append, close as close_buffer
 from node.engine.core.memory cimport resized
 from node.net.system cimport (
@@ -39,7 +41,7 @@ cdef enum:
 
 cdef class Connections(Host):
     def __cinit__(self):
-        self.sources, self._from_threads = [], []
+        self.sources, self.removed = [], []
         self._buffer = <char*> malloc(SHARED_BYTES + READ_BYTES)  # not counted as data
         self.epoll = epoll_create1(EPOLL_CLOEXEC)
         if self.epoll < 0 or self._buffer == NULL:
@@ -47,6 +49,7 @@ cdef class Connections(Host):
 
     def __dealloc__(self):
         free(self._buffer)
+        close_buffer(&self._from_threads.items)
         close(self.epoll)
 
     # What is polled
@@ -64,7 +67,17 @@ cdef class Connections(Host):
 
     cpdef remove(self, int fd):
         poll_for(self.epoll, EPOLL_CTL_DEL, fd, 0)  # closing would not do it: a child process may hold the socket
+        self.removed.append(self.sources[fd])
         self.sources[fd] = None
+
+    cdef void free_removed(self) noexcept with gil:
+        """Only when no request is being served."""
+        _drop_closed(&self.replicas)
+        _drop_closed(&self.with_output)
+        _drop_closed(&self.with_pushes)
+        _drop_closed(&self.resumed)
+        _drop_closed(&self._from_threads)
+        self.removed = []
 
     def source(self, int fd):
         """What is polled on a descriptor, or None."""
@@ -81,7 +94,7 @@ cdef class Connections(Host):
             client.tls = handle.ssl
         return 0
 
-    cdef int watch(self, Client client, int events) except -1:
+    cdef int watch(self, Client client, int events) except -1 nogil:
         if events != client.events and client.is_connected:
             client.events = events
             if self.io_threads is not None and self.io_threads.holds(client.fd):
@@ -90,7 +103,8 @@ cdef class Connections(Host):
                 poll_for(self.epoll, EPOLL_CTL_MOD, client.fd, _polled(events))
         return 0
 
-    cdef int disconnect(self, Client client, str reason) except -1:
+    cdef int disconnect(self, Client client, str reason) except -1 with gil:
+        self.removed.append(client)
         client.is_connected, client.closing = False, True
         if self.io_threads is not None and self.io_threads.holds(client.fd):
             self.take_back(client, 0)
@@ -101,11 +115,13 @@ cdef class Connections(Host):
         else:
             client.socket.close()
         client.fd, client.has_encrypted = -1, False
-        client.on_sent = client.postponed = client.deferred = None
+        client.on_sent = client.postponed = None
+        client.deferred.size = 0
         move_output(&client.output, NULL, client.output.size)
-        client.drop_held()
+        drop_held(&client.held)
         if not client.depth:
             close_buffer(&client.input)
+            client.end_transaction()
         self.dispatcher.has_run_python |= client.has_state
         self.dispatcher.clients.remove(client)
         if self.logs_connections:
@@ -114,12 +130,12 @@ cdef class Connections(Host):
 
     # Input
 
-    cdef int read(self, Client client) except -1:
+    cdef int read(self, Client client) except -1 nogil:
         """Reads the socket and serves the complete requests."""
         cdef Buffer* input = &client.input
         cdef size_t missing, size, more
         cdef ssize_t got
-        if client.blocked is not None or client.closing:  # few blocked clients send anything, so only they pay for this
+        if client.block != NULL or client.closing:  # few blocked clients send anything, so only they pay for this
             return self.watch(client, client.events & WRITABLE)
         if input.size <= READ_BYTES and not self._is_buffer_used:
             return self._read_shared(client)
@@ -135,7 +151,7 @@ cdef class Connections(Host):
             self.serve_input(client)
         return 0
 
-    cdef int _read_shared(self, Client client) except -1:
+    cdef int _read_shared(self, Client client) except -1 nogil:
         cdef size_t at = 0, end = client.input.size
         cdef ssize_t got = self._receive(client, self._buffer + end, READ_BYTES)
         if got <= 0:
@@ -155,32 +171,30 @@ cdef class Connections(Host):
             self._is_buffer_used = False
         return self._keep(client, self._buffer + at, end - at)
 
-    cdef ssize_t _receive(self, Client client, char* data, size_t size) except -2:
+    cdef ssize_t _receive(self, Client client, char* data, size_t size) except -2 nogil:
         """Returns how many bytes it read. Closes the connection at its end, or after an error."""
         cdef ssize_t got
         cdef bint is_drained
-        cdef bytes received
+        cdef int error = 0
         if client.socket is None:
             got = receive_bytes(client.fd, data, size)
         elif client.tls != NULL:
             got = receive_tls(client.tls, client.fd, data, size, &is_drained)
         else:
-            try:
-                received = client.socket.recv(size - CAPACITY_BYTES_MIN)
-                got = PyBytes_GET_SIZE(received)
-                memcpy(data, PyBytes_AS_STRING(received), got)
-            except OSError as failed:
-                got = _fail_with(failed)
+            got = _with_errno(_receive_from_object(client, data, size, &error), &error)
         if got > 0:
             self.stats.received(got)
             client.last_seen_ms = self.clock.steady()
         elif got == 0:
             self.disconnect(client, "the client closed the connection")
         elif errno != EAGAIN and errno != EINTR:
-            self.disconnect(client, strerror(errno).decode())
+            self.broke(client, errno)
         return got
 
-    cdef int received(self, Client client, const char* data, size_t size) except -1:
+    cdef int broke(self, Client client, int error) except -1 with gil:
+        return self.disconnect(client, strerror(error).decode())
+
+    cdef int received(self, Client client, const char* data, size_t size) except -1 nogil:
         """Serves input that was read elsewhere."""
         cdef size_t at
         self.stats.received(size)
@@ -191,7 +205,7 @@ cdef class Connections(Host):
         at = self.dispatcher.serve(client, data, size)
         return self._keep(client, data + at, size - at)
 
-    cdef int serve_input(self, Client client) except -1:
+    cdef int serve_input(self, Client client) except -1 nogil:
         """Serves what is in the client's own buffer."""
         cdef size_t at = self.dispatcher.serve(client, client.input.start, client.input.size)
         cdef Buffer served = client.input
@@ -203,50 +217,51 @@ cdef class Connections(Host):
         finally:
             close_buffer(&served)
 
-    cdef int _keep(self, Client client, const char* data, size_t size) except -1:
+    cdef int _keep(self, Client client, const char* data, size_t size) except -1 nogil:
         if not size or client.closing:
             return 0
         append(&client.input, data, size)
         return self._check_input(client)
 
-    cdef int _check_input(self, Client client) except -1:
+    cdef int _check_input(self, Client client) except -1 nogil:
         if client.input.size > self.query_limit_bytes and not client.moves_slots:
-            self.server.query_limit_exceeded(client)
+            with gil:
+                self.server.query_limit_exceeded(client)
             self.disconnect(client, "the query buffer limit was exceeded")
         return 0
 
     # Output
 
-    cdef int flush(self, Client client) except -1:
+    cdef int flush(self, Client client) except -1 nogil:
         """Sends what the socket accepts. All changes so far must have been written and replicated."""
         cdef iovec[PARTS_MAX] parts
         cdef int count
         cdef ssize_t sent
         client.is_scheduled = False
-        if client.held_writes.size and not client.depth:
-            client.release_held()
+        if client.is_holding() and not client.depth:
+            release_held(&client.held, &client.output)
         if not client.is_connected or (self.io_threads is not None and self._flush_by_thread(client)):
             return 0
         if client.output.size or client.has_encrypted:
-            count = gather_output(&client.output, parts, 1 if client.is_paced else PARTS_MAX)
+            count = view_output(&client.output, 0, parts, 1 if client.is_paced else PARTS_MAX)
             if client.is_paced and count:
                 parts[0].iov_len = min(parts[0].iov_len, <size_t> PACED_BYTES)
             sent = self._send(client, parts, count, False)
             if sent < 0:
-                return self.disconnect(client, strerror(errno).decode())
+                return self.broke(client, errno)
             move_output(&client.output, NULL, sent)
         if client.output.size or client.has_encrypted:
             self.watch(client, client.events | WRITABLE)
-            client.check_output_limit()
+            client.enforce_output_limit()
         elif client.events != READABLE or client.on_sent is not None or client.soft_limit_since_ms or client.is_paced:
             self._all_sent(client)
         return 0
 
-    cdef ssize_t _send(self, Client client, iovec* parts, int count, bint with_next) except -2:
+    cdef ssize_t _send(self, Client client, iovec* parts, int count, bint with_next) except -2 nogil:
         """Returns how many bytes are out of our hands, or -1 with errno if the connection is broken."""
         cdef ssize_t sent = 0, more = 0
         cdef size_t encrypted = 0
-        cdef int number
+        cdef int number, error = 0
         if client.socket is None:
             sent = send_parts(client.fd, parts, count, with_next)
         elif client.has_encrypted and not send_encrypted(client.tls, client.fd):
@@ -257,10 +272,7 @@ cdef class Connections(Host):
                 if client.tls != NULL:
                     more = send_tls(client.tls, client.fd, <char*> parts[number].iov_base, parts[number].iov_len, &encrypted)
                 else:
-                    try:
-                        more = client.socket.send((<char*> parts[number].iov_base)[:parts[number].iov_len])
-                    except OSError as failed:
-                        more = _fail_with(failed)
+                    more = _with_errno(_send_to_object(client, &parts[number], &error), &error)
                 sent = sent + more + encrypted if more >= 0 else sent or -1
                 client.has_encrypted = encrypted
                 if more != <ssize_t> parts[number].iov_len:
@@ -269,20 +281,22 @@ cdef class Connections(Host):
             self.stats.sent(sent)
         return 0 if sent < 0 and (errno == EAGAIN or errno == EINTR) else sent
 
-    cdef int _all_sent(self, Client client) except -1:
+    cdef int _all_sent(self, Client client) except -1 nogil:
         client.soft_limit_since_ms, client.is_paced = 0, False
-        if client.closing and not client.held_writes.size and not client.depth:
+        if client.closing and not client.is_holding() and not client.depth:
             return self.disconnect(client, "closed after the last reply")
         self.watch(client, client.events & READABLE)
-        if client.on_sent is not None and not client.held_writes.size:
-            callbacks, client.on_sent = client.on_sent, None
-            self.dispatcher.has_run_python = True
-            for callback in callbacks:
-                callback()
+        return self._report_sent(client) if client.on_sent is not None and not client.is_holding() else 0
+
+    cdef int _report_sent(self, Client client) except -1 with gil:
+        callbacks, client.on_sent = client.on_sent, None
+        self.dispatcher.has_run_python = True
+        for callback in callbacks:
+            callback()
         return 0
 
-    cdef size_t send_at_once(self, Client client, iovec* parts, int count, bint with_next) except? 0:
-        if client.output_bytes() or client.held_writes.size or client.socket is not None or self.io_threads is not None:
+    cdef size_t send_at_once(self, Client client, iovec* parts, int count, bint with_next) except? 0 nogil:
+        if client.unsent_bytes() or client.is_holding() or client.socket is not None or self.io_threads is not None:
             return 0
         return max(self._send(client, parts, count, with_next), 0)  # the next flush finds the cause of an error
 
@@ -292,42 +306,41 @@ cdef class Connections(Host):
 
     # I/O threads
 
-    cdef bint _flush_by_thread(self, Client client) except -1:
+    cdef bint _flush_by_thread(self, Client client) except -1 nogil:
         """Hands the output to a thread; False if the loop must send it."""
-        cdef IoThreads threads = self.io_threads
         cdef iovec part
-        cdef bint is_held = threads.holds(client.fd)
+        cdef bint is_held = self.io_threads.holds(client.fd)
         if is_held:
             # If nothing was handed in, the thread may still hold input.
-            if client.closing or (threads.has_handed_in(client.fd) and not (threads.is_active and _is_ordinary(client))):
+            if client.closing or (self.io_threads.has_handed_in(client.fd) and not (self.io_threads.is_active and _is_ordinary(client))):
                 self.take_back(client, _polled(client.events))
                 return False
-        elif not (client.output.size and threads.wants(client.fd, self.clock.steady()) and _is_ordinary(client)):
+        elif not (client.output.size and self.io_threads.wants(client.fd, self.clock.steady()) and _is_ordinary(client)):
             return False
         self.stats.sent(client.output.size)
-        while gather_output(&client.output, &part, 1):
+        while view_output(&client.output, 0, &part, 1):
             if is_held:
-                threads.answer(client.fd, <char*> part.iov_base, part.iov_len)
+                self.io_threads.answer(client.fd, <char*> part.iov_base, part.iov_len)
             else:
-                threads.join(client.fd, client.tls, <char*> part.iov_base, part.iov_len)
+                self.io_threads.join(client.fd, client.tls, <char*> part.iov_base, part.iov_len)
                 is_held = True
             move_output(&client.output, NULL, part.iov_len)
         return True
 
-    cdef int answer_threads(self) except -1:
+    cdef int answer_threads(self) except -1 nogil:
         """Lets the threads read again from the clients just served, and dispatches all orders."""
-        cdef IoThreads threads = self.io_threads
-        cdef Client client
-        for client in self._from_threads:
-            if threads.holds(client.fd) and threads.has_handed_in(client.fd) and not client.depth:
-                if threads.is_active and _is_ordinary(client):
-                    threads.answer(client.fd, NULL, 0)
+        cdef void* client
+        cdef int fd
+        while (client := dequeue(&self._from_threads)) != NULL:
+            fd = (<Client> client).fd
+            if self.io_threads.holds(fd) and self.io_threads.has_handed_in(fd) and not (<Client> client).depth:
+                if self.io_threads.is_active and _is_ordinary(<Client> client):
+                    self.io_threads.answer(fd, NULL, 0)
                 else:
-                    self.take_back(client, _polled(client.events))
-        self._from_threads.clear()
-        return threads.dispatch()
+                    self.take_back(<Client> client, _polled((<Client> client).events))
+        return self.io_threads.dispatch()
 
-    cdef int take_back(self, Client client, uint32_t events) except -1:
+    cdef int take_back(self, Client client, uint32_t events) except -1 with gil:
         """Moves a socket from its thread to the loop, which polls it for `events`; 0: it is being closed."""
         cdef bytes unsent
         cdef size_t encrypted
@@ -342,22 +355,54 @@ cdef class Connections(Host):
         return 0
 
 
-cdef inline uint32_t _polled(int events) noexcept:
+cdef inline uint32_t _polled(int events) noexcept nogil:
     return (EPOLLIN if events & READABLE else EPOLLRDHUP) | (EPOLLOUT if events & WRITABLE else 0)
 
 
-cdef bint _is_ordinary(Client client) noexcept:
+cdef bint _is_ordinary(Client client) noexcept nogil:
     """Whether a thread may have the socket: nothing is sent to the client but the replies to what it sends."""
     return (
-        client.events == READABLE and client.blocked is None and client.postponed is None and not (client.closing or client.depth)
-        and not (client.held_writes.size or client.has_encrypted or client.is_paced or client.input.size > READ_BYTES)
+        client.events == READABLE and client.block == NULL and client.postponed is None and not (client.closing or client.depth)
+        and not (client.is_holding() or client.has_encrypted or client.is_paced or client.input.size > READ_BYTES)
         and not (client.is_replica or client.monitors or client.moves_slots or client.output.size > 8 * CHUNK_BYTES_MAX)
-        and client.on_sent is None and client.subscriptions is None and client.tracked is None and client.intercept is None
+        and client.on_sent is None and not client.is_subscribed and client.tracked is None and client.intercept is None
         and (client.socket is None or client.tls != NULL)
     )
 
 
-cdef ssize_t _fail_with(error) except -2:
-    """Makes the exception of a socket object look like the failure of a system call."""
-    (&errno)[0] = EAGAIN if isinstance(error, BlockingIOError) else error.errno or ECONNABORTED
+cdef void _drop_closed(Queue* clients) noexcept nogil:
+    cdef void* client
+    for _ in range(queue_length(clients)):
+        client = dequeue(clients)
+        if (<Client> client).is_connected:
+            enqueue(clients, client)
+
+
+# Socket objects, with the results of system calls. `error` is for errno, which releasing the GIL may change.
+
+
+cdef ssize_t _receive_from_object(Client client, char* data, size_t size, int* error) except -2 with gil:
+    cdef bytes received
+    try:
+        received = client.socket.recv(size - CAPACITY_BYTES_MIN)
+    except OSError as failed:
+        return _fail_with(failed, error)
+    memcpy(data, PyBytes_AS_STRING(received), PyBytes_GET_SIZE(received))
+    return PyBytes_GET_SIZE(received)
+
+
+cdef ssize_t _send_to_object(Client client, const iovec* part, int* error) except -2 with gil:
+    try:
+        return client.socket.send((<char*> part.iov_base)[:part.iov_len])
+    except OSError as failed:
+        return _fail_with(failed, error)
+
+
+cdef ssize_t _fail_with(failed, int* error) except -2:
+    error[0] = EAGAIN if isinstance(failed, BlockingIOError) else failed.errno or ECONNABORTED
     return -1
+
+
+cdef inline ssize_t _with_errno(ssize_t result, const int* error) noexcept nogil:
+    (&errno)[0] = error[0]
+    return result

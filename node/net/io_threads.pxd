@@ -2,6 +2,8 @@
 
 from libc.stdint cimport int64_t, uint32_t
 
+from node.net.source cimport Source
+
 cdef enum:
     LOAD_BITS = 8
 
@@ -72,7 +74,7 @@ cdef struct Thread:
     int64_t clients, reads, writes  # the main thread's counts
 
 
-cdef class IoThreads:
+cdef class IoThreads(Source):
     cdef readonly int count
     cdef readonly bint is_active
     cdef bint _has_ended
@@ -89,13 +91,13 @@ cdef class IoThreads:
     cdef Batch* _spare
     cdef Batch* _pinned
 
-    cdef Message* next_message(self, bint is_within) noexcept
-    cdef void follow(self, int load) noexcept
-    cdef bint may_sleep(self) noexcept
-    cdef bint holds(self, int fd) noexcept
-    cdef bint has_handed_in(self, int fd) noexcept
-    cdef bint wants(self, int fd, int64_t now_ms) noexcept
-    cdef int join(self, int fd, void* ssl, const char* data, size_t size) except -1
-    cdef int answer(self, int fd, const char* data, size_t size) except -1
-    cdef int dispatch(self) except -1
-    cdef int _ask(self, int fd, int kind, const char* data, size_t size) except -1
+    cdef Message* next_message(self, bint is_within) noexcept nogil
+    cdef void follow(self, int load) noexcept nogil
+    cdef bint may_sleep(self) noexcept nogil
+    cdef bint holds(self, int fd) noexcept nogil
+    cdef bint has_handed_in(self, int fd) noexcept nogil
+    cdef bint wants(self, int fd, int64_t now_ms) noexcept nogil
+    cdef int join(self, int fd, void* ssl, const char* data, size_t size) except -1 nogil
+    cdef int answer(self, int fd, const char* data, size_t size) except -1 nogil
+    cdef int dispatch(self) except -1 nogil
+    cdef int _ask(self, int fd, int kind, const char* data, size_t size) except -1 nogil

@@ -341,7 +341,7 @@ cdef void _give(Thread* thread) noexcept nogil:
         _wake(thread.alarm)
 
 
-cdef class IoThreads:
+cdef class IoThreads(Source):
     """`count` threads in addition to the main thread."""
 
     def __init__(self, int count, int main_epoll):
@@ -401,7 +401,7 @@ cdef class IoThreads:
         self.is_active = False
         self._has_ended = True
 
-    cdef bint may_sleep(self) noexcept:
+    cdef bint may_sleep(self) noexcept nogil:
         """Call before the event loop sleeps; False if input has been handed in."""
         set_to(&self._office.sleeps, 1)
         if self._batch == NULL and top_of(&self._office.handed_in) == NULL:
@@ -409,11 +409,11 @@ cdef class IoThreads:
         set_to(&self._office.sleeps, 0)
         return False
 
-    def readable(self) -> bool:
+    cdef int read(self) except -1 nogil:
         """Clears the eventfd that woke the event loop."""
         cdef uint64_t ignored
         read(self._office.alarm, &ignored, 8)
-        return True
+        return 0
 
     def writable(self) -> None:
         raise AssertionError("nobody waits until an alarm is writable")
@@ -421,7 +421,7 @@ cdef class IoThreads:
     def hung_up(self) -> None:
         raise AssertionError("an alarm never hangs up")
 
-    cdef Message* next_message(self, bint is_within) noexcept:
+    cdef Message* next_message(self, bint is_within) noexcept nogil:
         """The next message from the threads, or NULL. `is_within`: the previous message is still being served."""
         cdef Batch* batch
         cdef Message* message
@@ -455,25 +455,25 @@ cdef class IoThreads:
                 self._threads[line.thread].reads += message.kind == RECEIVED
                 return message
 
-    cdef void follow(self, int load) noexcept:
+    cdef void follow(self, int load) noexcept nogil:
         """Activates or deactivates the threads according to `load`, the ready sockets per turn."""
         if load >= self._threshold:
             self.is_active = True
         elif load < self._threshold >> 1:
             self.is_active = False
 
-    cdef bint holds(self, int fd) noexcept:
+    cdef bint holds(self, int fd) noexcept nogil:
         return 0 <= fd < LINES and self._lines[fd].is_threaded
 
-    cdef bint has_handed_in(self, int fd) noexcept:
+    cdef bint has_handed_in(self, int fd) noexcept nogil:
         return self._lines[fd].is_handed_in
 
-    cdef bint wants(self, int fd, int64_t now_ms) noexcept:
+    cdef bint wants(self, int fd, int64_t now_ms) noexcept nogil:
         return self.is_active and 0 <= fd < LINES and (
             now_ms - self._lines[fd].left_ms > REST_MS or not self._threshold
         )
 
-    cdef int join(self, int fd, void* ssl, const char* data, size_t size) except -1:
+    cdef int join(self, int fd, void* ssl, const char* data, size_t size) except -1 nogil:
         """Moves a socket from the event loop to a thread, which first sends `data`. No TLS: `ssl` is NULL."""
         cdef Line* line = &self._lines[fd]
         cdef epoll_event unused
@@ -488,7 +488,7 @@ cdef class IoThreads:
         line.is_handed_in = False
         return self._ask(fd, JOIN | SEND | NEXT, data, size)
 
-    cdef int answer(self, int fd, const char* data, size_t size) except -1:
+    cdef int answer(self, int fd, const char* data, size_t size) except -1 nogil:
         """Orders the thread to send `data`, if any, and to receive again if the last input was served."""
         cdef Line* line = &self._lines[fd]
         cdef int kind = NEXT if line.is_handed_in else 0
@@ -497,7 +497,7 @@ cdef class IoThreads:
             kind |= SEND
         return self._ask(fd, kind, data, size) if kind else 0
 
-    cdef int _ask(self, int fd, int kind, const char* data, size_t size) except -1:
+    cdef int _ask(self, int fd, int kind, const char* data, size_t size) except -1 nogil:
         cdef Line* line = &self._lines[fd]
         cdef Thread* thread = &self._threads[line.thread]
         cdef Message* message
@@ -515,7 +515,7 @@ cdef class IoThreads:
         line.asked += 1
         return 0
 
-    cdef int dispatch(self) except -1:
+    cdef int dispatch(self) except -1 nogil:
         """Hands the pending orders to the threads."""
         cdef int number
         for number in range(self.count):

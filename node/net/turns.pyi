@@ -1,17 +1,20 @@
 from collections.abc import Callable
 
 from node.base.clock import Clock
-from node.client.client import Client, HeldReplies
+from node.client.client import Client
 from node.dispatch.dispatcher import Dispatcher
+from node.dispatch.propagation import Writer
 from node.net.connections import Connections
 from node.net.idleness import Idleness
 from node.net.io_threads import IoThreads
 
+class Holder: ...
+
 class Turns(Connections):
     now_and_then: list[Callable[[], None]]
-    writers: list[Callable[[], None]]
+    writers: list[Writer]
     before_sleep: list[Callable[[], None]]
-    hold_replies: Callable[[HeldReplies], None]
+    holder: Holder
     is_pumping: bool
     def __init__(self, clock: Clock) -> None: ...
     def connect_to(self, dispatcher: Dispatcher, io_threads: IoThreads | None) -> None: ...

@@ -10,16 +10,23 @@ While trio is idle, turns follow each other without it: its own descriptor is am
 its next deadline is the timeout. Once it has work, they go on for at most `SLICE_NS`, so data traffic never
 delays a heartbeat for longer. If more sockets are ready than fit in a slice, the next turn serves the rest
 before it polls: no client is served twice before all are served once.
+
+Turns run without the GIL. It is taken for what is written in Python: some commands, the hooks, accepting and
+closing a connection.
 """
 
 from libc.errno cimport EINTR, errno
 from libc.string cimport strerror
 
+from node.base.borrowed cimport count_in, is_instance, item_at, length_of, raise_pending
 from node.base.clock cimport Clock, now_ns, time_of_day, timespec
 from node.client.client cimport READABLE, WRITABLE
+from node.client.queue cimport dequeue, enqueue, has_items
 from node.dispatch.dispatcher cimport Dispatcher
+from node.dispatch.propagation cimport Writer
 from node.engine.core.memory cimport is_exhausted
-from node.net.io_threads cimport ENDED, LOAD_BITS, RECEIVED, STUCK, IoThreads, Message
+from node.net.io_threads cimport ENDED, LOAD_BITS, RECEIVED, STUCK, IoThreads
+from node.net.source cimport Source
 from node.net.system cimport EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP, epoll_wait, poll_for
 
 cdef enum:
@@ -32,16 +39,28 @@ cdef enum:
     LOAD_TURNS_BITS = 5  # the load is a moving average over about 2 ** 5 turns
     WAIT_MS_MAX = 1 << 30
 
+# For catching an exception: see `raise_pending`
+ctypedef int (*OfSource)(Turns loop, PyObject* source, uint32_t events) noexcept nogil
+ctypedef int (*OfMessage)(Turns loop, Client client, const Message* message) noexcept nogil
+ctypedef int (*OfClient)(Turns loop, Client client) noexcept nogil
+
+
+cdef class Holder:
+    """Decides when held replies leave: see `node.client.held`."""
+
+    cdef int hold(self, Batch* batch) except -1 nogil:
+        raise NotImplementedError
+
 
 cdef class Turns(Connections):
     """The lists are callbacks:
 
     - `now_and_then`: at the start of a turn when 80 ms have passed, and shortly before trio's next deadline,
       which they may postpone by doing the work themselves;
-    - `writers`: before replies are sent, if anything was propagated or Python has run;
+    - `writers` (`Writer`): before replies are sent, if anything was propagated or Python has run;
     - `before_sleep`: after those, if Python has run.
 
-    `hold_replies` gets the `HeldReplies` of a turn. `connect_to` must be called before the first turn.
+    `holder` gets the held replies of each turn. `connect_to` must be called before the first turn.
     """
 
     def __init__(self, Clock clock not None):
@@ -67,10 +86,10 @@ cdef class Turns(Connections):
         self.is_parked = is_parked and not self._has_work()
         return self.is_parked
 
-    cdef int wake(self) except -1:
+    cdef void wake(self) noexcept nogil:
         self.is_parked = False
-        self.interrupt()
-        return 0
+        with gil:
+            self.interrupt()
 
     cpdef remove(self, int fd):
         cdef int number
@@ -83,15 +102,21 @@ cdef class Turns(Connections):
 
     def run_turns(self, idleness=None):
         """Runs turns until trio has work; returns how many. Without `idleness` (node.net.idleness) it never waits."""
-        cdef set runnable = None if idleness is None else idleness.runnable
+        cdef set runnable = set() if idleness is None else idleness.runnable
+        with nogil:
+            turns = self._run_turns(idleness, runnable)
+        return turns
+
+    cdef int _run_turns(self, object idleness, set runnable) except -1 nogil:
         cdef int64_t began, now = now_ns()
         cdef bint is_wanted = idleness is None, is_due_known = is_wanted
         cdef int timeout_ms, turns = 0
         self._slice_end_ns = now + SLICE_NS
         while True:
             if not is_due_known:
-                self._due_ns = now + <int64_t> (min(<double> idleness.seconds(), 1e6) * 1e9)
-            is_wanted = is_wanted or runnable or now >= self._due_ns
+                with gil:
+                    self._due_ns = now + <int64_t> (min(<double> idleness.seconds(), 1e6) * 1e9)
+            is_wanted = is_wanted or count_in(runnable) or now >= self._due_ns
             if is_wanted and now > self._slice_end_ns:
                 return turns
             if self._next_event == self._event_count:
@@ -106,24 +131,25 @@ cdef class Turns(Connections):
             is_wanted |= self._serve_events()
             is_due_known = is_wanted or not self.dispatcher.has_run_python
             self._end_turn()
+            if length_of(self.removed):
+                self.free_removed()
             turns += 1
             began, now = now, now_ns()
             self.stats.turn_ended(now - began)
 
-    cdef bint _has_work(self) noexcept:
+    cdef bint _has_work(self) noexcept nogil:
         """Whether a turn is needed although no socket may be ready."""
         return (
-            self._next_event < self._event_count or len(self.with_pushes) or len(self.resumed) or len(self.with_output)
+            self._next_event < self._event_count or has_items(&self.with_pushes) or has_items(&self.resumed)
+            or has_items(&self.with_output) or length_of(self.removed)
             or (self.io_threads is not None and not self.io_threads.may_sleep())
         )
 
-    cdef int _poll(self, int timeout_ms) except -1:
+    cdef int _poll(self, int timeout_ms) except -1 nogil:
         """Fetches the ready sockets; returns whether trio has work."""
-        cdef int number, count
-        with nogil:
-            count = epoll_wait(self.epoll, self._events, EVENTS_MAX, timeout_ms)
+        cdef int number, count = epoll_wait(self.epoll, self._events, EVENTS_MAX, timeout_ms)
         if count < 0 and errno != EINTR:
-            raise OSError(errno, strerror(errno).decode())
+            return _raise_os_error(errno)
         self._next_event, self._event_count = 0, max(count, 0)
         for number in range(count):
             if self._events[number].data.fd == self._trio_fd:
@@ -132,7 +158,7 @@ cdef class Turns(Connections):
                 return True
         return count < 0
 
-    cdef int _begin_turn(self, int64_t now, bint is_first) except -1:
+    cdef int _begin_turn(self, int64_t now, bint is_first) except -1 nogil:
         """Raises MemoryError if the node is out of memory and must exit."""
         cdef timespec time = time_of_day()
         cdef int64_t now_ms = <int64_t> time.tv_sec * 1000 + time.tv_nsec // MS, since_ms = now_ms - self._hooks_ms
@@ -144,11 +170,10 @@ cdef class Turns(Connections):
         self.clock.refresh()
         if not 0 <= since_ms < HOOKS_MS or (since_ms >= AHEAD_MS and 0 < self._due_ns - now < AHEAD_MS * MS):
             self._hooks_ms, self.dispatcher.has_run_python = now_ms, True
-            for hook in self.now_and_then:
-                hook()
+            _call_each(self.now_and_then)
         return 0
 
-    cdef bint _serve_events(self) except -1:
+    cdef bint _serve_events(self) except -1 nogil:
         """Serves the ready sockets; True if the slice has ended before the last."""
         cdef int count = self._event_count - self._next_event
         while self._next_event < self._event_count:
@@ -161,59 +186,62 @@ cdef class Turns(Connections):
             self.io_threads.follow(self._load)
         return False
 
-    cdef int _serve(self, int fd, uint32_t events) except -1:
-        cdef object source = self.sources[fd]
-        cdef Client client
-        if not events or source is None or (self.io_threads is not None and self.io_threads.holds(fd)):
+    cdef int _serve(self, int fd, uint32_t events) except -1 nogil:
+        cdef PyObject* source = item_at(self.sources, fd)
+        if not events or source == <PyObject*> None or (self.io_threads is not None and self.io_threads.holds(fd)):
             return 0
+        return self._contain(source) if (<OfSource> Turns._serve_source)(self, source, events) < 0 else 0
+
+    cdef int _serve_source(self, PyObject* source, uint32_t events) except -1 nogil:
+        if is_instance(source, <PyObject*> Client):
+            if (<Client> source).depth:  # its long command is serving the others
+                return 0
+            if events & EPOLLIN:
+                self.read(<Client> source)
+            elif events & (EPOLLHUP | EPOLLRDHUP | EPOLLERR):
+                self.disconnect(<Client> source, "the client closed the connection")
+            if events & EPOLLOUT:
+                (<Client> source).schedule()
+        elif events & EPOLLIN and is_instance(source, <PyObject*> Source):
+            (<Source> source).read()
+        elif _call_source(<object> source, events):
+            self.dispatcher.has_run_python = True
+        return 0
+
+    cdef int _contain(self, PyObject* source) except -1 with gil:
         try:
-            if type(source) is Client:
-                client = <Client> source
-                if client.depth:  # its long command is serving the others
-                    return 0
-                if events & EPOLLIN:
-                    self.read(client)
-                elif events & (EPOLLHUP | EPOLLRDHUP | EPOLLERR):
-                    self.disconnect(client, "the client closed the connection")
-                if events & EPOLLOUT:
-                    client.schedule()
-            elif events & EPOLLIN:
-                if source.readable() is not True:
-                    self.dispatcher.has_run_python = True
-            else:
-                self.dispatcher.has_run_python = True
-                (source.writable if events == EPOLLOUT else source.hung_up)()
+            raise_pending()
         except Exception as failed:  # a bug costs only this client
-            self.dispatcher.containment.source_failed(failed, source)
+            self.dispatcher.has_run_python = True
+            self.dispatcher.containment.source_failed(failed, <object> source)
         return 0
 
     def serve_input_of(self, Client client not None):
         """Reads a client's socket without an event: TLS may hold input that came with the handshake."""
         self.read(client)
 
-    cdef int _serve_handed_in(self) except -1:
+    cdef int _serve_handed_in(self) except -1 nogil:
         """Serves the input that I/O threads have received; returns the number of clients."""
         cdef Message* message
-        cdef Client client
+        cdef PyObject* client
         cdef int count = 0
         while (message := self.io_threads.next_message(self.is_pumping)) != NULL:
             count += 1
-            client = self.sources[message.fd]
-            try:
-                if message.kind == RECEIVED:
-                    self.received(client, <char*> (message + 1), message.size)
-                    self._from_threads.append(client)
-                elif message.kind == STUCK:
-                    self.watch(client, client.events | WRITABLE)
-                elif message.kind == ENDED:
-                    self.disconnect(client, "the client closed the connection")
-                else:
-                    self.disconnect(client, strerror(-message.kind).decode())
-            except Exception as failed:  # a bug costs only this client
-                self.dispatcher.containment.source_failed(failed, client)
+            client = item_at(self.sources, message.fd)
+            if (<OfMessage> Turns._serve_message)(self, <Client> client, message) < 0:
+                self._contain(client)
             if now_ns() > self._slice_end_ns and not self.is_pumping:
                 break
         return count
+
+    cdef int _serve_message(self, Client client, const Message* message) except -1 nogil:
+        if message.kind == RECEIVED:
+            self.received(client, <char*> (message + 1), message.size)
+            enqueue(&self._from_threads, <void*> client)
+            return 0
+        if message.kind == STUCK:
+            return self.watch(client, client.events | WRITABLE)
+        return self.disconnect(client, "the client closed the connection") if message.kind == ENDED else self.broke(client, -message.kind)
 
     def pump(self):
         """Serves the other clients during a long command."""
@@ -238,68 +266,81 @@ cdef class Turns(Connections):
         self.dispatcher.has_run_python = True
         self._end_turn()
 
-    cdef int _end_turn(self) except -1:
-        cdef Dispatcher dispatcher = self.dispatcher
-        cdef list clients
+    cdef int _end_turn(self) except -1 nogil:
+        cdef void* client
+        cdef Batch* batch
+        cdef Py_ssize_t at
         cdef bint has_run_python
         while True:
-            dispatcher.serve_waiters()
-            while self.resumed:
-                clients, self.resumed = self.resumed, []
-                for client in clients:
-                    self._resume(client)
-            dispatcher.log.drain()
-            has_run_python, dispatcher.has_run_python = dispatcher.has_run_python, False
-            if self.holding is not None:
-                holding, self.holding = self.holding, None
-                self.hold_replies(holding)
-                dispatcher.log.is_dirty = True  # the replicas are asked to acknowledge
-            if has_run_python or dispatcher.log.is_dirty:
-                dispatcher.log.is_dirty = False
-                for hook in self.writers:
-                    hook()
+            self.dispatcher.serve_waiters()
+            while (client := dequeue(&self.resumed)) != NULL:
+                if (<OfClient> Turns._resume)(self, <Client> client) < 0:
+                    self._contain(<PyObject*> client)
+            self.dispatcher.log.drain()
+            has_run_python, self.dispatcher.has_run_python = self.dispatcher.has_run_python, False
+            if self.holding != NULL:
+                batch, self.holding = self.holding, NULL
+                self.holder.hold(batch)
+                self.dispatcher.log.is_dirty = True  # the replicas are asked to acknowledge
+            if has_run_python or self.dispatcher.log.is_dirty:
+                self.dispatcher.log.is_dirty, at = False, 0
+                while at < length_of(self.writers):
+                    (<Writer> item_at(self.writers, at)).end_turn()
+                    at += 1
             if has_run_python:
-                for hook in self.before_sleep:
-                    hook()
-            dispatcher.effects.invalidation.broadcast()
-            if not self.resumed and self.holding is None:
+                _call_each(self.before_sleep)
+            self.dispatcher.effects.invalidation.broadcast()
+            if not has_items(&self.resumed) and self.holding == NULL:
                 break
-        while self.with_output:
-            clients, self.with_output = self.with_output, []
-            for client in clients:
-                self._flush_safely(client)
-        if self.with_pushes:
+        while self._flush_next(&self.replicas) or self._flush_next(&self.with_output):
+            pass
+        if has_items(&self.with_pushes):
             self._flush_pushes()
         return self.answer_threads() if self.io_threads is not None else 0
 
-    cdef int _resume(self, Client client) except -1:
+    cdef int _resume(self, Client client) except -1 nogil:
         """Serves the input that waited while the client was blocked."""
-        try:
-            if client.has_overflowed:
-                client.check_output_limit()
-            if not client.closing and client.blocked is None and not client.depth:
-                self.watch(client, client.events | READABLE)
-                self.serve_input(client)
-        except Exception as failed:  # a bug costs only this client
-            self.dispatcher.containment.source_failed(failed, client)
+        if client.has_overflowed:
+            client.enforce_output_limit()
+        if not client.closing and client.block == NULL and not client.depth:
+            self.watch(client, client.events | READABLE)
+            self.serve_input(client)
         return 0
 
-    cdef int _flush_safely(self, Client client) except -1:
-        try:
-            self.flush(client)
-        except Exception as failed:  # a bug costs only this client
-            self.dispatcher.containment.source_failed(failed, client)
-        return 0
+    cdef bint _flush_next(self, Queue* clients) except -1 nogil:
+        """False if there is none."""
+        cdef void* client = dequeue(clients)
+        if client != NULL and (<OfClient> Connections.flush)(self, <Client> client) < 0:
+            self._contain(<PyObject*> client)
+        return client != NULL
 
-    cdef int _flush_pushes(self) except -1:
+    cdef int _flush_pushes(self) except -1 nogil:
         cdef int64_t end_ns = 0
-        cdef Py_ssize_t count = 0
-        while count < len(self.with_pushes):
-            self._flush_safely(self.with_pushes[count])
+        cdef size_t count = 0
+        while self._flush_next(&self.with_pushes):
             count += 1
             if count % PUSHES_BETWEEN_CLOCK_READS == 0:
                 end_ns = end_ns or now_ns() + PUSHES_NS
                 if now_ns() > end_ns:
                     break
-        del self.with_pushes[:count]
-        return self.wake() if self.with_pushes and self.is_parked else 0
+        if has_items(&self.with_pushes) and self.is_parked:
+            self.wake()
+        return 0
+
+
+cdef int _call_each(list hooks) except -1 with gil:
+    for hook in hooks:
+        hook()
+    return 0
+
+
+cdef bint _call_source(source, uint32_t events) except -1 with gil:
+    """Whether it may have left work for the end of the turn."""
+    if events & EPOLLIN:
+        return source.readable() is not True
+    (source.writable if events == EPOLLOUT else source.hung_up)()
+    return True
+
+
+cdef int _raise_os_error(int error) except -1 with gil:
+    raise OSError(error, strerror(error).decode())

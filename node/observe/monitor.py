@@ -13,16 +13,17 @@ from node.client.client import Client
 
 
 class Monitors:
-    """The monitoring clients, by id."""
+    """The monitoring clients."""
 
     def __init__(self) -> None:
-        self.clients: dict[int, Client] = {}
+        self.clients: list[Client] = []
 
     def add(self, client: Client) -> None:
         client.monitors = True
-        self.clients[client.id] = client
+        self.clients.append(client)
 
     def remove(self, client: Client) -> None:
         """Also safe for a client that does not monitor or has closed."""
-        client.monitors = False
-        self.clients.pop(client.id, None)
+        if client.monitors:
+            client.monitors = False
+            self.clients.remove(client)

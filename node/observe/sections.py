@@ -8,12 +8,12 @@ import re
 import sys
 import time
 import zlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from functools import cache, lru_cache
 from typing import NamedTuple
 
 from node.base.version import REDIS_VERSION, SHOAL_VERSION, VALKEY_VERSION
-from node.client.client import Client
+from node.client.table import ClientTable
 from node.config import table as directives
 from node.config.config import Config
 from node.keyspace.database import Database
@@ -22,7 +22,7 @@ from node.observe import cpu_times
 from node.observe.clients_survey import Buffers, ClientsSurvey
 from node.observe.commandstats import command_lines, percentile_lines
 from node.observe.identity import Identity
-from node.observe.info import Fields, Info, Item, Of, Size, Sources
+from node.observe.info import Fields, Info, Item, Of, Sources
 from node.observe.memory import MemoryWatch, Usage, human, total_bytes
 from node.observe.stats import Stats
 from node.observe.totals import Totals
@@ -53,7 +53,7 @@ _PLATFORM = {
 
 
 class Observed(NamedTuple):
-    """The sources of the sections. `blocked` are the blocked clients, by id; `backlog_bytes` returns the
+    """The sources of the sections. `backlog_bytes` returns the
     size of the replication backlog.
     """
 
@@ -65,7 +65,7 @@ class Observed(NamedTuple):
     lazyfree: LazyFree
     table: Table
     clients: ClientsSurvey
-    blocked: Mapping[int, Client]
+    client_table: ClientTable
     backlog_bytes: Callable[[], int]
 
 
@@ -150,20 +150,16 @@ def _listeners(bind: tuple[str, ...], port: int, unix_path: str, tls_port: int) 
 
 
 def _clients(observed: Observed) -> Sources:
-    clients, config, blocked = observed.clients, observed.config, observed.blocked
+    clients, config = observed.clients, observed.config
     return {
         "connected_clients": lambda: len(clients) - clients.totals.replicas,
         "maxclients": Item(config.values, directives.MAXCLIENTS),
         "client_recent_max_input_buffer": Of(clients, "totals.longest_input"),
         "client_recent_max_output_buffer": Of(clients, "totals.longest_output"),
-        "blocked_clients": Size(blocked),
-        "clients_in_timeout_table": lambda: _with_timeout(blocked) if blocked else 0,
+        "blocked_clients": Of(observed.client_table, "blocked_count"),
+        "clients_in_timeout_table": Of(observed.client_table, "deadline_count"),
         "active_clients": Of(clients, "totals.active"),
     }
-
-
-def _with_timeout(blocked: Mapping[int, Client]) -> int:
-    return sum(s.blocked is not None and s.blocked.deadline_ms is not None for s in blocked.values())
 
 
 def _memory(observed: Observed) -> Fields:

@@ -57,7 +57,6 @@ class Stats(Counters):
         "output_buffer_disconnections",
         "output_rate",
         "query_buffer_disconnections",
-        "replication_input_bytes",
         "replication_input_rate",
         "replication_output_rate",
         "sampled_s",

@@ -9,12 +9,10 @@ Source: https://redis.io/commands/bgsave/; the RDB format as `node.rdb.file` des
 
 from __future__ import annotations
 
-import gc
 import os
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
 
 from node.base.plurals import plural
 from node.engine.core.crc16 import key_slot
@@ -244,7 +242,7 @@ class RdbFile:
         """Yields the number of bytes read after each step."""
         start_s = time.monotonic()
         try:
-            with open(self.path, "rb", buffering=0) as file, no_collections():
+            with open(self.path, "rb", buffering=0) as file:
                 loaded_bytes = 0
                 loader.expect(self.total_bytes)
                 while not loader.ended and (data := file.read(PIECE_BYTES)):
@@ -276,16 +274,3 @@ def log_left_out(loader: RdbLoader, path: str, log: Log) -> None:
             log.warning(f"The file that holds them is kept as {keep_aside(path)}.")
         except OSError as failed:
             raise LoadError(f"Can't keep {path}, which holds the skipped keys: {failed.strerror}") from failed
-
-
-@contextmanager
-def no_collections() -> Iterator[None]:
-    """Disables the garbage collector during a load: all new objects stay alive, so it would find nothing."""
-    enabled = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        if enabled:
-            gc.enable()
-            gc.freeze()

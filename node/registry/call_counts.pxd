@@ -8,4 +8,4 @@ cdef class CallCounts:
     cdef public int64_t failed, rejected
     cdef int64_t** _rows  # NULL until a call is timed
 
-    cdef void count(self, int64_t elapsed_ns, int calls) noexcept
+    cdef void count(self, int64_t elapsed_ns, int calls) noexcept nogil

@@ -52,7 +52,7 @@ cdef class CallCounts:
             free(self._rows)
             self._rows = NULL
 
-    cdef void count(self, int64_t elapsed_ns, int calls) noexcept:
+    cdef void count(self, int64_t elapsed_ns, int calls) noexcept nogil:
         """Counts `calls` calls that took `elapsed_ns` in total."""
         cdef int64_t each_ns = min(elapsed_ns // calls, <int64_t> NS_MAX)
         cdef int row = _row_of(each_ns)

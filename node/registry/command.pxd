@@ -30,6 +30,7 @@ cdef enum Identity:  # the commands that the dispatcher treats specially
     EXEC
     SELECT
     CLIENT  # any subcommand
+    MOVE_OR_COPY
 
 
 cdef struct KeyRange:  # a key specification: see node.registry.keyspec
@@ -56,7 +57,7 @@ cdef class CommandIndex:
     cdef size_t _mask
     cdef dict _commands
 
-    cdef PyObject* find(self, const char* name, size_t size) noexcept
+    cdef PyObject* find(self, const char* name, size_t size) noexcept nogil
 
 
 cdef class Command:
@@ -71,6 +72,9 @@ cdef class Command:
     cdef public CommandIndex subcommand_index
     cdef readonly CallCounts counts
     cdef Identity identity
+    cdef int number  # from 1, once a dispatcher knows it
+    cdef bint has_secrets  # among its arguments; set with `number`
+    cdef bytes waits_for  # see `takes` in node.registry.spec
     cdef Handler engine_handler
     cdef void* server_handler
     cdef KeyRange* ranges

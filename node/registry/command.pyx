@@ -16,7 +16,10 @@ from node.engine.core.numbers cimport parse_integer
 from node.registry.keyspec import Index, KeyNum, Unknown
 from node.registry.spec import Flag
 
-cdef dict _IDENTITIES = {b"GET": GET, b"PING": PING, b"MULTI": MULTI, b"EXEC": EXEC, b"SELECT": SELECT, b"CLIENT": CLIENT}
+cdef dict _IDENTITIES = {
+    b"GET": GET, b"PING": PING, b"MULTI": MULTI, b"EXEC": EXEC, b"SELECT": SELECT, b"CLIENT": CLIENT, b"MOVE": MOVE_OR_COPY,
+    b"COPY": MOVE_OR_COPY,
+}
 cdef Request _examined = Request()
 
 
@@ -38,7 +41,7 @@ cdef class Command:
         self.always_touches = self.name == b"TOUCH"  # even with CLIENT NO-TOUCH
         self.identity = _IDENTITIES.get(self.name.partition(b"|")[0], OTHER)
         self.subcommands = {} if spec.handler is None else None
-        self.counts = CallCounts()
+        self.counts, self.waits_for = CallCounts(), spec.takes
         if type(spec.handler) is EngineHandler:
             self.engine_handler = (<EngineHandler> spec.handler).run
         elif type(spec.handler) is ServerHandler:
@@ -78,7 +81,7 @@ cdef class Command:
                     found.append((first, flags))
                     first += self.ranges[number].step
         finally:
-            _examined.begin_args(0)
+            _examined.drop_lists()
         return found
 
     def with_flags(self, int flags):
@@ -170,7 +173,7 @@ cdef class CommandIndex:
     def __dealloc__(self):
         free(self._entries)
 
-    cdef PyObject* find(self, const char* name, size_t size) noexcept:
+    cdef PyObject* find(self, const char* name, size_t size) noexcept nogil:
         """NULL if there is no such command."""
         cdef uint64_t[2] folded
         cdef size_t at = _fold(name, size, folded) & self._mask
@@ -184,7 +187,7 @@ cdef class CommandIndex:
         return NULL
 
 
-cdef inline size_t _fold(const char* name, size_t size, uint64_t* folded) noexcept:
+cdef inline size_t _fold(const char* name, size_t size, uint64_t* folded) noexcept nogil:
     """Packs the first 16 bytes of a name in lower case into two integers; returns their hash."""
     cdef size_t at
     cdef uint64_t low = 0, high = 0
@@ -198,7 +201,7 @@ cdef inline size_t _fold(const char* name, size_t size, uint64_t* folded) noexce
     return <size_t> (((folded[0] ^ folded[1] * 31) * <uint64_t> 0x9E3779B97F4A7C15) >> 48)
 
 
-cdef inline uint64_t _lowered(uint64_t eight) noexcept:
+cdef inline uint64_t _lowered(uint64_t eight) noexcept nogil:
     """Eight bytes with A to Z in lower case. The two sums carry into a byte's top bit from `A` on, and after `Z`."""
     cdef uint64_t ones = 0x0101010101010101
     cdef uint64_t low = eight & ones * 0x7F

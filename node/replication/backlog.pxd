@@ -9,4 +9,4 @@ cdef class Backlog:
     cdef size_t _held, _capacity
     cdef size_t _at  # where the next byte goes once the ring is full
 
-    cpdef append(self, bytes data)
+    cdef void add(self, const char* data, size_t size) noexcept nogil

@@ -29,10 +29,14 @@ cdef class Backlog:
     def first(self):
         return self.last - <int64_t> self._held + 1
 
-    cpdef append(self, bytes data):
-        cdef size_t portion, most = self.size_bytes, size = min(<size_t> len(data), most)
-        cdef const char* start = <const char*> data + len(data) - size
-        self.last += len(data)
+    def append(self, bytes data not None):
+        self.add(data, len(data))
+
+    cdef void add(self, const char* data, size_t size) noexcept nogil:
+        cdef size_t portion, most = self.size_bytes
+        cdef const char* start = data + size - min(size, most)
+        self.last += size
+        size = min(size, most)
         if self._held + size > self._capacity and self._capacity < most:
             self._capacity = min(self._held + size + self._held // 8, most)
             self._ring = <char*> resized(self._ring, self._capacity)

@@ -1,7 +1,7 @@
 """min-replicas-to-acknowledge: an opt-in mode in which the reply to a write means that replicas have it.
 
 While the mode is on (`StateFlag.DURABLE`), the dispatcher marks the reply to every write. The client's output
-is held from the first mark on (`node.client.client`), until enough replicas have acknowledged everything
+is held from the first mark on (`node.client.held`), until enough replicas have acknowledged everything
 written so far. Requests are still served meanwhile. A write that changed nothing waits too, because its reply
 reveals other writes: a DEL that is retried after an error must not return 0 while the first DEL can still be
 lost.
@@ -25,12 +25,11 @@ from collections.abc import Callable
 from node.base.clock import Clock
 from node.base.state import ServerState, StateFlag
 from node.base.timers import Timers
-from node.client.client import HeldReplies
 from node.config import table as directives
 from node.config.config import Config
 from node.observe.log import Log
-from node.replication.links import ReplyQueue
 from node.replication.replicas import Replicas
+from node.replication.sender import HeldReplies, ReplyQueue
 from node.replication.stream import Stream
 from node.resp.encode import error
 
@@ -40,7 +39,7 @@ LATE_MS = 20
 
 class Confirmation(ReplyQueue):
     """One per node. `makes_stream` returns whether the node is a primary. `recheck` is called when
-    replicas turn out to be behind, and must call `update`. `write_out` must be set to `AofWriter.write_out`.
+    replicas turn out to be behind, and must call `update`. `file` must be set to the `AofWriter`.
 
     `wanted` replicas must have a write before it is answered, 0 while the mode is off; `required` is the
     same, or 0 while degraded.
@@ -67,7 +66,7 @@ class Confirmation(ReplyQueue):
         self._replicas = replicas
         self._makes_stream = makes_stream
         self._recheck = recheck
-        self._spared: HeldReplies | None = None  # timed out, but was given a short extension
+        self._spared_ms: int | None = None  # of replies that timed out, but were given a short extension
         self._not_before_ms = 0
         self._missed_offset = 0  # the last offset that was not acknowledged in time
         self.unconfirmed = 0  # writes whose clients were told that they may be lost
@@ -105,8 +104,8 @@ class Confirmation(ReplyQueue):
 
     def watch_time(self) -> None:
         """The timer may fire early, for replies that have left the queue since, but never late."""
-        if self.held:
-            due_ms = max(self.held[0].since_ms + self._timeout_ms, self._not_before_ms)
+        if self.oldest_ms is not None:
+            due_ms = max(self.oldest_ms + self._timeout_ms, self._not_before_ms)
             if self.timer is None or self.timer.at_ms > due_ms:
                 self._set_timer(due_ms)
 
@@ -117,18 +116,14 @@ class Confirmation(ReplyQueue):
 
     def _time_out(self) -> None:
         assert self.timer is not None
-        held, now_ms = self.held, self._clock.steady_ms
+        oldest_ms, now_ms = self.oldest_ms, self._clock.steady_ms
         due_ms, self.timer = self.timer.at_ms, None
-        if held and now_ms - due_ms > LATE_MS and held[0] is not self._spared:
-            self._spared, self._not_before_ms = held[0], now_ms + LATE_MS
+        if now_ms - due_ms > LATE_MS and oldest_ms not in (None, self._spared_ms):
+            self._spared_ms, self._not_before_ms = oldest_ms, now_ms + LATE_MS
             self.watch_time()
             return
-        self._spared = None
-        late = []
-        latest_ms = now_ms - self._timeout_ms
-        while held and held[0].since_ms <= latest_ms:
-            late.append(held.popleft())
-        if late:
+        self._spared_ms = None
+        if late := self.take_held(now_ms - self._timeout_ms):
             self._missed_offset = late[-1].offset
             self._recheck()
             self._give_up(late)
@@ -192,12 +187,10 @@ class Confirmation(ReplyQueue):
             self._reject_all()
 
     def _reject_all(self) -> None:
-        if self.held:
-            late = list(self.held)
-            self.held.clear()
+        if late := self.take_held():
             # In a timer, since the caller may not end the turn.
             self._timers.at(self._clock.steady_ms, lambda: self._reject(late))
 
     def _let_all_go(self) -> None:
-        while self.held:
-            self.held.popleft().release()
+        for replies in self.take_held():
+            replies.release()

@@ -35,7 +35,6 @@ from node.config import table as directives
 from node.config.config import Config
 from node.observe.log import Log
 from node.persistence.loading import Loading
-from node.persistence.rdb import no_collections
 from node.rdb.errors import RdbError
 from node.replication.handshake import Refused
 from node.replication.load import SnapshotLoader
@@ -135,15 +134,14 @@ class FullSync:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._say_alive)
             try:
-                with no_collections():
-                    if self._rehearses:
-                        spool.rewind()
-                        await self._loader.rehearse(spool.read)
-                    self._log.notice("MASTER <-> REPLICA sync: Flushing old data")
-                    self._loading.begin(spool.size_bytes)
-                    self._give_up()
-                    self._log.notice("MASTER <-> REPLICA sync: Loading DB in memory")
-                    await self._load(spool)
+                if self._rehearses:
+                    spool.rewind()
+                    await self._loader.rehearse(spool.read)
+                self._log.notice("MASTER <-> REPLICA sync: Flushing old data")
+                self._loading.begin(spool.size_bytes)
+                self._give_up()
+                self._log.notice("MASTER <-> REPLICA sync: Loading DB in memory")
+                await self._load(spool)
             except (RdbError, Refused) as bad:
                 failed.append(bad)
             nursery.cancel_scope.cancel()

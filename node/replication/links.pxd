@@ -2,10 +2,9 @@
 
 from libc.stdint cimport int64_t
 
-from node.base.clock cimport Clock
-from node.base.counters cimport Counters
 from node.client.client cimport Client
-from node.replication.stream cimport Stream
+from node.client.table cimport ClientTable
+from node.client.topics cimport Topic
 
 
 cdef class Link:
@@ -14,49 +13,13 @@ cdef class Link:
     cdef public int64_t ack_offset, synced_offset, ack_ms
 
 
-cdef class Links
-
-
-cdef class AckWaiter:
-    cdef Links links  # None once it has ended
-    cdef int64_t offset, count
-    cdef object callback
-    cdef bint is_quiet
-
-
 cdef class Links:
-    cdef readonly dict by_id
+    cdef readonly list all
     cdef bint wants_ack, wants_synced_ack
-    cdef dict waiters  # as a set, in order
+    cdef Topic waits
     cdef readonly list on_ack
 
-    cpdef ask(self, bint synced=*)
-    cpdef Py_ssize_t count(self, int64_t offset) except -1
-    cpdef AckWaiter wait(self, int64_t offset, int64_t count, callback)
-    cdef bint end_waits(self) except -1
-    cpdef int64_t acknowledged_by(self, Py_ssize_t count) except? -2
-
-
-cdef class ReplyQueue:
-    cdef readonly object held
-    cdef public Py_ssize_t wanted, required
-    cdef public bint leads, is_short
-    cdef public object timer
-    cdef Links _links
-    cdef Stream _stream
-    cdef Clock _clock
-    cdef public object write_out
-
-    cdef int acknowledged(self) except -1
-
-
-cdef class Sender:
-    cdef readonly Links replicas
-    cdef public ReplyQueue confirmation
-    cdef public int64_t offset_held_until_ms
-    cdef public bint has_too_few
-    cdef Stream stream
-    cdef Clock _clock
-    cdef Counters _stats
-
-    cpdef bint acknowledged(self, Client client, int64_t offset, int64_t synced_offset=*) except -1
+    cdef Py_ssize_t having(self, int64_t offset) noexcept nogil
+    cdef int64_t acknowledged_by(self, Py_ssize_t count) noexcept nogil
+    cdef int block(self, ClientTable clients, Client client, int64_t offset, int64_t count, int64_t until_ms) except -1 nogil
+    cdef void end_waits(self) noexcept nogil

@@ -1,22 +1,15 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What a primary does for its replicas in every turn: it sends the stream, takes their acknowledgements, and
-releases the replies that waited for them. Each class is the base of the one in Python that has the rest.
+"""What a primary knows of its replicas in every turn, and the clients that WAIT for them. `Link` and `Links` are
+the bases of the classes in `node.replication.replicas`, which have the rest.
 """
 
-from node.client.client cimport HeldReplies
-
-from collections import deque
-
-from node.resp.encode import command
-
-cdef bytes _GETACK = command([b"REPLCONF", b"GETACK", b"*"])
-# Asks replicas to fsync first. redis-server ignores the last argument.
-cdef bytes _GETACK_SYNCED = command([b"REPLCONF", b"GETACK", b"AOF"])
+from node.base.borrowed cimport item_at, length_of
+from node.client.blocks cimport Block
+from node.client.topics cimport Interest, Interests, add_interest, drop_interests
+from node.engine.core.numbers cimport write_integer
 
 
 cdef class Link:
-    """See node.replication.replicas.Replica."""
-
     def __init__(self, Client client not None):
         self.client, self.synced_offset = client, -1
 
@@ -25,143 +18,92 @@ cdef class Link:
         return self.is_online and not self.starts_on_ack
 
 
-cdef class AckWaiter:
-    """A wait for acknowledgements. `is_quiet`: its callback leaves no work for the services."""
+cdef class Wait(Block):
+    """A client's wait until `count` replicas have acknowledged `offset`."""
 
-    def cancel(self):
-        if self.links is not None:
-            del self.links.waiters[self]
-            self.links = None
+    cdef Links links
+    cdef ClientTable clients
+    cdef void* client
+    cdef Interests interests
+    cdef int64_t offset, count
+
+    def __init__(self, Links links not None, ClientTable clients not None, Client client not None):
+        super().__init__(b"wait", None, None, None)
+        self.links, self.clients, self.client = links, clients, <void*> client
+
+    def __dealloc__(self):
+        drop_interests(&self.interests)
+
+    def timed_out(self):
+        return b":%d\r\n" % self.links.having(self.offset)
+
+    cdef void end(self) noexcept nogil:
+        drop_interests(&self.interests)
 
 
 cdef class Links:
-    """See node.replication.replicas.Replicas. The `on_ack` callbacks run after each acknowledgement."""
+    """The `on_ack` callbacks run after each acknowledgement."""
 
     def __cinit__(self):
-        self.by_id, self.waiters, self.on_ack = {}, {}, []
+        self.all, self.on_ack = [], []
 
-    cpdef ask(self, bint synced=False):
+    def __dealloc__(self):
+        drop_interests(&self.waits.interests)
+
+    def ask(self, bint synced=False):
         """Asks the replicas for their offsets at the end of this turn; with `synced`, to fsync first."""
         self.wants_ack = True
         self.wants_synced_ack |= synced
 
-    cpdef Py_ssize_t count(self, int64_t offset) except -1:
+    def count(self, int64_t offset):
         """How many replicas have acknowledged `offset`."""
-        cdef Py_ssize_t found = 0
-        cdef Link link
-        for link in self.by_id.values():
-            found += link.is_online and link.ack_offset >= offset
+        return self.having(offset)
+
+    cdef Py_ssize_t having(self, int64_t offset) noexcept nogil:
+        cdef Py_ssize_t at, found = 0
+        for at in range(length_of(self.all)):
+            found += (<Link> item_at(self.all, at)).is_online and (<Link> item_at(self.all, at)).ack_offset >= offset
         return found
 
     def count_synced(self, int64_t offset):
         """How many replicas have `offset` on disk."""
-        return sum([(<Link> link).is_online and (<Link> link).synced_offset >= offset for link in self.by_id.values()])
+        return sum([(<Link> link).is_online and (<Link> link).synced_offset >= offset for link in self.all])
 
-    cpdef AckWaiter wait(self, int64_t offset, int64_t count, callback):
-        """Asks the replicas, and calls `callback` with their number once `count` have acknowledged `offset`."""
-        cdef AckWaiter waiter = AckWaiter.__new__(AckWaiter)
-        waiter.links, waiter.offset, waiter.count, waiter.callback = self, offset, count, callback
-        self.waiters[waiter] = None
-        self.wants_ack = True
-        return waiter
-
-    cdef bint end_waits(self) except -1:
-        """Ends the waits that are satisfied; True unless all of them are quiet."""
-        cdef AckWaiter waiter
-        cdef bint has_called = False
-        cdef Py_ssize_t have
-        for waiter in list(self.waiters):
-            if waiter.links is not None and (have := self.count(waiter.offset)) >= waiter.count:
-                waiter.cancel()
-                has_called |= not waiter.is_quiet
-                waiter.callback(have)
-        return has_called
-
-    cpdef int64_t acknowledged_by(self, Py_ssize_t count) except? -2:
+    cdef int64_t acknowledged_by(self, Py_ssize_t count) noexcept nogil:
         """The highest offset that `count` replicas have acknowledged; -1 if there are fewer."""
-        cdef int64_t highest = -1
-        cdef Link link
-        for link in self.by_id.values():
-            if link.is_online and link.ack_offset > highest and self.count(link.ack_offset) >= count:
-                highest = link.ack_offset
+        cdef int64_t offset, highest = -1
+        cdef Py_ssize_t at
+        for at in range(length_of(self.all)):
+            offset = (<Link> item_at(self.all, at)).ack_offset
+            if (<Link> item_at(self.all, at)).is_online and offset > highest and self.having(offset) >= count:
+                highest = offset
         return highest
 
-
-cdef class ReplyQueue:
-    """See node.replication.confirmation.Confirmation, which keeps the public attributes up to date."""
-
-    def __init__(self, Links links not None, Stream stream not None, Clock clock not None):
-        self._links, self._stream, self._clock = links, stream, clock
-        self.held, self.leads = deque(), True
-
-    def hold(self, HeldReplies replies not None):
-        """Holds the replies of the ending turn, or releases them at once if there is nothing to wait for."""
-        if not (self.wanted and self.leads):
-            return self.cannot_confirm(replies)  # we still could when the turn started
-        if why := self.write_out():  # after a restart without these writes, replicas would drop them too
-            return self.not_written(replies, why)
-        replies.offset, replies.since_ms = self._stream.data_offset, self._clock.steady()
-        if not self.required or self._links.acknowledged_by(self.required) >= replies.offset:
-            return replies.release()
-        self._links.wants_ack = True
-        self.held.append(replies)
-        if self.timer is None:
-            self.watch_time()
-
-    cdef int acknowledged(self) except -1:
-        cdef int64_t offset = self._links.acknowledged_by(self.wanted) if self.held and self.wanted else -1
-        while offset >= 0 and self.held and (<HeldReplies> self.held[0]).offset <= offset:
-            self.held.popleft().release()
+    cdef int block(self, ClientTable clients, Client client, int64_t offset, int64_t count, int64_t until_ms) except -1 nogil:
+        """Asks the replicas, and blocks the client until they answer; `until_ms` is 0 for no timeout."""
+        if client.replica_block is None:
+            with gil:
+                client.replica_block = Wait(self, clients, client)
+        cdef void* wait = <void*> client.replica_block
+        (<Wait> wait).offset = offset
+        (<Wait> wait).count = count
+        (<Wait> wait).until_ms = until_ms
+        (<Wait> wait).has_deadline = until_ms != 0
+        clients.start_block(client, <Wait> wait)
+        add_interest(&self.waits, &(<Wait> wait).interests, wait)
+        self.wants_ack = True
         return 0
 
-
-cdef class Sender:
-    """See node.replication.primary.Primary. While `offset_held_until_ms` is ahead, nothing is added to the stream:
-    a fail-over compares offsets. `has_too_few` says that writes are refused for lack of replicas.
-    """
-
-    def __init__(self, Links replicas not None, Stream stream not None, Clock clock not None, Counters stats not None):
-        self.replicas, self.stream, self._clock, self._stats = replicas, stream, clock, stats
-
-    @property
-    def offset_held(self):
-        return self._clock.steady() < self.offset_held_until_ms
-
-    def flush(self, *, bint with_next=False):
-        """Sends what was fed to the replicas, at the end of a turn. With `with_next`, it may wait for more."""
-        cdef Links links = self.replicas
-        cdef Link link
-        cdef bytes data
-        if (links.wants_ack or links.wants_synced_ack) and self._clock.steady() >= self.offset_held_until_ms:
-            if self.stream.is_produced:
-                self.stream.relay(_GETACK_SYNCED if links.wants_synced_ack else _GETACK)
-            links.wants_ack = links.wants_synced_ack = False
-        data = self.stream.take()
-        if not data:
-            return
-        for link in list(links.by_id.values()):
-            if not link.is_online or link.starts_on_ack:
-                self.keep_for(link, data)
-                continue
-            self._stats.replication_output_bytes += len(data)
-            if with_next:
-                link.client.send_with_next(data)
-            else:
-                link.client.write(data, len(data))
-            if link.client.output.size:  # ahead of the replies that acknowledge these writes
-                link.client.host.with_output.insert(0, link.client)
-
-    cpdef bint acknowledged(self, Client client, int64_t offset, int64_t synced_offset=-1) except -1:
-        """REPLCONF ACK; `synced_offset` is its FACK, what the replica has on disk. True if services were called."""
-        cdef Link link = self.replicas.by_id.get(client.id)
-        if link is None or not client.is_replica:
-            return False
-        link.ack_offset, link.synced_offset = max(link.ack_offset, offset), max(link.synced_offset, synced_offset)
-        link.ack_ms = self._clock.steady()
-        self.confirmation.acknowledged()
-        cdef bint is_unusual = (
-            not link.has_loaded or link.starts_on_ack or len(self.replicas.on_ack) or self.has_too_few or self.confirmation.is_short
-        )
-        if is_unusual:
-            self.heard_from(link)
-        return (len(self.replicas.waiters) and self.replicas.end_waits()) or is_unusual
+    cdef void end_waits(self) noexcept nogil:
+        """Answers the clients whose wait is over."""
+        cdef const Interest* each = self.waits.interests.first
+        cdef char[24] reply
+        cdef void* wait
+        cdef Py_ssize_t have
+        cdef int size
+        while each != NULL:
+            wait, each = each.holder, each.next
+            if (have := self.having((<Wait> wait).offset)) >= (<Wait> wait).count:
+                size = 1 + write_integer(reply + 1, have)
+                reply[0], reply[size], reply[size + 1] = c":", c"\r", c"\n"
+                (<Wait> wait).clients.finish_block(<Client> (<Wait> wait).client, reply, size + 2)

@@ -27,8 +27,8 @@ from node.observe.stats import Stats
 from node.persistence.snapshot import Snapshots, StreamPosition
 from node.rdb.primitives import FieldExpiry
 from node.replication.confirmation import Confirmation
-from node.replication.links import Sender
 from node.replication.replicas import Replica, Replicas, State
+from node.replication.sender import Sender
 from node.replication.stream import Stream
 from node.replication.transfer import Transfer
 

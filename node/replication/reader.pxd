@@ -3,13 +3,15 @@
 from libc.stdint cimport int64_t
 
 from node.client.client cimport Client
+from node.dispatch.call cimport Call
 from node.dispatch.dispatcher cimport Dispatcher
 from node.engine.core.buffer cimport Buffer
 from node.engine.keyspace.database cimport Policy
+from node.net.source cimport Source
 from node.replication.stream cimport Stream
 
 
-cdef class StreamReader:
+cdef class StreamReader(Source):
     cdef readonly Client client
     cdef public object socket
     cdef public int plain_fd  # its descriptor; -1 with TLS
@@ -20,10 +22,15 @@ cdef class StreamReader:
     cdef Stream _stream
     cdef Policy _policy
     cdef Dispatcher _dispatcher
+    cdef tuple _refused  # the name and the reply of the request that ended a run
     cdef Buffer _received  # and not counted yet
     cdef size_t _run_bytes  # of them: the queued commands of an open transaction
 
-    cdef Py_ssize_t _receive(self) except -1
-    cpdef add(self, bytes data)
-    cpdef bint run(self) except -1
-    cdef int _count(self, size_t size) except -1
+    cdef int _read(self) except -1 nogil
+    cdef ssize_t _receive(self) except -1 nogil
+    cdef ssize_t _receive_by_python(self) except -1 with gil
+    cdef int _failed(self) except -1 with gil
+    cdef bint _run(self) except -1 nogil
+    cdef int _run_requests(self, Call call, size_t* applied) except -1 nogil
+    cdef int _refuse(self, Call call, int status) except -1 with gil
+    cdef void _count(self, size_t size) noexcept nogil

@@ -3,10 +3,11 @@ from socket import socket as Socket  # noqa: N812
 from node.client.client import Client
 from node.dispatch.dispatcher import Dispatcher
 from node.keyspace.database import Policy
+from node.net.source import Source
 from node.replication.stream import Stream
 from node.tls.socket import TlsSocket
 
-class StreamReader:
+class StreamReader(Source):
     client: Client
     socket: Socket | TlsSocket
     plain_fd: int

@@ -4,15 +4,16 @@ asked. They are requests like any others, but in canonical form and without repl
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
-from cpython.exc cimport PyErr_SetFromErrno
+from cpython.object cimport PyObject
+from libc.errno cimport errno
 from libc.stdint cimport int64_t
-from libc.string cimport memmove
+from libc.string cimport memmove, strerror
 
+from node.base.borrowed cimport raise_pending
 from node.base.clock cimport now_ns
-from node.dispatch.call cimport Call
 from node.engine.core.buffer cimport append, clear, close, reserve
 from node.net.system cimport receive_bytes
-from node.resp.request cimport INCOMPLETE, INVALID
+from node.resp.request cimport COMPLETE, INCOMPLETE, INVALID
 
 from node.replication.refusals import StreamError
 
@@ -21,8 +22,10 @@ cdef enum:
     READ_BYTES = 65536
     LONG_BYTES = 65536
 
+ctypedef int (*Reading)(StreamReader reader) noexcept nogil  # see `raise_pending`
 
-cdef class StreamReader:
+
+cdef class StreamReader(Source):
     """See node.replication.apply.Applier, which has the methods for all that is unusual.
 
     `is_awaited`: the primary has asked for our offset, and with `wants_sync` to fsync first. `long_restore` is a
@@ -42,102 +45,136 @@ cdef class StreamReader:
         return self._stream.offset + self._received.size
 
     def readable(self):
+        self.read()
+        return True
+
+    cdef int read(self) except -1 nogil:
         if self._dispatcher.depth:  # a long script is serving other clients, and must see no change
-            return True
-        try:
-            self._dispatcher.stats.replication_input_bytes += self._receive()
-            self.last_io_ms = self._dispatcher.clients.clock.steady()
-            if not self.run():
+            return 0
+        return self._failed() if (<Reading> StreamReader._read)(self) < 0 else 0
+
+    cdef int _read(self) except -1 nogil:
+        self._dispatcher.stats.replication_input_bytes += self._receive()
+        self.last_io_ms = self._dispatcher.clients.clock.steady()
+        if not self._run():
+            with gil:
                 self.leave_to_task()
-            if self.is_awaited:
+        if self.is_awaited:
+            with gil:
                 self.acknowledge()
+        return 0
+
+    cdef int _failed(self) except -1 with gil:
+        try:
+            raise_pending()
         except BlockingIOError:
             pass
         except Exception as failed:  # the follower decides
             self.fail(failed)
-        return True
+        return 0
 
-    cdef Py_ssize_t _receive(self) except -1:
+    cdef ssize_t _receive(self) except -1 nogil:
         """Returns how many bytes have arrived. Raises OSError, or EOFError at the end of the stream."""
-        cdef Py_ssize_t size
+        cdef ssize_t size
+        cdef int error
         if self.plain_fd < 0:
-            size = len(data := self.socket.recv(READ_BYTES))
-            self.add(data)
+            size = self._receive_by_python()
         elif (size := receive_bytes(self.plain_fd, reserve(&self._received, READ_BYTES), READ_BYTES)) < 0:
-            PyErr_SetFromErrno(OSError)
+            error = errno
+            with gil:
+                raise OSError(error, strerror(error).decode())
         else:
             self._received.size += size
         if not size:
             raise EOFError
         return size
 
-    cpdef add(self, bytes data):
+    cdef ssize_t _receive_by_python(self) except -1 with gil:
+        self.add(data := self.socket.recv(READ_BYTES))
+        return len(data)
+
+    def add(self, bytes data not None):
         append(&self._received, PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
 
-    cpdef bint run(self) except -1:
+    def run(self):
         """Runs requests for one slice; False if there may be more. Raises StreamError."""
-        cdef Client client = self.client
-        cdef Call call = self._dispatcher.enter(client)
-        cdef const char* start = self._received.start
-        cdef size_t at = self._run_bytes, applied = 0, size = self._received.size
-        cdef int64_t end_ns = 0
-        cdef int status, count = 0
-        refused = None
+        return self._run()
+
+    cdef bint _run(self) except -1 nogil:
+        cdef PyObject* call = self._dispatcher.enter(self.client)
+        cdef size_t applied = 0
+        cdef bint is_done
         self._policy.from_primary = True
         try:
-            while at < size and not client.closing:
-                if start[at] == c"\n" and not client.parser.scanned:  # some primaries send bare newlines as pings
-                    at += 1
-                    call._next = call._prefetched
-                else:
-                    status = call.read_next(self._dispatcher.declared_commands, start + at, size - at)
-                    if status == INCOMPLETE and start[at] == c"*":
-                        break
-                    if status == INVALID:
-                        raise StreamError(call.error.start[4:call.error.size].decode("utf-8", "backslashreplace"))
-                    if status == INCOMPLETE or call.encoded == NULL:
-                        raise StreamError("its commands are not in canonical form")
-                    at += call.request_bytes
-                    if call.request_bytes > LONG_BYTES and (call.arg_is(0, b"restore") or call.arg_is(0, b"restore-asking")):
-                        self.long_restore = call.arguments()
-                        return False
-                    self._dispatcher.process(call)
-                    if call.out_bytes and call.out[0] == c"-":
-                        refused = call.argv[0][:call.sizes[0]], call.take_reply()
-                        break
-                    call.forget_reply()
-                if client.transaction is None:
-                    applied = at
-                count += 1
-                if count % REQUESTS_BETWEEN_CLOCK_READS == 0 and at < size:
-                    end_ns = end_ns or now_ns() + self.slice_ns
-                    if now_ns() > end_ns:
-                        return False
+            is_done = self._run_requests(<Call> call, &applied)
         finally:
-            self._policy.from_primary, self._run_bytes = False, at
-            self._dispatcher.leave(call)
+            self._policy.from_primary = False
+            self._dispatcher.leave(<Call> call)
             self._dispatcher.log.drain()
             self._count(applied)
-        if refused is None:
-            return True
-        self._dispatcher.has_run_python = True
+        if self._refused is not None:
+            self._dispatcher.has_run_python = True
+            with gil:
+                self._judge()
+        return is_done
+
+    cdef int _run_requests(self, Call call, size_t* applied) except -1 nogil:
+        cdef const char* start = self._received.start
+        cdef size_t at = self._run_bytes, size = self._received.size
+        cdef int64_t end_ns = 0
+        cdef int status, count = 0
+        while at < size and not self.client.closing:
+            if start[at] == c"\n" and not self.client.parser.scanned:  # some primaries send bare newlines as pings
+                self._run_bytes = at = at + 1
+                call._next = call._prefetched
+            else:
+                status = call.read_next(self._dispatcher.declared_commands, start + at, size - at)
+                if status == INCOMPLETE and start[at] == c"*":
+                    break
+                if status != COMPLETE or call.encoded == NULL:
+                    return self._refuse(call, status)
+                self._run_bytes = at = at + call.request_bytes
+                if call.request_bytes > LONG_BYTES and (call.arg_is(0, b"restore") or call.arg_is(0, b"restore-asking")):
+                    with gil:
+                        self.long_restore = call.arguments()
+                    return False
+                self._dispatcher.process(call)
+                if call.out_bytes and call.out[0] == c"-":
+                    with gil:
+                        self._refused = call.argv[0][:call.sizes[0]], call.take_reply()
+                    return False
+                call.forget_reply()
+            if self.client.transaction == NULL:
+                applied[0] = at
+            count += 1
+            if count % REQUESTS_BETWEEN_CLOCK_READS == 0 and at < size:
+                end_ns = end_ns or now_ns() + self.slice_ns
+                if now_ns() > end_ns:
+                    return False
+        return True
+
+    cdef int _refuse(self, Call call, int status) except -1 with gil:
+        if status == INVALID:
+            raise StreamError(call.error.start[4:call.error.size].decode("utf-8", "backslashreplace"))
+        raise StreamError("its commands are not in canonical form")
+
+    def _judge(self):
+        refused, self._refused = self._refused, None
         self.finish(*refused)
-        return False
 
     def count_all(self):
         """Counts the requests that have run, unless they have left a transaction open."""
-        if self.client.transaction is None:
+        if self.client.transaction == NULL:
             self._count(self._run_bytes)
 
-    cdef int _count(self, size_t size) except -1:
+    cdef void _count(self, size_t size) noexcept nogil:
         cdef Buffer* received = &self._received
         if not size:
-            return 0
-        self._stream.relay(received.start[:size])
+            return
+        self._stream.put(received.start, size)
         self._dispatcher.log.is_dirty = True
         self._run_bytes -= size
         received.size -= size
         memmove(received.start, received.start + size, received.size)
         if not received.size:
             clear(received)
-        return 0

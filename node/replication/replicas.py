@@ -166,26 +166,27 @@ class Replicas(Links):
 
     def present(self) -> list[Replica]:
         """The replicas that have asked for the stream."""
-        return [r for r in self.by_id.values() if r.state is not State.GREETING]
+        return [r for r in self.all if r.state is not State.GREETING]
 
     def __len__(self) -> int:
-        return sum(r.state is not State.GREETING for r in self.by_id.values())
+        return sum(r.state is not State.GREETING for r in self.all)
 
     def of(self, client: Client) -> Replica:
         """The client's record, created if needed. This does not make the client a replica."""
-        replica = self.by_id.get(client.id)
+        replica = self.find(client)
         if replica is None:
-            replica = self.by_id[client.id] = Replica(client)
+            self.all.append(replica := Replica(client))
         return replica
 
     def find(self, client: Client) -> Replica | None:
-        return self.by_id.get(client.id)
+        return next((replica for replica in self.all if replica.client is client), None)
 
     def remove(self, client: Client) -> Replica | None:
         """Forgets a client; returns the replica it was, if it was one."""
-        replica = self.by_id.pop(client.id, None)
+        replica = self.find(client)
         if replica is None:
             return None
+        self.all.remove(replica)
         replica.leave()
         return replica if replica.state is not State.GREETING else None
 

@@ -24,8 +24,9 @@ from node.client.registry import POSTPONED, Clients
 from node.config import table as directives
 from node.config.config import Config
 from node.dispatch.dispatcher import Dispatcher
+from node.dispatch.propagation import Sink
 from node.key_migration.loads import Loads
-from node.keyspace.changes import Changes, Sink
+from node.keyspace.changes import Changes, SinkFunction
 from node.keyspace.database import Database, Policy
 from node.keyspace.lazyfree import LazyFree
 from node.net.loop import EventLoop
@@ -72,7 +73,7 @@ class Replication:
         changes: Changes,
         policy: Policy,
         lazyfree: LazyFree,
-        sinks: list[Sink],
+        sinks: list[Sink | SinkFunction],
         accesses: Accesses,
         faults: Faults,
         tls: Tls,
@@ -119,10 +120,10 @@ class Replication:
         )  # fmt: skip
         self.failover = Failover(config, log, clock, clients, timers, self.stream, self.primary, self)
         self.follower.failover = self.failover
-        self.primary.confirmation.write_out = aof.writer.write_out
+        self.primary.confirmation.file = aof.writer
         self.on_data_replaced.append(aof.start_anew)
         aof.writer.on_synced.append(self.follower.more_is_synced)
-        loop.writers.append(self.primary.flush)
+        loop.writers.append(self.primary)
         clients.on_removed.append(self.primary.closed)
         config.on_change_of(
             (directives.REPLICA_READ_ONLY, directives.REPLICA_SERVE_STALE_DATA), self._update_server_state
@@ -285,7 +286,20 @@ class Replication:
 
         The replicas are asked at once. Returns a function that cancels the wait.
         """
-        return self.primary.replicas.wait(offset, count, callback).cancel
+        replicas = self.primary.replicas
+
+        def check() -> None:
+            if check in replicas.on_ack and (have := replicas.count(offset)) >= count:
+                cancel()
+                callback(have)
+
+        def cancel() -> None:
+            if check in replicas.on_ack:
+                replicas.on_ack.remove(check)
+
+        replicas.on_ack.append(check)
+        replicas.ask()
+        return cancel
 
     # Requests
 
@@ -405,12 +419,11 @@ class Replication:
         return self.is_primary and not (self.primary.offset_held or StateFlag.PAUSED in self._server_state)
 
     def _choose_sink(self) -> None:
-        feed: Sink = self.stream.feed
         wanted = self.stream.is_produced = self.is_primary and self.stream.backlog is not None
-        if wanted and feed not in self._sinks:
-            self._sinks.append(feed)
-        elif not wanted and feed in self._sinks:
-            self._sinks.remove(feed)
+        if wanted and self.stream not in self._sinks:
+            self._sinks.append(self.stream)
+        elif not wanted and self.stream in self._sinks:
+            self._sinks.remove(self.stream)
 
     def _update_server_state(self) -> None:
         config = self._config

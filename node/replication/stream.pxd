@@ -2,16 +2,16 @@
 
 from libc.stdint cimport int64_t
 
+from node.client.output cimport Output
+from node.dispatch.propagation cimport Sink
 from node.replication.backlog cimport Backlog
 
 
-cdef class Stream:
+cdef class Stream(Sink):
     cdef public bytes replid, replid2
-    cdef public int64_t offset, data_offset, second_offset
+    cdef public int64_t data_offset, second_offset
     cdef public bint is_torn, is_for_older, is_produced
     cdef public Backlog backlog
-    cdef int _selected  # the database of the last command; -1: the next one is preceded by SELECT
-    cdef list _pending
+    cdef Output unsent
 
-    cpdef relay(self, bytes data)
-    cpdef bytes take(self)
+    cdef int _take_for_older(self, int db, const char* commands, size_t size) except -1 with gil

@@ -2,20 +2,21 @@
 """The replication stream of a node: its replication id, its offset, and the bytes waiting to be sent.
 
 A *replication id* names a history of changes, an *offset* a point in it: two nodes at one id and one offset
-hold the same data. A primary produces the stream (`feed`); a replica relays its primary's, byte for byte
-(`relay`), so its own replicas count the same offsets. When a replica is promoted, its history branches off
+hold the same data. A primary produces the stream (`take`); a replica relays its primary's, byte for byte
+(`put`), so its own replicas count the same offsets. When a replica is promoted, its history branches off
 and gets a new id. The old id stays valid as the second id, up to the offset of the branch, so that sibling
 replicas can continue without a full sync.
 
-The bytes fed in one turn of the loop are buffered and taken together (`take`), for the backlog and the
-replicas. Without a backlog nothing is counted, since no replica could ask for it.
+The bytes fed in one turn of the loop go to the backlog at once, and to the replicas together
+(`unsent`). Without a backlog nothing is counted, since no replica could ask for it.
 
 Source: https://redis.io/docs/management/replication/, "Replication ID explained".
 """
 
+from node.client.output cimport append_output, move_output
+
 import secrets
 
-from node.keyspace.changes import ENCODED_MULTI
 from node.keyspace.older import encoded_for_older
 from node.resp.encode import command
 
@@ -27,7 +28,7 @@ def new_replid():
     return secrets.token_hex(20).encode()
 
 
-cdef class Stream:
+cdef class Stream(Sink):
     """`offset` is the last byte fed; `data_offset` is the end of this node's last change (PINGs and the like
     may follow it). `second_offset` is the first offset for which `replid2` is not valid. `is_torn` means that
     the data includes part of a transaction after `offset`, so no partial resync can start here.
@@ -36,55 +37,45 @@ cdef class Stream:
 
     def __init__(self):
         self.replid, self.replid2, self.second_offset = new_replid(), NO_REPLID, -1
-        self._selected, self._pending = -1, []
 
-    def get_offset(self):
-        return self.offset
+    def __dealloc__(self):
+        move_output(&self.unsent, NULL, self.unsent.size)
 
-    def feed(self, int db_index, bytes data not None):
-        """A sink of the propagation log."""
+    cdef int take(self, int db, const char* commands, size_t size) except -1 nogil:
         if self.is_for_older:
-            data = encoded_for_older(data)
-        if db_index != self._selected:
-            if data.startswith(ENCODED_MULTI):
-                self.relay(ENCODED_MULTI)
-                data = data.removeprefix(ENCODED_MULTI)
-            self._selected = db_index
-            self.feed_bare([b"SELECT", b"%d" % db_index])
-        self.relay(data)
+            self._take_for_older(db, commands, size)
+        else:
+            Sink.take(self, db, commands, size)
         self.data_offset = self.offset
+        return 0
+
+    cdef int _take_for_older(self, int db, const char* commands, size_t size) except -1 with gil:
+        cdef bytes known = encoded_for_older(commands[:size])
+        return Sink.take(self, db, known, len(known))
 
     def feed_bare(self, argv):
         """Feeds a command that belongs to no database."""
-        self.relay(command(argv))
+        cdef bytes encoded = command(argv)
+        self.put(encoded, len(encoded))
 
-    cpdef relay(self, bytes data):
-        """Appends raw bytes to the stream."""
-        self._pending.append(data)
-        self.offset += len(data)
+    cdef void put(self, const char* data, size_t size) noexcept nogil:
+        append_output(&self.unsent, data, size)
+        self.offset += size
+        if self.backlog is not None:
+            self.backlog.add(data, size)
 
     @property
     def selected_db(self):
         """The database that the next command applies to if no SELECT precedes it."""
-        return max(self._selected, 0)
-
-    cpdef bytes take(self):
-        """Returns the bytes fed since the last call, and appends them to the backlog."""
-        if not self._pending:
-            return b""
-        data = self._pending[0] if len(self._pending) == 1 else b"".join(self._pending)
-        self._pending.clear()
-        if self.backlog is not None:
-            self.backlog.append(data)
-        return data
+        return max(self.selected, 0)
 
     def select_again(self):
         """Forces a SELECT before the next command: a replica that starts here has no selected database."""
-        self._selected = -1
+        self.selected = -1
 
     def open_backlog(self, size_bytes):
         """Starts counting the stream and keeping it in a backlog."""
-        assert not self._pending, "to be taken first"
+        assert not self.unsent.size, "to be sent first"
         self.backlog = Backlog(size_bytes, self.offset)
         self.select_again()
 
@@ -92,7 +83,7 @@ cdef class Stream:
         """Ends the history: later changes are not counted, so no replica may continue from here."""
         self.backlog = None
         self.is_for_older = False
-        self._pending.clear()
+        move_output(&self.unsent, NULL, self.unsent.size)
         self.begin_history()
 
     def begin_history(self):
@@ -119,7 +110,7 @@ cdef class Stream:
 
     def adopt(self, replid, offset, backlog_bytes):
         """After a full sync: takes on the primary's history, from `offset` on."""
-        self._pending.clear()
+        move_output(&self.unsent, NULL, self.unsent.size)
         self.replid = replid
         self.replid2 = NO_REPLID
         self.second_offset = -1

@@ -23,5 +23,5 @@ cdef struct Parser:
     int64_t remaining  # arguments from there on
 
 
-cdef int parse(Parser* parser, Request request, const char* data, size_t size) except -1
-cdef void parse_encoded(Request request, const char* data, size_t* length) noexcept
+cdef int parse(Parser* parser, Request request, const char* data, size_t size) except -1 nogil
+cdef void parse_encoded(Request request, const char* data, size_t* length) noexcept nogil

@@ -10,12 +10,12 @@ Source: the RESP specification, "Sending commands to a Redis server" and "Inline
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport INT32_MAX, INT64_MAX
-from libc.string cimport memchr, memmove
+from libc.string cimport memchr, memmove, strlen
 
+from node.base.free_memory cimport can_allocate
 from node.engine.core.buffer cimport Buffer, append, clear, close
 from node.engine.core.numbers cimport parse_integer
 
-from node.base.free_memory import can_allocate
 from node.base.tokens import split_args
 
 cdef enum:
@@ -26,10 +26,11 @@ cdef enum:
     ARGUMENT_BYTES_MIN = 6  # an empty bulk string
 
 MAX_BULK_BYTES = 512 * 1024 * 1024
-SPEAKS_TLS = b"this port does not speak TLS"
+cdef const char* _SPEAKS_TLS = b"this port does not speak TLS"
+SPEAKS_TLS = _SPEAKS_TLS
 
 
-cdef int parse(Parser* parser, Request request, const char* data, size_t size) except -1:
+cdef int parse(Parser* parser, Request request, const char* data, size_t size) except -1 nogil:
     """Sets the arguments of `request` from the start of `data`, which is not empty. An empty request has none."""
     cdef size_t at = 0
     cdef int64_t count = 0
@@ -55,7 +56,7 @@ cdef int parse(Parser* parser, Request request, const char* data, size_t size) e
 
 cdef inline int _parse_arguments(
     Parser* parser, Request request, const char* data, size_t size, size_t at, int64_t count, bint stores
-) except -1:
+) except -1 nogil:
     """Reads `count` bulk strings from offset `at`. They become the request's arguments if `stores`."""
     cdef int64_t arg, length = 0
     cdef size_t start
@@ -69,14 +70,17 @@ cdef inline int _parse_arguments(
                 return _fail(request, b"too big bulk count string")
             return _wait(parser, start, count - arg, size + 1)
         if data[start] != c"$":
-            return _fail(request, b"expected '$', got '%b'" % data[start:start + 1])
+            _fail(request, b"expected '$', got '")
+            append(&request.error, data + start, 1)
+            append(&request.error, b"'", 1)
+            return INVALID
         if status == INVALID or not 0 <= length <= parser.max_bulk_bytes:
             return _fail(request, b"invalid bulk length")
         if length > UNTRUSTED_BULK_BYTES_MAX and not parser.is_trusted:
             return _fail(request, b"unauthenticated bulk length")
         if <size_t> length + 2 > size - at:
             # The argument is held twice when it is stored.
-            if length >= LARGE_BULK_BYTES and not parser.is_peeking and not can_allocate(2 * <object> length):
+            if length >= LARGE_BULK_BYTES and not parser.is_peeking and not can_allocate(2 * <size_t> length):
                 return _fail(request, b"not enough memory for an argument of this length")
             return _wait(parser, start, count - arg, at + length + 2)
         if stores:
@@ -87,12 +91,12 @@ cdef inline int _parse_arguments(
     return COMPLETE
 
 
-cdef inline int _wait(Parser* parser, size_t scanned, int64_t remaining, size_t needed) noexcept:
+cdef inline int _wait(Parser* parser, size_t scanned, int64_t remaining, size_t needed) noexcept nogil:
     parser.scanned, parser.remaining, parser.needed = scanned, remaining, needed
     return INCOMPLETE
 
 
-cdef inline int _parse_header(const char* data, size_t size, size_t* at, int64_t* number) noexcept:
+cdef inline int _parse_header(const char* data, size_t size, size_t* at, int64_t* number) noexcept nogil:
     """Reads the line at offset `at`, a type byte and a number, and advances past it."""
     cdef size_t start = at[0] + 1, end = start
     cdef int64_t value = 0
@@ -110,12 +114,12 @@ cdef inline int _parse_header(const char* data, size_t size, size_t* at, int64_t
     return COMPLETE if parse_integer(data + start, end - start, number) else INVALID
 
 
-cdef int _parse_inline(Parser* parser, Request request, const char* data, size_t size) except -1:
+cdef int _parse_inline(Parser* parser, Request request, const char* data, size_t size) except -1 nogil:
     cdef const char* line_end = <const char*> memchr(data, c"\n", min(size, <size_t> LINE_BYTES_MAX + 1))
     cdef size_t at, start = 0, end
     cdef int count = 0
     if size > 1 and data[0] == 0x16 and data[1] == 0x03:  # a TLS record's type and version
-        return _fail(request, SPEAKS_TLS)
+        return _fail(request, _SPEAKS_TLS)
     if line_end == NULL:
         return INCOMPLETE if size <= LINE_BYTES_MAX else _fail(request, b"too big inline request")
     end = line_end - data
@@ -130,23 +134,27 @@ cdef int _parse_inline(Parser* parser, Request request, const char* data, size_t
                 count += 1
             start = at + 1
         elif <unsigned char> data[at] < c" " or data[at] == c'"' or data[at] == c"'":
-            arguments = split_args(data[:end])
-            if arguments is None:
-                return _fail(request, b"unbalanced quotes in request")
-            request.set_args(arguments)
-            return COMPLETE
+            return _unquote(request, data, end)
     request.argc = count
     return COMPLETE
 
 
-cdef int _fail(Request request, bytes why) except -1:
-    why = b"ERR Protocol error: " + why
+cdef int _unquote(Request request, const char* line, size_t size) except -1 with gil:
+    arguments = split_args(line[:size])
+    if arguments is None:
+        return _fail(request, b"unbalanced quotes in request")
+    request.set_args(arguments)
+    return COMPLETE
+
+
+cdef int _fail(Request request, const char* why) noexcept nogil:
     request.error.size = 0
-    append(&request.error, PyBytes_AS_STRING(why), PyBytes_GET_SIZE(why))
+    request.reply_error(b"ERR Protocol error: ")
+    append(&request.error, why, strlen(why))
     return INVALID
 
 
-cdef void parse_encoded(Request request, const char* data, size_t* length) noexcept:
+cdef void parse_encoded(Request request, const char* data, size_t* length) noexcept nogil:
     """Like `parse`, for a request that this node has encoded. `length` is that of `data`, then of the request."""
     cdef Parser parser
     parser.max_bulk_bytes, parser.is_trusted, parser.is_peeking, parser.scanned = INT64_MAX, True, True, 0
@@ -191,7 +199,7 @@ cdef class RequestParser:
                     requests.append(request.arguments())
         if status == INVALID:
             self.error = PyBytes_FromStringAndSize(request.error.start, request.error.size).removeprefix(b"ERR ")
-        request.begin_args(0)
+        request.drop_lists()
         if at == self._input.size:
             clear(&self._input)
         elif at:

@@ -231,7 +231,6 @@ class Debugger:
                     link.sendall(command([b"change", b"%d" % db_index, *argv]))
 
         self._propagation.sinks[:] = [propagate]
-        self._propagation.files.clear()
         stepping = Stepping(debugged.run.argv[1], self._runs, converse)
         try:
             reply = self._run(debugged, self._new_interpreter(stepping))
@@ -251,7 +250,7 @@ class Debugger:
             return interpreter.run_script(run.name, for_resp3, debugged.key_count, run.argv[3:])[0]
         finally:
             self._runs.finish(run)
-            self._propagation.drain()
+            self._propagation.flush()
 
 
 def _end() -> NoReturn:

@@ -9,9 +9,12 @@ scripts that run for long.
 Source: https://redis.io/docs/interact/programmability/, "Read-only scripts"; lua-api, "Script flags".
 """
 
+from cpython.object cimport PyObject
+
 from node.base.clock cimport now_ns
 from node.base.state cimport AOF_FAILED, FEW_REPLICAS, OUT_OF_MEMORY, REPLICA, SAVE_FAILED, STALE as IS_STALE
 from node.client.modes cimport NO_SLOT
+from node.dispatch.call cimport borrow_command
 from node.dispatch.checks cimport REJECTED, SERVED
 from node.dispatch.propagation cimport TO_ALL
 from node.engine.core.buffer cimport close, reserve
@@ -103,7 +106,7 @@ cdef class ScriptCalls(Commands):
         """Makes `run` the current run until `finish`."""
         cdef Client client = run.client
         assert self.current is None, "scripts do not run scripts"
-        self.current, self._call = run, self._dispatcher.enter(client)
+        self.current, self._call = run, <Call> self._dispatcher.enter(client)
         run.db, run.reply_version, run.was_in_unit = client.db, client.reply_version, self._dispatcher.enter_unit(client)
         client.reply_version, client.in_script = 2, True
         return 0
@@ -147,7 +150,8 @@ cdef class ScriptCalls(Commands):
 
     cdef int _run_command(self) except -1:
         cdef Call call = self._call
-        cdef Command command = self._dispatcher.lookup(call)
+        cdef PyObject* found = self._dispatcher.lookup(call)
+        cdef Command command = None if found == NULL else <Command> found
         cdef bytes error
         call.forget_reply()
         if command is None:
@@ -159,10 +163,11 @@ cdef class ScriptCalls(Commands):
             error = self._refusal(self.current, call)
         if error is not None:
             call.fail(error)
-            return self._dispatcher.write_error(call)
+            self._dispatcher.write_error(call)
+            return 0
         self.current.wrote |= command.flags & WRITE != 0
         self._dispatcher.run(call)
-        call.command = None
+        borrow_command(call, None)
         self._dispatcher.observers.end_run(call)  # Lua's time is not the next command's
         return 0
 

@@ -89,7 +89,7 @@ class Runs(ScriptCalls):
         if run.end is not None or now_ns < run.next_poll_ns:
             return run.end
         if now_ns > max(run.next_peers_ns, run.started_ns + _PEERS_FROM_NS):
-            self._propagation.drain()
+            self._propagation.flush()
             self.deps.hear_peers()
             run.next_peers_ns = now_ns + _PEERS_POLL_NS
         run.next_poll_ns = now_ns + _POLL_NS

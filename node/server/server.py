@@ -210,7 +210,7 @@ class Server:
         if client.is_replica or client.moves_slots:
             return replica_output_limit(self._config)
         limits = self._config[directives.CLIENT_OUTPUT_BUFFER_LIMIT]
-        return limits.normal if client.subscriptions is None else limits.pubsub
+        return limits.pubsub if client.is_subscribed else limits.normal
 
     def tend(self) -> None:
         """Closes clients that do not read, and idle ones; called by the cron every second."""
@@ -227,7 +227,7 @@ class Server:
         if not timeout_ms:
             return
         for client in self._clients:
-            waits = client.blocked is not None or client.subscriptions is not None
+            waits = client.blocked is not None or client.is_subscribed
             spared = waits or client.is_replica or client.from_primary or client.moves_slots
             if not spared and self._clock.steady_ms - client.last_seen_ms > timeout_ms:
                 self._log.verbose("Closing idle client")

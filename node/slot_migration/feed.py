@@ -14,8 +14,9 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from gossip.slots import SlotSet
+from node.dispatch.propagation import Sink
 from node.engine.core.crc16 import key_slot
-from node.keyspace.changes import Sink
+from node.keyspace.changes import SinkFunction
 from node.keyspace.older import encoded_for_older, known_to_older
 from node.rdb.primitives import FieldExpiry
 from node.registry.command import Command
@@ -53,7 +54,7 @@ class Taker:
 class Feed:
     """`sinks` is the list from node.dispatch.propagation; `table` returns the command table."""
 
-    def __init__(self, sinks: list[Sink], table: Callable[[], Table]) -> None:
+    def __init__(self, sinks: list[Sink | SinkFunction], table: Callable[[], Table]) -> None:
         self._sinks = sinks
         self._takers: dict[int, Taker] = {}
         self._table = table

@@ -42,6 +42,7 @@ def by_taker(bytes encoded not None, dict of_one_key not None, dict takers not N
         if not has_one_key:
             found.append((None, _command.arguments()))
     _command.end_args()
+    _command.drop_lists()
     if running is not None:
         found.append((running, encoded[run_start:]))
     return found

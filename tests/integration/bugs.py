@@ -7,6 +7,7 @@ import sys
 from typing import Any
 
 from node.modules.api import BLOCKING, OK, RW, WRITE, Block, Call, EventClass, command, key
+from node.values.shoal_art import draw
 
 ABOUT: dict[str, Any] = {"group": "module", "since": "1.0.0", "complexity": "O(1)"}
 
@@ -42,6 +43,13 @@ def half(call: Call, argv: list[bytes]) -> bytes:
     call.changed(EventClass.GENERIC, b"del", argv[1])
     call.remove(argv[2])
     return _fail()
+
+
+@command(b"BUG.SINK", arity=1, **ABOUT)
+def add_sink(call: Call, _argv: list[bytes]) -> bytes:
+    """Adds a reader of the propagation log that calls a function which a test can break."""
+    call.changes.sinks.append(draw)
+    return OK
 
 
 @command(b"BUG.WAIT", arity=2, flags=BLOCKING, **ABOUT)

@@ -30,9 +30,9 @@ ERROR = "ERR Internal error; the server's log has the details"
 SCRIPT = "redis.call('INCR', 'n') redis.call('RPUSH', 'l', 'a')"
 SLOW_LOG = "node.observe.commandlog:CommandLog.hear_slow"
 MODULE_FAILURE = "node.modules.loader:described"  # turns a module's exception into an error reply
+DRAW = "node.values.shoal_art:draw"  # called by LOLWUT, and by the reader that BUG.SINK adds
 UNKNOWN_COMMAND = "node.registry.registry:Table.lookup"  # called to word the error
 OUTPUT_LIMIT = "node.server.server:Server.output_limit"  # called for a long push, and when a socket is full
-INVALIDATION = "node.resp.encode:bulks"  # encodes the message
 LONG = "x" * 20_000  # a push that contains it is long
 
 Start = Callable[..., Any]
@@ -96,7 +96,7 @@ def subject(shoal_node: Start) -> Subject:
 
 def test_a_handler_fails(subject: Subject) -> None:
     number = subject.victim.call("CLIENT", "ID")
-    subject.break_once("node.values.shoal_art:draw")
+    subject.break_once(DRAW)
     assert subject.victim.lines(packed("INCR n", "LOLWUT", "CLIENT ID")) == [1, ERROR]
     assert f"Internal error while serving client id={number} addr=127.0.0.1:" in subject.node.logged()
     assert "cmd=lolwut" in subject.node.logged()
@@ -164,7 +164,7 @@ def test_a_transaction_never_starts_if_the_slow_log_fails_for_multi(shoal_node: 
         (OUTPUT_LIMIT, ["MONITOR"]),
         (OUTPUT_LIMIT, ["CONFIG SET notify-keyspace-events KA", "PSUBSCRIBE __key*"]),
         (OUTPUT_LIMIT, ["CONFIG SET notify-keyspace-events EA", "SUBSCRIBE __keyevent@0__:incrby"]),
-        (INVALIDATION, ["HELLO 3", "CLIENT TRACKING ON", f"GET {LONG}"]),
+        (OUTPUT_LIMIT, ["HELLO 3", "CLIENT TRACKING ON", f"GET {LONG}"]),
         ("node.observe.commandlog:CommandLog.hear_large", ["CONFIG SET commandlog-request-larger-than 9999"]),
     ],
     ids=["monitor", "keyspace notification", "keyevent notification", "tracking", "large request"],
@@ -197,12 +197,14 @@ def test_all_keys_of_a_write_are_signalled_although_a_notification_fails(shoal_n
     subject.check()
 
 
-def test_tracking_clients_are_closed_when_a_broadcast_fails(subject: Subject) -> None:
-    subject.victim.call("HELLO", 3)
-    assert subject.victim.call("CLIENT", "TRACKING", "ON", "BCAST") == b"OK"
-    subject.break_once(INVALIDATION)
-    assert subject.other.call("INCR", "n") == 1
-    assert subject.victim.lines(b"") == []
+def test_all_tracking_clients_hear_of_a_change_although_the_broadcast_fails_for_one(subject: Subject) -> None:
+    listeners = subject.victim, subject.node.connect()
+    for each in listeners:
+        each.call("HELLO", 3)
+        assert each.call("CLIENT", "TRACKING", "ON", "BCAST") == b"OK"
+    subject.break_once(OUTPUT_LIMIT)
+    assert subject.other.call("INCR", LONG) == 1
+    assert [each.reply() for each in listeners] == [[b"invalidate", [LONG.encode()]]] * 2
     subject.check()
 
 
@@ -268,6 +270,7 @@ def test_a_blocked_client_fails_and_the_next_one_is_served(shoal_node: Start) ->
     second = subject.node.connect()
     second.send(packed("BLPOP q 0"))
     subject.wait_until_blocked(2)
+    subject.other.call("ACL", "SETUSER", "worker", "resetkeys")
     subject.break_once("node.acl.service:Acl.refusal")
     assert subject.other.call("RPUSH", "q", "job") == 1
     assert (subject.victim.lines(b""), second.reply()) == ([ERROR], [b"q", b"job"])
@@ -463,8 +466,8 @@ def test_a_request_for_metrics_fails_and_the_next_one_shows_it(
 @pytest.mark.parametrize(
     ("function", "requests", "logged"),
     [
-        ("node.resp.encode:command", packed("SELECT 1") + packed("INCR n"), "while propagating"),
-        ("node.resp.encode:command", b"SELECT 1\r\nINCR n\r\n", "while propagating"),
+        (DRAW, packed("BUG.SINK", "INCR n"), "while propagating"),
+        (DRAW, b"BUG.SINK\r\nINCR n\r\n", "while propagating"),
         ("node.server.server:Server._close_idle", b"", "outside any client's request"),
         ("node.keyspace.database:Database.clear", packed("FLUSHALL"), "in FLUSHALL"),
         ("node.persistence.aof.replay:load_directory_now", packed("DEBUG LOADAOF"), "in DEBUG"),

@@ -18,7 +18,9 @@ from node.app.node import Node
 from node.config.config import Config
 from node.config.table import CLUSTER_ENABLED, DIR, SAVE
 from node.engine.core import lazyfree
+from node.persistence.aof.appender import Appender
 from node.resp.encode import RESP2, Encoder, command
+from node.resp.request import RequestParser
 from peers import NOW_MS, Peer, assert_alike, cut
 from propagated import on_propagated
 
@@ -170,6 +172,14 @@ def replica(client: LocalClient) -> LocalClient:
 
     on_propagated(client.node, apply)
     return other
+
+
+@pytest.fixture
+def filed(node: Node, tmp_path: Path) -> Iterator[Callable[[], list[list[bytes]]]]:
+    """Gives the node an append-only file; returns a function for its commands after the first SELECT."""
+    node.aof.writer.attach(Appender(str(tmp_path / "filed.aof"), fresh=True))
+    yield lambda: RequestParser().feed((tmp_path / "filed.aof").read_bytes())[1:]
+    node.aof.writer.close()
 
 
 @pytest.fixture

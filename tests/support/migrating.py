@@ -68,6 +68,12 @@ def attach(replica: Node, primary: Node) -> None:
     wait_until(lambda: replica.order("CLUSTER REPLICATE", name), "known", not_yet=(redis.ResponseError,))
     wait_until(lambda: replica.client.info("replication")["master_link_status"] == "up", "it follows")
 
+    def known(node: Node) -> list[str]:
+        info = node.client.cluster("INFO")
+        return [info["cluster_slots_assigned"], info["cluster_known_nodes"]]
+
+    wait_until(lambda: known(replica) == known(primary), "it has heard from the other nodes")
+
 
 def fill(node: Node, count: int, size: int = 100, tag: str = "{b}") -> None:
     """Writes `count` keys, by default into SLOT."""

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from node.app.node import Node
-from node.keyspace.changes import Sink
+from node.keyspace.changes import SinkFunction
 from node.resp.request import RequestParser
 
 
-def on_propagated(node: Node, callback: Callable[[int, list[bytes]], object]) -> Sink:
+def on_propagated(node: Node, callback: Callable[[int, list[bytes]], object]) -> SinkFunction:
     """Calls back with the database and the arguments of each command, as a replica would get it."""
 
     def sink(db: int, commands: bytes) -> None:

@@ -11,19 +11,23 @@ A replica removes nothing itself. It hides expired fields from clients, but not 
 For each hash with field expiries, `db.field_expiries` holds the earliest one, or a slightly earlier time.
 """
 
-from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t
 
+from node.engine.keyspace.changes cimport EMPTIED, FIELD, FIELDS_EXPIRED
+from node.engine.keyspace.database cimport Keyspace
 from node.engine.keyspace.field_expiry cimport put_expiry, take_expiry
-from node.engine.hashes.value cimport COUNT_BYTES, SMALL_HASH, BigHash, hash_length, is_hash, new_hash
+from node.engine.hashes.value cimport (
+    COUNT_BYTES, SMALL_HASH, BigHash, Field, find_field, hash_length, is_hash, new_hash, next_due, remove_field,
+)
 from node.engine.core.numbers cimport write_integer
 from node.engine.core.records cimport VALUE
-from node.engine.request cimport FOUND, MISSING, of_type
+from node.engine.request cimport FOUND, MISSING, borrow_db, of_type
 
 cdef enum:
     EXPIRED_AT_ONCE_MAX = 1000  # expired fields that one command removes
 
 cdef const char* NO_FIELDS = b"\0\0\0\0"
+cdef Request _outside = Request()  # for expiry outside a command
 
 
 cdef int read_hash(Request request, Key* key, int arg, int64_t* hidden_ms) noexcept nogil:
@@ -49,16 +53,50 @@ cdef inline int _live(Request request, Key* key, int arg, int64_t* hidden_ms) no
     return found
 
 
+def expire_fields(Keyspace db not None, bytes key not None, int64_t now_ms, size_t limit):
+    """Removes up to `limit` expired fields of the hash at `key`, and the key with its last field."""
+    cdef Key found
+    _outside.set_args([key])
+    borrow_db(_outside, db)
+    _outside.now_ms = now_ms
+    if _outside.find(&found, 0) and is_hash(found.record):
+        _remove_expired(_outside, &found, 1, limit)
+    _outside.drop_lists()
+
+
+cdef void _remove_expired(Request request, Key* key, int first_arg, size_t limit) noexcept nogil:
+    """Removes the expired fields among the arguments from `first_arg` on, and up to `limit` others."""
+    cdef Field field
+    cdef int64_t before = request.db.expired_fields_total
+    cdef int arg
+    if not request.db.policy.expires or request.db.policy.from_primary:
+        return
+    for arg in range(first_arg, request.argc):
+        if find_field(key.record, request.argv[arg], request.sizes[arg], &field) and 0 < field.expire_at_ms <= request.now_ms:
+            _remove_field(request.db, key, request.argv[arg], request.sizes[arg])
+    while limit and next_due(key.record, request.now_ms, &field):
+        _remove_field(request.db, key, field.name, field.name_size)
+        limit -= 1
+    if request.db.expired_fields_total != before:
+        request.db.changes.removed(request.db.index, key.name, key.size, key.hashed, FIELDS_EXPIRED)
+    if next_expiry(key.record):
+        put_expiry(request.db.field_expiries, key.name, key.size, key.hashed, next_expiry(key.record))
+    else:
+        take_expiry(request.db.field_expiries, key.name, key.size, key.hashed)
+    if not hash_length(key.record):
+        request.db.changes.removed(request.db.index, key.name, key.size, key.hashed, EMPTIED)
+        request.drop(key)
+
+
+cdef void _remove_field(Keyspace db, Key* key, const char* name, size_t size) noexcept nogil:
+    db.changes.removed(db.index, name, size, 0, FIELD)
+    db.expired_fields_total += 1
+    remove_field(key, name, size)
+
+
 cdef int _expire(Request request, Key* key, int arg, int64_t* hidden_ms) noexcept nogil:
     """Removes expired fields; returns MISSING if that removed the key too."""
-    cdef int at
-    with gil:
-        named = ()
-        if hidden_ms == NULL:
-            named = [PyBytes_FromStringAndSize(request.argv[at], request.sizes[at]) for at in range(arg + 1, request.argc)]
-        request.db.expire_fields(
-            PyBytes_FromStringAndSize(key.name, key.size), key.slot, request.now_ms, EXPIRED_AT_ONCE_MAX, named
-        )
+    _remove_expired(request, key, request.argc if hidden_ms != NULL else arg + 1, EXPIRED_AT_ONCE_MAX)
     if hidden_ms != NULL:
         hidden_ms[0] = request.db.fields_ms(request.now_ms)
     if not request.find(key, arg):

@@ -1,7 +1,6 @@
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import ClassVar
 
-from node.engine.keyspace.partition import Table
 from node.values.limits import Limits
 
 class Hash:
@@ -23,7 +22,3 @@ class Hash:
     def copy(self) -> Hash: ...
     def memory_bytes(self, samples: int = 5) -> int: ...
     def check(self) -> None: ...
-
-def take_due(
-    partition: Table, name: bytes, now_ms: int, limit: int, named: Iterable[bytes] = ()
-) -> list[bytes]: ...

@@ -1,19 +1,17 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Hashes for Python code, which saves, inspects and loads them. Also the removal of expired fields."""
+"""Hashes for Python code, which saves, inspects and loads them."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memset
 
-from node.engine.keyspace.partition cimport Table as Partition
 from node.engine.hashes.value cimport (
     COUNT_BYTES, SMALL_HASH, Cursor, Field, due_count, find_field, hash_length, is_hash, make_big,
-    next_expiry, next_due, next_field, open_cursor, remove_field, set_field, set_field_expiry,
+    next_expiry, next_field, open_cursor, remove_field, set_field, set_field_expiry,
 )
 from node.engine.core.limits cimport Limits, limits_of
 from node.engine.core.records cimport is_big, new_record
 from node.engine.request cimport Key
-from node.engine.core.table cimport find, hash_of, record_at
 from node.engine.core.values cimport Held
 
 from node.engine.core.values import show
@@ -144,30 +142,6 @@ cdef class Hash(Held):
         assert self.next_expiry() == (expiries[0] if expiries else None)
         for at in expiries:
             assert due_count(self.record, at) == <size_t> len([other for other in expiries if other <= at])
-
-
-def take_due(Partition partition not None, bytes name not None, int64_t now_ms, Py_ssize_t limit, named=()):
-    """Removes expired fields from the hash at a key: those in `named`, and up to `limit` others.
-
-    Returns the removed fields; the hash may be left empty. Raises KeyError if the key holds no hash.
-    """
-    cdef Key key
-    cdef Field field
-    cdef list taken = []
-    cdef bytes each
-    key.entry = find(partition.data, name, len(name), hash_of(name, len(name)))
-    if key.entry == NULL or not is_hash(record_at(key.entry)):
-        raise KeyError(name)
-    key.record = record_at(key.entry)
-    for each in named:
-        if find_field(key.record, each, len(each), &field) and 0 < field.expire_at_ms <= now_ms:
-            remove_field(&key, each, len(each))
-            taken.append(each)
-    limit += len(taken)
-    while len(taken) < limit and next_due(key.record, now_ms, &field):
-        taken.append(PyBytes_FromStringAndSize(field.name, field.name_size))
-        remove_field(&key, field.name, field.name_size)
-    return taken
 
 
 show("hash", Hash)

@@ -7,6 +7,7 @@ Source: the pages of these commands; db.c of Redis 7.2 for the order of checks.
 from libc.stdint cimport INT32_MAX, INT32_MIN, int64_t
 from libc.string cimport memcmp, strlen
 
+from node.base.borrowed cimport length_of
 from node.engine.keyspace.use_clock cimport FREQUENCIES, NOTHING, TIMES
 from node.engine.command cimport engine_handler
 from node.engine.core.lazyfree cimport DELETED, UNLINKED, because
@@ -17,10 +18,6 @@ from node.engine.core.values cimport big_bytes, type_name
 
 from node.registry.keyspec import key as key_at, keys
 from node.registry.spec import ACCESS, DELETE, DENYOOM, FAST, INSERT, OW, READONLY, RM, RO, RW, UPDATE, WRITE, compiled
-
-
-cdef extern from "Python.h":
-    Py_ssize_t PyList_GET_SIZE(object items) nogil
 
 
 cdef const char* SAME_OBJECT = b"ERR source and destination objects are the same"
@@ -145,7 +142,7 @@ cdef bint _database(Request request, int arg, const char* refusal, int* index) n
     if request.db.is_clustered and number > 0:
         request.reply_error(refusal)
         return False
-    if not 0 <= number < (1 if request.db.databases is None else PyList_GET_SIZE(request.db.databases)):
+    if not 0 <= number < (1 if request.db.databases is None else length_of(request.db.databases)):
         request.reply_error(b"ERR DB index is out of range")
         return False
     index[0] = <int> number

@@ -13,6 +13,7 @@ Source: the pages of these commands; db.c of Redis 7.2 for the order of checks; 
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memchr, memcmp, memcpy, strlen
 
+from node.base.borrowed cimport bytes_in
 from node.engine.command cimport engine_handler
 from node.engine.core.crc16 cimport slot_of, tag_of
 from node.engine.core.glob cimport matches
@@ -30,10 +31,6 @@ from node.engine.core.values cimport type_name
 
 from node.registry.keyspec import KeyFlag, key as key_at
 from node.registry.spec import FAST, READONLY, compiled
-
-
-cdef extern from "Python.h":
-    char* PyByteArray_AS_STRING(object array) nogil
 
 
 cdef enum:
@@ -220,7 +217,7 @@ cdef int clusterscan(Request request) noexcept nogil:
     elif slot < 0 or slot < only:
         _reply_cursor_in_cluster(request, b"0", 1, max(only, asked.slot, 0), 0)
     else:
-        end = slot + 1 if max(only, asked.slot) >= 0 else _end_of_run(PyByteArray_AS_STRING(request.db.readable), slot)
+        end = slot + 1 if max(only, asked.slot) >= 0 else _end_of_run(bytes_in(request.db.readable), slot)
         cursor = _gather(request, &asked, end, &found)
         if cursor:
             _reply_cursor_in_cluster(request, _mark, MARK_BYTES, cursor & (SLOTS - 1), cursor)

@@ -2,7 +2,14 @@
 
 from libc.stdint cimport int64_t, uint64_t
 
+from node.base.borrowed cimport length_of
 from node.engine.core.buffer cimport Buffer
+
+cdef enum:  # further reasons of a `Removal`
+    MISSED = 16  # nothing was removed: a read found no such key
+    FIELD  # an expired field of a hash, in place of a key
+    FIELDS_EXPIRED  # the key of the fields before it
+    EMPTIED  # follows FIELDS_EXPIRED if they were the last
 
 
 cdef struct Removal:  # followed by the key, padded to a multiple of 8 bytes
@@ -16,14 +23,27 @@ cdef class Changes:
     cdef Buffer removals
     cdef public list log, expired, rewritten
     cdef public Py_ssize_t expired_logged
-    cdef readonly dict parts
     cdef readonly list sinks, on_flush
     cdef public int64_t total
-    cdef public bint records_new, records_replaced, records_parts
-    cdef public object on_missed
+    cdef public bint records_new, records_replaced, records_parts, records_missed
 
     cdef void removed(self, int db, const char* key, size_t size, uint64_t hashed, int reason) noexcept nogil
     cpdef clear(self)
+
+    cdef inline bint has_logged(self) noexcept nogil:
+        """Whether Python code has left anything to apply."""
+        return length_of(self.log) or self.rewritten is not None
+
+    cdef inline const Removal* first_removal(self) noexcept nogil:
+        return <const Removal*> self.removals.start
+
+    cdef inline bint is_removal(self, const Removal* removal) noexcept nogil:
+        """False after the last."""
+        return <size_t> removal - <size_t> self.removals.start < self.removals.size
+
+
+cdef inline const char* name_of(const Removal* removal) noexcept nogil:
+    return <const char*> (removal + 1)
 
 
 cdef inline const Removal* next_removal(const Removal* removal) noexcept nogil:

@@ -1,4 +1,5 @@
 from collections.abc import Callable
+from typing import Any
 
 from node.engine.events import EventClass
 
@@ -7,14 +8,13 @@ class Changes:
     expired: list[tuple[int, list[bytes]]]
     rewritten: list[tuple[int, list[bytes]]] | None
     expired_logged: int
-    parts: dict[int, list[bytes]]
-    sinks: list[Callable[[int, bytes], None]]
+    sinks: list[Any]
     on_flush: list[Callable[[], None]]
     total: int
     records_new: bool
     records_replaced: bool
     records_parts: bool
-    on_missed: Callable[[bytes, int], None] | None
+    records_missed: bool
     def __bool__(self) -> bool: ...
     def clear(self) -> None: ...
-    def fields_expired(self, db_index: int, key: bytes, fields: list[bytes], was_last: bool) -> None: ...
+    def missed(self, db: int, key: bytes) -> None: ...

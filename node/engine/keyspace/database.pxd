@@ -22,10 +22,10 @@ cdef class Keyspace:
     cdef public int index
     cdef public list databases  # of the node, this one included; None: there is no other
     cdef public bint is_clustered  # keys do not leave their database
-    cdef public object readable  # cluster: a byte per slot, non-zero if its keys may be read here; else None
+    cdef public bytearray readable  # cluster: a byte per slot, non-zero if its keys may be read here; else None
     cdef public Slots slots
     cdef public int64_t count
-    cdef public int64_t hits, misses, expired_total
+    cdef public int64_t hits, misses, expired_total, expired_fields_total
     cdef public Changes changes
     cdef public Policy policy
     cdef public Py_ssize_t longest  # upper bound on the keys in any slot, for RANDOMKEY

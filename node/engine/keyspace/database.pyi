@@ -18,6 +18,7 @@ class Keyspace:
     changes: Changes
     policy: Policy
     expired_total: int
+    expired_fields_total: int
     index: int
     databases: list[Any] | None
     is_clustered: bool

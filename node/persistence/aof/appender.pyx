@@ -4,52 +4,50 @@
 A partial write is undone by truncating the file, so that the next write does not follow half a command.
 """
 
+from libc.errno cimport EINTR, errno
+from posix.unistd cimport ftruncate
+
+from node.client.output cimport iovec, move_output, view_output
+
 import os
-from contextlib import suppress
 
 
-class AppendError(Exception):
-    """The write failed. `written` bytes of it are in the file anyway and could not be removed."""
+cdef extern from "<sys/uio.h>" nogil:
+    ssize_t writev(int fd, const iovec* parts, int count)
 
-    written = 0
-
-    def __init__(self, failed, written):
-        super().__init__(failed.strerror or str(failed))
-        self.written = written
+cdef enum:
+    PARTS_MAX = 64
 
 
 cdef class Appender:
     """A file open for appending. `size` counts the bytes in it."""
 
-    cdef readonly object path
-    cdef readonly long long size
-    cdef object _descriptor
-
     def __init__(self, path, *, fresh):
         """With `fresh`, the file is truncated first. Raises OSError."""
         flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC | (os.O_TRUNC if fresh else 0)
         self.path = path
-        self._descriptor = os.open(path, flags, 0o644)
-        self.size = os.fstat(self._descriptor).st_size
+        self.fd = os.open(path, flags, 0o644)
+        self.size = os.fstat(self.fd).st_size
 
-    def append(self, data):
-        """Appends all of `data`, or nothing. Raises AppendError."""
-        cdef Py_ssize_t done = 0
-        try:
-            while done < len(data):
-                done += os.write(self._descriptor, memoryview(data)[done:] if done else data)
-        except OSError as failed:
-            if done:
-                with suppress(OSError):
-                    os.ftruncate(self._descriptor, self.size)
-                    done = 0
-            self.size += done
-            raise AppendError(failed, done) from failed
+    cdef int append(self, Output* data) noexcept nogil:
+        """Moves all of `data` into the file, or returns errno. Then it has moved only what could not be removed again."""
+        cdef iovec[PARTS_MAX] parts
+        cdef size_t done = 0
+        cdef ssize_t written
+        cdef int error = 0
+        while done < data.size and not error:
+            written = writev(self.fd, parts, view_output(data, done, parts, PARTS_MAX))
+            done += max(written, 0)
+            error = errno if written < 0 and errno != EINTR else 0
+        if error and done and ftruncate(self.fd, self.size) == 0:
+            done = 0
         self.size += done
+        move_output(data, NULL, done)
+        return error
 
     def sync(self):
         """Returns once all data is on disk. May be called in a thread. Raises OSError."""
-        os.fdatasync(self._descriptor)
+        os.fdatasync(self.fd)
 
     def close(self):
-        os.close(self._descriptor)
+        os.close(self.fd)

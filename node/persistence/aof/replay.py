@@ -42,7 +42,7 @@ from node.persistence.aof.errors import AofError
 from node.persistence.aof.runner import Runner
 from node.persistence.aof.salvage import commands_behind, copy_tail, tail_name
 from node.persistence.loading import Loading
-from node.persistence.rdb import LoadError, RdbLoader, log_left_out, no_collections
+from node.persistence.rdb import LoadError, RdbLoader, log_left_out
 from node.rdb.errors import RdbError
 from node.rdb.file import is_rdb
 from node.registry.foreign import is_foreign
@@ -335,8 +335,7 @@ async def load_directory(
     if not sizes:
         return False
     loading.begin(sum(size for _, size in sizes))
-    with no_collections():
-        await replay.load([directory.path_of(file) for file, _ in sizes], cut_torn_tail)
+    await replay.load([directory.path_of(file) for file, _ in sizes], cut_torn_tail)
     return True
 
 
@@ -346,6 +345,6 @@ def load_directory_now(directory: AofDirectory, replay: Replay, *, cut_torn_tail
     Raises AofError.
     """
     loading = replay.load([directory.path_of(file) for file, _ in directory.sizes()], cut_torn_tail)
-    with no_collections(), suppress(StopIteration):
+    with suppress(StopIteration):
         loading.send(None)
         raise AssertionError("it has stopped on its way")

@@ -28,7 +28,7 @@ cdef class Runner:
 
         Returns the position of the next command, and the position, name and error of the failed one or None.
         """
-        cdef Call call = self._dispatcher.enter(self._client)
+        cdef Call call = <Call> self._dispatcher.enter(self._client)
         cdef size_t start
         cdef int status
         self._client.parser.max_bulk_bytes, self._client.parser.is_trusted = INT64_MAX, True

@@ -21,6 +21,7 @@ Source: redis.conf's chapter on append-only mode.
 from __future__ import annotations
 
 import math
+import os
 import time
 from collections.abc import Callable
 from typing import NamedTuple
@@ -32,10 +33,10 @@ from node.base.faults import Faults
 from node.base.state import ServerState, StateFlag
 from node.config import table as directives
 from node.config.config import Config
-from node.dispatch.propagation import PropagationLog
+from node.dispatch.propagation import PropagationLog, Sink
 from node.net.loop import EventLoop
 from node.observe.log import Log
-from node.persistence.aof.appender import Appender, AppendError
+from node.persistence.aof.appender import Appender
 from node.persistence.aof.buffer import AofBuffer
 from node.persistence.child import Forks
 
@@ -54,7 +55,7 @@ class Position(NamedTuple):
 class AofWriter(AofBuffer):
     """Writes changes to the current increment, if there is one.
 
-    `offset` and `is_replica` ask replication for its offset and role.
+    `stream` is the replication stream, and `is_replica` asks replication for the node's role.
 
     The `on_synced` callbacks run when more data has been synced, and when the AOF is switched off.
     """
@@ -69,10 +70,10 @@ class AofWriter(AofBuffer):
         propagation: PropagationLog,
         loop: EventLoop,
         faults: Faults,
-        offset: Callable[[], int],
+        stream: Sink,
         is_replica: Callable[[], bool],
     ) -> None:
-        super().__init__(clock, offset)
+        super().__init__(clock, stream)
         self._config = config
         self._log = log
         self._server_state = server_state
@@ -80,7 +81,7 @@ class AofWriter(AofBuffer):
         self._propagation = propagation
         self._loop = loop
         self._faults = faults
-        self._stream_offset = offset
+        self._stream = stream
         self._is_replica = is_replica
         self.on_synced: list[Callable[[], None]] = []
         self._synced = Position(0, 0)
@@ -157,22 +158,19 @@ class AofWriter(AofBuffer):
         )
         return False
 
-    def write_failed(self, failed: AppendError, data: bytes) -> None:
-        now_s = time.monotonic()
+    def write_failed(self, errno: int, written: int) -> None:
+        """`written` bytes of the write are in the file anyway, and could not be removed."""
+        now_s, failed = time.monotonic(), os.strerror(errno)
         if now_s - self._error_logged_s >= ERROR_LOG_PERIOD_S:
             self._error_logged_s = now_s
             self._log.warning(f"Error writing to the AOF file: {failed}")
-            if failed.written:
-                self._log.warning(
-                    f"Could not remove {failed.written} bytes written from the append-only file."
-                )
+            if written:
+                self._log.warning(f"Could not remove {written} bytes written from the append-only file.")
         if self._fsync == "always":
             self._log.die(
                 "Can't recover from AOF write error when the AOF fsync policy is 'always'. Exiting..."
             )
-        self.size_bytes += failed.written
-        self.unwritten = data[failed.written :]
-        self.write_error = str(failed)
+        self.write_error = failed
         self._update_state()
 
     def _update_state(self) -> None:
@@ -254,7 +252,7 @@ class AofWriter(AofBuffer):
     def tick(self) -> None:
         """Called by the cron."""
         if self.appender is not None:
-            if self.has_unwritten:
+            if self.buffer_bytes:
                 self.write()
             elif self._synced.fed < self.written_fed:
                 self.sync_if_due()
@@ -266,7 +264,7 @@ class AofWriter(AofBuffer):
         if self._retired:
             return 0
         if self.appender is not None:
-            if self.has_unwritten:
+            if self.buffer_bytes:
                 return 0
             if self._fsync == "everysec" and self._synced.fed < self.written_fed:
                 return self._last_sync_s + SYNC_PERIOD_S - time.monotonic()
@@ -278,7 +276,7 @@ class AofWriter(AofBuffer):
     def synced(self) -> Position:
         """The position up to which all changes would survive a power failure."""
         if self._synced.fed == self.fed:
-            return Position(self.fed, self._stream_offset())  # the stream since then changed no data
+            return Position(self.fed, self._stream.offset)  # the stream since then changed no data
         return self._synced
 
     @property
@@ -288,8 +286,8 @@ class AofWriter(AofBuffer):
         Outside the durable mode, replica-ignore-disk-write-errors also counts changes that cannot be written.
         """
         ignores_errors = self._config[directives.REPLICA_IGNORE_DISK_WRITE_ERRORS] and not self._is_durable
-        if not self.has_unwritten or (self.write_error and ignores_errors):
-            return self._stream_offset()
+        if not self.buffer_bytes or (self.write_error and ignores_errors):
+            return self._stream.offset
         return self.written_offset
 
     @property
@@ -316,19 +314,17 @@ class AofWriter(AofBuffer):
         """Starts writing changes to this file; all earlier changes are safe in other files."""
         self.appender = appender
         self.begin_file()
-        self._synced = Position(self.fed, self._stream_offset())
+        self._synced = Position(self.fed, self._stream.offset)
         self.written_fed, self.written_offset = self._synced
-        if self.feed not in self._propagation.sinks:
-            self._propagation.sinks.append(self.feed)
-            self._propagation.files.append(self.feed)
-            self._loop.writers.append(self.flush)
+        if self not in self._propagation.sinks:
+            self._propagation.sinks.append(self)
+            self._loop.writers.append(self)
 
     def detach(self) -> None:
         """Stops accepting changes and drops the pending ones."""
-        if self.feed in self._propagation.sinks:
-            self._propagation.sinks.remove(self.feed)
-            self._propagation.files.remove(self.feed)
-            self._loop.writers.remove(self.flush)
+        if self in self._propagation.sinks:
+            self._propagation.sinks.remove(self)
+            self._loop.writers.remove(self)
         self.drop_pending()
         self._update_state()
         if self.appender is not None:

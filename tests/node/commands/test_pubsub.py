@@ -8,7 +8,6 @@ from gossip.slots import key_slot
 from info_fields import info_fields
 from node.config import table as directives
 from node.dispatch import pubsub
-from propagated import on_propagated
 
 
 def push(*parts):
@@ -101,14 +100,13 @@ def test_nothing_is_left_of_a_client_that_has_gone(node, subscriber):
     node.clients.remove(subscriber.server_side)
     for name, value in info_fields(node.pubsub.info_clients(), node.pubsub.info_stats()).items():
         assert value == 0, name
-    assert node.pubsub.patterns.match(b"pat") == []
 
 
 def test_reset_ends_subscriptions_silently(subscriber, client):
     assert subscriber.raw("RESET") == b"+RESET\r\n"
     assert client.raw("PUBLISH", "c", "m") == b":0\r\n"
     assert subscriber.raw("GET", "k") == b"$-1\r\n"
-    assert subscriber.server_side.subscriptions is None
+    assert subscriber.server_side.is_subscribed is False
 
 
 def test_a_slot_that_moves_away_takes_its_shard_channels(node, subscriber, client):
@@ -140,7 +138,7 @@ def test_a_client_that_publishes_to_very_many_continues_in_the_next_turn(node, c
     assert client.feed(b"".join(b"PUBLISH c %d\r\n" % number for number in range(250))) == reply * 100
     for count in (100, 50):
         assert client.server_side.blocked is not None
-        assert not node.clients.blocked
+        assert not node.clients.blocked_count
         advance(1)
         node.timers.run_due(node.clock.now_ms)
         assert sent(client) == reply * count
@@ -181,13 +179,7 @@ def test_subscribers_have_an_output_buffer_limit_of_their_own(node, client, subs
     assert node.server.output_limit(subscriber.server_side) == limits.normal
 
 
-def test_publish_is_propagated_to_replicas_but_not_to_the_aof(node, client, propagated):
-    filed: list[list[bytes]] = []
-
-    def write(_db, args):
-        filed.append(args)
-
-    node.propagation.files.append(on_propagated(node, write))
+def test_publish_is_propagated_to_replicas_but_not_to_the_aof(client, propagated, filed):
     client.raw("PUBLISH", "c", "m")
     client.raw("SPUBLISH", "s", "m")
     client.raw("MULTI")
@@ -197,7 +189,7 @@ def test_publish_is_propagated_to_replicas_but_not_to_the_aof(node, client, prop
     publish = [b"PUBLISH", b"c", b"m"]
     change = [b"SET", b"k", b"v"]
     assert propagated == [publish, [b"SPUBLISH", b"s", b"m"], [b"MULTI"], change, publish, [b"EXEC"]]
-    assert filed == [change]
+    assert filed() == [change]
 
 
 def test_a_confirmation_without_replies_follows_earlier_messages_once(client):

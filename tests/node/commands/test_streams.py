@@ -272,7 +272,7 @@ def test_a_claiming_reader_gets_entries_that_others_release(client, wait, propag
     ]
     for each in (reader, claimers[1]):
         each.node.clients.remove(each.server_side)
-    assert not client.node.blocking.claimed
+    assert not client.node.blocking.count_keys()
 
 
 def test_a_claiming_reader_wakes_when_the_oldest_entry_is_due(client, wait, advance, node):
@@ -290,7 +290,7 @@ def test_a_claiming_reader_wakes_when_the_oldest_entry_is_due(client, wait, adva
     assert sent(waiting) == b""
     step(1)
     assert sent(waiting).endswith(b":100\r\n:2\r\n")
-    assert not node.blocking.claimed
+    assert not node.blocking.count_keys()
 
 
 def test_a_claiming_reader_claims_nothing_while_writes_are_paused(client, wait, advance, node):

@@ -246,10 +246,10 @@ class TestLeaving:
     def test_nothing_is_left_when_nobody_tracks(self, tracker, node):
         invalidation = node.tracking.invalidation
         one, other = tracker(), tracker("BCAST")
-        assert invalidation.audiences
+        assert invalidation.count_prefixes()
         one.raw("CLIENT", "TRACKING", "OFF")
         other.raw("RESET")
-        assert not invalidation.audiences
+        assert not invalidation.count_prefixes()
         assert one.server_side.tracked is other.server_side.tracked is None
 
     def test_reset_ends_it(self, tracker, client):

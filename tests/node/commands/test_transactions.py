@@ -189,7 +189,7 @@ def test_a_pause_for_writes_holds_exec_back_when_something_writes(client):
     assert client.raw("EXEC") is None
     assert client.server_side.blocked is not None
     client.node.clients.unpause("test")
-    assert client.server_side.transaction is not None
+    assert client.server_side.in_transaction
     assert client.transport.sent == b"*1\r\n+OK\r\n"
 
 
@@ -270,14 +270,8 @@ def test_a_unit_inside_of_a_unit_is_part_of_it(client, propagated):
     assert not server_side.in_unit
 
 
-def test_replica_only_propagation_skips_the_aof(client, propagated):
+def test_replica_only_propagation_skips_the_aof(client, propagated, filed):
     log, server_side = client.node.propagation, client.server_side
-    filed: list[list[bytes]] = []
-
-    def write(_db, args):
-        filed.append(args)
-
-    log.files.append(on_propagated(client.node, write))
     log.propagate(0, [b"PUBLISH", b"c", b"m"], TO_REPLICAS)
     with client.node.dispatcher.unit(server_side):
         log.propagate(0, [b"SET", b"k", b"v"])
@@ -285,7 +279,7 @@ def test_replica_only_propagation_skips_the_aof(client, propagated):
     client.node.loop.end_turn()
     publish, change = [b"PUBLISH", b"c", b"m"], [b"SET", b"k", b"v"]
     assert propagated == [publish, [b"MULTI"], change, publish, [b"EXEC"]]
-    assert filed == [change]
+    assert filed() == [change]
 
 
 # WATCH
@@ -475,16 +469,16 @@ def test_a_watch_costs_nothing_when_nobody_watches(client, other, node):
     """No key stays watched: not after EXEC, not after a touch, not after the end of a connection."""
     client.raw("WATCH", "a", "b", "a")
     other.raw("WATCH", "b")
-    assert set(node.watches.watched) == {(0, b"a"), (0, b"b")}
+    assert node.watches.count_keys() == 2
     other.raw("SET", "b", "v")
-    assert not node.watches.watched
+    assert not node.watches.count_keys()
     assert aborted(client)
     client.raw("WATCH", "a")
     assert not aborted(client)
-    assert not node.watches.watched
+    assert not node.watches.count_keys()
     client.raw("WATCH", "a")
     client.server_side.close()
-    assert not node.watches.watched
+    assert not node.watches.count_keys()
 
 
 def test_client_list_and_info_report_it(client, other, node):

@@ -23,9 +23,10 @@ def wait(client, new_client):
 
 
 @pytest.fixture
-def tried(node, monkeypatch):
-    """The clients whose requests were retried: each retry checks the permissions of a restricted user."""
+def tried(node, client, wait, monkeypatch):
+    """The clients whose requests were retried: each retry asks the ACL, unless its cache allows it."""
     clients = []
+    client.call("ACL", "SETUSER", "waiter", "-@all")
     monkeypatch.setattr(node.acl, "refusal", lambda client, _command, _argv: clients.append(client))
     return clients
 
@@ -85,17 +86,17 @@ def test_one_key_named_twice_is_waited_for_once(node, client, wait):
     waiter = wait("BLPOP q q 0")
     client.call("RPUSH", "q", "a", "b")
     assert got(waiter) == [popped("q", "a")]
-    assert not node.blocking.waited
+    assert not node.blocking.count_keys()
 
 
 def test_nothing_is_kept_when_the_last_has_been_served(node, client, wait):
     wait("BLPOP a b 0")
     second = wait("BLPOP b 0")
-    assert len(node.blocking.waited) == 2
+    assert node.blocking.count_keys() == 2
     client.call("RPUSH", "b", "x", "y")
     assert got(second) == [popped("b", "y")]
-    assert not node.blocking.waited
-    assert not node.clients.blocked
+    assert not node.blocking.count_keys()
+    assert not node.clients.blocked_count
 
 
 def test_a_client_that_is_gone_takes_nothing(client, wait, tried):
@@ -113,7 +114,7 @@ def test_a_client_that_timed_out_is_forgotten(node, client, wait):
     assert got(waiter) == [b""]
     node.timers.run_due(node.clock.steady_ms + 50)
     assert got(waiter) == [b"*-1\r\n"]
-    assert not node.blocking.waited
+    assert not node.blocking.count_keys()
     client.call("RPUSH", "q", "a")
     assert client.call("LLEN", "q") == 1
 
@@ -146,14 +147,14 @@ def test_recheck_ends_the_waits_it_has_a_reply_for(node, wait):
     stays, goes = wait("BLPOP a 0"), wait("BLPOP b c 0")
     seen = []
 
-    def verdict(_client, keys):
-        seen.append(keys)
-        return b"-MOVED\r\n" if b"b" in keys else None
+    def verdict(_client, key):
+        seen.append(key)
+        return b"-MOVED\r\n" if key == b"b" else None
 
     node.blocking.recheck(verdict)
-    assert seen == [[b"a"], [b"b", b"c"]]
+    assert seen == [b"a", b"b"]
     assert got(stays, goes) == [b"", b"-MOVED\r\n"]
-    assert list(node.blocking.waited) == [(0, b"a")]
+    assert node.blocking.count_keys() == 1
 
 
 def test_a_client_that_is_served_leaves_no_timer(node, client, wait):

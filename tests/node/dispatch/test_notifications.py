@@ -30,7 +30,7 @@ def heard(client, new_client):
 def test_the_keyspace_records_only_what_is_wanted(node, client):
     def recorded(classes: str) -> set[str]:
         client.call("CONFIG", "SET", "notify-keyspace-events", classes)
-        names = ("records_new", "records_replaced", "records_parts", "on_missed")
+        names = ("records_new", "records_replaced", "records_parts", "records_missed")
         return {name for name in names if getattr(node.changes, name)}
 
     for classes in ("KE", "A", "m", "n", "ocn", "STIV", "gSTIV", "KA"):
@@ -38,7 +38,7 @@ def test_the_keyspace_records_only_what_is_wanted(node, client):
     assert recorded("Eo") == recorded("Ec") == {"records_replaced"}
     assert recorded("En") == {"records_new"}
     assert recorded("Vh") == {"records_parts"}
-    assert recorded("Em") == {"on_missed"}
+    assert recorded("Em") == {"records_missed"}
     assert recorded("") == set()
 
 

@@ -4,50 +4,56 @@ from __future__ import annotations
 
 import random
 import timeit
+from typing import Any
 
-from node.dispatch.patterns import Patterns
+import hiredis
+
+from node.resp.encode import command
 from node.values.glob import compile_glob
 
 PIECES = [b"a", b"b", b"ab", b"*", b"?", b"[ab]", b"[^a]", b"\\*", b"\\", b"[", b"]", b"a-", b""]
 
 
-def test_random_patterns_and_channels() -> None:
+def matching(subscriber: Any, publisher: Any, channel: bytes) -> list[bytes]:
+    """The patterns through which a message to the channel arrives, sorted."""
+    subscriber.transport.sent, reader = b"", hiredis.Reader()
+    count = publisher.call("PUBLISH", channel, "text")
+    reader.feed(subscriber.transport.sent)
+    return sorted(reader.gets()[1] for _ in range(count))
+
+
+def test_random_patterns_and_channels(new_client: Any, advance: Any) -> None:
+    publisher = new_client()
     for seed in range(30):
+        advance(1)  # a publisher of very many messages waits for that
         rng = random.Random(seed)
-        patterns, there = Patterns(), {}
+        subscriber, there = new_client(), {}
         for _ in range(200):
             pattern = b"".join(rng.choices(PIECES, k=rng.randint(0, 5)))
             if pattern in there:
-                patterns.remove(pattern)
+                subscriber.call("PUNSUBSCRIBE", pattern)
                 del there[pattern]
             else:
-                patterns.add(pattern)
+                subscriber.call("PSUBSCRIBE", pattern)
                 there[pattern] = compile_glob(pattern)
             channel = b"".join(rng.choices([b"a", b"b", b"*", b"-", b"]"], k=rng.randint(0, 4)))
             expected = sorted(each for each, matches in there.items() if matches(channel))
-            assert sorted(patterns.match(channel)) == expected, (seed, channel)
+            assert matching(subscriber, publisher, channel) == expected, (seed, channel)
+        subscriber.server_side.close()
+        assert publisher.call("PUBSUB", "NUMPAT") == 0
 
 
-def test_a_channel_looks_only_at_what_shares_its_text() -> None:
+def test_a_channel_looks_only_at_what_shares_its_text(new_client: Any) -> None:
     """A match among fifty thousand patterns with different texts costs about as much as among two hundred."""
+    publisher, channel = new_client(), b"user:77:x:9:logout"
 
     def seconds(count: int) -> float:
-        patterns = Patterns()
-        for number in range(count):
-            patterns.add(b"user:%d:*" % number)
-            patterns.add(b"*:%d:logout" % number)
-        assert sorted(patterns.match(b"user:77:x:9:logout")) == [b"*:9:logout", b"user:77:*"]
-        return min(timeit.repeat(lambda: patterns.match(b"user:77:x:9:logout"), number=20, repeat=20))
+        subscriber = new_client()
+        for form in (b"user:%d:*", b"*:%d:logout"):
+            subscriber.feed(command([b"PSUBSCRIBE", *(form % number for number in range(count))]))
+        assert matching(subscriber, publisher, channel) == [b"*:9:logout", b"user:77:*"]
+        took_s = min(timeit.repeat(lambda: publisher.call("PUBLISH", channel, "text"), number=5, repeat=20))
+        subscriber.server_side.close()
+        return took_s
 
-    assert seconds(25_000) < 20 * seconds(100)
-
-
-def test_every_change_applies_to_the_next_match() -> None:
-    patterns = Patterns()
-    patterns.add(b"*a*")
-    assert patterns.match(b"ab") == [b"*a*"]
-    patterns.add(b"ab")
-    assert sorted(patterns.match(b"ab")) == [b"*a*", b"ab"]
-    patterns.remove(b"*a*")
-    patterns.remove(b"ab")
-    assert patterns.match(b"ab") == []
+    assert seconds(25_000) < 10 * seconds(100)

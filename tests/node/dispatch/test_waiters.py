@@ -55,7 +55,7 @@ def test_what_serving_one_changes_serves_another(crowd):
     crowd.send("boss", "RPUSH q a")
     assert crowd.got("one") == b"$1\r\na\r\n"
     assert crowd.got("two") == b"*2\r\n$1\r\nr\r\n$1\r\na\r\n"
-    assert not crowd.node.blocking.waited
+    assert not crowd.node.blocking.count_keys()
 
 
 def test_the_push_is_propagated_before_the_pop(crowd):
@@ -83,7 +83,7 @@ def test_a_worker_that_is_gone_takes_nothing(crowd):
     crowd.hang_up("one")
     crowd.send("boss", "RPUSH q a")
     assert crowd.got("two") == POPPED % b"a"
-    assert not crowd.node.clients.blocked
+    assert not crowd.node.clients.blocked_count
 
 
 def test_a_worker_that_timed_out_continues(crowd):
@@ -115,7 +115,8 @@ def test_what_waits_is_counted_as_a_call(crowd):
     crowd.send("one", "BLPOP q 0")
     assert crowd.node.table.lookup(b"BLPOP").counts.calls == 1
     assert crowd.client("one").last_command.name == b"BLPOP"
-    assert list(crowd.node.clients.blocked) == [crowd.client("one").id]
+    assert crowd.node.clients.blocked_count == 1
+    assert crowd.client("one").blocked is not None
 
 
 def test_readers_of_a_stream_and_of_a_group_get_the_entry(crowd):

@@ -220,7 +220,7 @@ async def test_writes_wait_while_a_key_is_in_flight_and_reads_do_not(
     assert other.raw("SET", "k", "new") is None
     assert other.server_side.blocked is not None
     assert third.raw("MSET", "x", 1, "k", 2) is None, "one of its keys is in flight"
-    assert client.server_side.id in client.node.clients.blocked
+    assert client.node.clients.blocked_count == 3
     await conversation.say(b"+OK\r\n")
     await _settled(client)
     assert other.server_side.blocked is None

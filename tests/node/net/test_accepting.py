@@ -63,7 +63,7 @@ def test_clients_get_consecutive_ids_and_share_no_state(server: Listening, level
         server.ask(sockets[0], request)
     assert server.ask(sockets[1], "CLIENT GETNAME") == b"$-1\r\n"
     for other in (*clients[1:], server.connect()[1]):
-        assert (other.protocol, other.db.index, other.watch, other.transaction) == (2, 0, None, None)
+        assert (other.protocol, other.db.index, other.in_transaction) == (2, 0, False)
     assert [client.id for client in clients] == list(range(clients[0].id, clients[0].id + 3))
     assert server.node.stats.connections_received == 5  # with that of `admin`
 
@@ -120,7 +120,7 @@ def test_a_client_that_has_not_logged_in_gets_no_further(
     assert reply in server.ask(server.connect()[0], sent)
 
 
-@pytest.mark.parametrize("sent", ["SUBSCRIBE c", "WATCH a", "CLIENT TRACKING ON", "MONITOR"])
+@pytest.mark.parametrize("sent", ["SUBSCRIBE c", "CLIENT TRACKING ON", "MONITOR"])
 def test_services_are_notified_of_the_end_of_a_client_that_they_know(server: Listening, sent: str) -> None:
     ended: list[Any] = []
     server.node.clients.on_removed.append(ended.append)

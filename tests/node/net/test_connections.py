@@ -78,6 +78,7 @@ def test_a_closed_connection_is_freed_by_its_reference_count(node, pair):
         assert _count_clients() == before + 1
         client.close()
         del client
+        node.loop.run_turns()
         assert _count_clients() == before
     finally:
         gc.enable()

@@ -9,13 +9,15 @@ SELECT_3 = b"*2\r\n$6\r\nSELECT\r\n$1\r\n3\r\n"
 PING = b"*1\r\n$4\r\nPING\r\n"
 
 
-def test_offset_counts_what_was_fed_before_it_is_taken() -> None:
+def held(stream: Stream) -> bytes:
+    return stream.backlog.since(stream.backlog.first)
+
+
+def test_offset_counts_what_was_fed_before_it_is_sent() -> None:
     stream = Stream()
     stream.open_backlog(1000)
     stream.feed_bare([b"PING"])
-    assert stream.offset == len(PING)
-    assert stream.take() == PING
-    assert stream.take() == b""
+    assert (stream.offset, held(stream)) == (len(PING), PING)
 
 
 def test_select_precedes_a_command_for_another_database() -> None:
@@ -23,10 +25,10 @@ def test_select_precedes_a_command_for_another_database() -> None:
     stream.open_backlog(1000)
     for db_index in (0, 0, 3, 0):
         stream.feed(db_index, PING)
-    assert stream.take() == SELECT_0 + PING + PING + SELECT_3 + PING + SELECT_0 + PING
+    assert held(stream) == SELECT_0 + PING + PING + SELECT_3 + PING + SELECT_0 + PING
     stream.select_again()
     stream.feed(0, PING)
-    assert stream.take() == SELECT_0 + PING
+    assert held(stream).endswith(SELECT_0 + PING + SELECT_0 + PING)
 
 
 def test_promotion_keeps_the_old_id_up_to_where_the_branch_begins() -> None:
@@ -40,7 +42,7 @@ def test_promotion_keeps_the_old_id_up_to_where_the_branch_begins() -> None:
     assert not stream.names(b"a" * 40, 502)
     assert stream.names(stream.replid, 10**9)
     stream.feed(0, PING)
-    assert stream.take().startswith(SELECT_0)
+    assert held(stream).startswith(SELECT_0)
 
 
 def test_a_full_synchronisation_takes_over_id_and_offset() -> None:
@@ -54,7 +56,7 @@ def test_a_full_synchronisation_takes_over_id_and_offset() -> None:
         77,
         -1,
     )
-    assert stream.take() == b""
+    assert held(stream) == b""
     assert stream.backlog is not None
     assert stream.backlog.first == 78
 

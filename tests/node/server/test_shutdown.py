@@ -9,6 +9,7 @@ import trio
 import trio.testing
 
 from node.base.clock import Clock
+from node.base.counters import Counters
 from node.base.state import ServerState
 from node.base.timers import Timers
 from node.client.registry import Clients
@@ -29,7 +30,7 @@ class Surroundings:
         self.config = Config()
         clock = Clock()
         self.timers = Timers(clock, lambda: None)
-        self.clients = Clients(clock, ServerState(), self.timers, pytest.fail, lambda _error: None)
+        self.clients = Clients(clock, ServerState(), self.timers, Counters(), pytest.fail)
         self.lagging: list[str] = []
         self.failure = ""
         self.is_first_base_coming = self.is_starting = False

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import errno
 import os
-from collections.abc import Callable
+import resource
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +19,7 @@ from node.base.state import StateFlag
 from node.persistence.aof import writer
 from node.persistence.aof.errors import AofError
 from node.persistence.aof.rewrites import BackOff
+from node.resp.encode import command
 from node.server.shutdown import ShutdownError
 from waiting import wait_until_async
 
@@ -24,25 +27,41 @@ Written = Callable[[], list[list[bytes]]]
 
 
 class Disk:
-    """Stands between the node and the disk: counts, refuses, takes a part."""
+    """Stands between the node and the disk: counts syncs, and makes syncs and writes fail."""
 
-    def __init__(self, patch: pytest.MonkeyPatch) -> None:
+    def __init__(self, node: Node, patch: pytest.MonkeyPatch) -> None:
         self.syncs = 0
-        self.takes: int | None = None  # of each write so many bytes; None: all
         self.sync_fails = False
-        self.truncate_fails = False
-        self._write, self._sync, self._truncate = os.write, os.fdatasync, os.ftruncate
-        patch.setattr(os, "write", self.write)
+        self._node, self._sync = node, os.fdatasync
         patch.setattr(os, "fdatasync", self.sync)
-        patch.setattr(os, "ftruncate", self.truncate)
 
-    def write(self, descriptor: int, data: bytes) -> int:
-        if descriptor < 3 or self.takes is None:
-            return self._write(descriptor, data)
-        if not self.takes:
-            raise OSError(errno.ENOSPC, "No space left on device")
-        taken, self.takes = min(self.takes, len(data)), 0
-        return self._write(descriptor, data[:taken])
+    @contextmanager
+    def replaced(self, other: int) -> Iterator[None]:
+        """Writes go to another descriptor, which is closed afterwards."""
+        fd = self._node.aof.writer.appender.fd
+        kept = os.dup(fd)
+        os.dup2(other, fd)
+        try:
+            yield
+        finally:
+            os.dup2(kept, fd)
+            os.close(kept)
+            os.close(other)
+
+    def full(self) -> AbstractContextManager[None]:
+        return self.replaced(os.open("/dev/full", os.O_WRONLY))
+
+    @contextmanager
+    def with_room(self, room_bytes: int) -> Iterator[None]:
+        """The limit applies to all files of this process, so the node's must be the largest."""
+        before = resource.getrlimit(resource.RLIMIT_FSIZE)
+        resource.setrlimit(
+            resource.RLIMIT_FSIZE, (self._node.aof.writer.appender.size + room_bytes, before[1])
+        )
+        try:
+            yield
+        finally:
+            resource.setrlimit(resource.RLIMIT_FSIZE, before)
 
     def sync(self, descriptor: int) -> None:
         self.syncs += 1
@@ -50,15 +69,10 @@ class Disk:
             raise OSError(errno.EIO, "Input/output error")
         self._sync(descriptor)
 
-    def truncate(self, descriptor: int, size: int) -> None:
-        if self.truncate_fails:
-            raise OSError(errno.EIO, "Input/output error")
-        self._truncate(descriptor, size)
-
 
 @pytest.fixture
 def disk(node: Node, monkeypatch: pytest.MonkeyPatch) -> Disk:
-    return Disk(monkeypatch)
+    return Disk(node, monkeypatch)
 
 
 @pytest.fixture
@@ -120,8 +134,8 @@ def test_without_an_aof_nothing_is_propagated(make_node: Callable[..., Node]) ->
     """The hook costs nothing when it is not used."""
     node = make_node()
     trio.run(load_data, node)
-    assert node.aof.writer.feed not in node.propagation.sinks
-    assert node.aof.writer.flush not in node.loop.before_sleep
+    assert node.aof.writer not in node.propagation.sinks
+    assert node.aof.writer not in node.loop.writers
     assert not Path(node.aof.directory.path).exists()
 
 
@@ -211,35 +225,31 @@ def test_half_a_command_is_taken_back_and_writes_are_refused_until_there_is_spac
 ) -> None:
     node = client.node
     _config(client, "appendfsync", "no")
-    client.call("SET", "a", "1")
-    written()
+    client.call("SET", "a", "x" * (4 << 20))
     before = increment.read_bytes()
-    disk.takes = 10
-    client.call("SET", "b", "1")
-    assert increment.read_bytes() == before
-    assert client.error("SET", "c", "1") == (
-        "MISCONF Errors writing to the AOF file: No space left on device"
-    )
-    assert client.error("PING").startswith("MISCONF")
-    assert client.call("GET", "b") == b"1"
-    with pytest.raises(AofError):
-        node.aof.rewrite()
-    disk.takes = None
+    with disk.with_room(10):
+        client.call("SET", "b", "1")
+        assert increment.read_bytes() == before
+        assert client.error("SET", "c", "1") == "MISCONF Errors writing to the AOF file: File too large"
+        assert client.error("PING").startswith("MISCONF")
+        assert client.call("GET", "b") == b"1"
+        with pytest.raises(AofError):
+            node.aof.rewrite()
     node.aof.tick()
     assert client.call("SET", "c", "1") == b"OK"
     assert written()[-2:] == [[b"SET", b"b", b"1"], [b"SET", b"c", b"1"]]
 
 
-def test_what_cannot_be_taken_back_is_gone_on_from(
-    client: Any, disk: Disk, increment: Path, written: Written
-) -> None:
-    node = client.node
-    disk.takes, disk.truncate_fails = 10, True
-    client.call("SET", "a", "x" * 100)
-    assert increment.stat().st_size == 10
-    disk.takes = None
-    node.aof.tick()
-    assert written() == [[b"SELECT", b"0"], [b"SET", b"a", b"x" * 100]]
+def test_what_cannot_be_taken_back_is_gone_on_from(client: Any, disk: Disk, increment: Path) -> None:
+    """A pipe accepts a part of a long write, and cannot be truncated."""
+    value = b"x" * (4 << 20)
+    reading, writing = os.pipe2(os.O_NONBLOCK)
+    with disk.replaced(writing), open(reading, "rb", buffering=0) as pipe:
+        client.call("SET", "a", value)
+        first_part = pipe.read(len(value))
+    assert 0 < len(first_part) < len(value)
+    client.node.aof.tick()
+    assert first_part + increment.read_bytes() == command([b"SELECT", b"0"]) + command([b"SET", b"a", value])
 
 
 class EndError(Exception):
@@ -263,16 +273,15 @@ def test_a_replica_that_cannot_write_ends_unless_it_may_continue(client: Any, di
     _config(client, "appendfsync", "no")
     node.replication.follow("127.0.0.1", 1)
     _config(client, "replica-ignore-disk-write-errors", "yes")
-    for _ in range(2):
-        disk.takes = 0
-        node.propagation.propagate(0, [b"SET", b"a", b"1"])
-        node.loop.end_turn()
+    with disk.full():
+        for _ in range(2):
+            node.propagation.propagate(0, [b"SET", b"a", b"1"])
+            node.loop.end_turn()
     assert (
         capfd.readouterr().out.count("Replica is applying a command even though it is unable to write") == 1
     )
     with pytest.raises(EndError, match="Replica was unable to write command to disk"):
         _config(client, "replica-ignore-disk-write-errors", "no")
-    disk.takes = None
 
 
 @pytest.mark.usefixtures("deadly")
@@ -294,11 +303,11 @@ def test_what_cannot_be_synced_ends_a_replica_too(
 def test_with_always_the_node_ends(client: Any, disk: Disk, fault: str) -> None:
     aof = client.node.aof
     _config(client, "appendfsync", "always")
-    disk.takes, disk.sync_fails = (0, False) if fault == "write" else (None, True)
-    with pytest.raises(EndError, match="'always'"):
+    disk.sync_fails = fault == "sync"
+    with disk.full() if fault == "write" else nullcontext(), pytest.raises(EndError, match="'always'"):
         client.call("SET", "a", "1")
     assert not aof.is_safe(aof.writer.fed)
-    disk.takes, disk.sync_fails = None, False
+    disk.sync_fails = False
 
 
 async def test_a_sync_that_fails_refuses_writes_until_one_succeeds(

@@ -28,7 +28,7 @@ def test_the_service_goes_by_the_table(client: Any) -> None:
     assert aof.state is State.ON
     aof.start_anew()
     assert aof.state is State.STARTING
-    assert aof.writer.feed not in node.propagation.sinks, "what is on disk is another data set's"
+    assert aof.writer not in node.propagation.sinks, "what is on disk is another data set's"
     assert client.call("CONFIG", "SET", "appendonly", "no") == b"OK"
     assert aof.state is State.OFF
     aof.start_anew()

@@ -1,0 +1,30 @@
+"""See held.pyx."""
+
+from libc.stdint cimport int64_t, uint64_t
+
+from node.client.output cimport Output
+from node.client.topics cimport Topic
+from node.engine.core.buffer cimport Buffer
+
+
+cdef struct Batch:  # the replies to the writes of one turn
+    Topic clients  # that have any
+    Batch* next  # for whoever decides when they leave, like the next two
+    int64_t offset, since_ms
+    size_t uses  # one for each write, and one until it is released
+    int writes  # replies that are not errors
+    bint is_released
+    Buffer error  # to send in place of those; empty: none
+
+
+cdef struct Held:  # a client's output from its first held reply on; all zeros: none
+    Output output
+    Buffer writes
+    size_t first  # of the writes
+
+
+cdef Batch* new_batch() noexcept nogil
+cdef void release_batch(Batch* batch) noexcept nogil
+cdef bint hold_reply(Held* held, Batch* batch, size_t offset, size_t size, bint is_error) noexcept nogil
+cdef void release_held(Held* held, Output* output) noexcept nogil
+cdef void drop_held(Held* held) noexcept nogil

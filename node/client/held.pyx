@@ -1,0 +1,86 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""Replies that wait for replicas, in the durable mode.
+
+A client's output is held from the first reply to a write on, until the `Batch` of that turn is released.
+Requests are still served meanwhile, and their replies queue behind. `node.replication.confirmation` decides
+when a batch is released, and whether an error replaces its replies.
+"""
+
+from libc.string cimport memmove, memset
+
+from node.client.output cimport append_output, move_output
+from node.client.topics cimport drop_interests
+from node.engine.core.buffer cimport close, reserve
+from node.engine.core.memory cimport give_block, take_block
+
+
+cdef struct Write:  # its reply in the held output
+    uint64_t start
+    size_t size
+    bint is_error
+    Batch* batch
+
+
+cdef Batch* new_batch() noexcept nogil:
+    cdef Batch* batch = <Batch*> take_block(sizeof(Batch))
+    memset(batch, 0, sizeof(Batch))
+    batch.uses = 1
+    return batch
+
+
+cdef void release_batch(Batch* batch) noexcept nogil:
+    """The caller has scheduled its clients, and must not use it again."""
+    batch.is_released = True
+    drop_interests(&batch.clients.interests)
+    _let_go(batch)
+
+
+cdef void _let_go(Batch* batch) noexcept nogil:
+    batch.uses -= 1
+    if not batch.uses:
+        close(&batch.error)
+        give_block(<char*> batch, sizeof(Batch))
+
+
+cdef bint hold_reply(Held* held, Batch* batch, size_t offset, size_t size, bint is_error) noexcept nogil:
+    """Holds the reply that starts `offset` bytes into what is written next; True if it is the client's first of the batch."""
+    cdef Write* write = <Write*> reserve(&held.writes, sizeof(Write))
+    cdef bint is_first = not held.writes.size or (write - 1).batch != batch
+    write[0] = Write(held.output.consumed + held.output.size + offset, size, is_error, batch)
+    held.writes.size += sizeof(Write)
+    batch.uses += 1
+    batch.writes += not is_error
+    return is_first
+
+
+cdef void release_held(Held* held, Output* output) noexcept nogil:
+    """Moves what may leave now to `output`. None of the client's commands may be running."""
+    cdef Write* writes = <Write*> held.writes.start
+    cdef size_t at = held.first, count = held.writes.size // sizeof(Write)
+    while at < count and writes[at].batch.is_released:
+        if writes[at].batch.error.size and not writes[at].is_error:
+            move_output(&held.output, output, writes[at].start - held.output.consumed)
+            move_output(&held.output, NULL, writes[at].size)
+            append_output(output, writes[at].batch.error.start, writes[at].batch.error.size)
+        _let_go(writes[at].batch)
+        at += 1
+    if at == count:
+        move_output(&held.output, output, held.output.size)
+        close(&held.writes)
+        at = 0
+    elif at > held.first:
+        move_output(&held.output, output, writes[at].start - held.output.consumed)
+        if at > count // 2:
+            held.writes.size = (count - at) * sizeof(Write)
+            memmove(writes, writes + at, held.writes.size)
+            at = 0
+    held.first = at
+
+
+cdef void drop_held(Held* held) noexcept nogil:
+    cdef size_t at
+    for at in range(held.first, held.writes.size // sizeof(Write)):
+        _let_go((<Write*> held.writes.start)[at].batch)
+    held.first = 0
+    close(&held.writes)
+    move_output(&held.output, NULL, held.output.size)

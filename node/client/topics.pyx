@@ -1,0 +1,195 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""Which clients care about what: the one structure behind WATCH, blocking, pub/sub and client-side caching.
+
+A *topic* is a name (a key, a channel, a prefix) in a database, with an optional *detail* that tells topics of
+the same name apart. An *interest* joins a client to a topic. It is in two lists, the topic's and the client's,
+both in order of arrival, so either side can visit or drop its interests in constant time each.
+
+A topic is freed with its last interest, unless it is *pinned*: code that walks a topic while clients leave it
+increments `pins` first, and calls `unpin` afterwards.
+"""
+
+from libc.string cimport memcmp, memcpy, memmove, memset
+
+from node.engine.core.buffer cimport append, close, reserve
+from node.engine.core.memory cimport give_block, take_block
+from node.engine.core.records cimport STRING, free_record, key_of, new_record, value_of
+from node.engine.core.table cimport close_table, find, following, hash_of, insert, open_table, record_at, take
+
+
+cdef void open_topics(Topics* topics, bint counts_lengths) noexcept nogil:
+    """`topics` is all zeros, and must stay where it is. With `counts_lengths`, a name can be looked up by its prefixes."""
+    open_table(&topics.table)
+    topics.counts_lengths = counts_lengths
+
+
+cdef void close_topics(Topics* topics) noexcept nogil:
+    cdef Buffer pinned = Buffer(NULL, 0, 0)
+    cdef size_t at
+    pin_all(topics, &pinned)
+    for at in range(topics.count):
+        drop_interests(&(<Topic**> pinned.start)[at].interests)
+        (<Topic**> pinned.start)[at].pins = 1
+    unpin_all(&pinned)
+    close_table(&topics.table)
+    close(&topics.lengths)
+
+
+# Topics
+
+
+cdef inline Topic* _first_in(const char* record) noexcept nogil:
+    cdef Topic* topic
+    memcpy(&topic, value_of(record), sizeof(topic))
+    return topic
+
+
+cdef Topic* first_topic(const Topics* topics, const char* name, size_t size, uint64_t hashed) noexcept nogil:
+    """The oldest topic of this name, or NULL; `other` leads to the rest."""
+    cdef uint64_t* entry = find(&topics.table, name, size, hashed) if topics.count else NULL
+    return NULL if entry == NULL else _first_in(record_at(entry))
+
+
+cdef Topic* find_topic(const Topics* topics, const char* name, size_t size) noexcept nogil:
+    """Like `first_topic`, for a name whose hash is not known."""
+    return first_topic(topics, name, size, hash_of(name, size)) if topics.count else NULL
+
+
+cdef Topic* add_topic(Topics* topics, int db, const char* name, size_t size, const char* detail, size_t detail_size) noexcept nogil:
+    """Finds or creates a topic. A new one must be given an interest, or be pinned."""
+    cdef uint64_t hashed = hash_of(name, size)
+    cdef Topic* topic = first_topic(topics, name, size, hashed)
+    cdef Topic* last = NULL
+    cdef char* record
+    while topic != NULL:
+        if topic.db == db and topic.detail_size == detail_size and memcmp(detail_of(topic), detail, detail_size) == 0:
+            return topic
+        last, topic = topic, topic.other
+    topic = <Topic*> take_block(sizeof(Topic) + detail_size)
+    memset(topic, 0, sizeof(Topic))
+    memcpy(topic + 1, detail, detail_size)
+    topic.topics, topic.size, topic.detail_size, topic.hashed, topic.db = topics, size, detail_size, hashed, db
+    topics.count += 1
+    if last != NULL:
+        last.other, topic.name = topic, last.name
+        return topic
+    record = new_record(name, size, STRING, <const char*> &topic, sizeof(topic), 0, NULL)
+    insert(&topics.table, record, hashed)
+    topic.name = key_of(record)
+    if topics.counts_lengths:
+        _count_length(topics, size, 1)
+    return topic
+
+
+cdef void _free_if_unused(Topic* topic) noexcept nogil:
+    cdef Topics* topics = topic.topics
+    cdef Topic* before
+    cdef char* record
+    if topics == NULL or topic.pins or topic.interests.count:
+        return
+    record = record_at(find(&topics.table, topic.name, topic.size, topic.hashed))
+    before = _first_in(record)
+    if before != topic:
+        while before.other != topic:
+            before = before.other
+        before.other = topic.other
+    elif topic.other != NULL:
+        memcpy(value_of(record), &topic.other, sizeof(topic))
+    else:
+        free_record(take(&topics.table, topic.name, topic.size, topic.hashed))
+        if topics.counts_lengths:
+            _count_length(topics, topic.size, -1)
+    topics.count -= 1
+    drop_interests(&topic.own)
+    give_block(<char*> topic, sizeof(Topic) + topic.detail_size)
+
+
+cdef void _count_length(Topics* topics, size_t size, int change) noexcept nogil:
+    cdef size_t at = 0, count = topics.lengths.size // sizeof(Length)
+    reserve(&topics.lengths, sizeof(Length))
+    cdef Length* lengths = <Length*> topics.lengths.start
+    while at < count and lengths[at].size < size:
+        at += 1
+    if at == count or lengths[at].size != size:
+        memmove(lengths + at + 1, lengths + at, (count - at) * sizeof(Length))
+        lengths[at] = Length(size, 0)
+        topics.lengths.size += sizeof(Length)
+    lengths[at].names += change
+    if not lengths[at].names:
+        memmove(lengths + at, lengths + at + 1, (count - at - 1) * sizeof(Length))
+        topics.lengths.size -= sizeof(Length)
+
+
+cdef Topic* next_topic(const Topics* topics, Walk* walk) noexcept nogil:
+    """Each topic once, then NULL. None may be added or freed meanwhile."""
+    cdef const char* record
+    walk.topic = NULL if walk.topic == NULL else walk.topic.other
+    if walk.topic == NULL and (record := following(&topics.table, &walk.bucket, &walk.position)) != NULL:
+        walk.topic = _first_in(record)
+    return walk.topic
+
+
+cdef void pin_all(Topics* topics, Buffer* pinned) noexcept nogil:
+    """Pins every topic, and appends its address to `pinned`."""
+    cdef Walk walk = Walk(0, 0, NULL)
+    while next_topic(topics, &walk) != NULL:
+        walk.topic.pins += 1
+        append(pinned, &walk.topic, sizeof(Topic*))
+
+
+cdef void unpin(Topic* topic) noexcept nogil:
+    topic.pins -= 1
+    _free_if_unused(topic)
+
+
+cdef void unpin_all(Buffer* pinned) noexcept nogil:
+    """Undoes `pin_all`, and closes the buffer."""
+    cdef size_t at
+    for at in range(pinned.size // sizeof(Topic*)):
+        unpin((<Topic**> pinned.start)[at])
+    close(pinned)
+
+
+# Interests
+
+
+cdef Interest* find_interest(const Topic* topic, const Interests* own) noexcept nogil:
+    """A holder's interest in a topic, or NULL; `topic` may be NULL. It searches the shorter list."""
+    cdef Interest* interest
+    if topic == NULL:
+        return NULL
+    cdef bint by_topic = topic.interests.count < own.count
+    interest = topic.interests.first if by_topic else own.first
+    while interest != NULL and not (interest.topic == topic and interest.own == own):
+        interest = interest.next if by_topic else interest.next_own
+    return interest
+
+
+cdef Interest* add_interest(Topic* topic, Interests* own, void* holder) noexcept nogil:
+    cdef Interest* interest = <Interest*> take_block(sizeof(Interest))
+    interest[0] = Interest(topic, holder, own, topic.interests.last, NULL, own.last, NULL, 0)
+    (&topic.interests.first if interest.previous == NULL else &interest.previous.next)[0] = interest
+    (&own.first if interest.previous_own == NULL else &interest.previous_own.next_own)[0] = interest
+    topic.interests.last = own.last = interest
+    topic.interests.count += 1
+    own.count += 1
+    return interest
+
+
+cdef void drop_interest(Interest* interest) noexcept nogil:
+    cdef Topic* topic = interest.topic
+    cdef Interests* own = interest.own
+    (&topic.interests.first if interest.previous == NULL else &interest.previous.next)[0] = interest.next
+    (&topic.interests.last if interest.next == NULL else &interest.next.previous)[0] = interest.previous
+    (&own.first if interest.previous_own == NULL else &interest.previous_own.next_own)[0] = interest.next_own
+    (&own.last if interest.next_own == NULL else &interest.next_own.previous_own)[0] = interest.previous_own
+    topic.interests.count -= 1
+    own.count -= 1
+    give_block(<char*> interest, sizeof(Interest))
+    _free_if_unused(topic)
+
+
+cdef void drop_interests(Interests* interests) noexcept nogil:
+    """All of a holder, or of a topic that is pinned or has no name."""
+    while interests.first != NULL:
+        drop_interest(interests.first)

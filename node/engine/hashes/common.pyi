@@ -1,0 +1,3 @@
+from node.engine.keyspace.database import Keyspace
+
+def expire_fields(db: Keyspace, key: bytes, now_ms: int, limit: int) -> None: ...

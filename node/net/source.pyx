@@ -1,0 +1,9 @@
+# cython: language_level=3
+"""What the event loop reads without the GIL, apart from clients: the primary's link, the alarm of the I/O threads."""
+
+
+cdef class Source:
+    """Like `node.net.loop.Source`, with `read` in place of `readable`."""
+
+    cdef int read(self) except -1 nogil:
+        raise NotImplementedError

@@ -1,0 +1,25 @@
+"""See buffer.pyx."""
+
+from libc.stdint cimport int64_t
+
+from node.base.clock cimport Clock
+from node.client.output cimport Output
+from node.dispatch.propagation cimport Sink
+from node.persistence.aof.appender cimport Appender
+
+
+cdef class AofBuffer(Sink):
+    cdef Clock _clock
+    cdef Sink _stream
+    cdef Output _unwritten
+    cdef bint _has_news  # something was fed since the last attempt to write
+    cdef int64_t _stamped_s
+    cdef readonly int64_t fed
+    cdef public int64_t written_fed, written_offset, size_bytes
+    cdef public Appender appender
+    cdef public str write_error, sync_error
+    cdef public bint stamps, postpones
+    cdef public double sync_due_s  # monotonic time
+
+    cdef int _write(self, bint force) except -1 nogil
+    cdef bint write_all(self) except -1 nogil

@@ -1,0 +1,43 @@
+"""See sender.pyx."""
+
+from libc.stdint cimport int64_t
+
+from node.base.clock cimport Clock
+from node.base.counters cimport Counters
+from node.client.client cimport Client
+from node.client.held cimport Batch
+from node.client.output cimport Output
+from node.dispatch.propagation cimport Writer
+from node.net.turns cimport Holder
+from node.persistence.aof.buffer cimport AofBuffer
+from node.replication.links cimport Link, Links
+from node.replication.stream cimport Stream
+
+
+cdef class ReplyQueue(Holder):
+    cdef Batch* _oldest
+    cdef Batch* _newest
+    cdef public Py_ssize_t wanted, required
+    cdef public bint leads, is_short
+    cdef public object timer
+    cdef public AofBuffer file
+    cdef Links _links
+    cdef Stream _stream
+    cdef Clock _clock
+
+    cdef Batch* _take(self) noexcept nogil
+    cdef void acknowledged(self) noexcept nogil
+
+
+cdef class Sender(Writer):
+    cdef readonly Links replicas
+    cdef public ReplyQueue confirmation
+    cdef public int64_t offset_held_until_ms
+    cdef public bint has_too_few
+    cdef Stream stream
+    cdef Clock _clock
+    cdef Counters _stats
+
+    cdef int _send(self, bint with_next) except -1 nogil
+    cdef int _send_to(self, Link link, const Output* data, bint with_next) except -1 nogil
+    cdef bint acknowledged(self, Client client, int64_t offset, int64_t synced_offset) except -1 nogil

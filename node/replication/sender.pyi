@@ -1,0 +1,35 @@
+from node.base.clock import Clock
+from node.base.counters import Counters
+from node.base.timetable import Timer
+from node.dispatch.propagation import Writer
+from node.net.turns import Holder
+from node.persistence.aof.buffer import AofBuffer
+from node.replication.confirmation import Confirmation
+from node.replication.links import Links
+from node.replication.replicas import Replicas
+from node.replication.stream import Stream
+
+class HeldReplies:
+    offset: int
+    def release(self) -> None: ...
+    def fail(self, error: bytes) -> int: ...
+
+class ReplyQueue(Holder):
+    wanted: int
+    required: int
+    leads: bool
+    is_short: bool
+    timer: Timer | None
+    file: AofBuffer
+    oldest_ms: int | None
+    def __init__(self, links: Links, stream: Stream, clock: Clock) -> None: ...
+    def take_held(self, latest_ms: int | None = None) -> list[HeldReplies]: ...
+
+class Sender(Writer):
+    replicas: Replicas
+    confirmation: Confirmation
+    offset_held_until_ms: int
+    offset_held: bool
+    has_too_few: bool
+    def __init__(self, replicas: Links, stream: Stream, clock: Clock, stats: Counters) -> None: ...
+    def flush(self, *, with_next: bool = False) -> None: ...
