@@ -26,7 +26,7 @@ from setuptools.errors import CCompilerError
 from setuptools.modified import newer, newer_group
 
 sys.path.insert(0, str(Path(__file__).parent / ".ci"))
-from translate import is_of_another_cython, is_translated, prepare, translate, used_by
+from translate import HELPERS, Translator, is_of_another_cython, is_translated, used_by
 
 # The longest first, so that no core is without work at the end.
 SOURCES = sorted(Path("node").glob("**/*.pyx"), key=lambda path: (-path.stat().st_size, path))
@@ -36,6 +36,7 @@ FLAGS = ["-O3", "-g0", "-fno-plt"]
 WARNINGS = [
     "-Wall",
     "-Wextra",
+    "-Wno-misleading-indentation",  # gcc reads the file again for it, which took a twentieth of its time
     # What .ci/effort.py causes: it writes the attributes of both gcc and clang, adds `inline` even where it
     # is there already, and leaves the parentheses of the branch hints that it removes.
     "-Wno-attributes",
@@ -60,6 +61,9 @@ SANITIZED_FLAGS = [
 ]
 # What runs once, when a module is imported, took a sixth of gcc's time to optimise; clang ignores this.
 ONCE = ("CYTHON_SMALL_CODE", '__attribute__((cold, optimize("O0")))')
+# The linker copies into a module only those of Cython's helpers that the module calls.
+HELPER_FLAGS = ["-ffunction-sections", "-fdata-sections", "-fvisibility=hidden"]
+LINK_FLAGS = ["-Wl,--gc-sections"]
 AT_ONCE = len(os.sched_getaffinity(0))
 FAILED = "{} does not compile, for the reason above (on Debian: apt-get install gcc libc6-dev python3-dev)"
 
@@ -105,16 +109,17 @@ class BuildAndTell(build_ext):
         if not stale:
             return
         self._precompile_header(stale[0].include_dirs)
-        context = prepare(
+        translator = Translator(
             source for source in map(_source, stale) if not is_translated(source, _c_file(source))
         )
+        self._compile_helpers(stale[0].include_dirs)
         fork = multiprocessing.get_context("fork")
         running: dict[Any, tuple[Extension, Any]] = {}
         try:
             while stale or running:
                 while stale and len(running) < AT_ONCE:
                     extension = stale.pop(0)
-                    process = fork.Process(target=self._build_alone, args=(extension, context))
+                    process = fork.Process(target=self._build_alone, args=(extension, translator))
                     process.start()
                     running[process.sentinel] = extension, process
                 for ended in wait(running):
@@ -144,6 +149,20 @@ class BuildAndTell(build_ext):
             made.unlink(missing_ok=True)
         self.compiler.compiler_so.append(f"-I{header.parent}")
 
+    def _compile_helpers(self, include: list[str]) -> None:
+        """What modules have in common is compiled once, and linked into each."""
+        made = Path(self.build_temp, f"helpers.{sys.implementation.cache_tag}.o")
+        if newer(HELPERS, made):
+            flags = [*self.flags, *HELPER_FLAGS]
+            try:
+                [compiled] = self.compiler.compile(
+                    [str(HELPERS)], self.build_temp, include_dirs=include, extra_postargs=flags
+                )
+            except CCompilerError:
+                raise CCompilerError(FAILED.format(HELPERS)) from None
+            os.replace(compiled, made)
+        self.compiler.add_link_object(str(made))
+
     def _is_built(self, extension: Extension) -> bool:
         """Also when pip asks, for an editable installation, for what `build_ext --inplace` has made."""
         made = Path(self.get_ext_fullpath(extension.name))
@@ -157,11 +176,11 @@ class BuildAndTell(build_ext):
             self.copy_file(in_place, made)
         return not newer_group(files, made)
 
-    def _build_alone(self, extension: Extension, context: Any) -> None:
+    def _build_alone(self, extension: Extension, translator: Translator) -> None:
         """Ends the process with 1 where the module has errors, which were shown."""
-        source = _source(extension)
+        source, c_file = _source(extension), _c_file(_source(extension))
         try:
-            if not is_translated(source, _c_file(source)) and not translate(source, _c_file(source), context):
+            if not is_translated(source, c_file) and not translator.translate(source, c_file):
                 sys.exit(1)
             self._compile(extension)
         except (CCompilerError, KeyboardInterrupt):
@@ -233,6 +252,7 @@ def modules() -> list[Extension]:
             [str(path)],
             [*include, *{str(file.parent) for file in used_by(path) if file.suffix == ".h"}],
             define_macros=[ONCE],
+            extra_link_args=LINK_FLAGS,
         )
         for path in SOURCES
     ]

@@ -11,24 +11,60 @@ import gc
 import json
 import re
 import sys
-from collections import defaultdict
 from collections.abc import Iterable
 from contextlib import redirect_stderr
-from functools import cache
+from functools import cache, partial
 from io import StringIO
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
-from Cython.Compiler import Main
+from Cython.Compiler import Code, Main, Pipeline
 from Cython.Compiler.Main import CompilationOptions, Context, default_options
+from Cython.Compiler.Symtab import Scope
+from Cython.Compiler.Visitor import TreeVisitor
 from Cython.Utils import file_generated_by_this_cython
-from effort import marked
+from effort import Translation, library, marked
 
 # Compiled functions are not asked for signatures, nor is anything pickled: that took a quarter of gcc's time.
 # Nobody reads generated C.
 DIRECTIVES = {"binding": False, "auto_pickle": False, "emit_code_comments": False}
 NAMED = re.compile(r"^\s*(?:from\s+([\w.]+)\s+)?cimport\s+(\([^)]*\)|[^#\n]*)", re.MULTILINE)
 HEADER = re.compile(r'^\s*cdef extern from "([^"<]+)"', re.MULTILINE)
+
+# The C of Cython's helpers, which modules share. It is translated from a sample that needs the common ones.
+HELPERS = Path("build/cython/helpers.c")
+SAMPLE = {
+    "declared.pxd": """
+cdef long variable
+cdef long function() noexcept
+cdef class Base:
+    cdef long method(self) noexcept
+""",
+    "helpers.pxd": "cdef object exported(object pairs)\n",
+    "helpers.pyx": """# cython: language_level=3
+from declared cimport Base, function, variable
+from os import sep
+
+cdef class Sample(Base):
+    cdef public long total
+
+    def __init__(self, Base base, int first=0, **more):
+        self.total = base.method() + function() + variable + first
+
+    def each(self, size_t count):
+        yield from range(count)
+
+    cdef long method(self) noexcept:
+        return self.each()
+
+cdef object exported(object pairs):
+    try:
+        return [value(key, **pairs) for key, value in pairs.items()]
+    except (KeyError, TypeError) as error:
+        raise ValueError([error, f"{sep | sep}"])
+""",
+}
 
 
 @cache
@@ -61,51 +97,49 @@ def _name(path: Path) -> str:
     return ".".join(path.with_suffix("").parts)
 
 
-class Declarations(Context):  # type: ignore[misc]
-    """What Cython knows of declarations, with the names that each file of them uses of others.
+class Names(TreeVisitor):  # type: ignore[misc]
+    """Collects the C names of the functions and variables that the visited code refers to."""
 
-    A module imports all names marked as used, and to import one that it does not need may go in a circle.
+    def __init__(self) -> None:
+        super().__init__()
+        self.found: set[str] = set()
+
+    def visit_Node(self, node: Any) -> None:  # noqa: N802
+        if entry := getattr(node, "entry", None):
+            self.found.add(entry.final_func_cname or entry.cname)
+        self.visitchildren(node)
+
+
+def _add_used_declarations(context: Context, module: Any) -> Any:
+    """Replaces the stage that adds every inline function of every .pxd file that Cython has read.
+
+    A module gets the inline functions that it calls, directly or not, and imports only what these need.
+    To import what only other modules use might go in a circle.
     """
+    scopes: list[Any] = []
+    module.find_referenced_modules(module.scope, scopes, {})
+    pxds = [pxd for _, pxd in sorted(context.pxds.items()) if pxd[1] in scopes]
+    unused = {function.entry.func_cname: function for tree, _ in pxds for function in tree.stats}
+    names = Names()
+    names.visit(module)
+    for tree, scope in pxds:
+        if scope is module.scope:  # the tables of its classes name their inline methods
+            names.found.update(function.entry.func_cname for function in tree.stats)
+    while called := names.found & unused.keys():
+        for name in called:
+            names.visit(unused.pop(name))
 
-    def __init__(self, *args: Any, **options: Any) -> None:
-        super().__init__(*args, **options)
-        self._scopes: list[Any] = []
-        self._uses: defaultdict[str, list[Any]] = defaultdict(list)
-        self._reading = [""]
-
-    def read(self, files: Iterable[Path]) -> None:
-        for name in sorted(map(_name, files)):
-            self.find_module(name)
-
-    def process_pxd(self, source_desc: Any, scope: Any, module_name: str) -> Any:
-        self._note_uses()
-        self._reading.append(module_name)
-        self._scopes.append(scope)
-        try:
-            return super().process_pxd(source_desc, scope, module_name)
-        finally:
-            self._note_uses()
-            self._reading.pop()
-
-    def _note_uses(self) -> None:
-        for scope in self._scopes:
-            for entry in scope.entries.values():
-                if entry.used:
-                    self._uses[self._reading[-1]].append(entry)
-                    entry.used = False
-
-    def keep(self, files: Iterable[Path]) -> None:
-        """Forgets the others of ours."""
-        names = set(map(_name, files))
-        self.pxds = {
-            name: known
-            for name, known in sorted(self.pxds.items())
-            if name in names or not Path(*name.split(".")).with_suffix(".pxd").exists()
-        }
-        for name in self.pxds:
-            for entry in self._uses[name]:
-                entry.used = True
-        self._scopes = []
+    for tree, scope in pxds:
+        tree.stats = [function for function in tree.stats if function.entry.func_cname not in unused]
+        for entry in scope.cfunc_entries:
+            if scope is not module.scope or entry.inline_func_in_pxd:
+                entry.used = entry.cname in names.found  # Cython declares and imports only these
+        for class_entry in scope.c_class_entries:
+            for method in class_entry.type.scope.cfunc_entries:
+                if method.final_func_cname in unused:
+                    method.final_func_cname = None  # else it gets a prototype
+        module.merge_in(tree, scope, stage="pxd")
+    return module
 
 
 def is_of_another_cython(target: Path) -> bool:
@@ -115,50 +149,76 @@ def is_of_another_cython(target: Path) -> bool:
 
 def is_translated(source: Path, target: Path) -> bool:
     """Whether the C file is there, of this Cython, and newer than all that it is made of."""
-    if not file_generated_by_this_cython(target):
+    if not file_generated_by_this_cython(target) or not HELPERS.exists():
         return False
     made = target.stat().st_mtime_ns
-    return all(file.stat().st_mtime_ns <= made for file in used_by(source))
+    return all(file.stat().st_mtime_ns <= made for file in [*used_by(source), HELPERS])
 
 
-def prepare(sources: Iterable[Path]) -> Declarations:
-    """What `translate` needs for any of these modules. The process shall make copies of itself afterwards."""
-    gc.disable()  # it took a quarter of the time, and each translation ends with its process
-    context = Declarations.from_options(_options())
-    context.read({file for source in sources for file in used_by(source) if file.suffix == ".pxd"})
-    gc.freeze()
-    return context
+class Translator:
+    """Translates any one of `sources`, in a fork of the process that made it. Also writes `HELPERS`."""
+
+    def __init__(self, sources: Iterable[Path]) -> None:
+        gc.disable()  # it took a quarter of the time, and each translation ends with its process
+        Pipeline.inject_pxd_code_stage_factory = lambda context: partial(_add_used_declarations, context)
+        Scope.find_shared_usages_of_type = lambda *_: (
+            False
+        )  # a slow search for cython.pymutex, which is not used
+        Code.compression_algorithms.clear()  # else each module compiles a decompressor for its strings
+        self._sample = _translate_sample()
+        self._context = Context.from_options(_options())
+        used = {file for source in sources for file in used_by(source)}
+        for name in sorted(_name(file) for file in used if file.suffix == ".pxd"):
+            self._context.find_module(name)
+        gc.freeze()
+
+    def translate(self, source: Path, target: Path) -> bool:
+        """Writes a module's C. False when there are errors, which are shown.
+
+        Cython's warnings become warnings of the C compiler, so that every build of this C shows them.
+        """
+        with redirect_stderr(StringIO()) as messages:
+            code = _run_cython(source, _name(source), self._context)
+        if code is None:
+            print(messages.getvalue(), end="", file=sys.stderr)
+            return False
+        warnings = [f"#warning {json.dumps(line)}\n" for line in messages.getvalue().splitlines() if line]
+        _update(target, marked(code, self._sample) + "".join(warnings))
+        return True
+
+
+def _translate_sample() -> Translation:
+    """This also fills Cython's caches, which each fork would otherwise do again."""
+    with TemporaryDirectory() as folder:
+        for name, text in SAMPLE.items():
+            Path(folder, name).write_text(text)
+        code = _run_cython(Path(folder, "helpers.pyx"), "helpers", Context.from_options(_options()))
+    assert code is not None
+    _update(HELPERS, library(code))
+    return Translation(code)
 
 
 def _options(**more: Any) -> CompilationOptions:
     return CompilationOptions(default_options, compiler_directives=DIRECTIVES, include_path=["."], **more)
 
 
-def translate(source: Path, target: Path, context: Declarations) -> bool:
-    """Writes a module's C, unless it is what it was: then nobody has to compile it again.
+def _run_cython(source: Path, name: str, context: Context) -> str | None:
+    """The C, or None after errors."""
+    with TemporaryDirectory() as folder:
+        written = Path(folder, "module.c")
+        result = Main.compile_single(str(source), _options(output_file=str(written)), name, context=context)
+        return None if result.num_errors else written.read_text()
 
-    False when there are errors, which are shown. Cython's warnings become warnings of the C compiler, so that
-    every build of this C shows them. The context is used up.
-    """
-    target.parent.mkdir(parents=True, exist_ok=True)
-    written = target.with_suffix(".new.c")
-    context.keep(used_by(source))
-    with redirect_stderr(StringIO()) as messages:
-        result = Main.compile_single(
-            str(source), _options(output_file=str(written)), _name(source), context=context
-        )
-    if result.num_errors:
-        print(messages.getvalue(), end="", file=sys.stderr)
-        return False
-    warnings = [f"#warning {json.dumps(line)}\n" for line in messages.getvalue().splitlines() if line]
-    written.write_text(marked(written.read_text()) + "".join(warnings))
-    if target.exists() and _code(written) == _code(target):
-        written.unlink()
-    else:
+
+def _update(target: Path, code: str) -> None:
+    """Leaves a file alone that has this code already, so that nobody compiles it again."""
+    if not target.exists() or _lines(target.read_text()) != _lines(code):
+        target.parent.mkdir(parents=True, exist_ok=True)
+        written = target.with_suffix(".new.c")
+        written.write_text(code)
         written.replace(target)
-    return True
 
 
-def _code(file: Path) -> list[str]:
+def _lines(code: str) -> list[str]:
     """But for the headers of the system, which come in any order."""
-    return [line for line in file.read_text().splitlines() if not line.startswith("#include <")]
+    return [line for line in code.splitlines() if not line.startswith("#include <")]

@@ -92,15 +92,74 @@ def test_a_function_is_optimised_according_to_who_calls_it(build: Build, tmp_pat
     code = (tmp_path / "build/cython/node/sample/one.c").read_text()
 
     def level(name: str) -> str:
-        [head] = re.findall(rf"^.*static .*\b{name}\([^;{{]*\{{", code, re.MULTILINE)
-        return next((level for level in ("O0", "O1") if f'"{level}"' in head), "full")
+        heads = re.findall(rf"^.*static .*\b{name}\([^;{{]*\{{", code, re.MULTILINE)
+        if not heads:
+            assert re.search(rf"\b{name}\(", code), name
+            return "declared"
+        return next((level for level in ("O0", "O1") if f'"{level}"' in heads[0]), "full")
 
     for name in (r"__pyx_f_\w+rest", "__Pyx_mod_long", r"__pyx_pf_\w+often", "__Pyx_div_long"):
         assert level(name) == "full", name
     for name in (r"__pyx_pf_\w+once", "__Pyx_ParseKeywords"):
         assert level(name) == "O1", name
-    for name in ("__Pyx_check_binary_version", "__pyx_bisect_code_objects"):
+    for name in ("__Pyx_check_binary_version", "__Pyx_AddTraceback"):
         assert level(name) == "O0", name
+    for name in ("__pyx_bisect_code_objects", "__Pyx_ParseKeywordsTuple", "__Pyx_PyLong_As_int"):
+        assert level(name) == "declared", name
+
+
+def test_shared_helpers_work_and_use_no_state_of_the_sample(build: Build, tmp_path: Path) -> None:
+    """Nobody imports the sample, so its strings and other constants do not exist."""
+    assert build({"one": CALLERS}).returncode == 0
+    [helpers] = tmp_path.glob("build/temp*/helpers.*.o")
+    assert b"__Pyx_ParseKeywordsTuple" in helpers.read_bytes()
+    assert b"__pyx_mstate" not in helpers.read_bytes()
+    command = [sys.executable, "-c", "from one import once; print(once(7, by=4)); once(by=0, n=7)"]
+    ended = subprocess.run(command, cwd=tmp_path / "node/sample", capture_output=True, text=True, check=False)
+    assert ended.stdout == "3\n"
+    assert re.search(r'one\.pyx", line 3, in [\w.]*rest\n', ended.stderr)
+    assert ended.stderr.splitlines()[-1].startswith("ZeroDivisionError")
+
+
+INLINE = """
+cdef int twice(int n) noexcept
+cdef int not_needed() noexcept
+
+cdef inline int four_times(int n) noexcept:
+    return twice(twice(n))
+
+cdef class Number:
+    cdef int value
+
+    cdef inline int scaled(self) noexcept:
+        return four_times(self.value + 1)
+
+    cdef inline int not_called(self) noexcept:
+        return not_needed()
+"""
+IMPLEMENTED = """
+cdef int twice(int n) noexcept:
+    return 2 * n
+
+cdef int not_needed() noexcept:
+    return 0
+
+cdef class Number:
+    pass
+"""
+
+
+def test_a_module_gets_only_the_inline_functions_that_it_calls(build: Build, tmp_path: Path) -> None:
+    user = "from node.sample.base cimport Number\n\ndef answer():\n    return Number().scaled()\n"
+    ended = build(
+        {"base.pxd": INLINE, "base": IMPLEMENTED, "user": user, "__init__.py": "", "../__init__.py": ""}
+    )
+    assert (ended.returncode, ended.stderr) == (0, "")
+    command = [sys.executable, "-c", "from node.sample.user import answer; print(answer())"]
+    assert subprocess.check_output(command, cwd=tmp_path, text=True) == "4\n"
+    assert "not_needed" not in (tmp_path / "build/cython/node/sample/user.c").read_text()
+    changed = INLINE.replace("return not_needed()", "return not_needed() + 1")
+    assert build({"base.pxd": changed}).stdout.split() == ["node.sample.base"]
 
 
 def test_gcc_takes_the_precompiled_header(build: Build) -> None:
@@ -137,15 +196,9 @@ ALONE = """
 import sys
 from pathlib import Path
 sys.path.insert(0, ".ci")
-from Cython.Compiler import Main
-from effort import marked
-from translate import DIRECTIVES, prepare, translate
+from translate import Translator
 source, target, *others = map(Path, sys.argv[1:])
-if others:
-    translate(source, target, prepare([source, *others]))
-else:
-    Main.compile(str(source), output_file=str(target), compiler_directives=DIRECTIVES, include_path=["."])
-    target.write_text(marked(target.read_text()))
+Translator(others).translate(source, target)
 """
 
 
