@@ -24,6 +24,8 @@ from node.resp.encode import OK, bulk
 
 _FLAGS = ADMIN | NOSCRIPT | LOADING | STALE
 _EVERYWHERE = ("request_policy:all_nodes", "response_policy:all_succeeded")
+_ANSWERS_MAX = 32
+_ASKED_BYTES_MAX = 256
 
 container(
     b"CONFIG", group="server", since="2.0.0", summary="Commands that read and change the configuration."
@@ -36,14 +38,19 @@ container(
 )  # fmt: skip
 def get(config: Config, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the values of the configuration parameters that match any of the patterns."""
-    if argv[2:] != [b"*"]:
-        return client.reply.map([(bulk(name), bulk(value)) for name, value in config.get(argv[2:])])
-    kept, version = config.answers, client.reply.version
-    if version in kept:  # exporters and consoles ask again and again
-        return kept[version]
-    count, pairs = config.get_all()
-    pieces = chain([client.reply.map_head(count)], (bulk(name) + bulk(value) for name, value in pairs))
-    return replies.answer(client, pieces, lambda chunks: [kept.setdefault(version, b"".join(chunks))])
+    kept, asked = config.answers, (client.reply.version, *argv)
+    if reply := kept.get(asked):  # clients and exporters ask the same again and again
+        return reply
+    if len(kept) >= _ANSWERS_MAX:
+        kept.clear()
+    if argv[2:] == [b"*"]:
+        count, pairs = config.get_all()
+        pieces = chain([client.reply.map_head(count)], (bulk(name) + bulk(value) for name, value in pairs))
+        return replies.answer(client, pieces, lambda chunks: [kept.setdefault(asked, b"".join(chunks))])
+    reply = client.reply.map([(bulk(name), bulk(value)) for name, value in config.get(argv[2:])])
+    if len(argv) + sum(map(len, argv)) <= _ASKED_BYTES_MAX:
+        kept[asked] = reply
+    return reply
 
 
 @command(

@@ -38,7 +38,7 @@ class Config:
         self._values: dict[Directive[Any], Any] = {directive: directive.default for directive in TABLE}
         self._values[DIR] = os.getcwd()
         self._hooks: dict[Directive[Any], list[Hook]] = {}
-        self.answers: dict[int, bytes] = {}  # cached replies to CONFIG GET *, by protocol version
+        self.answers: dict[tuple[object, ...], bytes] = {}  # CONFIG GET's cache; a change replaces it
         self.without_effect: dict[str, str] = {}  # such directives that are not at their default → warning
 
     def __getitem__(self, directive: Directive[T]) -> T:

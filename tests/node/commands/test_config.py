@@ -93,3 +93,20 @@ def test_help(client):
     assert lines[0] == b"CONFIG <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"
     assert lines[-2] == b"HELP"
     assert all(line.startswith(b"    ") for line in lines[2::2])
+
+
+def test_a_repeated_get_follows_changes_and_the_protocol(client):
+    for value in (b"1024", b"0"):
+        client.call("CONFIG", "SET", "slowlog-max-len", value)
+        for _ in range(2):
+            assert client.call("CONFIG", "GET", "slowlog-max-len") == [b"slowlog-max-len", value]
+    client.call("HELLO", 3)
+    assert client.call("CONFIG", "GET", "slowlog-max-len") == {b"slowlog-max-len": b"0"}
+
+
+def test_few_answers_of_get_are_kept(client):
+    client.call("CONFIG", "GET", "x" * 1000)
+    assert not client.node.config.answers
+    for number in range(100):
+        assert client.call("CONFIG", "GET", "hz", number) == [b"hz", b"10"]
+    assert len(client.node.config.answers) <= 32
