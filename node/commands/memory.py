@@ -7,11 +7,10 @@ from __future__ import annotations
 
 from node.client.client import Client
 from node.observe import memory
-from node.observe.memory_report import Figures, MemoryReport
+from node.observe.memory_report import MemoryReport
 from node.registry.help import help_reply
 from node.registry.spec import LOADING, STALE, command, container
-from node.resp import encode
-from node.resp.encode import OK, bulk
+from node.resp.encode import OK
 
 container(b"MEMORY", group="server", since="4.0.0", summary="Commands about memory.")
 
@@ -22,45 +21,7 @@ container(b"MEMORY", group="server", since="4.0.0", summary="Commands about memo
 )  # fmt: skip
 def stats(report: MemoryReport, client: Client, _argv: list[bytes]) -> bytes:
     """Returns a breakdown of the server's memory use."""
-    return client.reply.map([(bulk(name), value) for name, value in _stats(client, report.figures())])
-
-
-def _stats(client: Client, figures: Figures) -> list[tuple[bytes, bytes]]:
-    number, double = encode.integer, client.reply.double
-    net = max(1, figures.used)
-    waste = figures.resident - figures.allocated
-    tables = [
-        (
-            b"db.%d" % each.database,
-            client.reply.map(
-                [
-                    (bulk(b"overhead.hashtable.main"), number(each.keys_bytes)),
-                    (bulk(b"overhead.hashtable.expires"), number(each.expiries_bytes)),
-                ]
-            ),
-        )
-        for each in figures.tables
-    ]
-    return [
-        (b"peak.allocated", number(figures.peak)),
-        (b"total.allocated", number(figures.used)),
-        (b"startup.allocated", number(0)),
-        (b"replication.backlog", number(figures.backlog)),
-        (b"clients.slaves", number(figures.replicas)),
-        (b"clients.normal", number(figures.clients)),
-        (b"aof.buffer", number(figures.aof)),
-        *tables,
-        (b"overhead.total", number(figures.overhead)),
-        (b"keys.count", number(figures.keys)),
-        (b"keys.bytes-per-key", number(net // figures.keys if figures.keys else 0)),
-        (b"dataset.bytes", number(figures.dataset)),
-        (b"dataset.percentage", double(min(100.0, 100 * figures.dataset / net))),
-        (b"peak.percentage", double(100 * figures.used / max(1, figures.peak))),
-        (b"allocator.allocated", number(figures.allocated)),
-        (b"allocator.resident", number(figures.private)),
-        (b"fragmentation", double(figures.resident / max(1, figures.allocated))),
-        (b"fragmentation.bytes", number(waste)),
-    ]
+    return report.figures().reply(client.reply.version)
 
 
 @command(

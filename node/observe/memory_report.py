@@ -1,4 +1,4 @@
-"""Where a node's memory goes: the figures of MEMORY STATS, and the advice of MEMORY DOCTOR.
+"""Where a node's memory goes: gathers the figures of MEMORY STATS, and the advice of MEMORY DOCTOR.
 
 Source: https://redis.io/commands/memory-stats/, https://redis.io/commands/memory-doctor/; the thresholds are
 Redis's.
@@ -7,12 +7,11 @@ Redis's.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import NamedTuple
 
 from node.keyspace.database import Database
-from node.keyspace.sizes import expiries_bytes, table_bytes
 from node.observe.clients_survey import ClientsSurvey
 from node.observe.memory import MemoryWatch
+from node.observe.memory_figures import Figures
 
 _WORTH_LOOKING_BYTES = 5 << 20  # with less data than this, ratios are meaningless
 _PEAK_RATIO = 1.5
@@ -20,37 +19,6 @@ _FRAGMENTATION_RATIO = 1.4
 _FRAGMENTATION_BYTES = 10 << 20
 _CLIENT_BYTES = 200 << 10
 _REPLICA_BYTES = 10 << 20
-
-
-class DatabaseTables(NamedTuple):
-    database: int
-    keys_bytes: int
-    expiries_bytes: int
-
-
-class Figures(NamedTuple):
-    """All in bytes, except `keys`."""
-
-    peak: int
-    used: int
-    allocated: int  # by the whole process, its program included
-    private: int
-    resident: int
-    backlog: int
-    replicas: int
-    clients: int
-    aof: int
-    keys: int
-    tables: list[DatabaseTables]
-
-    @property
-    def overhead(self) -> int:
-        tables = sum(each.keys_bytes + each.expiries_bytes for each in self.tables)
-        return self.backlog + self.replicas + self.clients + self.aof + tables
-
-    @property
-    def dataset(self) -> int:
-        return max(0, self.used - self.overhead)
 
 
 class MemoryReport:
@@ -71,24 +39,15 @@ class MemoryReport:
         self._aof_bytes = aof_bytes
 
     def figures(self) -> Figures:
-        usage = self._watch.estimate()
-        buffers = self._clients.measure()
+        watch = self._watch
         return Figures(
-            peak=self._watch.peak_bytes,
-            used=usage.used_bytes,
-            allocated=usage.used_bytes + self._watch.beside_bytes,
-            private=usage.private_bytes,
-            resident=usage.resident_bytes,
-            backlog=self._backlog_bytes(),
-            replicas=buffers.replica_input + buffers.replica_output,
-            clients=buffers.client_input + buffers.client_output,
-            aof=self._aof_bytes(),
-            keys=sum(database.count for database in self._databases),
-            tables=[
-                DatabaseTables(database.index, table_bytes(database), expiries_bytes(database))
-                for database in self._databases
-                if database.count
-            ],
+            watch.estimate(),
+            watch.peak_bytes,
+            watch.beside_bytes,
+            self._clients.measure(),
+            self._backlog_bytes(),
+            self._aof_bytes(),
+            self._databases,
         )
 
     def advice(self) -> str:

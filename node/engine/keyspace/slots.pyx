@@ -5,8 +5,7 @@ A slot gets a table with its first key. Pointers to tables are kept in pages; a 
 its last. So an empty database is small, and a lookup is as fast as in a list. All missing pages point to one shared empty page.
 """
 
-import sys
-
+from cpython.object cimport PyObject
 from libc.string cimport memset
 
 from node.engine.keyspace.partition cimport Table as Partition, handle_of, new_table, release_table, share_table
@@ -130,7 +129,7 @@ cdef class Slots:
 
     def __sizeof__(self):
         cdef int number
-        cdef size_t size = sizeof(self.pages) + sys.getsizeof(object())
+        cdef size_t size = sizeof(self.pages) + sizeof(PyObject)
         for number in range(PAGES):
             if self.pages[number] != _nothing:
                 size += sizeof(_nothing)

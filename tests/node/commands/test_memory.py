@@ -109,6 +109,20 @@ def test_stats_say_where_memory_goes(client):
     assert b"db.1" not in stats
 
 
+def test_stats_are_a_map_in_resp3(client):
+    client.call("SET", "k", "v")
+    client.call("SELECT", 12)
+    client.call("MSET", "a", 1, "b", 2)
+    names = client.call("MEMORY", "STATS")[::2]
+    client.call("HELLO", 3)
+    stats = client.call("MEMORY", "STATS")
+    assert list(stats) == names
+    assert stats[b"keys.count"] == 3
+    assert stats[b"db.0"].keys() == stats[b"db.12"].keys()
+    assert stats[b"db.12"][b"overhead.hashtable.expires"] == 0
+    assert stats[b"fragmentation"] > 0.0
+
+
 def test_doctor_has_nothing_to_say_of_little(client):
     client.node.memory.started()
     assert b"too little data" in client.call("MEMORY", "DOCTOR")

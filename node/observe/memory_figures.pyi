@@ -1,0 +1,22 @@
+from node.keyspace.database import Database
+from node.observe.clients_survey import Buffers
+from node.observe.memory import Usage
+
+class Figures:
+    peak: int
+    used: int
+    private: int
+    replicas: int
+    clients: int
+    allocated: int
+    def __init__(
+        self,
+        usage: Usage,
+        peak: int,
+        beside: int,
+        buffers: Buffers,
+        backlog: int,
+        aof: int,
+        databases: list[Database],
+    ) -> None: ...
+    def reply(self, version: int) -> bytes: ...

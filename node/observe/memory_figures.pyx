@@ -1,0 +1,97 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""The figures of a node's memory, and the reply of MEMORY STATS.
+
+Source: https://redis.io/commands/memory-stats/
+"""
+
+from cpython.bytes cimport PyBytes_FromStringAndSize
+from libc.stdint cimport int64_t
+from libc.string cimport memcpy, strlen
+
+from node.engine.core.numbers cimport write_integer
+from node.engine.keyspace.database cimport Keyspace
+from node.engine.request cimport Request
+
+from node.keyspace.sizes import expiries_bytes, table_bytes
+
+cdef enum:
+    FIELDS = 17  # of the reply, without those of databases
+
+cdef Request _out = Request()
+
+
+cdef class Figures:
+    """All in bytes. `usage` is a `Usage`, and `buffers` are the clients' `Buffers`."""
+
+    cdef readonly int64_t peak, used, private, replicas, clients
+    cdef readonly int64_t allocated  # by the whole process, its program included
+    cdef int64_t _resident, _backlog, _aof, _overhead, _keys
+    cdef list _tables  # of each database with keys: its number, the bytes of its tables and of its expiry index
+
+    def __init__(self, usage, int64_t peak, int64_t beside, buffers, int64_t backlog, int64_t aof, list databases not None):
+        cdef Keyspace each
+        cdef int64_t tables, expiries
+        self.used, self._resident, self.private = usage.used_bytes, usage.resident_bytes, usage.private_bytes
+        self.peak, self.allocated, self._backlog, self._aof = peak, self.used + beside, backlog, aof
+        self.replicas = buffers.replica_input + buffers.replica_output
+        self.clients = buffers.client_input + buffers.client_output
+        self._overhead, self._tables = backlog + self.replicas + self.clients + aof, []
+        for each in databases:
+            if each.count:
+                tables, expiries = table_bytes(each), expiries_bytes(each)
+                self._tables.append((each.index, tables, expiries))
+                self._overhead += tables + expiries
+                self._keys += each.count
+
+    def reply(self, int version):
+        """The reply of MEMORY STATS in this version of the protocol."""
+        cdef int64_t net = max(1, self.used), dataset = max(0, self.used - self._overhead)
+        _out.forget_reply()
+        _out.version = version
+        _map(FIELDS + len(self._tables))
+        _integer(b"peak.allocated", self.peak)
+        _integer(b"total.allocated", self.used)
+        _integer(b"startup.allocated", 0)
+        _integer(b"replication.backlog", self._backlog)
+        _integer(b"clients.slaves", self.replicas)
+        _integer(b"clients.normal", self.clients)
+        _integer(b"aof.buffer", self._aof)
+        for index, tables, expiries in self._tables:
+            _database(index, tables, expiries)
+        _integer(b"overhead.total", self._overhead)
+        _integer(b"keys.count", self._keys)
+        _integer(b"keys.bytes-per-key", net // self._keys if self._keys else 0)
+        _integer(b"dataset.bytes", dataset)
+        _double(b"dataset.percentage", min(100.0, 100.0 * dataset / net))
+        _double(b"peak.percentage", 100.0 * self.used / max(1, self.peak))
+        _integer(b"allocator.allocated", self.allocated)
+        _integer(b"allocator.resident", self.private)
+        _double(b"fragmentation", <double> self._resident / max(1, self.allocated))
+        _integer(b"fragmentation.bytes", self._resident - self.allocated)
+        return PyBytes_FromStringAndSize(_out.out, _out.out_bytes)
+
+
+cdef void _database(int index, int64_t tables, int64_t expiries) noexcept:
+    cdef char[24] name
+    memcpy(name, b"db.", 3)
+    _out.reply_bulk(name, 3 + write_integer(name + 3, index))
+    _map(2)
+    _integer(b"overhead.hashtable.main", tables)
+    _integer(b"overhead.hashtable.expires", expiries)
+
+
+cdef void _map(Py_ssize_t pairs) noexcept:
+    if _out.version == 2:
+        _out.reply_length(c"*", 2 * pairs)
+    else:
+        _out.reply_length(c"%", pairs)
+
+
+cdef void _integer(const char* name, int64_t value) noexcept:
+    _out.reply_bulk(name, strlen(name))
+    _out.reply_integer(value)
+
+
+cdef void _double(const char* name, double value) noexcept:
+    _out.reply_bulk(name, strlen(name))
+    _out.reply_double(value)
