@@ -184,14 +184,13 @@ cdef uint64_t scan_table(const Table* table, uint64_t cursor, int64_t count, Rec
     return cursor
 
 
-cdef uint64_t _reversed(uint64_t order) noexcept nogil:
-    """Reverses the bits: converts a bucket's position in scan order to its shared hash bits, and back."""
-    cdef uint64_t bits = 0
-    cdef int _
-    for _ in range(ORDER_BITS):
-        bits = bits << 1 | order & 1
-        order >>= 1
-    return bits
+cdef size_t _index_of(uint64_t order, int depth) noexcept nogil:
+    """A bucket's index in a directory of this depth: the highest bits of its position in scan order, reversed."""
+    cdef size_t index = 0
+    cdef int bit
+    for bit in range(depth):
+        index |= (order >> (ORDER_BITS - 1 - bit) & 1) << bit
+    return index
 
 
 cdef uint64_t _step(const Table* table, uint64_t cursor, int64_t count, Records* found) noexcept nogil:
@@ -199,7 +198,7 @@ cdef uint64_t _step(const Table* table, uint64_t cursor, int64_t count, Records*
     cdef uint64_t tag = cursor & ((1 << TAG_BITS) - 1), end = 1 << TAG_BITS
     cdef uint64_t depth = cursor >> TAG_BITS & ((1 << DEPTH_BITS) - 1)
     cdef uint64_t order = cursor >> (TAG_BITS + DEPTH_BITS) & ((1 << ORDER_BITS) - 1)
-    cdef const Bucket* bucket = table.directory[_reversed(order) & ((<uint64_t> 1 << table.depth) - 1)]
+    cdef const Bucket* bucket = table.directory[_index_of(order, table.depth)]
     if bucket.depth < depth:
         tag = 0  # the bucket was merged with the previous or the next one
     order &= ~(((<uint64_t> 1 << ORDER_BITS) - 1) >> bucket.depth)
