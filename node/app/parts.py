@@ -61,7 +61,7 @@ from node.observe.commandlog import CommandLog
 from node.observe.commandstats import Timing
 from node.observe.hot_keys import HotKeys
 from node.observe.identity import Identity
-from node.observe.info import Info
+from node.observe.info import Info, Of
 from node.observe.internal_errors import InternalErrors
 from node.observe.latency import Latency
 from node.observe.log import open_log
@@ -230,7 +230,7 @@ class Parts:
             config, self.log, self.clock, self.server_state, self.errors, self.clients, self.propagation,
             self.loop, self.forks, self.acl, self._is_moving_slot,
         )  # fmt: skip
-        self.memory = MemoryWatch(self.scripting.memory_bytes, lambda: self.changes.total)
+        self.memory = MemoryWatch(self.scripting.memory_bytes, Of(self.changes, "total"))
         self.clients_survey = ClientsSurvey(self.clients.by_id, self.clock)
         self.memory_report = MemoryReport(
             self.memory,

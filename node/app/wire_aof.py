@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from node.app.parts import Parts
 from node.config import table as directives
-from node.observe.info import Fields, Of, Sources
+from node.observe.info import Fields, If, Of, Provider, Sources
 from node.persistence.aof.errors import AofError
 from node.persistence.aof.replay import Replay, load_directory, load_directory_now
 from node.persistence.aof.service import Aof
@@ -67,23 +67,25 @@ def aof_fields(aof: Aof) -> Sources:
     rewrites, writer = aof.rewrites, aof.writer
 
     return {
-        "aof_enabled": lambda: aof.is_on,
-        "aof_rewrite_in_progress": lambda: aof.rewriting,
+        "aof_enabled": Of(aof, "is_on"),
+        "aof_rewrite_in_progress": Of(aof, "rewriting"),
         "aof_rewrite_scheduled": Of(aof, "scheduled"),
         "aof_last_rewrite_time_sec": Of(rewrites, "last_s"),
-        "aof_current_rewrite_time_sec": lambda: rewrites.current_s,
-        "aof_last_bgrewrite_status": lambda: "ok" if rewrites.last_ok else "err",
+        "aof_current_rewrite_time_sec": Of(rewrites, "current_s"),
+        "aof_last_bgrewrite_status": If(Of(rewrites, "last_ok"), "ok", "err"),
         "aof_rewrites": Of(rewrites, "count"),
         "aof_rewrites_consecutive_failures": Of(aof.back_off, "failures"),
-        "aof_last_write_status": lambda: "err" if writer.error else "ok",
+        "aof_last_write_status": If(Of(writer, "error"), "err", "ok"),
         "aof_last_cow_size": Of(rewrites, "last_cow_bytes"),
     }
 
 
-def running_aof_fields(aof: Aof) -> Fields:
+def running_aof_fields(aof: Aof) -> Provider:
     """Fields of INFO persistence that appear only while the AOF is on."""
-    if not aof.is_on:
-        return []
+    return If(Of(aof, "is_on"), lambda: _running_fields(aof), ())
+
+
+def _running_fields(aof: Aof) -> Fields:
     writer = aof.writer
     return [
         ("aof_current_size", writer.size_bytes),

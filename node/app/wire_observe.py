@@ -11,7 +11,7 @@ from node.cluster.views import backup_info, copies_info, links
 from node.cluster.views import info_lines as cluster_lines
 from node.config import table as directives
 from node.observe.clients_survey import ClientsSurvey
-from node.observe.info import Fields, Info, Of
+from node.observe.info import Derived, Fields, If, Info, Of, Size
 from node.observe.metrics import NodeMetrics
 from node.observe.never import add_never
 from node.observe.pause_info import PauseInfo
@@ -70,7 +70,7 @@ def _add_info(parts: Parts) -> None:
         lambda: len(parts.replication.stream.backlog or ()),
     )
     add_sections(info, observed)
-    info.add("server", {"clients_hz": lambda: 1000 // parts.cron.round_ms})
+    info.add("server", {"clients_hz": Derived(lambda ms: 1000 // ms, Of(parts.cron, "round_ms"))})
     info.add("clients", PauseInfo(parts.clients, parts.clock).fields())
     info.add(
         "clients",
@@ -85,16 +85,16 @@ def _add_info(parts: Parts) -> None:
             "total_blocking_keys_on_nokey": parts.blocking.count_keys_of_groups,
         },
     )
-    info.add("memory", parts.scripting.info_memory)
+    info.add("memory", parts.scripting.info_memory())
     info.add("memory", parts.eviction.info_memory())
-    info.add("memory", {"mem_aof_buffer": lambda: parts.aof.writer.buffer_bytes})
+    info.add("memory", {"mem_aof_buffer": Of(parts.aof, "writer.buffer_bytes")})
     info.add("persistence", parts.loading.info())
     info.add("persistence", parts.loading.status)
     info.add("persistence", parts.saving.info_child)
     info.add("persistence", parts.saving.info())
     info.add("persistence", parts.reload.info())
     info.add("persistence", aof_fields(parts.aof))
-    info.add("persistence", lambda: running_aof_fields(parts.aof))
+    info.add("persistence", running_aof_fields(parts.aof))
     info.add("stats", parts.pubsub.info_stats())
     info.add("stats", parts.forks.info())
     info.add("stats", parts.tracking.info_stats())
@@ -102,10 +102,10 @@ def _add_info(parts: Parts) -> None:
     info.add("stats", parts.command_log.info())
     info.add("stats", parts.scripting.info_stats())
     info.add("stats", parts.eviction.info_stats())
-    info.add("stats", {"migrate_cached_sockets": lambda: parts.moving.targets.count})
+    info.add("stats", {"migrate_cached_sockets": Of(parts.moving.targets, "count")})
     add_replication(info, parts.replication, parts.config, parts.clock)
-    info.add("modules", parts.modules.info)
-    info.add("hotkeys", parts.hot_keys.info)
+    info.add("modules", parts.modules.info())
+    info.add("hotkeys", If(Of(parts.hot_keys, "last"), parts.hot_keys.info, ()))
     info.add("tls", parts.tls.info)
     info.add("keysizes", parts.key_sizes.fields)
     info.add("cluster_info", lambda: _cluster_info(parts).items())
@@ -132,7 +132,8 @@ def _add_threads_info(info: Info, threads: IoThreads | None, stats: Stats, clien
     if threads is None:
         info.add("server", {"io_threads_active": 0})
         info.add("stats", dict.fromkeys(_THREADED, 0))
-        info.add("threads", lambda: [_thread(0, len(clients), stats.reads_processed, stats.writes_processed)])
+        alone = Size(clients.by_id), Of(stats, "reads_processed"), Of(stats, "writes_processed")
+        info.add("threads", Derived(lambda *counts: [_thread(0, *counts)], *alone))
         return
     info.add("server", {"io_threads_active": Of(threads, "is_active")})
     info.add(
@@ -148,7 +149,7 @@ def _add_threads_info(info: Info, threads: IoThreads | None, stats: Stats, clien
     def each() -> Fields:
         counts = threads.counts()
         others = [sum(column) for column in zip(*counts, strict=True)]
-        all_ = len(clients), stats.reads_processed, stats.writes_processed
+        all_ = len(clients.by_id), stats.reads_processed, stats.writes_processed
         main = [max(0, total - other) for total, other in zip(all_, others, strict=True)]
         return [_thread(number, *each) for number, each in enumerate([main, *counts])]
 

@@ -17,6 +17,6 @@ from node.registry.spec import LOADING, STALE, command
 def info(info: Info, key_sizes: KeySizes, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the server's state and statistics, in sections."""
     wanted = argv[1:]
-    if b"keysizes" in map(bytes.lower, wanted):
-        return key_sizes.answer(client, lambda: client.reply.verbatim(info.text(wanted)))
-    return client.reply.verbatim(info.text(wanted))
+    if wanted and b"keysizes" in map(bytes.lower, wanted):
+        return key_sizes.answer(client, lambda: info.reply(wanted, client.reply))
+    return info.reply(wanted, client.reply)

@@ -42,7 +42,7 @@ from node.engine.keyspace.victims import Victims
 from node.keyspace.database import Database
 from node.keyspace.lazyfree import LazyFree
 from node.observe.access import Accesses
-from node.observe.info import Sources
+from node.observe.info import Derived, If, Of, Sources
 from node.observe.log import Log
 from node.observe.memory import MemoryWatch
 from node.observe.stats import Stats
@@ -161,8 +161,10 @@ class Eviction:
 
     def not_counted_bytes(self) -> int:
         """The size of the replica and AOF buffers, which evicting more keys would only grow."""
-        replicas = sum([each.client.output_bytes() for each in self._replication.replicas])
-        return replicas + self._aof_writer.buffer_bytes
+        size_bytes = self._aof_writer.buffer_bytes
+        for each in self._replication.replicas:
+            size_bytes += each.client.output_bytes()
+        return size_bytes
 
     def _over_bytes(self, not_counted_bytes: int) -> int:
         return self._watch.used_bytes() - not_counted_bytes - self._limit_bytes
@@ -277,11 +279,16 @@ class Eviction:
 
     def info_stats(self) -> Sources:
         """Fields of INFO stats."""
+        current_s = If(Of(self, "_exceeded_since_s"), self._exceeding_s, 0.0)
         return {
-            "total_eviction_exceeded_time": lambda: round((self.exceeded_s + self._exceeding_s()) * 1000),
-            "current_eviction_exceeded_time": lambda: round(self._exceeding_s() * 1000),
+            "total_eviction_exceeded_time": Derived(_in_ms, Of(self, "exceeded_s"), current_s),
+            "current_eviction_exceeded_time": Derived(_in_ms, current_s),
         }
 
     def _exceeding_s(self) -> float:
         """How long memory use has currently been above the limit."""
         return 0.0 if self._exceeded_since_s is None else time.monotonic() - self._exceeded_since_s
+
+
+def _in_ms(*parts_s: float) -> int:
+    return round(sum(parts_s) * 1000)

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import re
 import traceback
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
@@ -34,7 +34,7 @@ from node.modules.access import ModuleCall
 from node.modules.loader import ModuleError, Source, check, described, hung_together, others_code, read
 from node.modules.native import Commands
 from node.modules.writes import WRITES
-from node.observe.info import Fields
+from node.observe.info import Fields, If, Provider, Size
 from node.observe.log import Log
 from node.registry.command import Command
 from node.registry.registry import Runner, Table
@@ -240,13 +240,9 @@ class Modules:
         ]
         return array([*modules, _vector_sets(encoder)])
 
-    def info(self) -> Fields:
+    def info(self) -> Provider:
         """INFO modules, including vector sets, which are a module in Redis."""
-        sources = [(module.source.name, module.source.version) for module in self.by_name.values()]
-        return [
-            ("module", f"name={name},ver={version},api={_API},filters=0,usedby=[],using=[],options=[]")
-            for name, version in [("vectorset", 1), *sources]
-        ]
+        return If(Size(self.by_name), lambda: _info(self.by_name.values()), _info(()))
 
     def _config_lines(self) -> Iterator[bytes]:
         for module in self.by_name.values():
@@ -283,3 +279,11 @@ def _described(encoder: Encoder, name: bytes, version: int, path: bytes, args: S
             (bulk(b"args"), bulks(args)),
         ]
     )
+
+
+def _info(loaded: Iterable[Module]) -> Fields:
+    sources = [(module.source.name, module.source.version) for module in loaded]
+    return [
+        ("module", f"name={name},ver={version},api={_API},filters=0,usedby=[],using=[],options=[]")
+        for name, version in [("vectorset", 1), *sources]
+    ]

@@ -56,7 +56,7 @@ class ClientsSurvey:
     """`clients` is a live view of all clients."""
 
     def __init__(self, clients: Mapping[int, Client], clock: Clock) -> None:
-        self._clients = clients
+        self.by_id = clients
         self._clock = clock
         self._measured: tuple[int, int] | None = None  # the client count and time of the last survey
         self._left: list[Client] = []  # not yet surveyed in the current pass
@@ -65,30 +65,27 @@ class ClientsSurvey:
         self._gathered = Buffers()
         self.totals = Buffers()
 
-    def __len__(self) -> int:
-        return len(self._clients)
-
     def measure(self) -> Buffers:
         """The current totals, or totals from within the last second."""
-        if len(self._clients) > ASKED_AT_ONCE:
+        if len(self.by_id) > ASKED_AT_ONCE:
             return self.totals
-        count, now_ms = len(self._clients), self._clock.steady_ms
+        count, now_ms = len(self.by_id), self._clock.steady_ms
         if self._measured is None or count != self._measured[0] or now_ms - self._measured[1] >= _KEPT_MS:
             self._measured = count, now_ms
             self.totals = Buffers()
-            self.totals.add(self._clients.values(), now_ms)
+            self.totals.add(self.by_id.values(), now_ms)
         return self.totals
 
     def step(self) -> None:
         """Called by the cron in each round."""
-        if len(self._clients) <= ASKED_AT_ONCE:
+        if len(self.by_id) <= ASKED_AT_ONCE:
             self._left.clear()
             return
         if not self._left:
             if 0 <= self._clock.steady_ms - self._began_ms < _PASS_MS:
                 return
             self._began_ms = self._clock.steady_ms
-            self._left = list(self._clients.values())
+            self._left = list(self.by_id.values())
             self._size = STEP_CLIENTS if len(self._left) <= STEP_CLIENTS else -(-len(self._left) // _STEPS)
             self._gathered = Buffers()
         self._gathered.add(self._left[-self._size :], self._clock.steady_ms)

@@ -11,7 +11,9 @@ in the service that owns it:
     "pubsub_channels": Size(self._channels),  # a length
     "hz": Item(config.values, directives.HZ),  # a directive
     "mem_allocator": "python",  # a constant
-    "loading": lambda: self.active,  # a function's result, at ten times the cost
+    "aof_last_bgrewrite_status": If(Of(rewrites, "last_ok"), "ok", "err"),  # one of two values
+    "master_failover_state": Derived(attrgetter("value"), Of(failover, "state")),  # computed after a change
+    "watching_clients": watches.count_watching,  # a function's result, at several times the cost
 
 Source: https://redis.io/commands/info/
 """
@@ -21,16 +23,19 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from node.observe import info_text as compiled
-from node.observe.info_text import Item as Item
-from node.observe.info_text import Of as Of
-from node.observe.info_text import Size as Size
+from node.observe.info_sources import Derived as Derived
+from node.observe.info_sources import If as If
+from node.observe.info_sources import Item as Item
+from node.observe.info_sources import Of as Of
+from node.observe.info_sources import Size as Size
+from node.resp.encode import Encoder
 
 Sources = Mapping[str, object]
 """A section's fixed fields and the sources of their values. A field whose value is None is left out."""
 Fields = Iterable[tuple[str, object]]
 """Names with values: an int, a bool (1 or 0), a float (printed with two decimals), or text."""
 Provider = Callable[[], Fields]
-"""Produces fields that are not always present."""
+"""Produces fields that are not always present. It must not change a list that it has returned."""
 
 _ORDER = (
     "server",
@@ -65,15 +70,15 @@ _ONLY_WHEN_NAMED = frozenset(("keysizes",))
 _EVERYTHING = frozenset((b"all", b"everything"))
 
 _CHOICES_MAX = 64
-_Section = tuple[bytes, list[Provider]]
-"""The title, and the providers of the fields."""
+_Section = tuple[bytes, list[compiled.Group]]
+"""The title, and the fields."""
 
 
 class Info:
     """The sections of one node."""
 
     def __init__(self) -> None:
-        self._providers: dict[str, list[Provider]] = {}
+        self._groups: dict[str, list[compiled.Group]] = {}
         self._only: frozenset[str] | None = None
         self.choices: dict[tuple[bytes, ...], list[_Section]] = {}  # cache: recent arguments → sections
 
@@ -81,8 +86,13 @@ class Info:
         self, section: str, fields: Sources | Provider, first: Callable[[], object] | None = None
     ) -> None:
         """Adds fields to a section (lower-case name). `first` is called each time before they are read."""
-        provider = fields if callable(fields) else compiled.Lines(fields, first)
-        self._providers.setdefault(section, []).append(provider)
+        groups = self._groups.setdefault(section, [])
+        if callable(fields):
+            groups.append(compiled.Listing(fields))
+        elif first is None and groups and isinstance(groups[-1], compiled.Lines):
+            groups[-1].extend(fields)
+        else:
+            groups.append(compiled.Lines(fields, first))
         self.choices.clear()
 
     def restrict_to(self, *sections: str) -> None:
@@ -92,16 +102,16 @@ class Info:
 
     def fields(self, section: str) -> Fields:
         """The fields of one section; empty for an unknown section."""
-        for provider in self._providers.get(section, ()):
-            yield from provider()
+        for group in self._groups.get(section, ()):
+            yield from group()
 
-    def text(self, wanted: Sequence[bytes]) -> bytes:
-        """The text of the named sections, or of `default`, `all` or `everything`; no name means `default`.
+    def reply(self, wanted: Sequence[bytes], encoder: Encoder) -> bytes:
+        """The reply for the named sections, or of `default`, `all` or `everything`; no name means `default`.
 
         Unknown names are ignored.
         """
         asked = tuple(wanted)
-        return compiled.text(self.choices.get(asked) or self.choose(asked))
+        return compiled.reply(self.choices.get(asked) or self.choose(asked), encoder)
 
     def choose(self, asked: tuple[bytes, ...]) -> list[_Section]:
         """The sections that these arguments select."""
@@ -112,11 +122,11 @@ class Info:
         return chosen
 
     def _chosen(self, wanted: set[bytes]) -> list[_Section]:
-        others = [section for section in self._providers if section not in _ORDER]
-        known = [section for section in (*_ORDER, *others) if section in self._providers]
+        others = [section for section in self._groups if section not in _ORDER]
+        known = [section for section in (*_ORDER, *others) if section in self._groups]
         if self._only is not None:
             known = [section for section in known if section in self._only]
-        return [(_title(each), self._providers[each]) for each in known if _is_wanted(each, wanted)]
+        return [(_title(each), self._groups[each]) for each in known if _is_wanted(each, wanted)]
 
 
 def _title(section: str) -> bytes:

@@ -2,181 +2,161 @@
 """Writes the text of INFO straight from the counters, without an object per line.
 
 `Lines` holds the fields that a section always reports: constant ones are stored as text, and the other values
-are read on each request. Fields that come and go are provided by a function that returns names and values.
+are read on each request. Cache misses are most of the cost, so it keeps both in arrays.
+`Listing` holds fields that come and go, which are provided as names and values.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
-from cpython.dict cimport PyDict_GetItem
 from cpython.float cimport PyFloat_AS_DOUBLE
-from cpython.list cimport PyList_GET_ITEM, PyList_GET_SIZE
 from cpython.long cimport PyLong_AsLongLongAndOverflow
 from cpython.object cimport PyObject
 from libc.math cimport llrint
 from libc.stdint cimport int64_t
 from libc.stdio cimport snprintf
+from libc.string cimport memcpy
 
-from node.engine.core.buffer cimport Buffer, append, clear, reserve
+from node.engine.core.buffer cimport Buffer, append, clear, close, reserve
 from node.engine.core.numbers cimport write_integer
-
-import sys
+from node.observe.info_sources cimport Source, source_of
 
 
 cdef extern from "Python.h":
     const char* PyUnicode_AsUTF8AndSize(object text, Py_ssize_t* size) except NULL
-    object PyObject_CallNoArgs(object function)
-    object PyObject_GetAttr(object owner, object name)
 
 cdef enum:
     INTEGER_BYTES_MAX = 20
     DOUBLE_BYTES_MAX = 320  # 1e308 with two decimals
     HUNDREDTHS_MAX = 1000000000000
 
+
+cdef struct Variable:  # a field whose value is read on each request
+    PyObject* source
+    size_t line, name_end  # offsets into the text
+
+
 cdef Buffer _out
 
 
-cdef class Source:
-    """Lets compiled code read a field's value without a Python function. Calling it returns the value."""
+cdef class Group:
+    """Consecutive fields of a section. Calling it returns their names and current values."""
 
     def __call__(self):
-        return self.value()
+        raise NotImplementedError
 
-    cdef object value(self):
+    cdef int write(self) except -1:
         raise NotImplementedError
 
 
-cdef class Of(Source):
-    """An attribute of an object; `name` may be dotted. Raises AttributeError if it does not exist.
-
-    The value is divided by `per`, with integer division for integers.
-    """
-
-    cdef object _owner
-    cdef list _names  # the attribute path from the owner to the value
-    cdef object _per
-
-    def __init__(self, owner, str name not None, int per=1):
-        self._owner, self._names = owner, [sys.intern(each) for each in name.split(".")]
-        self._per = per if per != 1 else None
-        self.value()
-
-    cdef object value(self):
-        cdef object value = self._owner
-        cdef Py_ssize_t at
-        for at in range(PyList_GET_SIZE(self._names)):
-            value = PyObject_GetAttr(value, self._names[at])
-        if self._per is None:
-            return value
-        return value // self._per if isinstance(value, int) else value / self._per
-
-
-cdef class Size(Source):
-    """The length of a collection, which must remain the same object."""
-
-    cdef object _counted
-
-    def __init__(self, counted):
-        self._counted = counted
-        self.value()
-
-    cdef object value(self):
-        return len(self._counted)
-
-
-cdef class Item(Source):
-    """A dictionary's value for a key, or 0 if the key is missing."""
-
-    cdef object _held, _key
-
-    def __init__(self, held, key):
-        assert isinstance(held, dict)
-        self._held, self._key = held, key
-
-    cdef object value(self):
-        cdef PyObject* found = PyDict_GetItem(self._held, self._key)
-        return 0 if found == NULL else <object> found
-
-
-cdef class Lines:
-    """`fields` maps each name to a `Source`, a function that returns the value, or the value itself.
+cdef class Lines(Group):
+    """`fields` maps each name to its value, or to a source of it (`node.observe.info_sources`).
 
     A field whose value is None is omitted. `first` is called before the fields are read.
     """
 
-    cdef list _texts  # each: constant lines, then the name of the next variable field
-    cdef list _sources  # the source of that field's value; None: no such field
+    cdef Buffer _text  # the lines of constant fields, and the names of the others
+    cdef Buffer _variables
+    cdef list _sources  # of these variables
     cdef dict _fields
     cdef object _first
 
     def __init__(self, dict fields not None, first=None):
-        self._fields, self._first = fields, first
-        self._texts, self._sources = [], []
-        text = b""
-        for name, source in fields.items():
-            text += name.encode() + b":"
-            if callable(source):
-                self._texts.append(text)
+        self._sources, self._fields, self._first = [], {}, first
+        self.extend(fields)
+
+    def __dealloc__(self):
+        close(&self._text)
+        close(&self._variables)
+
+    def extend(self, dict fields not None):
+        """Adds fields at the end."""
+        cdef Variable variable
+        for name, given in fields.items():
+            source = self._fields[name] = source_of(given)
+            clear(&_out)
+            _write_text(name + ":")
+            if callable(given):
                 self._sources.append(source)
-                text = b""
+                variable = Variable(<PyObject*> source, self._text.size, self._text.size + _out.size)
+                append(&self._variables, &variable, sizeof(Variable))
             else:
-                clear(&_out)
-                _write(source)
-                text += PyBytes_FromStringAndSize(_out.start, _out.size) + b"\r\n"
-        self._texts.append(text)
-        self._sources.append(None)
+                _write(given)
+                append(&_out, b"\r\n", 2)
+            append(&self._text, _out.start, _out.size)
 
     def __call__(self) -> list[tuple[str, object]]:
-        """The names and their current values."""
         if self._first is not None:
             self._first()
-        asked = [(name, source() if callable(source) else source) for name, source in self._fields.items()]
+        asked = [(name, source()) for name, source in self._fields.items()]
         return [(name, value) for name, value in asked if value is not None]
 
     cdef int write(self) except -1:
-        cdef Py_ssize_t at
-        cdef size_t before
-        cdef object text, source, value
+        cdef const Variable* variables = <const Variable*> self._variables.start
+        cdef size_t at, done = 0
         if self._first is not None:
-            PyObject_CallNoArgs(self._first)
-        for at in range(PyList_GET_SIZE(self._texts)):
-            text, source = <object> PyList_GET_ITEM(self._texts, at), <object> PyList_GET_ITEM(self._sources, at)
-            before = _out.size
-            append(&_out, PyBytes_AS_STRING(text), PyBytes_GET_SIZE(text))
-            if source is None:
-                break
-            value = (<Source> source).value() if isinstance(source, Source) else PyObject_CallNoArgs(source)
+            self._first()
+        for at in range(self._variables.size // sizeof(Variable)):
+            value = (<Source> variables[at].source).value()
             if value is None:
-                _out.size = before + (<bytes> text).rfind(b"\n") + 1
-                continue
-            _write(value)
-            append(&_out, b"\r\n", 2)
+                append(&_out, self._text.start + done, variables[at].line - done)
+            else:
+                append(&_out, self._text.start + done, variables[at].name_end - done)
+                _write(value)
+                append(&_out, b"\r\n", 2)
+            done = variables[at].name_end
+        if done < self._text.size:
+            append(&_out, self._text.start + done, self._text.size - done)
         return 0
 
 
-def text(list sections not None):
-    """The INFO text for `sections`, which are (title, providers) pairs as in `node.observe.info`."""
-    write_text(sections)
-    return PyBytes_FromStringAndSize(_out.start, _out.size)
+cdef class Listing(Group):
+    """`provider` returns names and values. If it returns the same object again, the text is reused."""
+
+    cdef Source _provider
+    cdef object _fields  # as last provided
+    cdef bytes _text
+
+    def __init__(self, provider):
+        self._provider, self._fields, self._text = source_of(provider), (), b""
+
+    def __call__(self):
+        return self._provider.value()
+
+    cdef int write(self) except -1:
+        cdef object fields = self._provider.value()
+        cdef size_t start = _out.size
+        if fields is self._fields:
+            _append(self._text)
+            return 0
+        for name, value in fields:
+            _write_text(name)
+            append(&_out, b":", 1)
+            _write(value)
+            append(&_out, b"\r\n", 2)
+        self._fields, self._text = fields, PyBytes_FromStringAndSize(_out.start + start, _out.size - start)
+        return 0
 
 
-cdef const Buffer* write_text(list sections) except NULL:
-    """Like `text`, but returns a buffer that is valid until the next call."""
-    cdef object provider, name, value
-    cdef bytes title
+def reply(list sections not None, encoder):
+    """The reply of INFO for `sections`, which are (title, groups) pairs as in `node.observe.info`."""
+    cdef Group group
+    cdef bytes head, whole
     clear(&_out)
-    for title, providers in sections:
+    for title, groups in sections:
         if _out.size:
             append(&_out, b"\r\n", 2)
-        append(&_out, PyBytes_AS_STRING(title), PyBytes_GET_SIZE(title))
-        for provider in <list> providers:
-            if type(provider) is Lines:
-                (<Lines> provider).write()
-                continue
-            for name, value in provider():
-                _write_text(name)
-                append(&_out, b":", 1)
-                _write(value)
-                append(&_out, b"\r\n", 2)
-    return &_out
+        _append(title)
+        for group in <list?> groups:
+            group.write()
+    head = encoder.verbatim_head(_out.size)
+    append(&_out, b"\r\n", 2)
+    whole = PyBytes_FromStringAndSize(NULL, len(head) + _out.size)
+    memcpy(PyBytes_AS_STRING(whole), PyBytes_AS_STRING(head), len(head))
+    memcpy(PyBytes_AS_STRING(whole) + len(head), _out.start, _out.size)
+    return whole
+
+
+cdef inline void _append(bytes text) noexcept:
+    append(&_out, PyBytes_AS_STRING(text), PyBytes_GET_SIZE(text))
 
 
 cdef int _write(object value) except -1:
@@ -190,6 +170,8 @@ cdef int _write(object value) except -1:
             return _write_text(str(value))
         end = reserve(&_out, INTEGER_BYTES_MAX)
         _out.size += write_integer(end, integer)
+    elif isinstance(value, str):
+        _write_text(value)
     elif isinstance(value, float):
         number = PyFloat_AS_DOUBLE(value)
         end = reserve(&_out, DOUBLE_BYTES_MAX)
@@ -197,10 +179,8 @@ cdef int _write(object value) except -1:
             _out.size += _write_hundredths(end, llrint(number * 100))
         else:
             _out.size += snprintf(end, DOUBLE_BYTES_MAX, b"%.2f", number)
-    elif isinstance(value, bytes):
-        append(&_out, PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value))
     else:
-        _write_text(value)
+        _append(<bytes?> value)
     return 0
 
 

@@ -56,7 +56,7 @@ class MemoryReport:
         if figures.used < _WORTH_LOOKING_BYTES:
             return "There is too little data (less than 5 MB) to assess memory use."
         replicas = self._clients.totals.replicas
-        clients = len(self._clients) - replicas
+        clients = len(self._clients.by_id) - replicas
         return "\n".join(_findings(figures, clients, replicas)) or "No problem with memory was found."
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from node.base.clock import Clock
 from node.client.registry import Clients
-from node.observe.info import Of, Sources
+from node.observe.info import If, Of, Sources
 
 _REASONS = {
     "client": "client_pause",
@@ -33,11 +33,11 @@ class PauseInfo:
         self._reason, self._actions = _REASONS.get(reason, reason), "all" if is_all else "write"
 
     def _left_ms(self) -> int:
-        return self._until_ms and max(0, self._until_ms - self._clock.steady_ms)
+        return max(0, self._until_ms - self._clock.steady_ms)
 
     def fields(self) -> Sources:
         return {
             "paused_reason": Of(self, "_reason"),
             "paused_actions": Of(self, "_actions"),
-            "paused_timeout_milliseconds": self._left_ms,
+            "paused_timeout_milliseconds": If(Of(self, "_until_ms"), self._left_ms, 0),
         }

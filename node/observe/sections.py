@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
+import operator
 import os
 import platform
 import re
 import sys
-import time
 import zlib
 from collections.abc import Callable
-from functools import cache, lru_cache
+from functools import cache, partial
 from typing import NamedTuple
 
 from node.base.version import REDIS_VERSION, SHOAL_VERSION, VALKEY_VERSION
@@ -18,17 +18,16 @@ from node.config import table as directives
 from node.config.config import Config
 from node.keyspace.database import Database
 from node.keyspace.lazyfree import LazyFree
-from node.observe import cpu_times
 from node.observe.clients_survey import Buffers, ClientsSurvey
 from node.observe.commandstats import command_lines, percentile_lines
 from node.observe.identity import Identity
-from node.observe.info import Fields, Info, Item, Of, Sources
+from node.observe.info import Derived, Fields, If, Info, Item, Of, Size, Sources
 from node.observe.memory import MemoryWatch, Usage, human, total_bytes
 from node.observe.stats import Stats
+from node.observe.times import clock_fields, cpu_fields
 from node.observe.totals import Totals
 from node.registry.registry import Table
 
-_DAY_S = 86400
 _SYSTEM = os.uname()
 _COMPILER = re.search(r"GCC ([0-9.]+)", platform.python_compiler())
 _PROGRAM = {
@@ -72,17 +71,17 @@ class Observed(NamedTuple):
 def add_sections(info: Info, observed: Observed) -> None:
     """Registers all of these sections."""
     info.add("server", _server(observed.config, observed.identity))
-    info.add("server", lambda: _times(observed.identity.started_s))
-    info.add("server", lambda: _listening(observed.config))
+    info.add("server", partial(clock_fields, observed.identity.started_s))
+    info.add("server", _listening(observed.config))
     info.add("clients", _clients(observed), first=observed.clients.measure)
-    info.add("memory", lambda: _memory(observed))
+    info.add("memory", _memory(observed))
     info.add("memory", _lazyfree(observed.lazyfree))
     totals = Totals(observed.databases)
     info.add("stats", _stats(observed.stats), first=observed.stats.sample)
     info.add("stats", _keys(totals), first=totals.add_up)
-    info.add("cpu", cpu_times.fields)
+    info.add("cpu", cpu_fields)
     info.add("commandstats", lambda: command_lines(observed.table))
-    info.add("errorstats", lambda: _errorstats(observed.stats))
+    info.add("errorstats", If(Of(observed.stats, "errors"), partial(_errorstats, observed.stats), ()))
     info.add("latencystats", lambda: percentile_lines(observed.config, observed.table))
     info.add("cluster", {"cluster_enabled": observed.identity.mode == "cluster"})
     info.add("keyspace", totals.keyspace)
@@ -97,6 +96,7 @@ def _build_id() -> str:
 
 
 def _server(config: Config, identity: Identity) -> Sources:
+    port = Item(config.values, directives.PORT)
     return {
         **_PROGRAM,
         "redis_build_id": _build_id(),
@@ -106,37 +106,23 @@ def _server(config: Config, identity: Identity) -> Sources:
         "process_id": os.getpid(),
         "process_supervised": Item(config.values, directives.SUPERVISED),
         "run_id": Of(identity, "run_id"),
-        "tcp_port": lambda: config[directives.PORT] or config[directives.TLS_PORT],
+        "tcp_port": If(port, port, Item(config.values, directives.TLS_PORT)),
         "hz": Item(config.values, directives.HZ),
         "configured_hz": Item(config.values, directives.HZ),
         "executable": sys.executable,
         "config_file": Of(config, "path"),
-        "directives_without_effect": lambda: ",".join(sorted(config.without_effect)),
+        "directives_without_effect": If(
+            Size(config.without_effect), lambda: ",".join(sorted(config.without_effect)), ""
+        ),
         "availability_zone": Item(config.values, directives.AVAILABILITY_ZONE),
     }
 
 
-def _times(started_s: float) -> Fields:
-    now_s = time.time()
-    uptime_s = int(time.monotonic() - started_s)
-    return [
-        ("server_time_usec", int(now_s * 1_000_000)),
-        ("uptime_in_seconds", uptime_s),
-        ("uptime_in_days", uptime_s // _DAY_S),
-        ("lru_clock", int(now_s) & 0xFFFFFF),
-    ]
+def _listening(config: Config) -> Derived:
+    used = directives.BIND, directives.PORT, directives.UNIXSOCKET, directives.TLS_PORT
+    return Derived(_listeners, *(Item(config.values, directive) for directive in used))
 
 
-def _listening(config: Config) -> Fields:
-    return _listeners(
-        config[directives.BIND],
-        config[directives.PORT],
-        config[directives.UNIXSOCKET],
-        config[directives.TLS_PORT],
-    )
-
-
-@lru_cache(maxsize=4)
 def _listeners(bind: tuple[str, ...], port: int, unix_path: str, tls_port: int) -> Fields:
     listeners = []
     addresses = "".join([f",bind={address}" for address in bind])
@@ -152,7 +138,7 @@ def _listeners(bind: tuple[str, ...], port: int, unix_path: str, tls_port: int) 
 def _clients(observed: Observed) -> Sources:
     clients, config = observed.clients, observed.config
     return {
-        "connected_clients": lambda: len(clients) - clients.totals.replicas,
+        "connected_clients": Derived(operator.sub, Size(clients.by_id), Of(clients, "totals.replicas")),
         "maxclients": Item(config.values, directives.MAXCLIENTS),
         "client_recent_max_input_buffer": Of(clients, "totals.longest_input"),
         "client_recent_max_output_buffer": Of(clients, "totals.longest_output"),
@@ -162,22 +148,21 @@ def _clients(observed: Observed) -> Sources:
     }
 
 
-def _memory(observed: Observed) -> Fields:
+def _memory(observed: Observed) -> Derived:
     config, watch = observed.config, observed.memory
-    now = watch.estimate()
-    return _memory_fields(
-        now,
-        watch.beside_bytes,
-        watch.peak_bytes,
-        watch.peak_s,
-        observed.clients.measure(),
-        observed.backlog_bytes(),
-        config[directives.MAXMEMORY],
-        config[directives.MAXMEMORY_POLICY],
+    return Derived(
+        _memory_fields,
+        watch.estimate,  # first, since it updates the peak
+        Of(watch, "beside_bytes"),
+        Of(watch, "peak_bytes"),
+        Of(watch, "peak_s"),
+        observed.clients.measure,
+        observed.backlog_bytes,
+        Item(config.values, directives.MAXMEMORY),
+        Item(config.values, directives.MAXMEMORY_POLICY),
     )
 
 
-@lru_cache(maxsize=4)  # the arguments stay the same between two writes
 def _memory_fields(
     now: Usage, beside: int, peak: int, peak_s: int, clients: Buffers, backlog: int, limit: int, policy: str
 ) -> Fields:
@@ -228,8 +213,8 @@ def _memory_fields(
 def _lazyfree(lazyfree: LazyFree) -> Sources:
     return {
         "active_defrag_running": 0,
-        "lazyfree_pending_objects": lambda: lazyfree.pending,
-        "lazyfreed_objects": lambda: lazyfree.freed,
+        "lazyfree_pending_objects": Of(lazyfree, "pending"),
+        "lazyfreed_objects": Of(lazyfree, "freed"),
     }
 
 
@@ -250,8 +235,8 @@ def _stats(stats: Stats) -> Sources:
         "total_connections_received": Of(stats, "connections_received"),
         "total_commands_processed": Of(stats, "commands_processed"),
         "instantaneous_ops_per_sec": Of(stats.command_rate, "whole"),
-        "total_net_input_bytes": lambda: stats.input_bytes + stats.replication_input_bytes,
-        "total_net_output_bytes": lambda: stats.output_bytes + stats.replication_output_bytes,
+        "total_net_input_bytes": _sum(stats, "input_bytes", "replication_input_bytes"),
+        "total_net_output_bytes": _sum(stats, "output_bytes", "replication_output_bytes"),
         "total_net_repl_input_bytes": Of(stats, "replication_input_bytes"),
         "total_net_repl_output_bytes": Of(stats, "replication_output_bytes"),
         "total_net_cluster_slot_import_bytes": Of(stats, "slot_import_bytes"),
@@ -281,15 +266,21 @@ def _stats(stats: Stats) -> Sources:
         "eventloop_duration_sum": Of(stats, "turns_ns", per=1000),
         "eventloop_duration_cmd_sum": Of(stats, "commands_ns", per=1000),
         "instantaneous_eventloop_cycles_per_sec": Of(stats.turn_rate, "whole"),
-        "instantaneous_eventloop_duration_usec": lambda: round(
-            stats.turn_time_rate.per_second / 1000 / max(1, stats.turn_rate.per_second)
+        "instantaneous_eventloop_duration_usec": Derived(
+            lambda time_ns, turns: round(time_ns / 1000 / max(1, turns)),
+            Of(stats.turn_time_rate, "per_second"),
+            Of(stats.turn_rate, "per_second"),
         ),
         "eventloop_cycles_with_clients_processing": Of(stats, "serving_turns"),
         "total_client_processing_events": Of(stats, "batches"),
         "avg_pipeline_length_sum": Of(stats, "requests"),
         "avg_pipeline_length_cnt": Of(stats, "batches"),
-        "avg_pipeline_length": lambda: stats.requests / max(1, stats.batches),
+        "avg_pipeline_length": lambda: stats.requests / (stats.batches or 1),
     }
+
+
+def _sum(stats: Stats, one: str, other: str) -> Derived:
+    return Derived(operator.add, Of(stats, one), Of(stats, other))
 
 
 def _errorstats(stats: Stats) -> Fields:

@@ -52,7 +52,7 @@ cdef class Totals:
         for each in self._databases:
             self.hits += each.hits
             self.misses += each.misses
-            self.expired_keys += <int64_t> (<object> each).expired_total
+            self.expired_keys += each.expired_total
             self.expired_fields += <int64_t> (<object> each).expired_fields_total
             if each.count:
                 sample = (<KeyExpiries> each.expiries).sample(now_ms)

@@ -96,7 +96,7 @@ class Loading:
 
     def info(self) -> Sources:
         """The fields of INFO persistence that are there at all times."""
-        return {"loading": lambda: self.active, "async_loading": Of(self, "beside")}
+        return {"loading": Of(self, "active"), "async_loading": Of(self, "beside")}
 
     def status(self) -> Fields:
         """The fields of INFO persistence about the load in progress; empty if there is none."""

@@ -31,7 +31,7 @@ from node.base.state import ServerState, StateFlag
 from node.config import table as directives
 from node.config.config import Config
 from node.keyspace.changes import Changes
-from node.observe.info import Fields, Of, Sources
+from node.observe.info import Fields, If, Of, Sources
 from node.observe.log import Log
 from node.persistence.child import Child, ChildError, Forks, Reporter
 from node.persistence.files import (
@@ -377,10 +377,10 @@ class Saving:
     def info(self) -> Sources:
         """The fields of INFO persistence about snapshots."""
         return {
-            "rdb_changes_since_last_save": lambda: self.changes_since,
-            "rdb_bgsave_in_progress": lambda: self.in_progress,
+            "rdb_changes_since_last_save": Of(self, "changes_since"),
+            "rdb_bgsave_in_progress": Of(self, "in_progress"),
             "rdb_last_save_time": Of(self, "last_save_s"),
-            "rdb_last_bgsave_status": lambda: "ok" if self.last_ok else "err",
+            "rdb_last_bgsave_status": If(Of(self, "last_ok"), "ok", "err"),
             "rdb_last_bgsave_time_sec": Of(self, "_last_duration_s"),
             "rdb_saves": Of(self, "saves"),
             "rdb_saves_consecutive_failures": Of(self, "failures"),

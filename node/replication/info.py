@@ -6,31 +6,41 @@ Source: https://redis.io/commands/info/ and https://redis.io/commands/role/
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
+from operator import attrgetter
 
 from node.base.clock import Clock
 from node.config import table as directives
 from node.config.config import Config
-from node.observe.info import Fields, Info, Item, Of
-from node.replication.backlog import Backlog
+from node.observe.info import Derived, Fields, If, Info, Item, Of, Size
 from node.replication.confirmation import Confirmation
 from node.replication.follower import LinkState
-from node.replication.replicas import State
+from node.replication.primary import Primary
+from node.replication.replicas import Replicas, State
 from node.replication.service import Replication
+from node.replication.stream import Stream
 from node.resp.encode import array, bulk, integer
 
 _PRIMARY = [("role", "master")]
+_BACKLOG = "repl_backlog_active", "repl_backlog_first_byte_offset", "repl_backlog_histlen"
+_NO_BACKLOG = [(name, 0) for name in _BACKLOG]
 
 
 def add_replication(info: Info, replication: Replication, config: Config, clock: Clock) -> None:
     """The section, in Redis's order."""
     stream = replication.stream
 
-    info.add("replication", lambda: _of_role(replication, config, clock.steady_ms))
-    info.add("replication", lambda: _of_replicas(replication, config, clock.steady_ms))
+    info.add(
+        "replication",
+        If(
+            Of(replication, "is_primary"), _PRIMARY, lambda: _of_replica(replication, config, clock.steady_ms)
+        ),
+    )
+    _add_replicas(info, replication.primary, config, clock)
     info.add(
         "replication",
         {
-            "master_failover_state": lambda: replication.failover.state.value,
+            "master_failover_state": Derived(attrgetter("value"), Of(replication, "failover.state")),
             "master_replid": Of(stream, "replid"),
             "master_replid2": Of(stream, "replid2"),
             "master_repl_offset": Of(stream, "offset"),
@@ -38,20 +48,13 @@ def add_replication(info: Info, replication: Replication, config: Config, clock:
             "repl_backlog_size": Item(config.values, directives.REPL_BACKLOG_SIZE),
         },
     )
-    info.add("replication", lambda: _of_backlog(stream.backlog))
+    info.add("replication", partial(_of_backlog, stream))
 
 
-def _of_backlog(backlog: Backlog | None) -> Fields:
-    active, first, size = (0, 0, 0) if backlog is None else (1, backlog.first, len(backlog))
-    return [
-        ("repl_backlog_active", active),
-        ("repl_backlog_first_byte_offset", first),
-        ("repl_backlog_histlen", size),
-    ]
-
-
-def _of_role(replication: Replication, config: Config, now_ms: int) -> Fields:
-    return _PRIMARY if replication.is_primary else _of_replica(replication, config, now_ms)
+def _of_backlog(stream: Stream) -> Fields:
+    if (backlog := stream.backlog) is None:
+        return _NO_BACKLOG
+    return list(zip(_BACKLOG, (1, backlog.first, len(backlog)), strict=True))
 
 
 def _of_replica(replication: Replication, config: Config, now_ms: int) -> Iterator[tuple[str, object]]:
@@ -87,20 +90,28 @@ def _of_replica(replication: Replication, config: Config, now_ms: int) -> Iterat
     yield "replica_announced", int(config[directives.REPLICA_ANNOUNCED])
 
 
-def _of_replicas(replication: Replication, config: Config, now_ms: int) -> Fields:
-    replicas = replication.replicas
-    fields: list[tuple[str, object]] = [("connected_slaves", len(replicas))]
-    if config[directives.MIN_REPLICAS_TO_WRITE] and config[directives.MIN_REPLICAS_MAX_LAG]:
-        fields.append(("min_slaves_good_slaves", replication.primary.good_replicas()))
-    if replication.primary.confirmation.wanted:
-        fields += _of_confirmation(replication.primary.confirmation)
+def _add_replicas(info: Info, primary: Primary, config: Config, clock: Clock) -> None:
+    replicas, confirmation = primary.replicas, primary.confirmation
+    wanted = Item(config.values, directives.MIN_REPLICAS_TO_WRITE)
+    max_lag = Item(config.values, directives.MIN_REPLICAS_MAX_LAG)
+    info.add(
+        "replication",
+        {
+            "connected_slaves": If(Size(replicas.by_id), Size(replicas), 0),
+            "min_slaves_good_slaves": If(wanted, If(max_lag, primary.good_replicas, None), None),
+        },
+    )
+    info.add("replication", If(Of(confirmation, "wanted"), lambda: _of_confirmation(confirmation), ()))
+    info.add("replication", If(Size(replicas.by_id), lambda: _of_replicas(replicas, clock.steady_ms), ()))
+
+
+def _of_replicas(replicas: Replicas, now_ms: int) -> Iterator[tuple[str, str]]:
     for number, replica in enumerate(replicas):
         text = (
             f"ip={replica.address.decode()},port={replica.port},state={replica.state.value},"
             f"offset={replica.ack_offset},lag={replica.lag_s(now_ms)}"
         )
-        fields.append((f"slave{number}", text))
-    return fields
+        yield f"slave{number}", text
 
 
 def _of_confirmation(confirmation: Confirmation) -> Fields:

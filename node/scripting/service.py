@@ -8,7 +8,6 @@ libraries are reloaded at once.
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import lru_cache
 
 from node.acl.service import Acl
 from node.base.clock import Clock
@@ -18,7 +17,7 @@ from node.client.registry import Clients
 from node.config.config import Config
 from node.dispatch.propagation import PropagationLog
 from node.net.loop import EventLoop
-from node.observe.info import Fields, Of, Sources
+from node.observe.info import Derived, Fields, If, Of, Provider, Size, Sources
 from node.observe.internal_errors import InternalErrors
 from node.observe.log import Log
 from node.observe.memory import human
@@ -204,17 +203,15 @@ class Scripting(Evaluation):
 
     # INFO
 
-    def info_memory(self) -> Fields:
+    def info_memory(self) -> Provider:
         """Fields of INFO memory."""
-        scripts, loaded = self.scripts, self.loaded
-        eval_bytes = 0 if self._for_scripts is None else self._for_scripts.memory_bytes
-        return _memory_fields(
-            eval_bytes,
-            self.memory_bytes() - eval_bytes,
-            scripts.text_bytes,
-            0 if loaded is None else sum(map(len, loaded.texts())),
-            len(scripts),
-            *self.function_counts(),
+        return Derived(
+            _memory_fields,
+            lambda: 0 if self._for_scripts is None else self._for_scripts.memory_bytes,
+            self.memory_bytes,
+            Of(self.scripts, "text_bytes"),
+            Size(Of(self.scripts, "by_name")),
+            If(Of(self, "loaded"), lambda: (sum(map(len, self.texts())), *self.function_counts()), (0, 0, 0)),
         )
 
     def info_stats(self) -> Sources:
@@ -222,16 +219,10 @@ class Scripting(Evaluation):
         return {"evicted_scripts": Of(self.scripts, "evicted")}
 
 
-@lru_cache(maxsize=4)  # the arguments change only through scripts
 def _memory_fields(
-    eval_bytes: int,
-    function_bytes: int,
-    scripts_bytes: int,
-    texts_bytes: int,
-    scripts: int,
-    libraries: int,
-    functions: int,
+    eval_bytes: int, all_bytes: int, scripts_bytes: int, scripts: int, loaded: tuple[int, int, int]
 ) -> Fields:
+    texts_bytes, libraries, functions = loaded
     return [
         ("used_memory_lua", eval_bytes),
         ("used_memory_vm_eval", eval_bytes),
@@ -240,9 +231,9 @@ def _memory_fields(
         ("number_of_cached_scripts", scripts),
         ("number_of_functions", functions),
         ("number_of_libraries", libraries),
-        ("used_memory_vm_functions", function_bytes),
-        ("used_memory_vm_total", eval_bytes + function_bytes),
-        ("used_memory_vm_total_human", human(eval_bytes + function_bytes)),
+        ("used_memory_vm_functions", all_bytes - eval_bytes),
+        ("used_memory_vm_total", all_bytes),
+        ("used_memory_vm_total_human", human(all_bytes)),
         ("used_memory_functions", texts_bytes),
         ("used_memory_scripts", scripts_bytes + texts_bytes),
         ("used_memory_scripts_human", human(scripts_bytes + texts_bytes)),

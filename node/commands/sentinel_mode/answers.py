@@ -142,7 +142,7 @@ def role(sentinels: Sentinels, _client: Client, _argv: list[bytes]) -> bytes:
 )  # fmt: skip
 def info(info: Info, client: Client, argv: list[bytes]) -> bytes:
     """Returns the sentinel's state and statistics, in sections."""
-    return client.reply.verbatim(info.text(argv[1:]))
+    return info.reply(argv[1:], client.reply)
 
 
 @subcommand(b"CKQUORUM", arity=3, since="2.8.4")

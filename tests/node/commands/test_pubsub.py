@@ -8,6 +8,7 @@ from gossip.slots import key_slot
 from info_fields import info_fields
 from node.config import table as directives
 from node.dispatch import pubsub
+from node.resp.encode import RESP2
 
 
 def push(*parts):
@@ -164,7 +165,7 @@ def test_client_list_client_kill_and_info(node, client, subscriber):
     assert (fields["id"], fields["flags"]) == (str(subscriber.server_side.id), "P")
     assert (fields["sub"], fields["psub"], fields["ssub"]) == ("1", "1", "1")
     assert b"id=%d " % subscriber.server_side.id not in client.call("CLIENT", "LIST", "TYPE", "normal")
-    info = node.info.text([b"clients", b"stats"]).decode()
+    info = node.info.reply([b"clients", b"stats"], RESP2).decode()
     for field in ("pubsub_clients:1", "pubsub_channels:1", "pubsub_patterns:1", "pubsubshard_channels:1"):
         assert f"{field}\r\n" in info
     assert client.call("CLIENT", "KILL", "TYPE", "pubsub") == 1

@@ -11,6 +11,7 @@ from node.base.state import StateFlag
 from node.config.config import Config
 from node.dispatch.deps import CheckDeps
 from node.dispatch.propagation import TO_REPLICAS
+from node.resp.encode import RESP2
 from propagated import on_propagated
 
 QUEUED = b"+QUEUED\r\n"
@@ -489,7 +490,7 @@ def test_client_list_and_info_report_it(client, other, node):
     fields = dict(field.split(b"=", 1) for field in line.split())
     assert (fields[b"multi"], fields[b"watch"], fields[b"flags"]) == (b"2", b"2", b"x")
     assert fields[b"multi-mem"] == b"10"
-    info = node.info.text([b"clients"]).decode()
+    info = node.info.reply([b"clients"], RESP2).decode()
     assert "watching_clients:2\r\ntotal_watched_keys:2\r\n" in info
     other.raw("SET", "a", "v")
     assert b" flags=xd " in other.call("CLIENT", "LIST", "ID", client.server_side.id)

@@ -1,7 +1,11 @@
-# cython: language_level=3
-"""The CPU time that the process has used, for INFO."""
+# cython: language_level=3, cdivision=True
+"""The clocks, and the CPU time that the process has used, for INFO."""
 
-from libc.stdio cimport snprintf
+from cpython.unicode cimport PyUnicode_DecodeASCII
+from libc.stdint cimport int64_t
+
+from node.base.clock cimport now_ns, time_of_day, timespec
+from node.engine.core.numbers cimport write_integer
 
 
 cdef extern from "<sys/resource.h>" nogil:
@@ -20,9 +24,29 @@ cdef extern from "<sys/resource.h>" nogil:
     int RUSAGE_SELF, RUSAGE_CHILDREN, RUSAGE_THREAD
 
 
+cdef enum:
+    DAY_S = 86400
+
+
+def clock_fields(double started_s) -> list[tuple[str, int]]:
+    """Fields of INFO server. `started_s` is a monotonic time."""
+    cdef timespec now = time_of_day()
+    cdef int64_t uptime_s = <int64_t> (now_ns() / 1e9 - started_s)
+    return [
+        ("server_time_usec", <int64_t> now.tv_sec * 1000000 + now.tv_nsec // 1000),
+        ("uptime_in_seconds", uptime_s),
+        ("uptime_in_days", uptime_s // DAY_S),
+        ("lru_clock", now.tv_sec & 0xFFFFFF),
+    ]
+
+
 cdef str _text(timeval time):
+    """Seconds, with six decimals."""
     cdef char[40] text
-    return text[:snprintf(text, sizeof(text), b"%ld.%06ld", time.tv_sec, time.tv_usec)].decode("ascii")
+    cdef int point = write_integer(text, time.tv_sec)
+    write_integer(text + point, 1000000 + time.tv_usec)  # the point replaces the leading 1
+    text[point] = c"."
+    return PyUnicode_DecodeASCII(text, point + 7, NULL)
 
 
 cdef timeval _sum(timeval one, timeval other) noexcept:
@@ -30,7 +54,7 @@ cdef timeval _sum(timeval one, timeval other) noexcept:
     return timeval(one.tv_sec + other.tv_sec + micros // 1000000, micros % 1000000)
 
 
-def fields() -> list[tuple[str, str]]:
+def cpu_fields() -> list[tuple[str, str]]:
     """INFO cpu."""
     cdef rusage own, of_children, of_thread
     getrusage(RUSAGE_SELF, &own)

@@ -1,5 +1,0 @@
-"""See info.pyx."""
-
-from node.engine.core.buffer cimport Buffer
-
-cdef const Buffer* write_text(list sections) except NULL
