@@ -71,7 +71,7 @@ def aof_fields(aof: Aof) -> Sources:
         "aof_rewrite_in_progress": Of(aof, "rewriting"),
         "aof_rewrite_scheduled": Of(aof, "scheduled"),
         "aof_last_rewrite_time_sec": Of(rewrites, "last_s"),
-        "aof_current_rewrite_time_sec": Of(rewrites, "current_s"),
+        "aof_current_rewrite_time_sec": If(Of(rewrites, "started_s"), Of(rewrites, "current_s"), -1),
         "aof_last_bgrewrite_status": If(Of(rewrites, "last_ok"), "ok", "err"),
         "aof_rewrites": Of(rewrites, "count"),
         "aof_rewrites_consecutive_failures": Of(aof.back_off, "failures"),

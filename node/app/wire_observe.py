@@ -57,6 +57,7 @@ def _add_info(parts: Parts) -> None:
     clients = parts.clients_survey
     parts.cron.every_round.append(clients.step)
     parts.cron.due_in_s.append(clients.due_in_s)
+    backlog = Of(parts.replication.stream, "backlog")
     observed = Observed(
         parts.config,
         parts.identity,
@@ -67,7 +68,7 @@ def _add_info(parts: Parts) -> None:
         parts.table,
         clients,
         parts.clients,
-        lambda: len(parts.replication.stream.backlog or ()),
+        If(backlog, lambda: len(backlog()), 0),
     )
     add_sections(info, observed)
     info.add("server", {"clients_hz": Derived(lambda ms: 1000 // ms, Of(parts.cron, "round_ms"))})
@@ -90,7 +91,7 @@ def _add_info(parts: Parts) -> None:
     info.add("memory", {"mem_aof_buffer": Of(parts.aof, "writer.buffer_bytes")})
     info.add("persistence", parts.loading.info())
     info.add("persistence", parts.loading.status)
-    info.add("persistence", parts.saving.info_child)
+    info.add("persistence", parts.saving.info_child())
     info.add("persistence", parts.saving.info())
     info.add("persistence", parts.reload.info())
     info.add("persistence", aof_fields(parts.aof))

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from functools import partial
 
 import trio
 
@@ -42,6 +43,7 @@ class Loading:
 
     def __init__(self, server_state: ServerState) -> None:
         self._server_state = server_state
+        self._is_active = partial(server_state.__contains__, StateFlag.LOADING)
         self._total_bytes = 0
         self._loaded_bytes = 0
         self._used_memory_bytes = 0
@@ -52,7 +54,7 @@ class Loading:
 
     @property
     def active(self) -> bool:
-        return StateFlag.LOADING in self._server_state
+        return self._is_active()
 
     def expect(self) -> None:
         """At startup: makes clients wait, so that none sees the data set before it is loaded."""
@@ -96,11 +98,11 @@ class Loading:
 
     def info(self) -> Sources:
         """The fields of INFO persistence that are there at all times."""
-        return {"loading": Of(self, "active"), "async_loading": Of(self, "beside")}
+        return {"loading": self._is_active, "async_loading": Of(self, "beside")}
 
     def status(self) -> Fields:
         """The fields of INFO persistence about the load in progress; empty if there is none."""
-        if not self.active and not self.beside:
+        if not self._is_active() and not self.beside:
             return
         loaded, total = self._loaded_bytes, max(self._total_bytes, 1)
         left_s = int(self.elapsed_s * (total - loaded) / loaded) if loaded else 1

@@ -31,7 +31,7 @@ from node.base.state import ServerState, StateFlag
 from node.config import table as directives
 from node.config.config import Config
 from node.keyspace.changes import Changes
-from node.observe.info import Fields, If, Of, Sources
+from node.observe.info import Fields, If, Of, Provider, Sources
 from node.observe.log import Log
 from node.persistence.child import Child, ChildError, Forks, Reporter
 from node.persistence.files import (
@@ -387,11 +387,12 @@ class Saving:
             "rdb_last_cow_size": Of(self, "_last_cow_bytes"),
         }
 
-    def info_child(self) -> Fields:
+    def info_child(self) -> Provider:
         """The fields of INFO persistence about the child that is saving now."""
-        child = self._child
-        if child is None:
-            return _NO_CHILD
+        child = Of(self, "_child")
+        return If(child, lambda: self._of_child(child()), _NO_CHILD)
+
+    def _of_child(self, child: Child) -> Fields:
         now_s, done, total = time.monotonic(), child.keys_done, self._keys_total
         return [
             ("current_cow_peak", child.cow_peak_bytes),

@@ -30,12 +30,8 @@ def add_replication(info: Info, replication: Replication, config: Config, clock:
     """The section, in Redis's order."""
     stream = replication.stream
 
-    info.add(
-        "replication",
-        If(
-            Of(replication, "is_primary"), _PRIMARY, lambda: _of_replica(replication, config, clock.steady_ms)
-        ),
-    )
+    of_replica = partial(_of_replica, replication, config, clock)
+    info.add("replication", If(Of(replication.follower, "primary"), of_replica, _PRIMARY))
     _add_replicas(info, replication.primary, config, clock)
     info.add(
         "replication",
@@ -57,8 +53,8 @@ def _of_backlog(stream: Stream) -> Fields:
     return list(zip(_BACKLOG, (1, backlog.first, len(backlog)), strict=True))
 
 
-def _of_replica(replication: Replication, config: Config, now_ms: int) -> Iterator[tuple[str, object]]:
-    follower = replication.follower
+def _of_replica(replication: Replication, config: Config, clock: Clock) -> Iterator[tuple[str, object]]:
+    follower, now_ms = replication.follower, clock.steady_ms
     yield "role", "slave"
     host, port = replication.primary_address or ("", 0)
     applier, receiver = follower.applier, follower.receiver

@@ -166,7 +166,7 @@ class Replicas(Links):
 
     def present(self) -> list[Replica]:
         """The replicas that have asked for the stream."""
-        return [r for r in self.all if r.state is not State.GREETING]
+        return [r for r in self.all if r.state is not State.GREETING] if self.all else []
 
     def __len__(self) -> int:
         return sum(r.state is not State.GREETING for r in self.all)

@@ -205,9 +205,10 @@ class Scripting(Evaluation):
 
     def info_memory(self) -> Provider:
         """Fields of INFO memory."""
+        for_scripts = Of(self, "_for_scripts")
         return Derived(
             _memory_fields,
-            lambda: 0 if self._for_scripts is None else self._for_scripts.memory_bytes,
+            If(for_scripts, lambda: for_scripts().memory_bytes, 0),
             self.memory_bytes,
             Of(self.scripts, "text_bytes"),
             Size(Of(self.scripts, "by_name")),

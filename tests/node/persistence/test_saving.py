@@ -78,7 +78,7 @@ class Bench:
         return sorted(name for name in os.listdir(self.directory) if not name.startswith("."))
 
     def reported(self) -> dict[str, object]:
-        return info_fields(self.saving.info(), self.saving.info_child)
+        return info_fields(self.saving.info(), self.saving.info_child())
 
     async def child_ends(self) -> None:
         await wait_until_async(lambda: not self.forks.kind)
