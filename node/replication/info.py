@@ -93,12 +93,12 @@ def _add_replicas(info: Info, primary: Primary, config: Config, clock: Clock) ->
     info.add(
         "replication",
         {
-            "connected_slaves": If(Size(replicas.by_id), Size(replicas), 0),
+            "connected_slaves": If(Size(replicas.all), Size(replicas), 0),
             "min_slaves_good_slaves": If(wanted, If(max_lag, primary.good_replicas, None), None),
         },
     )
     info.add("replication", If(Of(confirmation, "wanted"), lambda: _of_confirmation(confirmation), ()))
-    info.add("replication", If(Size(replicas.by_id), lambda: _of_replicas(replicas, clock.steady_ms), ()))
+    info.add("replication", If(Size(replicas.all), lambda: _of_replicas(replicas, clock.steady_ms), ()))
 
 
 def _of_replicas(replicas: Replicas, now_ms: int) -> Iterator[tuple[str, str]]:

@@ -69,8 +69,9 @@ def test_used_memory_does_not_drift(shoal_node: Any) -> None:
             for key in list(client.scan_iter()):
                 client.restore(key + b":copy", 0, client.dump(key))
             client.flushall()
-        wait_until(lambda: b" 0 in records of keys" in statistics(), "everything is freed")
+        wait_until(lambda: empty in statistics(), "everything is freed")
         return int(re.findall(rb"(-?\d+) from the C library", statistics())[0])
 
+    empty = re.findall(rb" \d+ in records of keys", statistics())[0]
     before = heap_bytes_after(5)
     assert abs(heap_bytes_after(40) - before) < 100_000  # a round allocates and frees 2 MB

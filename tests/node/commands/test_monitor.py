@@ -102,7 +102,7 @@ def test_reset_and_the_end_of_the_connection_end_it(client, node, new_client, mo
     monitor.transport.sent = b""
     client.call("PING")
     assert monitor.transport.sent == b""
-    assert list(node.monitors.clients) == [other.server_side.id]
+    assert node.monitors.clients == [other.server_side]
     other.server_side.close()
     assert not node.monitors.clients
     client.call("GET", "a")
