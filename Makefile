@@ -148,6 +148,7 @@ bench: $(VENV)/installed-for-tests
 	@$(BIN)/python tests/bench/connecting.py --cpu 0
 	@$(BIN)/python tests/bench/commands.py --cpu 0 --table
 	@$(BIN)/python tests/bench/migration.py
+	@$(BIN)/python tests/bench/peaks.py
 
 package: $(VENV)/installed-for-tests
 	@$(BIN)/python -m pytest tests/shoal/test_installation.py

@@ -316,6 +316,10 @@ cdef class Client:
         """The bytes waiting to be sent."""
         return self.unsent_bytes()
 
+    def shared_output_bytes(self):
+        """Those of them that are not copies: see node.engine.core.blob."""
+        return self.output.shared_bytes + self.held.output.shared_bytes
+
     def output_parts(self):
         """The number of pieces waiting to be sent."""
         return count_chunks(&self.output) + count_chunks(&self.held.output)

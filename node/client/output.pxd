@@ -2,6 +2,8 @@
 
 from libc.stdint cimport uint64_t
 
+from node.engine.core.blob cimport Blob
+
 cdef enum:
     CHUNK_BYTES_MAX = 131072
 
@@ -15,17 +17,20 @@ cdef extern from "<sys/uio.h>" nogil:
 cdef struct Chunk:
     Chunk* next
     size_t start, end, capacity
-    char data[1]  # allocated with `capacity`
+    char* data  # after the chunk, or in its blob
+    Blob* blob  # or NULL
 
 
 cdef struct Output:  # all zeros: empty
     Chunk* first
     Chunk* last
     size_t size
+    size_t shared_bytes  # of those, in blobs
     uint64_t consumed  # since the beginning
 
 
 cdef void append_output(Output* output, const char* data, size_t size) noexcept nogil
+cdef void share_output(Output* output, const char* data, size_t size, Blob* blob) noexcept nogil
 cdef int view_output(const Output* output, size_t offset, iovec* parts, int most) noexcept nogil
 cdef void move_output(Output* source, Output* target, size_t size) noexcept nogil
 cdef void copy_output(const Output* source, Output* target) noexcept nogil

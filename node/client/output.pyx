@@ -1,13 +1,23 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""A queue of bytes that wait for a socket. It holds no memory while it is empty, and never moves its content."""
+"""A queue of bytes that wait for a socket. It holds no memory while it is empty, and never moves its content.
+
+Long runs of bytes that are in a blob (`node.engine.core.blob`) are not copied.
+"""
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.string cimport memcpy
 
+from node.engine.core.blob cimport SHARED_BYTES_MIN, release_blob, shared_blob
 from node.engine.core.memory cimport allocate, free
 
 cdef enum:
     CHUNK_BYTES_MIN = 200
+
+
+cdef inline void _link(Output* output, Chunk* chunk, Chunk content) noexcept nogil:
+    chunk[0] = content
+    (&output.first if output.last == NULL else &output.last.next)[0] = chunk
+    output.last = chunk
 
 
 cdef void append_output(Output* output, const char* data, size_t size) noexcept nogil:
@@ -16,19 +26,24 @@ cdef void append_output(Output* output, const char* data, size_t size) noexcept 
     output.size += size
     while size:
         if chunk == NULL or chunk.end == chunk.capacity:
-            portion = min(max(output.size, <size_t> CHUNK_BYTES_MIN), <size_t> CHUNK_BYTES_MAX)
+            portion = min(max(output.size - output.shared_bytes, <size_t> CHUNK_BYTES_MIN), <size_t> CHUNK_BYTES_MAX)
             chunk = <Chunk*> allocate(sizeof(Chunk) + portion)
-            chunk.next, chunk.start, chunk.end, chunk.capacity = NULL, 0, 0, portion
-            if output.last == NULL:
-                output.first = chunk
-            else:
-                output.last.next = chunk
-            output.last = chunk
+            _link(output, chunk, Chunk(NULL, 0, 0, portion, <char*> (chunk + 1), NULL))
         portion = min(size, chunk.capacity - chunk.end)
-        memcpy(<char*> chunk.data + chunk.end, data, portion)
+        memcpy(chunk.data + chunk.end, data, portion)
         chunk.end += portion
         data += portion
         size -= portion
+
+
+cdef void share_output(Output* output, const char* data, size_t size, Blob* blob) noexcept nogil:
+    """Like `append_output`, for bytes in `blob`; NULL: in none."""
+    if blob == NULL or size < SHARED_BYTES_MIN:
+        append_output(output, data, size)
+        return
+    _link(output, <Chunk*> allocate(sizeof(Chunk)), Chunk(NULL, 0, size, size, <char*> data, shared_blob(blob)))
+    output.size += size
+    output.shared_bytes += size
 
 
 cdef int view_output(const Output* output, size_t offset, iovec* parts, int most) noexcept nogil:
@@ -37,7 +52,7 @@ cdef int view_output(const Output* output, size_t offset, iovec* parts, int most
     cdef int count = 0
     while chunk != NULL and count < most:
         if offset < chunk.end - chunk.start:
-            parts[count] = iovec(<char*> chunk.data + chunk.start + offset, chunk.end - chunk.start - offset)
+            parts[count] = iovec(chunk.data + chunk.start + offset, chunk.end - chunk.start - offset)
             count += 1
         offset -= min(offset, chunk.end - chunk.start)
         chunk = chunk.next
@@ -54,11 +69,14 @@ cdef void move_output(Output* source, Output* target, size_t size) noexcept nogi
         chunk = source.first
         portion = min(size, chunk.end - chunk.start)
         if target != NULL:
-            append_output(target, <char*> chunk.data + chunk.start, portion)
+            share_output(target, chunk.data + chunk.start, portion, chunk.blob)
+        source.shared_bytes -= 0 if chunk.blob == NULL else portion
         chunk.start += portion
         size -= portion
         if chunk.start == chunk.end:
             source.first = chunk.next
+            if chunk.blob != NULL:
+                release_blob(chunk.blob)
             free(chunk)
     if source.first == NULL:
         source.last = NULL
@@ -67,7 +85,7 @@ cdef void move_output(Output* source, Output* target, size_t size) noexcept nogi
 cdef void copy_output(const Output* source, Output* target) noexcept nogil:
     cdef const Chunk* chunk = source.first
     while chunk != NULL:
-        append_output(target, <const char*> chunk.data + chunk.start, chunk.end - chunk.start)
+        share_output(target, chunk.data + chunk.start, chunk.end - chunk.start, chunk.blob)
         chunk = chunk.next
 
 
@@ -76,7 +94,7 @@ cdef bytes output_as_bytes(const Output* output):
     cdef const Chunk* chunk = output.first
     cdef char* at = whole
     while chunk != NULL:
-        memcpy(at, <const char*> chunk.data + chunk.start, chunk.end - chunk.start)
+        memcpy(at, chunk.data + chunk.start, chunk.end - chunk.start)
         at, chunk = at + (chunk.end - chunk.start), chunk.next
     return whole
 

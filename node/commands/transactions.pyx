@@ -81,8 +81,10 @@ cdef int _run_all(Dispatcher dispatcher, Call call, const Transaction* transacti
         dispatcher.run(call)
         if call.from_primary and call.out[start] == c"-":  # the commands after it assume data that we do not have
             call.client.command = <PyObject*> call.command
-            memmove(call.out + begin, call.out + start, call.out_bytes - start)
-            call.out_bytes -= start - begin
+            at = call.out_bytes - start
+            call.drop_reply(begin)
+            memmove(call.out + begin, call.out + start, at)
+            call.out_bytes += at
             return 0
         if call.command.engine_handler == NULL and call.out_bytes > granted:  # the engine checks by itself
             if Request._may_grow(call, call.out_bytes):

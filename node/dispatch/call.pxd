@@ -4,20 +4,22 @@ from cpython.object cimport PyObject
 from libc.stdint cimport int64_t, uint64_t
 
 from node.client.client cimport Client
+from node.client.output cimport iovec
+from node.engine.core.blob cimport Blob
 from node.engine.core.buffer cimport Buffer
 from node.engine.request cimport Request
 from node.registry.command cimport Command, CommandIndex, ServerHandler
 
 cdef enum:
-    LENT_MAX = 16
     PREFETCHED_MAX = 16
     NOT_LOCATED = -1
 
 
-cdef struct Lent:  # a long string that a reply references instead of copying
+cdef struct Shared:  # a long string that a reply refers to
     size_t at  # its offset among the copied reply bytes
     const char* start
     size_t size
+    Blob* blob
 
 
 cdef class Call(Request):
@@ -34,10 +36,8 @@ cdef class Call(Request):
     cdef int slot  # of the first key, or NO_SLOT
     cdef bint is_cross_slot
     # Its reply
-    cdef bint may_lend
-    cdef Lent[LENT_MAX] _lent
-    cdef int lent_count
-    cdef size_t lent_bytes
+    cdef Buffer _shared
+    cdef size_t _shared_bytes
     # The requests that follow it
     cdef int[PREFETCHED_MAX] _next_slots
     cdef uint64_t[PREFETCHED_MAX] _next_hashes
@@ -59,6 +59,8 @@ cdef class Call(Request):
     cdef int fail(self, bytes error) except -1
     cdef int reply_bytes(self, bytes reply) except -1
     cdef bytes take_reply(self)
+    cdef bint _may_queue(self, size_t size) noexcept with gil
+    cdef iovec _part(self, size_t index) noexcept nogil
     cdef int commit(self, bint may_send) except -1 nogil
 
     cdef inline const int* keys(self) noexcept nogil:
@@ -67,7 +69,7 @@ cdef class Call(Request):
 
     cdef inline size_t reply_end(self) noexcept nogil:
         """The size of all replies that the client has not been given yet."""
-        return self.out_bytes + self.lent_bytes
+        return self.out_bytes + self._shared_bytes
 
 
 cdef extern from * nogil:

@@ -11,11 +11,12 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from libc.string cimport memcpy
 
 from node.client.modes cimport NO_SLOT
-from node.client.output cimport iovec
-from node.engine.core.buffer cimport append, close, reserve
+from node.client.output cimport share_output
+from node.engine.core.blob cimport release_blob, shared_blob
+from node.engine.core.buffer cimport append, clear, close, reserve
 from node.engine.core.crc16 cimport slot_of
 from node.engine.core.numbers cimport write_integer
-from node.engine.core.records cimport HAS_LRU, STRING_BYTES_MAX
+from node.engine.core.records cimport HAS_LRU
 from node.engine.request cimport BULK_FRAME_BYTES, borrow_db, borrow_permissions, prefetch_records
 from node.engine.core.table cimport hash_of
 from node.registry.command cimport BLOCKING, find_key_range
@@ -24,7 +25,8 @@ from node.resp.request cimport COMPLETE, Parser, parse
 cdef enum:
     PIPELINE_BYTES = 128  # this much input is taken to be a pipeline
     DIRECT_BYTES = 16384  # replies of this size are sent at once if they may be, instead of copied
-    UNCHECKED_BYTES_MAX = 4 << 20  # of lent values: what the socket does not accept is copied, and needs memory
+    DIRECT_PARTS_MAX = 33
+    UNCHECKED_BYTES_MAX = 4 << 20  # of shared strings; beyond that the output limit is checked at once
 
 
 @cython.no_gc
@@ -33,6 +35,7 @@ cdef class Call(Request):
         borrow_client(self, None)
         borrow_command(self, None)
         close(&self._keys)
+        close(&self._shared)
 
     # The request
 
@@ -156,59 +159,67 @@ cdef class Call(Request):
     cdef int reply_bytes(self, bytes reply) except -1:
         return self.reply(PyBytes_AS_STRING(reply), PyBytes_GET_SIZE(reply))
 
-    cdef int reply_bulk(self, const char* data, size_t size) noexcept nogil:
-        """References a long value instead of copying it, if `may_lend` says that it stays where it is.
-
-        A value stored inside its record is copied: the record may move when an access is recorded.
-        """
-        if size <= STRING_BYTES_MAX or not self.may_lend or self.lent_count == LENT_MAX:
-            return Request.reply_bulk(self, data, size)
-        if self.lent_bytes + size > UNCHECKED_BYTES_MAX and not self._may_grow(self.lent_bytes + size):
+    cdef int reply_shared(self, const char* data, size_t size, Blob* blob) noexcept nogil:
+        cdef Shared shared
+        if self.is_cut or (self._shared_bytes + size > UNCHECKED_BYTES_MAX and not self._may_queue(self.reply_end() + size)):
             self.is_cut = True
             return 0
         self.reply_length(c"$", size)
-        self._lent[self.lent_count] = Lent(self.out_bytes, data, size)
-        self.lent_count += 1
-        self.lent_bytes += size
+        shared = Shared(self.out_bytes, data, size, shared_blob(blob))
+        append(&self._shared, &shared, sizeof(Shared))
+        self._shared_bytes += size
         return self.reply(b"\r\n", 2)
 
     cdef void drop_reply(self, size_t start) noexcept nogil:
-        while self.lent_count and self._lent[self.lent_count - 1].at > start:
-            self.lent_count -= 1
-            self.lent_bytes -= self._lent[self.lent_count].size
+        cdef Shared* last
+        while self._shared.size and (last := <Shared*> (self._shared.start + self._shared.size) - 1).at > start:
+            self._shared.size -= sizeof(Shared)
+            self._shared_bytes -= last.size
+            release_blob(last.blob)
         Request.drop_reply(self, start)
 
     cdef bint _may_grow(self, size_t size) noexcept nogil:
+        return self._may_queue(size) and Request._may_grow(self, size)
+
+    cdef bint _may_queue(self, size_t size) noexcept with gil:
         """The output limit of a transaction or script applies to its whole reply, when that is queued."""
-        with gil:
-            if not self.client.in_unit and not self.client.may_queue(size):
-                return False
-        return Request._may_grow(self, size)
+        return self.client.in_unit or self.client.may_queue(size)
 
     cdef bytes take_reply(self):
         reply = PyBytes_FromStringAndSize(self.out, self.out_bytes)
         self.forget_reply()
         return reply
 
+    cdef iovec _part(self, size_t index) noexcept nogil:
+        """The replies consist of copied bytes and shared strings in turn; the first and the last part are copied."""
+        cdef const Shared* shared = <const Shared*> self._shared.start
+        cdef size_t at = index // 2, start = shared[at - 1].at if at else 0
+        if index % 2:
+            return iovec(<void*> shared[at].start, shared[at].size)
+        return iovec(self.out + start, (shared[at].at if at < self._shared.size // sizeof(Shared) else self.out_bytes) - start)
+
     cdef int commit(self, bint may_send) except -1 nogil:
         """Gives the replies to the client. `may_send`: no change has to be written or replicated before them."""
-        cdef iovec[2 * LENT_MAX + 1] parts
-        cdef size_t start = 0, sent = 0
-        cdef int number, count = 2 * self.lent_count + 1
+        cdef iovec[DIRECT_PARTS_MAX] parts
+        cdef iovec part
+        cdef size_t index, sent = 0, count = 2 * (self._shared.size // sizeof(Shared)) + 1
         if not self.out_bytes:
             return 0
-        for number in range(self.lent_count):
-            parts[2 * number] = iovec(self.out + start, self._lent[number].at - start)
-            parts[2 * number + 1] = iovec(<void*> self._lent[number].start, self._lent[number].size)
-            start = self._lent[number].at
-        parts[count - 1] = iovec(self.out + start, self.out_bytes - start)
         if may_send and self.reply_end() >= DIRECT_BYTES and self.client.is_connected:
-            sent = self.client.host.send_at_once(self.client, parts, count, False)
-        for number in range(count):
-            if sent < parts[number].iov_len:
-                self.client.write(<char*> parts[number].iov_base + sent, parts[number].iov_len - sent)
-            sent -= min(sent, parts[number].iov_len)
-        self.lent_count = self.lent_bytes = 0
+            for index in range(min(count, <size_t> DIRECT_PARTS_MAX)):
+                parts[index] = self._part(index)
+            sent = self.client.host.send_at_once(self.client, parts, min(count, <size_t> DIRECT_PARTS_MAX), False)
+        for index in range(count if self.client.is_connected else 0):
+            part = self._part(index)
+            if sent < part.iov_len:
+                share_output(
+                    self.client.open_output(), <char*> part.iov_base + sent, part.iov_len - sent,
+                    (<Shared*> self._shared.start)[index // 2].blob if index % 2 else NULL,
+                )
+            sent -= min(sent, part.iov_len)
+        if self._shared.size:
+            self.drop_reply(0)
+            clear(&self._shared)
         self.forget_reply()
         return 0
 

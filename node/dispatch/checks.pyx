@@ -76,7 +76,7 @@ cdef class Checks:
                 return REJECTED
         if state & MAXMEMORY and self._lacks_memory(call):
             if call.client.is_connected:
-                call.commit(False)  # its replies may refer to a value that is evicted
+                call.commit(False)  # a reply buffer that has grown is freed
             self._changes_seen = call.client.changes.total
             with gil:
                 self.deps.relieve_memory(call.client.input.capacity - min(call.client.input.capacity, call.request_bytes))

@@ -15,6 +15,7 @@ from node.dispatch.checks cimport Checks
 from node.dispatch.effects cimport Effects
 from node.dispatch.observers cimport Observers
 from node.dispatch.propagation cimport PropagationLog
+from node.engine.core.blob cimport Blob
 from node.registry.command cimport CommandIndex
 
 
@@ -37,7 +38,7 @@ cdef class Dispatcher:
     cdef bint has_run_python  # in this turn: services may have work for its end
     cdef bint _serves_waiters
 
-    cdef size_t serve(self, Client client, const char* data, size_t size) except? 0 nogil
+    cdef size_t serve(self, Client client, const char* data, size_t size, Blob* blob) except? 0 nogil
     cdef size_t _serve(self, Call call, const char* data, size_t size) except? 0 nogil
     cdef int _process_postponed(self, Call call) except -1 with gil
     cdef int _end_for_protocol_error(self, Call call) except -1 with gil

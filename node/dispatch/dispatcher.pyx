@@ -25,7 +25,7 @@ from node.engine.core.buffer cimport KEPT_BYTES, Buffer, append, clear, close
 from node.engine.core.memory cimport resized
 from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport BULK_FRAME_BYTES
-from node.registry.command cimport BLOCKING, CLIENT, EXEC, GET, READONLY, SELECT, WRITE, Command
+from node.registry.command cimport BLOCKING, CLIENT, EXEC, READONLY, SELECT, WRITE, Command
 from node.resp.request cimport COMPLETE, INCOMPLETE, parse
 
 from contextlib import contextmanager
@@ -72,9 +72,14 @@ cdef class Dispatcher:
 
     # A client's requests
 
-    cdef size_t serve(self, Client client, const char* data, size_t size) except? 0 nogil:
-        """Runs the complete requests in `data` until the client is blocked or closing; returns the bytes consumed."""
+    cdef size_t serve(self, Client client, const char* data, size_t size, Blob* blob) except? 0 nogil:
+        """Runs the complete requests in `data` until the client is blocked or closing; returns the bytes consumed.
+
+        `blob` has the data, or is NULL.
+        """
         cdef PyObject* call = self.enter(client)
+        (<Call> call).source = blob
+        (<Call> call).may_share = True
         try:
             return self._serve(<Call> call, data, size)
         finally:
@@ -99,6 +104,9 @@ cdef class Dispatcher:
             if call.argc:
                 requests += 1
                 self._process(call, call.client)
+            if call.has_lists() and call.request_bytes > COMMIT_BYTES:
+                with gil:
+                    call.drop_lists()  # the copy would count against maxmemory
             if call.reply_end() > COMMIT_BYTES:
                 self.commit(call)
                 call.client.enforce_output_limit()
@@ -162,6 +170,7 @@ cdef class Dispatcher:
     cdef void leave(self, Call call) noexcept nogil:
         self.observers.end_run(call)
         call.end_args()
+        call.source, call.may_share = NULL, False
         clear(&call._keys)
         call.drop_reply(0)
         if call.has_lists():
@@ -246,9 +255,6 @@ cdef class Dispatcher:
         """Sets the call's command, if it has one that can run, and checks it."""
         cdef PyObject* command = self.lookup(call)
         cdef int verdict
-        # Whatever may change data, or let others do so, must not move a value that a reply references.
-        if call.lent_count and (command == NULL or (<Command> command).identity != GET):
-            self.commit(call)
         if command == NULL or not (<Command> command).takes(call.argc):
             return self._refuse_unknown(call, command)
         call.client.command = command
@@ -359,9 +365,7 @@ cdef class Dispatcher:
     cdef int _call_handler(self, Call call) except -1 nogil:
         cdef size_t start = call.out_bytes
         if call.command.engine_handler != NULL:
-            call.may_lend = call.command.identity == GET and call.client.is_connected and not call.in_unit
             call.run(call.command.engine_handler)
-            call.may_lend = False
             return self._wait(call, start) if call.waits and not call.error.size else 0
         call.begin_changes()
         return self._run_python(call) if call.command.server_handler == NULL else (<Serve> call.command.server_handler)(call)

@@ -11,6 +11,8 @@ or while time is counted by key or by slot.
 Nothing here raises: a bug goes to `sys.unraisablehook` (`node.server.containment`), and the command completes.
 """
 
+from cpython.buffer cimport PyBUF_READ
+from cpython.memoryview cimport PyMemoryView_FromMemory
 from libc.string cimport memcpy
 
 from node.base.borrowed cimport item_at, length_of, size_of, text_of
@@ -19,7 +21,7 @@ from node.base.quoting cimport QUOTED_BYTES_MAX, write_quoted
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT
 from node.dispatch.blocking cimport Waiter
-from node.engine.core.buffer cimport append, clear, close, reserve
+from node.engine.core.buffer cimport KEPT_BYTES, append, clear, close, reserve
 from node.engine.core.numbers cimport write_integer
 from node.registry.command cimport ADMIN, Command
 
@@ -78,14 +80,14 @@ cdef class Observers:
         call.repeated, call.repeats = NULL, 0
 
     cdef void report_large(self, Call call, size_t reply_bytes) noexcept with gil:
-        self._call_costs.on_large(call.client, call.command, call.arguments(), call.size_on_wire(), reply_bytes)
+        self._call_costs.on_large(call.client, call.command, _viewed(call), call.size_on_wire(), reply_bytes)
 
     cdef void _report_slow(self, Call call, int64_t elapsed_ns) noexcept with gil:
         """A command that blocks on keys is reported when its wait ends."""
         if call.client.block == <PyObject*> call.client.key_block:
             (<Waiter> call.client.block).at_end = partial(self._timing.report, call.client, call.command, call.arguments(), elapsed_ns)
         else:
-            self._timing.report(call.client, call.command, call.arguments(), elapsed_ns)
+            self._timing.report(call.client, call.command, _viewed(call), elapsed_ns)
 
     cdef void _count_keys(self, Call call, int64_t elapsed_ns, size_t reply_bytes) noexcept with gil:
         call.locate_keys()
@@ -136,6 +138,18 @@ cdef class Observers:
         for at in range(length_of(self.monitors)):
             (<Client> item_at(self.monitors, at)).push_bytes(line.start, line.size)
         clear(line)
+
+
+cdef list _viewed(Call call):
+    """The arguments for a log, which keeps only their beginnings. A long one is a view, valid during the call."""
+    cdef int arg
+    if call.command.has_secrets or call.size_on_wire() < KEPT_BYTES:
+        return call.arguments()
+    return [
+        call.argv[arg][:call.sizes[arg]] if call.sizes[arg] < KEPT_BYTES
+        else PyMemoryView_FromMemory(<char*> call.argv[arg], call.sizes[arg], PyBUF_READ)
+        for arg in range(call.argc)
+    ]
 
 
 cdef int _append_redacted(Buffer* line, Call call) except -1 with gil:

@@ -2,6 +2,7 @@
 
 from libc.stdint cimport int64_t
 
+from node.engine.core.blob cimport Blob
 from node.engine.core.buffer cimport Buffer
 
 
@@ -20,8 +21,8 @@ cdef class Sink(Writer):
     cdef int selected  # the database of the last command; -1: the next one is preceded by SELECT
     cdef public int64_t offset
 
-    cdef int take(self, int db, const char* commands, size_t size) except -1 nogil
-    cdef void put(self, const char* data, size_t size) noexcept nogil
+    cdef int take(self, int db, const char* commands, size_t size, Blob* blob) except -1 nogil
+    cdef void put(self, const char* data, size_t size, Blob* blob) noexcept nogil
 
 
 cdef class PropagationLog:
@@ -41,7 +42,8 @@ cdef class PropagationLog:
     cdef int append_list(self, int db, int targets, list argv) except -1
     cdef Buffer* _pending_for(self, int db, int targets) except NULL nogil
     cdef int drain(self) except -1 nogil
-    cdef int _feed(self, const Buffer* commands) except -1 nogil
+    cdef int share(self, int db, const char* command, size_t size, Blob* blob) except -1 nogil
+    cdef int _feed(self, const char* commands, size_t size, Blob* blob) except -1 nogil
     cdef int _failed(self) except -1 with gil
     cdef int end_unit(self) except -1 nogil
     cdef void drop_unit(self) noexcept nogil

@@ -17,7 +17,8 @@ from libc.string cimport memcmp, memcpy
 
 from node.base.borrowed cimport is_instance, item_at, length_of, raise_pending
 from node.dispatch.call cimport append_bulk, append_length
-from node.engine.core.buffer cimport append, clear, close as close_buffer
+from node.engine.core.blob cimport consume, lend_buffer
+from node.engine.core.buffer cimport KEPT_BYTES, append, clear, close as close_buffer
 
 cdef enum:
     DRAIN_BYTES = 65536
@@ -25,7 +26,7 @@ cdef enum:
 
 cdef const char* _MULTI = b"*1\r\n$5\r\nMULTI\r\n"
 
-ctypedef int (*Feeding)(PropagationLog log, const Buffer* commands) noexcept nogil
+ctypedef int (*Feeding)(PropagationLog log, const char* commands, size_t size, Blob* blob) noexcept nogil
 
 
 cdef struct Entry:  # in a unit, before `count` encoded commands; not aligned
@@ -48,21 +49,24 @@ cdef class Sink(Writer):
 
     def feed(self, int db, bytes commands not None):
         """Takes encoded commands that are not in the log."""
-        self.take(db, commands, len(commands))
+        self.take(db, commands, len(commands), NULL)
 
-    cdef int take(self, int db, const char* commands, size_t size) except -1 nogil:
-        """MULTI belongs to no database: a SELECT that the transaction needs comes after it."""
+    cdef int take(self, int db, const char* commands, size_t size, Blob* blob) except -1 nogil:
+        """`blob` has the commands, or is NULL.
+
+        MULTI belongs to no database: a SELECT that the transaction needs comes after it.
+        """
         cdef char[64] select
         cdef size_t head = 0
         if db != self.selected:
             self.selected = db
             head = MULTI_BYTES if size >= MULTI_BYTES and memcmp(commands, _MULTI, MULTI_BYTES) == 0 else 0
-            self.put(commands, head)
-            self.put(select, snprintf(select, 64, b"*2\r\n$6\r\nSELECT\r\n$%d\r\n%d\r\n", snprintf(NULL, 0, b"%d", db), db))
-        self.put(commands + head, size - head)
+            self.put(commands, head, NULL)
+            self.put(select, snprintf(select, 64, b"*2\r\n$6\r\nSELECT\r\n$%d\r\n%d\r\n", snprintf(NULL, 0, b"%d", db), db), NULL)
+        self.put(commands + head, size - head, blob)
         return 0
 
-    cdef void put(self, const char* data, size_t size) noexcept nogil:
+    cdef void put(self, const char* data, size_t size, Blob* blob) noexcept nogil:
         raise NotImplementedError
 
 
@@ -131,15 +135,22 @@ cdef class PropagationLog:
         if not commands.size:
             return 0
         self._pending = Buffer(NULL, 0, 0)  # a function may propagate
-        result = (<Feeding> PropagationLog._feed)(self, &commands)
-        clear(&commands)
+        cdef Blob* blob = lend_buffer(&commands) if commands.size > KEPT_BYTES else NULL
+        result = (<Feeding> PropagationLog._feed)(self, commands.start, commands.size, blob)
+        consume(&commands, commands.size, blob)
         if self._pending.start == NULL:
             self._pending = commands
         else:
             close_buffer(&commands)
         return self._failed() if result < 0 else 0
 
-    cdef int _feed(self, const Buffer* commands) except -1 nogil:
+    cdef int share(self, int db, const char* command, size_t size, Blob* blob) except -1 nogil:
+        """Appends a command that is in a blob, without copying it. Not in a unit."""
+        self.drain()
+        self._pending_for(db, TO_ALL)
+        return self._failed() if (<Feeding> PropagationLog._feed)(self, command, size, blob) < 0 else 0
+
+    cdef int _feed(self, const char* commands, size_t size, Blob* blob) except -1 nogil:
         cdef int db = self._pending_db, targets = self._pending_targets
         cdef Py_ssize_t at = 0
         cdef PyObject* sink
@@ -147,10 +158,10 @@ cdef class PropagationLog:
             sink = item_at(self.sinks, at)
             if is_instance(sink, <PyObject*> Sink):
                 if targets & (TO_FILES if (<Sink> sink).is_file else TO_REPLICAS):
-                    (<Sink> sink).take(db, commands.start, commands.size)
+                    (<Sink> sink).take(db, commands, size, blob)
             elif targets & TO_REPLICAS:
                 with gil:
-                    (<object> sink)(db, commands.start[:commands.size])
+                    (<object> sink)(db, commands[:size])
             at += 1
         return 0
 

@@ -4,6 +4,7 @@ from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memcpy
 
 from node.base.borrowed cimport length_of
+from node.engine.core.blob cimport Blob
 from node.engine.core.buffer cimport Buffer
 from node.engine.keyspace.changes cimport Changes
 from node.engine.keyspace.database cimport Keyspace
@@ -64,6 +65,7 @@ cdef class Request:
     cdef int argv_capacity
     cdef list _given, _listed  # owns the arguments after `set_args`; the last result of `arguments`
     cdef uint64_t _listed_number
+    cdef Blob* source  # has the arguments, if they are long; else NULL
     cdef Located* _located  # by argument
     cdef uint64_t _number
     # The client
@@ -77,6 +79,7 @@ cdef class Request:
     cdef char* out
     cdef size_t out_bytes
     cdef size_t _out_capacity
+    cdef bint may_share  # whether `reply_shared` may be called
     cdef bint may_cut  # whether a reply that grows too large is cut short
     cdef bint is_cut  # it was: parts of it are missing
     # Changes to notify and propagate
@@ -172,6 +175,7 @@ cdef class Request:
     cdef int reply_length(self, char kind, int64_t length) noexcept nogil
     cdef int reply_integer(self, int64_t value) noexcept nogil
     cdef int reply_bulk(self, const char* data, size_t size) noexcept nogil
+    cdef int reply_shared(self, const char* data, size_t size, Blob* blob) noexcept nogil
     cdef int reply_integer_bulk(self, int64_t value) noexcept nogil
     cdef int reply_double(self, double value) noexcept nogil
     cdef int reply_null(self) noexcept nogil

@@ -488,6 +488,10 @@ cdef class Request:
         self.out_bytes += size + 2
         return 0
 
+    cdef int reply_shared(self, const char* data, size_t size, Blob* _blob) noexcept nogil:
+        """Like `reply_bulk`, for bytes in a blob. A client's request refers to them."""
+        return self.reply_bulk(data, size)
+
     cdef int reply_integer_bulk(self, int64_t value) noexcept nogil:
         cdef char[20] text
         return self.reply_bulk(text, write_integer(text, value))

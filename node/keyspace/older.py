@@ -36,9 +36,14 @@ def known_to_older(argv: list[bytes]) -> list[bytes] | None:
     return None if name in (b"XCFGSET", b"XIDMPRECORD") else argv
 
 
+def may_be_new(data: bytes | memoryview) -> bool:
+    """False if older servers know all of these encoded commands."""
+    return _NEW.search(data) is not None
+
+
 def encoded_for_older(data: bytes) -> bytes:
     """Like `known_to_older`, for a sequence of encoded commands."""
-    if _NEW.search(data) is None:
+    if not may_be_new(data):
         return data
     known = map(known_to_older, RequestParser(len(data)).feed(data))
     return b"".join(command(argv) for argv in known if argv is not None)

@@ -37,6 +37,7 @@ from node.base.timers import Timers
 from node.config import table as directives
 from node.config.config import Config
 from node.dispatch.propagation import PropagationLog
+from node.engine.core.blob import orphan_bytes
 from node.engine.core.memory import counted_bytes
 from node.engine.keyspace.victims import Victims
 from node.keyspace.database import Database
@@ -161,10 +162,11 @@ class Eviction:
 
     def not_counted_bytes(self) -> int:
         """The size of the replica and AOF buffers, which evicting more keys would only grow."""
-        size_bytes = self._aof_writer.buffer_bytes
+        queued, shared = self._aof_writer.buffer_bytes, self._aof_writer.shared_bytes
         for each in self._replication.replicas:
-            size_bytes += each.client.output_bytes()
-        return size_bytes
+            queued += each.client.output_bytes()
+            shared += each.client.shared_output_bytes()
+        return queued - shared + min(shared, orphan_bytes())  # what they share with a key is that key's
 
     def _over_bytes(self, not_counted_bytes: int) -> int:
         return self._watch.used_bytes() - not_counted_bytes - self._limit_bytes

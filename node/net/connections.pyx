@@ -3,7 +3,8 @@
 
 **Input** is read into one buffer that all clients share, and served from there. A client keeps only what is
 left over: an incomplete request, or the requests after one that blocked it. A long request is read straight
-into the client's own buffer, which grows in proportion to what has arrived. A blocked client is not read
+into the client's own buffer, which grows in proportion to what has arrived, and may become the value
+(`node.engine.core.blob`). A blocked client is not read
 from, once it has sent anything; only a hang-up is noticed.
 
 **Output** is sent until the socket is full, and the rest when it is writable again.
@@ -22,12 +23,14 @@ from node.client.client cimport READABLE, WRITABLE
 from node.client.held cimport drop_held, release_held
 from node.client.output cimport CHUNK_BYTES_MAX, Output, append_output, move_output, view_output
 from node.client.queue cimport dequeue, enqueue, queue_length
+from node.engine.core.blob cimport Blob, consume, lend_buffer
 from node.engine.core.buffer cimport Buffer, append, close as close_buffer
 from node.engine.core.memory cimport resized
 from node.net.system cimport (
     EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, EPOLLIN, EPOLLOUT, EPOLLRDHUP, epoll_create1, poll_for, receive_bytes,
     send_corked, send_parts,
 )
+from node.resp.request cimport completes_long_request, is_ending
 from node.tls.openssl cimport CAPACITY_BYTES_MIN, SslHandle, receive as receive_tls, send_all as send_tls, send_encrypted
 
 cdef enum:
@@ -142,7 +145,7 @@ cdef class Connections(Host):
         missing = client.parser.needed - min(client.parser.needed, input.size)
         size = READ_BYTES + min(missing, <size_t> LONG_READ_BYTES)
         if input.capacity < input.size + size:
-            more = min(missing, 3 * input.size + size) if missing > READ_BYTES else input.size + missing
+            more = min(missing, 3 * input.size + size) if missing > READ_BYTES or is_ending(&client.parser) else input.size + missing
             input.capacity = input.size + READ_BYTES + more
             input.start = <char*> resized(input.start, input.capacity)
         got = self._receive(client, input.start + input.size, size)
@@ -163,7 +166,7 @@ cdef class Connections(Host):
         try:
             while got > 0:
                 end += got
-                at += self.dispatcher.serve(client, self._buffer + at, end - at)
+                at += self.dispatcher.serve(client, self._buffer + at, end - at, NULL)
                 if at == end or client.closing or not end + MISSING_BYTES_MIN <= at + client.parser.needed <= SHARED_BYTES:
                     break
                 got = self._receive(client, self._buffer + end, max(at + client.parser.needed - end, <size_t> READ_BYTES))
@@ -202,20 +205,22 @@ cdef class Connections(Host):
         if client.input.size:
             append(&client.input, data, size)
             return self.serve_input(client)
-        at = self.dispatcher.serve(client, data, size)
+        at = self.dispatcher.serve(client, data, size, NULL)
         return self._keep(client, data + at, size - at)
 
     cdef int serve_input(self, Client client) except -1 nogil:
         """Serves what is in the client's own buffer."""
-        cdef size_t at = self.dispatcher.serve(client, client.input.start, client.input.size)
-        cdef Buffer served = client.input
-        if not at and client.is_connected:
-            return self._check_input(client)
-        memset(&client.input, 0, sizeof(Buffer))
+        cdef Blob* blob = lend_buffer(&client.input) if completes_long_request(&client.parser, client.input.size) else NULL
+        cdef size_t at = 0
         try:
-            return self._keep(client, served.start + at, served.size - at)
+            at = self.dispatcher.serve(client, client.input.start, client.input.size, blob)
         finally:
-            close_buffer(&served)
+            consume(&client.input, client.input.size if client.closing else at, blob)
+            if not client.input.size:
+                close_buffer(&client.input)
+            elif at and client.input.capacity > 2 * (client.input.size + READ_BYTES):
+                client.input.start, client.input.capacity = <char*> resized(client.input.start, client.input.size), client.input.size
+        return self._check_input(client)
 
     cdef int _keep(self, Client client, const char* data, size_t size) except -1 nogil:
         if not size or client.closing:

@@ -132,6 +132,7 @@ def shortened(argv: list[bytes], args_max: int, arg_bytes_max: int) -> list[byte
 
 
 def _short(arg: bytes, bytes_max: int) -> bytes:
+    """`arg` may be a view of the request."""
     if len(arg) <= bytes_max:
-        return arg
-    return arg[:bytes_max] + b"... (%d more bytes)" % (len(arg) - bytes_max)
+        return bytes(arg)
+    return b"%b... (%d more bytes)" % (arg[:bytes_max], len(arg) - bytes_max)

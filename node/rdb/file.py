@@ -21,6 +21,7 @@ from node.rdb import foreign
 from node.rdb.crc64 import crc64
 from node.rdb.errors import RdbEmptyError, RdbError, RdbTruncatedError, RdbUnsupportedError
 from node.rdb.key_writer import TableWriter
+from node.rdb.long_string import LongString
 from node.rdb.primitives import INT8, LZF, FieldExpiry, Reader, Writer
 from node.rdb.value import (
     REDIS,
@@ -71,6 +72,7 @@ _NINE = ord("9")
 _PIECE_BYTES = 64 * 1024
 # The consumer handles a batch in one step, which must stay short.
 _BATCH_KEYS = 4096
+_LONG_BYTES = 1 << 20  # a server streams a string of which so much has not arrived yet
 
 
 class Aux(NamedTuple):
@@ -165,6 +167,10 @@ Returns the offset where it stopped, the number of keys, and the missing bytes i
 
 def _begins_key(code: int) -> bool:
     return code < _FIRST_OPCODE or code in (OP_EXPIRE_MS, OP_IDLE, OP_FREQ)
+
+
+def _in_value_of(key: bytes, type_name: str) -> str:
+    return f", in the value of the key {key[:_SHOWN_BYTES]!r} ({type_name})"
 
 
 def is_rdb(head: bytes) -> bool | None:
@@ -310,6 +316,7 @@ class RdbReader:
         "_db",
         "_dialect",
         "_first_opcode",
+        "_long",
         "_one_by_one",
         "_pieces",
         "_pieces_bytes",
@@ -347,6 +354,7 @@ class RdbReader:
         self._pieces: list[bytes] = []
         self._pieces_bytes = 0
         self._wanted_bytes = 0
+        self._long: Key | None = None  # its value is a LongString that lacks bytes
         self._cut_at = -1
         self._tries = 0
         self._crc = 0
@@ -396,6 +404,10 @@ class RdbReader:
     def _truncated(self, missing: int) -> RdbError:
         """The error for a truncated last item. Reads the item again, so that the error can name its key."""
         cut = RdbTruncatedError(self._reader.offset, missing)
+        if self._long is not None:
+            cut = RdbTruncatedError(self._cut_at, self._long.value.missing)
+            cut.where = _in_value_of(self._long.key, self._dialect.names[STRING])
+            return cut
         try:
             self._read_item()
         except RdbTruncatedError as again:
@@ -416,13 +428,19 @@ class RdbReader:
         fast_end = len(data) - 2 * _FAST_LENGTH - 3
         store_keys = self._store_keys
         while True:
+            if (long := self._long) is not None:
+                reader.pos = long.value.extend(data, reader.pos)
+                if long.value.missing:
+                    return
+                self._long = None
+                yield long
             start = reader.pos
             if store_keys is not None and self.version and start < len(data) and _begins_key(data[start]):
                 reader.pos, count, missing = store_keys(self._db, data, start)
                 if count:
                     yield Stored(count)
                     continue
-                if missing:
+                if 0 < missing < _LONG_BYTES:
                     self._want(missing)
                     return
             if start < fast_end and data[start] == STRING and self.version:
@@ -440,7 +458,9 @@ class RdbReader:
                 reader.pos = start
                 self._want(cut.missing)
                 return
-            if item is not None:
+            if self._long is not None:
+                self._cut_at = reader.base + start
+            elif item is not None:
                 yield item
                 if type(item) is End:
                     return
@@ -568,16 +588,30 @@ class RdbReader:
         if code not in dialect.names:
             raise RdbError(reader.offset - 1, f"unknown type or opcode {code}")
         key = reader.read_string()
+        if code == STRING and (long := self._begin_long_string()) is not None:
+            self._long = Key(key, long, expire_at_ms, idle_s, freq, self._db)
+            return None
         try:
             value = self._read_value(key, code)
         except RdbEmptyError:
             return None
         except RdbError as wrong:
-            wrong.where = f", in the value of the key {key[:_SHOWN_BYTES]!r} ({dialect.names[code]})"
+            wrong.where = _in_value_of(key, dialect.names[code])
             raise
         return (
             value if isinstance(value, ForeignKey) else Key(key, value, expire_at_ms, idle_s, freq, self._db)
         )
+
+    def _begin_long_string(self) -> LongString | None:
+        """Reads the length of a string that is streamed; None, and nothing is read, for any other."""
+        reader, start = self._reader, self._reader.pos
+        if self._store_keys is not None and start < len(reader.data) and reader.data[start] < INT8:
+            size = reader.read_length()
+            fits = self._size_bytes is None or reader.offset + size <= self._size_bytes
+            if fits and reader.pos + size - len(reader.data) >= _LONG_BYTES:
+                return LongString(size)
+            reader.pos = start
+        return None
 
     def _read_value(self, key: bytes, code: int) -> Value | ForeignKey:
         """Reads a value; a module's value that is not supported here becomes a ForeignKey."""

@@ -24,7 +24,6 @@ cdef enum:  # as in node.registry.spec.Flag
 
 cdef enum Identity:  # the commands that the dispatcher treats specially
     OTHER
-    GET
     PING
     MULTI
     EXEC

@@ -17,7 +17,7 @@ from node.registry.keyspec import Index, KeyNum, Unknown
 from node.registry.spec import Flag
 
 cdef dict _IDENTITIES = {
-    b"GET": GET, b"PING": PING, b"MULTI": MULTI, b"EXEC": EXEC, b"SELECT": SELECT, b"CLIENT": CLIENT, b"MOVE": MOVE_OR_COPY,
+    b"PING": PING, b"MULTI": MULTI, b"EXEC": EXEC, b"SELECT": SELECT, b"CLIENT": CLIENT, b"MOVE": MOVE_OR_COPY,
     b"COPY": MOVE_OR_COPY,
 }
 cdef Request _examined = Request()

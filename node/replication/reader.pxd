@@ -5,6 +5,7 @@ from libc.stdint cimport int64_t
 from node.client.client cimport Client
 from node.dispatch.call cimport Call
 from node.dispatch.dispatcher cimport Dispatcher
+from node.engine.core.blob cimport Blob
 from node.engine.core.buffer cimport Buffer
 from node.engine.keyspace.database cimport Policy
 from node.net.source cimport Source
@@ -33,4 +34,4 @@ cdef class StreamReader(Source):
     cdef bint _run(self) except -1 nogil
     cdef int _run_requests(self, Call call, size_t* applied) except -1 nogil
     cdef int _refuse(self, Call call, int status) except -1 with gil
-    cdef void _count(self, size_t size) noexcept nogil
+    cdef void _count(self, size_t size, Blob* blob) noexcept nogil

@@ -7,13 +7,14 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from cpython.object cimport PyObject
 from libc.errno cimport errno
 from libc.stdint cimport int64_t
-from libc.string cimport memmove, strerror
+from libc.string cimport strerror
 
 from node.base.borrowed cimport raise_pending
 from node.base.clock cimport now_ns
-from node.engine.core.buffer cimport append, clear, close, reserve
+from node.engine.core.blob cimport consume, lend_buffer
+from node.engine.core.buffer cimport append, close, reserve
 from node.net.system cimport receive_bytes
-from node.resp.request cimport COMPLETE, INCOMPLETE, INVALID
+from node.resp.request cimport COMPLETE, INCOMPLETE, INVALID, completes_long_request
 
 from node.replication.refusals import StreamError
 
@@ -103,7 +104,10 @@ cdef class StreamReader(Source):
     cdef bint _run(self) except -1 nogil:
         cdef PyObject* call = self._dispatcher.enter(self.client)
         cdef size_t applied = 0
+        cdef bint is_long = completes_long_request(&self.client.parser, self._received.size - self._run_bytes)
+        cdef Blob* blob = lend_buffer(&self._received) if is_long else NULL
         cdef bint is_done
+        (<Call> call).source = blob
         self._policy.from_primary = True
         try:
             is_done = self._run_requests(<Call> call, &applied)
@@ -111,7 +115,7 @@ cdef class StreamReader(Source):
             self._policy.from_primary = False
             self._dispatcher.leave(<Call> call)
             self._dispatcher.log.drain()
-            self._count(applied)
+            self._count(applied, blob)
         if self._refused is not None:
             self._dispatcher.has_run_python = True
             with gil:
@@ -165,16 +169,11 @@ cdef class StreamReader(Source):
     def count_all(self):
         """Counts the requests that have run, unless they have left a transaction open."""
         if self.client.transaction == NULL:
-            self._count(self._run_bytes)
+            self._count(self._run_bytes, NULL)
 
-    cdef void _count(self, size_t size) noexcept nogil:
-        cdef Buffer* received = &self._received
-        if not size:
-            return
-        self._stream.put(received.start, size)
-        self._dispatcher.log.is_dirty = True
-        self._run_bytes -= size
-        received.size -= size
-        memmove(received.start, received.start + size, received.size)
-        if not received.size:
-            clear(received)
+    cdef void _count(self, size_t size, Blob* blob) noexcept nogil:
+        if size:
+            self._stream.put(self._received.start, size, blob)
+            self._dispatcher.log.is_dirty = True
+            self._run_bytes -= size
+        consume(&self._received, size, blob)

@@ -135,7 +135,7 @@ cdef class Sender(Writer):
         cdef Py_ssize_t at
         if self.replicas.wants_ack and self._clock.steady() >= self.offset_held_until_ms:
             if self.stream.is_produced:
-                self.stream.put(ask, strlen(ask))
+                self.stream.put(ask, strlen(ask), NULL)
             self.replicas.wants_ack = self.replicas.wants_synced_ack = False
         if not self.stream.unsent.size:
             return 0

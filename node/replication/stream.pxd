@@ -14,4 +14,4 @@ cdef class Stream(Sink):
     cdef public Backlog backlog
     cdef Output unsent
 
-    cdef int _take_for_older(self, int db, const char* commands, size_t size) except -1 with gil
+    cdef bint _take_for_older(self, int db, const char* commands, size_t size) except -1 with gil

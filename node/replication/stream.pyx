@@ -13,11 +13,15 @@ The bytes fed in one turn of the loop go to the backlog at once, and to the repl
 Source: https://redis.io/docs/management/replication/, "Replication ID explained".
 """
 
-from node.client.output cimport append_output, move_output
+from cpython.buffer cimport PyBUF_READ
+from cpython.memoryview cimport PyMemoryView_FromMemory
+
+from node.client.output cimport move_output, share_output
+from node.engine.core.blob cimport Blob
 
 import secrets
 
-from node.keyspace.older import encoded_for_older
+from node.keyspace.older import encoded_for_older, may_be_new
 from node.resp.encode import command
 
 NO_REPLID = b"0" * 40
@@ -41,25 +45,27 @@ cdef class Stream(Sink):
     def __dealloc__(self):
         move_output(&self.unsent, NULL, self.unsent.size)
 
-    cdef int take(self, int db, const char* commands, size_t size) except -1 nogil:
-        if self.is_for_older:
-            self._take_for_older(db, commands, size)
-        else:
-            Sink.take(self, db, commands, size)
+    cdef int take(self, int db, const char* commands, size_t size, Blob* blob) except -1 nogil:
+        if not (self.is_for_older and self._take_for_older(db, commands, size)):
+            Sink.take(self, db, commands, size, blob)
         self.data_offset = self.offset
         return 0
 
-    cdef int _take_for_older(self, int db, const char* commands, size_t size) except -1 with gil:
+    cdef bint _take_for_older(self, int db, const char* commands, size_t size) except -1 with gil:
+        """False if they need no translation."""
+        if not may_be_new(PyMemoryView_FromMemory(<char*> commands, size, PyBUF_READ)):
+            return False
         cdef bytes known = encoded_for_older(commands[:size])
-        return Sink.take(self, db, known, len(known))
+        Sink.take(self, db, known, len(known), NULL)
+        return True
 
     def feed_bare(self, argv):
         """Feeds a command that belongs to no database."""
         cdef bytes encoded = command(argv)
-        self.put(encoded, len(encoded))
+        self.put(encoded, len(encoded), NULL)
 
-    cdef void put(self, const char* data, size_t size) noexcept nogil:
-        append_output(&self.unsent, data, size)
+    cdef void put(self, const char* data, size_t size, Blob* blob) noexcept nogil:
+        share_output(&self.unsent, data, size, blob)
         self.offset += size
         if self.backlog is not None:
             self.backlog.add(data, size)

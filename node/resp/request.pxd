@@ -9,6 +9,9 @@ cdef enum:
     COMPLETE = 1
     INVALID = 2  # the request's `error` says why
 
+    LONG_REQUEST_BYTES = 1 << 20
+    FEW_ARGUMENTS = 8
+
 
 cdef struct Parser:
     int64_t max_bulk_bytes
@@ -21,6 +24,16 @@ cdef struct Parser:
     size_t needed  # the input is of no use until it has this size
     size_t scanned  # where the first incomplete argument starts; 0: not known yet
     int64_t remaining  # arguments from there on
+
+
+cdef inline bint is_ending(const Parser* parser) noexcept nogil:
+    """After INCOMPLETE: whether the request is long, and lacks only a few arguments."""
+    return parser.needed > LONG_REQUEST_BYTES and parser.remaining <= FEW_ARGUMENTS
+
+
+cdef inline bint completes_long_request(const Parser* parser, size_t size) noexcept nogil:
+    """After INCOMPLETE: whether input of this size may complete such a request."""
+    return is_ending(parser) and size >= parser.needed
 
 
 cdef int parse(Parser* parser, Request request, const char* data, size_t size) except -1 nogil

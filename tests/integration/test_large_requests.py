@@ -38,6 +38,7 @@ def node(module_starter):
     client.call("ZADD", "zset", 1, MEMBER)
     client.call("VADD", "vectors", "VALUES", 1, 1, MEMBER)
     client.call("SET", "string", "v" * MB)
+    client.call("SET", "s", "v" * 16_000)
     client.call("SETRANGE", "big string", 60 * MB, "v")
     for member in range(60):
         client.call("SADD", "big set", b"%d" % member + bytes(MB))
@@ -69,8 +70,7 @@ LARGE_REPLIES = [
     ["HRANDFIELD", "hash", -2_000_000, "WITHVALUES"],
     ["ZRANDMEMBER", "zset", -2_000_000, "WITHSCORES"],
     ["VRANDMEMBER", "vectors", -2_000_000],
-    ["GET", "big string"],
-    ["MGET", *["string"] * 1000],
+    ["MGET", *["s"] * 10_000],
     ["HMGET", "hash", *["f"] * 1000],
     ["SMEMBERS", "big set"],
     ["LMOVE", "big element", "other", "LEFT", "LEFT"],
@@ -106,6 +106,11 @@ def test_a_value_that_is_too_large_is_refused(call, command):
     assert _error(call(*command)) == NO_MEMORY
 
 
+def test_a_long_string_is_sent_without_memory_for_a_copy(call):
+    assert len(call("GET", "big string")) == 60 * MB + 1
+    assert call("MGET", *["string"] * 60) == [b"v" * MB] * 60
+
+
 def test_a_small_result_of_large_values_is_computed(call):
     assert call("ZINTER", 2, "big zset", "zset") == []
     assert call("SETRANGE", "big string", 0, "v") == 60 * MB + 1
@@ -123,7 +128,7 @@ def test_the_other_commands_of_a_transaction_run(call):
 def test_a_transaction_of_many_large_replies_keeps_the_first_ones(call):
     call("MULTI")
     for _ in range(200):
-        call("GET", "string")
+        call("HGET", "hash", "f")
     replies = call("EXEC")
     assert replies[0] == b"v" * MB
     assert _error(replies[-1]).startswith("OOM ")

@@ -18,7 +18,7 @@ from node.engine.core.numbers cimport parse_integer
 from node.engine.core.records cimport (
     INTEGER, KIND, STRING, STRING_BYTES_MAX, VALUE, integer_of, new_record, value_bytes, value_of,
 )
-from node.engine.strings.big cimport big_string, is_big_string, new_string
+from node.engine.strings.big cimport big_string, is_big_string, new_string, string_of
 from node.engine.core.values cimport FOR_VALKEY, VALKEYS, VALKEYS_FIRST, Held, Value, loader_of, release, taken, type_of
 
 cdef enum:
@@ -114,7 +114,8 @@ cdef bint _load_string(Input* data, Loaded* value, Content* content) noexcept no
         content.kind = INTEGER
         append(&value.bytes, &number, sizeof(number))
     elif text.size > STRING_BYTES_MAX:
-        content.kind, string = VALUE, new_string(text.start, text.size)
+        content.kind = VALUE
+        string = string_of(&value.text) if text.start == value.text.start else new_string(text.start, text.size)
         append(&value.bytes, &string, sizeof(string))
     else:
         content.kind, content.start, content.size = STRING, text.start, text.size

@@ -1,5 +1,7 @@
 """Long strings, stored outside their records: see big.pyx."""
 
+from node.engine.core.blob cimport Blob
+from node.engine.core.buffer cimport Buffer
 from node.engine.core.records cimport big_value, is_big
 from node.engine.core.values cimport Type, Value
 
@@ -13,6 +15,7 @@ cdef struct BigString:
     char* start
     size_t size
     size_t capacity
+    Blob* blob  # NULL: `start` is an allocation of the string's own
 
 
 cdef Type string_type
@@ -27,4 +30,7 @@ cdef inline BigString* big_string(const char* record) noexcept nogil:
 
 
 cdef BigString* new_string(const char* text, size_t size) noexcept nogil
+cdef BigString* string_in(Blob* blob, const char* text, size_t size) noexcept nogil
+cdef BigString* string_of(Buffer* buffer) noexcept nogil
+cdef Blob* blob_of(BigString* string) noexcept nogil
 cdef void resize_string(BigString* string, size_t size) noexcept nogil

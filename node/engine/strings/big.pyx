@@ -2,26 +2,73 @@
 """Long strings, stored outside their records so that changing a part does not copy many megabytes."""
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
-from libc.string cimport memcpy, memset
+from libc.string cimport memcpy, memmove, memset
 
+from node.engine.core.blob cimport is_in_blob, mark_blob, new_blob, release_blob, shared_blob, unwrap_blob
 from node.engine.core.memory cimport allocate, free, give_pages, resized
 
 cdef enum:
     FREED_BYTES = 1 << 20  # per step
+    WASTE_SHARE = 16
+
+
+cdef BigString* _wrapped(char* start, size_t size, Blob* blob) noexcept nogil:
+    cdef BigString* made = <BigString*> allocate(sizeof(BigString))
+    made.head.type, made.head.owners = &string_type, 1
+    made.start, made.size, made.capacity, made.blob = start, size, size, blob
+    return made
 
 
 cdef BigString* new_string(const char* text, size_t size) noexcept nogil:
     """Creates a string from `text`. If `text` is NULL, the caller writes the bytes."""
-    cdef BigString* made = <BigString*> allocate(sizeof(BigString))
-    made.head.type, made.head.owners = &string_type, 1
-    made.start, made.size, made.capacity = <char*> allocate(size), size, size
+    cdef BigString* made = _wrapped(<char*> allocate(size), size, NULL)
     if text != NULL:
         memcpy(made.start, text, size)
     return made
 
 
+cdef BigString* string_in(Blob* blob, const char* text, size_t size) noexcept nogil:
+    """Like `new_string`, but without a copy if `text` is nearly all of `blob`, which may be NULL."""
+    if not is_in_blob(blob, text) or blob.is_value or blob.capacity - size > size // WASTE_SHARE:
+        return new_string(text, size)
+    mark_blob(blob, True)
+    return _wrapped(<char*> text, size, shared_blob(blob))
+
+
+cdef BigString* string_of(Buffer* buffer) noexcept nogil:
+    """Takes over a buffer's memory, and leaves it empty."""
+    cdef BigString* made = _wrapped(<char*> resized(buffer.start, buffer.size), buffer.size, NULL)
+    buffer[0] = Buffer(NULL, 0, 0)
+    return made
+
+
+cdef Blob* blob_of(BigString* string) noexcept nogil:
+    """For whoever wants to refer to the string's present bytes."""
+    if string.blob == NULL:
+        string.blob = new_blob(string.start, string.capacity)
+        mark_blob(string.blob, True)
+    return string.blob
+
+
+cdef void _leave_blob(BigString* string, size_t kept) noexcept nogil:
+    """Gives the string an allocation of its own, with its first `kept` bytes."""
+    cdef Blob* blob = string.blob
+    string.blob = NULL
+    if blob.owners == 1:
+        if string.start != blob.start:
+            memmove(blob.start, string.start, kept)
+        string.start, string.capacity = blob.start, blob.capacity
+        unwrap_blob(blob)
+        return
+    string.start, string.capacity = <char*> memcpy(allocate(kept + 1), string.start, kept), kept
+    mark_blob(blob, False)
+    release_blob(blob)
+
+
 cdef void resize_string(BigString* string, size_t size) noexcept nogil:
-    """Truncates the string, or pads it with zeros."""
+    """Truncates the string, or pads it with zeros. Only afterwards may its bytes be changed."""
+    if string.blob != NULL:
+        _leave_blob(string, min(size, string.size))
     if size > string.capacity or size < string.capacity // 2:
         string.capacity = size + (size // SPARE_SHARE if size > string.size else 0)
         string.start = <char*> resized(string.start, string.capacity)
@@ -39,7 +86,8 @@ cdef size_t _length(const char* record) noexcept nogil:
 
 
 cdef size_t _bytes(const Value* value, size_t _samples) noexcept nogil:
-    return sizeof(BigString) + (<const BigString*> value).capacity
+    string = <const BigString*> value
+    return sizeof(BigString) + (string.capacity if string.blob == NULL else string.blob.capacity)
 
 
 cdef Value* _copy(const Value* value) noexcept nogil:
@@ -50,6 +98,8 @@ cdef Value* _copy(const Value* value) noexcept nogil:
 cdef bint _free(void* value, size_t* at) noexcept nogil:
     """Returns a very long string's pages to the kernel in steps, because that is the slowest part."""
     cdef BigString* string = <BigString*> value
+    if string.blob != NULL:
+        _leave_blob(string, 0)
     if string.capacity - at[0] > FREED_BYTES:
         give_pages(string.start + at[0], FREED_BYTES)
         at[0] += FREED_BYTES

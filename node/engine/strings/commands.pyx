@@ -21,7 +21,7 @@ from node.engine.strings.options cimport (
     EX, IFEQ, KEEPTTL, NONE, NX, PERSIST, PX, Options, comparison, is_met, read_expiry, read_options, reply_digest,
     store_expiring, store_string,
 )
-from node.engine.strings.value cimport Text, find_string, keep_bytes, keep_integer, read_string, string_at
+from node.engine.strings.value cimport Text, find_string, keep_bytes, keep_integer, read_string, string_at, reply_text
 
 from node.registry.keyspec import key as key_at
 from node.registry.spec import (
@@ -34,7 +34,7 @@ cdef inline int _ok(Request request) noexcept nogil:
 
 
 cdef int _reply_old(Request request, int found, const Text* text) noexcept nogil:
-    return request.reply_bulk(text.start, text.size) if found == FOUND else request.reply_null()
+    return reply_text(request, text, 0, text.size) if found == FOUND else request.reply_null()
 
 
 # GET and SET

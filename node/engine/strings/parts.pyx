@@ -9,7 +9,7 @@ from libc.string cimport memcpy
 
 from node.engine.command cimport engine_handler
 from node.engine.request cimport FOUND, FAILED, Key, Request
-from node.engine.strings.value cimport Text, edit_string, find_string, longest_string, may_grow_string, put_string, read_string
+from node.engine.strings.value cimport Text, edit_string, find_string, longest_string, may_grow_string, put_string, read_string, reply_text
 
 from node.registry.keyspec import key as key_at
 from node.registry.spec import ACCESS, DENYOOM, FAST, INSERT, READONLY, RO, RW, UPDATE, WRITE, compiled
@@ -73,7 +73,7 @@ cdef int getrange(Request request) noexcept nogil:
         return request.reply_bulk(b"", 0)
     start = max(start + size, 0) if start < 0 else start
     end = min(max(end + size, 0) if end < 0 else end, size - 1)
-    return request.reply_bulk(text.start + start, end - start + 1) if start <= end else request.reply_bulk(b"", 0)
+    return reply_text(request, &text, start, end - start + 1) if start <= end else request.reply_bulk(b"", 0)
 
 
 cdef int strlen(Request request) noexcept nogil:

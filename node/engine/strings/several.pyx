@@ -13,7 +13,7 @@ from node.engine.request cimport Change, Key, Request
 from node.engine.strings.options cimport (
     KEEPTTL, NONE, NX, Options, read_expiry, read_options, store_expiring, store_string,
 )
-from node.engine.strings.value cimport Text, string_at
+from node.engine.strings.value cimport Text, string_at, reply_text
 
 from node.registry.keyspec import counted_pairs, keys
 from node.registry.spec import ACCESS, DENYOOM, FAST, INSERT, OW, READONLY, RO, UPDATE, WRITE, compiled
@@ -27,7 +27,7 @@ cdef int mget(Request request) noexcept nogil:
     request.reply_length(c"*", request.argc - 1)
     for arg in range(1, request.argc):
         if request.read(&key, arg) and string_at(key.record, &text):
-            request.reply_bulk(text.start, text.size)
+            reply_text(request, &text, 0, text.size)
         else:
             request.reply_null()
     return 0

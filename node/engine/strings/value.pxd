@@ -8,6 +8,7 @@ from node.engine.request cimport Key, Request
 cdef struct Text:
     const char* start
     size_t size
+    void* big  # the BigString that has these bytes, or NULL
     char[20] digits  # space for an integer's text; `start` then points here
 
 
@@ -15,6 +16,7 @@ cdef bint is_string(const char* record) noexcept nogil
 cdef bint string_at(const char* record, Text* text) noexcept nogil
 cdef int read_string(Request request, Key* key, int arg, Text* text) noexcept nogil
 cdef int find_string(Request request, Key* key, int arg, Text* text) noexcept nogil
+cdef int reply_text(Request request, const Text* text, size_t offset, size_t size) noexcept nogil
 cdef int64_t longest_string(Request request) noexcept nogil
 cdef bint may_grow_string(Request request, const Key* key, size_t size) noexcept nogil
 

@@ -8,12 +8,13 @@ stored in the record; a longer string is a separate value (big.pyx).
 from libc.stdint cimport INT64_MAX, int64_t
 from libc.string cimport memcpy, memset
 
+from node.engine.core.blob cimport SHARED_BYTES_MIN
 from node.engine.core.numbers cimport parse_integer, write_integer
 from node.engine.core.records cimport (
     EDITED, INTEGER, KIND, STRING, STRING_BYTES_MAX, VALUE, changed_record, integer_of, stretched_record, value_bytes, value_of,
 )
 from node.engine.request cimport FOUND, MISSING, FAILED
-from node.engine.strings.big cimport SPARE_SHARE, big_string, is_big_string, new_string, resize_string
+from node.engine.strings.big cimport SPARE_SHARE, BigString, big_string, blob_of, is_big_string, new_string, resize_string, string_in
 from node.engine.core.table cimport put_back, replace
 
 
@@ -28,19 +29,20 @@ cdef bint is_string(const char* record) noexcept nogil:
 cdef bint string_at(const char* record, Text* text) noexcept nogil:
     """Gets a record's string, valid until the record changes; False for a value of another type."""
     cdef int kind = record[0] & KIND
+    text.big = NULL
     if kind == STRING:
         text.start, text.size = value_of(record), value_bytes(record)
     elif kind == INTEGER:
         text.start, text.size = text.digits, write_integer(text.digits, integer_of(record))
     elif is_big_string(record):
-        text.start, text.size = big_string(record).start, big_string(record).size
+        text.start, text.size, text.big = big_string(record).start, big_string(record).size, big_string(record)
     else:
         return False
     return True
 
 
 cdef int _look_at(Request request, Key* key, bint is_there, Text* text) noexcept nogil:
-    text.start, text.size = text.digits, 0
+    text.start, text.size, text.big = text.digits, 0, NULL
     if not is_there:
         return MISSING
     if string_at(key.record, text):
@@ -59,6 +61,13 @@ cdef int find_string(Request request, Key* key, int arg, Text* text) noexcept no
     return _look_at(request, key, request.find(key, arg), text)
 
 
+cdef int reply_text(Request request, const Text* text, size_t offset, size_t size) noexcept nogil:
+    """Replies with a part of a key's string, and refers to a long one instead of copying it."""
+    if size >= SHARED_BYTES_MIN and text.big != NULL and request.may_share:
+        return request.reply_shared(text.start + offset, size, blob_of(<BigString*> text.big))
+    return request.reply_bulk(text.start + offset, size)
+
+
 cdef int64_t longest_string(Request request) noexcept nogil:
     """The maximum length of a string. What the primary has accepted is never refused."""
     return INT64_MAX if request.from_primary else request.db.small.string_bytes
@@ -66,7 +75,8 @@ cdef int64_t longest_string(Request request) noexcept nogil:
 
 cdef bint may_grow_string(Request request, const Key* key, size_t size) noexcept nogil:
     """Whether there is memory to edit the key's string to `size` bytes; False if the request is refused."""
-    cdef size_t capacity = big_string(key.record).capacity if key.record != NULL and is_big_string(key.record) else 0
+    cdef const BigString* string = big_string(key.record) if key.record != NULL and is_big_string(key.record) else NULL
+    cdef size_t capacity = 0 if string == NULL or (string.blob != NULL and string.blob.owners > 1) else string.capacity
     return size <= capacity or request.has_memory(size + size // SPARE_SHARE - capacity)
 
 
@@ -87,7 +97,7 @@ cdef void put_bytes(Request request, Key* key, const char* text, size_t size) no
     if size <= STRING_BYTES_MAX:
         request.put(key, STRING, text, size)
     else:
-        made = new_string(text, size)
+        made = string_in(request.source, text, size)
         request.put(key, VALUE, &made, sizeof(made))
 
 
@@ -123,8 +133,7 @@ cdef char* edit_string(Request request, Key* key, size_t size) noexcept nogil:
     if key.record == NULL:
         request.put(key, STRING, _zeros, min(size, <size_t> STRING_BYTES_MAX))
     if is_big_string(key.record):
-        if size != big_string(key.record).size:
-            resize_string(big_string(key.record), size)
+        resize_string(big_string(key.record), size)
         return big_string(key.record).start
     string_at(key.record, &text)
     if size > STRING_BYTES_MAX:

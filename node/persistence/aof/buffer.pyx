@@ -5,7 +5,8 @@ from libc.stdio cimport snprintf
 
 from node.base.borrowed cimport has_text
 from node.base.clock cimport now_ns
-from node.client.output cimport append_output, move_output
+from node.client.output cimport move_output, share_output
+from node.engine.core.blob cimport Blob
 
 
 cdef class AofBuffer(Sink):
@@ -21,18 +22,18 @@ cdef class AofBuffer(Sink):
     def __dealloc__(self):
         move_output(&self._unwritten, NULL, self._unwritten.size)
 
-    cdef int take(self, int db, const char* commands, size_t size) except -1 nogil:
+    cdef int take(self, int db, const char* commands, size_t size, Blob* blob) except -1 nogil:
         cdef int64_t now_s = self._clock.now_ms // 1000
         cdef char[32] stamp
         if self.stamps and not self._has_news and now_s > self._stamped_s:
             self._stamped_s = now_s
-            self.put(stamp, snprintf(stamp, 32, b"#TS:%lld\r\n", <long long> now_s))
+            self.put(stamp, snprintf(stamp, 32, b"#TS:%lld\r\n", <long long> now_s), NULL)
         self.fed += 1
         self._has_news = True
-        return Sink.take(self, db, commands, size)
+        return Sink.take(self, db, commands, size, blob)
 
-    cdef void put(self, const char* data, size_t size) noexcept nogil:
-        append_output(&self._unwritten, data, size)
+    cdef void put(self, const char* data, size_t size, Blob* blob) noexcept nogil:
+        share_output(&self._unwritten, data, size, blob)
         self.offset += size
 
     def flush(self):
@@ -95,3 +96,8 @@ cdef class AofBuffer(Sink):
     def buffer_bytes(self):
         """The number of bytes waiting to be written."""
         return self._unwritten.size
+
+    @property
+    def shared_bytes(self):
+        """Those of them that are not copies: see node.engine.core.blob."""
+        return self._unwritten.shared_bytes

@@ -1,0 +1,31 @@
+"""See blob.pyx."""
+
+from node.engine.core.buffer cimport Buffer
+
+cdef enum:
+    SHARED_BYTES_MIN = 16384  # fewer bytes are copied
+
+
+cdef struct Blob:
+    char* start  # from `allocate`
+    size_t capacity
+    int owners
+    bint is_value  # one of the owners is a string
+
+
+cdef inline Blob* shared_blob(Blob* blob) noexcept nogil:
+    blob.owners += 1
+    return blob
+
+
+cdef inline bint is_in_blob(const Blob* blob, const char* data) noexcept nogil:
+    """`blob` may be NULL."""
+    return blob != NULL and <size_t> data - <size_t> blob.start < blob.capacity
+
+
+cdef Blob* new_blob(char* start, size_t capacity) noexcept nogil
+cdef void mark_blob(Blob* blob, bint is_value) noexcept nogil
+cdef void release_blob(Blob* blob) noexcept nogil
+cdef void unwrap_blob(Blob* blob) noexcept nogil
+cdef Blob* lend_buffer(Buffer* buffer) noexcept nogil
+cdef void consume(Buffer* buffer, size_t size, Blob* lent) noexcept nogil

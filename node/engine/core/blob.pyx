@@ -1,0 +1,72 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""An allocation with several owners, so that a large value exists once.
+
+The buffer that received a long request becomes a *blob*. The string that SET stores is a part of it, and the
+queues for replicas and the append-only file refer to the request in it. Replies refer to a long string in the
+same way. Nobody changes a blob: a string that is edited while others still own its blob gets a copy first.
+"""
+
+from libc.string cimport memmove
+
+from node.engine.core.buffer cimport append, clear
+from node.engine.core.memory cimport free, give_block, resized, take_block
+
+cdef size_t _orphan_bytes
+
+
+def orphan_bytes():
+    """The memory of the blobs that are not, or no longer, a key's value."""
+    return _orphan_bytes
+
+
+cdef Blob* new_blob(char* start, size_t capacity) noexcept nogil:
+    """Takes over an allocation; the caller is its one owner."""
+    global _orphan_bytes
+    cdef Blob* blob = <Blob*> take_block(sizeof(Blob))
+    blob[0] = Blob(start, capacity, 1, False)
+    _orphan_bytes += capacity
+    return blob
+
+
+cdef void mark_blob(Blob* blob, bint is_value) noexcept nogil:
+    global _orphan_bytes
+    if is_value != blob.is_value:
+        blob.is_value = is_value
+        _orphan_bytes = _orphan_bytes - blob.capacity if is_value else _orphan_bytes + blob.capacity
+
+
+cdef void release_blob(Blob* blob) noexcept nogil:
+    blob.owners -= 1
+    if not blob.owners:
+        free(blob.start)
+        unwrap_blob(blob)
+
+
+cdef void unwrap_blob(Blob* blob) noexcept nogil:
+    """Frees a blob, but leaves its allocation to its only owner."""
+    mark_blob(blob, True)
+    give_block(<char*> blob, sizeof(Blob))
+
+
+cdef Blob* lend_buffer(Buffer* buffer) noexcept nogil:
+    """Makes a buffer's content, which may move, a blob. The buffer must not change until `consume`."""
+    buffer.start, buffer.capacity = <char*> resized(buffer.start, buffer.size), buffer.size
+    return new_blob(buffer.start, buffer.capacity)
+
+
+cdef void consume(Buffer* buffer, size_t size, Blob* lent) noexcept nogil:
+    """Removes the first `size` bytes of a buffer. `lent` is the result of `lend_buffer`, or NULL."""
+    cdef size_t rest = buffer.size - size
+    if lent != NULL and (size or lent.owners > 1):
+        buffer[0] = Buffer(NULL, 0, 0)
+        if rest:
+            append(buffer, lent.start + size, rest)
+        release_blob(lent)
+        return
+    if lent != NULL:
+        unwrap_blob(lent)
+    if not rest:
+        clear(buffer)
+    elif size:
+        memmove(buffer.start, buffer.start + size, rest)
+        buffer.size = rest

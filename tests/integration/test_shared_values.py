@@ -1,0 +1,125 @@
+"""A long string exists once: requests, replies and the propagation log refer to it, and never see it change."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import hiredis
+import pytest
+
+from waiting import wait_until
+
+MB = 1 << 20
+VALUE = os.urandom(MB) * 24  # more than the buffers of a socket hold
+OPTIONS = ("--save", "", "--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0")
+
+Start = Callable[..., Any]
+
+
+def packed(*requests: tuple[Any, ...]) -> bytes:
+    return b"".join(map(hiredis.pack_command, requests))
+
+
+def field(client: Any, name: str) -> int:
+    return int(client.call("INFO").decode().partition(f"\n{name}:")[2].split()[0])
+
+
+def peak_bytes(node: Any) -> int:
+    return int(Path(f"/proc/{node.process.pid}/status").read_text().split("VmHWM:")[1].split()[0]) << 10
+
+
+def replica_of(start: Start, primary: Any, *options: str) -> Any:
+    replica = start(*OPTIONS, "--replicaof", "127.0.0.1", str(primary.port), *options)
+    client = replica.connect()
+    wait_until(lambda: b"master_link_status:up" in client.call("INFO", "replication"), "the replica follows")
+    return replica
+
+
+@pytest.mark.parametrize("options", [(), ("NX",)], ids=["plain", "with arguments after it"])
+def test_a_value_is_never_copied_on_its_way_to_files_replicas_and_readers(
+    shoal_node: Start, options: Any
+) -> None:
+    primary = shoal_node(*OPTIONS, "--appendonly", "yes")
+    replica = replica_of(shoal_node, primary, "--appendonly", "yes")
+    client, before = primary.connect(), [peak_bytes(primary), peak_bytes(replica)]
+    request = packed(("SET", "k", VALUE, *options))
+    client.send(request[:-5])
+    observer = primary.connect()
+    wait_until(
+        lambda: b" qbuf=%d " % (len(request) - 5) in observer.call("CLIENT", "LIST"), "most has arrived"
+    )
+    client.send(request[-5:])
+    assert client.reply() == b"OK"
+    assert client.call("WAIT", 1, 0) == 1
+    assert client.call("MGET", "k", "k") == [VALUE, VALUE]
+    assert replica.connect().call("GET", "k") == VALUE
+    for node, empty_bytes in zip((primary, replica), before, strict=True):
+        assert peak_bytes(node) - empty_bytes < 1.75 * len(VALUE)  # the backlog has a part
+    assert client.call("DEBUG", "LOADAOF") == b"OK"
+    assert client.call("GET", "k") == VALUE
+
+
+def test_a_file_is_loaded_without_a_second_copy(shoal_node: Start) -> None:
+    first = shoal_node(*OPTIONS)
+    client, empty_bytes = first.connect(), peak_bytes(first)
+    for request in (("SET", "k", VALUE * 2, "EXAT", 2**32), ("SET", "small", "v"), ("SAVE",)):
+        assert client.call(*request) == b"OK"
+    second = shoal_node(*OPTIONS, "--dir", str(first.directory), "--dbfilename", linked(first.directory))
+    assert peak_bytes(second) - empty_bytes < 1.5 * len(VALUE * 2)
+    client = second.connect()
+    assert (client.call("MGET", "k", "small"), client.call("EXPIRETIME", "k")) == ([VALUE * 2, b"v"], 2**32)
+
+
+def linked(directory: Path) -> str:
+    (directory / "copy.rdb").hardlink_to(directory / "dump.rdb")
+    return "copy.rdb"
+
+
+@pytest.mark.parametrize(
+    ("change", "after"),
+    [
+        (("SETRANGE", "k", len(VALUE) - 3, "new"), VALUE[:-3] + b"new"),
+        (("APPEND", "k", "more"), VALUE + b"more"),
+        (("BITFIELD", "k", "SET", "u8", 8 * len(VALUE) - 8, 120), VALUE[:-1] + b"x"),
+        (("SET", "k", "short"), b"short"),
+        (("FLUSHALL",), None),
+    ],
+    ids=["SETRANGE", "APPEND", "BITFIELD", "SET", "FLUSHALL"],
+)
+def test_a_waiting_reply_has_the_value_as_it_was(shoal_node: Start, change: Any, after: bytes | None) -> None:
+    node = shoal_node(*OPTIONS)
+    reader, writer = node.connect(), node.connect()
+    writer.call("SET", "k", VALUE)
+    reader.send(packed(("MULTI",), ("GET", "k"), ("GETRANGE", "k", -MB, -1), ("INCR", "asked"), ("EXEC",)))
+    wait_until(lambda: writer.call("GET", "asked"), "the reply waits")
+    writer.call(*change)
+    assert writer.call("GET", "k") == after
+    assert [reader.reply() for _ in range(5)][-1] == [VALUE, VALUE[-MB:], 1]
+    wait_until(
+        lambda: field(writer, "used_memory") < len(after or b"") * 1.2 + 4 * MB, "the old value is freed"
+    )
+
+
+def test_a_change_right_after_the_write_does_not_reach_the_replica_early(shoal_node: Start) -> None:
+    primary = shoal_node(*OPTIONS)
+    replica, client = replica_of(shoal_node, primary).connect(), primary.connect()
+    client.send(
+        packed(("SET", "k", VALUE), ("BITFIELD", "k", "INCRBY", "u8", 8 * len(VALUE) - 8, 1), ("WAIT", 1, 0))
+    )
+    assert [client.reply() for _ in range(3)] == [b"OK", [(VALUE[-1] + 1) % 256], 1]
+    assert replica.call("GET", "k") == client.call("GET", "k")
+
+
+def test_late_readers_of_a_large_value_evict_nothing(shoal_node: Start) -> None:
+    node = shoal_node(*OPTIONS, "--maxmemory", "20mb", "--maxmemory-policy", "allkeys-lru")
+    client, readers = node.connect(), [node.connect() for _ in range(5)]
+    client.call("MSET", *(part for number in range(5000) for part in (f"k{number}", "v" * 1000)))
+    client.call("SET", "big", VALUE[: 5 * MB])
+    for reader in readers:
+        reader.send(packed(*[("GET", "big")] * 4, ("INCR", "asked")))
+    wait_until(lambda: client.call("GET", "asked") == b"5", "the replies wait")
+    assert (client.call("SET", "one", "more"), field(client, "evicted_keys")) == (b"OK", 0)
+    assert readers[0].reply() == VALUE[: 5 * MB]
