@@ -18,8 +18,9 @@ from collections.abc import Callable, Sequence
 
 from node.acl.allowed import Commands
 from node.acl.catalog import Catalog, family
+from node.acl.logins import password_hash
 from node.acl.selector import Selector
-from node.acl.user import User, password_hash
+from node.acl.user import User
 from node.acl.uses import Access
 from node.config.kinds import INT_MAX
 

@@ -23,9 +23,10 @@ from node.acl.allowed import Commands
 from node.acl.catalog import Catalog
 from node.acl.files import AclFileError, read_users, saved_text
 from node.acl.log import AclLog, Context
+from node.acl.logins import INTERNAL_USER, Logins, password_hash
 from node.acl.rules import RuleError, Rules, UnmatchedError, merged, valid_name
 from node.acl.selector import Reason, allows_channel
-from node.acl.user import DEFAULT, Login, User, default_user, password_hash
+from node.acl.user import DEFAULT, User, default_user
 from node.acl.uses import Request
 from node.base.clock import Clock
 from node.base.errors import CommandError
@@ -43,9 +44,6 @@ from node.observe.log import Log
 from node.registry.command import Command
 from node.registry.registry import Table
 from node.values.glob import Matcher
-
-INTERNAL_USER = b"internal connection"
-"""The name that Redis 8 nodes log in with at other nodes. It contains a space, so no user can have it."""
 
 _NO_FILE = (
     b"ERR This Shoal instance is not configured to use an ACL file. You may want to specify users via the "
@@ -99,15 +97,15 @@ class Denial(NamedTuple):
         return b"User %b has no permissions to access the '%b' %b" % (self.user, self.what, kind)
 
 
-class Acl:
+class Acl(Logins):
     """The users of a node. `bind` must be called first."""
 
     def __init__(self, config: Config, log: Log, clock: Clock, clients: Clients) -> None:
+        super().__init__(clock, {DEFAULT: default_user()})
         self._config = config
         self._log = log
         self._clock = clock
         self._clients = clients
-        self.users = {DEFAULT: default_user()}
         self.on_change: list[Callable[[], None]] = []  # users, or the meaning of their rules, changed
         self._node_user = default_user()  # replaced when the first node logs in
         self.node_secrets: Callable[[], set[bytes]] | None = (
@@ -195,10 +193,6 @@ class Acl:
         default = self.users[DEFAULT]
         return not default.no_password or not default.enabled
 
-    @property
-    def default_needs_no_password(self) -> bool:
-        return self.users[DEFAULT].no_password
-
     def has_user(self, name: bytes) -> bool:
         return name in self.users
 
@@ -207,59 +201,36 @@ class Acl:
 
     def begin(self, client: Client) -> None:
         """Assigns a new or RESET connection to `default`, logged in if that user needs no password."""
-        self._become(client, DEFAULT, logged_in=not self.required)
+        self.become(client, self.users[DEFAULT], logged_in=not self.required)
 
-    def authenticate(self, client: Client, name: bytes, password: bytes, command: bytes) -> bool:
-        """Logs `client` in. Returns False and changes nothing if the name or password is wrong.
-
-        `command` is the name of the requesting command, for the ACL log. Raises CommandError when a node
-        cannot log in here.
-        """
-        if name == INTERNAL_USER:
-            return self._authenticate_node(client, password, command)
-        given = password_hash(password)  # for unknown users too, so timing does not reveal which exist
-        user = self.users.get(name)
-        if user is None or not user.accepts(given):
-            self._log_denial(client, Reason.AUTH, _context(client), command, name)
-            return False
-        self._become(client, name, logged_in=True)
-        if not user.no_password:
-            client.password = user.passwords[user.passwords.index(given)]  # one object for all its clients
-            user.logins[client.password] = Login(self._clock.now_ms, client)
-        return True
+    def login_failed(self, client: Client, name: bytes, command: bytes) -> None:
+        self._log_denial(client, Reason.AUTH, _context(client), command, name)
 
     def identify(self, client: Client, names: Sequence[bytes]) -> None:
         """Logs a new connection in as the first enabled user among the `names` in its certificate."""
         for name in names:
             user = self.users.get(name)
             if user is not None and user.enabled:
-                self._become(client, name, logged_in=True)
+                self.become(client, user, logged_in=True)
                 return
         if names:
             self._log_denial(client, Reason.TLS_CERT, Context.TOPLEVEL, b"", names[-1])
 
-    def _authenticate_node(self, client: Client, secret: bytes, command: bytes) -> bool:
+    def authenticate_node(self, client: Client, secret: bytes, command: bytes) -> bool:
         """A node may do nothing but fetch slots."""
         if self.node_secrets is None:
             raise CommandError(b"ERR Cannot authenticate as an internal connection on non-cluster instances")
         if not sum(compare_digest(secret, known) for known in self.node_secrets()):
-            self._log_denial(client, Reason.AUTH, _context(client), command, INTERNAL_USER)
+            self.login_failed(client, INTERNAL_USER, command)
             raise CommandError(b"WRONGPASS invalid internal password")
         self._node_user = self.rules.new_user(INTERNAL_USER)
         for rule in (b"on", b"+cluster|syncslots"):
             self.rules.apply(self._node_user, rule)
-        self._become(client, INTERNAL_USER, logged_in=True)
+        self.become(client, self._node_user, logged_in=True)
         return True
 
     def _user_of(self, client: Client) -> User:
         return self._node_user if client.user == INTERNAL_USER else self.users[client.user]
-
-    def _become(self, client: Client, name: bytes, logged_in: bool) -> None:
-        client.user, client.password = name, b""
-        client.authenticated = logged_in
-        client.restrict(self._user_of(client))
-        if logged_in:
-            client.trust()
 
     # Authorisation
 
@@ -422,7 +393,7 @@ class Acl:
                 _close(client, caller)
 
     def _expel(self, client: Client, caller: Client) -> None:
-        self._become(client, DEFAULT, logged_in=False)
+        self.become(client, self.users[DEFAULT], logged_in=False)
         _close(client, caller)
 
     def info(self) -> Sources:

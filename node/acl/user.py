@@ -1,15 +1,9 @@
 """A user: whether it may log in, with which passwords, and what it may do then.
 
-Passwords are stored as hexadecimal SHA-256 hashes and compared in constant time.
-
 Source: https://redis.io/docs/management/security/acl/
 """
 
 from __future__ import annotations
-
-from hashlib import sha256
-from hmac import compare_digest
-from typing import NamedTuple
 
 from node.acl.selector import Selector
 from node.acl.uses import Access, names_databases, needed_of, uses_database
@@ -19,18 +13,6 @@ from node.registry.command import Command
 from node.registry.spec import Flag
 
 DEFAULT = b"default"
-
-
-def password_hash(password: bytes) -> bytes:
-    """64 hexadecimal digits."""
-    return sha256(password).hexdigest().encode()
-
-
-class Login(NamedTuple):
-    """The time and client of a login; the connection may have closed since."""
-
-    at_ms: int
-    client: Client
 
 
 class User:
@@ -58,7 +40,7 @@ class User:
         self.no_password = False
         self.sanitizes = True
         self.passwords: list[bytes] = []
-        self.logins: dict[bytes, Login] = {}
+        self.logins: dict[bytes, tuple[int, Client]] = {}  # the last, by password: its time and client
         self.selectors = [Selector()]
         self._permissions: PermissionCache | None = None
         self._is_restricted: bool | None = None
@@ -130,11 +112,6 @@ class User:
             if each.reads_every_key(name)
         ]
         return Patterns(limits, Access.WRITE.value)
-
-    def accepts(self, given: bytes) -> bool:
-        """Whether the user may log in with the password of this hash. Every password is compared."""
-        matches = [compare_digest(given, known) for known in self.passwords]
-        return self.enabled and (self.no_password or any(matches))
 
     def flags(self) -> list[bytes]:
         found = [b"on" if self.enabled else b"off"]

@@ -78,12 +78,12 @@ def _logins(acl: Acl, user: User, client: Client) -> bytes:
     """For each password: the clients logged in with it, and the time and client of the last login."""
     replies = []
     for password, clients in acl.clients_by_password(user).items():
-        last = user.logins.get(password)
+        at_ms, last = user.logins.get(password, (0, None))
         fields = [
             (bulk(b"password"), bulk(password)),
             (bulk(b"clients"), array([number(client.id) for client in clients])),
-            (bulk(b"last-login"), number(last.at_ms if last else 0)),
-            (bulk(b"last-client"), bulk(acl.client_line(last.client) if last else b"")),
+            (bulk(b"last-login"), number(at_ms)),
+            (bulk(b"last-client"), bulk(acl.client_line(last) if last else b"")),
         ]
         replies.append(client.reply.map(fields))
     return array(replies)

@@ -5,17 +5,16 @@ from __future__ import annotations
 from functools import cache
 
 from node.acl.service import Acl
-from node.acl.user import DEFAULT
 from node.base.errors import CommandError
 from node.base.version import REDIS_VERSION
 from node.client.client import Client, ReplyMode
-from node.commands.identity import checked_name
+from node.commands.identity import WRONGPASS, checked_name
 from node.dispatch.pubsub import PubSub
 from node.dispatch.tracking import Tracking
 from node.modules.service import Modules
 from node.observe.identity import Identity
 from node.observe.monitor import Monitors
-from node.registry.args import SYNTAX, integer
+from node.registry.args import integer
 from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STALE, command
 from node.resp.encode import OK, RESP2, RESP3, Encoder, bulk, simple
 from node.resp.encode import integer as number
@@ -23,11 +22,6 @@ from node.resp.encode import integer as number
 _CONNECTION_FLAGS = NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | ALLOW_BUSY
 _CATEGORIES = ("connection",)
 
-_NO_PASSWORD = (
-    b"ERR AUTH <password> called without any password configured for the default user. "
-    b"Are you sure your configuration is correct?"
-)
-_WRONGPASS = b"WRONGPASS invalid username-password pair or user is disabled."
 _HELLO_NOAUTH = (
     b"NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH "
     b"<user> <pass> option can be used to authenticate the client and select the RESP protocol version at "
@@ -74,22 +68,6 @@ def reset(
 
 
 @command(
-    b"AUTH", arity=-2, group="connection", since="1.0.0", flags=_CONNECTION_FLAGS, categories=_CATEGORIES,
-    complexity="O(N), N: passwords of the user", needs=Acl,
-)  # fmt: skip
-def auth(acl: Acl, client: Client, argv: list[bytes]) -> bytes:
-    """Logs the client in, as the default user or as the one named."""
-    if len(argv) > 3:
-        raise CommandError(SYNTAX)
-    if len(argv) == 2 and acl.default_needs_no_password:
-        raise CommandError(_NO_PASSWORD)
-    user = argv[1] if len(argv) == 3 else DEFAULT
-    if not acl.authenticate(client, user, argv[-1], argv[0]):
-        raise CommandError(_WRONGPASS)
-    return OK
-
-
-@command(
     b"HELLO", arity=-1, group="connection", since="6.0.0", flags=_CONNECTION_FLAGS, categories=_CATEGORIES,
     complexity="O(1)", needs=(Acl, Identity, Modules),
 )  # fmt: skip
@@ -102,7 +80,7 @@ def hello(acl: Acl, identity: Identity, modules: Modules, client: Client, argv: 
             raise CommandError(b"NOPROTO unsupported protocol version")
     login, name = _hello_options(argv)
     if login is not None and not acl.authenticate(client, *login, argv[0]):
-        raise CommandError(_WRONGPASS)
+        raise CommandError(WRONGPASS)
     if acl.required and not client.authenticated:
         raise CommandError(_HELLO_NOAUTH)
     if name is not None:

@@ -1,1 +1,3 @@
+WRONGPASS: bytes
+
 def checked_name(value: bytes, what: bytes = ...) -> bytes: ...

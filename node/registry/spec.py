@@ -94,7 +94,7 @@ _NO_USE = frozenset(
 )  # fmt: skip
 _QUIET = frozenset(
     (
-        b"AUTH", b"HELLO", b"ASKING", b"READONLY", b"READWRITE", b"INFO", b"ROLE", b"CONFIG|GET",
+        b"HELLO", b"ASKING", b"READONLY", b"READWRITE", b"INFO", b"ROLE", b"CONFIG|GET",
         b"MEMORY|STATS", b"SLOWLOG|GET", b"SLOWLOG|LEN", b"CLIENT|CACHING", b"CLIENT|CAPA", b"CLIENT|INFO",
         b"CLIENT|LIST", b"CLIENT|REPLY", b"CLUSTER|INFO", b"CLUSTER|LINKS", b"CLUSTER|MYID", b"CLUSTER|NODES",
         b"CLUSTER|SHARDS", b"CLUSTER|SLOTS",

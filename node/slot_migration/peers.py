@@ -6,7 +6,7 @@ import re
 
 from gossip.member import Member
 from gossip.slots import SlotSet
-from node.acl.service import INTERNAL_USER
+from node.acl.logins import INTERNAL_USER
 from node.base.faults import Faults
 from node.cluster.service import Cluster
 from node.config import table as directives

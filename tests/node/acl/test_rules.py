@@ -6,8 +6,9 @@ from typing import Any
 
 import pytest
 
+from node.acl.logins import password_hash
 from node.acl.rules import RuleError, UnknownNameError, UnmatchedError, merged
-from node.acl.user import User, password_hash
+from node.acl.user import User
 
 
 def made(node: Any, *rules: str) -> User:
@@ -93,21 +94,26 @@ def test_reset_undoes_everything_but_the_name(node: Any) -> None:
     assert user.describe() == made(node).describe()
 
 
+def accepts(node: Any, user: User, password: bytes) -> bool:
+    node.acl.users[user.name] = user
+    return node.acl.authenticate(node.new_client(1), user.name, password, b"AUTH")
+
+
 def test_passwords_are_kept_as_hashes_and_once(node: Any) -> None:
     user = made(node, "on", ">x", ">y", "#" + password_hash(b"x").decode(), "<y")
     assert user.passwords == [password_hash(b"x")]
-    assert user.accepts(password_hash(b"x"))
-    assert not user.accepts(password_hash(b"y"))
+    assert accepts(node, user, b"x")
+    assert not accepts(node, user, b"y")
     node.acl.rules.apply(user, b"off")
-    assert not user.accepts(password_hash(b"x"))
+    assert not accepts(node, user, b"x")
 
 
 def test_any_password_does_with_nopass_until_one_is_set(node: Any) -> None:
     user = made(node, "on", ">x", "nopass")
-    assert user.accepts(password_hash(b"anything"))
+    assert accepts(node, user, b"anything")
     assert user.passwords == []
     node.acl.rules.apply(user, b">x")
-    assert not user.accepts(password_hash(b"anything"))
+    assert not accepts(node, user, b"anything")
 
 
 @pytest.mark.parametrize(

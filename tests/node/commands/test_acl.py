@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from node.acl.user import password_hash
+from node.acl.logins import password_hash
 from node.config.table import ACLFILE, ACLLOG_MAX_LEN
 
 

@@ -1,0 +1,13 @@
+from node.acl.user import User
+from node.base.clock import Clock
+from node.client.client import Client
+
+INTERNAL_USER: bytes
+
+def password_hash(password: bytes) -> bytes: ...
+
+class Logins:
+    users: dict[bytes, User]
+    def __init__(self, clock: Clock, users: dict[bytes, User]) -> None: ...
+    def authenticate(self, client: Client, name: bytes, password: bytes, command: bytes) -> bool: ...
+    def become(self, client: Client, user: User, logged_in: bool) -> None: ...
