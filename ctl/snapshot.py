@@ -13,10 +13,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, lru_cache
 from typing import NamedTuple
 
 from gossip.slots import SLOT_COUNT, SlotSet
+
+FEW_NODES = 30
+"""A cluster with more nodes is large: they join in waves, and are summarised instead of listed."""
 
 
 class Address(NamedTuple):
@@ -98,7 +101,7 @@ class LastBackup:
         return 0 < self.max_age_s < self.age_s
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class NodeView:
     """One node's replies. `address` is where ctl reached it; `lines` is its CLUSTER NODES."""
 
@@ -107,11 +110,11 @@ class NodeView:
     cluster_info: Mapping[str, str]
     info: Mapping[str, str]
 
-    @property
+    @cached_property
     def myself(self) -> NodeLine:
         return next(line for line in self.lines if "myself" in line.flags)
 
-    @property
+    @cached_property
     def others(self) -> tuple[NodeLine, ...]:
         return tuple(line for line in self.lines if "myself" not in line.flags)
 
@@ -299,7 +302,11 @@ class ClusterSnapshot:
         return self._by_id.get(node_id)
 
     def replicas_of(self, node_id: str) -> tuple[Member, ...]:
-        return tuple(member for member in self.replicas if member.line.primary_id == node_id)
+        return self._replicas_by_primary.get(node_id, ())
+
+    @cached_property
+    def _replicas_by_primary(self) -> Mapping[str | None, tuple[Member, ...]]:
+        return _by_primary(self.replicas)
 
     def find(self, text: str) -> list[Member]:
         """Members that match `text`: an address, a port, a host name, a node id or an id prefix."""
@@ -353,13 +360,34 @@ def server_name(info: Mapping[str, str]) -> str:
 
 
 def _parse_line(line: str) -> NodeLine:
-    fields = line.split()
+    fields = line.split(None, 8)
     if len(fields) < 8:
         raise ValueError(f"not a line of CLUSTER NODES: {line!r}")
     node_id, where, flags, primary, ping_sent, pong_received, epoch, link = fields[:8]
+    said = _parse_description(node_id, where, flags, primary, fields[8] if len(fields) > 8 else "")
+    return NodeLine(
+        said.node_id,
+        said.address,
+        said.bus_port,
+        said.hostname,
+        said.flags,
+        said.primary_id,
+        int(ping_sent),
+        int(pong_received),
+        int(epoch),
+        link == "connected",
+        said.slots,
+        said.migrating,
+        said.importing,
+    )
+
+
+@lru_cache(maxsize=8192)
+def _parse_description(node_id: str, where: str, flags: str, primary: str, slot_fields: str) -> NodeLine:
+    """The fields that all nodes report alike, so they are parsed and stored once. The others are zero."""
     endpoint, _, hostname = where.partition(",")
     host_port, _, bus_port = endpoint.partition("@")
-    slots, migrating, importing = _parse_slots(fields[8:])
+    slots, migrating, importing = _parse_slots(slot_fields.split())
     flag_set = frozenset(flags.split(","))
     if "slave" in flag_set:
         # Valkey and Shoal replicas mirror their primary's open slots, but only the primary can close them.
@@ -371,10 +399,10 @@ def _parse_line(line: str) -> NodeLine:
         hostname=hostname.partition(",")[0],
         flags=flag_set,
         primary_id=None if primary == "-" else primary,
-        ping_sent_ms=int(ping_sent),
-        pong_received_ms=int(pong_received),
-        config_epoch=int(epoch),
-        link_up=link == "connected",
+        ping_sent_ms=0,
+        pong_received_ms=0,
+        config_epoch=0,
+        link_up=False,
         slots=slots,
         migrating=migrating,
         importing=importing,
@@ -400,6 +428,13 @@ def _parse_slots(fields: Iterable[str]) -> tuple[SlotSet, dict[int, str], dict[i
     return SlotSet.from_ranges(ranges), migrating, importing
 
 
+def _by_primary(replicas: Iterable[Member]) -> dict[str | None, tuple[Member, ...]]:
+    groups: dict[str | None, tuple[Member, ...]] = {}
+    for replica in replicas:
+        groups[replica.line.primary_id] = (*groups.get(replica.line.primary_id, ()), replica)
+    return groups
+
+
 def _in_order(members: list[Member]) -> tuple[Member, ...]:
     def sort_key(member: Member) -> tuple[int, str, int]:
         ranges = member.line.slots.ranges()
@@ -411,9 +446,10 @@ def _in_order(members: list[Member]) -> tuple[Member, ...]:
 
     primaries = sorted((m for m in members if m.is_primary), key=sort_key)
     replicas = sorted((m for m in members if not m.is_primary), key=sort_key)
+    by_primary = _by_primary(replicas)
     ordered: list[Member] = []
     for primary in primaries:
         ordered.append(primary)
-        ordered += [r for r in replicas if r.line.primary_id == primary.node_id]
+        ordered += by_primary.get(primary.node_id, ())
     listed_ids = {member.node_id for member in ordered}
     return (*ordered, *(r for r in replicas if r.node_id not in listed_ids))

@@ -25,7 +25,7 @@ from click.core import ParameterSource
 from ctl.commands.addresses import Addresses as Addresses
 from ctl.commands.addresses import addresses, login_in_urls
 from ctl.errors import EXIT_INTERRUPTED, EXIT_STATUSES, CtlError, UsageError
-from ctl.execute.fleet import Credentials, Fleet, primary_exception
+from ctl.execute.fleet import Credentials, Fleet, allow_connections, primary_exception
 from ctl.execute.gather import gather
 from ctl.execute.local.cluster import LocalCluster, load, require_original
 from ctl.execute.tls import TlsOptions
@@ -366,6 +366,7 @@ def run(
     between two lines that belong together. This raises KeyboardInterrupt, unless `function` turns the
     cancellation into a CtlError.
     """
+    allow_connections()
     try:
         return trio.run(_interruptible, function, ends)
     except BaseExceptionGroup as group:

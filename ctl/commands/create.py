@@ -26,21 +26,22 @@ from ctl.commands.common import (
 from ctl.errors import StoppedByUserError, UsageError
 from ctl.execute.create import (
     EXISTS,
+    STALL_S,
+    START_S,
     LocalSpec,
     ask_empty,
     create_local,
     existing_local,
     find_existing,
+    join,
     resolve,
 )
 from ctl.execute.fleet import Credentials, Fleet, for_redis_cli
-from ctl.execute.gather import gather_only
 from ctl.execute.inspection import inspection_of
 from ctl.execute.local.cluster import server_command
 from ctl.execute.local.node_conf import Directive, parse_options
 from ctl.execute.local.start import start_nodes
-from ctl.execute.runner import run as run_plan
-from ctl.plan.create import Layout, plan_create, plan_layout
+from ctl.plan.create import Layout, plan_layout
 from ctl.plan.durable import durable_directives
 from ctl.plan.engines import check_compatible
 from ctl.plan.equip import differences
@@ -84,10 +85,8 @@ def durable_option(function: Decorated) -> Decorated:
 )
 @click.option(
     "--timeout",
-    default=30.0,
     type=click.FloatRange(0.1),
-    show_default=True,
-    help="Seconds for the whole command.",
+    help=f"Seconds for the whole command.  [default: until there is no progress for {STALL_S:g} s]",
 )
 @click.option("--if-missing", is_flag=True, help="Do nothing if this cluster already exists.")
 @credentials_options
@@ -101,7 +100,7 @@ def command(
     replicas: int,
     user: str | None,
     password: str | None,
-    timeout: float,
+    timeout: float | None,
     if_missing: bool,
     yes: bool,
     as_json: bool,
@@ -133,7 +132,7 @@ def command(
 class Terms:
     """Settings shared by both ways of creating a cluster."""
 
-    timeout_s: float
+    timeout_s: float | None
     if_missing: bool
     yes: bool
     as_json: bool
@@ -144,7 +143,7 @@ def _make_of_running(
 ) -> None:
     if terms.if_missing:
         with progress_with_notes(quiet=terms.as_json) as (on_event, notes):
-            there = run(lambda: _find(addresses, credentials, on_event, terms.timeout_s))
+            there = run(lambda: _find(addresses, credentials, on_event, terms.timeout_s or STALL_S))
         if there is not None:
             created.show(there, notes, as_json=terms.as_json)
             return
@@ -165,7 +164,8 @@ def _make_local(spec: LocalSpec, terms: Terms, *, named: bool) -> None:
         else:
             cluster = there
             waiting = [node for node in there.nodes if not node.running]
-            snapshot = run(lambda: start_nodes(there, waiting, on_event, timeout_s=terms.timeout_s))
+            timeout_s = terms.timeout_s or STALL_S + START_S * len(waiting)
+            snapshot = run(lambda: start_nodes(there, waiting, on_event, timeout_s=timeout_s))
             on_event(Note(EXISTS))
     created.show_local(
         snapshot,
@@ -262,14 +262,12 @@ async def _plan(addresses: tuple[Address, ...], replicas: int, credentials: Cred
 
 
 async def _join(
-    layout: Layout, credentials: Credentials, on_event: OnEvent, timeout_s: float
+    layout: Layout, credentials: Credentials, on_event: OnEvent, timeout_s: float | None
 ) -> ClusterSnapshot:
-    async with Fleet(credentials) as fleet:
-        try:
-            await run_plan(plan_create(layout), fleet, on_event, timeout_s=timeout_s)
-        except trio.Cancelled:
-            raise StoppedByUserError(
-                "interrupted: the nodes are running, but only partly joined",
-                "To start over, send CLUSTER RESET HARD to each of them, then create again.",
-            ) from None
-        return await gather_only(fleet, [node.address for node in layout.nodes])
+    try:
+        return await join(layout, credentials, on_event, timeout_s=timeout_s)
+    except trio.Cancelled:
+        raise StoppedByUserError(
+            "interrupted: the nodes are running, but only partly joined",
+            "To start over, send CLUSTER RESET HARD to each of them, then create again.",
+        ) from None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import shlex
 import socket
 from collections.abc import Awaitable, Iterable, Sequence
@@ -17,18 +18,24 @@ from ctl.execute.gather import gather_only, some_are_silent
 from ctl.execute.local import cluster as local
 from ctl.execute.local import ports
 from ctl.execute.local.cluster import LocalCluster
+from ctl.execute.local.limits import read_limits
 from ctl.execute.local.node_conf import Directive
 from ctl.execute.local.versions import servers_of
 from ctl.execute.runner import run
 from ctl.plan.convergence import plan_convergence
-from ctl.plan.create import in_cluster, plan_create, plan_layout, primary_count, require_empty
+from ctl.plan.create import Layout, in_cluster, plan_create, plan_layout, primary_count, require_empty
+from ctl.plan.footprint import require_room
 from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
-from ctl.text import count
+from ctl.text import count, listed
 
 Made = TypeVar("Made")
 
 CLEAN_UP_TIMEOUT_S = 3.0
+STALL_S = 30.0
+"""Without a time-out, a creation is given up after this long without progress."""
+START_S = 0.5
+"""Added to that for each node that starts: they share the cores, so all become ready at about one time."""
 EXISTS = "The cluster already exists and is healthy."
 
 
@@ -47,9 +54,9 @@ class LocalSpec:
 
 
 async def create_local(
-    spec: LocalSpec, on_event: OnEvent, *, timeout_s: float
+    spec: LocalSpec, on_event: OnEvent, *, timeout_s: float | None
 ) -> tuple[LocalCluster, ClusterSnapshot]:
-    """Starts the nodes and joins them. Raises CtlError.
+    """Starts the nodes and joins them; for `timeout_s` see `join`. Raises CtlError.
 
     If it stops half-way, no process is left running. Ctrl-C (a cancellation) also removes the files. After an
     error they are kept for their logs, until `destroy` or the next `create`.
@@ -57,6 +64,7 @@ async def create_local(
     spec = replace(spec, host=await ip_of(spec.host))
     primary_count(spec.node_count, spec.replicas)
     require_unused_directory(spec.directory)
+    require_room(spec.node_count, read_limits(), is_shoal=local.is_own(spec.server))
     chosen = choose_ports(spec.host, spec.base_port, spec.node_count, ports.CLUSTER, on_event)
     credentials = credentials_of(spec.credentials, spec.directives)
     cluster = local.prepare(spec.directory, spec.host, chosen, spec.server, spec.directives, credentials)
@@ -70,7 +78,7 @@ def choose_ports(
     base_port, in_the_way = ports.choose_base_port(host, wanted, count, use)
     chosen = range(base_port, base_port + count)
     if in_the_way:
-        busy = ", ".join(map(str, in_the_way)) + (" (or its bus port)" if use.has_bus else "")
+        busy = listed(map(str, in_the_way)) + (" (or its bus port)" if use.has_bus else "")
         on_event(Note(f"In use: {busy}. The nodes get {base_port} to {chosen[-1]} instead."))
     return chosen
 
@@ -135,28 +143,40 @@ def credentials_of(given: Credentials, directives: Iterable[Directive]) -> Crede
 
 
 async def _start_and_join(
-    cluster: LocalCluster, replicas: int, on_event: OnEvent, timeout_s: float
+    cluster: LocalCluster, replicas: int, on_event: OnEvent, timeout_s: float | None
 ) -> tuple[LocalCluster, ClusterSnapshot]:
     title = f"start {count(len(cluster.nodes), 'node')}"
     on_event(StageStarted(title))
     started = trio.current_time()
     cluster = local.launch(cluster, cluster.nodes)
-    async with Fleet(cluster.credentials) as fleet:
+    start_s = timeout_s or STALL_S + START_S * len(cluster.nodes)
+    async with Fleet(cluster.credentials, timeout_s=STALL_S) as fleet:
         try:
-            with trio.fail_after(timeout_s):
+            with trio.fail_after(start_s):
                 await local.wait_ready(cluster, cluster.nodes, fleet)
         except trio.TooSlowError:
-            raise CtlError(f"the nodes do not answer after {timeout_s:g} s") from None
+            raise CtlError(f"the nodes do not answer after {start_s:g} s") from None
         on_event(StageDone(title, round((trio.current_time() - started) * 1000)))
-        nodes = await ask_empty(fleet, cluster.addresses)
-        layout = plan_layout(nodes, replicas)
-        for note in layout.notes:
-            on_event(Note(note))
-        await run(plan_create(layout), fleet, on_event, timeout_s=started + timeout_s - trio.current_time())
-        snapshot = await gather_only(fleet, cluster.addresses)
-        cluster = replace(cluster.seen(servers_of(snapshot)), phase="ready")
-        local.save(cluster)
-        return cluster, snapshot
+        layout = plan_layout(await ask_empty(fleet, cluster.addresses), replicas)
+    for note in layout.notes:
+        on_event(Note(note))
+    left_s = None if timeout_s is None else started + timeout_s - trio.current_time()
+    snapshot = await join(layout, cluster.credentials, on_event, timeout_s=left_s)
+    cluster = replace(cluster.seen(servers_of(snapshot)), phase="ready")
+    local.save(cluster)
+    return cluster, snapshot
+
+
+async def join(
+    layout: Layout, credentials: Credentials, on_event: OnEvent, *, timeout_s: float | None
+) -> ClusterSnapshot:
+    """Turns running nodes into the cluster of `layout`. Without `timeout_s` it goes on as long as they make
+    progress. Raises CtlError.
+    """
+    limit_s, stall_s = (math.inf, STALL_S) if timeout_s is None else (timeout_s, math.inf)
+    async with Fleet(credentials, timeout_s=STALL_S) as fleet:
+        await run(plan_create(layout), fleet, on_event, timeout_s=limit_s, stall_s=stall_s)
+        return await gather_only(fleet, [node.address for node in layout.nodes])
 
 
 async def _give_up(cluster: LocalCluster) -> None:
@@ -229,4 +249,5 @@ async def ask_empty(fleet: Fleet, addresses: Sequence[Address]) -> list[NodeView
     if snapshot.unreachable:
         raise some_are_silent(snapshot.unreachable)
     require_empty(snapshot.views)
-    return sorted(snapshot.views, key=lambda view: addresses.index(view.address))
+    views = {view.address: view for view in snapshot.views}
+    return [views[address] for address in addresses]

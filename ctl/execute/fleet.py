@@ -6,6 +6,7 @@ Each database gets its own connection too, so a connection never changes its sel
 
 from __future__ import annotations
 
+import resource
 import shlex
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -19,6 +20,7 @@ from ctl.snapshot import Address
 from node.resp.client import Client, Reply, ReplyError
 
 DEFAULT_TIMEOUT_S = 5.0
+OPEN_FILES = 8192
 # Transient errors: a node is loading, a fail-over or key migration is in progress, or a link broke.
 PASSING_ERRORS = ("IOERR", "TRYAGAIN", "LOADING", "MASTERDOWN", "CLUSTERDOWN", "BUSY")
 
@@ -37,6 +39,14 @@ def for_redis_cli(credentials: Credentials) -> str:
     user = ["--user", shlex.quote(credentials.user)] if credentials.user else []
     asks = ["--askpass"] if credentials.password else []
     return " ".join([*user, *asks, *([credentials.tls.for_redis_cli()] if credentials.tls else [])])
+
+
+def allow_connections() -> None:
+    """Raises the soft limit on open files, usually 1024, so that it allows several connections per node."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    wanted = OPEN_FILES if hard == resource.RLIM_INFINITY else min(hard, OPEN_FILES)
+    if soft != resource.RLIM_INFINITY and soft < wanted:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
 
 
 class Fleet:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import math
+from collections.abc import Container, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
 from ipaddress import ip_address
@@ -16,6 +17,10 @@ from node.resp.client import LinkError, Reply, ReplyError
 
 MISSED_SHARE = 0.2
 PING_LATE_MS = 500
+PAUSE_MIN_S = 0.05
+PAUSE_MAX_S = 2.0
+LINES_PER_S = 20_000
+"""How many lines of CLUSTER NODES a polling loop reads. One poll of N nodes has N * N."""
 
 HINTS = {
     "NOAUTH": "Give --password (and --user), or set SHOAL_PASSWORD.",
@@ -104,41 +109,77 @@ async def gather_only(
 ) -> ClusterSnapshot:
     """The views of exactly these nodes, queried concurrently.
 
-    Once a node has answered, here or earlier (`known`), the others have `patience_s` left; those that it
-    cannot reach either have only a fraction of that. With None, the fleet's own time-out applies.
+    Once a node has answered, here or earlier (`known`), the others are given up when no answer has come for
+    `patience_s`; those that some node cannot reach either, after a fraction of that. With None, the fleet's
+    own time-out applies.
     """
     views: list[NodeView] = []
     unreachable: dict[Address, str] = {}
-    waits = {address: trio.CancelScope() for address in addresses}
-    allowed_s: dict[Address, float] = {}
-
-    def limit_waits(view: NodeView) -> None:
-        if patience_s is None:
-            return
-        missed = _missed_by(view)
-        for address, wait in waits.items():
-            limit_s = patience_s * MISSED_SHARE if address in missed else patience_s
-            if trio.current_time() + limit_s < wait.deadline:
-                wait.deadline, allowed_s[address] = trio.current_time() + limit_s, limit_s
+    patience = _Patience(addresses, patience_s)
 
     async def one(address: Address) -> None:
-        with waits[address]:
+        with patience.waits[address] as wait:
             try:
                 views.append(await ask(fleet, address, *info_sections))
-                limit_waits(views[-1])
+                patience.answered(views[-1])
             except LinkError as error:
                 unreachable[address] = error.reason
             except ReplyError as error:
                 unreachable[address] = error.text
             except ValueError as error:
                 unreachable[address] = str(error)
-        if waits[address].cancelled_caught:
-            unreachable[address] = f"no answer within {allowed_s[address]:g} s"
+        if wait.cancelled_caught:
+            unreachable[address] = f"no answer within {patience.allowed_s[address]:g} s"
+        patience.ended(address)
 
     for view in known:
-        limit_waits(view)
-    await concurrently(partial(one, address) for address in waits)
+        patience.answered(view)
+    await concurrently([patience.watch, *(partial(one, address) for address in patience.waits)])
     return ClusterSnapshot(tuple(sorted(views, key=lambda view: view.address)), unreachable)
+
+
+class _Patience:
+    """Cancels the waits for silent nodes. The time counts from the latest answer, because ctl itself needs a
+    while to read those of hundreds of nodes.
+    """
+
+    def __init__(self, addresses: Iterable[Address], patience_s: float | None) -> None:
+        self.waits = {address: trio.CancelScope() for address in addresses}
+        self.allowed_s: dict[Address, float] = {}
+        self._patience_s = patience_s
+        self._missed: set[Address | None] = set()
+        self._answered_at = math.inf
+        self._sleep = trio.CancelScope()
+
+    def answered(self, view: NodeView) -> None:
+        if self._patience_s is not None:
+            self._missed |= _missed_by(view)
+            self._answered_at = trio.current_time()
+
+    def ended(self, address: Address) -> None:
+        del self.waits[address]
+        self._sleep.cancel()
+
+    async def watch(self) -> None:
+        """Returns when all waits have ended."""
+        while self.waits and self._patience_s is not None:
+            with trio.CancelScope() as self._sleep:
+                await self._give_up_after(self._patience_s * MISSED_SHARE, self._missed)
+                await self._give_up_after(self._patience_s, self.waits)
+                await trio.sleep_forever()
+
+    async def _give_up_after(self, limit_s: float, late: Container[Address]) -> None:
+        while trio.current_time() < self._answered_at + limit_s:
+            await trio.sleep_until(self._answered_at + limit_s)
+        for address, wait in self.waits.items():
+            if address in late:
+                self.allowed_s.setdefault(address, limit_s)
+                wait.cancel()
+
+
+async def pause_after(views: Iterable[NodeView]) -> None:
+    """Sleeps between two polls; the longer, the more there was to read, so that the nodes can work."""
+    await trio.sleep(min(max(sum(len(view.lines) for view in views) / LINES_PER_S, PAUSE_MIN_S), PAUSE_MAX_S))
 
 
 def _missed_by(view: NodeView) -> set[Address | None]:

@@ -3,23 +3,21 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable, Mapping
 from functools import partial
-from typing import TypeAlias
 
 import trio
 
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet, concurrently
-from ctl.execute.gather import gather_only, refused
-from ctl.plan.steps import Await, OnEvent, Plan, Send, StageDone, StageStarted, Step, Waiting
-from ctl.snapshot import Address
+from ctl.execute.gather import gather_only, pause_after, refused
+from ctl.plan.steps import Await, AwaitEach, Lack, OnEvent, Plan, Send, StageDone, StageStarted, Step, Waiting
+from ctl.snapshot import FEW_NODES, Address
 from node.resp.client import LinkError, ReplyError
 
-OnWait: TypeAlias = Callable[[Waiting], None]
-
 RETRY_EVERY_S = 0.02
-LOOK_EVERY_S = 0.05
+SLOW_SHARE = 0.9
+"""Gossip is slow if more than this share of the facts missing at one poll is missing at the next."""
 
 
 class PlanStoppedError(CtlError):
@@ -30,34 +28,28 @@ class PlanStoppedError(CtlError):
         self.stage = stage
 
 
-async def run(plan: Plan, fleet: Fleet, on_event: OnEvent, *, timeout_s: float) -> None:
+async def run(
+    plan: Plan, fleet: Fleet, on_event: OnEvent, *, timeout_s: float, stall_s: float = math.inf
+) -> None:
     """Runs the stages in order and reports each to `on_event`.
 
-    Raises PlanStoppedError if a node refuses a command or does not answer, or if the whole plan takes longer
-    than `timeout_s`.
+    Raises PlanStoppedError if a node refuses a command or does not answer, if the whole plan takes longer
+    than `timeout_s`, or if it makes no progress for `stall_s`.
     """
-    missing = ""
-
-    def record(event: Waiting) -> None:
-        nonlocal missing
-        missing = event.missing
-        on_event(event)
-
     deadline = trio.current_time() + timeout_s
     for stage in plan.stages:
         on_event(StageStarted(stage.title))
         started = trio.current_time()
-        missing = ""
+        running = _RunningStage(fleet, on_event, deadline, stall_s)
         try:
-            with trio.fail_at(deadline):
-                await concurrently(
-                    partial(_run_in_order, steps, fleet, record) for steps in _by_node(stage.steps)
-                )
-        except trio.TooSlowError:
-            text = f"timed out at: {stage.title}" + (f" ({missing})" if missing else "")
-            raise PlanStoppedError(stage.title, text, "Allow more time with --timeout.") from None
+            with running.scope:
+                await concurrently(partial(running.run_in_order, steps) for steps in _by_node(stage.steps))
         except CtlError as error:
             raise PlanStoppedError(stage.title, error.text, error.hint, status=error.status) from error
+        if running.scope.cancelled_caught:
+            why = "timed out" if running.scope.deadline == deadline else f"no progress for {stall_s:g} s"
+            text = f"{why} at: {stage.title}" + (f" ({running.missing})" if running.missing else "")
+            raise PlanStoppedError(stage.title, text, "Allow more time with --timeout.")
         on_event(StageDone(stage.title, round((trio.current_time() - started) * 1000)))
 
 
@@ -68,39 +60,89 @@ def _by_node(steps: Iterable[Step]) -> list[list[Step]]:
     return list(groups.values())
 
 
-async def _run_in_order(steps: list[Step], fleet: Fleet, on_wait: OnWait) -> None:
-    for step in steps:
-        if isinstance(step, Send):
-            await _send(step, fleet, on_wait)
-        else:
-            await _await(step, fleet, on_wait)
+class _RunningStage:
+    """`scope` is cancelled at the deadline, or after `stall_s` without progress. `missing` is what a step
+    last waited for.
+    """
 
+    def __init__(self, fleet: Fleet, on_event: OnEvent, deadline: float, stall_s: float) -> None:
+        self._fleet = fleet
+        self._on_event = on_event
+        self._deadline = deadline
+        self._stall_s = stall_s
+        self.scope = trio.CancelScope()
+        self.missing = ""
+        self._progressed()
 
-async def _send(step: Send, fleet: Fleet, on_wait: OnWait) -> None:
-    try:
+    def _progressed(self) -> None:
+        self.scope.deadline = min(self._deadline, trio.current_time() + self._stall_s)
+
+    def _waiting(self, missing: str, *, may_last: bool = False) -> None:
+        self.missing = missing
+        self._on_event(Waiting(missing, may_last))
+
+    async def run_in_order(self, steps: Iterable[Step]) -> None:
+        for step in steps:
+            if isinstance(step, Send):
+                await self._send(step)
+            elif isinstance(step, Await):
+                await self._await(step)
+            else:
+                await self._await_each(step)
+            self._progressed()
+
+    async def _send(self, step: Send) -> None:
+        try:
+            while True:
+                try:
+                    await self._fleet.call(step.node, *step.command)
+                    return
+                except ReplyError as error:
+                    # A loading node accepts the command later. A new replica loads more than once.
+                    if not error.text.startswith(("LOADING", step.retry_on or "LOADING")):
+                        raise refused(step.node, " ".join(map(str, step.command)), error) from error
+                    self._waiting(f"{step.node} says {error.text}")
+                await trio.sleep(RETRY_EVERY_S)
+        except LinkError as error:
+            raise UnreachableError(str(error)) from error
+
+    async def _await(self, step: Await) -> None:
+        met_since = math.inf
         while True:
-            try:
-                await fleet.call(step.node, *step.command)
+            snapshot = await gather_only(self._fleet, step.nodes, "replication")
+            missing = step.unmet(snapshot)
+            met_since = math.inf if missing else min(met_since, trio.current_time())
+            if trio.current_time() - met_since >= step.steady_s:
                 return
-            except ReplyError as error:
-                # A loading node accepts the command later. A new replica loads more than once.
-                if not error.text.startswith(("LOADING", step.retry_on or "LOADING")):
-                    raise refused(step.node, " ".join(map(str, step.command)), error) from error
-                on_wait(Waiting(f"{step.node} says {error.text}"))
-            await trio.sleep(RETRY_EVERY_S)
-    except LinkError as error:
-        raise UnreachableError(str(error)) from error
+            if missing and missing != self.missing:
+                self._waiting(missing)
+            await pause_after(snapshot.views)
 
+    async def _await_each(self, step: AwaitEach) -> None:
+        pending = step.nodes
+        fewest = before = math.inf
+        while True:
+            snapshot = await gather_only(self._fleet, pending, "replication")
+            lacks = {at: Lack(f"{at} does not answer: {why}") for at, why in snapshot.unreachable.items()}
+            lacks |= {view.address: lack for view in snapshot.views if (lack := step.lack(view))}
+            if not lacks:
+                return
+            pending = tuple(lacks)
+            left = sum(lack.count for lack in lacks.values())
+            if left < fewest and not snapshot.unreachable:
+                fewest = left
+                self._progressed()
+            self._report(lacks, len(step.nodes))
+            if left > before * SLOW_SHARE:
+                remedies = [remedy for lack in lacks.values() for remedy in lack.remedies]
+                await concurrently(partial(self._send, remedy) for remedy in remedies)
+            before = left
+            await pause_after(view for view in snapshot.views if view.address in lacks)
 
-async def _await(step: Await, fleet: Fleet, on_wait: OnWait) -> None:
-    said = ""
-    met_since = math.inf
-    while True:
-        missing = step.unmet(await gather_only(fleet, step.nodes, "replication"))
-        met_since = math.inf if missing else min(met_since, trio.current_time())
-        if trio.current_time() - met_since >= step.steady_s:
-            return
-        if missing and missing != said:
-            said = missing
-            on_wait(Waiting(missing))
-        await trio.sleep(LOOK_EVERY_S)
+    def _report(self, lacks: Mapping[Address, Lack], node_count: int) -> None:
+        missing = next(iter(lacks.values())).text
+        is_large = node_count > FEW_NODES
+        if is_large:
+            missing = f"{node_count - len(lacks):,} of {node_count:,} nodes are ready; {missing}"
+        if missing != self.missing:
+            self._waiting(missing, may_last=is_large)

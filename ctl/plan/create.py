@@ -4,32 +4,39 @@ The order of steps makes it quick and safe. Distinct config epochs come first: a
 only while it knows no other node, and without it the primaries would resolve their collisions one gossip
 round at a time. Slots come next, so that the first gossip already carries the whole map. Then every node
 meets every other; with a single MEET each, a node would learn of the rest only by gossip, a second or two
-later. REPLICATE is sent at once, and retried while the reply says that the primary is unknown. The plan is
-done only when every node reports ok and the same map.
+later. REPLICATE follows once all know each other, so that its announcement reaches all. The plan is done only
+when every node reports ok and the same map.
 
 A node announces its slots and role only in the headers of its own messages, and they are ignored during a
 handshake. After the handshake, redis-server pings one node of its choice per second, so six nodes need up to
 eight seconds until each has heard from all others. A MEET between nodes that already know each other is sent
 at once and handled like a ping, so a second round of MEETs cuts this to a fraction of a second.
 
+A large cluster grows in waves, because N nodes open N * N links, and nodes that open them all at once answer
+so late that they suspect each other. The nodes of a wave meet each other, and each meets one member. Every
+new link carries gossip, which introduces nearly all other pairs. The last few would wait for the regular
+heartbeats, so they get a MEET as a remedy. The same remedy replaces the second round.
+
 Source: the Redis cluster specification; CLUSTER SET-CONFIG-EPOCH, ADDSLOTSRANGE, MEET, REPLICATE.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from itertools import combinations, permutations
+from functools import cached_property, partial
+from itertools import combinations, pairwise, permutations
 
 from ctl.plan.allocate import even_ranges
 from ctl.plan.anti_affinity import assign_replicas, deal
 from ctl.plan.hearing import heard
-from ctl.plan.steps import Await, Plan, PlanError, Send, Stage, Step, first_unmet
-from ctl.snapshot import ClusterSnapshot, NodeView
+from ctl.plan.steps import Await, AwaitEach, Lack, Plan, PlanError, Send, Stage, Step, first_unmet
+from ctl.snapshot import FEW_NODES, ClusterSnapshot, NodeView
 from ctl.text import count
 from gossip.slots import SlotSet
 
-PAIRWISE_MEET_MAX = 30
+REMEDIES_MAX = 8
+"""MEETs for one node in one poll."""
 PRIMARY_UNKNOWN = "ERR Unknown node"
 
 
@@ -42,7 +49,7 @@ class Shard:
     replicas: tuple[NodeView, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Layout:
     """The planned role of each node. `notes` lists the compromises made."""
 
@@ -52,6 +59,11 @@ class Layout:
     @property
     def nodes(self) -> list[NodeView]:
         return [shard.primary for shard in self.shards] + [r for shard in self.shards for r in shard.replicas]
+
+    @cached_property
+    def slots(self) -> list[SlotSet]:
+        """The slots of each shard."""
+        return [SlotSet.from_ranges([shard.slots]) for shard in self.shards]
 
 
 def require_empty(nodes: Iterable[NodeView]) -> None:
@@ -100,7 +112,8 @@ def plan_layout(nodes: Sequence[NodeView], replicas_per_primary: int) -> Layout:
     dealt = deal(nodes, [node.address.host for node in nodes])
     primaries, rest = dealt[:count], dealt[count:]
     # Slots follow the order of the addresses, not the round-robin by host, so that the table reads in order.
-    primaries.sort(key=lambda node: nodes.index(node))
+    position = {node.address: index for index, node in enumerate(nodes)}
+    primaries.sort(key=lambda node: position[node.address])
     assigned = assign_replicas([p.address.host for p in primaries], [r.address.host for r in rest])
     shards = tuple(
         Shard(primary, slots, tuple(r for r, to in zip(rest, assigned, strict=True) if to == index))
@@ -130,10 +143,10 @@ def plan_create(layout: Layout) -> Plan:
         title=f"create a cluster of {count(len(layout.nodes), 'node')}",
         stages=(
             Stage("assign epochs and slots", tuple(_identities(layout))),
-            Stage("join", tuple(_introductions(layout.nodes))),
-            Stage("attach replicas", (*_attachments(layout), _acquaintance(layout))),
+            *_waves(layout.nodes),
+            Stage("attach replicas", tuple(_attachments(layout))),
             Stage("propagate the slot map", tuple(_reintroductions(layout.nodes))),
-            Stage("agree", (_agreement(layout),)),
+            Stage("agree", _agreement(layout)),
             Stage("synchronise replicas", (_synchronised(layout),)),
         ),
         notes=layout.notes,
@@ -151,15 +164,24 @@ def _identities(layout: Layout) -> list[Step]:
     return steps
 
 
-def _introductions(nodes: Sequence[NodeView]) -> list[Step]:
-    """Every node meets every other; in large clusters the first node meets all the others."""
-    pairs = combinations(nodes, 2) if len(nodes) <= PAIRWISE_MEET_MAX else ((nodes[0], n) for n in nodes[1:])
-    return [Send(a.address, meet_command(b)) for a, b in pairs]
+def _waves(nodes: Sequence[NodeView]) -> Iterator[Stage]:
+    """Stages that each add at most FEW_NODES nodes, and end when all nodes so far know each other."""
+    wave_count = -(-len(nodes) // FEW_NODES)
+    for start, end in pairwise(len(nodes) * number // wave_count for number in range(wave_count + 1)):
+        members, wave = nodes[:start], nodes[start:end]
+        pairs = [*combinations(wave, 2), *zip(reversed(members), wave, strict=False)]
+        acquainted = AwaitEach(
+            "every node knows every other",
+            tuple(node.address for node in nodes[:end]),
+            partial(_strangers, nodes[:end]),
+        )
+        title = "join" if wave_count == 1 else f"join nodes {start + 1} to {end} of {len(nodes)}"
+        yield Stage(title, (*(Send(a.address, meet_command(b)) for a, b in pairs), acquainted))
 
 
 def _reintroductions(nodes: Sequence[NodeView]) -> list[Step]:
     """A second MEET in both directions between all nodes, now that roles are settled."""
-    if len(nodes) > PAIRWISE_MEET_MAX:
+    if len(nodes) > FEW_NODES:
         return []
     return [Send(a.address, meet_command(b)) for a, b in permutations(nodes, 2)]
 
@@ -181,24 +203,18 @@ def _attachments(layout: Layout) -> list[Step]:
     ]
 
 
-def _acquaintance(layout: Layout) -> Await:
-    return Await(
-        "every node knows every other",
-        tuple(node.address for node in layout.nodes),
-        lambda snapshot: first_unmet([_strangers(layout, view) for view in snapshot.views]),
+def _agreement(layout: Layout) -> tuple[Step, ...]:
+    """Each node by itself, which is cheap and shows progress; then all at the same moment."""
+    title = "every node says cluster_state:ok and has the same slot map"
+    nodes = tuple(node.address for node in layout.nodes)
+    return (
+        AwaitEach(title, nodes, partial(_uninformed, layout)),
+        Await(title, nodes, partial(disagreement, layout)),
     )
 
 
-def _agreement(layout: Layout) -> Await:
-    return Await(
-        "every node says cluster_state:ok and has the same slot map",
-        tuple(node.address for node in layout.nodes),
-        lambda snapshot: disagreement(layout, snapshot),
-    )
-
-
-def _synchronised(layout: Layout) -> Await:
-    return Await(
+def _synchronised(layout: Layout) -> AwaitEach:
+    return AwaitEach(
         "every replica is online",
         tuple(replica.address for shard in layout.shards for replica in shard.replicas),
         unsynchronised,
@@ -209,39 +225,48 @@ def disagreement(layout: Layout, snapshot: ClusterSnapshot) -> str | None:
     """The first way in which some node's view still differs from `layout`; None if all views match it."""
     return first_unmet(
         [f"{address} does not answer: {why}" for address, why in snapshot.unreachable.items()]
-        + [_view_unmet(layout, view) for view in snapshot.views]
+        + [lack.text for view in snapshot.views if (lack := _uninformed(layout, view))]
     )
 
 
-def _view_unmet(layout: Layout, view: NodeView) -> str | None:
-    if strangers := _strangers(layout, view):
+def _uninformed(layout: Layout, view: NodeView) -> Lack | None:
+    """How the view differs from `layout`. The remedy is a MEET from each node that it is wrong about."""
+    if strangers := _strangers(layout.nodes, view):
         return strangers
-    known = {line.node_id: line for line in view.lines if not line.in_handshake}
-    for shard in layout.shards:
+    if outdated := list(_outdated(layout, view)):
+        (first, text), *_ = outdated
+        others = [node for node, _ in outdated[:REMEDIES_MAX] if node.address != view.address]
+        remedies = tuple(Send(node.address, meet_command(view)) for node in others)
+        return Lack(f"{view.address} does not know {text.format(first.address)}", len(outdated), remedies)
+    if unheard := sum(not heard(line) for line in view.others):
+        return Lack(f"{view.address} is still connecting to others", unheard)
+    return None if view.state_ok else Lack(f"{view.address} says cluster_state:fail")
+
+
+def _outdated(layout: Layout, view: NodeView) -> Iterator[tuple[NodeView, str]]:
+    """The nodes whose slots or primary the view lacks, each with a phrase that takes the node's address."""
+    known = {line.node_id: line for line in view.lines}
+    for shard, slots in zip(layout.shards, layout.slots, strict=True):
         primary_id = shard.primary.myself.node_id
-        if known[primary_id].slots != SlotSet.from_ranges([shard.slots]):
-            return f"{view.address} does not know the slots of {shard.primary.address}"
+        if known[primary_id].slots != slots:
+            yield shard.primary, "the slots of {}"
         for replica in shard.replicas:
             if known[replica.myself.node_id].primary_id != primary_id:
-                return f"{view.address} does not know yet that {replica.address} is a replica"
-    if not all(map(heard, view.others)):
-        return f"{view.address} is still connecting to others"
-    return None if view.state_ok else f"{view.address} says cluster_state:fail"
+                yield replica, "yet that {} is a replica"
 
 
-def _strangers(layout: Layout, view: NodeView) -> str | None:
-    ids = {node.myself.node_id for node in layout.nodes}
-    missing = len(ids - {line.node_id for line in view.lines if not line.in_handshake})
-    return f"{view.address} does not know {missing} of the others yet" if missing else None
+def _strangers(nodes: Sequence[NodeView], view: NodeView) -> Lack | None:
+    """The nodes that the view lacks. The remedy is to meet them, unless the node is busy connecting."""
+    known = {line.node_id for line in view.lines if not line.in_handshake}
+    unknown = [node for node in nodes if node.myself.node_id not in known]
+    if not unknown:
+        return None
+    is_busy = any(line.in_handshake or not line.link_up for line in view.others)
+    remedies = () if is_busy else tuple(Send(view.address, meet_command(n)) for n in unknown[:REMEDIES_MAX])
+    return Lack(f"{view.address} does not know {len(unknown)} of the others yet", len(unknown), remedies)
 
 
-def unsynchronised(snapshot: ClusterSnapshot) -> str | None:
-    """A message about the first replica that is unreachable or whose link is not up yet; None if all are."""
-    return first_unmet(
-        [f"{address} does not answer: {why}" for address, why in snapshot.unreachable.items()]
-        + [
-            f"{view.address} is still synchronising"
-            for view in snapshot.views
-            if view.info.get("master_link_status") != "up"
-        ]
-    )
+def unsynchronised(replica: NodeView) -> Lack | None:
+    """None once the replica's link to its primary is up."""
+    is_up = replica.info.get("master_link_status") == "up"
+    return None if is_up else Lack(f"{replica.address} is still synchronising")

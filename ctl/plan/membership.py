@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ctl.plan.create import PAIRWISE_MEET_MAX, PRIMARY_UNKNOWN, meet_command
+from ctl.plan.create import PRIMARY_UNKNOWN, meet_command
 from ctl.plan.hearing import STEADY_S, Hearing
 from ctl.plan.steps import Await, Plan, Send, Stage, first_unmet
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
@@ -23,7 +23,6 @@ from ctl.snapshot import Address, ClusterSnapshot, NodeView
 
 def plan_join(members: Sequence[NodeView], newcomer: NodeView) -> Plan:
     """`members` are the views of the reachable nodes; `newcomer` may know some of them already."""
-    near = list(members[:1] if len(members) > PAIRWISE_MEET_MAX else members)
     known_to_all = Await(
         "every node knows every other",
         tuple(view.address for view in (*members, newcomer)),
@@ -38,8 +37,8 @@ def plan_join(members: Sequence[NodeView], newcomer: NodeView) -> Plan:
         ),
         STEADY_S,
     )
-    meet = [Send(member.address, meet_command(newcomer)) for member in near]
-    again = [Send(newcomer.address, meet_command(member)) for member in near]
+    meet = [Send(member.address, meet_command(newcomer)) for member in members]
+    again = [Send(newcomer.address, meet_command(member)) for member in members]
     return Plan(
         f"join {newcomer.address}",
         (

@@ -1,8 +1,9 @@
 """The parts of a plan, and the events of a running one.
 
 A Plan is a list of stages, each of which starts when the previous one is done. The steps of a stage are
-independent and may run concurrently. A step is either one command for one node (Send) or a condition that the
-whole cluster must reach (Await). Plans are plain data: they can be shown, compared in tests, and thrown away.
+independent and may run concurrently. A step is one command for one node (Send), a condition that the whole
+cluster must reach (Await), or one that each node must reach once (AwaitEach). Plans are plain data: they can
+be shown, compared in tests, and thrown away.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from ctl.errors import EXIT_UNREACHABLE, EXIT_USAGE, CtlError
-from ctl.snapshot import Address, ClusterSnapshot
+from ctl.snapshot import Address, ClusterSnapshot, NodeView
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +43,30 @@ class Await:
         return f"wait until {self.title}"
 
 
-Step: TypeAlias = Send | Await
+@dataclass(frozen=True, slots=True)
+class Lack:
+    """What one node has yet to learn: a phrase, the number of missing facts, and commands that would help."""
+
+    text: str
+    count: int = 1
+    remedies: tuple[Send, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class AwaitEach:
+    """A condition on each node's own view; a node that has met it is not asked again. The remedies are sent
+    only when gossip makes little progress by itself.
+    """
+
+    title: str
+    nodes: tuple[Address, ...]
+    lack: Callable[[NodeView], Lack | None]
+
+    def __str__(self) -> str:
+        return f"wait until {self.title}"
+
+
+Step: TypeAlias = Send | Await | AwaitEach
 
 
 @dataclass(frozen=True, slots=True)

@@ -43,7 +43,8 @@ from ctl.execute.local.node_conf import Directive, directory_of, render, shifted
 from ctl.execute.local.processes import Process, is_running, spawn, spawn_forks, terminate
 from ctl.execute.tls import TlsOptions
 from ctl.plan.log_lines import parse_line
-from ctl.snapshot import Address
+from ctl.snapshot import FEW_NODES, Address
+from ctl.text import listed
 from node.resp.client import LinkError, ReplyError, TlsFailed
 
 STATE_FILE = "cluster.json"
@@ -52,6 +53,7 @@ AUTHORITIES = "authorities.crt"
 TRIAL = "trial"
 FORMAT = 1
 READY_EVERY_S = 0.02
+READY_POLLS_PER_S = 300
 STOP_TIMEOUT_S = 15.0
 ID_LENGTH_MIN = 4
 _SEE_LOG = "Fatal error loading the DB"
@@ -178,7 +180,7 @@ class LocalCluster:
                 return node
         by_id = [node for node in self.nodes if self._node_id(node).startswith(name)]
         if len(name) < ID_LENGTH_MIN or len(by_id) != 1:
-            ports = ", ".join(str(node.port) for node in self.nodes)
+            ports = listed((str(node.port) for node in self.nodes), limit=FEW_NODES)
             raise UsageError(f"no node {name} in {self.directory}", f"Its nodes are {ports}.")
         return by_id[0]
 
@@ -446,16 +448,19 @@ def _launch_forked(cluster: LocalCluster, nodes: Sequence[LocalNode]) -> LocalCl
 
 
 async def wait_ready(
-    cluster: LocalCluster, nodes: Iterable[LocalNode], fleet: Fleet, *, timeout_s: float = math.inf
+    cluster: LocalCluster, nodes: Sequence[LocalNode], fleet: Fleet, *, timeout_s: float = math.inf
 ) -> None:
     """Returns once every node answers and has loaded its data. Loading does not count towards the time-out.
 
     Raises CtlError, with the node's last log line, if a node has exited.
     """
-    await concurrently(partial(_wait_ready, cluster, node, fleet, timeout_s) for node in nodes)
+    pause_s = max(READY_EVERY_S, len(nodes) / READY_POLLS_PER_S)
+    await concurrently(partial(_wait_ready, cluster, node, fleet, timeout_s, pause_s) for node in nodes)
 
 
-async def _wait_ready(cluster: LocalCluster, node: LocalNode, fleet: Fleet, timeout_s: float) -> None:
+async def _wait_ready(
+    cluster: LocalCluster, node: LocalNode, fleet: Fleet, timeout_s: float, pause_s: float
+) -> None:
     deadline_s = trio.current_time() + timeout_s
     while trio.current_time() <= deadline_s:
         # Checked first: if the node could not bind its port, another process may be answering there.
@@ -479,7 +484,7 @@ async def _wait_ready(cluster: LocalCluster, node: LocalNode, fleet: Fleet, time
             if error.code != "LOADING":
                 return
             deadline_s = trio.current_time() + timeout_s
-        await trio.sleep(READY_EVERY_S)
+        await trio.sleep(pause_s)
     raise CtlError(f"node {node.port} does not answer {timeout_s:g} s after its start")
 
 

@@ -11,6 +11,7 @@ import socket
 from dataclasses import dataclass
 
 from ctl.errors import CtlError, UsageError
+from ctl.text import listed
 
 BUS_OFFSET = 10_000
 PORT_MAX = 32_767 - BUS_OFFSET
@@ -80,7 +81,7 @@ def choose_base_port(host: str, wanted: int | None, count: int, use: Use) -> tup
         return base_port, []
     if wanted is not None:
         raise CtlError(
-            f"in use: {', '.join(map(str, in_the_way))}"
+            f"in use: {listed(map(str, in_the_way))}"
             + (f" (or the bus port {BUS_OFFSET} higher)" if use.has_bus else ""),
             f"Give another {use.option}, or leave it out to pick free ports.",
         )

@@ -8,7 +8,7 @@ import trio
 
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
-from ctl.execute.gather import gather, gather_only
+from ctl.execute.gather import gather, gather_only, pause_after
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.versions import record_versions
@@ -17,8 +17,6 @@ from ctl.plan.findings.nodes import moved
 from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting, first_unmet
 from ctl.snapshot import ClusterSnapshot, NodeView
 from ctl.text import count
-
-LOOK_EVERY_S = 0.05
 
 
 async def start_nodes(
@@ -46,7 +44,7 @@ async def start_nodes(
                 while unmet := _unmet(looked):
                     missing = unmet
                     on_event(Waiting(missing))
-                    await trio.sleep(LOOK_EVERY_S)
+                    await pause_after(looked.views)
                     looked = await gather_only(fleet, running, "replication")
                 snapshot = await gather(fleet, running)
                 record_versions(cluster, snapshot, on_event)
@@ -66,15 +64,15 @@ async def _introduce_moved(fleet: Fleet, snapshot: ClusterSnapshot) -> None:
             await fleet.call(view.address, *meet_command(member.view))
 
 
-def _behind(view: NodeView, snapshot: ClusterSnapshot) -> bool:
+def _behind(view: NodeView, running: set[str]) -> bool:
     """Whether the node is a replica whose primary is running but whose link to it is not up."""
-    running = {each.myself.node_id for each in snapshot.views}
     return view.myself.primary_id in running and view.info.get("master_link_status") != "up"
 
 
 def _unmet(snapshot: ClusterSnapshot) -> str | None:
+    running = {view.myself.node_id for view in snapshot.views}
     return first_unmet(
         [f"{address} does not answer ({reason})" for address, reason in snapshot.unreachable.items()]
         + [f"{view.address} says cluster_state:fail" for view in snapshot.views if not view.state_ok]
-        + [f"{view.address} is still synchronising" for view in snapshot.views if _behind(view, snapshot)]
+        + [f"{view.address} is still synchronising" for view in snapshot.views if _behind(view, running)]
     )

@@ -194,6 +194,24 @@ def test_a_cluster_that_cannot_be_planned_starts_nothing(ctl: Any) -> None:
     assert not ctl.directory.exists()
 
 
+def test_too_few_descriptors_are_reported_before_anything_starts(ctl: Any) -> None:
+    command = ["sh", "-c", 'ulimit -n 256 && exec "$@"', "sh", sys.executable, "-m", "ctl.cli"]
+    command += ["cluster", "create", "--nodes", "200", "--dir", str(ctl.directory)]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == 1
+    assert "cannot hold 200 nodes: each needs 446 open files, and the limit is 256" in done.stderr
+    assert not ctl.directory.exists()
+
+
+def test_nodes_join_in_waves(
+    ctl: Any, free_run: Callable[[int], int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("ctl.plan.create.FEW_NODES", 3)
+    document = ctl.json("create", "--nodes", "8", "--base-port", str(free_run(8)))
+    assert document["state"] == "ok"
+    assert [node["link"] for node in document["nodes"]] == [None, "up"] * 4
+
+
 def test_a_time_out_stops_what_was_started(
     ctl: Any, redis_server_path: str, free_run: Callable[[int], int]
 ) -> None:

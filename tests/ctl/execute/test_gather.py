@@ -88,3 +88,19 @@ async def test_a_node_that_rejects_connections_is_reported_with_the_reason(free_
     async with Fleet(Credentials()) as fleet:
         snapshot = await gather.gather_only(fleet, [gone])
     assert "refused" in snapshot.unreachable[gone]
+
+
+async def test_patience_counts_from_the_latest_answer(
+    clusters: Any, monkeypatch: pytest.MonkeyPatch, autojump_clock: object
+) -> None:
+    views = {view.address: view for view in clusters.build(*clusters.three_shards()).views}
+
+    async def ask(_fleet: Fleet, address: Address) -> Any:
+        await trio.sleep(60 if address.port == 7005 else 0.75 * (address.port - 7000))
+        return views[address]
+
+    monkeypatch.setattr(gather, "ask", ask)
+    async with Fleet(Credentials()) as fleet:
+        snapshot = await gather.gather(fleet, views, patience_s=1)
+    assert [address.port for address in snapshot.unreachable] == [7005]
+    assert trio.current_time() == pytest.approx(4)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
@@ -12,12 +14,12 @@ from ctl.errors import UnreachableError
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather, gather_only, nobody_answers
 from ctl.execute.runner import PlanStoppedError, run
-from ctl.plan.steps import Await, Event, Plan, Send, Stage, StageDone, StageStarted, Waiting
-from ctl.snapshot import Address
+from ctl.plan.steps import Await, AwaitEach, Event, Lack, Plan, Send, Stage, StageDone, StageStarted, Waiting
+from ctl.snapshot import Address, NodeView
 from node.resp.client import ReplyError
 
 
-def plan_of(*steps: Send | Await) -> Plan:
+def plan_of(*steps: Send | Await | AwaitEach) -> Plan:
     return Plan("test", (Stage("try", steps),))
 
 
@@ -151,3 +153,51 @@ async def test_a_broken_connection_is_reopened(node: Address) -> None:
     async with Fleet(Credentials()) as fleet:
         await (await fleet.client(node)).aclose()
         assert (await gather_only(fleet, [node])).views
+
+
+class Learning:
+    """Three nodes, of which the last lacks `missing(seconds)` facts. Counts the polls of each."""
+
+    def __init__(self, clusters: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.views = {view.address: view for view in clusters.build(*clusters.three_shards()[:3]).views}
+        *_, self.slow = self.views
+        self.polls: Counter[Address] = Counter()
+        self.fleet: Any = Answering(*["OK"] * 10_000)
+        monkeypatch.setattr("ctl.execute.gather.ask", self._ask)
+
+    async def _ask(self, _fleet: Fleet, address: Address, *_sections: str) -> Any:
+        await trio.lowlevel.checkpoint()
+        self.polls[address] += 1
+        return self.views[address]
+
+    async def wait(self, missing: Callable[[float], int]) -> None:
+        def lack(view: NodeView) -> Lack | None:
+            count = missing(trio.current_time()) if view.address == self.slow else 0
+            return Lack(f"lacks {count}", count, (Send(self.slow, ("PING",)),)) if count else None
+
+        plan = plan_of(AwaitEach("it", tuple(self.views), lack))
+        await run(plan, self.fleet, lambda _: None, timeout_s=math.inf, stall_s=3)
+
+
+@pytest.fixture
+def learning(clusters: Any, monkeypatch: pytest.MonkeyPatch) -> Learning:
+    return Learning(clusters, monkeypatch)
+
+
+async def test_slow_progress_is_awaited_and_only_the_slow_node_is_asked_again(
+    learning: Learning, autojump_clock: object
+) -> None:
+    await learning.wait(lambda now_s: 10 - int(now_s / 2))
+    assert trio.current_time() >= 20
+    assert sorted(learning.polls.values())[:2] == [1, 1]
+    assert learning.fleet.asked
+
+
+async def test_no_remedy_is_sent_while_gossip_is_quick(learning: Learning, autojump_clock: object) -> None:
+    await learning.wait(lambda _: 1024 >> learning.polls[learning.slow])
+    assert learning.fleet.asked == []
+
+
+async def test_going_back_and_forth_is_no_progress(learning: Learning, autojump_clock: object) -> None:
+    with pytest.raises(PlanStoppedError, match=r"no progress for 3 s at: try \(lacks [56]\)"):
+        await learning.wait(lambda now_s: 5 + int(now_s) % 2)

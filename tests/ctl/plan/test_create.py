@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from ctl.plan.create import disagreement, plan_create, plan_layout, require_empty, unsynchronised
-from ctl.plan.steps import Await, PlanError, Send
+from ctl.plan.steps import Await, AwaitEach, Lack, PlanError, Send
 from ctl.snapshot import NodeView
 
 
@@ -77,12 +77,12 @@ def test_the_steps_of_a_creation(clusters: Any) -> None:
     commands = [step.command for step in identities.steps if isinstance(step, Send)]
     assert [c[2] for c in commands if c[1] == "SET-CONFIG-EPOCH"] == [1, 2, 3, 4, 5, 6]
     assert [c[2:] for c in commands if c[1] == "ADDSLOTSRANGE"] == [(0, 5460), (5461, 10922), (10923, 16383)]
-    assert len(join.steps) == 15  # each pair once
+    assert [type(step) for step in join.steps] == [Send] * 15 + [AwaitEach]  # each pair once
     assert len(spread.steps) == 30  # and then in both directions
     replicate = [step for step in attach.steps if isinstance(step, Send)]
     assert [step.node.port for step in replicate] == [7003, 7004, 7005]
     assert {step.retry_on for step in replicate} == {"ERR Unknown node"}
-    assert all(isinstance(stage.steps[0], Await) for stage in (agree, synchronise))
+    assert [type(step) for step in (*agree.steps, *synchronise.steps)] == [AwaitEach, Await, AwaitEach]
 
 
 def test_meet_names_a_bus_port_that_is_not_the_usual_one(clusters: Any) -> None:
@@ -117,5 +117,43 @@ def test_agreement_needs_every_view(clusters: Any) -> None:
 
 def test_synchronised_means_that_every_link_is_up(clusters: Any) -> None:
     replica = clusters.node("x", primary="a", info={"master_link_status": "down"})
-    assert unsynchronised(clusters.build(replica)) == "10.0.0.1:7000 is still synchronising"
-    assert unsynchronised(clusters.build(clusters.node("x", primary="a"))) is None
+    assert unsynchronised(clusters.build(replica).views[0]) == Lack("10.0.0.1:7000 is still synchronising")
+    assert unsynchronised(clusters.build(clusters.node("x", primary="a")).views[0]) is None
+
+
+def test_a_large_cluster_joins_in_waves_that_each_meet_the_members(clusters: Any) -> None:
+    layout = plan_layout(empty_nodes(clusters, *["10.0.0.1"] * 100), 1)
+    stages = plan_create(layout).stages
+    waves = [stage for stage in stages if stage.title.startswith("join")]
+    assert [wave.title for wave in waves] == [
+        f"join nodes {n + 1} to {n + 25} of 100" for n in (0, 25, 50, 75)
+    ]
+    for number, wave in enumerate(waves):
+        *meets, wait = wave.steps
+        pairs = [(meet.node.port, meet.command[3]) for meet in meets if isinstance(meet, Send)]
+        first = 7000 + 25 * number
+        assert {port for _, port in pairs} | {first} == set(range(first, first + 25))
+        assert sum(port < first for port, _ in pairs) == (25 if number else 0)
+        assert isinstance(wait, AwaitEach)
+        assert len(wait.nodes) == 25 * (number + 1)
+    assert sum(len(stage.steps) for stage in stages) < 20 * 100
+
+
+def test_what_gossip_has_missed_is_remedied_by_a_meet(clusters: Any) -> None:
+    specs = clusters.three_shards()
+    done = clusters.build(*specs)
+    wait = plan_create(plan_layout(done.views, 1)).stages[-2].steps[0]
+    assert isinstance(wait, AwaitEach)
+    a, *_, z = done.views
+    assert wait.lack(a) is None
+
+    def remedies(view: NodeView) -> list[str]:
+        lack = wait.lack(view)
+        assert lack is not None
+        return [str(remedy) for remedy in lack.remedies]
+
+    assert remedies(replace(a, lines=a.lines[:-1])) == [f"{a.address}  CLUSTER MEET 10.0.0.6 7005"]
+    late_role = clusters.build(*specs, edit={("a", "z"): {"primary_id": None}})
+    assert remedies(late_role.views[0]) == [f"{z.address}  CLUSTER MEET 10.0.0.1 7000"]
+    in_handshake = clusters.build(*specs, edit={("a", "z"): {"flags": {"handshake"}}})
+    assert remedies(in_handshake.views[0]) == []
