@@ -11,6 +11,7 @@ Source of the formats: the pages of CLUSTER NODES, CLUSTER INFO and INFO.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
@@ -20,6 +21,8 @@ from gossip.slots import SLOT_COUNT, SlotSet
 
 FEW_NODES = 30
 """A cluster with more nodes is large: they join in waves, and are summarised instead of listed."""
+LINES_PER_S = 30_000
+"""How many lines of CLUSTER NODES a polling loop reads. One poll of N nodes has N * N."""
 
 
 class Address(NamedTuple):
@@ -152,6 +155,15 @@ class NodeView:
         """Keys of all databases."""
         return sum(keys_by_database(self.info).values())
 
+    @cached_property
+    def by_id(self) -> Mapping[str, NodeLine]:
+        return {line.node_id: line for line in self.lines}
+
+    def slots_of(self, node_id: str) -> SlotSet:
+        """The slots that a node owns in this view."""
+        line = self.by_id.get(node_id)
+        return line.slots if line else SlotSet()
+
     def owners(self) -> dict[str, SlotSet]:
         """Slots by the id of the primary that owns them in this view."""
         return {line.node_id: line.slots for line in self.lines if line.slots}
@@ -211,6 +223,12 @@ class Member:
         return self.reachable and not self.failed_by
 
     @property
+    def is_well(self) -> bool:
+        """Whether it answers, serves, is suspected by nobody, and as a replica has its link."""
+        serves = self.view is not None and self.view.state_ok and self.link_state in ("", "up")
+        return serves and not (self.failed_by or self.suspected_by)
+
+    @property
     def server(self) -> str:
         """Name and version, as `redis 7.0.15`; empty when it did not answer."""
         return server_name(self.view.info) if self.view else ""
@@ -245,11 +263,11 @@ class ClusterSnapshot:
     def members(self) -> tuple[Member, ...]:
         """Every node in any view: primaries ordered by first slot, each followed by its replicas."""
         own = {view.myself.node_id: view for view in self.views}
-        lines: dict[str, list[tuple[NodeView, NodeLine]]] = {}
+        lines: defaultdict[str, list[tuple[NodeView, NodeLine]]] = defaultdict(list)
         for view in self.views:
             for line in view.lines:
                 if not line.in_handshake:
-                    lines.setdefault(line.node_id, []).append((view, line))
+                    lines[line.node_id].append((view, line))
         members = [self._member(own.get(node_id), seen) for node_id, seen in lines.items()]
         return _in_order(members)
 
@@ -283,6 +301,10 @@ class ClusterSnapshot:
         """The latest backup known to any node; a node that was down may have missed some."""
         backups = [last for view in self.views if (last := view.last_backup)]
         return min(backups, key=lambda last: last.age_s, default=None)
+
+    @property
+    def is_large(self) -> bool:
+        return len(self.members) > FEW_NODES
 
     @property
     def program(self) -> str:
@@ -331,6 +353,11 @@ class ClusterSnapshot:
     @cached_property
     def uncovered(self) -> SlotSet:
         return SlotSet.all() - self.covered
+
+
+def poll_period_s(views: Iterable[NodeView]) -> float:
+    """The shortest period at which these views should be fetched again and again."""
+    return sum(len(view.lines) for view in views) / LINES_PER_S
 
 
 def parse_cluster_nodes(text: str) -> tuple[NodeLine, ...]:

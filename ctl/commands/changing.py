@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -39,10 +40,10 @@ from ctl.render import machine, sentinel
 from ctl.render.change import outcome_line, plan_document, print_plan
 from ctl.render.change_page import change_page
 from ctl.render.console import say, stderr, stdout
-from ctl.render.formatting import duration
+from ctl.render.formatting import duration, plural
 from ctl.render.progress import progress_with_notes
 from ctl.sentinels import WatchedSnapshot
-from ctl.snapshot import ClusterSnapshot
+from ctl.snapshot import FEW_NODES, ClusterSnapshot
 
 NEW_PASSWORD = "SHOAL_NEW_PASSWORD"  # not stored in plans, so `apply`, `resume` and `rollback` may need it
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
@@ -181,7 +182,7 @@ def ask_and_run(change: Change, terms: Terms) -> None:
     stopped = [each for each in unfinished(terms.location.journals, snapshot) if not at_work(each)]
     check_may_begin(change, snapshot, stopped)
     if not terms.as_json:
-        print_plan(stderr(), change)
+        print_plan(stderr(), change, brief="dry_run" in click.get_current_context().params)
     confirm("Do this?", yes=terms.yes, as_json=terms.as_json)
     carry_out(terms, lambda on_event: run_change(terms.location, change, on_event))
 
@@ -272,8 +273,11 @@ def carry_out(terms: Terms, running: Callable[[OnChangeEvent], Awaitable[Result]
             )
         )
     elif change.restarts:
-        for each in _upgraded(result):
-            say(f"{each['node']}  {each['before']} → {each['after']}")
+        upgraded = [(each["node"], f"{each['before']} → {each['after']}") for each in _upgraded(result)]
+        if len(upgraded) > FEW_NODES:
+            upgraded = [(plural(n, "node"), how) for how, n in Counter(how for _, how in upgraded).items()]
+        for nodes, how in upgraded:
+            say(f"{nodes}  {how}")
         if result.writes_refused_ms is not None:
             say(f"writes waited for at most {duration(result.writes_refused_ms)}")
     else:

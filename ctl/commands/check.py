@@ -11,6 +11,7 @@ from ctl.commands.common import (
     Target,
     Verb,
     addresses_argument,
+    all_option,
     json_option,
     run,
     target,
@@ -26,11 +27,13 @@ from ctl.plan.findings.stopped import suggest_start
 
 @click.command("check", cls=Verb, example="ctl cluster check 10.0.0.1:6379")
 @fail_on_option
+@all_option("findings")
 @addresses_argument
 @target_options
 @json_option
 def command(
     fail_on: str,
+    show_all: bool,
     addr: Addresses | None,
     directory: Path,
     user: str | None,
@@ -47,7 +50,8 @@ def command(
     findings = suggest_start(check(looked), looked.snapshot, where.startable)
     found = {finding.code for finding in findings}
     findings += [each for each in unfinished_findings(where.local, looked.snapshot) if each.code not in found]
-    report_findings(looked.snapshot, findings, fail_on=fail_on, as_json=as_json, facts={})
+    brief = looked.snapshot.is_large and not show_all
+    report_findings(looked.snapshot, findings, fail_on=fail_on, as_json=as_json, facts={}, brief=brief)
 
 
 async def look_closely(where: Target) -> Inspection:

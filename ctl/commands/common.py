@@ -30,7 +30,7 @@ from ctl.execute.gather import gather
 from ctl.execute.local.cluster import LocalCluster, load, require_original
 from ctl.execute.tls import TlsOptions
 from ctl.render.console import say
-from ctl.snapshot import Address, ClusterSnapshot
+from ctl.snapshot import FEW_NODES, Address, ClusterSnapshot
 from ctl.text import one_line, without_urls
 
 DEFAULT_DIRECTORY = "data/shoal"
@@ -143,6 +143,11 @@ def json_option(function: Decorated) -> Decorated:
 
 def yes_option(function: Decorated) -> Decorated:
     return click.option("--yes", "-y", cls=Shared, is_flag=True, help="Do not ask.")(function)
+
+
+def all_option(things: str) -> Callable[[Decorated], Decorated]:
+    text = f"List all {things}, even if the cluster has more than {FEW_NODES} nodes."
+    return click.option("--all", "show_all", is_flag=True, help=text)
 
 
 def maxmemory_option(function: Decorated) -> Decorated:

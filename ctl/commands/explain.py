@@ -61,7 +61,8 @@ def command(
         async with where.fleet() as fleet:
             snapshot = await gather(fleet, where.seeds)
             subject = choose(snapshot, what, key=key, slot=slot, node=node)
-            return await _explain(fleet, await inspection_of(fleet, snapshot, count_keys=False), subject, db)
+            inspection = await inspection_of(fleet, snapshot, count_keys=False, links=True)
+            return await _explain(fleet, inspection, subject, db)
 
     explanation = run(lambda: ask(where))
     if as_json:

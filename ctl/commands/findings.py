@@ -11,7 +11,7 @@ import click
 from ctl.errors import EXIT_FAILED
 from ctl.plan.findings.finding import Finding
 from ctl.render import machine, sentinel
-from ctl.render.cluster import print_findings, summary
+from ctl.render.cluster import print_findings, print_findings_briefly, summary
 from ctl.render.console import say, stdout
 from ctl.render.formatting import plural
 from ctl.sentinels import SentinelSnapshot
@@ -39,9 +39,10 @@ def report_findings(
     facts: Mapping[str, machine.Json],
     footer: str = "",
     advice: bool = False,
+    brief: bool = False,
 ) -> None:
     """Prints the findings. `facts` go into the JSON document, `footer` into the last line. With `advice`,
-    warnings do not affect the health shown in the headline.
+    warnings do not affect the health shown in the headline. `brief` shortens runs of similar findings.
 
     Exits with status 1 if there is a problem of severity `fail_on` or worse.
     """
@@ -58,7 +59,7 @@ def report_findings(
     else:
         console = stdout()
         console.print(headline)
-        print_findings(console, findings)
+        (print_findings_briefly if brief else print_findings)(console, findings)
         counted = Counter(finding.severity for finding in problems)
         counts = " and ".join(plural(number, severity) for severity, number in counted.items())
         console.print(" · ".join(filter(None, (counts or "no problems found", footer))))

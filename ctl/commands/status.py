@@ -11,6 +11,7 @@ from ctl.commands.common import (
     Addresses,
     Verb,
     addresses_argument,
+    all_option,
     json_option,
     look,
     run,
@@ -27,13 +28,22 @@ from ctl.render.console import say, stdout
 
 
 @click.command("status", cls=Verb, example="ctl cluster status 10.0.0.1:6379")
+@all_option("nodes")
 @addresses_argument
 @target_options
 @json_option
 def command(
-    addr: Addresses | None, directory: Path, user: str | None, password: str | None, as_json: bool
+    show_all: bool,
+    addr: Addresses | None,
+    directory: Path,
+    user: str | None,
+    password: str | None,
+    as_json: bool,
 ) -> None:
-    """Show nodes, their slots and their state."""
+    """Show nodes, their slots and their state.
+
+    A large cluster is summarised, and only its unhealthy nodes are listed.
+    """
     where = target(addr, directory, user, password)
     snapshot = run(lambda: look(where, patience_s=GLANCE_S))
     found = [*copies(Inspection(snapshot)), *refused_copies(Inspection(snapshot))]
@@ -50,5 +60,5 @@ def command(
             )
         )
         return
-    print_status(stdout(), snapshot, begun)
+    print_status(stdout(), snapshot, begun, show_all=show_all)
     print_findings(stdout(), [*found, *begun])

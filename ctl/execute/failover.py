@@ -15,7 +15,7 @@ import trio
 
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet, primary_exception
-from ctl.execute.gather import gather_only, refused
+from ctl.execute.gather import gather_only, pause_after, refused
 from ctl.execute.settings import node_timeout
 from ctl.plan.failover import (
     Failover,
@@ -224,7 +224,7 @@ async def _take_over(
         if undone(failover, snapshot):
             return None
         progress(unmet)
-        await trio.sleep(LOOK_EVERY_S)
+        await pause_after(snapshot.views, LOOK_EVERY_S)
     return promoted
 
 
@@ -257,7 +257,7 @@ async def _introduce(
             for observer in set(behind) - notified:
                 notified.add(observer)
                 await _send(fleet, replica, "CLUSTER", "MEET", observer.host, str(observer.port))
-            await trio.sleep(LOOK_EVERY_S)
+            await pause_after(snapshot.views, LOOK_EVERY_S)
 
 
 async def _command(failover: Failover, fleet: Fleet, replica: Address) -> None:

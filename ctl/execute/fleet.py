@@ -21,6 +21,8 @@ from node.resp.client import Client, Reply, ReplyError
 
 DEFAULT_TIMEOUT_S = 5.0
 OPEN_FILES = 8192
+NODES_PER_SECOND = 50
+"""Time-outs grow by a second for this many nodes, since a reply may wait while ctl reads all the others."""
 # Transient errors: a node is loading, a fail-over or key migration is in progress, or a link broke.
 PASSING_ERRORS = ("IOERR", "TRYAGAIN", "LOADING", "MASTERDOWN", "CLUSTERDOWN", "BUSY")
 
@@ -58,7 +60,8 @@ class Fleet:
         """Raises UsageError for unusable certificates."""
         self._credentials = credentials
         self._former: str | None = None
-        self._timeout_s = timeout_s
+        self._base_timeout_s = timeout_s
+        self._addresses: set[Address] = set()
         self._tls = tls_client(credentials.tls) if credentials.tls else None
         self._clients: dict[tuple[Address, int, int], Client] = {}
         self._locks: dict[tuple[Address, int, int], trio.Lock] = {}
@@ -73,9 +76,14 @@ class Fleet:
         """Whether the connections use TLS."""
         return self._tls is not None
 
+    @property
+    def _timeout_s(self) -> float:
+        return self._base_timeout_s + len(self._addresses) // NODES_PER_SECOND
+
     async def client(self, address: Address, lane: int = 0, db: int = 0) -> Client:
         """Also raises ReplyError if the node has no such database."""
         where = (address, lane, db)
+        self._addresses.add(address)
         async with self._locks.setdefault(where, trio.Lock()):
             known = self._clients.get(where)
             if known is None or known.closed:
@@ -117,7 +125,8 @@ class Fleet:
     async def call(
         self, address: Address, *args: str | int | bytes, timeout_s: float | None = None, db: int = 0
     ) -> Reply:
-        return await (await self.client(address, db=db)).call(*args, timeout_s=timeout_s)
+        client = await self.client(address, db=db)
+        return await client.call(*args, timeout_s=self._timeout_s if timeout_s is None else timeout_s)
 
     async def pipeline(
         self,
@@ -128,7 +137,8 @@ class Fleet:
         lane: int = 0,
         db: int = 0,
     ) -> list[Reply]:
-        return await (await self.client(address, lane, db)).pipeline(commands, timeout_s=timeout_s)
+        client = await self.client(address, lane, db)
+        return await client.pipeline(commands, timeout_s=self._timeout_s if timeout_s is None else timeout_s)
 
     async def __aenter__(self) -> Self:
         return self

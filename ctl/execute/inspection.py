@@ -40,9 +40,9 @@ QUESTIONS: tuple[tuple[str, ...], ...] = (
     ("FUNCTION", "LIST", "WITHCODE"),
     ("ACL", "LIST"),
     ("CLUSTER", "GETSLOTMIGRATIONS"),
-    ("CLUSTER", "LINKS"),
     ("TIME",),
 )
+LINKS = ("CLUSTER", "LINKS")
 FEW_KEYS = 1000
 
 
@@ -51,14 +51,20 @@ async def inspect(fleet: Fleet, seeds: Iterable[Address], *, count_keys: bool = 
     return await inspection_of(fleet, await gather(fleet, seeds), count_keys=count_keys)
 
 
-async def inspection_of(fleet: Fleet, snapshot: ClusterSnapshot, *, count_keys: bool = True) -> Inspection:
-    """The facts of the nodes that answered for `snapshot`; `count_keys` looks for keys in foreign slots."""
+async def inspection_of(
+    fleet: Fleet, snapshot: ClusterSnapshot, *, count_keys: bool = True, links: bool = False
+) -> Inspection:
+    """The facts of the nodes that answered for `snapshot`; `count_keys` looks for keys in foreign slots.
+    `links` asks for the bus links, of which N nodes list 2 * N * N.
+    """
     facts: dict[str, NodeFacts] = {}
     suspect = snapshot.uncovered | _open_slots(snapshot)
 
     async def one(view: NodeView) -> None:
         try:
-            facts[view.myself.node_id] = await _facts(fleet, view, suspect, count_keys=count_keys)
+            facts[view.myself.node_id] = await _facts(
+                fleet, view, suspect, count_keys=count_keys, links=links
+            )
         except LinkError:
             facts[view.myself.node_id] = NO_FACTS
 
@@ -74,15 +80,18 @@ def _open_slots(snapshot: ClusterSnapshot) -> SlotSet:
     )
 
 
-async def _facts(fleet: Fleet, view: NodeView, suspect: SlotSet, *, count_keys: bool) -> NodeFacts:
-    config, functions, users, migrations, links, now = await fleet.pipeline(view.address, QUESTIONS)
+async def _facts(
+    fleet: Fleet, view: NodeView, suspect: SlotSet, *, count_keys: bool, links: bool
+) -> NodeFacts:
+    questions = [*QUESTIONS, LINKS] if links else QUESTIONS
+    config, functions, users, migrations, now, *listed = await fleet.pipeline(view.address, questions)
     counted = await _count(fleet, view, suspect) if view.myself.is_primary and count_keys else None
     return NodeFacts(
         config=parse_config(config),
         functions=parse_functions(functions),
         users=parse_users(users),
         migrations=parse_migrations(migrations),
-        links=parse_links(links),
+        links=parse_links(listed[0]) if links else None,
         slot_keys=counted,
         now_ms=parse_time_ms(now),
         accounts=parse_accounts(users),

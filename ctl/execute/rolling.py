@@ -13,14 +13,13 @@ import trio
 from ctl.errors import CtlError
 from ctl.execute.failover import UNDONE, run_failover
 from ctl.execute.fleet import Fleet
-from ctl.execute.gather import gather
+from ctl.execute.gather import gather, pause_after
 from ctl.execute.restart import Restarter
 from ctl.plan.failover import best_replica, plan_failover
 from ctl.snapshot import Address, ClusterSnapshot, Member
 from ctl.text import count, listed
 
 STEP_TIMEOUT_S = 60.0
-LOOK_EVERY_S = 0.05
 
 
 class Rolling:
@@ -128,12 +127,13 @@ async def until_well(fleet: Fleet, seeds: list[Address], count: int, timeout_s: 
     with trio.move_on_after(timeout_s):
         while True:
             try:
-                missing = unwell(await gather(fleet, seeds), count)
+                snapshot = await gather(fleet, seeds)
+                missing = unwell(snapshot, count)
             except CtlError as error:
-                missing = error.text
+                snapshot, missing = ClusterSnapshot(()), error.text
             if not missing:
                 return
-            await trio.sleep(LOOK_EVERY_S)
+            await pause_after(snapshot.views)
     raise CtlError(f"after {timeout_s:g} s the cluster is not healthy again: {missing}")
 
 

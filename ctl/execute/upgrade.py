@@ -14,19 +14,20 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable
+from typing import NoReturn
 
 import trio
 
 from ctl.errors import CtlError, RevertedError, UnreachableError
 from ctl.execute.fleet import Credentials, Fleet
-from ctl.execute.gather import gather_only
+from ctl.execute.gather import gather_only, pause_after
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.keep import keep
 from ctl.execute.local.node_files import DataFiles, data_files, read_directives, translate, users_file
 from ctl.execute.local.versions import servers_of, version_of
 from ctl.execute.restart import OperatorRestarts
-from ctl.execute.rolling import LOOK_EVERY_S, hand_over, lacking, unwell
+from ctl.execute.rolling import hand_over, lacking, unwell
 from ctl.execute.site import Site
 from ctl.execute.users import give_users, save, users_of
 from ctl.plan.change import Change, Restart
@@ -97,7 +98,8 @@ class _Turn:
             if self._has_it(member):
                 await self._until_believed(Hearing(self._step.node))
                 return
-            snapshot = await self._until_well()
+            if self._unwell(snapshot):
+                snapshot = await self._until(self._unwell, 0)
             users = await users_of(self._site.fleet, member.view.address) or {}
             if self._step.server:
                 await self._keep()
@@ -106,14 +108,11 @@ class _Turn:
             )
             if refused_ms is not None:
                 self._site.refused_ms = max(self._site.refused_ms or 0, refused_ms)
-        if self._step.server:
-            await self._by_ctl()
-        else:
-            await self._by_command(member)
-        await self._give_back(users)
+        after = await (self._by_ctl() if self._step.server else self._by_command(member))
+        await self._give_back(users, after)
         if self._step.server:
             cluster, _ = self._local()
-            local.save_nodes(cluster.seen(servers_of(await self._site.look())))
+            local.save_nodes(cluster.seen(servers_of(after)))
         self._site.former[self._step.node] = member.server or self._step.before
 
     def _has_it(self, member: Member) -> bool:
@@ -143,9 +142,9 @@ class _Turn:
         for note in await keep(cluster, [node], self._site.fleet):
             self._site.note(note)
 
-    async def _give_back(self, users: Users) -> None:
+    async def _give_back(self, users: Users, snapshot: ClusterSnapshot) -> None:
         """Restores the users that were in none of the node's files. If a file has a user, the file wins."""
-        member = (await self._site.look()).member(self._step.node)
+        member = snapshot.member(self._step.node)
         if member is None or member.view is None:
             return
         node = member.view.address
@@ -171,7 +170,8 @@ class _Turn:
 
     # Restart by ctl
 
-    async def _by_ctl(self) -> None:
+    async def _by_ctl(self) -> ClusterSnapshot:
+        """Returns the snapshot in which the node works again."""
         step = self._step
         found = await version_of(step.server) if step.after else step.after
         if found not in (step.after, None):
@@ -185,15 +185,16 @@ class _Turn:
         hearing = Hearing(step.node, await self._others())
         try:
             await self._start(step.server, step.after, files)
-            await self._until_believed(hearing)
+            after = await self._until_believed(hearing)
             if found is None:  # --version was too slow, but the running node reports its version too
-                await self._check_version("after its restart")
+                self._check_version(after, "after its restart")
         except BystanderError:
             files.forget()
             raise
         except CtlError as error:
             await self._put_back(error, files)
         files.forget()
+        return after
 
     async def _stop(self, *, kill: bool = False) -> None:
         _, node = self._local()
@@ -232,7 +233,7 @@ class _Turn:
         snapshot = await self._site.look()
         return bool(lines) and all((m := snapshot.member(p or "")) and m.reachable for p in primaries)
 
-    async def _put_back(self, why: CtlError, files: DataFiles) -> None:
+    async def _put_back(self, why: CtlError, files: DataFiles) -> NoReturn:
         """Restarts the old program. Raises RevertedError, or CtlError if that one fails too."""
         step = self._step
         name = step.after or step.server[0]
@@ -260,18 +261,19 @@ class _Turn:
 
     # Restart by the operator's command
 
-    async def _by_command(self, member: Member) -> None:
+    async def _by_command(self, member: Member) -> ClusterSnapshot:
         step = self._step
         restarter = OperatorRestarts(step.command, self._site.fleet)
         self._site.say(f"restart {self._name}")
         await restarter.stop(member)
         await restarter.start(member)
-        await self._until_believed(Hearing(step.node))
-        await self._check_version("after the command")
+        after = await self._until_believed(Hearing(step.node))
+        self._check_version(after, "after the command")
+        return after
 
-    async def _check_version(self, when: str) -> None:
+    def _check_version(self, snapshot: ClusterSnapshot, when: str) -> None:
         step = self._step
-        now = (await self._site.look()).member(step.node)
+        now = snapshot.member(step.node)
         if step.after and now is not None and now.server != step.after:
             raise CtlError(
                 f"{self._name} runs {now.server} {when}, not {step.after}",
@@ -283,10 +285,7 @@ class _Turn:
     async def _others(self) -> tuple[NodeView, ...]:
         seats = self._site.roster.seats
         addresses = [Address.parse(seat.address) for seat in seats if seat.node != self._step.node]
-        return (await gather_only(self._site.fleet, addresses)).views
-
-    async def _until_well(self) -> ClusterSnapshot:
-        return await self._until(self._unwell, 0)
+        return (await gather_only(self._site.fleet, addresses, "server")).views
 
     def _unwell(self, snapshot: ClusterSnapshot) -> str:
         """As `unwell`. Raises BystanderError if this node works and another local one has exited: waiting
@@ -294,9 +293,9 @@ class _Turn:
         """
         cluster, own = self._site.local, snapshot.member(self._step.node)
         works = own is not None and own.reachable and (own.is_primary or own.link_state == "up")
-        if cluster is not None and works and self._step.server:
+        silent = {member.name for member in snapshot.members if not member.reachable}
+        if cluster is not None and works and silent and self._step.server:
             cluster, _ = self._local()
-            silent = {member.name for member in snapshot.members if not member.reachable}
             exited = (str(cluster.address(node)) for node in cluster.nodes if not node.running)
             if down := [name for name in exited if name in silent]:
                 raise BystanderError(
@@ -304,11 +303,11 @@ class _Turn:
                 )
         return unwell(snapshot, self._count)
 
-    async def _until_believed(self, hearing: Hearing) -> None:
+    async def _until_believed(self, hearing: Hearing) -> ClusterSnapshot:
         def missing(snapshot: ClusterSnapshot) -> str | None:
             return hearing.unmet(snapshot) or lacking(snapshot, self._step.node) or self._unwell(snapshot)
 
-        await self._until(missing, STEADY_S)
+        return await self._until(missing, STEADY_S)
 
     async def _until(
         self, missing: Callable[[ClusterSnapshot], str | None], steady_s: float
@@ -340,7 +339,7 @@ class _Turn:
                     deadline_s = now_s + self._site.timeout_s
                 if now_s > deadline_s:
                     raise CtlError(f"after {self._site.timeout_s:g} s {lacks}")
-            await trio.sleep(LOOK_EVERY_S)
+            await pause_after(snapshot.views)
 
 
 def _syncs(snapshot: ClusterSnapshot, node: str) -> tuple[int | None, bool]:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from functools import partial
 
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.fleet import Fleet
+from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import refused
 from ctl.inspection import user_digest
 from ctl.plan.users import Users, arguments_of, parse_users, shared, understood
@@ -26,8 +27,13 @@ async def users_of(fleet: Fleet, node: Address) -> dict[str, str] | None:
 
 async def shared_users(fleet: Fleet, nodes: Iterable[Address]) -> dict[str, str]:
     """The users that are identical on all nodes that report theirs. Raises UnreachableError."""
-    reported = [users for node in nodes if (users := await users_of(fleet, node)) is not None]
-    return shared(reported)[0]
+    found: dict[Address, dict[str, str] | None] = dict.fromkeys(nodes)
+
+    async def one(node: Address) -> None:
+        found[node] = await users_of(fleet, node)
+
+    await concurrently(partial(one, node) for node in found)
+    return shared([users for users in found.values() if users is not None])[0]
 
 
 async def give_users(fleet: Fleet, node: Address, server: str, wanted: Users) -> list[str]:

@@ -37,7 +37,12 @@ class Sampler:
         self._asks_times = times
 
     async def sample(self) -> Sample:
-        """Raises UnreachableError if no node answers the first time; later that gives a `silent` sample."""
+        """Raises UnreachableError if no node answers the first time; later that gives a `silent` sample.
+
+        Waits until the last sample's `period_s` has passed.
+        """
+        if self._last is not None:
+            await trio.sleep(max(0.0, self._last.clock_s + self._last.period_s - time.monotonic()))
         at_s, clock_s = time.time(), time.monotonic()
         try:
             snapshot = await gather(self._fleet, self._seeds)

@@ -32,28 +32,33 @@ def assign_replicas(primary_hosts: Sequence[str], replica_hosts: Sequence[str]) 
     """The index of each replica's primary. The primaries' replica counts differ by at most one."""
     count = len(primary_hosts)
     assigned = [index % count for index in range(len(replica_hosts))]
+    shards = [list(replica_hosts[index::count]) for index in range(count)]  # the hosts of the replicas
     improved = True
     while improved:
         improved = False
         for a, b in combinations(range(len(assigned)), 2):
-            if _swap_gains(primary_hosts, replica_hosts, assigned, a, b):
-                assigned[a], assigned[b] = assigned[b], assigned[a]
+            one, other, host_a, host_b = assigned[a], assigned[b], replica_hosts[a], replica_hosts[b]
+            if one == other or host_a == host_b:
+                continue
+            before = _shard_cost(primary_hosts[one], shards[one]) + _shard_cost(
+                primary_hosts[other], shards[other]
+            )
+            if not before:
+                continue
+            swapped = _replaced(shards[one], host_a, host_b), _replaced(shards[other], host_b, host_a)
+            if (
+                _shard_cost(primary_hosts[one], swapped[0]) + _shard_cost(primary_hosts[other], swapped[1])
+                < before
+            ):
+                shards[one], shards[other] = swapped
+                assigned[a], assigned[b] = other, one
                 improved = True
     return assigned
 
 
-def _swap_gains(
-    primary_hosts: Sequence[str], replica_hosts: Sequence[str], assigned: Sequence[int], a: int, b: int
-) -> bool:
-    """Whether swapping replicas `a` and `b` lowers the cost of their two shards."""
-    if assigned[a] == assigned[b] or replica_hosts[a] == replica_hosts[b]:
-        return False
-    before = after = 0
-    for shard, leaves, joins in ((assigned[a], a, b), (assigned[b], b, a)):
-        stay = [replica_hosts[i] for i, to in enumerate(assigned) if to == shard and i != leaves]
-        before += _shard_cost(primary_hosts[shard], [*stay, replica_hosts[leaves]])
-        after += _shard_cost(primary_hosts[shard], [*stay, replica_hosts[joins]])
-    return after < before
+def _replaced(hosts: list[str], leaves: str, joins: str) -> list[str]:
+    at = hosts.index(leaves)
+    return [*hosts[:at], *hosts[at + 1 :], joins]
 
 
 def cost(primary_hosts: Sequence[str], replica_hosts: Sequence[str], assigned: Sequence[int]) -> int:

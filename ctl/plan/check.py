@@ -74,9 +74,12 @@ def condition(snapshot: ClusterSnapshot, known: Sequence[Finding] = ()) -> Condi
     """The cluster's condition in one word: `fail` if a node refuses commands, otherwise the highest severity
     among the snapshot's findings and the `known` ones.
     """
-    if not all(view.state_ok for view in snapshot.views):
-        return "fail"
-    return worst(lasting(snapshot, known))
+    return condition_by(snapshot, lasting(snapshot, known))
+
+
+def condition_by(snapshot: ClusterSnapshot, findings: Iterable[Finding]) -> Condition:
+    """Like `condition`, for a caller that has the `lasting` findings."""
+    return worst(findings) if all(view.state_ok for view in snapshot.views) else "fail"
 
 
 def lasting(snapshot: ClusterSnapshot, known: Sequence[Finding]) -> list[Finding]:

@@ -245,7 +245,7 @@ def _uninformed(layout: Layout, view: NodeView) -> Lack | None:
 
 def _outdated(layout: Layout, view: NodeView) -> Iterator[tuple[NodeView, str]]:
     """The nodes whose slots or primary the view lacks, each with a phrase that takes the node's address."""
-    known = {line.node_id: line for line in view.lines}
+    known = view.by_id
     for shard, slots in zip(layout.shards, layout.slots, strict=True):
         primary_id = shard.primary.myself.node_id
         if known[primary_id].slots != slots:

@@ -14,7 +14,7 @@ from ctl.errors import UsageError
 from ctl.plan.durable import is_durable
 from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import names
-from ctl.plan.rolling import demand_health, outage, restart_order, without_replica
+from ctl.plan.rolling import demand_health, outages, restart_order, without_replica
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import count
 
@@ -211,7 +211,7 @@ def _side(snapshot: ClusterSnapshot, text: str) -> tuple[Member, ...]:
 def _rolling(snapshot: ClusterSnapshot, named: list[Member]) -> Drill:
     """Replicas first; then each primary, whose replica takes over before it is stopped."""
     victims = restart_order(snapshot, named)
-    risks = [f"{outage(each)}." for each in without_replica(snapshot, victims)]
+    risks = outages(without_replica(snapshot, victims))
     nodes = count(len(victims), "node")
     title = f"restart {nodes} one by one, replicas first, primaries after a graceful fail-over"
-    return Drill("restart-rolling", title, tuple(victims), (snapshot.members,), 0.0, tuple(risks))
+    return Drill("restart-rolling", title, tuple(victims), (snapshot.members,), 0.0, risks)

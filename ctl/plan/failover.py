@@ -13,7 +13,7 @@ from typing import Literal
 
 from ctl.plan.steps import ArgumentError, PlanError, SilentError
 from ctl.snapshot import Address, ClusterSnapshot, Member
-from ctl.text import count
+from ctl.text import count, listed
 from gossip.slots import SlotSet, key_slot
 
 Mode = Literal["graceful", "force", "takeover"]
@@ -108,11 +108,12 @@ def find_one(snapshot: ClusterSnapshot, name: str) -> Member:
     found = snapshot.find(name)
     if not found:
         raise ArgumentError(
-            f"no node {name} in the cluster", f"Its nodes: {', '.join(m.name for m in snapshot.members)}."
+            f"no node {name} in the cluster",
+            f"Its nodes: {listed((m.name for m in snapshot.members), limit=12)}.",
         )
     if len(found) > 1:
         raise ArgumentError(
-            f"{name} is ambiguous: it matches {', '.join(m.name for m in found)}",
+            f"{name} is ambiguous: it matches {listed(m.name for m in found)}",
             "Give the whole address or ID.",
         )
     return found[0]

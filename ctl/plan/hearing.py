@@ -30,7 +30,7 @@ class Hearing:
         self._pongs = {
             (view.myself.node_id, node): line.pong_received_ms
             for view in former
-            if (line := _line(view, node)) is not None
+            if (line := view.by_id.get(node)) is not None
         }
         self._restarted = frozenset(self._pongs)
 
@@ -47,7 +47,7 @@ class Hearing:
         return None
 
     def _hears(self, listener: NodeView, speaker: str) -> bool:
-        line = _line(listener, speaker)
+        line = listener.by_id.get(speaker)
         if line is None or not heard(line):
             return False
         pair = (listener.myself.node_id, speaker)
@@ -58,7 +58,3 @@ class Hearing:
 def heard(line: NodeLine) -> bool:
     """Whether the reporting node has a link to the member in `line` and does not suspect it."""
     return line.link_up and not (line.failed or line.suspected or line.in_handshake)
-
-
-def _line(view: NodeView, node: str) -> NodeLine | None:
-    return next((line for line in view.lines if line.node_id == node), None)

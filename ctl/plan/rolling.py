@@ -13,6 +13,8 @@ from ctl.plan.steps import ArgumentError, PlanError
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import count
 
+LISTED_MAX = 6
+
 
 def demand_health(snapshot: ClusterSnapshot, why: str) -> None:
     """Raises PlanError if the cluster is unhealthy; `why` is the first half of the hint."""
@@ -39,6 +41,13 @@ def without_replica(snapshot: ClusterSnapshot, members: Iterable[Member]) -> lis
 
 def outage(member: Member) -> str:
     return f"{member.name} has no replica: its slots are unavailable while it restarts"
+
+
+def outages(members: Sequence[Member]) -> tuple[str, ...]:
+    """The risks of restarting members without a replica: a sentence for each, or one for very many."""
+    if len(members) > LISTED_MAX:
+        return (f"{names(members, 'has')} no replica: the slots of each are unavailable while it restarts.",)
+    return tuple(f"{outage(member)}." for member in members)
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +93,7 @@ def plan_upgrade(
             )
     if alone and not allow_outage:
         raise PlanError(outage(alone[0]), "Give it a replica, or accept the outage with --allow-outage.")
-    return Upgrade(tuple(members), tuple(f"{outage(member)}." for member in alone))
+    return Upgrade(tuple(members), outages(alone))
 
 
 def already_running(upgrade: Upgrade, program: Program) -> tuple[str, ...]:

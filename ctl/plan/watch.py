@@ -13,7 +13,7 @@ from typing import Literal
 
 from ctl.inspection import SlotMigration
 from ctl.plan.findings.finding import Finding, count, role
-from ctl.snapshot import ClusterSnapshot, Member
+from ctl.snapshot import ClusterSnapshot, Member, poll_period_s
 from ctl.text import shortened
 from gossip.slots import SlotSet
 
@@ -23,6 +23,7 @@ Kind = Literal[
 ]  # fmt: skip
 GRAVE: tuple[Kind, ...] = ("unreachable", "failed", "left")
 GOOD: tuple[Kind, ...] = ("reachable", "recovered", "joined")
+PERIOD_MAX_S = 10.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +53,11 @@ class Sample:
     silent: str = ""
     times: Mapping[str, Mapping[int, int]] = field(default_factory=dict)
     known: tuple[Finding, ...] = ()
+
+    @property
+    def period_s(self) -> float:
+        """The shortest time until the next sample; it matters only in a large cluster."""
+        return min(poll_period_s(self.snapshot.views), PERIOD_MAX_S)
 
     def name(self, node_id: str) -> str:
         member = self.snapshot.member(node_id)
@@ -166,7 +172,7 @@ def _owners(before: Sample, now: Sample) -> Iterator[Happening]:
     earlier = owners(before.snapshot)
     for new, slots in owners(now.snapshot).items():
         gained = slots - earlier.get(new, SlotSet())
-        for old, had in earlier.items():
+        for old, had in earlier.items() if gained else ():
             if old != new and (moved := gained & had):
                 gained = gained - moved
                 many = count(len(moved), "slot")

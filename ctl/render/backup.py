@@ -20,6 +20,7 @@ from ctl.render.formatting import duration, memory, plural, rate
 from ctl.render.machine import Json
 from ctl.render.progress import bar
 from ctl.render.terminal import warn
+from ctl.snapshot import FEW_NODES
 from ctl.text import name_of, one_line, span
 
 SHOWN_CONFLICTS = 10
@@ -76,8 +77,16 @@ def print_manifest(console: Console, manifest: Manifest, directory: Path) -> Non
         f"({rate(manifest.size_bytes, took_s)}), snapshots within {manifest.cut_within_ms} ms, "
         f"{manifest.made_at}"
     )
-    for shard in manifest.shards:
-        console.print(Text(f"  {_shard_line(shard)}", style="dim"))
+    lines = [_shard_line(shard) for shard in manifest.shards]
+    if len(manifest.nodes) > FEW_NODES:
+        largest = max(manifest.shards, key=lambda shard: shard.size_bytes)
+        slowest = max(manifest.shards, key=lambda shard: shard.took_ms)
+        lines = [
+            f"largest: {_shard_line(largest)}",
+            f"slowest: {slowest.file} from {slowest.source_address}, {duration(slowest.took_ms)}",
+        ]
+    for line in lines:
+        console.print(Text(f"  {line}", style="dim"))
     for note in manifest.notes:
         warn(console, note)
 

@@ -16,16 +16,22 @@ from ctl.render.machine import Json
 from ctl.render.terminal import warn
 from ctl.text import shortened
 
+MANY_STEPS = 30
+FIRST_STEPS = 10
 
-def print_plan(console: Console, change: Change) -> None:
-    """Prints the steps with their costs, and the risks."""
+
+def print_plan(console: Console, change: Change, *, brief: bool = False) -> None:
+    """Prints the steps with their costs, and the risks. `brief` shows only the first of very many steps."""
+    shown = change.steps[:FIRST_STEPS] if brief and len(change.steps) > MANY_STEPS else change.steps
     console.print(Text(change.title, style="bold"))
-    for number, step in enumerate(change.steps, start=1):
+    for number, step in enumerate(shown, start=1):
         line = Text(f"{number:>3}  {step_title(step, change.roster)}")
         if isinstance(step, Move):
             line.append(f"  {shortened(step.slots, 4)}", style="dim")
             line.append(f"  {cost(step.keys, step.size_bytes)}", style="dim")
         console.print(line)
+    if hidden := len(change.steps) - len(shown):
+        console.print(Text(f"     … and {plural(hidden, 'more step')}; --dry-run lists all", style="dim"))
     if len(change.moves) > 1:
         slots = f"{change.slot_count:,} slots"
         console.print(Text(f"     in all {slots}, {cost(change.keys, change.size_bytes)}"))

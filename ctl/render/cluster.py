@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Literal
 
@@ -9,10 +10,10 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from ctl.plan.check import Condition, condition
+from ctl.plan.check import Condition, condition, condition_by, lasting
 from ctl.plan.findings.finding import Finding
 from ctl.plan.hot_spots import CostlyKey
-from ctl.render.formatting import health, memory, plural, primary_of, state_of
+from ctl.render.formatting import health, memory, plural, primary_of, state_of, urgency
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import name_of, one_line, shortened, span
 from gossip.slots import SLOT_COUNT, SlotSet
@@ -22,6 +23,8 @@ if TYPE_CHECKING:
 
 WIDE_COLUMNS = 120
 GAP = 2
+UNWELL_SHOWN = 15
+ALIKE_SHOWN = 2
 NUMBERS = ("Keys", "Memory", "Epoch", "Pid")
 STYLES = {"ok": "green", "suspected": "yellow", "fail": "red", "failed": "red", "unreachable": "red"}
 CONDITION_STYLES = {"ok": "green", "warning": "yellow", "error": "red", "fail": "red"}
@@ -58,11 +61,45 @@ def print_status(
     snapshot: ClusterSnapshot,
     known: Sequence[Finding] = (),
     label: Condition | None = None,
+    *,
+    show_all: bool = False,
 ) -> None:
-    """Prints which node serves which slots: one line per node, replicas below their primary."""
-    console.print(summary(snapshot, known, label))
+    """Prints which node serves which slots: one line per node, replicas below their primary. Of a large
+    cluster it prints totals and what is wrong, unless `show_all`.
+    """
+    if show_all or not snapshot.is_large:
+        console.print(summary(snapshot, known, label))
+        _print_members(console, snapshot, snapshot.members)
+        return
+    findings = [] if label else lasting(snapshot, known)
+    console.print(summary(snapshot, label=label or condition_by(snapshot, findings)))
+    console.print(Text(_totals(snapshot)))
+    if problems := Counter(finding.code for finding in findings if finding.is_problem):
+        counts = ", ".join(f"{code} ({number:,})" for code, number in problems.items())
+        console.print(Text(f"problems: {counts}").append(" · `ctl cluster check` explains", style="dim"))
+    unwell = sorted((member for member in snapshot.members if not member.is_well), key=urgency)
+    if unwell:
+        _print_members(console, snapshot, unwell[:UNWELL_SHOWN])
+    hidden = [plural(len(unwell) - UNWELL_SHOWN, "more unhealthy node")] * (len(unwell) > UNWELL_SHOWN)
+    hidden.append(plural(len(snapshot.members) - len(unwell), "healthy node"))
+    console.print(Text(f"{' and '.join(hidden)} · `ctl cluster status --all` lists them", style="dim"))
+
+
+def _totals(snapshot: ClusterSnapshot) -> str:
+    """`120 nodes on 4 hosts · 273 to 274 slots per primary · 1,000 keys · 1.5G memory`."""
+    members = snapshot.members
+    hosts = {member.host for member in members if member.host}
+    sizes = sorted({len(member.line.slots) for member in snapshot.primaries if member.line.slots} or {0})
+    spread = f"{sizes[0]:,} to " * (len(sizes) > 1) + plural(sizes[-1], "slot")
+    keys = sum(member.view.key_count for member in snapshot.primaries if member.view)
+    used = sum(int(view.info.get("used_memory", "0")) for view in snapshot.views)
+    where = f"{plural(len(members), 'node')} on {plural(len(hosts), 'host')}"
+    return f"{where} · {spread} per primary · {plural(keys, 'key')} · {memory(used)} memory"
+
+
+def _print_members(console: Console, snapshot: ClusterSnapshot, members: Sequence[Member]) -> None:
     columns = ("Node", "Role", "Slots", "Replica of", "State", "Keys", "Memory")
-    rows = [_status_row(snapshot, member) for member in snapshot.members]
+    rows = [_status_row(snapshot, member) for member in members]
     # "Replica of" can be dropped, since replicas are listed below their primary.
     print_fitting(console, columns, rows, droppable=("Memory", "Keys", "Replica of"))
 
@@ -140,6 +177,18 @@ def print_findings(console: Console, findings: Sequence[Finding]) -> None:
             console.print(Text(f"  {one_line(finding.explanation)}", style="dim"))
         if finding.action:
             console.print(Text("  → ", style="dim").append(one_line(finding.action), style="not dim"))
+
+
+def print_findings_briefly(console: Console, findings: Sequence[Finding]) -> None:
+    """Like `print_findings`, but only counts all but the first few of each kind."""
+    kinds: dict[tuple[str, str], list[Finding]] = {}
+    for finding in findings:
+        kinds.setdefault((finding.severity, finding.code), []).append(finding)
+    for (_, code), alike in kinds.items():
+        shown = alike if len(alike) <= ALIKE_SHOWN + 1 else alike[:ALIKE_SHOWN]
+        print_findings(console, shown)
+        if hidden := len(alike) - len(shown):
+            console.print(Text(f"… and {hidden:,} more of this kind ({code}); --all lists them", style="dim"))
 
 
 def print_fitting(

@@ -30,6 +30,11 @@ def state_of(member: Member) -> str:
     return f"link {member.link_state}" if label == "ok" and member.link_state else label
 
 
+def urgency(member: Member) -> tuple[bool, bool, bool]:
+    """A sort key for when not all nodes fit: unhealthy ones first; then dead ones, then owners of slots."""
+    return member.is_well, member.healthy, not member.line.slots
+
+
 def primary_of(snapshot: ClusterSnapshot, member: Member) -> str:
     """The address of a replica's primary, or its id if it is unknown; empty for a primary."""
     if member.line.primary_id is None:

@@ -21,7 +21,7 @@ from ctl.plan.check import condition
 from ctl.plan.watch import Happening, Moving, Sample, lag_bytes, ops_per_s
 from ctl.render import machine
 from ctl.render.cluster import STYLES, summary
-from ctl.render.formatting import health, memory, plural, primary_of, state_of
+from ctl.render.formatting import health, memory, plural, primary_of, state_of, urgency
 from ctl.render.machine import Json
 from ctl.snapshot import ClusterSnapshot, Member
 from gossip.slots import SLOT_COUNT
@@ -78,12 +78,14 @@ def draw(
     ]
     head = head[: max(3, height // 3)]
     max_rows = height - len(head) - 1 - max(1, height // EVENTS_SHARE)
-    members, hidden = _chosen(now.snapshot.members, max_rows)
+    members, hidden = _chosen(now.snapshot, max_rows)
     table = _table(before, now, members, letters, width)
     used = len(head) + 1 + len(members)
     rest: list[Text] = []
     if hidden:
-        rest.append(Text(f"… and {plural(hidden, 'more healthy node')}", style="dim"))
+        well = sum(member.is_well for member in hidden)
+        counts = (("more unhealthy node", len(hidden) - well), ("more healthy node", well))
+        rest.append(Text(f"… and {', '.join(plural(n, noun) for noun, n in counts if n)}", style="dim"))
     shown = max(0, height - used - len(rest) - 1)
     latest = list(happened)[-shown:] if shown else []
     rest.append(Text("events" if latest else "no events yet", style="dim"))
@@ -114,7 +116,9 @@ def _totals(before: Sample | None, now: Sample, interval_s: float) -> Text:
         plural(sum(_number(member, "connected_clients") or 0 for member in members), "client"),
         plural(sum(m.view.key_count for m in members if m.view and m.is_primary), "key"),
     ]
-    return Text(" · ".join(parts)).append(f" · every {interval_s:g} s, Ctrl-C quits", style="dim")
+    return Text(" · ".join(parts)).append(
+        f" · every {max(interval_s, round(now.period_s, 1)):g} s, Ctrl-C quits", style="dim"
+    )
 
 
 def slot_bar(snapshot: ClusterSnapshot, letters: dict[str, str], width: int) -> Text:
@@ -162,14 +166,16 @@ def _moving(now: Sample, each: Moving) -> Text:
     return line
 
 
-def _chosen(members: Sequence[Member], max_rows: int) -> tuple[list[Member], int]:
-    """At most `max_rows` members, in their usual order. Unhealthy ones have priority, then primaries."""
+def _chosen(snapshot: ClusterSnapshot, max_rows: int) -> tuple[Sequence[Member], Sequence[Member]]:
+    """The members that fit into `max_rows`, and the others. Unhealthy ones have priority, then primaries. In
+    a large cluster they also come first; otherwise the order is the usual one.
+    """
+    members = snapshot.members
     if len(members) <= max_rows:
-        return list(members), 0
-    max_rows = max(1, max_rows - 1)
-    ranked = sorted(members, key=lambda member: (health(member) == "ok", not member.is_primary))
-    chosen = set(ranked[:max_rows])
-    return [member for member in members if member in chosen], len(members) - max_rows
+        return members, ()
+    ranked = sorted(members, key=urgency)
+    chosen, hidden = ranked[: max(1, max_rows - 1)], ranked[max(1, max_rows - 1) :]
+    return chosen if snapshot.is_large else [member for member in members if member in chosen], hidden
 
 
 def _table(

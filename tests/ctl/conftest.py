@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 import unhurried  # noqa: F401
+from ctl.plan.allocate import even_ranges
 from ctl.snapshot import Address, ClusterSnapshot, NodeLine, NodeView
 from gossip.slots import SlotSet
 
@@ -89,12 +90,23 @@ def three_shards() -> list[NodeSpec]:
     ]
 
 
+def many_shards(count: int, dead: int = 0) -> ClusterSnapshot:
+    """Shards of two nodes, on a host each. The first `dead` replicas have failed."""
+    specs = []
+    for at, (first, last) in enumerate(even_ranges(count)):
+        specs.append(NodeSpec(f"p{at:03}", f"10.1.0.{at}", f"{first}-{last}", epoch=at + 1))
+        specs.append(NodeSpec(f"r{at:03}", f"10.2.0.{at}", primary=f"p{at:03}", answers=at >= dead))
+    failed = {(spec.name, f"r{at:03}"): {"flags": {"fail"}} for spec in specs for at in range(dead)}
+    return build(*specs, edit=failed)
+
+
 class Builders:
     """What tests of plans and renderers build clusters with."""
 
     node = NodeSpec
     build = staticmethod(build)
     three_shards = staticmethod(three_shards)
+    many_shards = staticmethod(many_shards)
     node_id = staticmethod(node_id)
     slots = staticmethod(slot_set)
 

@@ -45,7 +45,7 @@ from ctl.plan.backup import (
 )
 from ctl.plan.engines import replica_version
 from ctl.snapshot import Address, ClusterSnapshot
-from ctl.text import count
+from ctl.text import count, listed
 from gossip.slots import SlotSet, key_slot
 from node.rdb.errors import RdbError
 from node.resp.client import LinkError, ReplyError
@@ -301,5 +301,5 @@ def _notes(snapshot: ClusterSnapshot, takers: list[Taker]) -> list[str]:
         keys = count(foreign, "key", "is")
         notes.append(f"{keys} in slots that the node does not own; restore skips such keys.")
     if snapshot.failed:
-        notes.append(f"Failed nodes at the time: {', '.join(m.name for m in snapshot.failed)}.")
+        notes.append(f"Failed nodes at the time: {listed(m.name for m in snapshot.failed)}.")
     return notes

@@ -16,6 +16,7 @@ import trio
 
 from ctl.errors import UnreachableError
 from ctl.execute.fleet import concurrently
+from ctl.execute.gather import Poll
 from ctl.execute.site import Site, addresses, primary_addresses
 from ctl.execute.slots.atomic_import import IMPORT, ImportMover, mover_class
 from ctl.execute.slots.atomic_move import AtomicMover, knows_atomic
@@ -24,7 +25,7 @@ from ctl.execute.slots.slot_move import GROUP_SLOTS, Moved, Mover, Route, agreed
 from ctl.plan.capacity import may_evict
 from ctl.plan.change import Move
 from ctl.plan.progress import Progress
-from ctl.snapshot import ClusterSnapshot
+from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count
 from gossip.slots import SlotSet
 
@@ -107,6 +108,8 @@ class Movers:
         self._meter = meter
         self._resumed = resumed
         self._backward = backward
+        self._cluster = Poll(site.look)
+        self._views: dict[tuple[Address, ...], Poll] = {}
 
     async def run(
         self,
@@ -136,11 +139,11 @@ class Movers:
         await concurrently(partial(in_turn, queue) for queue in by_giver.values())
 
     async def _one(self, mover: Mover, completer: Mover, move: Move, on_group: OnGroup) -> None:
-        snapshot = await self._site.look()
+        snapshot = await self._cluster.next()
         if self._resumed:
             unfinished = self._left(snapshot, move)
             completed = await self._complete(snapshot, completer, move, on_group)
-            snapshot = await self._site.look()
+            snapshot = await self._cluster.next()
             by_nodes = unfinished - self._left(snapshot, move) - completed
             self._meter.add(Moved(slots=len(by_nodes)))
         giver, taker = (move.target, move.source) if self._backward else (move.source, move.target)
@@ -155,8 +158,9 @@ class Movers:
                 await self._atomically(atomic, route, left, on_group, move.key_bytes)
             else:
                 await self._by_migrate(route, mover, left, on_group, move.key_bytes)
-        nodes, owners = addresses(snapshot), dict.fromkeys(move.slots, owner)
-        await agreed(self._site.fleet, nodes, owners, self._site.say)
+        nodes = tuple(addresses(snapshot))
+        poll = self._views.setdefault(nodes, Poll.of(self._site.fleet, nodes))
+        await agreed(poll, dict.fromkeys(move.slots, owner), self._site.say)
 
     def left(self, snapshot: ClusterSnapshot, moves: Iterable[Move]) -> int:
         """How many slots are still to be moved."""
@@ -237,16 +241,15 @@ def stable_slots(snapshot: ClusterSnapshot, slots: SlotSet, owner: str) -> SlotS
     agreed_slots = slots
     for view in snapshot.views:
         if view.myself.is_primary:
-            agreed_slots &= view.owners().get(owner, SlotSet())
+            agreed_slots &= view.slots_of(owner)
     return agreed_slots - open_slots(snapshot)
 
 
 def open_slots(snapshot: ClusterSnapshot) -> SlotSet:
     """Slots that some node is migrating or importing."""
-    slots = SlotSet()
-    for view in snapshot.views:
-        slots |= SlotSet([*view.myself.migrating, *view.myself.importing])
-    return slots
+    return SlotSet(
+        slot for view in snapshot.views for slot in (*view.myself.migrating, *view.myself.importing)
+    )
 
 
 def grouped(

@@ -35,7 +35,7 @@ import trio
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.databases import filled_databases, require_database, require_databases
 from ctl.execute.fleet import PASSING_ERRORS, Credentials, Fleet, concurrently
-from ctl.execute.gather import ask, gather_only, refused
+from ctl.execute.gather import Poll, ask, pause_after, refused
 from ctl.plan.steps import first_unmet
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
 from ctl.text import slots_named
@@ -427,7 +427,7 @@ class Mover:
         permanently, and so loses such a slot if it ever gets it back.
         """
         with trio.move_on_after(HEARD_TIMEOUT_S):
-            while slots - (await ask(self._fleet, node, "server")).owners().get(target_id, SlotSet()):
+            while slots - (await ask(self._fleet, node, "server")).slots_of(target_id):
                 await trio.sleep(HEARD_EVERY_S)
             return
         deaf.add(node)
@@ -510,14 +510,13 @@ def auth_args(credentials: Credentials) -> tuple[str, ...]:
 
 
 async def agreed(
-    fleet: Fleet,
-    nodes: Sequence[Address],
+    poll: Poll,
     owners: dict[int, str],
     on_wait: Callable[[str], None] = lambda _: None,
     *,
     timeout_s: float | None = None,
 ) -> None:
-    """Returns once all `nodes` report these owners, by slot, and have none of the slots open.
+    """Returns once all polled nodes report these owners, by slot, and have none of the slots open.
 
     The nodes must know the owners' config epochs as well. A node that has missed the latest epoch may take
     the same one when it next gets one of the slots, and lose the slot when the collision is resolved.
@@ -530,9 +529,9 @@ async def agreed(
     missing: str | None = ""
     try:
         with trio.fail_after(timeout_s):
-            while missing := unheard(await gather_only(fleet, nodes, "server"), wanted):
+            while missing := unheard(snapshot := await poll.next(), wanted):
                 on_wait(missing)
-                await trio.sleep(AGREE_EVERY_S)
+                await pause_after(snapshot.views, AGREE_EVERY_S)
     except trio.TooSlowError:
         raise CtlError(
             f"after {timeout_s:g} s {missing}", "`ctl cluster check` says what the nodes disagree on."
@@ -548,14 +547,13 @@ def unheard(snapshot: ClusterSnapshot, owners: dict[str, SlotSet]) -> str | None
 
 
 def _unheard_by(view: NodeView, owners: dict[str, SlotSet], epochs: dict[str, int]) -> str | None:
-    for line in view.lines:
-        if line.config_epoch != epochs.get(line.node_id, line.config_epoch):
-            return f"{view.address} has not yet seen epoch {epochs[line.node_id]} of {line.node_id}"
-    known = view.owners()
+    for owner, epoch in epochs.items():
+        if owner in view.by_id and view.by_id[owner].config_epoch != epoch:
+            return f"{view.address} has not yet seen epoch {epoch} of {owner}"
     everything = SlotSet()
     for owner, slots in owners.items():
         everything |= slots
-        if slots - known.get(owner, SlotSet()):
+        if slots - view.slots_of(owner):
             return f"{view.address} does not know the new owner of {slots_named(slots)} yet"
     open_here = SlotSet([*view.myself.migrating, *view.myself.importing]) & everything
     return f"{view.address} still has {slots_named(open_here)} open" if open_here else None

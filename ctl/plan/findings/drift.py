@@ -40,12 +40,12 @@ def config_drift(inspection: Inspection) -> Iterator[Finding]:
     """One finding per directive."""
     for group in _kinds(inspection):
         configs = {member: config for member in group if (config := inspection.facts_of(member).config)}
-        for directive in sorted({name for config in configs.values() for name in config}):
+        first = next(iter(configs.values()), {})
+        differing = {name for config in configs.values() for name, _ in config.items() ^ first.items()}
+        for directive in sorted(differing):
             if OWN.fullmatch(directive) or any(_is_alias(directive, config) for config in configs.values()):
                 continue
-            values = {member: config.get(directive) for member, config in configs.items()}
-            if len(set(values.values())) > 1:
-                yield _differs(directive, values)
+            yield _differs(directive, {member: config.get(directive) for member, config in configs.items()})
 
 
 def _kinds(inspection: Inspection) -> list[list[Member]]:
@@ -74,7 +74,7 @@ def _differs(directive: str, values: Mapping[Member, str | None]) -> Finding:
         for member in odd:
             by_value.setdefault(values[member], []).append(member)
         parts = [f"{_shown(value)} on {names(members)}" for value, members in by_value.items()]
-        same = [member for member in values if member not in odd]
+        same = [member for member, value in values.items() if value == common]
         where = "most nodes" if len(same) > len(odd) else names(same)
         what = f"{directive} is {_shown(common)} on {where}, but {', '.join(parts)}"
     grave = bool(GRAVE.fullmatch(directive))

@@ -9,6 +9,7 @@ from ctl.plan.engines import MISREAD, clash
 from ctl.plan.findings.finding import FIX, Finding, Severity, count, names, role
 from ctl.plan.findings.streams import stream_error
 from ctl.snapshot import ClusterSnapshot, Member, NodeView
+from ctl.text import listed
 
 
 def failed_nodes(inspection: Inspection) -> Iterator[Finding]:
@@ -147,7 +148,7 @@ def membership(inspection: Inspection) -> Iterator[Finding]:
             yield Finding(
                 "warning",
                 "bus-link",
-                f"{view.address} has no bus link to {', '.join(unlinked)}",
+                f"{view.address} has no bus link to {listed(unlinked)}",
                 "Its connections to their bus ports (client port + 10000) are failing or still being set up.",
                 (view.myself.node_id,),
                 "Check again in a few seconds. If it persists, open the bus port between the two.",
@@ -167,8 +168,8 @@ def moved(snapshot: ClusterSnapshot, view: NodeView) -> list[Member]:
     """
     found = []
     for line in view.others:
-        member = snapshot.member(line.node_id)
-        if line.link_up or line.in_handshake or member is None or member.view is None:
+        member = None if line.link_up or line.in_handshake else snapshot.member(line.node_id)
+        if member is None or member.view is None:
             continue
         theirs = member.view
         if line.address is None or line.address not in (theirs.address, theirs.myself.address):

@@ -14,7 +14,8 @@ from gossip.slots import SLOT_COUNT, SlotSet
 
 def uncovered_slots(inspection: Inspection) -> Iterator[Finding]:
     if missing := inspection.snapshot.uncovered:
-        keys = sum(sum(inspection.holders(slot).values()) for slot in missing)
+        counted = (inspection.facts_of(member).slot_keys or {} for member in inspection.snapshot.primaries)
+        keys = sum(number for by_slot in counted for slot, number in by_slot.items() if slot in missing)
         have = "has" if len(missing) == 1 else "have"
         yield Finding(
             "error",

@@ -9,6 +9,7 @@ from ctl.plan.findings.finding import Finding
 from ctl.snapshot import Address, ClusterSnapshot, Member
 
 NOT_RUNNING = "connection refused"
+NAMED_MAX = 6
 
 
 def suggest_start(
@@ -19,9 +20,9 @@ def suggest_start(
     suggested = []
     for finding in findings:
         ports = [str(m.address.port) for m in stopped if m.address and _helps(snapshot, m, finding)]
-        suggested.append(
-            replace(finding, action=f"ctl cluster start {' '.join(ports)}") if ports else finding
-        )
+        named = [] if len(ports) == len(stopped) > NAMED_MAX else ports  # without names it starts all
+        action = " ".join(["ctl cluster start", *named])
+        suggested.append(replace(finding, action=action) if ports else finding)
     return suggested
 
 

@@ -5,13 +5,14 @@ import { plural } from "./words.js";
 
 const MARKS = { error: "Error", warning: "Warning", info: "Note" };
 const TONES = { error: "bad", warning: "warn", info: "" };
+const ALIKE_SHOWN = 3;
 
 export class Findings {
   constructor(list, summary) {
     [this.list, this.summary] = [list, summary];
     this.items = new Map();
-    [this.notes, this.notesTitle] = [make("ul", { class: "plain" }), make("summary")];
-    this.notesItem = make("li", {}, make("details", {}, this.notesTitle, this.notes));
+    this.folds = new Map();
+    this.notes = fold();
   }
 
   // A finding about the same nodes as before stays open while its figures change. Returns the worst condition.
@@ -32,13 +33,37 @@ export class Findings {
     const notes = items.filter((_, at) => findings[at].severity === "info");
     const advice = items.filter((_, at) => findings[at].advice);
     const problems = items.filter((_, at) => findings[at].severity !== "info" && !findings[at].advice);
-    arrange(this.notes, notes);
-    arrange(this.list, [...problems, ...advice, ...(notes.length ? [this.notesItem] : [])]);
-    set(this.notesTitle, { textContent: plural(notes.length, "note") });
+    arrange(this.notes.list, notes);
+    arrange(this.list, [...this.folded(findings, items, problems), ...advice, ...(notes.length ? [this.notes.element] : [])]);
+    set(this.notes.title, { textContent: plural(notes.length, "note") });
     const tone = findings.some(({ severity }) => severity === "error") ? "bad" : problems.length ? "warn" : "good";
     set(this.summary, { textContent: problems.length ? plural(problems.length, "problem") : "no problems", className: `pill ${tone}` });
     return gravest?.severity ?? "ok";
   }
+
+  // The problems by kind. All but the first few of a kind are folded, so that one kind does not hide the others.
+  folded(findings, items, problems) {
+    const [kinds, wanted] = [new Map(), new Set(problems)];
+    findings.forEach(({ severity, code }, at) => {
+      const kind = `${severity}: ${code}`;
+      if (!wanted.has(items[at])) return;
+      if (!kinds.has(kind)) kinds.set(kind, []);
+      kinds.get(kind).push(items[at]);
+    });
+    return [...kinds].flatMap(([kind, alike]) => {
+      if (alike.length <= 2 * ALIKE_SHOWN) return alike;
+      if (!this.folds.has(kind)) this.folds.set(kind, fold());
+      const { element, title, list } = this.folds.get(kind);
+      set(title, { textContent: `${alike.length - ALIKE_SHOWN} more of this kind (${kind})` });
+      arrange(list, alike.slice(ALIKE_SHOWN));
+      return [...alike.slice(0, ALIKE_SHOWN), element];
+    });
+  }
+}
+
+function fold() {
+  const [title, list] = [make("summary"), make("ul", { class: "plain" })];
+  return { title, list, element: make("li", {}, make("details", {}, title, list)) };
 }
 
 // The most severe problem starts expanded, so that its command is visible.

@@ -8,6 +8,7 @@ import { bytes, count, micros, percent } from "./words.js";
 
 const HEALTH = { ok: "good", suspected: "warn", fail: "bad", failed: "bad", unreachable: "bad" };
 const FEW = 20;
+const MANY = 30;
 const STATE = 2;
 const MEMORY = 9;
 const CUT = [0, 3]; // columns that are truncated when too long
@@ -46,7 +47,7 @@ export class NodeTable {
   }
 
   show(look) {
-    const rows = look.nodes.map((node) => {
+    const rows = inOrder(look.nodes).map((node) => {
       const row = this.rows.get(node.id) ?? blank(node.id);
       return Object.assign(row, { node, figures: look.figures[node.id] ?? {}, zone: this.zones[node.id] });
     });
@@ -94,6 +95,14 @@ export class NodeTable {
     this.element.querySelector("[tabindex='0']")?.setAttribute("tabindex", "-1");
     row?.setAttribute("tabindex", "0");
   }
+}
+
+// In a large cluster, the shards with an unhealthy node come first.
+function inOrder(nodes) {
+  if (nodes.length <= MANY) return nodes;
+  const shard = (node) => node.primary_id ?? node.id;
+  const troubled = new Set(nodes.filter((node) => node.health !== "ok" || isCutOff(node)).map(shard));
+  return [...nodes].sort((one, other) => troubled.has(shard(other)) - troubled.has(shard(one)));
 }
 
 // A healthy replica with no link to its primary.

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import io
+from functools import partial
 from typing import Any
 
 import pytest
 from rich.console import Console
 
-from ctl.render.cluster import print_nodes, print_status
+from ctl.plan.check import check
+from ctl.render.cluster import print_findings_briefly, print_nodes, print_status
 from ctl.snapshot import ClusterSnapshot
 
 
@@ -73,3 +75,36 @@ def test_a_node_that_does_not_answer_says_why(clusters: Any) -> None:
     text = shown(clusters.build(*specs), 140)
     assert text[0].endswith("1 node not answering")
     assert any("unreachable: connection refused" in line for line in text)
+
+
+def test_a_large_healthy_cluster_is_three_lines(clusters: Any) -> None:
+    snapshot = clusters.many_shards(20)
+    assert shown(snapshot, 100) == [
+        "cluster ok · 20 primaries, 20 replicas · 16384 of 16384 slots · epoch 9",
+        "40 nodes on 40 hosts · 819 to 820 slots per primary · 0 keys · 0B memory",
+        "40 healthy nodes · `ctl cluster status --all` lists them",
+    ]
+    assert len(shown(snapshot, 100, partial(print_status, show_all=True))) == 2 + 40
+
+
+def test_of_a_large_cluster_only_unhealthy_nodes_are_listed(clusters: Any) -> None:
+    text = shown(clusters.many_shards(20, dead=17), 100)
+    assert text[0].startswith("cluster error · 20 primaries, 3 replicas, 17 failed")
+    assert text[2].startswith("problems: failed (17), no-replica (17)")
+    assert len(text[4:-1]) == 15
+    assert all("failed: connection refused" in line for line in text[4:-1])
+    assert text[-1].startswith("2 more unhealthy nodes and 23 healthy nodes")
+
+
+def test_many_findings_of_one_kind_do_not_hide_the_others(clusters: Any) -> None:
+    snapshot = clusters.many_shards(20, dead=17)
+    text = shown(snapshot, 200, lambda console, _: print_findings_briefly(console, check(snapshot)))
+    assert [line.split()[0] for line in text if line[0] != " "] == [
+        "error",
+        "error",
+        "…",
+        "warning",
+        "warning",
+        "…",
+    ]
+    assert text[-1] == "… and 15 more of this kind (no-replica); --all lists them"

@@ -82,3 +82,10 @@ def test_one_document_per_sample(clusters: Any) -> None:
     nodes = result["nodes"]
     assert isinstance(nodes, list)
     assert nodes[0]["ops_per_s"] is None
+
+
+def test_a_large_cluster_shows_unhealthy_nodes_first_and_counts_those_that_do_not_fit(clusters: Any) -> None:
+    lines = page(sample(clusters.many_shards(20, dead=18)), 100, 24)
+    rows = [line for line in lines if "10." in line]
+    assert all("failed" in row for row in rows)
+    assert f"… and {18 - len(rows)} more unhealthy nodes, 22 more healthy nodes" in lines

@@ -31,7 +31,8 @@ MARKUP = "<img src=x onerror=document.body.dataset.fooled=1>"
 class MadeUp:
     """A cluster that is busy, in which slots wander between the first two shards."""
 
-    def __init__(self, clusters: Any, shards: int) -> None:
+    def __init__(self, clusters: Any, shards: int, cut_off: int = 0) -> None:
+        """The last `cut_off` replicas have no link to their primaries."""
         self._slots = clusters.slots
         self._number = 0
         self._random = random.Random(1)
@@ -41,7 +42,8 @@ class MadeUp:
         for at in range(shards):
             name, host = f"{at:04}", f"10.0.{at // 250}.{at % 250}"
             specs.append(clusters.node(name, host, self._range(at, 0), epoch=at + 1))
-            specs.append(clusters.node(f"{name}r", host, primary=name, epoch=at + 1))
+            link = {"master_link_status": "up" if at < shards - cut_off else "down"}
+            specs.append(clusters.node(f"{name}r", host, primary=name, epoch=at + 1, info=link))
         # Every node's own view has all others: a page is about the best known lines, so its own is enough.
         self._views = [replace(view, lines=(view.myself,)) for view in clusters.build(*specs).views]
 
@@ -91,16 +93,16 @@ class MadeUp:
 
 
 @pytest.fixture
-def made_up(clusters: Any) -> Iterator[Callable[[int], str]]:
+def made_up(clusters: Any) -> Iterator[Callable[..., str]]:
     """Serves the page of a made-up cluster of so many shards, and gives its address."""
     ends: list[Callable[[], None]] = []
 
-    def start(shards: int) -> str:
+    def start(shards: int, cut_off: int = 0) -> str:
         addresses: list[str] = []
         served = threading.Event()
 
         async def run() -> None:
-            cluster = MadeUp(clusters, shards)
+            cluster = MadeUp(clusters, shards, cut_off)
             observer, access = Observer(cluster.sample, cluster.closer, None, 1.0), AccessControl(None, False)
             await observer.first()
             observer.figures.extendleft(cluster.past(observer.look.now.at_s))
@@ -168,3 +170,13 @@ def test_one_of_200_nodes_is_found(browser: Any, made_up: Callable[[int], str]) 
     found = browser.run("return document.activeElement.innerText")
     assert found.startswith("10.0.0.77:"), found
     assert len(browser.run("return [...document.querySelectorAll('#nodes [data-id]:not([hidden])')]")) == 2
+
+
+def test_what_is_wrong_with_200_nodes_comes_first(browser: Any, made_up: Callable[..., str]) -> None:
+    browser.open(made_up(SHARDS, cut_off=10))
+    browser.until("document.querySelectorAll('#nodes .primary').length === arguments[0]", SHARDS)
+    assert browser.run("return document.querySelector('#nodes .primary').textContent").startswith(
+        "10.0.0.90:"
+    )
+    assert "7 more of this kind (warning: link-down)" in browser.text("#findings")
+    assert browser.text("#findings").count("has no link to its primary") == 3
