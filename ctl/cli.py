@@ -208,7 +208,8 @@ class LazyGroup(click.Group):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         if args and args[0] not in self._verbs and not args[0].startswith("-") and not ctx.resilient_parsing:
-            raise MistypedError(args[0], ctx, _meant(args[0], {ctx.command_path: self._verbs}))
+            verbs = {ctx.command_path: self._verbs, ctx.find_root().command_path: ["simulate"]}
+            raise MistypedError(args[0], ctx, _meant(args[0], verbs))
         return super().resolve_command(ctx, args)
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
@@ -224,6 +225,17 @@ class LazyGroup(click.Group):
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002
         with formatter.section("Commands"):
             formatter.write_dl(list(self._verbs.items()))
+
+
+class LazyVerb(click.Command):
+    """A verb outside the groups. It stands for the `command` of its module until it is called."""
+
+    def make_context(
+        self, info_name: str | None, args: list[str], parent: click.Context | None = None, **extra: Any
+    ) -> click.Context:
+        command = import_module(f"ctl.commands.{self.name}").command
+        assert isinstance(command, click.Command)
+        return command.make_context(info_name, args, parent, **extra)
 
 
 class Program(click.Group):
@@ -287,6 +299,7 @@ cli.add_command(
 cli.add_command(
     LazyGroup("drill", "Rehearse failures under load, and report.", "ctl.commands.drill_", DRILL_VERBS)
 )
+cli.add_command(LazyVerb("simulate", help="Predict what a failure would do; exit 1 if slots stay down."))
 cli.add_command(LazyGroup("node", "Run a single node.", "ctl.commands.node_", NODE_VERBS))
 
 

@@ -83,11 +83,15 @@ def marks_of(lines: Iterable[str], node: str, names: Mapping[str, str], fault_at
     """The marks in one node's log. `names` gives addresses by node id, `fault_at_s` is Unix time."""
     found = []
     for text in lines:
-        if (kind := _kind(text)) is None or (line := parse_line(text)) is None:
+        if (kind := kind_of(text)) is None or (line := parse_line(text)) is None:
             continue
-        text = _NODE_ID.sub(lambda found: names.get(found[0][:40], found[0][:8]), line.message)
-        found.append(Mark((line.at_s - fault_at_s) * 1000, node, kind, text.strip("* ").rstrip(".")))
+        found.append(Mark((line.at_s - fault_at_s) * 1000, node, kind, readable(line.message, names)))
     return found
+
+
+def readable(message: str, names: Mapping[str, str]) -> str:
+    """A log message as the text of a mark. `names` gives addresses by node id."""
+    return _NODE_ID.sub(lambda found: names.get(found[0][:40], found[0][:8]), message).strip("* ").rstrip(".")
 
 
 def mark_of(happening: Happening, names: Mapping[str, str], at_ms: float) -> Mark:
@@ -113,7 +117,8 @@ def sentinel_marks(before: Sequence[SentinelView], now: Sequence[SentinelView]) 
             yield Mark(0.0, str(view.address), "named", f"reports {new} as primary instead of {old}", "poll")
 
 
-def _kind(text: str) -> Kind | None:
+def kind_of(text: str) -> Kind | None:
+    """The kind of a log message; None if it is of no interest."""
     return next((kind for kind, saying in _SAYINGS if saying in text), None)
 
 

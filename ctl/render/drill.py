@@ -28,17 +28,21 @@ def print_report(console: Console, report: Report) -> None:
     """Prints the verdict last, since a terminal shows the end of the output."""
     console.print(Text(heading(report), style="bold"))
     for section in reversed(sections(report)):
-        style = "bold red" if section.title.endswith("FAILED") else "bold"
-        console.print(Text(f"\n{section.title}", style=style))
-        for sentence in section.sentences:
-            console.print(Text(sentence))
-        if section.rows:
-            table = Table(box=None, pad_edge=False, header_style="dim")
-            for each in section.headings:
-                table.add_column(each, justify="right" if each == "ms" else "left")
-            for row in section.rows:
-                table.add_row(*(Text(cell, style="red" if cell == "FAILED" else "") for cell in row))
-            console.print(table)
+        print_section(console, section)
+
+
+def print_section(console: Console, section: Section) -> None:
+    style = "bold red" if section.title.endswith("FAILED") else "bold"
+    console.print(Text(f"\n{section.title}", style=style))
+    for sentence in section.sentences:
+        console.print(Text(sentence))
+    if section.rows:
+        table = Table(box=None, pad_edge=False, header_style="dim")
+        for each in section.headings:
+            table.add_column(each, justify="right" if each == "ms" else "left")
+        for row in section.rows:
+            table.add_row(*(Text(cell, style="red" if cell == "FAILED" else "") for cell in row))
+        console.print(table)
 
 
 def document(report: Report) -> dict[str, Json]:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from ctl.plan.drill_outage import Outage
 from ctl.plan.drill_pace import Pace
 from ctl.plan.drill_report import Report
+from ctl.plan.drill_timeline import Milestone
 from ctl.render import html
 from ctl.render.drill_tables import LISTED_MAX, Section, heading, sections, verdict_label
 from ctl.render.formatting import duration
@@ -19,13 +20,13 @@ _APART = (HEALED, "all is well again")
 def drill_page(report: Report) -> str:
     """One self-contained file."""
     verdict, *rest = sections(report)
-    parts = [*_section(verdict, verdict_label(report)), _first_figures(report)]
+    parts = [*section_parts(verdict, verdict_label(report)), _first_figures(report)]
     if len(report.milestones) > 1 and report.drill.kind != "restart-rolling":
-        parts += [html.heading("Phases, after the fault"), _phases(report)]
+        parts += [html.heading("Phases, after the fault"), phases(report.milestones)]
     if report.paces:
         parts += [html.heading("Writes per second"), *_shards(report)]
     for section in rest:
-        parts += _section(section, "")
+        parts += section_parts(section, "")
     lost = report.findings.lost
     if len(lost) > LISTED_MAX:
         rows = [(each.key, str(each.number), str(round(each.acked_ms)), each.node) for each in lost]
@@ -51,9 +52,9 @@ def _first_figures(report: Report) -> Html:
     )
 
 
-def _phases(report: Report) -> Html:
+def phases(milestones: Sequence[Milestone]) -> Html:
     """Each phase starts where the previous one ended. Healing is left out, since the drill decides when."""
-    reached = [each for each in report.milestones if each.name not in _APART]
+    reached = [each for each in milestones if each.name not in _APART]
     spans, before_ms = [], 0.0
     for each in reached[1:]:
         label = f"{duration(round(each.at_ms))} {each.node}"
@@ -103,6 +104,6 @@ def _second(at_ms: float) -> str:
     return f"{at_ms / 1000:+.1f} s"
 
 
-def _section(section: Section, mark: str) -> list[Html]:
+def section_parts(section: Section, mark: str) -> list[Html]:
     parts = [html.heading(section.title, mark), *map(html.paragraph, section.sentences)]
     return [*parts, html.table(section.headings, section.rows)] if section.rows else parts

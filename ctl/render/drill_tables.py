@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from ctl.plan.drill_report import Report
+from ctl.plan.drill_timeline import Mark, Milestone
 from ctl.render.formatting import plural
 
 LISTED_MAX = 20
@@ -33,13 +34,14 @@ def verdict_label(report: Report) -> str:
 
 def sections(report: Report) -> list[Section]:
     """In the order of a reader's questions: how did it end, what happened, who was affected."""
+    rolling = report.drill.kind == "restart-rolling"
     return [
         _verdict(report),
-        *([] if report.drill.kind == "restart-rolling" else [_milestones(report)]),  # each step has its own
+        *([] if rolling else [milestones_section(report.milestones)]),  # each step has its own
         _outages(report),
         _writes(report),
         *_errors(report),
-        _timeline(report),
+        timeline_section(report.marks, rolling=rolling),
     ]
 
 
@@ -71,8 +73,8 @@ def _verdict(report: Report) -> Section:
     )
 
 
-def _milestones(report: Report) -> Section:
-    rows = [(_ms(each.at_ms), each.name, each.node) for each in report.milestones]
+def milestones_section(milestones: Sequence[Milestone]) -> Section:
+    rows = [(_ms(each.at_ms), each.name, each.node) for each in milestones]
     return Section("Milestones", ("ms", "what", "where"), tuple(rows))
 
 
@@ -129,11 +131,10 @@ def _errors(report: Report) -> Sequence[Section]:
     )
 
 
-def _timeline(report: Report) -> Section:
-    rolling = report.drill.kind == "restart-rolling"
+def timeline_section(timeline: Sequence[Mark], *, rolling: bool = False) -> Section:
     marks = [
         mark
-        for mark in report.marks
+        for mark in timeline
         if mark.at_ms >= 0 and (mark.kind in _STEPS if rolling else mark.kind not in _DETAILS)
     ]
     rows = [(_ms(mark.at_ms), mark.node or mark.source, mark.text) for mark in marks[:MARKS_MAX]]

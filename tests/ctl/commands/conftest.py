@@ -16,7 +16,12 @@ from ctl.cli import cli
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster
 
-VARIABLES = {"cluster": "SHOAL_DIR", "sentinel": "SHOAL_SENTINEL_DIR"}
+VARIABLES = {
+    "cluster": "SHOAL_DIR",
+    "drill": "SHOAL_DIR",
+    "simulate": "SHOAL_DIR",
+    "sentinel": "SHOAL_SENTINEL_DIR",
+}
 
 
 @dataclass(frozen=True)

@@ -1,0 +1,89 @@
+"""A cluster that does not exist, described by its numbers of nodes, hosts and zones.
+
+The result is an `Inspection`, as of a running cluster, so a simulation treats both alike. Nodes are dealt to
+the hosts in turn, and hosts to the zones. Replicas are placed as `ctl cluster create` places them, but away
+from their primaries' zones if there are several.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from hashlib import sha256
+from string import ascii_lowercase
+
+from ctl.inspection import Inspection, NodeFacts
+from ctl.plan.allocate import even_ranges
+from ctl.plan.anti_affinity import assign_replicas
+from ctl.plan.create import primary_count
+from ctl.plan.durable import durable_directives
+from ctl.plan.steps import ArgumentError
+from ctl.snapshot import Address, ClusterSnapshot, NodeLine, NodeView
+from ctl.text import count
+from gossip.slots import SlotSet
+
+BASE_PORT = 7000
+ZONES = ascii_lowercase
+HOSTS_PER_SUBNET = 250
+
+
+@dataclass(frozen=True, slots=True)
+class Shape:
+    """`replicas` is per primary. With one zone, nodes report none."""
+
+    nodes: int
+    replicas: int
+    hosts: int
+    zones: int
+    durable: bool
+
+
+def imagine(shape: Shape) -> Inspection:
+    """A healthy cluster of this shape, in which each view has only the node's own line. Raises PlanError."""
+    if shape.hosts > shape.nodes or shape.zones > shape.hosts:
+        raise ArgumentError(
+            f"{count(shape.nodes, 'node')} on {count(shape.hosts, 'host')} in {count(shape.zones, 'zone')}"
+            " would leave some empty",
+            "Each zone needs a host, and each host a node.",
+        )
+    if shape.durable and not shape.replicas:
+        raise ArgumentError("--durable needs replicas, which confirm writes", "Give --replicas 1.")
+    primaries = primary_count(shape.nodes, shape.replicas)
+    on = [index % shape.hosts for index in range(shape.nodes)]
+    hosts = [f"10.0.{host // HOSTS_PER_SUBNET}.{host % HOSTS_PER_SUBNET + 1}" for host in on]
+    zones = [ZONES[host % shape.zones] if shape.zones > 1 else "" for host in on]
+    places = zones if shape.zones > 1 else hosts
+    followed = [*[None] * primaries, *assign_replicas(places[:primaries], places[primaries:])]
+    ranges = even_ranges(primaries)
+    config = durable_directives(shape.replicas) if shape.durable else {}
+    views = tuple(
+        _view(index, hosts[index], zones[index], primary, ranges[index : index + 1], primaries)
+        for index, primary in enumerate(followed)
+    )
+    return Inspection(ClusterSnapshot(views), {view.myself.node_id: NodeFacts(config) for view in views})
+
+
+def _view(
+    index: int, host: str, zone: str, primary: int | None, ranges: list[tuple[int, int]], epoch: int
+) -> NodeView:
+    address = Address(host, BASE_PORT + index)
+    line = NodeLine(
+        node_id=_node_id(index),
+        address=address,
+        bus_port=0,
+        hostname="",
+        flags=frozenset(("myself", "master" if primary is None else "slave")),
+        primary_id=None if primary is None else _node_id(primary),
+        ping_sent_ms=0,
+        pong_received_ms=0,
+        config_epoch=1 + (index if primary is None else primary),
+        link_up=True,
+        slots=SlotSet.from_ranges(ranges),
+        migrating={},
+        importing={},
+    )
+    info = {"server_name": "shoal", "availability_zone": zone, "master_link_status": "up"}
+    return NodeView(address, (line,), {"cluster_state": "ok", "cluster_current_epoch": str(epoch)}, info)
+
+
+def _node_id(index: int) -> str:
+    return sha256(str(index).encode()).hexdigest()[:40]
