@@ -636,7 +636,7 @@ class Core:
         heartbeats, and costs the receiver many times as much to process as the message itself.
         """
         with self._input(now_ms):
-            others, shard = list(self.state.others()), self.state.shard()
+            others, shard = self.state.others(), self.state.shard()
             for channel, payload, sharded in messages:
                 self._pass_on(shard if sharded else others, channel, payload, sharded=sharded)
 

@@ -194,7 +194,7 @@ class Detector:
     def judge(self, member: Member) -> None:
         """Declare a suspected member failed if a majority of the voting primaries reports it."""
         ctx = self._ctx
-        if not member.pfail:
+        if not member.pfail or len(member.failure_reports) + 1 < ctx.state.quorum:
             return
         if self.count_reports(member) + ctx.me.votes < ctx.state.quorum:
             return

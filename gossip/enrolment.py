@@ -46,6 +46,8 @@ class Enrolment:
         if stale:
             self._stale_pongs[link.id] = stale - 1
             return
-        self._known_to.add(member.node_id)
+        if member.votes:
+            self._known_to.add(member.node_id)
         state = self._ctx.state
-        self.done = sum(voter.node_id in self._known_to for voter in state.voters()) >= state.quorum
+        if len(self._known_to) >= state.quorum:
+            self.done = sum(voter.node_id in self._known_to for voter in state.voters()) >= state.quorum

@@ -36,8 +36,9 @@ from gossip.copies import Copies
 from gossip.data_loss import DataLoss
 from gossip.effects import LogLevel
 from gossip.member import Member
-from gossip.slots import SLOT_COUNT
+from gossip.slots import SlotSet
 
+ALL_SLOTS = SlotSet.all()
 WRITABLE_DELAY_MS = 2_000
 # A quorum check later than this means that we were stalled, and have not yet read what others sent.
 LATE_MS = 20
@@ -68,6 +69,7 @@ class Health:
         self._was_confirming = False
         self._minority_ms: int | None = None
         self._quorum_due_ms = 0
+        self._majority_ms = 0  # when we had last heard from a majority, as of `_is_minority`
         self.down = Down.REJOINING if ctx.me.slots else Down.UNCOVERED
 
     def update(self) -> None:
@@ -144,19 +146,19 @@ class Health:
         ctx = self._ctx
         if not ctx.me.votes or self._in_minority:
             return
-        if self._is_minority() and ctx.now_ms - self._quorum_due_ms > LATE_MS:
+        in_minority = self._is_minority()
+        if in_minority and ctx.now_ms - self._quorum_due_ms > LATE_MS:
             # We were stalled ourselves: first read what the others sent meanwhile.
             self._look_again(ctx.now_ms + LATE_MS)
-        elif self._is_minority():
+        elif in_minority:
             ctx.recheck_wanted = True
         else:
             self._await_silence()
 
     def _await_silence(self) -> None:
         """Schedule a check for the time when we would lose the majority if nobody were heard again."""
-        heard_ms = sorted(map(self._heard_ms, self._ctx.state.voters()), reverse=True)
-        if len(heard_ms) > 1:
-            self._look_again(heard_ms[self._ctx.state.quorum - 1] + self._silence_ms)
+        if self._ctx.state.size > 1:
+            self._look_again(self._majority_ms + self._silence_ms)
 
     def _look_again(self, due_ms: int) -> None:
         self._quorum_due_ms = max(due_ms, self._ctx.now_ms + 1)
@@ -168,23 +170,24 @@ class Health:
         settings = self._ctx.settings
         return max(settings.node_timeout_ms, settings.heartbeat_ms + settings.node_timeout_ms // 2)
 
-    def _heard_ms(self, voter: Member) -> int:
-        """When we last heard from a primary; 0 if it is unreachable."""
-        if voter.myself:
-            return self._ctx.now_ms
-        return 0 if voter.unreachable else max(voter.data_received_ms, voter.created_ms)
-
     def _is_minority(self) -> bool:
         ctx = self._ctx
         state = ctx.state
-        silent_ms = ctx.now_ms - self._silence_ms if ctx.me.votes else 0
-        reachable = sum(self._heard_ms(voter) > silent_ms for voter in state.voters())
-        return state.size > 0 and reachable < state.quorum
+        heard_ms = [
+            ctx.now_ms if voter.myself else voter.data_received_ms or voter.created_ms
+            for voter in state.voters()
+            if not (voter.pfail or voter.failed)
+        ]
+        if len(heard_ms) < state.quorum:
+            return state.size > 0
+        if not ctx.me.votes:
+            return False
+        self._majority_ms = sorted(heard_ms)[-state.quorum]
+        return self._majority_ms <= ctx.now_ms - self._silence_ms
 
     def _is_covered(self) -> bool:
         state = self._ctx.state
-        lost = sum(len(voter.slots) for voter in state.voters() if voter.failed)
-        return len(state.assigned) - lost == SLOT_COUNT
+        return state.assigned == ALL_SLOTS and not [voter for voter in state.voters() if voter.failed]
 
     def _ready_ms(self) -> int:
         """The earliest time at which a primary may become ok again."""

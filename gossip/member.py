@@ -110,6 +110,8 @@ class Member:
     silent_pongs: int = 0
     failure_reports: dict[NodeId, int] = field(default_factory=dict, repr=False)
 
+    lines: tuple[object, str, str] = (None, "", "")  # what nodes.conf last said of it: `gossip.nodes_conf`
+
     link: Link | None = field(default=None, repr=False)
     inbound_link: Link | None = field(default=None, repr=False)
 

@@ -40,7 +40,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from ipaddress import ip_address
 from random import Random
@@ -160,9 +160,18 @@ class NodesConf:
 
 def render(conf: NodesConf) -> bytes:
     """The file's contents. Records in HANDSHAKE are left out, as their ids are only placeholders."""
-    records = [record for record in conf.records if not record.flags & NodeFlag.HANDSHAKE]
-    lines = [node_line(record, aux=True) for record in records]
-    lines += [_ANNOUNCED + record.node + said for record in records if (said := _announced_fields(record))]
+    lines = [_lines(record) for record in conf.records if not record.flags & NodeFlag.HANDSHAKE]
+    return _file([line for line, _ in lines] + [line for _, line in lines], conf)
+
+
+def _lines(record: NodeRecord) -> tuple[str, str]:
+    """The node's line, and the line with what it announces ("" if nothing), with their line breaks."""
+    said = _announced_fields(record)
+    return f"{node_line(record, aux=True)}\n", said and f"{_ANNOUNCED}{record.node}{said}\n"
+
+
+def _file(lines: list[str], conf: NodesConf) -> bytes:
+    """The lines, followed by the variables of `conf`."""
     variables = f"vars currentEpoch {conf.current_epoch}"
     if conf.given:
         variables += f" {_GIVEN} {_with_commas(conf.given)}"
@@ -175,7 +184,7 @@ def render(conf: NodesConf) -> bytes:
     if conf.last_backup:
         variables += f" {_BACKUP} {conf.last_backup.at_s}:{conf.last_backup.max_age_s}"
     lines.append(f"{variables} lastVoteEpoch {conf.last_vote_epoch}\n")
-    return "\n".join(lines).encode("utf-8", "replace")
+    return "".join(lines).encode("utf-8", "replace")
 
 
 def _with_commas(slots: SlotSet) -> str:
@@ -281,7 +290,7 @@ def parse(data: bytes) -> NodesConf:
             if number == last and "currentepoch" in epochs and "lastvoteepoch" in variables:
                 epochs["lastvoteepoch"] = epochs["currentepoch"]
         elif line:
-            record = parse_node_line(line, number)
+            record = _parse_shared(line, number)
             if not record.flags & NodeFlag.HANDSHAKE:
                 records[number] = record
     for name in ("currentepoch", "lastvoteepoch"):
@@ -303,11 +312,12 @@ def parse(data: bytes) -> NodesConf:
 
 
 def _take_announced(records: dict[int, NodeRecord], announced: dict[int, str]) -> None:
-    by_node = {record.node: record for record in records.values()}
+    lines_by_node = {record.node: line for line, record in records.items()}
     for number, text in announced.items():
         node, *fields = text.split(",")
-        if node in by_node:
-            _announce(by_node[node], number, _parse_aux(number, map(unquote, fields)))
+        if line := lines_by_node.get(node):
+            records[line] = replace(records[line])
+            _announce(records[line], number, _parse_aux(number, map(unquote, fields)))
 
 
 def _is_piece(line: str) -> bool:
@@ -353,6 +363,10 @@ def parse_node_line(line: str, number: int = 0) -> NodeRecord:
     )
     _announce(record, number, aux)
     return record
+
+
+_parse_shared = lru_cache(maxsize=2048)(parse_node_line)
+"""The nodes of a simulated cluster load the same lines, and so share their ids, addresses and slots."""
 
 
 def _announce(record: NodeRecord, number: int, said: dict[str, str]) -> None:
@@ -512,7 +526,7 @@ def _check_agreement(records: dict[int, NodeRecord], others: Iterable[NodeId]) -
             raise NodesConfError(number, f"node {record.node} is also on line {lines_by_node[record.node]}")
         lines_by_node[record.node] = number
         _check_role(number, record)
-        if owned & record.slots:
+        if record.slots and owned & record.slots:
             raise NodesConfError(number, f"slots {owned & record.slots} are already owned on an earlier line")
         owned |= record.slots
         if record.flags & NodeFlag.MYSELF:
@@ -535,12 +549,30 @@ def _check_agreement(records: dict[int, NodeRecord], others: Iterable[NodeId]) -
 
 def dump(state: ClusterState) -> bytes:
     """The nodes.conf that restores `state`."""
-    records = tuple(record_of(state, member) for member in state.members.values())
+    members = [member for member in state.members.values() if not member.handshake]
+    _update_lines(state, members)
+    lines = [member.lines[1] for member in members] + [member.lines[2] for member in members]
     leaving, taken = (
         {peer.node_id: slots for peer, slots in by_peer.items()} for by_peer in (state.leaving, state.taken)
     )
     epochs = (state.current_epoch, state.last_vote_epoch)
-    return render(NodesConf(records, *epochs, state.given, leaving, taken, state.whole, state.last_backup))
+    return _file(lines, NodesConf((), *epochs, state.given, leaving, taken, state.whole, state.last_backup))
+
+
+def _update_lines(state: ClusterState, members: list[Member]) -> None:
+    """Write anew only the lines whose facts have changed. Of a time, `load` uses only whether it is set."""
+    for one in members:
+        leader = one.primary or one
+        facts = (
+            one.node_id, one.ip, one.port, one.bus_port, one.plain_port, state.tls_first,
+            one.hostname, one.human_nodename, one.shard_id, one.availability_zone,
+            one.client_ipv4, one.client_ipv6, one.client_port, one.client_tls_port,
+            one.is_primary, one.is_replica, one.pfail, one.failed, one.no_address, one.no_failover,
+            leader.node_id, leader.config_epoch, one.slots,
+            not one.ping_sent_ms, not one.pong_received_ms, one.link is not None and one.link.is_open,
+        )  # fmt: skip
+        if facts != one.lines[0] or one.myself:
+            one.lines = (facts, *_lines(record_of(state, one)))
 
 
 def added_lines(state: ClusterState, changed: Iterable[int]) -> bytes:

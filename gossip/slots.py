@@ -53,7 +53,7 @@ class SlotSet:
     cluster bus: 2048 bytes, slot n in bit n % 8 of byte n // 8.
     """
 
-    __slots__ = ("_bits",)
+    __slots__ = ("_bitmap", "_bits")
 
     def __init__(self, slots: Iterable[int] = ()) -> None:
         """Raises ValueError for a slot outside 0..16383."""
@@ -63,11 +63,12 @@ class SlotSet:
                 raise ValueError(f"slot {slot} is outside 0..{SLOT_COUNT - 1}")
             bitmap[slot >> 3] |= 1 << (slot & 7)
         self._bits = int.from_bytes(bitmap, "little")
+        self._bitmap = b""
 
     @classmethod
     def _of(cls, bits: int) -> SlotSet:
         made = cls.__new__(cls)
-        made._bits = bits
+        made._bits, made._bitmap = bits, b""
         return made
 
     @classmethod
@@ -101,7 +102,13 @@ class SlotSet:
         return cls._of((1 << SLOT_COUNT) - 1)
 
     def bitmap(self) -> bytes:
-        return self._bits.to_bytes(SLOT_COUNT // 8, "little")
+        if not self._bitmap:  # kept, because every message repeats its sender's slots
+            self._bitmap = self._bits.to_bytes(SLOT_COUNT // 8, "little")
+        return self._bitmap
+
+    def last(self) -> int:
+        """The greatest slot; -1 if there is none."""
+        return self._bits.bit_length() - 1
 
     def ranges(self) -> list[tuple[int, int]]:
         """Inclusive ranges in ascending order."""
@@ -121,13 +128,14 @@ class SlotSet:
         return self._bits != 0
 
     def __or__(self, other: SlotSet) -> SlotSet:
-        return SlotSet._of(self._bits | other._bits)
+        return SlotSet._of(self._bits | other._bits) if self._bits else other
 
     def __and__(self, other: SlotSet) -> SlotSet:
         return SlotSet._of(self._bits & other._bits)
 
     def __sub__(self, other: SlotSet) -> SlotSet:
-        return SlotSet._of(self._bits & ~other._bits)
+        common = self._bits & other._bits
+        return SlotSet._of(self._bits ^ common) if common else self
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, SlotSet) and self._bits == other._bits

@@ -21,7 +21,7 @@ Source: the Redis cluster specification, "Hash slots configuration propagation".
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from random import Random
 from typing import NamedTuple
 
@@ -74,7 +74,8 @@ class ClusterState:
         self.tls_first = False  # whether members' first port is the TLS port
         self._order: list[Member] = [me]
         self._owners: list[Member | None] | None = None
-        self._size = 0
+        self._voters: list[Member] = []
+        self._replica_count = 0  # of the members whose primary we know
         self._checked: list[object] = []  # the ownership that `check` last verified
 
     @classmethod
@@ -96,6 +97,7 @@ class ClusterState:
         self.follow(member, None)
         for replica in member.replicas:
             replica.primary = None
+        self._replica_count -= len(member.replicas)
         member.replicas.clear()
         for open_slots in (self.migrating, self.importing):
             for slot in [slot for slot, peer in open_slots.items() if peer is member]:
@@ -128,16 +130,16 @@ class ClusterState:
         for _ in range(count):
             yield order[int(random() * len(order))]
 
-    def others(self) -> Iterator[Member]:
+    def others(self) -> list[Member]:
         """Every other member whose id we know."""
-        return (member for member in self._order if not (member.myself or member.handshake))
+        return [member for member in self._order if not (member.myself or member.handshake)]
 
     def primaries(self) -> Iterator[Member]:
         return (member for member in self._order if member.is_primary)
 
-    def voters(self) -> Iterator[Member]:
+    def voters(self) -> Sequence[Member]:
         """The primaries that serve slots; a majority of them decides."""
-        return (member for member in self._order if member.is_primary and member.slots)
+        return self._voters
 
     # roles
 
@@ -180,6 +182,7 @@ class ClusterState:
 
     def follow(self, member: Member, primary: Member | None) -> None:
         """Set a member's primary, updating both ends of the relation."""
+        self._replica_count += (primary is not None) - (member.primary is not None)
         if member.primary is not None:
             member.primary.replicas.remove(member)
             if not member.primary.replicas:
@@ -216,14 +219,15 @@ class ClusterState:
             _take_away(self.taken, slots, [peer for peer in self.taken if not same_shard(peer, owner)])
         for holder, held in self.owners_of(slots):
             holder.slots = holder.slots - held
-            self._size -= not holder.slots
+            if not holder.slots:
+                self._voters.remove(holder)
         if self.unclaimed:
             self.unclaimed = self.unclaimed - slots
         self.assigned = self.assigned - slots
         if owner is not None:
-            if not owner.slots and any(member.replicas for member in self.primaries()):
-                owner.migrate_to = True
-            self._size += not owner.slots
+            if not owner.slots:
+                owner.migrate_to |= self._replica_count > 0
+                self._voters.append(owner)
             owner.slots = owner.slots | slots
             self.assigned = self.assigned | slots
         if self._owners is not None:
@@ -232,7 +236,14 @@ class ClusterState:
 
     def owners_of(self, slots: SlotSet) -> list[tuple[Member, SlotSet]]:
         """The members that own any of `slots`, each with its part."""
-        return [(member, part) for member in self._order if member.slots and (part := member.slots & slots)]
+        found: list[tuple[Member, SlotSet]] = []
+        slots = slots & self.assigned
+        while slots:
+            owner = self.owner(slots.last())
+            assert owner is not None
+            found.append((owner, owner.slots & slots))
+            slots = slots - owner.slots
+        return found[::-1]
 
     def owner(self, slot: int) -> Member | None:
         return self.owners()[slot]
@@ -241,7 +252,7 @@ class ClusterState:
         """The owner by slot number; built on first use. The caller must not modify it."""
         if self._owners is None:
             owners: list[Member | None] = [None] * SLOT_COUNT
-            for member in self._order:
+            for member in self._voters:
                 for first, last in member.slots.ranges():
                     owners[first : last + 1] = [member] * (last + 1 - first)
             self._owners = owners
@@ -283,12 +294,12 @@ class ClusterState:
     @property
     def size(self) -> int:
         """How many primaries serve slots."""
-        return self._size
+        return len(self._voters)
 
     @property
     def quorum(self) -> int:
         """The size of a majority of the primaries that serve slots."""
-        return self.size // 2 + 1
+        return len(self._voters) // 2 + 1
 
     def greatest_epoch(self) -> int:
         return max([self.current_epoch, *[member.config_epoch for member in self._order]])
@@ -312,7 +323,7 @@ class ClusterState:
         """Assert that all views agree; for tests and the simulator."""
         assert self.members[self.me.node_id] is self.me
         assert set(self._order) == set(self.members.values())
-        ownership: list[object] = [self._size, self.assigned]
+        ownership: list[object] = [*self._voters, self.assigned]
         for member in self._order:
             ownership += (member.slots, member.is_primary, member.is_replica)
         if ownership != self._checked:
@@ -324,6 +335,7 @@ class ClusterState:
             for replica in member.replicas:
                 assert replica.primary is member
             assert member.primary is None or member in member.primary.replicas
+        assert self._replica_count == sum(member.primary is not None for member in self._order)
         assert not self.unclaimed or not self.unclaimed - self.assigned
         assert not self.given or not self.given & (self.me.slots | slots_of(self.importing))
         assert all([*self.leaving.values(), *self.taken.values()])
@@ -335,7 +347,8 @@ class ClusterState:
         assert SlotSet.joined(member.slots for member in owners) == self.assigned
         for member in owners:
             assert not member.is_replica, f"{member.node_id} is a replica with slots"
-        assert self._size == sum(member.is_primary for member in owners)
+        assert len(self._voters) == sum(member.is_primary for member in owners)
+        assert set(self._voters) == set(owners)
 
 
 def _take_away(

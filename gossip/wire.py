@@ -353,9 +353,10 @@ def _decode_heartbeat(
     gossip_bytes = gossip_count * _GOSSIP.size
     if gossip_bytes > len(body):
         raise WireError(f"{gossip_count} gossip entries do not fit in {len(body)} bytes")
+    make = tuple.__new__  # takes half as long as calling the class
     gossip = [
-        GossipEntry(_id(node), ping_sent_s, pong_received_s, _ip(ip), port, bus_port, flags, plain_port)
-        for node, ping_sent_s, pong_received_s, ip, port, bus_port, flags, plain_port in _GOSSIP.iter_unpack(
+        make(GossipEntry, (_id(node), ping_s, pong_s, _ip(ip), port, bus_port, flags, plain_port))
+        for node, ping_s, pong_s, ip, port, bus_port, flags, plain_port in _GOSSIP.iter_unpack(
             body[:gossip_bytes]
         )
     ]
@@ -391,7 +392,7 @@ def _decode_extensions(data: bytes, count: int, by_valkey: int) -> Extensions:
 _NO_EXTENSIONS = Extensions()
 
 _REMEMBERED_BYTES_MAX = 512
-_as_before = lru_cache(maxsize=1024)(_decode_extensions)
+_as_before = lru_cache(maxsize=2048)(_decode_extensions)
 """Caches the decoding of short extensions, which every member repeats with each heartbeat."""
 
 

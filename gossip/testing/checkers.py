@@ -17,17 +17,18 @@ propagation".
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
-from functools import lru_cache
 
-from gossip import nodes_conf
 from gossip.core import Core
 from gossip.member import Member
 from gossip.messages import AuthAck, AuthRequest, Message, NodeId
 from gossip.slots import SLOT_COUNT, SlotSet
 
-_last = lru_cache(maxsize=1)(nodes_conf.parse)
-"""Cached, because a node sends many messages while its file stays the same."""
+CHECKED_MAX = 50_000
+"""How many members one sample checks, summed over all nodes. With more than 223 nodes, the nodes take turns."""
+
+_epochs = re.compile(rb"\nvars currentEpoch (\d+) .*lastVoteEpoch (\d+)\n").match
 
 
 class InvariantError(AssertionError):
@@ -44,6 +45,7 @@ class Safety:
     def __init__(self) -> None:
         self.epochs_are_elected = True
         self._votes: dict[tuple[int, int], int] = {}
+        self._turn = 0
 
     def about_to_send(self, sender: int, receiver: int, message: Message, durable: bytes | None) -> None:
         """Nodes are numbers here; `durable` is the nodes.conf that a power failure would leave the sender.
@@ -55,20 +57,22 @@ class Safety:
             earlier = self._votes.setdefault((sender, epoch), receiver)
             if earlier != receiver:
                 raise InvariantError(f"{sender} votes for {receiver} and {earlier} in epoch {epoch}")
-            on_disk = _last(durable).last_vote_epoch if durable else 0
+            _, on_disk = _epochs_in(durable)
             if on_disk < epoch:
                 raise InvariantError(f"{sender} sends a vote of epoch {epoch} with {on_disk} on disk")
         elif isinstance(message, AuthRequest):
             epoch = message.header.current_epoch
-            on_disk = _last(durable).current_epoch if durable else 0
+            on_disk, _ = _epochs_in(durable)
             if on_disk < epoch:
                 raise InvariantError(f"{sender} asks for votes in epoch {epoch} with {on_disk} on disk")
 
     def sample(self, cores: Sequence[Core]) -> None:
         """Check all running nodes at one moment. Raises InvariantError, or the state's AssertionError."""
         claims: dict[int, list[tuple[NodeId, SlotSet]]] = {}
+        for _ in range(min(len(cores), CHECKED_MAX // max(len(cores), 1))):
+            self._turn += 1
+            cores[self._turn % len(cores)].state.check()
         for core in cores:
-            core.state.check()
             me = core.state.me
             if not (self.epochs_are_elected and me.is_primary and me.slots):
                 continue
@@ -78,6 +82,12 @@ class Safety:
                         f"{me.node_id} and {other} own slots {slots & me.slots} in epoch {me.config_epoch}"
                     )
             claims[me.config_epoch].append((me.node_id, me.slots))
+
+
+def _epochs_in(conf: bytes | None) -> tuple[int, int]:
+    """The current epoch and that of the last vote in a nodes.conf; reads only their line."""
+    found = conf and _epochs(conf, conf.rfind(b"\nvars currentEpoch "))
+    return (int(found[1]), int(found[2])) if found else (0, 0)
 
 
 def unsettled(cores: Sequence[Core]) -> str | None:

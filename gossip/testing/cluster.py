@@ -273,9 +273,7 @@ class Life:
             case Persist(fsync):
                 self._persist(fsync)
             case PersistSlots(slots):
-                disk = self.node.disk
-                lines = nodes_conf.added_lines(self.core.state, slots)
-                disk.write((disk.written or b"") + lines, self.cluster.agenda.now_ms)
+                self._write((self.node.disk.written or b"") + nodes_conf.added_lines(self.core.state, slots))
             case FollowPrimary(_, host, port, data_age_ms):
                 self.cluster.catch_up()
                 self._followed = (host, port)
@@ -300,9 +298,15 @@ class Life:
 
     def _persist(self, fsync: bool) -> None:
         disk = self.node.disk
-        disk.write(nodes_conf.dump(self.core.state), self.cluster.agenda.now_ms)
+        self._write(nodes_conf.dump(self.core.state))
         if fsync:
             disk.durable = disk.written
+
+    def _write(self, data: bytes) -> None:
+        disk = self.node.disk
+        disk.write(data, self.cluster.agenda.now_ms)
+        if not self.cluster.disks_forget:
+            disk.older.clear()  # they would take gigabytes in a large cluster
 
     def replication_source(self) -> SimHost | None:
         if self.paused or self.dead or not self.core.copies.may_follow:
@@ -416,11 +420,11 @@ class Cluster:
                 shard_id=shards[shard],
             )
             records.append(record)
-        for index, node in enumerate(self.nodes):
-            seen = list(records)
-            seen[index] = replace(seen[index], flags=seen[index].flags | NodeFlag.MYSELF)
-            conf = nodes_conf.NodesConf(tuple(seen), primary_count, 0)
-            node.disk.written = node.disk.durable = nodes_conf.render(conf)
+        common = nodes_conf.render(nodes_conf.NodesConf(tuple(records), primary_count, 0))
+        for record, node in zip(records, self.nodes, strict=True):
+            own = replace(record, flags=record.flags | NodeFlag.MYSELF)
+            lines = (nodes_conf.node_line(each, aux=True).encode() for each in (record, own))
+            node.disk.written = node.disk.durable = common.replace(next(lines), next(lines))
         for node in self.nodes:
             self.start(node.number)
 

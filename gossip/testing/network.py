@@ -94,12 +94,14 @@ class Network:
         self._listeners: dict[Address, Process] = {}
         self._machines: dict[Address, int] = {}
         self._ips: dict[int, str] = {}
-        self._ends: dict[End, None] = {}  # the ends that are not closed, oldest first
+        # By machine: the ends that are not closed, oldest first.
+        self._ends: list[dict[End, None]] = [{} for _ in range(machine_count)]
 
     def add_machine(self) -> None:
         """Add a machine, in the group of machines that no partition has named."""
         self._groups.append(0)
         self._powered.append(True)
+        self._ends.append({})
 
     # --- what tests do to it -------------------------------------------------------------------------------
 
@@ -122,9 +124,7 @@ class Network:
 
     def _release(self) -> None:
         """Resend the stalled segments; those that still cannot pass stall again."""
-        for end in list(self._ends):
-            if not end.stalled:
-                continue
+        for end in [end for ends in self._ends for end in ends if end.stalled]:
             waiting, end.stalled = end.stalled, []
             start_ms = self._agenda.now_ms + self._rng.randrange(RETRANSMISSION_MS)
             for action in waiting:
@@ -133,7 +133,7 @@ class Network:
 
     def reachable(self, sender: int, receiver: int) -> bool:
         """Whether what one sends arrives at the other."""
-        if (sender, receiver) in self._mute or self._groups[sender] != self._groups[receiver]:
+        if (self._mute and (sender, receiver) in self._mute) or self._groups[sender] != self._groups[receiver]:
             return False
         return self._powered[sender] and self._powered[receiver]
 
@@ -165,14 +165,14 @@ class Network:
             self._forget(end)
 
     def _ends_of(self, process: Process) -> list[End]:
-        return [end for end in self._ends if end.process is process]
+        return [end for end in self._ends[process.machine] if end.process is process]
 
     # --- connections ---------------------------------------------------------------------------------------
 
     def connect(self, process: Process, link: int, address: Address) -> End:
         """Start to connect; the process is notified of the result."""
         end = End(process, link=link)
-        self._ends[end] = None
+        self._ends[process.machine][end] = None
         self._agenda.after(self._delay_ms(), partial(self._syn, end, address, 1))
         return end
 
@@ -209,7 +209,7 @@ class Network:
             self._agenda.after(self._delay_ms(), partial(self._fail, end, refused=True))
             return
         peer = End(listener, peer=end, phase=Phase.OPEN)
-        self._ends[peer] = None
+        self._ends[listener.machine][peer] = None
         end.peer = peer
         peer_ip = self._ips[end.process.machine]
         listener.deliver(partial(self._accepted, peer, peer_ip))
@@ -268,7 +268,7 @@ class Network:
 
     def _forget(self, end: End) -> None:
         end.phase = Phase.CLOSED
-        self._ends.pop(end, None)
+        self._ends[end.process.machine].pop(end, None)
 
     # --- segments ------------------------------------------------------------------------------------------
 
@@ -282,12 +282,12 @@ class Network:
         one, other = sender.process.machine, receiver.process.machine
         if self.reachable(one, other) and not receiver.stalled:
             action()
-        elif self._powered[one] and self._powered[other] and receiver in self._ends:
+        elif self._powered[one] and self._powered[other] and receiver.phase is not Phase.CLOSED:
             receiver.stalled.append(partial(self._arrive_or_stall, sender, receiver, action))
 
     def _delay_ms(self) -> int:
         low_ms, high_ms = self.weather.delay_ms
-        delay_ms = self._rng.randint(low_ms, high_ms)
+        delay_ms = low_ms + int(self._rng.random() * (high_ms + 1 - low_ms))
         if self.weather.loss:
             retry_ms = RETRANSMISSION_MS
             while self._rng.random() < self.weather.loss:
