@@ -143,6 +143,9 @@ class Admin:
             del importing[slot]
         self._ctx.state.assign(slots, owner)
         self._changed()
+        if owner is not None:  # in a large cluster, heartbeats take minutes to reach every node
+            self._taken = True
+            self._conclude_soon()
 
     def set_slot(
         self,

@@ -83,7 +83,7 @@ class Claims:
                 if sender.primary is ctx.me:
                     self._successor = sender
                 ctx.state.make_primary(sender)
-                ctx.save()
+                ctx.save_news(sender)
                 ctx.recheck()
             return
         if header.replica_of == ctx.me.node_id:
@@ -96,7 +96,9 @@ class Claims:
         if primary is not None and sender.primary is not primary:
             ctx.state.follow(sender, primary)
             ctx.state.set_shard(primary, primary.shard_id)
-            ctx.save()
+            if header.history:  # it confirms writes once we know: `gossip.enrolment`
+                ctx.save()
+            ctx.save_news(sender)
             ctx.recheck()
 
     def _step_down(self, sender: Member, primary: Member | None, header: Header) -> bool:
@@ -113,7 +115,7 @@ class Claims:
             successor = primary if shard_mate and primary is not None and not primary.myself else None
             self._bequeath(sender, successor, header.config_epoch)
         ctx.state.make_replica(sender, None)
-        ctx.save()
+        ctx.save_news(sender)
         ctx.recheck()
         return True
 
@@ -170,7 +172,7 @@ class Claims:
             ctx.state.make_primary(about)
             ctx.recheck()
         about.config_epoch = message.config_epoch
-        ctx.save(fsync=True)
+        ctx.save_news(about, fsync=True)
         self.rebind(about, message.config_epoch, message.slots)
 
     def rebind(self, claimer: Member, epoch: int, claimed: SlotSet) -> None:
@@ -183,18 +185,22 @@ class Claims:
         wanted = claimed - claimer.slots - self._reserved(claimer)
         gained = wanted - state.assigned
         from_us = NO_SLOTS
+        is_news = not same_shard(claimer, ctx.me)
         for owner, part in state.owners_of(wanted):
             succeeded = owner.myself and claimer is self._successor and owner.config_epoch == epoch
             lost = part if succeeded or owner.config_epoch < epoch else part & state.unclaimed
             if owner is mine:
                 lost = from_us = lost - self._kept(claimer, lost)
             gained = gained | lost
+            is_news &= same_shard(owner, claimer)  # a move's target relies on us: `gossip.handover`
         stranded = self._stranded(claimer, from_us)
         if gained:
             state.assign(gained, claimer)
             state.keep(stranded)
             if stranded or state.taken:
                 ctx.save()  # a per-slot line cannot record these
+            elif is_news:
+                ctx.save_news(claimer)
             else:
                 ctx.save_slots(gained)  # if this is lost, the next heartbeat repeats the claim
             ctx.recheck()

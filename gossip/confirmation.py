@@ -11,8 +11,8 @@ The primary then sends a PING to every voting primary, and serves again when a m
 answered. The rules for an answer:
 - It is a PONG to a PING sent after the gap. A link keeps order, so PONGs to earlier PINGs are skipped.
 - Its gossip does not flag us as failing. (Shoal nodes report this to a failed receiver, redis-server to a
-  suspected one.) A peer that flags us is asked again every ASK_AGAIN_MS. It clears the flag when it hears
-  from us, or when nobody has replaced us within twice the node time-out.
+  suspected one.) A peer that flags us is asked again after ASK_AGAIN_MS, or later if many do. It clears the
+  flag when it hears from us, or when nobody has replaced us within twice the node time-out.
 - If its current epoch is greater than ours was before the gap, an election has taken place somewhere and we
   may not have the result yet. We then also wait for the rejoin delay.
 
@@ -32,6 +32,7 @@ from gossip.messages import NodeId, Ping
 from gossip.speaker import Speaker
 
 ASK_AGAIN_MS = 100
+ASK_AGAIN_MS_PER_PEER = 5
 
 
 class Confirmation:
@@ -44,6 +45,7 @@ class Confirmation:
         self.paused = False
         self._epoch_before = 0
         self._hold_until_ms = 0
+        self._asked_ms = 0
         self._confirmed: set[NodeId] = set()
         self._doubted: dict[NodeId, Member] = {}
         self._stale_pongs: dict[LinkId, int] = {}
@@ -62,7 +64,8 @@ class Confirmation:
         for voter in ctx.state.voters():
             if voter.link is not None:
                 self._stale_pongs[voter.link.id] = voter.link.unanswered
-                self._speaker.ping(voter.link)
+        self._asked_ms = ctx.now_ms
+        self._speaker.ping_all(ctx.state.voters())
         ctx.recheck()
 
     def answered(self, member: Member, link: Link, pong: Ping) -> None:
@@ -79,7 +82,8 @@ class Confirmation:
             ctx.timers.by(Duty.CONFIRM, ctx.now_ms + ASK_AGAIN_MS)
             return
         self._doubted.pop(member.node_id, None)
-        self._confirmed.add(member.node_id)
+        if member.votes:
+            self._confirmed.add(member.node_id)
         if pong.header.current_epoch > self._epoch_before and not self._hold_until_ms:
             self._hold_until_ms = ctx.now_ms + ctx.settings.rejoin_delay_ms
         self.proceed()
@@ -89,11 +93,11 @@ class Confirmation:
         ctx = self._ctx
         if not self.active:
             return
-        for member in self._doubted.values():
-            if member.link is not None and not member.link.unanswered:
-                self._speaker.ping(member.link)
-            ctx.timers.by(Duty.CONFIRM, ctx.now_ms + ASK_AGAIN_MS)
+        if self._doubted:
+            self._ask_again()
         if ctx.me.votes:
+            if len(self._confirmed) + 1 < ctx.state.quorum:
+                return
             count = sum(voter.myself or voter.node_id in self._confirmed for voter in ctx.state.voters())
             if count < ctx.state.quorum:
                 return
@@ -105,3 +109,13 @@ class Confirmation:
         self.active = self.paused = False
         self._doubted.clear()
         ctx.recheck()
+
+    def _ask_again(self) -> None:
+        ctx = self._ctx
+        pause_ms = max(len(self._doubted) * ASK_AGAIN_MS_PER_PEER, ASK_AGAIN_MS)
+        if ctx.now_ms >= self._asked_ms + pause_ms:
+            self._asked_ms = ctx.now_ms
+            self._speaker.ping_all(
+                [each for each in self._doubted.values() if each.link and not each.link.unanswered]
+            )
+        ctx.timers.by(Duty.CONFIRM, self._asked_ms + pause_ms)

@@ -3,6 +3,11 @@
 Each input to the core sets `now_ms`. The core's parts then change the state and record what must follow:
 effects, a save, a recheck of the cluster state. Nothing is executed meanwhile; `take` returns the batch in
 the order that `gossip.effects` promises.
+
+nodes.conf grows with the cluster, and so does the number of changes. Changes to our own shard, votes, and
+whatever a peer relies on are written at once (`save`). News of other shards may wait (`save_news`): losing it
+in a crash is the same as not having heard it yet. It is written at a limited rate of lines per second, which
+a small cluster never reaches.
 """
 
 from __future__ import annotations
@@ -16,11 +21,16 @@ from random import Random
 
 from gossip.completeness import OwnPosition
 from gossip.effects import Effect, Local, Log, LogLevel, Network, Persist, PersistSlots, RoutesChanged
-from gossip.member import Link, LinkId, Member
+from gossip.member import Link, LinkId, Member, same_shard
 from gossip.messages import MessageType, NodeId, Position
 from gossip.settings import Host, Settings
 from gossip.state import ClusterState
 from gossip.timers import Timers
+
+SAVE_MS_PER_MEMBER = 2
+"""The pause after a write of nodes.conf before news is written again."""
+SAVE_BURST_MS = 1_000
+"""How much of those pauses a node that was quiet may skip."""
 
 
 class Duty(Enum):
@@ -29,7 +39,11 @@ class Duty(Enum):
     __hash__ = object.__hash__  # Enum's hash is a Python function, and the timers call it constantly
 
     ALIVE = "alive"  # detect that this process was paused
-    RANDOM_PING = "random ping"
+    HEARTBEAT = "heartbeat"
+    CONNECT = "connect"
+    INTRODUCE = "introduce"
+    VERDICT = "verdict"
+    SAVE = "save"
     HEALTH = "health"
     QUORUM = "quorum"
     CONFIRM = "confirm"
@@ -84,6 +98,9 @@ class Context:
     save_wanted: bool = False
     fsync_wanted: bool = False
     slots_changed: list[Iterable[int]] = field(default_factory=list)
+    unsaved: bool = False  # whether there is news that nodes.conf lacks
+    save_news_ms: int = 0  # when news may be written again
+    version: int = 0  # see `Core.version`
     recheck_wanted: bool = True
     epoch_held: bool = (
         False  # freezes our config epoch: some of our slots may have a new owner with a greater one
@@ -100,18 +117,36 @@ class Context:
         """The replication position of our data."""
         return self.own_position.update(self.me, self.host)
 
+    def await_pong(self, member: Member) -> None:
+        """Start the wait for a member's PONG, unless it has started; the detector checks on it halfway."""
+        member.ping_sent_ms = member.ping_sent_ms or self.now_ms
+        self.timers.by(member, self.now_ms + self.settings.node_timeout_ms // 2 + 1)
+
     def save(self, *, fsync: bool = False) -> None:
         self.save_wanted = True
         self.fsync_wanted |= fsync
+        self.version += 1
+
+    def save_news(self, about: Member, *, fsync: bool = False) -> None:
+        """Request a save that may wait, unless it concerns our shard."""
+        self.unsaved = True
+        self.fsync_wanted |= fsync
+        self.version += 1
+        if self.now_ms >= self.save_news_ms or same_shard(about, self.me):
+            self.save_wanted = True
+        else:
+            self.timers.by(Duty.SAVE, self.save_news_ms)
 
     def save_slots(self, slots: Iterable[int]) -> None:
         """Request a save when only these slots' owners or migration peers have changed."""
         self.slots_changed.append(slots)
+        self.version += 1
 
     def recheck(self) -> None:
         """Routes and the cluster's state may have changed."""
         self.recheck_wanted = True
         self.routes_changed = True
+        self.version += 1
 
     def log(self, level: LogLevel, text: str) -> None:
         self.local.append(Log(level, text))
@@ -120,11 +155,19 @@ class Context:
         batch: list[Effect] = [*self.local]
         if self.routes_changed:
             batch.append(RoutesChanged())
-        if self.save_wanted:
+        # A slot's line may name a node or a role that is still unsaved.
+        if self.save_wanted or (self.slots_changed and self.unsaved):
             batch.append(Persist(self.fsync_wanted))
+            self._saved()
         elif self.slots_changed:
             batch.append(PersistSlots(tuple(chain.from_iterable(self.slots_changed))))
         batch += self.network
         self.local, self.network, self.slots_changed = [], [], []
-        self.routes_changed = self.save_wanted = self.fsync_wanted = False
+        self.routes_changed = False
         return batch
+
+    def _saved(self) -> None:
+        self.save_wanted = self.fsync_wanted = self.unsaved = False
+        self.timers.cancel(Duty.SAVE)
+        since_ms = min(max(self.save_news_ms, self.now_ms - SAVE_BURST_MS), self.now_ms)
+        self.save_news_ms = since_ms + len(self.state.members) * SAVE_MS_PER_MEMBER

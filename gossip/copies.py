@@ -183,7 +183,7 @@ class Copies:
         self.refusals[member] = entry
         if not entry.pong_received_s:
             self._since_ms.pop(member, None)
-        elif now_ms - self._since_ms.setdefault(member, now_ms) > self._ctx.settings.handshake_timeout_ms:
+        elif now_ms - self._since_ms.setdefault(member, now_ms) >= self._ctx.settings.handshake_timeout_ms:
             self._witnesses.add(member)
         self._judge()
 
@@ -241,6 +241,8 @@ class Copies:
     def _stand_aside(self) -> None:
         ctx = self._ctx
         self.is_copy = True
+        for member in ctx.state.members.values():
+            member.queued = False
         for link in list(ctx.links.values()):
             self._links.close(link)
         text = (

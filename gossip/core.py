@@ -17,10 +17,11 @@ input, and carry out its local effects without waiting. For example, a PauseWrit
 client command runs, because the core has already read the matching offset. A Persist finishes before the next
 effect starts. After any wait, call `woke_up` before serving clients.
 
-The parts are modules that each open with their theory: detector and presence (liveness), handshake
-(membership and addresses), copies (duplicate ids), gossip_section (incoming gossip), speaker (outgoing
-heartbeats), claims (slot ownership), epochs, election, failover, replica_migration, confirmation, data_loss
-and health (whether we may serve), admin (commands). They share a `Context` and do not know the core.
+The parts are modules that each open with their theory: heartbeats, detector and presence (liveness),
+handshake and introductions (membership and addresses), copies (duplicate ids), gossip_section (incoming
+gossip), speaker (outgoing messages), claims (slot ownership), epochs, election, failover, replica_migration,
+confirmation, data_loss and health (whether we may serve), admin (commands). They share a `Context` and do not
+know the core.
 
 Source: the Redis cluster specification.
 """
@@ -47,6 +48,8 @@ from gossip.gossip_section import GossipSection
 from gossip.handover import Handover, Question
 from gossip.handshake import Handshake
 from gossip.health import Down, Health
+from gossip.heartbeats import PERIOD_MS, Heartbeats
+from gossip.introductions import Introductions
 from gossip.links import Links
 from gossip.lost_claims import LostClaims
 from gossip.member import Link, LinkId, Member
@@ -112,6 +115,10 @@ class Core:
         self._links = Links(ctx)
         self._epochs = Epochs(ctx)
         self._detector = Detector(ctx, self._speaker, self._links)
+        first_ms = now_ms + rng.randrange(PERIOD_MS)  # nodes that start together do not ping together
+        heartbeats = Heartbeats(ctx, self._speaker, first_ms)
+        ctx.timers.at(Duty.REPLICA_MIGRATION, first_ms)  # in step, so that the node wakes once for both
+        self._introductions = Introductions(ctx, self._speaker)
         self._copies = Copies(ctx, self._speaker, self._links)
         self._handshake = Handshake(ctx, self._links, self._copies)
         self._gossip_section = GossipSection(ctx, self._detector, self._handshake)
@@ -124,7 +131,7 @@ class Core:
         self._migration = ReplicaMigration(ctx, self._roles)
         self._confirmation = Confirmation(ctx, self._speaker)
         self._data_loss = DataLoss(ctx)
-        self._health = Health(ctx, self._confirmation, self._data_loss, self._copies)
+        self._health = Health(ctx, self._confirmation, self._data_loss, self._copies, heartbeats)
         self._lost_claims = LostClaims(
             ctx, self._speaker, self._roles, self._epochs, self._health, self._data_loss
         )
@@ -135,7 +142,11 @@ class Core:
         )
         self._duties: dict[Duty, Callable[[], None]] = {
             Duty.ALIVE: self._stay_awake,
-            Duty.RANDOM_PING: self._detector.ping_random,
+            Duty.HEARTBEAT: heartbeats.proceed,
+            Duty.CONNECT: self._links.greet,
+            Duty.INTRODUCE: self._introductions.proceed,
+            Duty.VERDICT: self._detector.announce,
+            Duty.SAVE: ctx.save,
             Duty.HEALTH: self._recheck,
             Duty.QUORUM: self._health.watch_quorum,
             Duty.CONFIRM: self._confirmation.proceed,
@@ -162,8 +173,6 @@ class Core:
             member.failed_ms = ctx.now_ms if member.failed else 0
             ctx.timers.by(member, ctx.now_ms)
         self._stay_awake()
-        ctx.timers.at(Duty.RANDOM_PING, ctx.now_ms + ctx.rng.randrange(1_000))
-        self._migration.check()
         self._confirmation.begin(paused=False)
         if ctx.me.is_replica:
             self._enrolment.begin()
@@ -262,12 +271,12 @@ class Core:
             link = ctx.links.get(link_id)
             if link is None or link.member is None:
                 return
-            link.is_open = True
+            self._links.opened(link)
             member = link.member
             member.refused_since_ms = 0
             member.own_flags = 0  # a different server may be running there now
             kind = MessageType.MEET if member.wants_meet else MessageType.PING
-            self._speaker.ping(link, kind)
+            self._speaker.ping(link, kind, brief=True)
             member.wants_meet = False
 
     def link_failed(self, link_id: LinkId, now_ms: int, *, refused: bool) -> None:
@@ -277,11 +286,11 @@ class Core:
             if link is None or link.member is None:
                 return
             member = link.member
-            self._links.failed(link)
             if refused:
                 self._detector.refused(member)
             else:
                 member.refused_since_ms = 0
+            self._links.failed(link)
 
     def link_closed(self, link_id: LinkId, now_ms: int) -> None:
         """A link was closed by its peer or by an error."""
@@ -318,7 +327,7 @@ class Core:
         if sender is not None and (link.inbound or sender is link.member):
             sender.data_received_ms = ctx.now_ms
             self._health.heard(sender)
-            if sender.link is None:
+            if sender.link is None and not sender.queued:
                 ctx.timers.by(sender, ctx.now_ms)
             if header is not None:
                 self._observe(sender, header)
@@ -367,6 +376,8 @@ class Core:
             self._speaker.learn_dialect(sender, header.flags)
         self._epochs.observe(sender, header)
         sender.says_ok = header.state_ok
+        if bool(header.offset) != bool(sender.offset):
+            self._ctx.version += 1
         sender.offset = header.offset
         sender.offset_ms = self._ctx.now_ms
         if header.history:
@@ -383,12 +394,14 @@ class Core:
                 self._handshake.learn_own_address(link)
             if sender is None and ping.type is MessageType.MEET:
                 self._handshake.met(link, header)
-            self._speaker.ping(link, MessageType.PONG)
+            if sender is None or not self._introductions.welcome(link, sender):
+                self._speaker.answer(link, ping)
         if not link.inbound:
             member = link.member
             assert member is not None
             if ping.type is MessageType.PONG:
                 link.unanswered = max(link.unanswered - 1, 0)
+                self._links.greeted(link)
                 if is_refusal(ping):
                     self._refused(member, sender, ping)
                     return
@@ -396,6 +409,7 @@ class Core:
                 if not self._handshake.finish(link, header):
                     return
                 sender = member
+                self._introductions.met(member)
                 sender.data_received_ms = self._ctx.now_ms
                 self._observe(sender, header)
             elif member is not sender:
@@ -418,7 +432,9 @@ class Core:
     def _learn(self, link: Link, sender: Member, ping: Ping) -> None:
         """Apply everything in a member's heartbeat."""
         header = ping.header
-        sender.no_failover = bool(header.flags & NodeFlag.NOFAILOVER)
+        if sender.no_failover != bool(header.flags & NodeFlag.NOFAILOVER):
+            sender.no_failover = not sender.no_failover
+            self._ctx.save_news(sender)
         if ping.type is not MessageType.PONG:
             self._handshake.update_address(sender, link, header)
         elif not link.inbound:
@@ -440,15 +456,12 @@ class Core:
     def _from_member(self, link: Link, sender: Member, message: Message) -> None:
         match message:
             case Fail(node=node):
-                about = self.state.members.get(node)
-                if about is not None and not (about.failed or about.myself or about.handshake):
-                    text = f"FAIL message received from {sender.label} about {about.label}"
-                    self._ctx.log(LogLevel.NOTICE, text)
-                    self._detector.mark_failed(about)
+                if (about := self.state.members.get(node)) is not None:
+                    self._detector.told(about, sender)
             case Update():
                 self._claims.updated(message)
             case AuthRequest(header=header):
-                self._candidate.rival_asked(header)
+                self._candidate.rival_asked(sender, header)
                 self._voter.asked(sender, header)
             case AuthAck(header=header):
                 self._candidate.voted(sender, header)
@@ -636,9 +649,9 @@ class Core:
         heartbeats, and costs the receiver many times as much to process as the message itself.
         """
         with self._input(now_ms):
-            others, shard = self.state.others(), self.state.shard()
             for channel, payload, sharded in messages:
-                self._pass_on(shard if sharded else others, channel, payload, sharded=sharded)
+                members = self.state.shard() if sharded else self.state.others()
+                self._pass_on(members, channel, payload, sharded=sharded)
 
     def _pass_on(self, members: Iterable[Member], channel: bytes, payload: bytes, *, sharded: bool) -> None:
         light = full = None
@@ -664,6 +677,7 @@ class Core:
         for member in self.state.members.values():
             if not member.myself:
                 ctx.timers.by(member, ctx.now_ms)
+        ctx.timers.by(Duty.HEARTBEAT, ctx.now_ms)
         self._stay_awake()
         ctx.save()
         ctx.recheck()
@@ -691,6 +705,16 @@ class Core:
         owners = state.owners_of(slots - state.unclaimed)
         heard = all(voter.reached or voter.failed or voter.myself for voter in state.voters())
         return heard and slots == SlotSet.joined(part for each, part in owners if each.reached or each.myself)
+
+    @property
+    def version(self) -> int:
+        """Changes whenever the state does, except for members' times and links, and offsets other than 0."""
+        return self._ctx.version
+
+    @property
+    def unsaved(self) -> bool:
+        """Whether a save has been put off (`gossip.context`); the adapter saves before it exits."""
+        return self._ctx.unsaved
 
     def drain(self) -> list[Effect]:
         """The pending effects, in order."""

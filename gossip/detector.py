@@ -1,14 +1,12 @@
-"""Who is alive: heartbeats, suspicion, and the verdict of the majority.
+"""Who is alive: suspicion, and the verdict of the majority.
 
     healthy ──no answer for the node time-out─────▶ pfail ──a majority of primaries reports it──▶ failed
     healthy ──connections refused (see below)─────▶ pfail
     pfail ──it answers──▶ healthy         failed ──it answers, and `_clear_if_due` agrees──▶ healthy
 
-Each member is checked at its own deadline, never all at once. A member gets a PING when we have not heard
-from it for half the node time-out. In addition, once a second we pick five random members and ping the one
-heard from longest ago. When a PING is due, members that are due soon get it too. It is built and encoded
-once, and a node in a large cluster wakes up for heartbeats no more often than a node in a small one. Anything
-received from a member proves it alive, but only a PONG on our own link ends a wait.
+A member has a deadline of its own only while we wait for its PONG or have no link to it; `gossip.heartbeats`
+says when it is pinged. Anything received from a member proves it alive, but only a PONG on our own link ends
+a wait.
 
 Suspicion (`pfail`) is local, and every heartbeat reports it. A primary's report about a member is kept for
 twice the node time-out. A member has failed when we suspect it ourselves and the reports, including ours if
@@ -22,32 +20,29 @@ time-out, if it has sent us a PONG before and now refuses us twice or more over 
 changes when suspicion starts: the majority must still agree, and a process that restarts within the window is
 never suspected. The rule does not apply to a node in handshake.
 
-A primary that starts to suspect another primary sends a heartbeat to that primary's replicas at once, because
-they must learn of the majority before they can act. That is a handful of messages per primary, whatever the
-cluster's size, and saves the wait for the next regular heartbeats.
+A primary that starts to suspect another primary sends that one report to the other's replicas at once,
+because they must learn of the majority before they can act. That is a handful of short messages per primary,
+whatever the cluster's size, and saves the wait for the next regular heartbeats.
+
+Many nodes may reach a verdict at the same time, and one FAIL to all is enough. So the failed member's own
+shard broadcasts it at once. Any other node tells only that shard, waits for a random time that grows with the
+cluster, and broadcasts if nobody else has.
 
 Source: the Redis cluster specification, "Failure detection" and "Heartbeat and gossip messages".
 """
 
 from __future__ import annotations
 
-from heapq import nsmallest
-
 from gossip.context import Context, Duty
 from gossip.effects import LogLevel
-from gossip.links import RETRY_MS, Links
-from gossip.member import Member
+from gossip.links import Links
+from gossip.member import Member, same_shard
 from gossip.messages import Fail
-from gossip.speaker import Speaker
+from gossip.speaker import Speaker, open_links
 
 REPORT_VALIDITY_TIMEOUTS = 2
 UNDO_TIMEOUTS = 2
-RANDOM_PING_MS = 1_000
-RANDOM_PING_CANDIDATES = 5
-ROUND_FRACTION = 4
-"""Members due within the heartbeat interval divided by this share the heartbeat of members due now."""
-ROUND_MEMBERS_MAX = 20
-"""Limits a round of PINGs, so that the answers, which arrive together, keep no client waiting."""
+VERDICT_MS_PER_MEMBER = 20
 
 
 class Detector:
@@ -55,69 +50,39 @@ class Detector:
         self._ctx = ctx
         self._speaker = speaker
         self._links = links
+        self._verdicts: dict[Member, int] = {}  # those that nobody has broadcast, and when we will
 
     # one member's deadline
 
     def examine(self, member: Member) -> None:
-        """Connect, reconnect, ping or suspect a member, whichever is due, and set its next deadline."""
+        """Connect, reconnect or suspect a member, whichever is due, and set its next deadline."""
         ctx = self._ctx
         if member.no_address:
             return
+        if (
+            member.link is not None
+            and self._may_go_stale(member)
+            and ctx.now_ms >= self._links.stale_at_ms(member)
+        ):
+            self._links.close(member.link)
         if member.link is None:
             self._links.connect(member)
-        elif member.ping_sent_ms and ctx.now_ms >= self._links.stale_at_ms(member):
-            self._links.close(member.link)
-            self._links.connect(member)
-        elif ctx.now_ms >= self._ping_at_ms(member):
-            self._ping_those_due()
-        if self._timed_out(member):
-            self.suspect(member)
-        ctx.timers.by(member, max(self._next_ms(member), ctx.now_ms + 1))
-
-    def _ping_those_due(self) -> None:
-        """Send one shared heartbeat to all members that are due now or soon."""
-        ctx = self._ctx
-        soon_ms = ctx.now_ms + ctx.settings.heartbeat_ms // ROUND_FRACTION
-        due = [member for member in ctx.state.others() if self._ping_at_ms(member) <= soon_ms]
-        due = nsmallest(ROUND_MEMBERS_MAX, due, self._ping_at_ms)
-        self._speaker.ping_all(due)
-        for member in due:
-            ctx.timers.at(member, self._next_ms(member))
-
-    def _next_ms(self, member: Member) -> int:
-        ctx = self._ctx
-        if member.ping_sent_ms == 0:
-            return self._ping_at_ms(member)
+        if self._may_go_stale(member):
+            ctx.timers.by(member, self._links.stale_at_ms(member))
+        if not member.ping_sent_ms or member.unreachable:
+            return
+        timeout_ms = max(member.ping_sent_ms, member.data_received_ms) + ctx.settings.node_timeout_ms + 1
         if member.handshake:
-            return member.created_ms + ctx.settings.handshake_timeout_ms + 1
-        stale_ms = self._links.stale_at_ms(member) if member.link is not None else ctx.now_ms + RETRY_MS
-        return stale_ms if member.unreachable else min(stale_ms, self._timeout_at_ms(member))
+            ctx.timers.by(member, member.created_ms + ctx.settings.handshake_timeout_ms + 1)
+        elif ctx.now_ms >= timeout_ms:
+            self.suspect(member)
+        else:
+            ctx.timers.by(member, timeout_ms)
 
-    def _ping_at_ms(self, member: Member) -> int:
-        if member.link is None or not member.link.is_open or member.ping_sent_ms or member.handshake:
-            return self._ctx.now_ms + self._ctx.settings.node_timeout_ms
-        return member.pong_received_ms + self._ctx.settings.heartbeat_ms + 1
-
-    def _timeout_at_ms(self, member: Member) -> int:
-        heard_ms = max(member.ping_sent_ms, member.data_received_ms)
-        return heard_ms + self._ctx.settings.node_timeout_ms + 1
-
-    def _timed_out(self, member: Member) -> bool:
-        waiting = member.ping_sent_ms and not member.handshake
-        return bool(waiting) and self._ctx.now_ms >= self._timeout_at_ms(member)
-
-    def ping_random(self) -> None:
-        """Once a second: of five random members, ping the one heard from longest ago."""
-        ctx = self._ctx
-        oldest: Member | None = None
-        for member in ctx.state.random_members(ctx.rng, RANDOM_PING_CANDIDATES):
-            if member.myself or member.handshake or member.ping_sent_ms or member.link is None:
-                continue
-            if oldest is None or member.pong_received_ms < oldest.pong_received_ms:
-                oldest = member
-        if oldest is not None:
-            self._speaker.ping(oldest.link)
-        ctx.timers.at(Duty.RANDOM_PING, ctx.now_ms + RANDOM_PING_MS)
+    @staticmethod
+    def _may_go_stale(member: Member) -> bool:
+        link = member.link
+        return link is not None and not member.handshake and bool(member.ping_sent_ms or not link.is_open)
 
     # suspicion
 
@@ -131,10 +96,9 @@ class Detector:
         ctx.recheck()
         ctx.log(LogLevel.DEBUG, f"*** NODE {member.node_id} possibly failing")
         self.judge(member)
-        if ctx.me.votes and member.votes:
-            for replica in member.replicas:
-                if not (replica.myself or replica.unreachable):
-                    self._speaker.ping(replica.link)
+        # A report about one member would hide that we reach no majority, and our reports then do not count.
+        if ctx.me.votes and member.votes and not ctx.state.is_alone_without(ctx.suspected.values()):
+            self._speaker.tell(open_links(each for each in member.replicas if not each.unreachable), [member])
 
     def refused(self, member: Member) -> None:
         """The member's host says that nothing listens on its bus port."""
@@ -153,10 +117,12 @@ class Detector:
         member.pong_received_ms = ctx.now_ms
         member.ping_sent_ms = member.refused_since_ms = 0
         member.reached = True
-        ctx.timers.by(member, ctx.now_ms + ctx.settings.heartbeat_ms + 1)
+        ctx.timers.cancel(member)
+        ctx.timers.by(Duty.HEARTBEAT, ctx.now_ms + ctx.settings.heartbeat_ms + 1)
+        self._verdicts.pop(member, None)
         if member.pfail:
             self._trust(member)
-            ctx.save()
+            ctx.save_news(member)
         elif member.failed:
             self._clear_if_due(member)
 
@@ -200,7 +166,41 @@ class Detector:
             return
         ctx.log(LogLevel.NOTICE, f"Marking node {member.label} as failing (quorum reached).")
         self.mark_failed(member)
-        self._speaker.broadcast(Fail(self._speaker.header(), member.node_id))
+        verdict = Fail(self._speaker.header(), member.node_id)
+        if same_shard(member, ctx.me):
+            self._speaker.broadcast(verdict)
+            return
+        for link in open_links([member.primary] if member.primary else member.replicas):
+            self._speaker.send(link, verdict)
+        wait_ms = min(len(ctx.state.members) * VERDICT_MS_PER_MEMBER, ctx.settings.heartbeat_ms)
+        self._verdicts[member] = ctx.now_ms + ctx.rng.randint(0, wait_ms)
+        ctx.timers.by(Duty.VERDICT, self._verdicts[member])
+
+    def announce(self) -> None:
+        """Broadcast the verdicts that have waited long enough."""
+        ctx = self._ctx
+        for member, due_ms in list(self._verdicts.items()):
+            if due_ms > ctx.now_ms:
+                ctx.timers.by(Duty.VERDICT, due_ms)
+                continue
+            del self._verdicts[member]
+            if member.failed and member.node_id in ctx.state.members:
+                self._speaker.broadcast(Fail(self._speaker.header(), member.node_id))
+
+    def told(self, about: Member, sender: Member) -> None:
+        """A FAIL message came."""
+        ctx = self._ctx
+        self._verdicts.pop(about, None)
+        if not (about.failed or about.myself or about.handshake):
+            ctx.log(LogLevel.NOTICE, f"FAIL message received from {sender.label} about {about.label}")
+            self.mark_failed(about)
+
+    def remind(self, member: Member, about: Member) -> None:
+        """Send FAIL to a member that only suspects `about`, which failed a while ago and is silent."""
+        ctx = self._ctx
+        since_ms = max(about.failed_ms, about.ping_sent_ms, about.data_received_ms)
+        if about.ping_sent_ms and ctx.now_ms - since_ms > ctx.settings.heartbeat_ms:
+            self._speaker.send(member.link, Fail(self._speaker.header(), about.node_id))
 
     def mark_failed(self, member: Member) -> None:
         """Apply the majority's verdict, reached here or received from another node."""
@@ -208,7 +208,7 @@ class Detector:
         self._trust(member)
         member.failed = True
         member.failed_ms = ctx.now_ms
-        ctx.save()
+        ctx.save_news(member)
 
     def _clear_if_due(self, member: Member) -> None:
         """A failed member answers again.
@@ -229,7 +229,7 @@ class Detector:
             return
         ctx.log(LogLevel.NOTICE, f"Clear FAIL state for node {member.label}: {why}")
         member.failed = False
-        ctx.save()
+        ctx.save_news(member)
         ctx.recheck()
 
     def shift(self, gap_ms: int) -> None:

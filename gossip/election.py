@@ -19,9 +19,13 @@ These start when the primary is not only marked failed but gone (`gossip.presenc
 
 A replica's rank is the number of live siblings with a greater offset, or with the same offset and a smaller
 id. So ranks differ, and two replicas do not split the votes. The best replica asks at once, and rank k asks
-after k * RANK_DELAY_MS: ample time for a better one to be elected and announce it. When several primaries
-fail together, their replicas' elections would collide in one epoch, in which each voter votes once. So the
-replicas take turns in the order of their primaries' ids, SHARD_DELAY_MS apart.
+after k * RANK_DELAY_MS: ample time for a better one to be elected and announce it.
+
+When several primaries fail together, their replicas' elections would collide in one epoch, in which each
+voter votes once. So the shards take turns in the order of their primaries' ids, going round from the shard
+that asked last; every node hears every request. A shard's turn comes as soon as all before it are replaced,
+so each election takes only a round trip. A shard that does not ask, or does not win, loses its turn after
+SHARD_DELAY_MS, or a millisecond per member in a larger cluster.
 
 Redis waits half a second plus a random delay before any replica asks. We wait only where we must, and meet
 the purposes of that delay as follows:
@@ -29,10 +33,11 @@ the purposes of that delay as follows:
   OFFSETS_WAIT_MS for their answers. The primary is dead, so the offsets no longer change.
 - The FAIL must have reached the voters, which ignore a request while they think the primary healthy. The
   candidate sends FAIL again right before its request, on the same link, which keeps order.
-- Elections must not collide. The turns above see to that. If two candidates still ask in one epoch, each
-  hears the other's request and asks again in a new epoch after COLLISION_WAIT_MS. A voter may vote again for
-  the candidate it chose before (redis-server would not, for two node time-outs). Votes are counted separately
-  for every epoch we asked in.
+- Elections must not collide. The turns above see to that. A candidate that hears another request in its
+  epoch, or of a later epoch, may get no more votes. It asks again in a new epoch when its turn comes, but not
+  before COLLISION_WAIT_MS, doubled with each request. A voter may vote again for the candidate it chose
+  before (redis-server would not, for two node time-outs). Votes are counted separately for every epoch we
+  asked in.
 
 Offsets are comparable only within one history. A node that was made a replica of the failed primary but never
 received its stream may have the history of an earlier, replaced primary. It ranks after its siblings.
@@ -167,18 +172,18 @@ class Voter:
 class Attempt:
     """One attempt to replace `primary`.
 
-    `ask_ms` is when to ask for votes (again); it is only an estimate while `awaited` still lists siblings
-    whose offsets are pending. `epoch` is the last epoch we asked in (0: none yet), and `votes` holds the
-    votes of every such epoch. `retry_ms` is when to ask again after a collision (0: no collision). `informed`
+    `awaited` lists the siblings whose offsets are pending. From `ready_ms` on we wait only for our turn, not
+    for them or after a collision; it is 0 while we wait for votes. `asked_ms` is when we first asked, `epoch`
+    is the last epoch we asked in (0: none yet), and `votes` holds the votes of every such epoch. `informed`
     holds the links on which we sent a sibling the FAIL before asking for its position.
     """
 
     primary: Member
-    ask_ms: int
+    ready_ms: int
     awaited: list[Member] = field(default_factory=list)
     rank: int = 0
     epoch: int = 0
-    retry_ms: int = 0
+    asked_ms: int = 0
     informed: set[LinkId] = field(default_factory=set)
     votes: dict[int, set[NodeId]] = field(default_factory=dict)
 
@@ -197,6 +202,8 @@ class Candidate:
         self._epochs = epochs
         self._roles = roles
         self._attempt: Attempt | None = None
+        self._last_request = (0, "")  # the latest election: its epoch, and the id of the primary to replace
+        self._last_request_ms = 0
         self._hindrance = ""
         self._logged_ms = 0
 
@@ -212,12 +219,20 @@ class Candidate:
         if attempt is not None and voter.votes and header.current_epoch in attempt.votes:
             attempt.votes[header.current_epoch].add(voter.node_id)
 
-    def rival_asked(self, header: Header) -> None:
+    def rival_asked(self, rival: Member, header: Header) -> None:
         """Another replica asks for votes. If it uses our epoch, at most one of us can win: plan a retry."""
-        attempt = self._attempt
-        if attempt is not None and attempt.epoch == header.current_epoch and not attempt.retry_ms:
-            turn_ms = self._failed_before(attempt.primary) * SHARD_DELAY_MS
-            attempt.retry_ms = self._ctx.now_ms + COLLISION_WAIT_MS + turn_ms
+        if rival.primary is not None:
+            self._note_request(header.current_epoch, rival.primary)
+        if self._attempt is not None and self._attempt.epoch == header.current_epoch:
+            self._collided(self._attempt)
+
+    def _note_request(self, epoch: int, primary: Member) -> None:
+        self._last_request = max(self._last_request, (epoch, primary.node_id))
+        self._last_request_ms = self._ctx.now_ms
+
+    def _collided(self, attempt: Attempt) -> None:
+        if not attempt.ready_ms:
+            attempt.ready_ms = self._ctx.now_ms + (COLLISION_WAIT_MS << len(attempt.votes) - 1)
 
     def proceed(self) -> None:
         """Take whatever step is due; called after every input while we are a replica."""
@@ -234,7 +249,8 @@ class Candidate:
             return
         attempt = self._attempt
         if attempt is not None and (
-            attempt.primary is not primary or ctx.now_ms - attempt.ask_ms > 2 * self._timeout_ms
+            attempt.primary is not primary
+            or (attempt.epoch and ctx.now_ms - attempt.asked_ms > 2 * self._timeout_ms)
         ):
             attempt = None
         asked = attempt is not None and attempt.epoch
@@ -308,7 +324,7 @@ class Candidate:
             sibling.offset_ms = 0
             self._speaker.ping(sibling.link)
         if attempt.awaited:
-            attempt.ask_ms += OFFSETS_WAIT_MS
+            attempt.ready_ms += OFFSETS_WAIT_MS
         else:
             self._schedule(attempt, manual=manual)
         return attempt
@@ -345,23 +361,32 @@ class Candidate:
         ctx = self._ctx
         attempt.awaited.clear()
         attempt.rank = 0 if manual else self._rank()
-        delay_ms = attempt.rank * RANK_DELAY_MS
-        if not manual:
-            delay_ms += self._failed_before(attempt.primary) * SHARD_DELAY_MS
-        attempt.ask_ms = ctx.now_ms + delay_ms
+        attempt.ready_ms = ctx.now_ms
         ctx.log(
             LogLevel.NOTICE,
-            f"Start of election delayed for {delay_ms} milliseconds"
+            f"Start of election delayed for {self._turn_ms(attempt, manual=manual) - ctx.now_ms} milliseconds"
             f" (rank #{attempt.rank}, offset {ctx.host.offset()}).",
         )
 
+    def _turn_ms(self, attempt: Attempt, *, manual: bool) -> int:
+        """When to ask, unless another election begins or ends before."""
+        if manual or attempt.awaited:
+            return attempt.ready_ms
+        shard_ms = max(SHARD_DELAY_MS, len(self._ctx.state.members))
+        delay_ms = self._failed_before(attempt.primary) * shard_ms + attempt.rank * RANK_DELAY_MS
+        return max(attempt.ready_ms, self._last_request_ms) + delay_ms
+
     def _failed_before(self, primary: Member) -> int:
         """How many other primaries are to be replaced before ours, suspected ones included."""
+        ctx = self._ctx
+        # Nodes that started since an earlier failure have not heard its requests.
+        is_recent = ctx.now_ms - self._last_request_ms < ctx.settings.node_timeout_ms
+        first = self._last_request[1] if is_recent else ""
+        ours = (primary.node_id < first, primary.node_id)
         return sum(
-            other.unreachable
-            and other.node_id < primary.node_id
-            and any(not r.unreachable for r in other.replicas)
-            for other in self._ctx.state.voters()
+            any(not replica.unreachable for replica in other.replicas)
+            for other in ctx.state.voters()
+            if (other.pfail or other.failed) and (other.node_id < first, other.node_id) < ours
         )
 
     def _rank(self) -> int:
@@ -375,37 +400,47 @@ class Candidate:
 
     def _advance(self, attempt: Attempt, *, manual: bool) -> None:
         ctx = self._ctx
+        if attempt.epoch:
+            self._count_votes(attempt, manual=manual)
+            return
         if attempt.awaited and (
-            ctx.now_ms >= attempt.ask_ms or all(sibling.offset_ms for sibling in attempt.awaited)
+            ctx.now_ms >= attempt.ready_ms or all(sibling.offset_ms for sibling in attempt.awaited)
         ):
             self._schedule(attempt, manual=manual)
-        if not attempt.epoch and not attempt.awaited and not manual:
+        if not attempt.awaited and not manual:
             self._demote(attempt)
-        if ctx.now_ms < attempt.ask_ms:
+        if ctx.now_ms < (turn_ms := self._turn_ms(attempt, manual=manual)):
             self._hindered("Waiting the delay before I can start a new failover.")
-            ctx.timers.by(Duty.ELECTION, attempt.ask_ms)
-        elif not attempt.epoch and not manual and self._may_lack_writes(attempt):
+            ctx.timers.by(Duty.ELECTION, turn_ms)
+        elif not manual and self._may_lack_writes(attempt):
             self._hindered("Other replicas may have confirmed writes that this replica lacks.")
             ctx.timers.by(Duty.ELECTION, ctx.now_ms + LOOK_PERIOD_MS)
-        elif not attempt.epoch:
+        else:
+            attempt.asked_ms = ctx.now_ms
             self._ask(attempt, manual=manual)
-        elif ctx.now_ms - attempt.ask_ms > self._timeout_ms:
+
+    def _count_votes(self, attempt: Attempt, *, manual: bool) -> None:
+        ctx = self._ctx
+        end_ms = attempt.asked_ms + self._timeout_ms + 1
+        if ctx.state.current_epoch > attempt.epoch:
+            self._collided(attempt)
+        again_ms = self._turn_ms(attempt, manual=manual) if attempt.ready_ms else end_ms
+        if ctx.now_ms >= end_ms:
             self._hindered("Failover attempt expired.")
-            ctx.timers.by(Duty.ELECTION, attempt.ask_ms + 2 * self._timeout_ms + 1)
+            ctx.timers.by(Duty.ELECTION, end_ms + self._timeout_ms)
         elif attempt.most_votes()[0] >= ctx.state.quorum:
             self._win(attempt.most_votes()[1])
-        elif attempt.retry_ms and ctx.now_ms >= attempt.retry_ms:
+        elif ctx.now_ms >= again_ms:
             self._ask(attempt, manual=manual)
         else:
             self._hindered("Waiting for votes, but majority still not reached.")
-            ctx.timers.by(Duty.ELECTION, attempt.retry_ms or attempt.ask_ms + self._timeout_ms + 1)
+            ctx.timers.by(Duty.ELECTION, min(again_ms, end_ms))
 
     def _demote(self, attempt: Attempt) -> None:
         """Lengthen our wait if a sibling has turned out to be ahead of us."""
         rank = self._rank()
         if rank > attempt.rank:
             added_ms = (rank - attempt.rank) * RANK_DELAY_MS
-            attempt.ask_ms += added_ms
             attempt.rank = rank
             text = f"Replica rank updated to #{rank}, added {added_ms} milliseconds of delay."
             self._ctx.log(LogLevel.NOTICE, text)
@@ -414,13 +449,14 @@ class Candidate:
         ctx = self._ctx
         attempt.epoch = self._epochs.next()
         attempt.votes[attempt.epoch] = set()
-        attempt.retry_ms = 0
+        attempt.ready_ms = 0
+        self._note_request(attempt.epoch, attempt.primary)
         ctx.log(LogLevel.NOTICE, f"Starting a failover election for epoch {attempt.epoch}.")
         if attempt.primary.failed:
             self._speaker.broadcast(Fail(self._speaker.header(), attempt.primary.node_id))
         flags = MessageFlag.FORCE_ACK if manual else 0
         self._speaker.broadcast(AuthRequest(self._speaker.header(flags)))
-        ctx.timers.by(Duty.ELECTION, attempt.ask_ms + self._timeout_ms + 1)
+        ctx.timers.by(Duty.ELECTION, attempt.asked_ms + self._timeout_ms + 1)
 
     def _win(self, epoch: int) -> None:
         ctx = self._ctx

@@ -35,8 +35,7 @@ class Enrolment:
         links = [voter.link for voter in self._ctx.state.voters() if voter.link is not None]
         self._stale_pongs = {link.id: link.unanswered for link in links}
         if self._ctx.settings.must_acknowledge:  # else the next heartbeats will do
-            for link in links:
-                self._speaker.ping(link)
+            self._speaker.ping_all(self._ctx.state.voters())
 
     def answered(self, member: Member, link: Link) -> None:
         """A PONG came on our own link."""

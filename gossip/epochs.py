@@ -33,7 +33,7 @@ class Epochs:
             ctx.state.current_epoch = header.current_epoch
         if header.config_epoch > sender.config_epoch and not header.replica_of:  # replicas send the primary's
             sender.config_epoch = header.config_epoch
-            ctx.save(fsync=True)
+            ctx.save_news(sender, fsync=True)
 
     def next(self) -> int:
         """Start a new current epoch; it is on disk before anything is sent."""

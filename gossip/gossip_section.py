@@ -2,9 +2,14 @@
 
 We accept gossip only from a known member, and never about ourselves. A voting primary's flags about a member
 add or withdraw a failure report. Reports from a primary that reaches no majority are ignored, since they say
-more about it than about others. A more recent PONG time saves us a PING of our own. If the sender can reach a
-member that we cannot, we try the address it gives. An unknown node is added, unless an operator recently had
-it forgotten.
+more about it than about others, and so are reports about a member that has already failed. If the sender only
+suspects a member that failed a while ago, it has missed the verdict, and gets it from us. If the sender can
+reach a member that we cannot, we try the address it gives. An unknown node is added, unless an operator
+recently had it forgotten.
+
+A more recent PONG time saves us a PING of our own. In a cluster large enough to gossip about more than three
+members, a PING counts as such a time for its sender. Every node pings once a second, so there is always a
+recent time to spread, and the members never all ping the same node at once.
 
 The extensions carry the host name, the human node name, the shard id, the sender's client addresses, and the
 nodes it was told to forget, which we then forget too. A peer that supports extensions but sends none does not
@@ -19,8 +24,8 @@ from gossip.context import Context
 from gossip.detector import Detector
 from gossip.handshake import Handshake
 from gossip.member import Member
-from gossip.messages import Extensions, GossipEntry, NodeFlag, Ping
-from gossip.speaker import NO_EXTENSIONS
+from gossip.messages import Extensions, NodeFlag, Ping
+from gossip.speaker import NO_EXTENSIONS, RANDOM_ENTRIES
 from gossip.state import is_node_id
 
 UNREACHABLE = NodeFlag.PFAIL | NodeFlag.FAIL
@@ -35,32 +40,40 @@ class GossipSection:
 
     def listen(self, sender: Member, ping: Ping) -> None:
         state = self._ctx.state
-        members = state.members
-        unreachable = {entry.node for entry in ping.gossip if entry.flags & UNREACHABLE}
-        missed = sum([members[node].votes for node in unreachable if node in members]) if unreachable else 0
-        sender.alone = missed > 0 and state.size - missed < state.quorum
+        members, votes = state.members, sender.votes
+        latest_ms = self._ctx.now_ms + CLOCK_TOLERANCE_MS
+        missed: dict[Member, int] = {}  # with the flags that the sender has for each
         for entry in ping.gossip:
             about = members.get(entry.node)
             if about is None:
                 if is_node_id(entry.node):
                     self._handshake.heard_of(entry)
+            elif entry.flags & UNREACHABLE:
+                missed[about] = entry.flags
             elif not (about.myself or about.handshake):
-                self._about_member(sender, about, entry)
-
-    def _about_member(self, sender: Member, about: Member, entry: GossipEntry) -> None:
-        ctx = self._ctx
-        if entry.flags & UNREACHABLE:
-            if sender.votes and not sender.alone:
+                if about.failure_reports and votes:
+                    self._detector.withdraw(about, sender)
+                if not (about.ping_sent_ms or about.failure_reports or about.failed):
+                    reported_ms = entry.pong_received_s * 1000
+                    if about.pong_received_ms < reported_ms <= latest_ms:
+                        about.pong_received_ms = reported_ms
+                if (
+                    about.pfail
+                    or about.failed
+                    or about.no_address
+                    or about.refused_ms > about.data_received_ms
+                ):
+                    self._handshake.hear_address(about, entry)
+        if len(ping.gossip) > RANDOM_ENTRIES and not (
+            sender.ping_sent_ms or sender.failure_reports or sender.failed
+        ):
+            sender.pong_received_ms = self._ctx.now_ms
+        sender.alone = bool(missed) and state.is_alone_without(missed)
+        for about, flags in missed.items():
+            if about.failed and flags & NodeFlag.PFAIL:
+                self._detector.remind(sender, about)
+            elif votes and not (sender.alone or about.failed or about.myself or about.handshake):
                 self._detector.report(about, sender)
-            return
-        if about.failure_reports and sender.votes:
-            self._detector.withdraw(about, sender)
-        if about.ping_sent_ms == 0 and not about.failure_reports:
-            reported_ms = entry.pong_received_s * 1000
-            if about.pong_received_ms < reported_ms <= ctx.now_ms + CLOCK_TOLERANCE_MS:
-                about.pong_received_ms = reported_ms
-        if about.pfail or about.failed or about.no_address or about.refused_ms > about.data_received_ms:
-            self._handshake.hear_address(about, entry)
 
     def read_extensions(self, sender: Member, said: Extensions) -> None:
         if sender.extensions and said == NO_EXTENSIONS:
@@ -89,13 +102,13 @@ class GossipSection:
         sender.hostname, sender.human_nodename, sender.availability_zone = names
         sender.client_ipv4, sender.client_ipv6 = addresses
         sender.client_port, sender.client_tls_port = ports
-        self._ctx.save()
+        self._ctx.save_news(sender)
         self._ctx.routes_changed = True
 
     def _learn_shard(self, sender: Member, shard_id: str) -> None:
         """A primary decides its shard's id; a replica decides only if we do not know its primary."""
         if sender.primary is None and self._ctx.state.set_shard(sender, shard_id):
-            self._ctx.save()
+            self._ctx.save_news(sender)
 
     def _forget_too(self, node_id: str, ttl_s: int) -> None:
         ctx = self._ctx

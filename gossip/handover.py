@@ -111,9 +111,9 @@ class Handover:
         """Asks all voters; `on_settled` is called once, while an answer is being processed."""
         question = Question(on_settled)
         self._questions.append(question)
-        for voter in self._ctx.state.voters():
-            if voter.link is not None and not voter.myself:
-                self._ask(question, voter.link)
+        voters = self._ctx.state.voters()
+        question.due = {voter.link.id: voter.link.unanswered for voter in voters if voter.link is not None}
+        self._speaker.ping_all(voters)
         self._look(question)
         return question
 
@@ -123,7 +123,7 @@ class Handover:
 
     def _ask(self, question: Question, link: Link) -> None:
         question.due[link.id] = link.unanswered
-        self._speaker.ping(link)
+        self._speaker.ping(link, brief=True)
 
     def answered(self, member: Member, link: Link) -> None:
         """A PONG came on our own link."""

@@ -70,6 +70,7 @@ class Handshake:
         member = self._new_member(random_node_id(ctx.rng), ip, port, bus_port, plain_port)
         member.handshake, member.wants_meet = True, wants_meet
         ctx.state.add(member)
+        ctx.version += 1
 
     def heard_of(self, entry: GossipEntry) -> None:
         """Add an unknown node that a member gossips about, under the gossiped id."""
@@ -85,7 +86,7 @@ class Handshake:
         if entry.flags & NodeFlag.FAIL:
             member.failed, member.failed_ms = True, ctx.now_ms
         ctx.state.add(member)
-        ctx.save()
+        ctx.save_news(member)
 
     def _new_member(self, node_id: NodeId, ip: str, port: int, bus_port: int, plain_port: int) -> Member:
         ctx = self._ctx
@@ -95,7 +96,8 @@ class Handshake:
         return member
 
     def expired(self, stand_in: Member) -> bool:
-        return self._ctx.now_ms - stand_in.created_ms > self._ctx.settings.handshake_timeout_ms
+        waited_ms = self._ctx.now_ms - stand_in.created_ms
+        return not stand_in.queued and waited_ms > self._ctx.settings.handshake_timeout_ms
 
     def finish(self, link: Link, header: Header) -> bool:
         """The peer of a stand-in has sent its id; returns whether the stand-in is a member now."""
@@ -116,7 +118,7 @@ class Handshake:
         member.is_replica = bool(header.flags & NodeFlag.REPLICA)
         member.is_primary = not member.is_replica
         ctx.log(LogLevel.DEBUG, f"Handshake with node {member.node_id} completed.")
-        ctx.save()
+        ctx.save_news(member)
         ctx.recheck()
         return True
 
@@ -128,7 +130,8 @@ class Handshake:
         if ctx.manual.replica is member:
             ctx.manual.replica = None
         ctx.state.remove(member)
-        ctx.save()
+        if not member.handshake:  # a stand-in is not in nodes.conf
+            ctx.save()
         ctx.recheck()
 
     # addresses
@@ -164,7 +167,7 @@ class Handshake:
         if member.link is None:
             ctx.timers.by(member, ctx.now_ms)
         ctx.log(LogLevel.NOTICE, f"Address updated for node {member.label}, now {ip}:{port}")
-        ctx.save()
+        ctx.save_news(member)
         ctx.recheck()
 
     def answered_by_another(

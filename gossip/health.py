@@ -35,6 +35,7 @@ from gossip.context import Context, Duty
 from gossip.copies import Copies
 from gossip.data_loss import DataLoss
 from gossip.effects import LogLevel
+from gossip.heartbeats import Heartbeats
 from gossip.member import Member
 from gossip.slots import SlotSet
 
@@ -42,6 +43,11 @@ ALL_SLOTS = SlotSet.all()
 WRITABLE_DELAY_MS = 2_000
 # A quorum check later than this means that we were stalled, and have not yet read what others sent.
 LATE_MS = 20
+REACH_OUT_FRACTION = 3
+"""A primary pings others when only the node time-out divided by this is left until it loses the majority."""
+AHEAD_FRACTION = 8
+"""It then pings enough of them to gain the node time-out divided by this."""
+REACH_OUT_AGAIN_MS = 100
 
 
 class Down(Enum):
@@ -59,8 +65,16 @@ class Down(Enum):
 class Health:
     """`down` is the current verdict; `Context.ok` is the same as a boolean."""
 
-    def __init__(self, ctx: Context, confirmation: Confirmation, data_loss: DataLoss, copies: Copies) -> None:
+    def __init__(
+        self,
+        ctx: Context,
+        confirmation: Confirmation,
+        data_loss: DataLoss,
+        copies: Copies,
+        heartbeats: Heartbeats,
+    ) -> None:
         self._ctx = ctx
+        self._heartbeats = heartbeats
         self._copies = copies
         self._confirmation = confirmation
         self._data_loss = data_loss
@@ -76,7 +90,7 @@ class Health:
         """Re-evaluate the state; called when anything it depends on has changed or a delay has ended."""
         ctx = self._ctx
         down = self._judge()
-        if ctx.me.votes and not self._in_minority:
+        if ctx.me.votes:
             self._await_silence()
         if ctx.me.is_replica:
             # A promoted replica has been elected by a majority, so it need not wait.
@@ -144,21 +158,33 @@ class Health:
     def watch_quorum(self) -> None:
         """Check that we still hear from a majority; called when it may have been silent for too long."""
         ctx = self._ctx
-        if not ctx.me.votes or self._in_minority:
+        if not ctx.me.votes:
             return
         in_minority = self._is_minority()
-        if in_minority and ctx.now_ms - self._quorum_due_ms > LATE_MS:
+        if in_minority or ctx.now_ms >= self._majority_ms + self._patience_ms:
+            ahead_ms = ctx.settings.node_timeout_ms // AHEAD_FRACTION
+            self._heartbeats.keep_in_touch(ctx.now_ms - self._patience_ms + ahead_ms)
+        if in_minority == self._in_minority:
+            self._await_silence()
+        elif in_minority and ctx.now_ms - self._quorum_due_ms > LATE_MS:
             # We were stalled ourselves: first read what the others sent meanwhile.
             self._look_again(ctx.now_ms + LATE_MS)
-        elif in_minority:
-            ctx.recheck_wanted = True
         else:
-            self._await_silence()
+            ctx.recheck_wanted = True
 
     def _await_silence(self) -> None:
-        """Schedule a check for the time when we would lose the majority if nobody were heard again."""
-        if self._ctx.state.size > 1:
-            self._look_again(self._majority_ms + self._silence_ms)
+        """Schedule the next check: to ping the silent, or for when we would lose the majority."""
+        ctx = self._ctx
+        if ctx.state.size < 2:
+            return
+        again_ms = ctx.now_ms + REACH_OUT_AGAIN_MS
+        if ctx.now_ms < self._quorum_due_ms < again_ms:
+            again_ms = self._quorum_due_ms  # frequent updates must not put it off
+        if self._in_minority:
+            self._look_again(again_ms)
+        else:
+            reach_out_ms = max(self._majority_ms + self._patience_ms, again_ms)
+            self._look_again(min(reach_out_ms, self._majority_ms + self._silence_ms))
 
     def _look_again(self, due_ms: int) -> None:
         self._quorum_due_ms = max(due_ms, self._ctx.now_ms + 1)
@@ -170,18 +196,22 @@ class Health:
         settings = self._ctx.settings
         return max(settings.node_timeout_ms, settings.heartbeat_ms + settings.node_timeout_ms // 2)
 
+    @property
+    def _patience_ms(self) -> int:
+        """The silence after which we ping."""
+        return self._silence_ms - self._ctx.settings.node_timeout_ms // REACH_OUT_FRACTION
+
     def _is_minority(self) -> bool:
         ctx = self._ctx
-        state = ctx.state
-        heard_ms = [
-            ctx.now_ms if voter.myself else voter.data_received_ms or voter.created_ms
-            for voter in state.voters()
-            if not (voter.pfail or voter.failed)
-        ]
-        if len(heard_ms) < state.quorum:
+        state, voters = ctx.state, ctx.state.voters()
+        if len([voter for voter in voters if not (voter.pfail or voter.failed)]) < state.quorum:
             return state.size > 0
         if not ctx.me.votes:
             return False
+        # A primary that has just died still counts here: we may not have heard from all the others lately.
+        heard_ms = [
+            ctx.now_ms if each.myself else each.data_received_ms or each.created_ms for each in voters
+        ]
         self._majority_ms = sorted(heard_ms)[-state.quorum]
         return self._majority_ms <= ctx.now_ms - self._silence_ms
 

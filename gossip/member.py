@@ -100,6 +100,8 @@ class Member:
     refused_since_ms: int = 0
     refused_ms: int = 0
     reached: bool = False
+    queued: bool = False  # our first connection to it waits for its turn
+    newcomer: bool = False  # we met it by a handshake, and have not told it of all members yet
     voted_ms: int = 0
     voted_for: NodeId = ""
     voted_epoch: int = 0

@@ -1,11 +1,15 @@
 """Outgoing messages: headers, heartbeats with their gossip, and their recipients.
 
-A heartbeat carries our header, entries about some other members, and extensions. The entries cover a random
-tenth of the members, and at least three. That mentions each member often enough for a majority's reports
-about a dead node to reach every primary before they expire. All members we suspect are added, so that reports
-about them spread with every heartbeat. We leave out members in handshake, members without an address, and
-members with neither a link nor slots. A receiver that is marked failed gets an entry about itself, because a
-primary that was paused during its own failure needs to know (`gossip.confirmation`).
+A heartbeat carries our header, entries about some other members, and extensions. The entries cover a third of
+the members, and at least three. Three are random, so that every member is mentioned now and then. The others
+are the members with the latest PONG times: each saves the receiver a PING for longer than a random one would.
+All members we suspect are added, so that reports about them spread with every heartbeat. We leave out members
+in handshake, members without an address, and members with neither a link nor slots. A receiver that is marked
+failed gets an entry about itself, because a primary that was paused during its own failure needs to know
+(`gossip.confirmation`).
+
+A *brief* heartbeat leaves out the latest PONG times. It is for the occasions on which all nodes send to all:
+the first PING on a link, a broadcast, and the answer to a brief PING.
 
 A replica repeats its primary's slots and config epoch; its flags and `replica_of` say that they are not its
 own.
@@ -15,7 +19,8 @@ Source: the Redis cluster specification, "Heartbeat and gossip messages" and "He
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from operator import attrgetter
 
 from gossip.context import Context
 from gossip.effects import Send
@@ -39,6 +44,15 @@ from gossip.messages import (
 NO_EXTENSIONS = Extensions()
 UNDERSTOOD = NodeFlag.LIGHT_PUBLISH_SUPPORTED | NodeFlag.EXTENSIONS_SUPPORTED
 """The capability flags in our headers; peers use them to choose what to send (`Member.dialect`)."""
+RANDOM_ENTRIES = 3
+GOSSIP_FRACTION = 3
+"""Redis gossips about a tenth. An entry costs a hundredth of a message, and more entries save messages."""
+ROUND_MEMBERS_MAX = 20
+"""Limits a round of PINGs, so that the answers, which arrive together, keep no client waiting. A heartbeat
+for more members than this is brief.
+"""
+
+_pong_time = attrgetter("pong_received_ms")
 
 
 def gossip_entry(member: Member) -> GossipEntry:
@@ -54,9 +68,28 @@ def gossip_entry(member: Member) -> GossipEntry:
     )
 
 
+def open_links(members: Iterable[Member]) -> list[Link]:
+    """Our open links to these members."""
+    return [member.link for member in members if member.link is not None and member.link.is_open]
+
+
+def _choose(
+    chosen: dict[Member, None], members: Iterable[Member], wanted: int, receiver: Member | None
+) -> None:
+    """Add members that are worth an entry until `wanted` are chosen."""
+    for member in members:
+        if len(chosen) >= wanted:
+            return
+        if member.myself or member is receiver or member.pfail or member.handshake or member.no_address:
+            continue
+        if member.link is not None or member.slots:
+            chosen[member] = None
+
+
 class Speaker:
     def __init__(self, ctx: Context) -> None:
         self._ctx = ctx
+        self._said_no_data = False
 
     # one message, one link
 
@@ -78,12 +111,14 @@ class Speaker:
             position = ctx.position()
             if primary is not None and not settings.may_degrade:
                 replicas = min(len(primary.replicas), REPLICAS_MAX)
+        offset = ctx.host.offset()
+        self._said_no_data |= primary is not None and not offset
         return Header(
             sender=me.node_id,
             flags=me.flags | UNDERSTOOD,
             current_epoch=ctx.state.current_epoch,
             config_epoch=stands_for.config_epoch,
-            offset=ctx.host.offset(),
+            offset=offset,
             slots=stands_for.slots,
             replica_of=primary.node_id if primary is not None else "",
             ip=settings.announce_ip,
@@ -98,22 +133,29 @@ class Speaker:
             replicas=replicas,
         )
 
-    def ping(self, link: Link | None, kind: MessageType = MessageType.PING) -> None:
+    def ping(self, link: Link | None, kind: MessageType = MessageType.PING, *, brief: bool = False) -> None:
         """Send a heartbeat. A PING or MEET on our own link starts the wait for its PONG."""
         if link is not None and link.is_open:
-            self._beat(link, self._heartbeat(link.member, kind))
+            self.tell([link], self._talked_about(link.member, brief=brief), kind)
 
-    def _heartbeat(self, receiver: Member | None, kind: MessageType) -> Ping:
-        gossip = tuple([gossip_entry(about) for about in self._talked_about(receiver)])
-        return Ping(self.header(), kind, gossip, self._extensions(receiver))
+    def answer(self, link: Link, ping: Ping) -> None:
+        """Send the PONG for a PING or MEET."""
+        self.ping(link, MessageType.PONG, brief=len(ping.gossip) <= RANDOM_ENTRIES)
 
-    def _beat(self, link: Link, heartbeat: Ping) -> None:
-        if not link.inbound and heartbeat.type is not MessageType.PONG:
-            assert link.member is not None
-            link.unanswered += 1
-            if link.member.ping_sent_ms == 0:
-                link.member.ping_sent_ms = self._ctx.now_ms
-        self.send(link, heartbeat)
+    def tell(self, links: Iterable[Link], about: list[Member], kind: MessageType = MessageType.PONG) -> None:
+        """Send a heartbeat about these members on open links, building only one per dialect."""
+        header, gossip = self.header(), tuple([gossip_entry(member) for member in about])
+        by_dialect: dict[int, Ping] = {}
+        for link in links:
+            member = link.member
+            dialect = Dialect.NONE if member is None else member.dialect
+            if dialect not in by_dialect:
+                by_dialect[dialect] = Ping(header, kind, gossip, self._extensions(dialect))
+            if not link.inbound and kind is not MessageType.PONG:
+                assert member is not None
+                link.unanswered += 1
+                self._ctx.await_pong(member)
+            self.send(link, by_dialect[dialect])
 
     def update(self, link: Link | None, about: Member) -> None:
         """Tell a node with stale claims who owns the slots now."""
@@ -130,47 +172,45 @@ class Speaker:
         """Announce a change to every node now, without waiting for the next heartbeat."""
         self.ping_all(self._ctx.state.others(), MessageType.PONG)
 
-    def ping_all(self, members: Iterable[Member], kind: MessageType = MessageType.PING) -> None:
-        """Send a heartbeat to each member on our own link, building only one per dialect.
+    def announce_data(self) -> None:
+        """Tell all nodes when we, as a replica, have got data: only then do they name us to clients."""
+        if self._said_no_data and self._ctx.host.offset():
+            self._said_no_data = False
+            self.broadcast_pong()
+
+    def ping_all(self, members: Sequence[Member], kind: MessageType = MessageType.PING) -> None:
+        """Send one heartbeat to all these members, on our own links.
 
         A failed member gets its own heartbeat, which reports that it is marked failed.
         """
-        groups: dict[int, list[Link]] = {}
-        for member in members:
-            if member.failed:
-                self.ping(member.link, kind)
-            elif member.link is not None and member.link.is_open:
-                groups.setdefault(member.dialect, []).append(member.link)
-        for links in groups.values():
-            heartbeat = self._heartbeat(links[0].member, kind)
-            for link in links:
-                self._beat(link, heartbeat)
+        brief = len(members) > ROUND_MEMBERS_MAX
+        for member in [member for member in members if member.failed]:
+            self.ping(member.link, kind, brief=brief)
+        if links := open_links(member for member in members if not member.failed):
+            self.tell(links, self._talked_about(links[0].member, brief=brief), kind)
 
     # content
 
-    def _talked_about(self, receiver: Member | None) -> list[Member]:
+    def _talked_about(self, receiver: Member | None, *, brief: bool) -> list[Member]:
         ctx = self._ctx
         count = len(ctx.state.members)
-        wanted = min(max(count // 10, 3), count - 2)
-        chosen: dict[str, Member] = {}
-        for member in ctx.state.random_members(ctx.rng, wanted * 3):
-            if member.myself or member is receiver or member.pfail or member.handshake or member.no_address:
-                continue
-            if member.link is None and not member.slots:
-                continue
-            chosen[member.node_id] = member
-            if len(chosen) == wanted:
-                break
-        entries = list(chosen.values())
+        chosen: dict[Member, None] = {}
+        drawn = ctx.state.random_members(ctx.rng, RANDOM_ENTRIES * 3)
+        _choose(chosen, drawn, min(RANDOM_ENTRIES, count - 2), receiver)
+        if not brief and count // GOSSIP_FRACTION > RANDOM_ENTRIES:
+            # Gossiped times are whole seconds, so many are equal: no member may always win that tie.
+            members, first = list(ctx.state.members.values()), ctx.rng.randrange(count)
+            latest = sorted(members[first:] + members[:first], key=_pong_time, reverse=True)
+            _choose(chosen, latest, count // GOSSIP_FRACTION, receiver)
+        entries = list(chosen)
         if ctx.suspected:
             entries += [member for member in ctx.suspected.values() if not member.no_address]
         if receiver is not None and receiver.failed:
             entries.append(receiver)
         return entries
 
-    def _extensions(self, receiver: Member | None) -> Extensions:
-        """All our extensions that the receiver understands."""
-        dialect = Dialect.NONE if receiver is None else receiver.dialect
+    def _extensions(self, dialect: int) -> Extensions:
+        """All our extensions that a receiver of this dialect understands."""
         if dialect == Dialect.NONE:
             return NO_EXTENSIONS
         me = self._ctx.me

@@ -301,6 +301,11 @@ class ClusterState:
         """The size of a majority of the primaries that serve slots."""
         return len(self._voters) // 2 + 1
 
+    def is_alone_without(self, missed: Iterable[Member]) -> bool:
+        """Whether a node that cannot reach these members has lost the majority."""
+        count = len([member for member in missed if member.is_primary and member.slots])
+        return count > 0 and self.size - count < self.quorum
+
     def greatest_epoch(self) -> int:
         return max([self.current_epoch, *[member.config_epoch for member in self._order]])
 

@@ -26,7 +26,7 @@ from gossip.messages import AuthAck, AuthRequest, Message, NodeId
 from gossip.slots import SLOT_COUNT, SlotSet
 
 CHECKED_MAX = 50_000
-"""How many members one sample checks, summed over all nodes. With more than 223 nodes, the nodes take turns."""
+"""How many members one sample checks, summed over all nodes. More than 223 nodes take turns."""
 
 _epochs = re.compile(rb"\nvars currentEpoch (\d+) .*lastVoteEpoch (\d+)\n").match
 

@@ -128,9 +128,16 @@ def test_a_copy_that_some_hear_of_too_late_feeds_no_replica(cluster: InstantClus
     cluster.run(ASK_AGAIN_MS - 10)
     cluster.freeze(replica)
     cluster.kill(original)
+    delayed = twin.sent(Ping)[0]
+    cluster.until(lambda: twin.core.copies.is_copy, 2 * TIMEOUT_MS)
     cluster.heal()
-    cluster.run(TIMEOUT_MS)
+    for other in others[:late]:
+        other.core.receive(
+            other.core.accepted("127.0.0.1", "127.0.0.1", cluster.now_ms), delayed, cluster.now_ms
+        )
+        cluster.carry_out(other)
     assert any(knows(other, twin) for other in others)
+    cluster.run(TIMEOUT_MS // 2)
     assert not twin.core.copies.may_feed
     cluster.thaw(replica)
     cluster.until(lambda: replica.me.is_primary, 10 * TIMEOUT_MS)

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from gossip.detector import ROUND_MEMBERS_MAX
 from gossip.effects import CloseLink, OpenLink, Send
 from gossip.messages import Fail, GossipEntry, MessageType, NodeFlag, Ping, Publish
+from gossip.speaker import ROUND_MEMBERS_MAX
 from gossip.testing.instant import SETTINGS, InstantCluster, Resident
 
 NO_REFUSALS = SETTINGS.replace(refusals_are_evidence=False)
@@ -102,13 +102,11 @@ def test_pfail_of_one_is_no_fail(cluster: InstantCluster) -> None:
 
 def test_the_majority_makes_it_fail(cluster: InstantCluster) -> None:
     """Reports from the majority of primaries turn PFAIL into FAIL, and a FAIL message spreads it."""
-    a, b, c, replica = cluster.cluster(3, 1)[:4]
+    c, *others = cluster.cluster(3, 1)
     cluster.freeze(c)
-    cluster.until(lambda: all(node.sees(c).failed for node in (a, b, replica)), 3_000)
-    assert any(
-        node.logged(f"Marking node {c.id} () as failing (quorum reached).") for node in (a, b, replica)
-    )
-    assert sum(len(node.sent(Fail)) for node in (a, b, replica)) >= 3
+    cluster.until(lambda: all(node.sees(c).failed for node in others), 3_000)
+    assert any(node.logged(f"Marking node {c.id} () as failing (quorum reached).") for node in others)
+    assert sum(len(node.sent(Fail)) for node in others) >= 3
 
 
 def test_a_report_without_own_suspicion_is_not_enough(cluster: InstantCluster) -> None:

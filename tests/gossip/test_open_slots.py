@@ -292,7 +292,8 @@ def test_the_successor_of_a_slots_taker_defends_it(cluster: InstantCluster) -> N
     cluster.kill(b)
     of_b.host.keys = {SLOT: 5}
     cluster.heal()
-    cluster.until(lambda: SLOT in of_b.sees(a).slots, 5_000)
+    claim(cluster, a, of_b, a.me.slots, a.me.config_epoch)
+    assert SLOT in of_b.sees(a).slots
     cluster.until(lambda: of_b.me.is_primary and SLOT not in a.me.slots, 20_000)
     assert SLOT in of_b.me.slots
     assert SLOT in c.sees(of_b).slots

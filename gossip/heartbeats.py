@@ -1,0 +1,74 @@
+"""Whom to ping, and when.
+
+A member gets a PING when its last PONG, to us or to a node that gossips about it, is older than half the node
+time-out. When a PING is due, members that are due soon get it too. It is built and encoded once, and a node
+in a large cluster wakes up for heartbeats no more often than a node in a small one.
+
+Gossip says only that a member is alive. Its role, its slots and whether its link to us works show only in its
+own messages. So once a second we also ping the member that has been silent for longest.
+
+A primary serves only while it hears from a majority of the primaries itself (`gossip.health`). In a small
+cluster the PINGs above see to that. In a large one gossip saves most of them, so a primary also pings as many
+silent primaries as it needs for a majority (`keep_in_touch`).
+
+Source: the Redis cluster specification, "Heartbeat and gossip messages".
+"""
+
+from __future__ import annotations
+
+from operator import attrgetter
+
+from gossip.context import Context, Duty
+from gossip.member import Member
+from gossip.speaker import ROUND_MEMBERS_MAX, Speaker
+
+PERIOD_MS = 1_000
+ROUND_FRACTION = 4
+"""Members due within the heartbeat interval divided by this, at most PERIOD_MS, join a round."""
+ROUND_PAUSE_MS = 10
+"""The pause after a full round, in which its answers may make the next one needless."""
+
+
+class Heartbeats:
+    def __init__(self, ctx: Context, speaker: Speaker, first_ms: int) -> None:
+        self._ctx = ctx
+        self._speaker = speaker
+        self._period_ms = first_ms  # when the next period begins
+        ctx.timers.at(Duty.HEARTBEAT, first_ms)
+
+    def proceed(self) -> None:
+        """Send one round of PINGs, and set the time of the next."""
+        ctx = self._ctx
+        heartbeat_ms = ctx.settings.heartbeat_ms
+        idle = sorted(_idle(ctx.state.others()), key=attrgetter("pong_received_ms"))
+        old_ms = ctx.now_ms - heartbeat_ms + min(heartbeat_ms // ROUND_FRACTION, PERIOD_MS)
+        due = [member for member in idle[: ROUND_MEMBERS_MAX - 1] if member.pong_received_ms < old_ms]
+        del idle[: len(due)]
+        if ctx.now_ms >= self._period_ms:
+            self._period_ms = ctx.now_ms + PERIOD_MS
+            self._speaker.announce_data()
+            if idle:
+                due.append(min(idle, key=attrgetter("data_received_ms")))
+                idle.remove(due[-1])
+        self._speaker.ping_all(due)
+        next_ms = self._period_ms
+        if idle:
+            next_ms = min(
+                next_ms, max(idle[0].pong_received_ms + heartbeat_ms + 1, ctx.now_ms + ROUND_PAUSE_MS)
+            )
+        ctx.timers.at(Duty.HEARTBEAT, next_ms)
+
+    def keep_in_touch(self, since_ms: int) -> None:
+        """Ping enough primaries that, if they answer, we have heard from a majority since that time."""
+        ctx = self._ctx
+        silent = [
+            each for each in ctx.state.voters() if each.data_received_ms <= since_ms and not each.myself
+        ]
+        missing = ctx.state.quorum - (ctx.state.size - len(silent))
+        idle = _idle(silent)
+        self._speaker.ping_all(ctx.rng.sample(idle, max(min(missing, len(idle)), 0)))
+
+
+def _idle(members: list[Member]) -> list[Member]:
+    """Those that have an open link and no PING to answer."""
+    return [each for each in members if not each.ping_sent_ms and each.link is not None and each.link.is_open]

@@ -1,0 +1,231 @@
+"""What only shows with many nodes: joining, the cost of a quiet cluster, and many failures at once."""
+
+from __future__ import annotations
+
+import pickle
+from collections import Counter
+from dataclasses import replace
+from functools import cache
+
+import pytest
+
+from gossip import context, nodes_conf
+from gossip.core import Core
+from gossip.effects import Effect, OpenLink, Persist
+from gossip.links import GREETINGS_MAX
+from gossip.messages import MessageType
+from gossip.settings import Settings
+from gossip.testing.chaos import play
+from gossip.testing.checkers import unsettled
+from gossip.testing.cluster import BUS_PORT, PORT, Cluster, Life
+
+pytestmark = pytest.mark.slow
+
+NODES = 60
+PRIMARIES = NODES // 2
+THIRD = range(1, PRIMARIES // 3 + 1)
+TIMEOUT_MS = Settings().node_timeout_ms
+
+
+@cache
+def pickled() -> bytes:
+    cluster = Cluster(1, NODES)
+    cluster.form(replicas=1)
+    cluster.advance(TIMEOUT_MS)
+    assert unsettled(cluster.cores()) is None
+    return pickle.dumps(cluster)
+
+
+@pytest.fixture
+def large() -> Cluster:
+    cluster: Cluster = pickle.loads(pickled())
+    return cluster
+
+
+def watch(cluster: Cluster) -> list[tuple[int, Effect]]:
+    """The effects from now on, except heartbeats, each with the number of its node."""
+    seen: list[tuple[int, Effect]] = []
+
+    def observe(life: Life, effect: Effect) -> None:
+        seen.append((life.node.number, effect))
+
+    cluster.observe = observe  # type: ignore[method-assign]
+    return seen
+
+
+def received(cluster: Cluster) -> Counter[MessageType]:
+    return sum((core.received for core in cluster.cores()), Counter())
+
+
+def replaced(cluster: Cluster, numbers: range) -> bool:
+    promoted = all(cluster.core(PRIMARIES + number).state.me.is_primary for number in numbers)
+    return promoted and all(core.ok for core in cluster.cores())
+
+
+# --- joining -----------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("by_first", [True, False], ids=["the first meets all", "all meet the first"])
+def test_nodes_that_meet_one_node_know_all_within_a_second(by_first: bool) -> None:
+    cluster = Cluster(1, NODES)
+    for number in range(1, NODES + 1):
+        cluster.start(number)
+    for number in range(2, NODES + 1):
+        one, other = (1, number) if by_first else (number, 1)
+        cluster.act(one, lambda core, now_ms: core.meet(cluster[other].ip, PORT, BUS_PORT, now_ms))  # noqa: B023
+    cluster.advance(1_000)
+    assert {sum(each.reached for each in core.state.others()) for core in cluster.cores()} == {NODES - 1}
+
+
+def test_a_node_that_starts_waits_for_answers_before_it_connects_to_more(large: Cluster) -> None:
+    large.crash(1)
+    for number in range(2, NODES + 1):
+        large.pause(number)
+    seen = watch(large)
+    large.start(1)
+    large.advance(TIMEOUT_MS // 5)
+    assert sum(isinstance(effect, OpenLink) for _, effect in seen) == GREETINGS_MAX + 1  # and its replica
+    large.advance(TIMEOUT_MS // 5)
+    assert sum(isinstance(effect, OpenLink) for _, effect in seen) == NODES - 1
+
+
+def test_slots_that_are_added_are_announced_at_once(large: Cluster) -> None:
+    large.act(1, lambda core, now_ms: core.del_slots([16_383], now_ms))
+    large.act(PRIMARIES, lambda core, now_ms: core.del_slots([16_383], now_ms))
+    large.act(1, lambda core, now_ms: core.bump_epoch(now_ms) and None)
+    large.advance(100)
+    large.act(1, lambda core, now_ms: core.add_slots([16_383], now_ms))
+    large.advance(100)
+    assert all(16_383 in core.state.members[large.name_of(1)].slots for core in large.cores())
+
+
+def test_all_know_that_the_replicas_have_data() -> None:
+    """CLUSTER SLOTS names only those."""
+    cluster = Cluster(1, NODES)
+    cluster.form(replicas=1)
+    cluster.advance(1_200)
+    assert all(each.offset for core in cluster.cores() for each in core.state.others() if each.is_replica)
+
+
+# --- at rest -----------------------------------------------------------------------------------------------
+
+
+def test_gossip_saves_most_pings(large: Cluster) -> None:
+    """Without it, a node would send eight a second."""
+    before = received(large)
+    large.advance(20_000)
+    assert (received(large) - before)[MessageType.PING] / NODES / 20 < 2.5
+
+
+def test_primaries_stay_in_touch_with_a_majority() -> None:
+    """With a short time-out, the PINGs that gossip leaves reach too few of the primaries."""
+    cluster = Cluster(1, 100, Settings(node_timeout_ms=6_000))
+    cluster.form(replicas=0)
+    cluster.advance(3_000)
+    assert not cluster.advance_until(lambda: not all(core.ok for core in cluster.cores()), 10_000)
+
+
+# --- failures ----------------------------------------------------------------------------------------------
+
+
+def test_a_third_of_the_primaries_are_replaced_in_one_epoch_each(large: Cluster) -> None:
+    epoch, before = large.core(NODES).state.current_epoch, received(large)
+    for number in THIRD:
+        large.crash(number)
+    assert large.advance_until(lambda: replaced(large, THIRD), 400, 10)
+    assert large.core(NODES).state.current_epoch == epoch + len(THIRD)
+    large.advance(2_000)
+    assert (received(large) - before)[MessageType.FAIL] <= 2 * len(THIRD) * NODES
+
+
+def test_a_silent_zone_is_replaced_soon_after_the_timeout(large: Cluster) -> None:
+    """A third of the primaries, and the replicas of another third."""
+    epoch = large.core(NODES).state.current_epoch
+    for number in THIRD:
+        large.power_off(number)
+        large.power_off(PRIMARIES + len(THIRD) + number)
+    assert large.advance_until(lambda: replaced(large, THIRD), TIMEOUT_MS * 3 // 2 + 1_000)
+    assert large.core(NODES).state.current_epoch <= epoch + len(THIRD) + 2
+
+
+def test_a_shard_that_does_not_ask_delays_the_others_once(large: Cluster) -> None:
+    absent, *others = sorted(THIRD, key=large.name_of)
+    large.pause(PRIMARIES + absent)
+    for number in THIRD:
+        large.crash(number)
+    successors = [large.core(PRIMARIES + number).state.me for number in others]
+    assert large.advance_until(lambda: all(me.is_primary for me in successors), 500, 10)
+
+
+def test_a_failure_without_a_successor_is_broadcast_by_few(large: Cluster) -> None:
+    before = received(large)
+    large.crash(1)
+    large.crash(PRIMARIES + 1)
+    lost = large.name_of(1)
+    assert large.advance_until(
+        lambda: all(core.state.members[lost].failed for core in large.cores()), TIMEOUT_MS
+    )
+    large.advance(2_000)
+    assert (received(large) - before)[MessageType.FAIL] <= 2 * 3 * NODES
+
+
+def test_a_node_that_missed_a_verdict_gets_it_later(large: Cluster) -> None:
+    large.crash(NODES)
+    large.crash(PRIMARIES + 1)
+    large.advance(2 * TIMEOUT_MS)
+    large.start(NODES)
+    missed = large.core(NODES).state.members[large.name_of(PRIMARIES + 1)]
+    assert large.advance_until(lambda: missed.failed, TIMEOUT_MS + 3_000)
+
+
+def test_dead_nodes_are_called_less_often_the_larger_the_cluster(large: Cluster) -> None:
+    large.crash(1)
+    large.advance(2_000)
+    seen = watch(large)
+    large.advance(6_000)
+    assert 4 <= sum(isinstance(effect, OpenLink) for number, effect in seen if number == NODES) <= 6
+
+
+def test_news_of_other_shards_is_saved_together(large: Cluster) -> None:
+    seen = watch(large)
+    for number in THIRD:
+        large.crash(number)
+    large.advance(1_000)
+    assert sum(isinstance(effect, Persist) for number, effect in seen if number == NODES) <= 12
+    saved = nodes_conf.parse(large[NODES].disk.written or b"")
+    assert {record.node: record.slots for record in saved.records} == {
+        name: member.slots for name, member in large.core(NODES).state.members.items()
+    }
+
+
+@pytest.mark.parametrize("seed", range(40_000, 40_020), ids="seed-{}".format)
+def test_news_that_waits_loses_no_confirmed_write(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Six nodes put off their saves for as long as a thousand would."""
+    monkeypatch.setattr(context, "SAVE_MS_PER_MEMBER", 333)
+    play(seed, 6, 1, chaos_ms=30_000, moves=True, confirmed_by=1)
+
+
+@pytest.mark.parametrize("seed", range(500, 504), ids="seed-{}".format)
+def test_nothing_changes_without_a_new_version(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Replies are cached by the version, and the lines of nodes.conf by their facts."""
+    drain = Core.drain
+    last: dict[Core, tuple[int, object]] = {}
+
+    def checked(core: Core) -> list[Effect]:
+        records = [nodes_conf.record_of(core.state, each) for each in core.state.members.values()]
+        if core in last and last[core][0] != core.version:
+            dumped = nodes_conf.parse(nodes_conf.dump(core.state)).records
+            fresh = nodes_conf.parse(nodes_conf.render(nodes_conf.NodesConf(tuple(records), 0, 0))).records
+            assert list(map(lasting, dumped)) == list(map(lasting, fresh))
+        view = list(map(lasting, records)), [bool(each.offset) for each in core.state.others()]
+        assert core not in last or last[core][0] != core.version or last[core][1] == view
+        last[core] = core.version, view
+        return drain(core)
+
+    monkeypatch.setattr(Core, "drain", checked)
+    play(seed, 6, 1, chaos_ms=15_000, moves=True)
+
+
+def lasting(record: nodes_conf.NodeRecord) -> nodes_conf.NodeRecord:
+    flags = record.flags & sum(nodes_conf.FLAG_NAMES)
+    return replace(record, flags=flags, ping_sent_ms=0, pong_received_ms=0, connected=False)
