@@ -1,8 +1,10 @@
 """The cluster bus on sockets: links opened and accepted, frames in and out.
 
 The bus carries out the core's effects (open, send, close) and reports what happened (`Events`); it decides
-nothing. Each link has one reading task. A send tries the socket at once. Bytes that the socket does not take
-are queued, and a second task writes them when the socket is ready, so one slow peer delays nobody.
+nothing. All links share one epoll and one task, so a link costs nothing while it is quiet. A *round* serves
+the links that are ready, for at most SLICE_S. Frames are gathered per link until `flush`, which takes one
+system call for each link. Bytes that the socket does not take wait until it is ready, so one slow peer delays
+nobody. A connection attempt has no time-out here: the core closes a link that stays silent.
 
 With tls-cluster a link starts with a handshake in which both nodes present certificates. An accepted link is
 reported only after its handshake. At most HANDSHAKES_MAX accepted handshakes are in progress; further
@@ -15,8 +17,7 @@ import errno
 import select
 import socket
 import time
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable
 from typing import Protocol
 
 import trio
@@ -30,8 +31,11 @@ from node.tls.socket import TlsSocket
 
 READ_BYTES = 64 * 1024
 SLICE_S = 0.002
+WRITE_BYTES = 1 << 20
 HANDSHAKES_MAX = 32
 WARNED_MAX = 1024
+BUFFERED = 1 << 30
+"""An event of our own: the link's reader still holds messages."""
 
 
 class Events(Protocol):
@@ -43,6 +47,8 @@ class Events(Protocol):
     def closed(self, link: LinkId) -> None: ...
     def received(self, link: LinkId, message: Message) -> None: ...
     def bad_frame(self, link: LinkId, problem: str) -> None: ...
+    def round(self, serve: Callable[[], None]) -> None:
+        """Calls `serve`, which reports any number of events, and then calls `Bus.flush`."""
 
 
 class Secure(Protocol):
@@ -52,16 +58,18 @@ class Secure(Protocol):
 
 
 class BusLink:
-    """One connection; `scope` cancels its tasks, and `reader` is set once messages may arrive."""
+    """One connection. It `is_open` once messages may pass, and is polled for `events` (0: not at all)."""
 
-    __slots__ = ("out", "reader", "scope", "socket", "writing")
+    __slots__ = ("address", "events", "id", "is_open", "out", "reader", "socket")
 
-    def __init__(self) -> None:
-        self.socket: socket.socket | TlsSocket | None = None
-        self.reader: wire.FrameReader | None = None
-        self.scope = trio.CancelScope()
+    def __init__(self, link_id: LinkId, peer: socket.socket | TlsSocket, address: tuple[str, int]) -> None:
+        self.id = link_id
+        self.socket = peer
+        self.address = address
+        self.reader = wire.FrameReader()
         self.out = bytearray()
-        self.writing = False
+        self.events = 0
+        self.is_open = False
 
 
 class Bus:
@@ -86,85 +94,91 @@ class Bus:
         self._secure = secure
         self._warn = warn
         self._warned: dict[str, str] = {}  # by peer: why the last handshake failed
-        self._may_accept = trio.Semaphore(HANDSHAKES_MAX)
+        self._handshakes = 0  # of accepted connections
+        self._listeners: dict[int, socket.socket] = {}  # by descriptor
+        self._is_accepting = False
         self._nursery: trio.Nursery | None = None
         self._links: dict[LinkId, BusLink] = {}
+        self._epoll = select.epoll()
+        self._polled: dict[int, BusLink] = {}  # by descriptor
+        self._ready: dict[BusLink | socket.socket, int] = {}  # with their events, in the order of service
+        self._unsent: list[BusLink] = []  # with frames since the last `flush`
+        self._will_hear = False  # whether a task is about to serve what a round left over
+        self._end_s = 0.0  # of the current round
         self._encoded: tuple[Message | None, bytes] = (None, b"")
         self.limit_exceeded_count = 0
 
     async def run(self, listeners: list[socket.socket], started: Callable[[], None]) -> None:
         """Serves the bus until cancelled; `started` is called when links may be opened."""
         try:
-            async with trio.open_nursery() as nursery:
-                self._nursery = nursery
+            async with trio.open_nursery() as self._nursery:
                 for listener in listeners:
-                    nursery.start_soon(self._accept, listener)
+                    self._listeners[listener.fileno()] = listener
+                self._set_accepting(True)
                 started()
-                await trio.sleep_forever()
+                while True:
+                    await trio.lowlevel.wait_readable(self._epoll.fileno())
+                    self.hear()
         finally:
             self._nursery = None
+            self._epoll.close()
             for listener in listeners:
                 listener.close()
             for link in self._links.values():
-                if link.socket is not None:
-                    link.socket.close()
+                link.socket.close()
+            self._links.clear()
 
     # What the core wants
 
     def open(self, link_id: LinkId, ip: str, port: int) -> None:
-        link = self._links[link_id] = BusLink()
-        self._start(self._connect, link_id, link, ip, port)
+        try:
+            family = socket.AF_INET6 if ":" in ip else socket.AF_INET
+            peer = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+        except OSError:
+            self._events.failed(link_id, refused=False)
+            return
+        link = self._links[link_id] = BusLink(link_id, peer, (ip, port))
+        try:
+            if source := self._source_address():
+                peer.bind((source, 0))
+            failure = peer.connect_ex(link.address)
+        except OSError as failed:
+            failure = failed.errno or errno.EIO
+        if failure in (0, errno.EINPROGRESS):
+            self._poll_for(link, select.EPOLLOUT)
+        else:
+            self._fail(link, refused=failure == errno.ECONNREFUSED)
 
     def send(self, link_id: LinkId, message: Message) -> None:
+        """Gathers a frame for `flush`."""
         link = self._links.get(link_id)
-        if link is None or link.socket is None:
-            return
-        data = self._frame(message)
-        if not link.out:
-            try:
-                data = data[link.socket.send(data) :]
-            except BlockingIOError:
-                pass
-            except OSError:
-                return  # the reading task meets the same error and reports it
-            if not data:
-                return
-        link.out += data
-        limit = self._send_limit_bytes()
-        if limit and len(link.out) > limit:
-            self.limit_exceeded_count += 1
-            self.close(link_id)
-            self._events.closed(link_id)
-        elif not link.writing:
-            link.writing = True
-            self._start(self._write, link)
+        if link is not None:
+            if not link.out or link.events & select.EPOLLOUT:
+                self._unsent.append(link)
+            link.out += self._frame(message)
+
+    def flush(self) -> None:
+        """Sends the gathered frames, and closes the links on which too much is left waiting."""
+        unsent, self._unsent = self._unsent, []
+        for link in unsent:
+            if link.events == select.EPOLLIN:
+                self._write(link)
+            if link.out and 0 < self._send_limit_bytes() < len(link.out):
+                self.limit_exceeded_count += 1
+                self._end(link)
 
     def close(self, link_id: LinkId) -> None:
         link = self._links.pop(link_id, None)
-        if link is not None:
-            link.scope.cancel()
-            if link.socket is not None and link.socket.fileno() >= 0:
-                trio.lowlevel.notify_closing(link.socket)
-                link.socket.close()
-
-    def hear(self) -> None:
-        """Polls the open links, for a caller that is blocking the event loop. Closed links and new ones are
-        left to the tasks.
-        """
-        for link_id, link in list(self._links.items()):
-            if link.socket is None or link.reader is None:
-                continue
-            try:
-                data = link.socket.recv(READ_BYTES)
-            except OSError:
-                continue  # no data yet, or an error that the reading task will meet too
-            try:
-                for message in link.reader.feed(data):
-                    self._events.received(link_id, message)
-                    if link_id not in self._links:
-                        break
-            except WireError as wrong:
-                self._events.bad_frame(link_id, str(wrong))
+        if link is None:
+            return
+        if link.out:
+            self._write(link)
+            link.out.clear()
+        if not link.events:
+            trio.lowlevel.notify_closing(link.socket)  # its handshake is waiting
+        self._poll_for(link, 0)
+        link.is_open = False
+        link.socket.close()
 
     def send_buffer_bytes(self, link_id: LinkId) -> int:
         """The bytes waiting to be sent on a link (CLUSTER LINKS)."""
@@ -177,55 +191,201 @@ class Bus:
             self._encoded = (message, wire.encode(message))
         return self._encoded[1]
 
-    # Tasks
+    # A round
 
-    def _start(self, task: Callable[..., object], *args: object) -> None:
+    def hear(self) -> None:
+        """Serves one round now; also for a caller that is blocking the event loop."""
+        if self._nursery is None:
+            return
+        self._events.round(self._serve_ready)
+        if self._ready:
+            self._hear_again()
+
+    def _hear_again(self) -> None:
+        if not self._will_hear:
+            self._will_hear = True
+            self._start(self._hear_soon)
+
+    async def _hear_soon(self) -> None:
+        self._will_hear = False
+        self.hear()
+
+    def _serve_ready(self) -> None:
+        """Those that the last round left over come first, so that a busy link starves no other."""
+        self._end_s = time.monotonic() + SLICE_S
+        ready = self._ready
+        for descriptor, events in self._epoll.poll(0):
+            source = self._polled.get(descriptor) or self._listeners[descriptor]
+            ready[source] = ready.get(source, 0) | events
+        for source in list(ready):
+            events = ready.pop(source)
+            if not isinstance(source, BusLink):
+                self._accept(source)
+            elif source.is_open:
+                if events & select.EPOLLOUT:
+                    self._write(source)
+                if events != select.EPOLLOUT:
+                    self._read(source, is_buffered=bool(events & BUFFERED))
+            elif source.events:
+                self._connected(source)
+            if time.monotonic() > self._end_s:
+                return
+
+    def _read(self, link: BusLink, *, is_buffered: bool) -> None:
+        """Reports the link's messages, or its end."""
+        try:
+            data = b"" if is_buffered else link.socket.recv(READ_BYTES)
+            if not (data or is_buffered):
+                link.reader.end()
+                self._end(link)
+                return
+            for message in link.reader.feed(data):
+                self._events.received(link.id, message)
+                if link.reader.holds_data and time.monotonic() > self._end_s:
+                    self._ready[link] = BUFFERED  # for example, after a PUBLISH to very many subscribers
+                    return
+        except BlockingIOError:
+            return
+        except WireError as wrong:
+            self.close(link.id)
+            self._events.bad_frame(link.id, str(wrong))
+        except OSError:
+            self._end(link)
+
+    def _write(self, link: BusLink) -> None:
+        try:
+            while link.out:
+                del link.out[: link.socket.send(link.out[:WRITE_BYTES])]
+        except BlockingIOError:
+            pass  # TLS may have sent a part, and must be given the same bytes again
+        except OSError:
+            link.out.clear()  # reading meets the same error, and reports it
+        self._poll_for(link, select.EPOLLIN | select.EPOLLOUT if link.out else select.EPOLLIN)
+
+    def _poll_for(self, link: BusLink, events: int) -> None:
+        if events == link.events:
+            return
+        descriptor = link.socket.fileno()
+        if not events:
+            self._epoll.unregister(descriptor)  # closing would not do it: a child process may hold the socket
+            del self._polled[descriptor]
+        elif link.events:
+            self._epoll.modify(descriptor, events)
+        else:
+            self._epoll.register(descriptor, events)
+            self._polled[descriptor] = link
+        link.events = events
+
+    def _end(self, link: BusLink) -> None:
+        self.close(link.id)
+        self._events.closed(link.id)
+
+    # New links
+
+    def _start(self, task: Callable[..., Awaitable[None]], *args: object) -> None:
         assert self._nursery is not None, "the bus is not running"
-        self._nursery.start_soon(task, *args)  # type: ignore[arg-type]
+        self._nursery.start_soon(task, *args)
 
-    async def _accept(self, listener: socket.socket) -> None:
-        while True:
-            await trio.lowlevel.wait_readable(listener)
-            await self._may_accept.acquire()
+    def _begin(self, link: BusLink) -> None:
+        link.is_open = True
+        self._poll_for(link, select.EPOLLIN)
+        if isinstance(link.socket, TlsSocket) and link.socket.holds_data:
+            self._ready[link] = select.EPOLLIN
+            self._hear_again()
+
+    def _fail(self, link: BusLink, *, refused: bool) -> None:
+        self.close(link.id)
+        self._events.failed(link.id, refused=refused)
+
+    def _connected(self, link: BusLink) -> None:
+        """A connection attempt has ended."""
+        plain = link.socket
+        assert isinstance(plain, socket.socket)
+        if failure := plain.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+            self._fail(link, refused=failure == errno.ECONNREFUSED)
+            return
+        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        secured = self._secure(plain, opened=True)
+        if secured is None:
+            self._begin(link)
+            self._events.opened(link.id)
+        else:
+            self._poll_for(link, 0)
+            link.socket = secured
+            self._start(self._secure_opened, link, secured)
+
+    async def _secure_opened(self, link: BusLink, peer: TlsSocket) -> None:
+        failure = await self._shake(peer) if link.id in self._links else ""
+        if link.id not in self._links:
+            return
+        ip, port = link.address
+        self._log_failure(f"connecting to a cluster node at {ip} port {port}", failure)
+        if failure:
+            self._fail(link, refused=False)
+        else:
+            self._begin(link)
+            self._events.opened(link.id)
+
+    def _set_accepting(self, wanted: bool) -> None:
+        if wanted != self._is_accepting:
+            self._is_accepting = wanted
+            for descriptor in self._listeners:
+                if wanted:
+                    self._epoll.register(descriptor, select.EPOLLIN)
+                else:
+                    self._epoll.unregister(descriptor)
+
+    def _accept(self, listener: socket.socket) -> None:
+        while self._is_accepting:
             try:
                 peer, address = listener.accept()
+            except BlockingIOError:
+                return
             except OSError as failed:
-                self._may_accept.release()
-                if not isinstance(failed, BlockingIOError):
-                    self._log_failure("accepting a cluster node's connection", failed.strerror or str(failed))
-                    await trio.sleep(ACCEPT_PAUSE_MS / 1000)
-                continue
+                self._log_failure("accepting a cluster node's connection", failed.strerror or str(failed))
+                self._set_accepting(False)
+                self._start(self._accept_later)
+                return
             peer.setblocking(False)
             peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             secured = self._secure(peer, opened=False)
             if secured is None:
-                self._may_accept.release()
-                self._begin(peer, address[0], peer.getsockname()[0])
+                self._accepted(peer, address[:2], peer.getsockname()[0])
             else:
-                self._start(self._welcome, secured, address[0], peer.getsockname()[0])
+                self._handshakes += 1
+                self._set_accepting(self._handshakes < HANDSHAKES_MAX)
+                self._start(self._secure_accepted, secured, address[:2], peer.getsockname()[0])
+            if time.monotonic() > self._end_s:
+                return
 
-    def _begin(self, peer: socket.socket | TlsSocket, peer_ip: str, local_ip: str) -> None:
-        link = BusLink()
-        link.socket = peer
-        link_id = self._events.accepted(peer_ip, local_ip)
-        self._links[link_id] = link
-        self._start(self._serve, link_id, link)
+    async def _accept_later(self) -> None:
+        await trio.sleep(ACCEPT_PAUSE_MS / 1000)
+        self._set_accepting(self._handshakes < HANDSHAKES_MAX)
 
-    async def _welcome(self, peer: TlsSocket, peer_ip: str, local_ip: str) -> None:
+    def _accepted(self, peer: socket.socket | TlsSocket, address: tuple[str, int], local_ip: str) -> None:
+        link_id = self._events.accepted(address[0], local_ip)
+        link = self._links[link_id] = BusLink(link_id, peer, address)
+        self._begin(link)
+
+    async def _secure_accepted(self, peer: TlsSocket, address: tuple[str, int], local_ip: str) -> None:
         try:
-            failure = f"no TLS handshake within {self._timeout_s():g} s"
-            with trio.move_on_after(self._timeout_s()):
-                failure = await _shaken(peer)
+            failure = await self._shake(peer)
         except BaseException:
             peer.close()
             raise
-        finally:
-            self._may_accept.release()
-        self._log_failure(f"accepting a cluster node's connection from {peer_ip}", failure)
+        self._handshakes -= 1
+        self._set_accepting(True)
+        self._log_failure(f"accepting a cluster node's connection from {address[0]}", failure)
         if failure:
             peer.close()
         else:
-            self._begin(peer, peer_ip, local_ip)
+            self._accepted(peer, address, local_ip)
+
+    async def _shake(self, peer: TlsSocket) -> str:
+        """Does the TLS handshake; returns why it failed, or "" on success."""
+        with trio.move_on_after(self._timeout_s()):
+            return await _shaken(peer)
+        return f"no TLS handshake within {self._timeout_s():g} s"
 
     def _log_failure(self, what: str, failure: str) -> None:
         """Warns of a failure only if it differs from the last one, since links are retried constantly."""
@@ -236,89 +396,6 @@ class Bus:
                 self._warned.clear()
             self._warned[what] = failure
             self._warn(f"Error {what}: {failure}")
-
-    async def _serve(self, link_id: LinkId, link: BusLink) -> None:
-        with link.scope:
-            await self._read(link_id, link)
-
-    async def _connect(self, link_id: LinkId, link: BusLink, ip: str, port: int) -> None:
-        with link.scope:
-            failure = errno.ETIMEDOUT
-            with trio.move_on_after(self._timeout_s()):
-                failure = await self._connected(link, ip, port)
-            if failure:
-                self._links.pop(link_id, None)
-                if link.socket is not None:
-                    link.socket.close()
-                self._events.failed(link_id, refused=failure == errno.ECONNREFUSED)
-                return
-            self._events.opened(link_id)
-            await self._read(link_id, link)
-
-    async def _connected(self, link: BusLink, ip: str, port: int) -> int:
-        """Connects; returns 0 or the errno."""
-        family = socket.AF_INET6 if ":" in ip else socket.AF_INET
-        try:
-            link.socket = peer = socket.socket(family, socket.SOCK_STREAM)
-            peer.setblocking(False)
-            peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            source = self._source_address()
-            if source:
-                peer.bind((source, 0))
-            failure = peer.connect_ex((ip, port))
-            if failure == errno.EINPROGRESS:
-                await trio.lowlevel.wait_writable(peer)
-                failure = peer.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
-        except OSError as failed:
-            return failed.errno or errno.EIO
-        except trio.ClosedResourceError:
-            return errno.ECANCELED
-        secured = None if failure else self._secure(peer, opened=True)
-        if secured is not None:
-            link.socket = secured
-            refused = await _shaken(secured)
-            self._log_failure(f"connecting to a cluster node at {ip} port {port}", refused)
-            failure = errno.EPROTO if refused else 0
-        return failure
-
-    async def _read(self, link_id: LinkId, link: BusLink) -> None:
-        """Reads messages until the link ends; reports the end unless we closed the link ourselves."""
-        assert link.socket is not None
-        link.reader = reader = wire.FrameReader()
-        try:
-            while data := await _received(link.socket):
-                end_s = time.monotonic() + SLICE_S
-                for message in reader.feed(data):
-                    self._events.received(link_id, message)
-                    if time.monotonic() > end_s:  # for example, a PUBLISH to very many subscribers
-                        await trio.lowlevel.checkpoint()
-                        end_s = time.monotonic() + SLICE_S
-                    if link_id not in self._links:
-                        return  # handling the message closed the link
-            reader.end()
-        except WireError as wrong:
-            if link_id in self._links:
-                self._events.bad_frame(link_id, str(wrong))
-            return
-        except (OSError, trio.ClosedResourceError):
-            pass  # reported as the end of the link, below
-        if link_id in self._links:
-            self.close(link_id)
-            self._events.closed(link_id)
-
-    async def _write(self, link: BusLink) -> None:
-        """Sends what is queued, then ends."""
-        peer = link.socket
-        assert peer is not None
-        try:
-            while link.out:
-                await trio.lowlevel.wait_writable(peer)
-                with suppress(BlockingIOError):  # TLS, after a partial send: repeat the same bytes
-                    del link.out[: peer.send(link.out[: 1 << 20])]
-        except (OSError, trio.ClosedResourceError):
-            link.out.clear()
-        finally:
-            link.writing = False
 
 
 async def _shaken(peer: TlsSocket) -> str:
@@ -334,14 +411,3 @@ async def _shaken(peer: TlsSocket) -> str:
     except trio.ClosedResourceError:
         return "closed by this node"
     return ""
-
-
-async def _received(peer: socket.socket | TlsSocket) -> bytes:
-    """The next bytes; empty when the peer has closed."""
-    while True:
-        if not (isinstance(peer, TlsSocket) and peer.holds_data):
-            await trio.lowlevel.wait_readable(peer)
-        try:
-            return peer.recv(READ_BYTES)
-        except BlockingIOError:
-            continue

@@ -140,9 +140,12 @@ class NodesFile:
             self._reserve.close()
             self._reserve = None
 
-    def close(self, state: ClusterState) -> None:
+    def close(self, state: ClusterState, *, unsaved: bool = False) -> None:
+        """Releases the file; `unsaved`: the state has changed since it was written."""
         if self._descriptor >= 0:
-            with suppress(NodesFileError):  # the appended lines then stay, and describe the same state
+            with suppress(NodesFileError):  # the file then lacks only what the peers will repeat
+                if unsaved:
+                    self.save(state, fsync=False)
                 self._take_in_additions(state)
             self._close_reserve()
             _close_all([*self._retired, self._descriptor])

@@ -4,14 +4,17 @@ There is one driver and no concurrency. Every event (a frame, a deadline, an ope
 passed to the core, and then `carry_out` runs its effects in order. Local effects and nodes.conf come before
 anything is sent. A node that cannot write nodes.conf exits, since it must not give a vote that it cannot
 remember.
+
+The events of one round of the bus share their slow effects: nodes.conf is written once, after all of them,
+and then each link gets its frames together. So the further a node is behind, the less each message costs it.
 """
 
 from __future__ import annotations
 
 import socket
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Hashable, Iterator
 from random import Random
-from typing import TypeGuard, TypeVar
+from typing import Any, TypeGuard, TypeVar
 
 import trio
 
@@ -19,12 +22,12 @@ from gossip.admin import FailoverMode
 from gossip.core import Core
 from gossip.effects import (
     BecomePrimary,
-    CloseLink,
     Deliver,
     Effect,
     FlushAll,
     FollowPrimary,
     Log,
+    Network,
     OldKeysFound,
     OpenLink,
     PauseWrites,
@@ -36,6 +39,7 @@ from gossip.effects import (
     SlotsLost,
 )
 from gossip.errors import ClusterError
+from gossip.health import LATE_MS
 from gossip.member import LinkId, Member
 from gossip.messages import Message, MessageType, Ping, type_of
 from gossip.settings import Host
@@ -113,6 +117,12 @@ class Cluster:
         self._busy = False
         self._running = False
         self._put_off: list[Effect] = []
+        self._in_round = False
+        self._save: Persist | None = None  # this and the next two are effects that wait for `_finish`
+        self._slots_to_save: list[int] = []
+        self._network: list[Network] = []
+        self._views: dict[Hashable, Any] = {}  # see `cached`
+        self._views_version = -1
         self._turn_is_open = False  # whether `order_slot` was called in this turn
         self._published: list[tuple[bytes, bytes, bool]] = []  # this turn's messages for other nodes
         self._written = trio.Event()  # set when nodes.conf has changed
@@ -163,7 +173,7 @@ class Cluster:
                 nursery.start_soon(self._sync_behind)
         finally:
             self._running = False
-            self._file.close(self._state)
+            self._file.close(self._state, unsaved=self.core.unsaved)
 
     def _started(self) -> None:
         self._running = True
@@ -194,10 +204,21 @@ class Cluster:
         if not self._running:
             return
         self.bus.hear()
+        self._tick()
+
+    def _tick(self) -> None:
         now_ms = self._clock.update_steady()
         if now_ms >= self.core.next_deadline_ms():
             self.core.tick(now_ms)
             self.carry_out()
+
+    def round(self, serve: Callable[[], None]) -> None:
+        outer, self._in_round = self._in_round, True
+        try:
+            serve()
+        finally:
+            self._in_round = outer
+        self.carry_out()
 
     def order(self, what: Callable[[Core, int], T]) -> T:
         """Runs an operator's command. Raises CommandError with Redis's text when the core refuses it."""
@@ -266,7 +287,9 @@ class Cluster:
 
     def publish(self, channel: bytes, message: bytes, sharded: bool) -> None:
         """Queues a client's message; the end of the turn sends it to all nodes, or (`sharded`) our shard."""
-        self._published.append((channel, message, sharded))
+        me = self._state.me
+        if me.replicas or me.primary or not sharded:
+            self._published.append((channel, message, sharded))
 
     async def _keep_time(self) -> None:
         """Ticks the core at each of its deadlines."""
@@ -275,10 +298,9 @@ class Cluster:
             with trio.move_on_after(self._wait_s()) as self._sleep:
                 await trio.sleep_forever()
             self._sleep = None
-            now_ms = self._clock.update_steady()
-            if now_ms >= self.core.next_deadline_ms():
-                self.core.tick(now_ms)
-                self.carry_out()
+            if self._clock.update_steady() - self._due_ms > LATE_MS:
+                self.bus.hear()  # we are short of CPU: the answers that we wait for may have come
+            self._tick()
 
     def _wait_s(self) -> float:
         return max(0, self._due_ms - self._clock.update_steady()) / 1000
@@ -317,17 +339,47 @@ class Cluster:
         try:
             if self._put_off:
                 self._do_put_off()
-            while effects := self.core.drain():
-                several = self._turn_is_open and len(effects) > 1
-                for effect in _without_stale_pongs(effects) if several else effects:
-                    self._do(effect)
+            self._drain()
+            while not self._in_round and (self._network or self._save or self._slots_to_save):
+                self._finish()
+                self._drain()
         except NodesFileError as failed:
             self._cannot_keep(failed)
         finally:
             self._busy = False
-        if self.core.slots_concluded:
-            self.router.resume()
-        self._arm()
+        if not self._in_round:
+            if self.core.slots_concluded:
+                self.router.resume()
+            self._arm()
+
+    def _drain(self) -> None:
+        while effects := self.core.drain():
+            several = self._turn_is_open and len(effects) > 1
+            for effect in _without_stale_pongs(effects) if several else effects:
+                if isinstance(effect, Network):
+                    self._network.append(effect)
+                else:
+                    self._do(effect)
+
+    def _finish(self) -> None:
+        """Writes nodes.conf, and only then uses the network."""
+        save, slots, network = self._save, self._slots_to_save, self._network
+        self._save, self._slots_to_save, self._network = None, [], []
+        if save or (slots and self.core.unsaved):
+            self._file.save(self._state, fsync=save is not None and save.fsync)
+        elif slots:
+            self._file.add(self._state, slots)
+        if save or slots:
+            self._written.set()
+        for effect in network:
+            if isinstance(effect, Send):
+                if not (self.cut and self._is_lost(effect.link, None)):
+                    self.bus.send(effect.link, effect.message)
+            elif isinstance(effect, OpenLink):
+                self.bus.open(effect.link, effect.ip, effect.bus_port)
+            else:
+                self.bus.close(effect.link)
+        self.bus.flush()
 
     def _do_put_off(self) -> None:
         if self._runs.current is None:
@@ -340,23 +392,16 @@ class Cluster:
             self._put_off.append(effect)
             return
         match effect:
-            case Send(link=link, message=message):
-                if not (self.cut and self._is_lost(link, None)):
-                    self.bus.send(link, message)
+            case Deliver(channel=channel, payload=payload, sharded=sharded):
+                self._pubsub.receive(channel, payload, sharded)
             case Persist(fsync=fsync):
-                self._file.save(self._state, fsync=fsync)
-                self._written.set()
+                self._save = effect if fsync else self._save or effect
             case PersistSlots(slots=slots):
-                self._file.add(self._state, slots)
-                self._written.set()
+                self._slots_to_save += slots
             case RoutesChanged():
                 self._routes_changed()
             case Log(level=level, text=text):
                 getattr(self._log, level.value)(text)
-            case OpenLink(link=link, ip=ip, bus_port=port):
-                self.bus.open(link, ip, port)
-            case CloseLink(link=link):
-                self.bus.close(link)
             case FollowPrimary(host=host, port=port, data_age_ms=data_age_ms):
                 self._replication.follow(host, port, data_age_ms)
             case BecomePrimary():
@@ -376,8 +421,6 @@ class Cluster:
                 for database in self._databases:
                     database.clear()
                 self._watches.recheck()
-            case Deliver(channel=channel, payload=payload, sharded=sharded):
-                self._pubsub.receive(channel, payload, sharded)
 
     def _routes_changed(self) -> None:
         self.router.rebuild()
@@ -439,7 +482,17 @@ class Cluster:
             self._due_ms = self.core.next_deadline_ms()
             self._sleep.deadline = trio.current_time() + self._wait_s()
 
-    # Redirects
+    # Replies
+
+    def cached(self, key: Hashable, build: Callable[[], T]) -> T:
+        """What `build` returns for this key, until the cluster changes (`Core.version`)."""
+        if self._views_version != self.core.version:
+            self._views_version = self.core.version
+            self._views.clear()
+        if key not in self._views:
+            self._views[key] = build()
+        view: T = self._views[key]
+        return view
 
     def endpoint(self, client: Client, member: Member) -> str:
         """The address of a redirect; an empty host means the one that the client already used."""

@@ -66,22 +66,38 @@ def slot_ranges(cluster: Cluster, own_offset: int) -> Iterable[tuple[int, int, l
     return sorted(found, key=lambda entry: entry[0])
 
 
-def node_lines(cluster: Cluster, members: Iterable[Member], audience: Audience) -> list[str]:
-    """Lines of CLUSTER NODES. A copy hides the addresses of other nodes, which belong to the real cluster."""
+class NodeLine(NamedTuple):
+    """A line of CLUSTER NODES without the fields that change all the time: the two times and the link."""
+
+    member: Member
+    head: str
+    epoch: str
+    slots: str
+
+
+def node_lines(cluster: Cluster, members: Iterable[Member], audience: Audience) -> list[NodeLine]:
+    """A copy hides the addresses of other nodes, which belong to the real cluster."""
     state, is_copy = cluster.core.state, bool(cluster.core.copies.original)
     lines = []
     for member in members:
-        record = replace(
-            record_of(state, member),
-            ip=audience.ip(member),
-            port=audience.port(member),
-            ping_sent_ms=cluster.unix_ms(member.ping_sent_ms),
-            pong_received_ms=cluster.unix_ms(member.pong_received_ms),
-        )
+        record = record_of(state, member)
+        record.ip, record.port = audience.ip(member), audience.port(member)
         if is_copy and not member.myself:
             record = replace(record, flags=record.flags | NodeFlag.NOADDR, ip="", port=0, bus_port=0)
-        lines.append(node_line(record))
+        fields = node_line(record).split(" ", 8)
+        lines.append(NodeLine(member, " ".join(fields[:4]), fields[6], " ".join(["", *fields[8:]])))
     return lines
+
+
+def completed(cluster: Cluster, lines: list[NodeLine]) -> list[str]:
+    """The lines as of now."""
+    ahead_ms = cluster.unix_ms(1) - 1
+    return [
+        f"{head} {one.ping_sent_ms and one.ping_sent_ms + ahead_ms}"
+        f" {one.pong_received_ms and one.pong_received_ms + ahead_ms} {epoch}"
+        f" {'connected' if one.myself or (one.link and one.link.is_open) else 'disconnected'}{slots}"
+        for one, head, epoch, slots in lines
+    ]
 
 
 def shards(cluster: Cluster) -> list[list[Member]]:
@@ -106,8 +122,8 @@ def health(member: Member, loading: bool) -> str:
 def info_lines(cluster: Cluster) -> list[str]:
     """Lines of CLUSTER INFO."""
     core, state = cluster.core, cluster.core.state
-    pfail = sum(len(m.slots) for m in state.primaries() if m.pfail)
-    failed = sum(len(m.slots) for m in state.primaries() if m.failed)
+    pfail = sum(len(m.slots) for m in state.voters() if m.pfail)
+    failed = sum(len(m.slots) for m in state.voters() if m.failed)
     assigned = len(state.assigned)
     mine = state.my_primary or state.me
     lines = [

@@ -94,8 +94,10 @@ def nodes(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns a line for each known node: address, role, epoch and slots."""
     cluster = access.cluster
     cluster.publish_slots()
-    lines = views.node_lines(cluster, cluster.core.state.members.values(), _audience(access, client))
-    return client.reply.verbatim("".join(f"{line}\n" for line in lines).encode())
+    members, audience = cluster.core.state.members.values(), _audience(access, client)
+    key = ("nodes", audience, cluster.core.copies.original)
+    lines = cluster.cached(key, lambda: views.node_lines(cluster, members, audience))
+    return client.reply.verbatim("\n".join([*views.completed(cluster, lines), ""]).encode())
 
 
 def _audience(access: ClusterAccess, client: Client) -> Audience:
@@ -129,10 +131,15 @@ def slots(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns each range of slots with the nodes that serve it."""
     cluster = access.cluster
     _check_not_copy(cluster)
-    audience = _audience(access, client)
+    audience, offset = _audience(access, client), access.host.offset()
+    key = ("slots", audience, client.reply.null, bool(offset))
+    return cluster.cached(key, lambda: _slots(cluster, client, audience, offset))
+
+
+def _slots(cluster: Cluster, client: Client, audience: Audience, own_offset: int) -> bytes:
     entries = []
     shards: dict[str, bytes] = {}  # each shard's nodes, encoded once for all of its ranges
-    for first, last, members in views.slot_ranges(cluster, access.host.offset()):
+    for first, last, members in views.slot_ranges(cluster, own_offset):
         primary_id = members[0].node_id
         if primary_id not in shards:
             shards[primary_id] = b"".join(
@@ -161,44 +168,59 @@ def _endpoint(client: Client, endpoint: views.Endpoint) -> bytes:
 )  # fmt: skip
 def shards(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns each shard with its slots and its nodes."""
-    _check_not_copy(access.cluster)
+    cluster = access.cluster
+    _check_not_copy(cluster)
+    audience, offset, is_loading = _audience(access, client), access.host.offset(), access.is_loading()
+    key = ("shards", audience, client.reply.null, is_loading)
+    members, template = cluster.cached(key, lambda: _shards(cluster, client, audience, is_loading))
+    return template % tuple([offset if member.myself else member.offset for member in members])
+
+
+def _shards(
+    cluster: Cluster, client: Client, audience: Audience, is_loading: bool
+) -> tuple[list[Member], bytes]:
+    """The members in the order of the reply, and the reply with a `%d` for each one's replication offset."""
     entries = []
-    for members in views.shards(access.cluster):
+    shards = views.shards(cluster)
+    for members in shards:
         ranges = [number(bound) for pair in members[0].slots.ranges() for bound in pair]
-        described = [_shard_node(access, client, member) for member in members]
+        described = [_shard_node(client, audience, member, is_loading) for member in members]
         shard = [
             (bulk(b"slots"), array(ranges)),
             (bulk(b"nodes"), array(described)),
             (bulk(b"id"), bulk(members[0].shard_id.encode())),
         ]
         entries.append(client.reply.map(shard))
-    return array(entries)
+    return [member for members in shards for member in members], array(entries)
 
 
-def _shard_node(access: ClusterAccess, client: Client, member: Member) -> bytes:
-    audience = _audience(access, client)
+def _shard_node(client: Client, audience: Audience, member: Member, is_loading: bool) -> bytes:
     host = audience.host(member)
     plain_port, tls_port = audience.ports(member)
-    facts: list[tuple[bytes, bytes]] = [(b"id", bulk(member.node_id.encode()))]
+    facts: list[tuple[bytes, bytes]] = [(b"id", _escaped(member.node_id))]
     if plain_port:
         facts.append((b"port", number(plain_port)))
     if tls_port:
         facts.append((b"tls-port", number(tls_port)))
     facts += [
-        (b"ip", bulk(audience.ip(member).encode())),
-        (b"endpoint", client.reply.null if host is None else bulk(host.encode())),
+        (b"ip", _escaped(audience.ip(member))),
+        (b"endpoint", client.reply.null if host is None else _escaped(host)),
     ]
     if member.hostname:
-        facts.append((b"hostname", bulk(member.hostname.encode())))
-    offset = access.host.offset() if member.myself else member.offset
+        facts.append((b"hostname", _escaped(member.hostname)))
     facts += [
-        (b"role", bulk(b"replica" if member.is_replica else b"master")),
-        (b"replication-offset", number(offset)),
-        (b"health", bulk(views.health(member, access.is_loading()).encode())),
+        (b"role", _escaped("replica" if member.is_replica else "master")),
+        (b"replication-offset", b":%d\r\n"),
+        (b"health", _escaped(views.health(member, is_loading))),
     ]
     if member.availability_zone:
-        facts.append((b"availability-zone", bulk(member.availability_zone.encode())))
+        facts.append((b"availability-zone", _escaped(member.availability_zone)))
     return client.reply.map([(bulk(name), value) for name, value in facts])
+
+
+def _escaped(text: str) -> bytes:
+    """A bulk string for use in a template."""
+    return bulk(text.encode()).replace(b"%", b"%%")
 
 
 @command(
@@ -265,7 +287,8 @@ def _replicas(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes
         members = cluster.core.replicas(argv[2].decode("latin-1"))
     except ClusterError as refused:
         raise CommandError(f"{refused.code} {refused}".encode()) from None
-    return bulks(line.encode() for line in views.node_lines(cluster, members, _audience(access, client)))
+    lines = views.node_lines(cluster, members, _audience(access, client))
+    return bulks(line.encode() for line in views.completed(cluster, lines))
 
 
 @command(

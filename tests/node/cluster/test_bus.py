@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import socket
 from collections.abc import Callable
+from itertools import count
 from typing import Any
 from unittest.mock import Mock
 
@@ -12,8 +13,13 @@ import pytest
 import trio
 import trio.testing
 
+from gossip import wire
+from gossip.messages import Publish
 from node.cluster import bus
-from node.cluster.bus import Bus, BusLink
+from node.cluster.bus import Bus
+from waiting import wait_until_async
+
+NEWS = Publish(None, b"news", b"hello")
 
 
 async def running(
@@ -27,6 +33,10 @@ async def running(
         secure=secure,
         warn=events.warn,
     )
+    events.round = lambda serve: serve()
+    events.accepted.side_effect = count(1)
+    for listener in listeners:
+        listener.setblocking(False)
     started = trio.Event()
     nursery.start_soon(made.run, listeners, started.set)
     await started.wait()
@@ -37,18 +47,64 @@ def plain(*_: Any, **__: Any) -> None:
     return None
 
 
+class Stalling:
+    """Stands in for TLS: `send` takes the number of bytes that the test says, or raises."""
+
+    def __init__(self, plain: socket.socket, send: Mock) -> None:
+        self.fileno, self.recv, self.close, self.send = plain.fileno, plain.recv, plain.close, send
+
+    def handshake(self) -> int:
+        return 0
+
+
+async def sent_by(nursery: trio.Nursery, send: Mock, frames: int) -> None:
+    """Sends frames in one turn, on a link whose socket has this `send`."""
+    events, listener = Mock(), socket.create_server(("127.0.0.1", 0))
+    links = await running(nursery, events, [listener], lambda peer, **_: Stalling(peer, send))
+    with socket.create_connection(listener.getsockname()):
+        await wait_until_async(lambda: events.accepted.called, "the link is accepted")
+        for _ in range(frames):
+            links.send(1, NEWS)
+        links.flush()
+        await wait_until_async(lambda: not links.send_buffer_bytes(1), "all is sent")
+
+
 async def test_queued_messages_survive_a_send_that_would_block(nursery: trio.Nursery) -> None:
     """A TLS socket raises BlockingIOError after a partial send, even if it was writable."""
-    ours, theirs = socket.socketpair()
-    with ours, theirs:
-        link = BusLink()
-        link.socket = Mock(
-            fileno=ours.fileno, send=Mock(side_effect=[BlockingIOError, 3, BlockingIOError, 4])
-        )
-        link.out += b"message"
-        await (await running(nursery, Mock(), [], plain))._write(link)
-    sent = [bytes(call.args[0]) for call in link.socket.send.call_args_list]
-    assert sent == [b"message", b"message", b"sage", b"sage"]
+    frame = wire.encode(NEWS)
+    send = Mock(side_effect=[BlockingIOError, 3, BlockingIOError, len(frame) - 3])
+    await sent_by(nursery, send, 1)
+    assert [bytes(call.args[0]) for call in send.call_args_list] == [frame, frame, frame[3:], frame[3:]]
+
+
+async def test_the_frames_of_a_turn_take_one_send(nursery: trio.Nursery) -> None:
+    send = Mock(side_effect=len)
+    await sent_by(nursery, send, 50)
+    send.assert_called_once_with(wire.encode(NEWS) * 50)
+
+
+async def test_a_busy_link_starves_no_other(nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Here every message takes a whole round."""
+    events, listener = Mock(), socket.create_server(("127.0.0.1", 0))
+    await running(nursery, events, [listener], plain)
+    address = listener.getsockname()
+    with socket.create_connection(address) as busy, socket.create_connection(address) as other:
+        await wait_until_async(lambda: events.accepted.call_count == 2, "both links are accepted")
+        monkeypatch.setattr(bus, "SLICE_S", -1)
+        busy.sendall(wire.encode(NEWS) * 100)
+        other.sendall(wire.encode(NEWS))
+        await wait_until_async(lambda: events.received.call_count == 101, "all messages are reported")
+    assert [call.args[0] for call in events.received.call_args_list].index(2) < 99
+
+
+async def test_a_refused_connection_is_reported_as_such(nursery: trio.Nursery) -> None:
+    events = Mock()
+    links = await running(nursery, events, [], plain)
+    with socket.socket() as deaf:
+        deaf.bind(("127.0.0.1", 0))
+        links.open(1, *deaf.getsockname())
+        await wait_until_async(lambda: events.failed.called, "the attempt has failed")
+    events.failed.assert_called_once_with(1, refused=True)
 
 
 async def test_a_link_fails_when_no_descriptor_is_left(
