@@ -166,7 +166,7 @@ class _Patience:
                 await self._give_up_after(self._patience_s, self.waits)
                 await trio.sleep_forever()
 
-    async def _give_up_after(self, limit_s: float, late: Container[Address]) -> None:
+    async def _give_up_after(self, limit_s: float, late: Container[object]) -> None:
         while trio.current_time() < self._answered_at + limit_s:
             await trio.sleep_until(self._answered_at + limit_s)
         for address, wait in self.waits.items():

@@ -208,5 +208,5 @@ def _bus(report: Report) -> Section:
         each = f"{messages / nodes:,.1f} messages/s, {memory(round(size / nodes))}/s"
         return name, each, f"{messages:,.0f} messages/s, {memory(round(size))}/s"
 
-    rows = (row("idle", report.idle), row("peak", report.peak))
+    rows = (row("before", report.idle), row("peak after", report.peak))
     return Section("Bus traffic", ("", "each node sends", "all nodes"), rows)

@@ -31,7 +31,14 @@ def test_a_killed_primary_is_replaced_without_waiting_for_the_time_out(simulate:
     assert all(shard["unavailable_ms"] < 100 for shard in others)
     names = [each["name"] for each in document["milestones"]]
     assert names[:6] == ["fault", "first PFAIL", "FAIL", "election", "first vote", "promotion"]
-    assert 0 < document["bus"]["idle"]["bytes_per_s"] < document["bus"]["peak"]["bytes_per_s"]
+
+
+def test_bus_traffic_follows_the_time_out(simulate: Any) -> None:
+    """Each of 30 links carries a PING and a PONG of over 2 KB in half a time-out."""
+    quick, slow = (simulate(f"--nodes 6 --node-timeout {ms}")["bus"]["idle"] for ms in (1000, 4000))
+    assert quick["messages_per_s"] == pytest.approx(120, rel=0.3)
+    assert quick["bytes_per_s"] > 2000 * quick["messages_per_s"]
+    assert slow["messages_per_s"] < quick["messages_per_s"] / 2
 
 
 @pytest.mark.parametrize("fault", ["--power-off", "--pause", "--cut-off"])
