@@ -24,7 +24,6 @@ from ctl.errors import CtlError, RevertedError, StoppedByUserError
 from ctl.execute import steps
 from ctl.execute.deployment import Deployment
 from ctl.execute.fleet import Credentials, Fleet
-from ctl.execute.gather import Poll
 from ctl.execute.journal import Journal, Unfinished, journals_of, unfinished
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.lock import locked
@@ -341,7 +340,7 @@ class Run:
             node = self._site.primary(snapshot, move.source if backward else move.target).node_id
             owners.update(dict.fromkeys(move.slots, node))
         if owners:
-            await agreed(Poll.of(self._site.fleet, addresses(snapshot)), owners, self._site.say)
+            await agreed(self._site.fleet, addresses(snapshot), owners, self._site.say)
 
     async def _result(self, direction: Callable[[], Awaitable[None]]) -> Result:
         meter = self._meter

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Awaitable, Callable, Container, Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
 from ipaddress import ip_address
@@ -178,31 +178,6 @@ class _Patience:
 async def pause_after(views: Iterable[NodeView], least_s: float = PAUSE_MIN_S) -> None:
     """Sleeps between two polls; the longer, the more there was to read, so that the nodes can work."""
     await trio.sleep(min(max(poll_period_s(views), least_s), PAUSE_MAX_S))
-
-
-class Poll:
-    """Shares snapshots among concurrent tasks, so that a hundred waiting tasks ask no more than one."""
-
-    def __init__(self, take: Callable[[], Awaitable[ClusterSnapshot]]) -> None:
-        self._take = take
-        self._lock = trio.Lock()
-        self._started = self._finished = 0
-        self._snapshot = ClusterSnapshot(())
-
-    @classmethod
-    def of(cls, fleet: Fleet, addresses: Sequence[Address]) -> Poll:
-        """Polls exactly these nodes, for their views of the cluster."""
-        return cls(partial(gather_only, fleet, addresses, "server"))
-
-    async def next(self) -> ClusterSnapshot:
-        """A snapshot that was started after this call."""
-        wanted = self._started + 1
-        async with self._lock:
-            if self._finished < wanted:
-                self._started += 1
-                self._snapshot = await self._take()
-                self._finished = self._started
-            return self._snapshot
 
 
 def _missed_by(view: NodeView) -> set[Address | None]:

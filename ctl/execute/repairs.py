@@ -23,7 +23,7 @@ from dataclasses import dataclass
 from ctl.errors import UnreachableError
 from ctl.execute.copies import asking, keys_of, read_copy
 from ctl.execute.databases import filled_databases, require_databases
-from ctl.execute.gather import Poll, refused
+from ctl.execute.gather import refused
 from ctl.execute.inspection import count_keys_in
 from ctl.execute.runner import run
 from ctl.execute.site import Site, addresses, primary_addresses
@@ -95,7 +95,7 @@ class Mender:
         self._site.check_lock()
         await self._call(node.view.address, "CLUSTER", "BUMPEPOCH")
         owners = dict.fromkeys(node.view.myself.slots, step.node)
-        await agreed(Poll.of(self._fleet, addresses(snapshot)), owners, self._site.say)
+        await agreed(self._fleet, addresses(snapshot), owners, self._site.say)
 
     async def introduce(self, step: Introduce) -> None:
         """Introduces the two nodes, and returns once the node has a link to the other."""
@@ -135,9 +135,7 @@ class Mender:
             if member.node_id != step.owner and member.view is not None:
                 slots -= await self._sweep(snapshot, member, owner, slots, step.keep)
         await self._close(snapshot, slots)
-        await agreed(
-            Poll.of(self._fleet, addresses(snapshot)), dict.fromkeys(slots, step.owner), self._site.say
-        )
+        await agreed(self._fleet, addresses(snapshot), dict.fromkeys(slots, step.owner), self._site.say)
 
     async def _forward(
         self, snapshot: ClusterSnapshot, source: Member, target: Member, slots: SlotSet, keep: Keep

@@ -145,7 +145,7 @@ def plan_create(layout: Layout) -> Plan:
             Stage("assign epochs and slots", tuple(_identities(layout))),
             *_waves(layout.nodes),
             Stage("attach replicas", tuple(_attachments(layout))),
-            Stage("propagate the slot map", tuple(_reintroductions(layout.nodes))),
+            *_reintroductions(layout.nodes),
             Stage("agree", _agreement(layout)),
             Stage("synchronise replicas", (_synchronised(layout),)),
         ),
@@ -179,11 +179,11 @@ def _waves(nodes: Sequence[NodeView]) -> Iterator[Stage]:
         yield Stage(title, (*(Send(a.address, meet_command(b)) for a, b in pairs), acquainted))
 
 
-def _reintroductions(nodes: Sequence[NodeView]) -> list[Step]:
-    """A second MEET in both directions between all nodes, now that roles are settled."""
-    if len(nodes) > FEW_NODES:
-        return []
-    return [Send(a.address, meet_command(b)) for a, b in permutations(nodes, 2)]
+def _reintroductions(nodes: Sequence[NodeView]) -> Iterator[Stage]:
+    """A second MEET in both directions between all nodes of a small cluster, now that roles are settled."""
+    if len(nodes) <= FEW_NODES:
+        meets = (Send(a.address, meet_command(b)) for a, b in permutations(nodes, 2))
+        yield Stage("propagate the slot map", tuple(meets))
 
 
 def meet_command(node: NodeView) -> tuple[str | int, ...]:

@@ -80,8 +80,11 @@ def print_status(
     unwell = sorted((member for member in snapshot.members if not member.is_well), key=urgency)
     if unwell:
         _print_members(console, snapshot, unwell[:UNWELL_SHOWN])
-    hidden = [plural(len(unwell) - UNWELL_SHOWN, "more unhealthy node")] * (len(unwell) > UNWELL_SHOWN)
-    hidden.append(plural(len(snapshot.members) - len(unwell), "healthy node"))
+    rest = {
+        "more unhealthy node": len(unwell) - UNWELL_SHOWN,
+        "healthy node": len(snapshot.members) - len(unwell),
+    }
+    hidden = [plural(number, noun) for noun, number in rest.items() if number > 0]
     console.print(Text(f"{' and '.join(hidden)} · `ctl cluster status --all` lists them", style="dim"))
 
 

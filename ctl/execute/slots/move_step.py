@@ -1,12 +1,14 @@
-"""Runs the moves of a change in groups of slots; moves from different sources run concurrently.
+"""Runs the moves of a change in groups of slots; a few moves from different sources run concurrently.
 
 The journal records each group's slots before it starts, and Ctrl-C takes effect between groups. A primary is
 the source of only one group at a time, since it blocks while it sends. Groups from different sources to one
 target do overlap. At the end of a move, all reachable nodes must agree on the owner of its slots.
+In a large cluster only its two shards are asked then, and the others once, at the end of the change.
 """
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -16,7 +18,7 @@ import trio
 
 from ctl.errors import UnreachableError
 from ctl.execute.fleet import concurrently
-from ctl.execute.gather import Poll
+from ctl.execute.gather import gather_only
 from ctl.execute.site import Site, addresses, primary_addresses
 from ctl.execute.slots.atomic_import import IMPORT, ImportMover, mover_class
 from ctl.execute.slots.atomic_move import AtomicMover, knows_atomic
@@ -25,7 +27,7 @@ from ctl.execute.slots.slot_move import GROUP_SLOTS, Moved, Mover, Route, agreed
 from ctl.plan.capacity import may_evict
 from ctl.plan.change import Move
 from ctl.plan.progress import Progress
-from ctl.snapshot import Address, ClusterSnapshot
+from ctl.snapshot import ClusterSnapshot
 from ctl.text import count
 from gossip.slots import SlotSet
 
@@ -33,6 +35,9 @@ ATOMIC_GROUP_SLOTS = 1024
 ATOMIC_GROUP_KEYS = 200_000
 GROUP_KEYS = 5_000
 REPORT_EVERY_S = 0.1
+MOVES_MAX = 8
+MOVES_PER_TARGET_MAX = 4
+"""Every node hears of each hand-over. A target that gets dozens at once answers after its grants expired."""
 
 OnGroup = Callable[[Sequence[int]], None]
 
@@ -108,8 +113,7 @@ class Movers:
         self._meter = meter
         self._resumed = resumed
         self._backward = backward
-        self._cluster = Poll(site.look)
-        self._views: dict[tuple[Address, ...], Poll] = {}
+        self._at_start = ClusterSnapshot(())
 
     async def run(
         self,
@@ -118,7 +122,8 @@ class Movers:
         on_done: Callable[[int], None],
     ) -> None:
         """Runs all moves, concurrently for different sources. Raises CtlError."""
-        primaries = primary_addresses(await self._site.look())
+        self._at_start = await self._site.look()
+        primaries = primary_addresses(self._at_start)
 
         def mover_for(on_moved: Callable[[Moved], None]) -> Mover:
             site = self._site
@@ -131,19 +136,23 @@ class Movers:
         for each in moves:
             by_giver.setdefault(each.move.target if self._backward else each.move.source, []).append(each)
 
+        running = trio.Semaphore(MOVES_MAX)
+        taking: defaultdict[str, trio.Semaphore] = defaultdict(lambda: trio.Semaphore(MOVES_PER_TARGET_MAX))
+
         async def in_turn(queue: list[Numbered]) -> None:
             for each in queue:
-                await self._one(mover, completer, each.move, partial(on_group, each.number))
+                async with taking[each.move.source if self._backward else each.move.target], running:
+                    await self._one(mover, completer, each.move, partial(on_group, each.number))
                 on_done(each.number)
 
         await concurrently(partial(in_turn, queue) for queue in by_giver.values())
 
     async def _one(self, mover: Mover, completer: Mover, move: Move, on_group: OnGroup) -> None:
-        snapshot = await self._cluster.next()
+        snapshot = await self._look_at(move)
         if self._resumed:
             unfinished = self._left(snapshot, move)
             completed = await self._complete(snapshot, completer, move, on_group)
-            snapshot = await self._cluster.next()
+            snapshot = await self._look_at(move)
             by_nodes = unfinished - self._left(snapshot, move) - completed
             self._meter.add(Moved(slots=len(by_nodes)))
         giver, taker = (move.target, move.source) if self._backward else (move.source, move.target)
@@ -158,9 +167,15 @@ class Movers:
                 await self._atomically(atomic, route, left, on_group, move.key_bytes)
             else:
                 await self._by_migrate(route, mover, left, on_group, move.key_bytes)
-        nodes = tuple(addresses(snapshot))
-        poll = self._views.setdefault(nodes, Poll.of(self._site.fleet, nodes))
-        await agreed(poll, dict.fromkeys(move.slots, owner), self._site.say)
+        await agreed(self._site.fleet, addresses(snapshot), dict.fromkeys(move.slots, owner), self._site.say)
+
+    async def _look_at(self, move: Move) -> ClusterSnapshot:
+        """The views of all nodes; in a large cluster, only those of the move's two shards."""
+        if not self._at_start.is_large:
+            return await self._site.look()
+        ids = self._site.roster.shard_of(move.source) | self._site.roster.shard_of(move.target)
+        nodes = [m.address for m in self._at_start.members if m.node_id in ids and m.address]
+        return await gather_only(self._site.fleet, nodes)
 
     def left(self, snapshot: ClusterSnapshot, moves: Iterable[Move]) -> int:
         """How many slots are still to be moved."""

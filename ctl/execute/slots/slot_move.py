@@ -35,7 +35,7 @@ import trio
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.databases import filled_databases, require_database, require_databases
 from ctl.execute.fleet import PASSING_ERRORS, Credentials, Fleet, concurrently
-from ctl.execute.gather import Poll, ask, pause_after, refused
+from ctl.execute.gather import ask, gather_only, pause_after, refused
 from ctl.plan.steps import first_unmet
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
 from ctl.text import slots_named
@@ -510,13 +510,14 @@ def auth_args(credentials: Credentials) -> tuple[str, ...]:
 
 
 async def agreed(
-    poll: Poll,
+    fleet: Fleet,
+    nodes: Sequence[Address],
     owners: dict[int, str],
     on_wait: Callable[[str], None] = lambda _: None,
     *,
     timeout_s: float | None = None,
 ) -> None:
-    """Returns once all polled nodes report these owners, by slot, and have none of the slots open.
+    """Returns once all `nodes` report these owners, by slot, and have none of the slots open.
 
     The nodes must know the owners' config epochs as well. A node that has missed the latest epoch may take
     the same one when it next gets one of the slots, and lose the slot when the collision is resolved.
@@ -529,7 +530,7 @@ async def agreed(
     missing: str | None = ""
     try:
         with trio.fail_after(timeout_s):
-            while missing := unheard(snapshot := await poll.next(), wanted):
+            while missing := unheard(snapshot := await gather_only(fleet, nodes, "server"), wanted):
                 on_wait(missing)
                 await pause_after(snapshot.views, AGREE_EVERY_S)
     except trio.TooSlowError:

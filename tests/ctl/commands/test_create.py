@@ -212,6 +212,16 @@ def test_nodes_join_in_waves(
     assert [node["link"] for node in document["nodes"]] == [None, "up"] * 4
 
 
+def test_slots_move_when_only_their_shards_are_asked(
+    ctl: Any, free_run: Callable[[int], int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("ctl.snapshot.FEW_NODES", 3)
+    base = free_run(6)
+    assert "6 healthy nodes" in ctl("create", "--base-port", str(base))
+    document = ctl.json("rebalance", "--weight", f"{base}=2", "--yes")
+    assert sorted(node["slot_count"] for node in document["nodes"])[3:] == [4096, 4096, 8192]
+
+
 def test_a_time_out_stops_what_was_started(
     ctl: Any, redis_server_path: str, free_run: Callable[[int], int]
 ) -> None:

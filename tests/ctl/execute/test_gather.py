@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import socket
 from dataclasses import replace
-from functools import partial
 from socket import AF_INET, AF_INET6
 from typing import Any
 
@@ -12,8 +11,8 @@ import pytest
 import trio
 
 from ctl.execute import gather
-from ctl.execute.fleet import Credentials, Fleet, concurrently
-from ctl.snapshot import Address, ClusterSnapshot
+from ctl.execute.fleet import Credentials, Fleet
+from ctl.snapshot import Address
 
 
 @pytest.mark.parametrize(
@@ -105,24 +104,3 @@ async def test_patience_counts_from_the_latest_answer(
         snapshot = await gather.gather(fleet, views, patience_s=1)
     assert [address.port for address in snapshot.unreachable] == [7005]
     assert trio.current_time() == pytest.approx(4)
-
-
-async def test_tasks_share_a_poll_but_never_get_one_that_began_before_they_asked(
-    autojump_clock: object,
-) -> None:
-    began: list[float] = []
-    got: dict[float, str] = {}
-
-    async def take() -> ClusterSnapshot:
-        began.append(trio.current_time())
-        await trio.sleep(1)
-        return ClusterSnapshot((), {Address("began", 1): str(began[-1])})
-
-    async def wait(at_s: float) -> None:
-        await trio.sleep(at_s)
-        [got[at_s]] = (await poll.next()).unreachable.values()
-
-    poll = gather.Poll(take)
-    await concurrently(partial(wait, tenths / 10) for tenths in range(10))
-    assert began == [0, 1]
-    assert all(float(began_s) >= at_s for at_s, began_s in got.items())

@@ -8,7 +8,6 @@ import pytest
 
 from ctl.errors import CtlError
 from ctl.execute.fleet import Credentials, Fleet
-from ctl.execute.gather import Poll
 from ctl.execute.slots import slot_move
 from ctl.execute.slots.slot_move import (
     Batch,
@@ -58,7 +57,7 @@ async def test_all_keys_arrive_and_all_nodes_agree(three: Any) -> None:
     reports: list[Moved] = []
     async with Fleet(Credentials()) as fleet:
         await Mover(fleet, nodes, Credentials(), reports.append, check_lock=unlocked).move(route, SLOTS)
-        await agreed(Poll.of(fleet, nodes), dict.fromkeys(SLOTS, route.target_id))
+        await agreed(fleet, nodes, dict.fromkeys(SLOTS, route.target_id))
     assert await three.values(route.target, keys) == keys
     assert [await three.call(route.source, "CLUSTER", "COUNTKEYSINSLOT", slot) for slot in SLOTS] == [0] * 3
     assert sum(each.keys for each in reports) == len(keys)
@@ -72,7 +71,7 @@ async def test_moving_again_is_harmless(three: Any) -> None:
         mover = Mover(fleet, nodes, Credentials(), check_lock=unlocked)
         await mover.move(route, SLOTS)
         await mover.move(route, SLOTS)
-        await agreed(Poll.of(fleet, nodes), dict.fromkeys(SLOTS, route.target_id))
+        await agreed(fleet, nodes, dict.fromkeys(SLOTS, route.target_id))
 
 
 async def test_a_slot_of_a_third_node_is_not_touched(three: Any) -> None:
@@ -149,7 +148,7 @@ async def test_a_slot_map_that_does_not_converge_is_reported(three: Any) -> None
     _, nodes = await ends(three)
     async with Fleet(Credentials()) as fleet:
         with pytest.raises(CtlError, match="does not know the new owner of slot 100 yet"):
-            await agreed(Poll.of(fleet, nodes), {100: "f" * 40}, timeout_s=0.1)
+            await agreed(fleet, nodes, {100: "f" * 40}, timeout_s=0.1)
 
 
 class Recorder(Fleet):

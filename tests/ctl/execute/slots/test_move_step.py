@@ -1,0 +1,33 @@
+"""ctl.execute.slots.move_step"""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+import trio
+
+from ctl.execute.slots.move_step import Meter, Movers, Numbered
+from ctl.plan.change import Move
+from ctl.snapshot import ClusterSnapshot
+from gossip.slots import SlotSet
+
+
+@pytest.mark.parametrize(("targets", "at_once"), [(1, 4), (40, 8)])
+async def test_only_a_few_of_many_moves_run_at_once(
+    monkeypatch: pytest.MonkeyPatch, autojump_clock: object, targets: int, at_once: int
+) -> None:
+    async def look() -> ClusterSnapshot:
+        await trio.lowlevel.checkpoint()
+        return ClusterSnapshot(())
+
+    monkeypatch.setattr(Movers, "_one", lambda *_: trio.sleep(1))
+    monkeypatch.setattr("ctl.execute.slots.move_step.Mover", lambda *_, **__: None)
+    site: Any = SimpleNamespace(look=look, fleet=None, credentials=None, check_lock=None)
+    moves = [Numbered(n, Move(f"source {n}", f"target {n % targets}", SlotSet([n]))) for n in range(40)]
+    done: list[int] = []
+    movers = Movers(site, Meter(40, None, None, lambda _: None), resumed=False, backward=False)
+    await movers.run(moves, lambda *_: None, done.append)
+    assert sorted(done) == list(range(40))
+    assert trio.current_time() == 40 / at_once
