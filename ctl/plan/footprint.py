@@ -1,7 +1,7 @@
 """What a cluster of empty nodes takes on one machine, and whether the machine has that much.
 
 Each node has two bus links to every other, so descriptors and memory grow with the square of the node count.
-The sizes were measured on idle nodes and rounded down: a cluster that is refused would not have fitted.
+The sizes are lower bounds for idle nodes, so that a cluster that would fit is not refused.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from ctl.plan.steps import PlanError
 
 OTHER_DESCRIPTORS = 48
 """Of a node, besides its bus links: listeners, files, replication and a few clients."""
-SHOAL_BYTES = (10_000_000, 20_000)
-OTHER_SERVER_BYTES = (2_000_000, 10_000)
+SHOAL_BYTES = (14_000_000, 15_000)
+OTHER_SERVER_BYTES = (3_000_000, 6_000)
 """A node's memory: by itself, and for each other node, including the kernel's sockets."""
 
 

@@ -8,7 +8,7 @@ from dataclasses import asdict
 from rich.console import Console
 from rich.text import Text
 
-from ctl.plan.simulation.report import CAUSES, Cause, Obstacle, Report, ShardReport, Traffic
+from ctl.plan.simulation.report import CAUSES, Cause, Gap, Obstacle, Report, ShardReport, Traffic
 from ctl.render import html, machine
 from ctl.render.drill import print_section
 from ctl.render.drill_page import phases, section_parts
@@ -42,7 +42,7 @@ def page(report: Report) -> str:
     if len(report.milestones) > 1:
         parts += [html.heading("Phases, after the fault"), phases(report.milestones)]
     bars = [
-        (name, gap.begin_ms, report.end_ms if gap.end_ms is None else gap.end_ms, _how_long(shards))
+        (name, gap.begin_ms, report.end_ms if gap.end_ms is None else gap.end_ms, _length(gap))
         for name, _, shards in _rows(report)
         for gap in _longest(shards).gaps
     ]
@@ -191,6 +191,10 @@ def _longest(shards: Sequence[ShardReport]) -> ShardReport:
 def _how_long(shards: Sequence[ShardReport]) -> str:
     times = [shard.unavailable_ms for shard in shards if shard.unavailable_ms is not None]
     return " to ".join(dict.fromkeys(map(duration, (min(times), max(times))))) if times else "permanently"
+
+
+def _length(gap: Gap) -> str:
+    return "permanently" if gap.end_ms is None else duration(gap.end_ms - gap.begin_ms)
 
 
 def _bar(shards: Sequence[ShardReport], scale_ms: int) -> str:

@@ -140,7 +140,9 @@ class Simulated(Cluster):
     def timeline(self) -> tuple[Mark, ...]:
         """What many nodes log alike is there once, for the first of them."""
         return tuple(
-            replace(mark, text=f"{mark.text} (and {more:,} more)") if (more := self._repeats[at]) else mark
+            replace(mark, text=f"{mark.text} (logged by {more + 1:,} nodes)")
+            if (more := self._repeats[at])
+            else mark
             for at, mark in enumerate(self._marks)
         )
 

@@ -33,7 +33,7 @@ from ctl.text import count
 from gossip import replica_migration
 from node.base.free_memory import free_bytes
 
-PAIR_BYTES = 2_000
+PAIR_BYTES = 3_000
 """The memory for what one simulated node knows of another, and for their link."""
 LIMIT_TIMEOUTS = 10
 LIMIT_MIN_MS = 30_000
