@@ -192,7 +192,8 @@ cdef class Checks:
         FAILOVER makes it a replica, these clients wait: otherwise they would be redirected back and forth.
         """
         primary = self.deps.primary()
-        if primary is None or (call.command.identity == EXEC and call.client.transaction != NULL and call.client.transaction.is_broken):
+        transaction = call.client.transaction
+        if primary is None or (call.command.identity == EXEC and transaction != NULL and transaction.is_broken):
             return ADMITTED
         if self.state.flags & PAUSED:
             return self._postpone(call, self.deps.clients.postpone(call.client))

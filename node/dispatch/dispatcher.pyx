@@ -599,7 +599,9 @@ cdef void _reply_with_error(Call call) noexcept nogil:
 
 cdef int _word_as_aborted(Call call) except -1 with gil:
     cdef bytes error = call.error.start[:call.error.size]
-    return 0 if error.startswith(_REDIRECTS) else call.fail(b"EXECABORT Transaction discarded because of: " + error.removeprefix(b"ERR "))
+    if error.startswith(_REDIRECTS):
+        return 0
+    return call.fail(b"EXECABORT Transaction discarded because of: " + error.removeprefix(b"ERR "))
 
 
 cdef bint _is_wrong_type(Call call) noexcept nogil:

@@ -264,4 +264,5 @@ cdef inline void _touch(Call call, uint64_t* entry) noexcept nogil:
 
 
 cdef inline uint64_t* _entry_of(list databases, const Change* change) noexcept nogil:
-    return (<Keyspace> item_at(databases, change.db)).entry_of(change.key, change.size, slot_of(change.key, change.size), change.hashed)
+    cdef int slot = slot_of(change.key, change.size)
+    return (<Keyspace> item_at(databases, change.db)).entry_of(change.key, change.size, slot, change.hashed)

@@ -317,7 +317,9 @@ cdef class Connections(Host):
         cdef bint is_held = self.io_threads.holds(client.fd)
         if is_held:
             # If nothing was handed in, the thread may still hold input.
-            if client.closing or (self.io_threads.has_handed_in(client.fd) and not (self.io_threads.is_active and _is_ordinary(client))):
+            if client.closing or (
+                self.io_threads.has_handed_in(client.fd) and not (self.io_threads.is_active and _is_ordinary(client))
+            ):
                 self.take_back(client, _polled(client.events))
                 return False
         elif not (client.output.size and self.io_threads.wants(client.fd, self.clock.steady()) and _is_ordinary(client)):

@@ -241,7 +241,9 @@ cdef class Turns(Connections):
             return 0
         if message.kind == STUCK:
             return self.watch(client, client.events | WRITABLE)
-        return self.disconnect(client, "the client closed the connection") if message.kind == ENDED else self.broke(client, -message.kind)
+        if message.kind == ENDED:
+            return self.disconnect(client, "the client closed the connection")
+        return self.broke(client, -message.kind)
 
     def pump(self):
         """Serves the other clients during a long command."""

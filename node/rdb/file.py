@@ -354,7 +354,7 @@ class RdbReader:
         self._pieces: list[bytes] = []
         self._pieces_bytes = 0
         self._wanted_bytes = 0
-        self._long: Key | None = None  # its value is a LongString that lacks bytes
+        self._long: tuple[Key, LongString] | None = None  # a key whose value still lacks bytes
         self._cut_at = -1
         self._tries = 0
         self._crc = 0
@@ -405,8 +405,8 @@ class RdbReader:
         """The error for a truncated last item. Reads the item again, so that the error can name its key."""
         cut = RdbTruncatedError(self._reader.offset, missing)
         if self._long is not None:
-            cut = RdbTruncatedError(self._cut_at, self._long.value.missing)
-            cut.where = _in_value_of(self._long.key, self._dialect.names[STRING])
+            cut = RdbTruncatedError(self._cut_at, self._long[1].missing)
+            cut.where = _in_value_of(self._long[0].key, self._dialect.names[STRING])
             return cut
         try:
             self._read_item()
@@ -428,12 +428,13 @@ class RdbReader:
         fast_end = len(data) - 2 * _FAST_LENGTH - 3
         store_keys = self._store_keys
         while True:
-            if (long := self._long) is not None:
-                reader.pos = long.value.extend(data, reader.pos)
-                if long.value.missing:
+            if self._long is not None:
+                key, string = self._long
+                reader.pos = string.extend(data, reader.pos)
+                if string.missing:
                     return
                 self._long = None
-                yield long
+                yield key
             start = reader.pos
             if store_keys is not None and self.version and start < len(data) and _begins_key(data[start]):
                 reader.pos, count, missing = store_keys(self._db, data, start)
@@ -589,7 +590,7 @@ class RdbReader:
             raise RdbError(reader.offset - 1, f"unknown type or opcode {code}")
         key = reader.read_string()
         if code == STRING and (long := self._begin_long_string()) is not None:
-            self._long = Key(key, long, expire_at_ms, idle_s, freq, self._db)
+            self._long = Key(key, long, expire_at_ms, idle_s, freq, self._db), long
             return None
         try:
             value = self._read_value(key, code)

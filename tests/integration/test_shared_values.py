@@ -1,4 +1,4 @@
-"""A long string exists once: requests, replies and the propagation log refer to it, and never see it change."""
+"""A long string exists once: replies and the propagation log refer to it, and never see it change."""
 
 from __future__ import annotations
 

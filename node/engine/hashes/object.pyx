@@ -7,7 +7,7 @@ from libc.string cimport memset
 
 from node.engine.hashes.value cimport (
     COUNT_BYTES, SMALL_HASH, Cursor, Field, due_count, find_field, hash_length, is_hash, make_big,
-    next_expiry, next_field, open_cursor, remove_field, set_field, set_field_expiry,
+    next_expiry, next_field, open_cursor, set_field, set_field_expiry,
 )
 from node.engine.core.limits cimport Limits, limits_of
 from node.engine.core.records cimport is_big, new_record

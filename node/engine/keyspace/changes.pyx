@@ -19,7 +19,8 @@ cdef class Changes:
     and `rewritten` those that are propagated instead of it; None: it is propagated as it was received. While
     there are no `sinks`, nothing is propagated. `total` counts all changes since startup.
 
-    The `records_` flags ask for the events that only keyspace notifications need. The `on_flush` callbacks run before a command flushes databases.
+    The `records_` flags ask for the events that only keyspace notifications need. The `on_flush`
+    callbacks run before a command flushes databases.
     """
 
     def __cinit__(self):

@@ -9,7 +9,9 @@ from libc.string cimport memcpy
 
 from node.engine.command cimport engine_handler
 from node.engine.request cimport FOUND, FAILED, Key, Request
-from node.engine.strings.value cimport Text, edit_string, find_string, longest_string, may_grow_string, put_string, read_string, reply_text
+from node.engine.strings.value cimport (
+    Text, edit_string, find_string, longest_string, may_grow_string, put_string, read_string, reply_text,
+)
 
 from node.registry.keyspec import key as key_at
 from node.registry.spec import ACCESS, DENYOOM, FAST, INSERT, READONLY, RO, RW, UPDATE, WRITE, compiled
