@@ -15,6 +15,7 @@ from node.values.limits import Limits
 
 COLLECTION_LIMITS: tuple[Directive[Any], ...] = (
     table.LIST_MAX_LISTPACK_SIZE,
+    table.LIST_COMPRESS_DEPTH,
     table.HASH_MAX_LISTPACK_ENTRIES,
     table.HASH_MAX_LISTPACK_VALUE,
     table.SET_MAX_INTSET_ENTRIES,
@@ -40,6 +41,7 @@ def limits_of(config: Config) -> Limits:
     """A snapshot of the limits in `config`; a change to a directive needs a new one."""
     return Limits(
         list_max_listpack_size=config[table.LIST_MAX_LISTPACK_SIZE],
+        list_compress_depth=config[table.LIST_COMPRESS_DEPTH],
         hash_max_listpack_entries=config[table.HASH_MAX_LISTPACK_ENTRIES],
         hash_max_listpack_value=config[table.HASH_MAX_LISTPACK_VALUE],
         set_max_intset_entries=config[table.SET_MAX_INTSET_ENTRIES],

@@ -259,6 +259,7 @@ LIST_MAX_LISTPACK_SIZE = integer(
     low=-INT_MAX - 1,
     alias="list-max-ziplist-size",
 )
+LIST_COMPRESS_DEPTH = integer("list-compress-depth", 0, "List nodes at each end left uncompressed; 0 is all.")
 SET_MAX_INTSET_ENTRIES = integer(
     "set-max-intset-entries", 512, "Maximum members in an intset.", high=LONG_MAX
 )

@@ -99,12 +99,6 @@ LOCALE_COLLATE = text(
     "Locale for SORT ALPHA; empty is the environment's.",
     ignored="SORT ALPHA compares bytes, as in the C locale",
 )
-LIST_COMPRESS_DEPTH = integer(
-    "list-compress-depth",
-    0,
-    "List nodes at each end left uncompressed; 0 is all.",
-    ignored="list nodes are not compressed",
-)
 SANITIZE_DUMP_PAYLOAD = choice(
     "sanitize-dump-payload",
     ("no", "yes", "clients"),

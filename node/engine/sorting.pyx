@@ -15,7 +15,7 @@ Source: the SORT page; sort.c of Redis 7.2 for the handling of equal and missing
 
 from libc.stdint cimport int64_t
 from libc.stdlib cimport qsort
-from libc.string cimport memchr, memcmp, memset
+from libc.string cimport memchr, memcmp, memcpy, memset
 
 from node.engine.core.buffer cimport Buffer, append, close, reserve
 from node.engine.command cimport engine_handler
@@ -23,12 +23,13 @@ from node.engine.core.crc16 cimport slot_of
 from node.engine.core.doubles cimport parse_double
 from node.engine.hashes.common cimport find_hash
 from node.engine.hashes.value cimport Field, find_field, is_hash, next_expiry
-from node.engine.lists.chunks cimport BigList, push_item
+from node.engine.lists.chunks cimport BigList, push_item, span_bytes
 from node.engine.lists.runs cimport Item
 from node.engine.lists.value cimport (
-    Cursor as ItemCursor, finish_list, is_list, list_length, new_list, next_item, open_cursor as open_items,
+    Cursor as ItemCursor, big_list, finish_list, is_list, list_length, new_list, next_item, open_cursor as open_items,
 )
 from node.engine.core.memory cimport allocate, free
+from node.engine.core.records cimport is_big
 from node.engine.request cimport FOUND, LARGE_BYTES, Key, Request
 from node.engine.sets.value cimport (
     DIGITS_MAX, Cursor as MemberCursor, Member, is_set, next_member, open_cursor as open_members, set_length, spell,
@@ -77,7 +78,7 @@ cdef struct Element:
 cdef struct Elements:
     Element* all
     size_t count
-    char* digits  # the text of integer members
+    char* texts  # those that the value does not hold as text: integer members, a compressed list's elements
     Buffer weights  # those compared as text
 
 
@@ -246,10 +247,31 @@ cdef inline void _add(Elements* elements, const char* text, size_t size) noexcep
     elements.count += 1
 
 
-cdef void _gather(const char* record, size_t start, size_t stop, Elements* elements) noexcept nogil:
-    """Collects the elements from index `start` up to `stop`. A set has no indexes: all are collected."""
+cdef bint _gather_items(Request request, const char* record, size_t start, size_t stop, Elements* elements) noexcept nogil:
+    """Like `_gather`, for a list. The elements of a compressed one are copied, because a cursor's do not last."""
     cdef ItemCursor items
     cdef Item item
+    cdef size_t size
+    cdef char* copy = NULL
+    if start < stop and is_big(record) and big_list(record).depth:
+        size = span_bytes(big_list(record), start, stop) + 1
+        if not request.has_memory(size):
+            return False
+        copy = elements.texts = <char*> allocate(size)
+    open_items(&items, record, start, stop - start)
+    while next_item(&items, &item):
+        if copy != NULL:
+            item.text = <const char*> memcpy(copy, item.text, item.size)
+            copy += item.size
+        _add(elements, item.text, item.size)
+    return True
+
+
+cdef bint _gather(Request request, const char* record, size_t start, size_t stop, Elements* elements) noexcept nogil:
+    """Collects the elements from index `start` up to `stop`; False if the request is refused.
+
+    A set has no indexes: all are collected.
+    """
     cdef MemberCursor members
     cdef Member member
     cdef ScoredCursor scored
@@ -257,23 +279,22 @@ cdef void _gather(const char* record, size_t start, size_t stop, Elements* eleme
     cdef char* digits
     elements.all = <Element*> allocate(max(stop - start, <size_t> 1) * sizeof(Element))
     if is_list(record):
-        open_items(&items, record, start, stop - start)
-        while next_item(&items, &item):
-            _add(elements, item.text, item.size)
-    elif is_zset(record):
+        return _gather_items(request, record, start, stop, elements)
+    if is_zset(record):
         open_scored(&scored, record, start, stop)
         while next_scored(&scored, &scored_member):
             _add(elements, scored_member.text, scored_member.size)
     else:
         open_members(&members, record)
         if members.width:
-            elements.digits = <char*> allocate(members.left * DIGITS_MAX)
-        digits = elements.digits
+            elements.texts = <char*> allocate(members.left * DIGITS_MAX)
+        digits = elements.texts
         while next_member(&members, &member):
             if member.text == NULL:
                 spell(&member, digits)
                 digits += member.size
             _add(elements, member.text, member.size)
+    return True
 
 
 cdef bint _weigh(Request request, const Options* options, Elements* elements) noexcept nogil:
@@ -380,13 +401,15 @@ cdef bint _order(
     stop[0] = size if options.count < 0 else start[0] + min(<size_t> options.count, size - start[0])
     if options.as_it_is and not is_set(record):
         if options.descending:
-            _gather(record, size - stop[0], size - start[0], elements)
+            start[0], stop[0] = size - stop[0], size - start[0]
+        if not _gather(request, record, start[0], stop[0], elements):
+            return False
+        if options.descending:
             _reverse(elements)
-        else:
-            _gather(record, start[0], stop[0], elements)
         start[0], stop[0] = 0, elements.count
         return True
-    _gather(record, 0, size, elements)
+    if not _gather(request, record, 0, size, elements):
+        return False
     if alike and options.has_by and is_set(record):  # a set has no order of its own
         _sort_text(elements, options.as_it_is and options.descending)
     if options.as_it_is:
@@ -424,7 +447,7 @@ cdef void _reply(Request request, const Options* options, const Element* element
 cdef BigList* _made_list(Request request, const Options* options, const Element* elements, size_t count) noexcept nogil:
     """Builds the list to store; NULL if the request is refused. Missing values become empty strings."""
     cdef size_t granted = LARGE_BYTES  # what the list may still grow by without asking
-    cdef BigList* big = new_list()
+    cdef BigList* big = new_list(request.db.small.list_depth)
     cdef Buffer name
     cdef Text found
     cdef Item item
@@ -491,7 +514,7 @@ cdef void _run(Request request, bint may_store) noexcept nogil:
             _reply(request, &options, elements.all + start, stop - start)
     free(options.get)
     free(elements.all)
-    free(elements.digits)
+    free(elements.texts)
     close(&elements.weights)
 
 

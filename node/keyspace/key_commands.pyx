@@ -70,7 +70,6 @@ cdef class KeyCommands:
     cdef const char* _record  # the current key
     cdef size_t _left  # its elements still to write
     cdef hashes.Cursor _fields
-    cdef lists.Cursor _items
     cdef sets.Cursor _members
     cdef zsets.Cursor _scored
     cdef readonly bint goes_on
@@ -117,7 +116,6 @@ cdef class KeyCommands:
             hashes.open_cursor(&self._fields, record, 0)
         elif lists.is_list(record):
             self._left = lists.list_length(record)
-            lists.open_cursor(&self._items, record, 0, self._left)
         elif sets.is_set(record):
             self._left = sets.set_length(record)
             sets.open_cursor(&self._members, record)
@@ -132,6 +130,7 @@ cdef class KeyCommands:
         cdef hashes.Field field = hashes.Field(NULL, 0, NULL, 0, 0)
         cdef sets.Member member = sets.Member(NULL, 0, 0, 0)
         cdef zsets.Member scored = zsets.Member(NULL, 0, 0)
+        cdef lists.Cursor items  # not kept between steps: it may point into a buffer that all lists share
         cdef Item item = Item(NULL, 0)
         cdef size_t _
         self._left -= count
@@ -143,8 +142,8 @@ cdef class KeyCommands:
                 _put_arg(field.text, field.size)
         elif lists.is_list(self._record):
             _begin(b"RPUSH", self._record, count)
-            for _ in range(count):
-                lists.next_item(&self._items, &item)
+            lists.open_cursor(&items, self._record, lists.list_length(self._record) - self._left - count, count)
+            while lists.next_item(&items, &item):
                 _put_arg(item.text, item.size)
         elif sets.is_set(self._record):
             _begin(b"SADD", self._record, count)

@@ -1,7 +1,8 @@
 """Size limits for strings and compact collections, and the settings of DUMP.
 
-The limits are the directives *-max-listpack-*, set-max-intset-entries, stream-node-max-*, stream-idmp-*,
-hll-sparse-max-bytes, array-* and proto-max-bulk-len. DUMP follows rdbcompression and rdb-field-expiry.
+The limits are the directives *-max-listpack-*, list-compress-depth, set-max-intset-entries,
+stream-node-max-*, stream-idmp-*, hll-sparse-max-bytes, array-* and proto-max-bulk-len. DUMP follows
+rdbcompression and rdb-field-expiry.
 
 They can change at run time, so every operation that may grow a collection gets the current limits. A
 collection that was converted under tighter limits stays as it is.
@@ -32,6 +33,7 @@ class Limits:
     """
 
     list_max_listpack_size: int = -2
+    list_compress_depth: int = 0
     hash_max_listpack_entries: int = 512
     hash_max_listpack_value: int = 64
     set_max_intset_entries: int = 512

@@ -166,14 +166,12 @@ def test_a_directive_without_effect_is_reported_unless_it_has_its_default(shoal_
     node = shoal_node("--activedefrag", "yes", "--dynamic-hz", "yes", "--tls-session-cache-size", "0")
     client = node.connect()
     assert info(client)["directives_without_effect"] == "activedefrag,tls-session-cache-size"
-    client.call(
-        "CONFIG", "SET", "list-compress-depth", 1, "activedefrag", "no", "tls-session-cache-size", 20480
-    )
-    assert info(client)["directives_without_effect"] == "list-compress-depth"
-    client.call("CONFIG", "SET", "list-compress-depth", 0)
+    client.call("CONFIG", "SET", "locale-collate", "C", "activedefrag", "no", "tls-session-cache-size", 20480)
+    assert info(client)["directives_without_effect"] == "locale-collate"
+    client.call("CONFIG", "SET", "locale-collate", "")
     assert info(client)["directives_without_effect"] == ""
     warned = re.findall(r" # Directive (\S+) ", node.logged())
-    assert sorted(warned) == ["activedefrag", "list-compress-depth", "tls-session-cache-size"]
+    assert sorted(warned) == ["activedefrag", "locale-collate", "tls-session-cache-size"]
 
 
 def test_the_doctor_finds_directives_without_effect(shoal_node, ctl):
@@ -183,6 +181,21 @@ def test_the_doctor_finds_directives_without_effect(shoal_node, ctl):
     [finding] = [each for each in found if each["code"] == "without-effect"]
     assert finding["severity"] == "warning"
     assert "activedefrag" in str(finding)
+
+
+@pytest.mark.parametrize("preamble", ["yes", "no"])
+def test_compressed_lists_are_saved_and_loaded(shoal_node, preamble):
+    options = ("--list-compress-depth", "1", "--appendonly", "yes", "--aof-use-rdb-preamble", preamble)
+    client = shoal_node(*options, "--enable-debug-command", "yes").connect()
+    lists = {name: [b"%b %d " % (name, number) * 20 for number in range(3000)] for name in (b"a", b"b")}
+    for name, items in lists.items():
+        client.call("RPUSH", name, *items)
+    client.call("BGREWRITEAOF")
+    wait_until(lambda: b"aof_rewrite_in_progress:0" in client.call("INFO", "persistence"))
+    client.call("DEBUG", "LOADAOF")
+    for name, items in lists.items():
+        assert client.call("LRANGE", name, 0, -1) == items
+        assert client.call("MEMORY", "USAGE", name) < sum(map(len, items)) // 3
 
 
 # The kernel

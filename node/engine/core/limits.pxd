@@ -7,6 +7,7 @@ cdef struct Limits:  # of small collections: number of entries, and bytes per en
     int64_t zset_entries, zset_value
     int64_t list_entries, list_bytes  # of a listpack
     int64_t list_shrunk_entries, list_shrunk_bytes  # at which a quicklist converts back to a listpack
+    int64_t list_depth  # chunks at each end of a list that are not compressed; 0: none is compressed
     int64_t hash_entries, hash_value
     int64_t stream_entries, stream_bytes  # of one node
     int64_t idmp_duration_s, idmp_entries  # for new streams: how long producer IDs are kept, and how many

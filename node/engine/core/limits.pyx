@@ -11,6 +11,7 @@ cdef Limits limits_of(limits):
     small.zset_value = limits.zset_max_listpack_value
     small.list_entries, small.list_bytes = limits.list_entries, limits.list_bytes
     small.list_shrunk_entries, small.list_shrunk_bytes = limits.list_shrunk_entries, limits.list_shrunk_bytes
+    small.list_depth = limits.list_compress_depth
     small.hash_entries = limits.hash_max_listpack_entries
     small.hash_value = limits.hash_max_listpack_value
     small.stream_entries = min(limits.stream_node_entries, INT64_MAX)

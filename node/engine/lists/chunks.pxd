@@ -1,9 +1,15 @@
 """The chunks of big lists: see chunks.pyx."""
 
-from libc.stdint cimport int64_t, uint8_t, uint32_t
+from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t
 
 from node.engine.lists.runs cimport Item, Run
 from node.engine.core.values cimport Value
+
+
+cdef enum:  # the states of a chunk
+    PLAIN = 0
+    COMPRESSED = 1
+    INCOMPRESSIBLE = 2  # plain, and not worth another try until it changes
 
 
 cdef struct Chunk:  # consecutive strings of a list
@@ -11,6 +17,7 @@ cdef struct Chunk:  # consecutive strings of a list
     int64_t number  # of its first string; a list's strings are numbered consecutively, from any base
     uint32_t capacity, start, end  # the text area's capacity, and the range in use
     uint8_t slots, first, count  # the size array's capacity, and the range in use
+    uint8_t state  # in any state, `memory` has `slots + capacity` bytes
 
 
 cdef struct BigList:
@@ -20,6 +27,7 @@ cdef struct BigList:
     Py_ssize_t count  # of strings
     int64_t packed_bytes, excess_bytes  # see value.pyx for these and the next
     bint is_quick
+    int32_t depth  # chunks at each end that are not compressed; 0: none is compressed
 
 
 cdef struct Position:  # the position of a string
@@ -31,13 +39,18 @@ cdef inline Chunk* chunks_of(const BigList* big) noexcept nogil:
 
 
 cdef inline Run run_in(const Chunk* chunk) noexcept nogil:
+    """The strings of a chunk. Those of a compressed one are valid until any other is read or compressed."""
     cdef Run run
     cdef const char* text = chunk.memory + chunk.slots
+    if chunk.state == COMPRESSED:
+        return decompressed_run(chunk)
     run.sizes, run.count = <const unsigned char*> chunk.memory + chunk.first, chunk.count
     run.start, run.end = text + chunk.start, text + chunk.end
     return run
 
 
+cdef Run decompressed_run(const Chunk* chunk) noexcept nogil
+cdef size_t span_bytes(const BigList* big, Py_ssize_t start, Py_ssize_t stop) noexcept nogil
 cdef void locate(const BigList* big, Py_ssize_t index, Position* position) noexcept nogil
 cdef void push_item(BigList* big, const Item* item, bint left) noexcept nogil
 cdef void drop_items(BigList* big, Py_ssize_t count, bint left) noexcept nogil

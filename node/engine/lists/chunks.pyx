@@ -6,11 +6,16 @@ numbered from an arbitrary base, so a push or pop renumbers nothing, and an inde
 A change in the middle renumbers the chunks on the shorter side.
 
 The array of chunks also has spare capacity at both ends, so adding a chunk there does not move the others.
+
+A list with a `depth` (list-compress-depth) compresses all but that many chunks at each end, with LZF. Its
+chunks hold 16 KB, because short ones compress badly. A reader decompresses one chunk at a time into a shared
+buffer, and leaves the list as it is. A writer compresses the chunks that it has changed before it returns.
 """
 
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 from libc.string cimport memcpy, memmove
 
+from node.engine.files.lzf cimport pack, unpack
 from node.engine.lists.runs cimport (
     Cut, count_equal, cut_of, read_before, spliced_text, text_at, text_bytes, write_spliced, write_text, write_without,
 )
@@ -20,6 +25,9 @@ from node.engine.core.memory cimport allocate, free
 cdef enum:
     CHUNK_ITEMS = 255
     CHUNK_BYTES = 4096  # of text
+    COMPRESSED_CHUNK_BYTES = 16384  # of text, in a list with a depth
+    COMPRESSED_BYTES_MAX = 1 << 20  # a longer string is not compressed, as in RDB files
+    OPENED_CHUNKS_MAX = 2  # added by one change
     CLOSED_CHUNKS = 256  # freed per step
     JOINED_ITEMS = 128  # two neighbours are merged if together they have no more than this
     JOINED_BYTES = 2048
@@ -28,6 +36,12 @@ cdef enum:
     SPARE_BYTES = 64
     SPARSE_CAPACITY = 16  # chunks; a larger array shrinks when it is three quarters empty
     BLOCK_BYTES = 8  # the allocator's overhead per block
+
+cdef unsigned char[COMPRESSED_BYTES_MAX] _scratch  # takes memory only as far as it has been used
+
+
+cdef inline uint32_t _chunk_bytes(const BigList* big) noexcept nogil:
+    return COMPRESSED_CHUNK_BYTES if big.depth else CHUNK_BYTES
 
 
 cdef void locate(const BigList* big, Py_ssize_t index, Position* position) noexcept nogil:
@@ -48,6 +62,75 @@ cdef void locate(const BigList* big, Py_ssize_t index, Position* position) noexc
     position.chunk, position.at = low, number - chunks[low].number
 
 
+cdef size_t span_bytes(const BigList* big, Py_ssize_t start, Py_ssize_t stop) noexcept nogil:
+    """An upper bound for the text of the strings from index `start` up to `stop`, which must exist."""
+    cdef Position first, last
+    cdef Py_ssize_t at
+    cdef size_t total = 0
+    locate(big, start, &first)
+    locate(big, stop - 1, &last)
+    for at in range(first.chunk, last.chunk + 1):
+        total += chunks_of(big)[at].end - chunks_of(big)[at].start
+    return total
+
+
+# Compression
+
+
+cdef void _compress(Chunk* chunk) noexcept nogil:
+    """Compresses the sizes and the text of a plain chunk as one string, if that saves memory."""
+    cdef size_t size = chunk.count + chunk.end - chunk.start, packed = 0
+    _fit(chunk)
+    if size <= COMPRESSED_BYTES_MAX:
+        packed = pack(<const unsigned char*> chunk.memory, size, _scratch)
+    if not packed:
+        chunk.state = INCOMPRESSIBLE
+        return
+    free(chunk.memory)
+    chunk.memory = <char*> memcpy(allocate(packed), _scratch, packed)
+    chunk.state, chunk.slots, chunk.capacity = COMPRESSED, 0, <uint32_t> packed
+
+
+cdef Run decompressed_run(const Chunk* chunk) noexcept nogil:
+    """The strings of a compressed chunk, in the shared buffer."""
+    cdef Run run
+    unpack(<const unsigned char*> chunk.memory, chunk.capacity, _scratch, chunk.count + chunk.end)
+    run.sizes, run.count = _scratch, chunk.count
+    run.start = <const char*> &_scratch[chunk.count]
+    run.end = run.start + chunk.end
+    return run
+
+
+cdef inline void _make_plain(Chunk* chunk) noexcept nogil:
+    """Prepares a chunk for a change in place."""
+    cdef char* memory
+    if chunk.state == COMPRESSED:
+        memory = <char*> allocate(chunk.count + chunk.end)
+        unpack(<const unsigned char*> chunk.memory, chunk.capacity, <unsigned char*> memory, chunk.count + chunk.end)
+        free(chunk.memory)
+        chunk.memory, chunk.slots, chunk.capacity = memory, chunk.count, chunk.end
+    chunk.state = PLAIN
+
+
+cdef void _apply_depth(BigList* big, Py_ssize_t start, Py_ssize_t stop) noexcept nogil:
+    """Compresses or decompresses the chunks from `start` up to `stop`, by their distance from the ends."""
+    cdef Py_ssize_t at
+    if not big.depth:
+        return
+    for at in range(max(start, 0), min(stop, big.size)):
+        if at < big.depth or at >= big.size - big.depth:
+            _make_plain(chunks_of(big) + at)
+        elif chunks_of(big)[at].state == PLAIN:
+            _compress(chunks_of(big) + at)
+
+
+cdef inline void _apply_depth_at_ends(BigList* big) noexcept nogil:
+    """After chunks were added or removed, which changes the distance of others from the ends."""
+    cdef Py_ssize_t reach = <Py_ssize_t> big.depth + OPENED_CHUNKS_MAX
+    _apply_depth(big, 0, reach)
+    _apply_depth(big, big.size - reach, big.size)
+
+
 # The ends
 
 
@@ -56,7 +139,7 @@ cdef void push_item(BigList* big, const Item* item, bint left) noexcept nogil:
     cdef uint32_t text = <uint32_t> text_bytes(item.size)
     cdef Chunk* chunk = chunks_of(big) + (0 if left or not big.size else big.size - 1)
     cdef unsigned char* sizes
-    if not big.size or chunk.count == CHUNK_ITEMS or chunk.end - chunk.start + text > CHUNK_BYTES:
+    if not big.size or chunk.count == CHUNK_ITEMS or chunk.end - chunk.start + text > _chunk_bytes(big):
         chunk = _begin_chunk(big, text, left)
     elif left and (not chunk.first or chunk.start < text):
         _widen(chunk, text, left, big.size == 1)
@@ -88,9 +171,10 @@ cdef Chunk* _begin_chunk(BigList* big, uint32_t text, bint left) noexcept nogil:
         _fit(neighbour)
         slots, capacity = LIKELY_ITEMS, capacity + (min(neighbour.capacity, <uint32_t> CHUNK_BYTES) >> 3)
     chunk.memory = <char*> allocate(slots + capacity)
-    chunk.slots, chunk.capacity, chunk.count = slots, capacity, 0
+    chunk.slots, chunk.capacity, chunk.count, chunk.state = slots, capacity, 0, PLAIN
     chunk.first = slots if left else 0
     chunk.start = chunk.end = capacity if left else 0
+    _apply_depth_at_ends(big)
     return chunk
 
 
@@ -110,7 +194,7 @@ cdef void _widen(Chunk* chunk, uint32_t text, bint left, bint is_alone) noexcept
 cdef void _fit(Chunk* chunk) noexcept nogil:
     """Shrinks a chunk to fit its content."""
     cdef uint32_t used = chunk.end - chunk.start
-    if chunk.slots + chunk.capacity != chunk.count + used:
+    if chunk.state != COMPRESSED and chunk.slots + chunk.capacity != chunk.count + used:
         _move(chunk, chunk.count, 0, used, 0)
 
 
@@ -130,6 +214,7 @@ cdef void drop_items(BigList* big, Py_ssize_t count, bint left) noexcept nogil:
     cdef Chunk* chunk
     cdef Run run
     cdef Item item
+    cdef Py_ssize_t size = big.size
     big.count -= count
     while count:
         chunk = chunks_of(big) + (0 if left else big.size - 1)
@@ -139,6 +224,7 @@ cdef void drop_items(BigList* big, Py_ssize_t count, bint left) noexcept nogil:
             big.first += left
             big.size -= 1
             continue
+        _make_plain(chunk)
         run = run_in(chunk)
         if left:
             chunk.start += <uint32_t> (text_at(&run, count) - run.start)
@@ -150,7 +236,9 @@ cdef void drop_items(BigList* big, Py_ssize_t count, bint left) noexcept nogil:
             chunk.end -= <uint32_t> (run.end - text_at(&run, run.count - count))
         chunk.count -= <uint8_t> count
         count = 0
-    _fit_row(big)
+    if big.size != size:
+        _apply_depth_at_ends(big)
+        _fit_row(big)
 
 
 # The middle
@@ -160,7 +248,7 @@ cdef void _splice(Chunk* to, const Run* run, Cut cut, const Item* item) noexcept
     """Builds a chunk from a run, with the cut replaced by `item` (NULL: by nothing)."""
     cdef size_t text = spliced_text(run, &cut, item), count = run.count - cut.count + (item != NULL)
     to.memory = <char*> allocate(max(count + text, <size_t> 1))
-    to.slots, to.first, to.count = <uint8_t> count, 0, <uint8_t> count
+    to.slots, to.first, to.count, to.state = <uint8_t> count, 0, <uint8_t> count, PLAIN
     to.capacity, to.start, to.end = <uint32_t> text, 0, <uint32_t> text
     write_spliced(run, &cut, item, <unsigned char*> to.memory, to.memory + count)
 
@@ -172,15 +260,16 @@ cdef void put_item(BigList* big, const Position* position, size_t gone, const It
     cdef Run run = run_in(chunk)
     cdef Cut cut = cut_of(&run, position.at, gone)
     big.count += 1 - <Py_ssize_t> gone
-    if run.count == gone or (run.count - gone < CHUNK_ITEMS and spliced_text(&run, &cut, item) <= CHUNK_BYTES):
+    if run.count == gone or (run.count - gone < CHUNK_ITEMS and spliced_text(&run, &cut, item) <= _chunk_bytes(big)):
         _splice(chunk, &run, cut, item)
         free(old)
+        _apply_depth(big, position.chunk, position.chunk + 1)
         if not gone:
             _number(big, position.chunk, position.chunk)
         elif position.chunk and _are_small(chunk - 1, chunk):  # a short string has replaced a long one
             _tidy(big, position.chunk, position.chunk + 1)
         return
-    chunk = _open(big, position.chunk + 1, 2) - 1
+    chunk = _open(big, position.chunk + 1, OPENED_CHUNKS_MAX) - 1
     _splice(chunk + 2, &run, cut_of(&run, 0, position.at + gone), NULL)
     _splice(chunk + 1, &run, cut_of(&run, 0, run.count), item)
     _splice(chunk, &run, cut_of(&run, position.at, run.count - position.at), NULL)
@@ -194,17 +283,16 @@ cdef size_t remove_equal(BigList* big, const Item* unwanted, size_t limit, bint 
     cdef Py_ssize_t at = big.size - 1 if from_end else 0, low = big.size, high = 0
     cdef size_t removed = 0, there, gone
     cdef Run run
-    cdef char* text
     while removed < limit and 0 <= at < big.size:
         run = run_in(&chunks[at])
         there = count_equal(&run, unwanted)
         if there:
             gone = min(there, limit - removed)
-            text = chunks[at].memory + chunks[at].slots
-            chunks[at].end = <uint32_t> (write_without(
-                &run, unwanted, there - gone if from_end else 0, gone, <unsigned char*> run.sizes, <char*> run.start
-            ) - text)
-            chunks[at].count -= <uint8_t> gone
+            if gone == run.count:
+                chunks[at].count = 0
+            else:
+                _remove_from(&chunks[at], unwanted, there - gone if from_end else 0, gone)
+                _apply_depth(big, at, at + 1)  # at once, so that the whole list is never decompressed
             removed += gone
             low, high = min(low, at), max(high, at + 1)
         at += -1 if from_end else 1
@@ -212,6 +300,17 @@ cdef size_t remove_equal(BigList* big, const Item* unwanted, size_t limit, bint 
         big.count -= removed
         _tidy(big, low, high)
     return removed
+
+
+cdef void _remove_from(Chunk* chunk, const Item* unwanted, size_t skip, size_t count) noexcept nogil:
+    """Removes `count` matches of `unwanted` after the first `skip`, in place."""
+    cdef Run run
+    cdef char* end
+    _make_plain(chunk)
+    run = run_in(chunk)
+    end = write_without(&run, unwanted, skip, count, <unsigned char*> run.sizes, <char*> run.start)
+    chunk.end -= <uint32_t> (run.end - end)
+    chunk.count -= <uint8_t> count
 
 
 # The array of chunks
@@ -237,6 +336,8 @@ cdef void _tidy(BigList* big, Py_ssize_t start, Py_ssize_t stop) noexcept nogil:
     if big.size:
         chunks_of(big)[start].number = number
         _number(big, start, kept - 1)
+    _apply_depth(big, start, kept)
+    _apply_depth_at_ends(big)
     _fit_row(big)
 
 
@@ -246,9 +347,11 @@ cdef inline bint _are_small(const Chunk* one, const Chunk* other) noexcept nogil
     )
 
 
-cdef void _join(Chunk* chunk, const Chunk* other) noexcept nogil:
+cdef void _join(Chunk* chunk, Chunk* other) noexcept nogil:
     """Appends the content of `other` to a chunk, and frees it."""
     cdef uint32_t used = chunk.end - chunk.start, more = other.end - other.start
+    _make_plain(chunk)
+    _make_plain(other)
     _move(chunk, chunk.count + other.count, 0, used + more, 0)
     memcpy(chunk.memory + chunk.count, other.memory + other.first, other.count)
     memcpy(chunk.memory + chunk.slots + used, other.memory + other.slots + other.start, more)
@@ -311,21 +414,22 @@ cdef inline void _fit_row(BigList* big) noexcept nogil:
         _arrange(big, 0, 0)
 
 
-# EngineHandler lists
+# Whole lists
 
 
 cdef void copy_chunks(const BigList* big, BigList* other) noexcept nogil:
     """Copies the strings of `big` into the empty list `other`."""
     cdef Py_ssize_t at
     cdef Chunk* chunk
-    cdef Run run
+    cdef size_t size
     _arrange(other, 0, big.size)
     other.size, other.count = big.size, big.count
     for at in range(big.size):
         chunk = chunks_of(other) + at
-        run = run_in(chunks_of(big) + at)
-        chunk.number = chunks_of(big)[at].number
-        _splice(chunk, &run, cut_of(&run, 0, 0), NULL)
+        chunk[0] = chunks_of(big)[at]
+        size = chunk.slots + chunk.capacity
+        chunk.memory = <char*> memcpy(allocate(size), chunk.memory, size)
+        _fit(chunk)
 
 
 cdef bint close_chunks(BigList* big) noexcept nogil:

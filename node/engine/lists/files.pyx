@@ -31,7 +31,7 @@ cdef enum:
     LONG_STRING = 1
     PACKED_STRINGS = 2
 
-    NODE_BYTES = 8192  # of text; a longer string gets its own node
+    NODE_BYTES = 8192  # of text; a longer string or chunk gets its own node
     DIGITS_RATIO_MAX = 2  # a packed integer takes at least half of its digits
 
 
@@ -71,10 +71,11 @@ cdef void _end_node(Saving* to, size_t count) noexcept nogil:
 cdef size_t _save_node(const BigList* big, Saving* to) noexcept nogil:
     """Writes the node at the position saved in `to`; returns its number of strings."""
     cdef Py_ssize_t end = _node_end(big, to.position)
-    cdef Run run = run_in(chunks_of(big) + to.position)
+    cdef Run run
     cdef size_t count = 0
     cdef Item item
-    if run.count == 1 and end == <Py_ssize_t> to.position + 1:
+    if chunks_of(big)[to.position].count == 1 and end == <Py_ssize_t> to.position + 1:
+        run = run_in(chunks_of(big) + to.position)
         read_text(run.sizes[0], run.start, &item)
         if item.size > NODE_BYTES:
             write_length(&to.out, LONG_STRING)
@@ -203,7 +204,7 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
             if data.wrong != NULL or data.missing:
                 return False
             data.at, value.bytes.size = start, 0
-        value.draft = &new_list().head
+        value.draft = &new_list(limits.list_depth).head
     big = <BigList*> value.draft
     stop = big.count + STEP_ELEMENTS
     while value.left and (big.count < stop or not value.in_steps):

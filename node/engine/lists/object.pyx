@@ -7,7 +7,7 @@ from libc.string cimport memset
 
 from node.engine.core.buffer cimport Buffer
 from node.engine.core.limits cimport Limits, limits_of
-from node.engine.lists.chunks cimport BigList, Chunk, chunks_of, push_item, run_in
+from node.engine.lists.chunks cimport COMPRESSED, PLAIN, BigList, Chunk, chunks_of, push_item, run_in
 from node.engine.lists.runs cimport Item, text_at
 from node.engine.lists.value cimport (
     UNKNOWN, Cursor, big_list, finish_list, is_list, list_length, new_list, next_item, open_cursor, packed_bytes, push_items,
@@ -30,8 +30,8 @@ cdef class List(Held):
     @classmethod
     def from_items(cls, items, limits):
         """A list in the most compact encoding allowed."""
-        cdef BigList* big = new_list()
         cdef Limits small = limits_of(limits)
+        cdef BigList* big = new_list(small.list_depth)
         cdef Buffer value
         cdef bytes text
         cdef Item item
@@ -85,8 +85,13 @@ cdef class List(Held):
         assert 0 <= big.first and big.first + big.size <= big.capacity
         for at in range(big.size):
             chunk, run = chunks_of(big) + at, run_in(chunks_of(big) + at)
-            assert chunk.count and chunk.first + chunk.count <= chunk.slots
-            assert chunk.start <= chunk.end <= chunk.capacity
+            assert chunk.count
+            assert (chunk.state != PLAIN) == (0 < big.depth <= at < big.size - big.depth)
+            if chunk.state == COMPRESSED:
+                assert not chunk.slots and not chunk.first and not chunk.start
+            else:
+                assert chunk.first + chunk.count <= chunk.slots
+                assert chunk.start <= chunk.end <= chunk.capacity
             assert text_at(&run, run.count) == run.end
             assert chunk.number == chunks_of(big).number + count
             count += chunk.count

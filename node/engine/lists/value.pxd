@@ -107,6 +107,6 @@ cdef void set_item(Key* key, const Limits* limits, Py_ssize_t index, const Item*
 cdef bint insert_item(Key* key, const Limits* limits, const Item* pivot, const Item* item, bint behind) noexcept nogil
 cdef size_t remove_items(Key* key, const Limits* limits, const Item* unwanted, size_t limit, bint from_end) noexcept nogil
 
-cdef BigList* new_list() noexcept nogil
+cdef BigList* new_list(int64_t depth) noexcept nogil
 cdef int64_t packed_bytes(const BigList* big) noexcept nogil
 cdef int finish_list(BigList* big, const Limits* limits, Buffer* to) noexcept nogil

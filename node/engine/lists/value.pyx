@@ -9,6 +9,7 @@ A small list is stored in its record, as a run (runs.pyx):
     count       2 bytes, with HAS_SPARE
 
 A big list has chunks of such runs (chunks.pyx). It becomes small again at half the size that a record holds.
+As in Redis, it keeps the list-compress-depth with which it was built.
 
 OBJECT ENCODING is independent of this. It reports listpack, or quicklist beyond the limits of
 list-max-listpack-size, which apply to the size the list would have as a Redis listpack. A small list is
@@ -23,7 +24,7 @@ for the last two cases.
 Source: the pages of the list commands; t_list.c of Redis 7.2 for when encodings change.
 """
 
-from libc.stdint cimport INT64_MAX, int64_t
+from libc.stdint cimport INT64_MAX, int32_t, int64_t
 from libc.string cimport memcpy, memmove
 
 from node.engine.files.listpacks cimport entry_bytes
@@ -111,7 +112,7 @@ cdef void _expect(Key* key, const Limits* limits, size_t count, size_t added, si
             2 * value_bytes(key.record) + LISTPACK_BYTES + added <= <size_t> limits.list_bytes  # upper bound
         ):
             return
-        _make_big(key)
+        _make_big(key, limits)
     big = big_list(key.record)
     if not big.is_quick:
         if big.packed_bytes == UNKNOWN:
@@ -191,8 +192,8 @@ cdef void write_small(char* to, const BigList* big) noexcept nogil:
     memcpy(sizes_to, &count, COUNT_BYTES)
 
 
-cdef void _make_big(Key* key) noexcept nogil:
-    cdef BigList* big = new_list()
+cdef void _make_big(Key* key, const Limits* limits) noexcept nogil:
+    cdef BigList* big = new_list(limits.list_depth)
     cdef Cursor cursor
     cdef Item item
     open_cursor(&cursor, key.record, 0, small_run(key.record).count)
@@ -434,12 +435,13 @@ cdef size_t remove_items(Key* key, const Limits* limits, const Item* unwanted, s
 # The type
 
 
-cdef BigList* new_list() noexcept nogil:
+cdef BigList* new_list(int64_t depth) noexcept nogil:
     """An empty big list with one owner."""
     cdef BigList* big = <BigList*> allocate(sizeof(BigList))
     big.head.type, big.head.owners = &list_type, 1
     big.memory, big.first, big.size, big.capacity, big.count = NULL, 0, 0, 0, 0
     big.packed_bytes, big.excess_bytes, big.is_quick = LISTPACK_BYTES, 0, False
+    big.depth = <int32_t> depth
     return big
 
 
@@ -473,7 +475,7 @@ cdef size_t _bytes(const Value* value, size_t samples) noexcept nogil:
 
 cdef Value* _copy(const Value* value) noexcept nogil:
     cdef const BigList* big = <const BigList*> value
-    cdef BigList* other = new_list()
+    cdef BigList* other = new_list(big.depth)
     copy_chunks(big, other)
     other.packed_bytes, other.excess_bytes, other.is_quick = big.packed_bytes, big.excess_bytes, big.is_quick
     return &other.head

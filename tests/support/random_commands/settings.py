@@ -9,6 +9,7 @@ THRESHOLDS = {
     b"hash-max-listpack-entries": (512, 0, 1, 4, 16, 100_000),
     b"hash-max-listpack-value": (64, 0, 1, 8, 300, 100_000),
     b"list-max-listpack-size": (-2, -1, -3, -5, 0, 1, 2, 5, 128, 100_000),
+    b"list-compress-depth": (0, 1, 2, 100_000),
     b"set-max-intset-entries": (512, 0, 1, 4, 16, 100_000),
     b"set-max-listpack-entries": (128, 0, 1, 4, 16, 100_000),
     b"set-max-listpack-value": (64, 0, 1, 8, 300, 100_000),

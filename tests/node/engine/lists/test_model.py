@@ -137,8 +137,9 @@ class Model:
             assert copy.encoding() == value.encoding()
 
 
-@pytest.mark.parametrize("seed", range(24))
-def test_random_histories(client: Any, node: Node, seed: int) -> None:
+@pytest.mark.parametrize(("seed", "depth"), list(enumerate([0] * 24 + [1] * 8 + [2] * 4)))
+def test_random_histories(client: Any, node: Node, seed: int, depth: int) -> None:
+    client.call(b"CONFIG", b"SET", b"list-compress-depth", depth)
     model = Model(client, node, seed)
     steps = [
         model.push, model.push, model.push, model.pop, model.trim, model.set_one, model.insert, model.insert,

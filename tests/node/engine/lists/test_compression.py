@@ -1,0 +1,83 @@
+"""list-compress-depth: a list takes less memory, and clients see no other difference."""
+
+from __future__ import annotations
+
+import json
+import random
+from typing import Any
+
+import pytest
+
+from node.app.node import Node
+
+JOBS = [
+    json.dumps({"id": number, "queue": "mail", "state": "waiting " * 30}).encode() for number in range(2000)
+]
+JOBS_BYTES = sum(map(len, JOBS))
+COMPRESSED_BYTES_MAX = JOBS_BYTES // 5
+
+
+@pytest.fixture(autouse=True)
+def _compressed_queue(client: Any) -> None:
+    client.call("CONFIG", "SET", "list-compress-depth", 1)
+    client.call("RPUSH", "{q}", *JOBS)
+
+
+def usage(client: Any, name: str = "{q}") -> int:
+    return int(client.call("MEMORY", "USAGE", name))
+
+
+def test_the_depth_says_how_much_is_compressed(client: Any) -> None:
+    sizes = []
+    for depth in (1, 4, 2**31 - 1, 0):
+        client.call("CONFIG", "SET", "list-compress-depth", depth)
+        client.call("LPUSH", f"depth:{depth}", *JOBS)
+        sizes.append(usage(client, f"depth:{depth}"))
+    assert sizes[0] < COMPRESSED_BYTES_MAX < sizes[1] < JOBS_BYTES < min(sizes[2:])
+
+
+def test_reading_does_not_expand_a_list(client: Any) -> None:
+    before = usage(client)
+    assert client.call("LRANGE", "{q}", 0, -1) == JOBS
+    assert client.call("LINDEX", "{q}", 1000) == JOBS[1000]
+    assert client.call("LPOS", "{q}", JOBS[3], "RANK", -1) == 3
+    assert client.call("SORT", "{q}", "ALPHA") == sorted(JOBS)
+    assert client.call("SORT", "{q}", "BY", "nosort", "DESC", "LIMIT", 500, 700) == JOBS[::-1][500:1200]
+    assert client.call("SORT", "{q}", "BY", "nosort", "LIMIT", 2000, 1) == []
+    assert client.call("LINSERT", "{q}", "BEFORE", "missing", "x") == -1
+    assert client.call("LREM", "{q}", 0, "missing") == 0
+    client.call("DUMP", "{q}")
+    assert usage(client) == before
+
+
+def test_changes_in_the_middle_leave_it_compressed(client: Any, node: Node) -> None:
+    for index in range(0, len(JOBS), 20):
+        client.call("LSET", "{q}", index, "done")
+        client.call("LINSERT", "{q}", "AFTER", JOBS[index + 5], "done")
+        client.call("LREM", "{q}", 0, "done")
+        client.call("LINSERT", "{q}", "BEFORE", JOBS[index + 1], JOBS[index])
+    node.databases[0].check()
+    assert client.call("LRANGE", "{q}", 0, -1) == JOBS
+    assert usage(client) < COMPRESSED_BYTES_MAX
+
+
+def test_copies_are_compressed(client: Any, node: Node) -> None:
+    client.call("COPY", "{q}", "{q}copied")
+    client.call("RESTORE", "{q}restored", 0, client.call("DUMP", "{q}"))
+    client.call("SORT", "{q}", "BY", "nosort", "STORE", "{q}stored")
+    client.call("DEL", "{q}")
+    node.databases[0].check()
+    for name in ("{q}copied", "{q}restored", "{q}stored"):
+        assert usage(client, name) < COMPRESSED_BYTES_MAX
+        assert client.call("LPOP", name, 1500) + client.call("RPOP", name, 500)[::-1] == JOBS
+
+
+def test_elements_that_do_not_compress_or_are_very_long(client: Any, node: Node) -> None:
+    rng = random.Random(1)
+    items = [rng.randbytes(size) for size in (10, 9000, 9000, 20_000)]
+    items += [b"x" * ((1 << 20) + more) for more in (-6, -5, -4, 1)] + [b"", b"y" * 20_000]
+    client.call("RPUSH", "mixed", *items, *items)
+    client.call("RESTORE", "restored", 0, client.call("DUMP", "mixed"))
+    node.databases[0].check()
+    assert client.call("LRANGE", "restored", 0, -1) == items * 2
+    assert [client.call("LPOP", "mixed") for _ in items * 2] == items * 2
