@@ -5,6 +5,7 @@
 #   SHOAL_BIND       address of this machine that the ports are opened on   (127.0.0.1: this machine alone)
 #   SHOAL_PASSWORD   password for clients and among nodes                   (none)
 #   SHOAL_NET        first three bytes of the network, if these are taken   (172.30.77)
+#   SHOAL_MEMORY     memory limit of each node; half of it is for data      (1g)
 
 name: shoal
 
@@ -26,6 +27,9 @@ x-node: &node
     - "yes"
     - --cluster-node-timeout
     - "5000"
+    # Half of mem_limit: during a background save, changed pages are copied.
+    - --maxmemory
+    - 50%
     # Clients inside the network are sent to nodes' addresses in it, all others to this name and the published ports.
     - --cluster-preferred-endpoint-type
     - hostname
@@ -41,6 +45,7 @@ x-node: &node
     - ${SHOAL_PASSWORD:-}
     - --masterauth
     - ${SHOAL_PASSWORD:-}
+  mem_limit: ${SHOAL_MEMORY:-1g}
   # A large data set takes minutes to save, and to load (start_period).
   stop_grace_period: 600s
   restart: unless-stopped

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from typing import TypeAlias
 
 from ctl.plan import doctor_load
-from ctl.plan.doctor_facts import Examination, everywhere, ids, info, number
+from ctl.plan.doctor_facts import Examination, everywhere, ids, info, number, size
 from ctl.plan.durable import CONFIRMED
 from ctl.plan.findings import backups, logins, nodes, replication, streams
 from ctl.plan.findings.finding import SEVERITIES, Check, Finding
@@ -46,10 +46,10 @@ def memory_limit(examination: Examination) -> Iterator[Finding]:
             "warning",
             "no-maxmemory",
             f"maxmemory is 0 (no limit) on {everywhere(examination, unlimited)}",
-            "When memory runs out the kernel kills the node, and later its replica too.",
+            f"{_memory_end(unlimited)} the kernel kills the node, and later its replica too.",
             ids(unlimited),
-            "Leave a quarter of the machine for copies made while saving: "
-            "ctl cluster set-config maxmemory SIZE",
+            "Leave a quarter to a half of the memory for copies made while saving: "
+            "ctl cluster set-config maxmemory SIZE (Shoal also takes a percentage)",
         )
     full_stop = examination.where(
         lambda member: bool(number(member, "maxmemory")) and info(member, "maxmemory_policy") == "noeviction"
@@ -63,6 +63,12 @@ def memory_limit(examination: Examination) -> Iterator[Finding]:
             ids(full_stop),
             "For a cache: ctl cluster set-config maxmemory-policy allkeys-lru",
         )
+
+
+def _memory_end(members: list[Member]) -> str:
+    """When the first of these nodes runs out of memory, as the start of a sentence."""
+    limits = [limit for member in members if (limit := number(member, "container_memory_limit"))]
+    return f"At its container's limit of {size(min(limits))}" if limits else "When memory runs out"
 
 
 def persistence(examination: Examination) -> Iterator[Finding]:

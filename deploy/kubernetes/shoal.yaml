@@ -87,7 +87,7 @@ spec:
             - "yes"
             # Half of the memory limit below: during a background save, changed pages are copied.
             - --maxmemory
-            - 512mb
+            - 50%
             - --protected-mode
             - "no"
             - --requirepass

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 
+from node.base.free_memory import container_bytes
 from node.base.version import REDIS_VERSION, SHOAL_VERSION
 from node.config.config import Config
 from node.config.table import (
@@ -23,6 +24,7 @@ from node.config.table import (
 )
 from node.observe.identity import Identity
 from node.observe.log import Log
+from node.observe.memory import human
 
 _LOGO = r"""
          .  o       .            Shoal {version} (speaks Redis {redis_version}) 64 bit
@@ -89,6 +91,13 @@ def say_warnings(log: Log, config: Config) -> None:
         log.warning(
             "WARNING: You specified a maxmemory value that is less than 1MB (current value is "
             f"{config[MAXMEMORY]} bytes). Are you sure this is what you really want?"
+        )
+    limit_bytes = container_bytes()
+    if limit_bytes and not 0 < config[MAXMEMORY] < limit_bytes:
+        log.warning(
+            f"WARNING: This container is limited to {human(limit_bytes)} of memory, and maxmemory is not set "
+            "below that. At the limit the kernel kills the node: no key is evicted and nothing is saved. "
+            "Set maxmemory 75%, or 50% if the node saves snapshots or has replicas."
         )
 
 

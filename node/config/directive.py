@@ -68,7 +68,7 @@ class Directive(Generic[T]):
     names the feature that is not implemented yet. Setting either kind logs that text. `protected`
     directives need enable-protected-configs, and `hidden` ones are shown only when named in full. Values of
     `sensitive` ones must not reach logs, and `deny_loading` ones cannot change while data is loading. A
-    `volatile` one names a file that may have changed, so setting the same value again rereads the file.
+    `volatile` one depends on a file that may have changed, so setting the same value again takes effect.
     """
 
     name: str

@@ -9,6 +9,7 @@ import os
 import re
 from collections.abc import Sequence
 
+from node.base.free_memory import container_bytes, total_bytes
 from node.base.integers import parse_integer
 from node.base.quoting import quote
 from node.config.directive import ConfigError, FileLine, Kind
@@ -49,6 +50,16 @@ def format_memory(size_bytes: int) -> bytes:
         if size_bytes and size_bytes % (1 << shift) == 0:
             return b"%d%s" % (size_bytes >> shift, unit)
     return b"%d" % size_bytes
+
+
+def _parse_percent(arg: bytes) -> int | None:
+    """75 for `75%`; None if `arg` is no percentage. Raises ConfigError above 100."""
+    percent = parse_integer(arg[:-1]) if arg.endswith(b"%") else None
+    if percent is None or percent < 0:
+        return None
+    if percent > 100:
+        raise ConfigError("percentage argument must be less or equal to 100")
+    return percent
 
 
 class YesNo(Kind[bool]):
@@ -120,6 +131,33 @@ class Memory(Kind[int]):
         )
 
 
+class _Share(int):
+    """Bytes that were given as a percentage."""
+
+    percent: int
+
+
+class MemoryOrShare(Memory):
+    """Bytes, or a percentage of the container's memory limit, else of the machine's memory.
+
+    The value is in bytes either way; only CONFIG REWRITE writes the percentage.
+    """
+
+    def parse(self, args: Sequence[bytes], old: int, /) -> int:
+        percent = _parse_percent(args[0])
+        if percent is None:
+            return super().parse(args, old)
+        share = _Share((container_bytes() or total_bytes()) * percent // 100)
+        share.percent = percent
+        return share
+
+    def written(self, value: int) -> bytes:
+        return b"%d%%" % value.percent if isinstance(value, _Share) else super().written(value)
+
+    def describe(self) -> str:
+        return f"{super().describe()} or a percentage"
+
+
 class MemoryOrPercent(Kind[int]):
     """Bytes, or a percentage, which is held as a negative number: -5 is 5 %."""
 
@@ -128,11 +166,9 @@ class MemoryOrPercent(Kind[int]):
         size_bytes = parse_memory(arg)
         if size_bytes is not None and size_bytes <= LONG_MAX:
             return size_bytes
-        percent = parse_integer(arg[:-1]) if arg.endswith(b"%") else None
-        if percent is None or percent < 0:
+        percent = _parse_percent(arg)
+        if percent is None:
             raise ConfigError("argument must be a memory or percent value")
-        if percent > 100:
-            raise ConfigError("percentage argument must be less or equal to 100")
         return -percent
 
     def format(self, value: int) -> bytes:

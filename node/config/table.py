@@ -23,7 +23,7 @@ from node.config.declare import (
     yes_no,
 )
 from node.config.directive import Directive
-from node.config.kinds import INT_MAX, LONG_MAX, UINT_MAX, ULONG_MAX
+from node.config.kinds import INT_MAX, LONG_MAX, UINT_MAX, ULONG_MAX, MemoryOrShare
 from node.config.special import (
     Addresses,
     BackupTime,
@@ -213,7 +213,13 @@ ENABLE_MODULE_COMMAND = choice(
 DATABASES = integer(
     "databases", 16, "Number of databases; a cluster uses cluster-databases instead.", low=1, mutable=False
 )
-MAXMEMORY = memory("maxmemory", 0, "Memory for data; 0: no limit.", high=ULONG_MAX)
+MAXMEMORY = special(
+    "maxmemory",
+    MemoryOrShare(0, ULONG_MAX),
+    0,
+    "Memory for data; 0: no limit. A percentage refers to the container's limit, else to the machine.",
+    volatile=True,
+)
 MAXMEMORY_POLICY = choice(
     "maxmemory-policy",
     (

@@ -139,11 +139,6 @@ def keep_for_large_values() -> None:
 
 
 @cache
-def total_bytes() -> int:
-    """The memory of the machine."""
-    return os.sysconf("SC_PHYS_PAGES") * _PAGE_BYTES
-
-
 class MemoryWatch:
     """Measures the data: `used_bytes` in its answers excludes the program and Lua (`scripts_bytes`). Tracks
     the peak, and the cost of a measurement. `changes` returns the number of changes to keys so far.

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from functools import cache, partial
 from typing import NamedTuple
 
+from node.base.free_memory import container_bytes, total_bytes
 from node.base.version import REDIS_VERSION, SHOAL_VERSION, VALKEY_VERSION
 from node.client.table import ClientTable
 from node.config import table as directives
@@ -22,7 +23,7 @@ from node.observe.clients_survey import Buffers, ClientsSurvey
 from node.observe.commandstats import command_lines, percentile_lines
 from node.observe.identity import Identity
 from node.observe.info import Derived, Fields, If, Info, Item, Of, Size, Sources
-from node.observe.memory import MemoryWatch, Usage, human, total_bytes
+from node.observe.memory import MemoryWatch, Usage, human
 from node.observe.stats import Stats
 from node.observe.times import clock_fields, cpu_fields
 from node.observe.totals import Totals
@@ -75,6 +76,7 @@ def add_sections(info: Info, observed: Observed) -> None:
     info.add("server", _listening(observed.config))
     info.add("clients", _clients(observed), first=observed.clients.measure)
     info.add("memory", _memory(observed))
+    info.add("memory", {"container_memory_limit": container_bytes() or 0})
     info.add("memory", _lazyfree(observed.lazyfree))
     totals = Totals(observed.databases)
     info.add("stats", _stats(observed.stats), first=observed.stats.sample)

@@ -21,8 +21,8 @@ from node.config import table as directives
 # The keys of the Compose specification that the file may use: a misspelt one would be an error of the engine.
 SERVICE_KEYS = {
     "build", "cap_drop", "command", "depends_on", "entrypoint", "environment", "healthcheck", "image",
-    "networks", "ports", "read_only", "restart", "security_opt", "stop_grace_period", "tmpfs", "ulimits",
-    "volumes",
+    "mem_limit", "networks", "ports", "read_only", "restart", "security_opt", "stop_grace_period", "tmpfs",
+    "ulimits", "volumes",
 }  # fmt: skip
 DURATION = re.compile(r"(\d+)s")
 
@@ -55,6 +55,13 @@ def test_nodes_understand_their_arguments(compose: Any) -> None:
         assert config[directives.REQUIREPASS] == b""
         assert config[directives.CLUSTER_ANNOUNCE_HOSTNAME] == "127.0.0.1"
         assert config[directives.CLUSTER_PREFERRED_ENDPOINT_TYPE] == "hostname"
+
+
+def test_nodes_have_a_memory_limit_and_half_of_it_for_data(compose_with: Callable[..., Any]) -> None:
+    compose = compose_with({"SHOAL_MEMORY": "4g"})
+    for service in compose.nodes.values():
+        assert service["mem_limit"] == "4g"
+        assert b"\nmaxmemory 50%\n" in compose.config(service).rewritten(b"")
 
 
 def test_each_node_is_published_on_the_port_it_listens_on(compose: Any) -> None:

@@ -88,6 +88,15 @@ def test_findings_for_single_settings(
     assert findings[code].action
 
 
+def test_without_maxmemory_the_limit_of_a_container_is_named(found: Found) -> None:
+    def explanation(limit_bytes: int) -> str:
+        info = {"maxmemory": "0", "container_memory_limit": str(limit_bytes)}
+        return found(info)["no-maxmemory"].explanation
+
+    assert explanation(3 << 29).startswith("At its container's limit of 1.5 GiB the kernel kills the node")
+    assert explanation(0).startswith("When memory runs out the kernel kills the node")
+
+
 def test_one_kind_of_persistence_is_enough(found: Found) -> None:
     assert found(config={"save": "", "appendonly": "yes"}) == {}
     assert found(config={"save": "60 1", "appendonly": "no"}) == {}

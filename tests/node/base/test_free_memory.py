@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from node.base.free_memory import can_allocate, free_bytes
+from node.base.free_memory import can_allocate, container_bytes, free_bytes, total_bytes
 
 MACHINE = {"proc/meminfo": "MemTotal:       9000 kB\nMemFree:  10 kB\nMemAvailable:    2000 kB\n"}
 VERSION_2 = {
@@ -38,10 +38,58 @@ VERSION_1 = {
     ],
 )
 def test_the_least_figure_counts(tmp_path: Path, files: dict[str, str], expected: int | None) -> None:
+    assert free_bytes(written(tmp_path, files)) == expected
+
+
+def written(root: Path, files: dict[str, str]) -> bytes:
     for name, text in files.items():
-        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
-        (tmp_path / name).write_text(text)
-    assert free_bytes(bytes(tmp_path)) == expected
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text)
+    return bytes(root)
+
+
+def cgroup(version: int, path: str, limit: int | None, used: int) -> dict[str, str]:
+    if version == 2:
+        folder = f"sys/fs/cgroup{path}"
+        files = {"max": limit or "max", "current": used, "stat": "file 0"}
+    else:
+        folder = f"sys/fs/cgroup/memory{path}"
+        files = {"limit_in_bytes": limit or 2**63 - 4096, "usage_in_bytes": used, "stat": "total_cache 0"}
+    return {f"{folder}/memory.{name}": f"{text}\n" for name, text in files.items()}
+
+
+@pytest.mark.parametrize("version", [1, 2])
+@pytest.mark.parametrize(
+    ("own", "cgroups", "limit", "free"),
+    [
+        pytest.param("/", [("", 1000, 300)], 1000, 700, id="cgroup namespace"),
+        pytest.param("/docker/1f", [("", 1000, 300)], 1000, 700, id="host's path"),
+        pytest.param("/docker/1f/a", [("", 1000, 300), ("/a", 500, 100)], 500, 400, id="below host's path"),
+        pytest.param("/s.slice/a", [("/s.slice/a", 1000, 300), ("/s.slice/b", 9, 1)], 1000, 700, id="unit"),
+        pytest.param("/k/pod/c", [("/k/pod", 1000, 300), ("/k/pod/c", None, 200)], 1000, 700, id="pod"),
+        pytest.param("/k/c", [("/k", 5000, 4900), ("/k/c", 1000, 300)], 1000, 100, id="full parent"),
+        pytest.param("/a", [("/a", None, 300)], None, None, id="no limit"),
+        pytest.param("/" + "a" * 2000, [("/b", 1000, 300)], None, None, id="very long path"),
+    ],
+)
+def test_the_lowest_limit_of_nested_cgroups_counts(
+    tmp_path: Path,
+    version: int,
+    own: str,
+    cgroups: list[tuple[str, int | None, int]],
+    limit: int | None,
+    free: int | None,
+) -> None:
+    lines = f"0::{own}\n" if version == 2 else f"10:cpu,cpuacct:/other\n4:memory:{own}\n0::/\n"
+    files = {"proc/self/cgroup": lines}
+    for each in cgroups:
+        files |= cgroup(version, *each)
+    root = written(tmp_path, files)
+    assert (container_bytes(root), free_bytes(root)) == (limit, free)
+
+
+def test_a_limit_above_the_memory_of_the_machine_is_none(tmp_path: Path) -> None:
+    assert container_bytes(written(tmp_path, cgroup(2, "", 2 * total_bytes(), 0))) is None
 
 
 def test_only_what_fits_can_be_allocated() -> None:

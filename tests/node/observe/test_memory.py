@@ -33,10 +33,11 @@ def test_what_is_made_is_counted_and_what_is_freed_no_more(size):
 
 
 MEASURE = f"""
+from node.base.free_memory import total_bytes
 from node.observe import memory
 memory.MemoryWatch(int, int)
 data = b"x" * {30 * MB}
-print(*memory.usage(), memory.total_bytes())
+print(*memory.usage(), total_bytes())
 """
 
 
