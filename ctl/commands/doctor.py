@@ -19,19 +19,19 @@ from ctl.commands.common import (
 )
 from ctl.commands.findings import fail_on_option, report_findings
 from ctl.execute.doctor import examine
+from ctl.execute.memory import SAMPLED_KEYS
 from ctl.plan.doctor import diagnose
 from ctl.plan.doctor_facts import Examination
 from ctl.plan.findings.stopped import suggest_start
-from ctl.render.formatting import plural
+from ctl.render import machine
+from ctl.render.memory import coverage
 
 
 def sample_option(function: Decorated) -> Decorated:
     return click.option(
         "--sample",
         type=click.IntRange(min=0),
-        default=1000,
-        show_default=True,
-        help="Keys to sample on each primary for big and hot ones.",
+        help=f"Keys to sample on each primary for big and hot ones. Default: {SAMPLED_KEYS:,} in all.",
     )(function)
 
 
@@ -43,7 +43,7 @@ def sample_option(function: Decorated) -> Decorated:
 @json_option
 def command(
     fail_on: str,
-    sample: int,
+    sample: int | None,
     addr: Addresses | None,
     directory: Path,
     user: str | None,
@@ -58,18 +58,18 @@ def command(
     """
     where = target(addr, directory, user, password)
     examination = run(lambda: _examine(where, sample))
-    count = examination.sampled_key_count
+    scan = examination.scan
     report_findings(
         examination.snapshot,
         suggest_start(diagnose(examination), examination.snapshot, where.startable),
         fail_on=fail_on,
         as_json=as_json,
-        facts={"sampled_keys": count},
+        facts=machine.sample(scan),
         advice=True,
-        footer=f"{plural(count, 'key')} sampled",
+        footer=f"{coverage(scan)} sampled" + ("" if scan.complete else "; `ctl cluster memory` scans all"),
     )
 
 
-async def _examine(where: Target, sample: int) -> Examination:
+async def _examine(where: Target, sample: int | None) -> Examination:
     async with where.fleet() as fleet:
         return await examine(fleet, where.seeds, sample=sample)

@@ -15,7 +15,8 @@ from ctl.execute.inspection import inspection_of
 from ctl.execute.sentinel.gather import Watch
 from ctl.plan.doctor_facts import Examination
 from ctl.plan.sentinel.check import diagnose
-from ctl.render.formatting import plural
+from ctl.render import machine
+from ctl.render.memory import coverage
 from ctl.sentinels import SentinelSnapshot
 
 
@@ -25,7 +26,7 @@ from ctl.sentinels import SentinelSnapshot
 @addresses_argument
 @watch_options
 @json_option
-def command(fail_on: str, sample: int, as_json: bool, **options: Any) -> None:
+def command(fail_on: str, sample: int | None, as_json: bool, **options: Any) -> None:
     """Compare the servers with the production checklist.
 
     The checklist of `ctl cluster doctor`, and everything that `ctl sentinel check` finds: memory limits,
@@ -34,19 +35,18 @@ def command(fail_on: str, sample: int, as_json: bool, **options: Any) -> None:
     """
     where = sentinel_target(options)
     snapshot, examination = run(lambda: _examine(where.watch, sample))
-    found = examination.sampled_key_count
     report_findings(
         snapshot,
         diagnose(snapshot, examination),
         fail_on=fail_on,
         as_json=as_json,
-        facts={"sampled_keys": found},
+        facts=machine.sample(examination.scan),
         advice=True,
-        footer=f"{plural(found, 'key')} sampled",
+        footer=f"{coverage(examination.scan)} sampled",
     )
 
 
-async def _examine(watch: Watch, sample: int) -> tuple[SentinelSnapshot, Examination]:
+async def _examine(watch: Watch, sample: int | None) -> tuple[SentinelSnapshot, Examination]:
     async with watch.party() as party:
         snapshot = await party.look()
         inspected = await inspection_of(party.servers, snapshot.servers, count_keys=False)

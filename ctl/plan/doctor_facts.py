@@ -11,14 +11,14 @@ from dataclasses import dataclass, field
 
 from ctl.inspection import Inspection
 from ctl.plan.findings.finding import names
+from ctl.plan.memory import MemoryScan
 from ctl.snapshot import ClusterSnapshot, Member
-from ctl.text import listed, name_of
+from ctl.text import listed
 
 KIB = 1024
 MIB = 1024 * KIB
 GIB = 1024 * MIB
 UNITS = (("bytes", 1), ("KiB", KIB), ("MiB", MIB))
-LONGEST_KEY = 60
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,21 +41,6 @@ class LargeCommand:
 
 
 @dataclass(frozen=True, slots=True)
-class SampledKey:
-    """`size_bytes` is from MEMORY USAGE; `frequency` is the LFU counter from OBJECT FREQ, 0 to 255."""
-
-    name: bytes
-    size_bytes: int | None
-    frequency: int | None
-
-    @property
-    def text(self) -> str:
-        """The key's name for display: escaped, and truncated if long."""
-        shown = name_of(self.name)
-        return shown if len(shown) <= LONGEST_KEY else shown[: LONGEST_KEY - 1] + "…"
-
-
-@dataclass(frozen=True, slots=True)
 class NodeVitals:
     """`open_default_user`: whether a client that gives no password may run commands.
     `written_bytes_per_s`: how fast the replication stream grew while the node was examined.
@@ -64,7 +49,6 @@ class NodeVitals:
     open_default_user: bool | None = None
     slow: tuple[SlowCommand, ...] | None = None
     large: tuple[LargeCommand, ...] = ()
-    keys: tuple[SampledKey, ...] | None = None
     written_bytes_per_s: float | None = None
 
 
@@ -73,10 +57,11 @@ NO_VITALS = NodeVitals()
 
 @dataclass(frozen=True)
 class Examination:
-    """An inspection with vitals by node id."""
+    """An inspection with vitals by node id, and a sample of the keys."""
 
     inspection: Inspection
     vitals: Mapping[str, NodeVitals] = field(default_factory=dict)
+    scan: MemoryScan = field(default_factory=MemoryScan)
 
     @property
     def snapshot(self) -> ClusterSnapshot:
@@ -94,10 +79,6 @@ class Examination:
 
     def directive(self, member: Member, name: str) -> str | None:
         return (self.inspection.facts_of(member).config or {}).get(name)
-
-    @property
-    def sampled_key_count(self) -> int:
-        return sum(len(vitals.keys or ()) for vitals in self.vitals.values())
 
 
 def info(member: Member, field_name: str) -> str | None:

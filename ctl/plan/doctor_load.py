@@ -13,7 +13,6 @@ from typing import Literal
 from ctl.plan.doctor_facts import (
     MIB,
     Examination,
-    SampledKey,
     everywhere,
     ids,
     info,
@@ -22,6 +21,7 @@ from ctl.plan.doctor_facts import (
     size,
 )
 from ctl.plan.findings.finding import Finding, count
+from ctl.plan.memory import BIG_KEY_BYTES, HOT_FREQUENCY
 from ctl.snapshot import Member
 
 MEMORY_SHARE = 0.8
@@ -35,9 +35,7 @@ FORK_NOTABLE_US = 100_000
 BACKLOG_S = 60
 RECENT_S = 3600
 SLOW_US = 100_000
-BIG_KEY_BYTES = 10 * MIB
-BIG_KEY_NOTABLE_BYTES = MIB
-HOT_FREQUENCY = 100
+HUGE_KEY_BYTES = 10 * MIB
 LISTED_KEYS = 5
 SINCE = "since start-up or CONFIG RESETSTAT"
 
@@ -248,19 +246,17 @@ def large_commands(examination: Examination) -> Iterator[Finding]:
 
 
 def big_keys(examination: Examination) -> Iterator[Finding]:
-    for member in examination.answering():
-        keys = examination.vitals_of(member).keys or ()
-        sized = [(each.size_bytes, each) for each in keys if (each.size_bytes or 0) >= BIG_KEY_NOTABLE_BYTES]
-        if not sized:
+    for node in examination.scan.nodes.values():
+        if not node.big_count:
             continue
-        sized.sort(key=lambda pair: -(pair[0] or 0))
-        largest = sized[0][0] or 0
-        listed = ", ".join(f"{key.text} ({size(taken or 0)})" for taken, key in sized[:LISTED_KEYS])
+        member = node.member
+        big = [(key, taken) for key in node.biggest if (taken := key.size_bytes or 0) >= BIG_KEY_BYTES]
+        listed = ", ".join(f"{key.text} ({size(taken)})" for key, taken in big[:LISTED_KEYS])
         yield Finding(
-            "warning" if largest >= BIG_KEY_BYTES else "info",
+            "warning" if any(taken >= HUGE_KEY_BYTES for _, taken in big) else "info",
             "big-keys",
-            f"{len(sized)} of {count(len(keys), 'sampled key')} on {member.name}"
-            f" {'takes' if len(sized) == 1 else 'take'} 1 MiB or more: {listed}",
+            f"{node.big_count:,} of {count(node.keys, 'sampled key')} on {member.name}"
+            f" {'takes' if node.big_count == 1 else 'take'} 1 MiB or more: {listed}",
             "Reading, deleting or moving a big key blocks the node, and a slot cannot be split.",
             (member.node_id,),
             "Spread the value over several keys; delete with UNLINK.",
@@ -268,26 +264,20 @@ def big_keys(examination: Examination) -> Iterator[Finding]:
 
 
 def hot_keys(examination: Examination) -> Iterator[Finding]:
-    for member in examination.answering():
-        keys = examination.vitals_of(member).keys or ()
-        hot = sorted(
-            (each for each in keys if _frequency(each) >= HOT_FREQUENCY), key=_frequency, reverse=True
-        )
-        if hot:
-            listed = ", ".join(f"{key.text} ({_frequency(key)})" for key in hot[:LISTED_KEYS])
+    for node in examination.scan.nodes.values():
+        if node.hot_count:
+            member = node.member
+            hot = [key for key in node.hottest if (key.frequency or 0) >= HOT_FREQUENCY]
+            listed = ", ".join(f"{key.text} ({key.frequency})" for key in hot[:LISTED_KEYS])
             yield Finding(
                 "info",
                 "hot-keys",
-                f"{len(hot)} of {count(len(keys), 'sampled key')} on {member.name}"
-                f" {'is' if len(hot) == 1 else 'are'} hot (LFU counter, out of 255): {listed}",
+                f"{node.hot_count:,} of {count(node.frequency_count, 'sampled key')} on {member.name}"
+                f" {'is' if node.hot_count == 1 else 'are'} hot (LFU counter, out of 255): {listed}",
                 "A key is served by one shard, so more shards do not help.",
                 (member.node_id,),
                 "Cache it in clients (CLIENT TRACKING), read it from replicas, or keep copies of it.",
             )
-
-
-def _frequency(key: SampledKey) -> int:
-    return key.frequency or 0
 
 
 LOOKS = (

@@ -16,7 +16,7 @@ from ctl.snapshot import Member
 
 OWN_QUESTIONS = (
     "acl|", "cluster|", "command", "config|", "dbsize", "function|", "hello", "hotkeys|", "info", "latency|",
-    "memory|", "object|", "ping", "psync", "replconf", "slowlog|", "time",
+    "memory|", "object|", "ping", "psync", "replconf", "scan", "slowlog|", "time",
 )  # fmt: skip
 """Commands sent by tools (including ctl) and by replication. They say nothing about the clients' load."""
 

@@ -1,14 +1,16 @@
-"""Where the load and the memory of a cluster are: its busiest or fullest slots, big keys, hot keys."""
+"""Where the load of a cluster is: its busiest or fullest slots, its costliest keys, its slow commands."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from ctl.plan.doctor_facts import Examination, SampledKey
+from ctl.plan.doctor_facts import Examination, SlowCommand
+from ctl.snapshot import Member
 from gossip.slots import key_slot
 
 LISTED = 10
+SLOW_LISTED = 50
 CPU = "cpu-usec"
 SlotLoads = Mapping[int, Mapping[str, int]]
 
@@ -21,13 +23,6 @@ class BusySlot:
     node_id: str
     keys: int
     cpu_percent: float | None
-
-
-@dataclass(frozen=True, slots=True)
-class NotableKey:
-    node_id: str
-    key: SampledKey
-    slot: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,21 +72,11 @@ def busiest_slots(
     return tuple(found[:LISTED])
 
 
-def big_keys(examination: Examination) -> tuple[NotableKey, ...]:
-    """The largest of the sampled keys, largest first."""
-    sized = [each for each in _keys(examination) if each.key.size_bytes is not None]
-    return tuple(sorted(sized, key=lambda each: -(each.key.size_bytes or 0))[:LISTED])
-
-
-def hot_keys(examination: Examination) -> tuple[NotableKey, ...]:
-    """The most used of the sampled keys, in order; empty unless the nodes use an LFU policy."""
-    used = [each for each in _keys(examination) if each.key.frequency]
-    return tuple(sorted(used, key=lambda each: -(each.key.frequency or 0))[:LISTED])
-
-
-def _keys(examination: Examination) -> list[NotableKey]:
-    return [
-        NotableKey(node_id, key, key_slot(key.name))
-        for node_id, vitals in examination.vitals.items()
-        for key in vitals.keys or ()
+def slow_log(examination: Examination) -> list[tuple[Member, SlowCommand]]:
+    """The latest entries of the slow logs of all nodes, newest first."""
+    found = [
+        (member, entry)
+        for member in examination.answering()
+        for entry in examination.vitals_of(member).slow or ()
     ]
+    return sorted(found, key=lambda each: each[1].age_s)[:SLOW_LISTED]

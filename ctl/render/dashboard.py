@@ -14,15 +14,18 @@ from ctl.plan.doctor_facts import Examination
 from ctl.plan.figures import Figures
 from ctl.plan.findings.finding import Finding
 from ctl.plan.findings.stopped import suggest_start
-from ctl.plan.hot_spots import BusySlot, CostlyKey, NotableKey, big_keys, hot_keys
+from ctl.plan.hot_spots import BusySlot, CostlyKey, slow_log
+from ctl.plan.memory import ScannedKey
 from ctl.plan.takeover import Takeover
 from ctl.plan.under_way import UnderWay
 from ctl.plan.watch import Happening, Sample
 from ctl.render import machine
 from ctl.render.machine import Json
+from ctl.render.memory import prefix_label
 from ctl.render.watch import document
-from ctl.snapshot import Address
-from ctl.text import json_text
+from ctl.snapshot import Address, Member
+from ctl.text import json_text, one_line
+from gossip.slots import key_slot
 
 CHARTED = ("ops_per_s", "p50_us", "p99_us", "memory_bytes", "hit_percent", "evicted_per_s")
 
@@ -111,11 +114,11 @@ def closer(
         for name, finding in found.items()
         if (finding.code, finding.nodes) not in polled and not (moving and finding.code in PASSING)
     ]
-    inspection, primaries = examination.inspection, examination.snapshot.primaries
+    inspection, primaries, scan = examination.inspection, examination.snapshot.primaries, examination.scan
     return {
         "findings": [{**machine.finding(finding), "advice": is_advice} for finding, is_advice in listed],
         "zones": {member.node_id: inspection.zone_of(member) for member in examination.snapshot.members},
-        "sampled_keys": examination.sampled_key_count,
+        **machine.sample(scan),
         "slot_load": next(filter(None, (examination.directive(m, SLOT_LOAD) for m in primaries)), None),
         "slots": [
             {
@@ -126,8 +129,21 @@ def closer(
             }
             for each in busiest
         ],
-        "big_keys": [_key(each) for each in big_keys(examination)],
-        "hot_keys": [_key(each) for each in hot_keys(examination)],
+        "big_keys": [_key(member, key) for member, key in scan.biggest()],
+        "hot_keys": [_key(member, key) for member, key in scan.hottest()],
+        "prefixes": [
+            {"prefix": prefix_label(prefix), "bytes": usage.size_bytes}
+            for prefix, usage in scan.prefixes.largest(scan.most)
+        ],
+        "slow_log": [
+            {
+                "address": member.name,
+                "command": one_line(each.name),
+                "took_us": each.took_us,
+                "age_s": each.age_s,
+            }
+            for member, each in slow_log(examination)
+        ],
         "costly_keys": [machine.costly_key(examination.snapshot, each) for each in costliest],
     }
 
@@ -163,13 +179,13 @@ def _under_way(each: UnderWay) -> dict[str, Json]:
     }
 
 
-def _key(each: NotableKey) -> dict[str, Json]:
+def _key(member: Member, key: ScannedKey) -> dict[str, Json]:
     return {
-        "key": each.key.text,
-        "node": each.node_id,
-        "slot": each.slot,
-        "bytes": each.key.size_bytes,
-        "frequency": each.key.frequency,
+        "key": key.text,
+        "node": member.node_id,
+        "slot": key_slot(key.name),
+        "bytes": key.size_bytes,
+        "frequency": key.frequency,
     }
 
 

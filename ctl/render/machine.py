@@ -7,6 +7,7 @@ from typing import TypeAlias
 
 from ctl.plan.findings.finding import Finding
 from ctl.plan.hot_spots import CostlyKey
+from ctl.plan.memory import MemoryScan
 from ctl.render.formatting import health
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import json_text, name_of
@@ -29,6 +30,10 @@ def costly_key(snapshot: ClusterSnapshot, key: CostlyKey) -> dict[str, Json]:
         "cpu_percent": None if key.cpu_percent is None else round(key.cpu_percent, 3),
         "bytes_per_s": None if key.bytes_per_s is None else round(key.bytes_per_s),
     }
+
+
+def sample(scan: MemoryScan) -> dict[str, Json]:
+    return {"sampled_keys": scan.total.keys, "total_keys": scan.total_keys, "all_keys_sampled": scan.complete}
 
 
 def member(node: Member) -> dict[str, Json]:

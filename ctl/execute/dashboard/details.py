@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 import trio
@@ -15,14 +16,17 @@ from ctl.execute.gather import gather
 from ctl.execute.hot_keys import track
 from ctl.execute.inspection import inspection_of
 from ctl.execute.slots.estimate import slot_stats
+from ctl.inspection import Inspection
 from ctl.plan.doctor_facts import Examination
 from ctl.plan.hot_spots import LISTED, BusySlot, CostlyKey, SlotLoads, busiest_slots, costliest
+from ctl.plan.memory import MemoryScan
 from ctl.snapshot import ClusterSnapshot, Member
 from node.resp.client import LinkError, ReplyError
 
 PATIENCE_S = 1.0
 """Waiting longer for a silent node would leave the findings out of date when they matter most."""
-SAMPLED_KEYS = 500
+SAMPLED_KEYS_PER_S = 1000
+"""A sample of keys is reused until it has cost no more than this on average."""
 TRACKED_S = 1
 TRACKED_SHARE = 10
 """Key tracking samples one in this many commands, so that the dashboard adds little to the load it shows."""
@@ -39,12 +43,14 @@ class Closer:
 
 
 class CloserLooks:
-    """Keeps the previous load of each slot, to compute rates."""
+    """Keeps the previous load of each slot, to compute rates, and the last sample of keys."""
 
     def __init__(self, fleet: Fleet) -> None:
         self._fleet = fleet
         self._loads: SlotLoads = {}
         self._loaded_s = 0.0
+        self._scan = MemoryScan()
+        self._scan_due_s = -math.inf
 
     async def look(self, snapshot: ClusterSnapshot) -> Closer | None:
         """Inspects the cluster of `snapshot`; None if that is not possible now."""
@@ -53,7 +59,7 @@ class CloserLooks:
             inspected = await inspection_of(
                 self._fleet, await gather(self._fleet, addresses, patience_s=PATIENCE_S)
             )
-            found = await examination_of(self._fleet, inspected, sample=SAMPLED_KEYS)
+            found = await self._examine(inspected)
             loads = await self._loads_of(found)
             tracked = await self._tracked(found)
         except (CtlError, LinkError, ReplyError):  # the regular polls already show unreachable nodes
@@ -62,6 +68,14 @@ class CloserLooks:
         busiest = busiest_slots(found, self._loads, loads, now_s - self._loaded_s)
         self._loads, self._loaded_s = loads, now_s
         return Closer(found, busiest, costliest(tracked, LISTED))
+
+    async def _examine(self, inspected: Inspection) -> Examination:
+        if trio.current_time() < self._scan_due_s:
+            return replace(await examination_of(self._fleet, inspected, sample=0), scan=self._scan)
+        found = await examination_of(self._fleet, inspected, sample=None)
+        self._scan = found.scan
+        self._scan_due_s = trio.current_time() + found.scan.total.keys / SAMPLED_KEYS_PER_S
+        return found
 
     async def _tracked(self, examination: Examination) -> Mapping[str, Sequence[CostlyKey]]:
         owners = [member for member in examination.snapshot.primaries if member.view and member.line.slots]

@@ -1,8 +1,8 @@
-// The busiest or fullest slots, big keys and hot keys.
+// The busiest or fullest slots, and hot keys.
 
 import { colour } from "./colours.js";
 import { make } from "./dom.js";
-import { bytes, percent, plural } from "./words.js";
+import { percent, plural } from "./words.js";
 
 export function showHotSpots(element, closer) {
   const counted = closer.slots.some((each) => each.cpu_percent !== null);
@@ -15,7 +15,6 @@ export function showHotSpots(element, closer) {
       (each) => (counted ? each.cpu_percent : each.keys),
       closer.slot_load === "no" ? "To measure the load of each slot: ctl cluster set-config cluster-slot-stats-enabled yes" : "",
     ),
-    ranked("Big keys", closer.big_keys, (each) => each.key, (each) => bytes(each.bytes), (each) => each.bytes, `Among ${plural(closer.sampled_keys, "sampled key")}.`),
     hotKeys(closer),
   ];
   element.replaceChildren(...parts);
@@ -30,13 +29,13 @@ function hotKeys(closer) {
   return ranked("Hot keys", closer.hot_keys, (each) => each.key, (each) => `LFU ${each.frequency} of 255`, (each) => each.frequency, note);
 }
 
-function ranked(title, rows, name, words, value, note) {
+export function ranked(title, rows, name, words, value, note) {
   if (!rows.length && !note) return "";
   const most = Math.max(1e-9, ...rows.map((row) => value(row) ?? 0));
   const items = rows.slice(0, 6).map((row) => {
     const item = make("li", {}, make("span", { class: "name", title: name(row) }, name(row)), make("span", {}, words(row)));
     item.style.setProperty("--share", `${(100 * (value(row) ?? 0)) / most}%`);
-    item.style.setProperty("--shard", colour(row.node));
+    item.style.setProperty("--shard", row.node ? colour(row.node) : "var(--soft)");
     return item;
   });
   return make("div", {}, make("h3", {}, title), make("ol", { class: "plain ranked" }, ...items), note ? make("p", { class: "note" }, note) : null);

@@ -8,8 +8,10 @@ import { byId, make, set } from "./dom.js";
 import { showFailovers } from "./failovers.js";
 import { Findings } from "./findings.js";
 import { showHotSpots } from "./hot_spots.js";
+import { showMemory } from "./memory.js";
 import { NodeTable } from "./nodes.js";
 import { SlotBand } from "./slots.js";
+import { showSlowLog } from "./slow_log.js";
 import { bytes, clock, count, plural, span } from "./words.js";
 
 const EVENTS_SHOWN = 100;
@@ -99,6 +101,8 @@ on("closer", (closer) => {
   showState();
   table.zones = closer.zones;
   showHotSpots(byId("hot"), closer);
+  showMemory(byId("memory"), closer);
+  showSlowLog(byId("slow"), closer.slow_log);
 });
 on("failovers", (failovers) => showFailovers(byId("failovers"), failovers));
 source.addEventListener("error", () => {

@@ -44,7 +44,9 @@ def test_big_and_hot_keys_are_found_and_sampling_is_bounded(made: Any, owner: Re
     assert "{bar}big (2." in texts["big-keys"]  # the allocator rounds it up
     assert "{bar}7 (" in texts["hot-keys"]
     assert document["sampled_keys"] == 301
-    assert made.json("doctor", "--sample", "50", status=1)["sampled_keys"] == 50
+    assert document["all_keys_sampled"]
+    partial = made.json("doctor", "--sample", "50", status=1)
+    assert (partial["sampled_keys"], partial["total_keys"], partial["all_keys_sampled"]) == (50, 301, False)
 
 
 def test_doctor_output_has_the_format_of_check(made: Any) -> None:

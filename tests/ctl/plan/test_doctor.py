@@ -60,7 +60,7 @@ WELL_SET = {
 
 
 def test_a_cluster_that_is_fit_has_no_finding_and_normal_clients_may_be_without_limit(found: Found) -> None:
-    assert found(WELL, WELL_SET, open_default_user=False, slow=(), keys=(), written_bytes_per_s=0.0) == {}
+    assert found(WELL, WELL_SET, open_default_user=False, slow=(), written_bytes_per_s=0.0) == {}
 
 
 @pytest.mark.parametrize(

@@ -13,20 +13,22 @@ from ctl.plan.doctor_facts import (
     Examination,
     LargeCommand,
     NodeVitals,
-    SampledKey,
     SlowCommand,
     size,
 )
 from ctl.plan.doctor_load import LOOKS
+from ctl.plan.memory import MemoryScan, ScannedKey
 
 
-def look(clusters: Any, info: dict[str, str] | None = None, **vitals: Any) -> list[Finding]:
+def look(
+    clusters: Any, info: dict[str, str] | None = None, keys: tuple[ScannedKey, ...] = (), **vitals: Any
+) -> list[Finding]:
     """The findings about a cluster whose first node has these facts."""
     specs = clusters.three_shards()
     specs[0].info = info or {}
-    examination = Examination(
-        Inspection(clusters.build(*specs)), {clusters.node_id("a"): NodeVitals(**vitals)}
-    )
+    snapshot, scan = clusters.build(*specs), MemoryScan()
+    scan.add(scan.begin(snapshot.member(clusters.node_id("a"))), keys)
+    examination = Examination(Inspection(snapshot), {clusters.node_id("a"): NodeVitals(**vitals)}, scan)
     return [finding for each in LOOKS for finding in each(examination)]
 
 
@@ -115,17 +117,17 @@ def test_recent_large_commands_are_reported_by_the_largest(clusters: Any) -> Non
 
 
 def test_big_keys_are_listed_largest_first_and_as_text(clusters: Any) -> None:
-    small, notable = SampledKey(b"s", MIB - 1, None), SampledKey(b"n", MIB, None)
-    assert findings_of(clusters, keys=(small, SampledKey(b"untold", None, None))) == []
+    small, notable = ScannedKey(b"s", MIB - 1, None), ScannedKey(b"n", MIB, None)
+    assert findings_of(clusters, keys=(small, ScannedKey(b"untold", None, None))) == []
     assert findings_of(clusters, keys=(small, notable)) == [("big-keys", "info")]
-    (found,) = look(clusters, keys=(notable, small, SampledKey(b"\x1b[2J\xff", 10 * MIB, None)))
+    (found,) = look(clusters, keys=(notable, small, ScannedKey(b"\x1b[2J\xff", 10 * MIB, None)))
     assert found.severity == "warning"
     assert found.text.startswith("2 of 3 sampled keys on 10.0.0.1:7000 take 1 MiB or more: ")
     assert found.text.endswith(r"\x1b[2J\xff (10.0 MiB), n (1.0 MiB)")
 
 
 def test_hot_keys_are_those_of_a_high_counter(clusters: Any) -> None:
-    cool, warm, hot = (SampledKey(name, 50, often) for name, often in ((b"c", 99), (b"w", 100), (b"h", 255)))
+    cool, warm, hot = (ScannedKey(name, 50, often) for name, often in ((b"c", 99), (b"w", 100), (b"h", 255)))
     assert findings_of(clusters, keys=(cool,)) == []
     (found,) = look(clusters, keys=(cool, warm, hot))
     assert (found.code, found.severity) == ("hot-keys", "info")

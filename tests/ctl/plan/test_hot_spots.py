@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import Any
 
 from ctl.inspection import Inspection, NodeFacts
-from ctl.plan.doctor_facts import Examination, NodeVitals, SampledKey
-from ctl.plan.hot_spots import CostlyKey, big_keys, busiest_slots, costliest, hot_keys
+from ctl.plan.doctor_facts import Examination, NodeVitals, SlowCommand
+from ctl.plan.hot_spots import SLOW_LISTED, CostlyKey, busiest_slots, costliest, slow_log
 
 
-def examination(clusters: Any, keys: tuple[SampledKey, ...] = ()) -> Examination:
+def examination(clusters: Any) -> Examination:
     snapshot = clusters.build(*clusters.three_shards())
     a = clusters.node_id("a")
     inspection = Inspection(snapshot, {a: NodeFacts(slot_keys={1: 5, 2: 50})})
-    return Examination(inspection, {a: NodeVitals(keys=keys)})
+    return Examination(inspection)
 
 
 def test_slots_are_ranked_by_cpu_time_where_it_is_counted(clusters: Any) -> None:
@@ -28,11 +28,15 @@ def test_elsewhere_by_keys(clusters: Any) -> None:
     assert [(each.slot, each.cpu_percent) for each in found] == [(2, None), (1, None)]
 
 
-def test_keys_by_size_and_by_use(clusters: Any) -> None:
-    keys = (SampledKey(b"a", 10, 3), SampledKey(b"b", 900, 0), SampledKey(b"c", None, 9))
-    seen = examination(clusters, keys)
-    assert [each.key.name for each in big_keys(seen)] == [b"b", b"a"]
-    assert [each.key.name for each in hot_keys(seen)] == [b"c", b"a"]
+def test_the_slow_log_has_the_latest_entries_of_all_nodes(clusters: Any) -> None:
+    vitals = {
+        clusters.node_id("a"): NodeVitals(slow=tuple(SlowCommand("KEYS", 1, 2 * n) for n in range(128))),
+        clusters.node_id("b"): NodeVitals(slow=(SlowCommand("SORT", 1, 1),)),
+    }
+    found = slow_log(Examination(examination(clusters).inspection, vitals))
+    assert [entry.name for _, entry in found[:3]] == ["KEYS", "SORT", "KEYS"]
+    assert found[1][0].node_id == clusters.node_id("b")
+    assert len(found) == SLOW_LISTED
 
 
 def test_keys_of_all_nodes_by_what_they_cost() -> None:

@@ -17,9 +17,10 @@ from ctl.execute.dashboard.details import Closer
 from ctl.execute.dashboard.observer import Observer
 from ctl.execute.dashboard.web import listen, port_of, serve
 from ctl.inspection import Inspection, NodeFacts
-from ctl.plan.doctor_facts import Examination, NodeVitals, SampledKey
+from ctl.plan.doctor_facts import Examination, NodeVitals, SlowCommand
 from ctl.plan.figures import Figures
 from ctl.plan.hot_spots import CostlyKey
+from ctl.plan.memory import MemoryScan, ScannedKey
 from ctl.plan.watch import Sample
 from ctl.snapshot import ClusterSnapshot
 from gossip.slots import SLOT_COUNT
@@ -85,11 +86,14 @@ class MadeUp:
             yield until_s - age_s, figures
 
     async def closer(self, snapshot: ClusterSnapshot) -> Closer:
-        keys = (SampledKey(MARKUP.encode(), 5000, 200), SampledKey(b"plain", 300, 3))
+        keys = (ScannedKey(f"{MARKUP}:1".encode(), 5000, 200), ScannedKey(b"plain", 300, 3))
+        scan = MemoryScan()
+        scan.add(scan.begin(snapshot.members[0]), keys)
         first = snapshot.members[0].node_id
         facts = {first: NodeFacts(config={"availability-zone": MARKUP}, slot_keys={7: 12})}
         tracked = (CostlyKey(first, MARKUP.encode(), 12.5, 900.0), CostlyKey(first, b"sent a lot", None, 9e6))
-        return Closer(Examination(Inspection(snapshot, facts), {first: NodeVitals(keys=keys)}), (), tracked)
+        vitals = {first: NodeVitals(slow=(SlowCommand(MARKUP, 20_000, 5),))}
+        return Closer(Examination(Inspection(snapshot, facts), vitals, scan), (), tracked)
 
 
 @pytest.fixture
@@ -133,6 +137,9 @@ def test_names_are_escaped(browser: Any, made_up: Callable[[int], str]) -> None:
     browser.open(made_up(3))
     browser.until("document.querySelector('#hot').innerText.includes(arguments[0])", MARKUP)
     browser.until("document.querySelector('#hot').innerText.includes('12.5 % of a core')")
+    memory = browser.run("return document.querySelector('#memory').textContent")
+    assert all(text in memory for text in (f"{MARKUP}:1", f"{MARKUP}:*", "Partial: "))
+    assert f"{MARKUP} took 20 ms" in browser.run("return document.querySelector('#slow').textContent")
     assert "sent a lot" not in browser.text("#hot")  # nobody knows what share of a core that took
     browser.until("document.querySelector('#nodes').textContent.includes(arguments[0])", MARKUP)
     assert browser.run("return document.querySelectorAll('img').length") == 0

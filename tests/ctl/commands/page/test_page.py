@@ -7,6 +7,8 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+from redis import Redis
+
 from ctl.execute.local.processes import send_signal
 
 COLOURS = """(() => {
@@ -79,6 +81,26 @@ def test_the_repair_command_for_a_dead_node_is_visible(
     ctl("stop", str(port + 1))
     browser.open(dashboard("--dir", str(ctl.directory), "--interval", "0.2"))
     browser.until("document.querySelector('#findings details[open] button.copy')?.innerText.includes('ctl ')")
+
+
+def test_the_page_shows_one_big_key_among_many_and_the_slow_log_of_a_replica(
+    ctl: Any, free_run: Callable[[int], int], browser: Any, dashboard: Callable[..., str]
+) -> None:
+    ctl("create", "--base-port", str(free_run(2)), "--nodes", "2", "--timeout", "120")
+    primary, replica = ctl.cluster.nodes
+    with Redis(port=primary.port) as client:
+        client.mset({f"small:{{a}}{number}": "x" for number in range(30_000)})
+        client.setrange("big", 30_000_000, "x")
+    with Redis(port=replica.port) as client:
+        client.config_set("slowlog-log-slower-than", 0)
+        client.echo("secret")
+        client.config_set("slowlog-log-slower-than", -1)
+    browser.open(dashboard("--dir", str(ctl.directory)))
+    browser.until("document.querySelector('#memory').textContent.includes('30,001 keys, all scanned')")
+    assert browser.run("return document.querySelector('#memory .name').textContent") == "big"
+    slow = browser.run("return [...document.querySelectorAll('#slow li')].map((each) => each.textContent)")
+    assert any("ECHO took" in line and line.endswith(f":{replica.port}") for line in slow)
+    assert "secret" not in "".join(slow)
 
 
 def test_the_page_shows_the_age_of_the_last_backup(
