@@ -22,6 +22,9 @@ from ctl.text import listed, name_of, one_line, span
 from gossip.slots import key_slot
 
 REDRAW_EVERY_S = 0.1
+BESIDE_NAME_COLUMNS = 48
+NAME_COLUMNS = 30
+"""Long names are truncated to leave room for the other cells, but not below this width."""
 
 
 @contextmanager
@@ -31,7 +34,8 @@ def scan_progress(scan: MemoryScan, *, quiet: bool) -> Iterator[Callable[[], Non
     if quiet or not console.is_terminal:
         yield lambda: None
         return
-    begun_s = drawn_s = monotonic()
+    begun_s = monotonic()
+    drawn_s = begun_s - REDRAW_EVERY_S
     with console.status("") as status:
 
         def redraw() -> None:
@@ -67,6 +71,8 @@ def print_scan(console: Console, scan: MemoryScan) -> None:
         console.print()
         columns = ("Biggest keys", "Memory", "Type", "TTL", "Slot", "Node")
         rows = [_key_row(member, key) for member, key in scan.biggest()]
+        for name, *_ in rows:
+            name.truncate(max(NAME_COLUMNS, console.width - BESIDE_NAME_COLUMNS), overflow="ellipsis")
         print_fitting(console, columns, rows, droppable=("Slot", "Node", "TTL"))
         _print_prefixes(console, scan)
         _print_usage(

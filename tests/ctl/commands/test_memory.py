@@ -2,14 +2,24 @@
 
 from __future__ import annotations
 
+import os
+import pty
+import re
 import signal
+import subprocess
+import sys
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from typing import Any
 
 import pytest
+import trio
 from redis import Redis
 
 from ctl.execute import memory
+from ctl.execute.dashboard import details
+from ctl.execute.fleet import Fleet
+from ctl.execute.gather import gather
 from ctl.plan.memory import MemoryScan, NodeScan, ScannedKey
 from programs import program
 
@@ -80,6 +90,28 @@ def test_names_stay_text(pair: Any, nodes: tuple[Redis, Redis]) -> None:
     assert pair.json("memory")["prefixes"][0]["prefix"] == ESCAPED
 
 
+def test_a_terminal_gets_a_progress_bar_and_tables_that_fit(pair: Any, nodes: tuple[Redis, Redis]) -> None:
+    fill(nodes[0], 1000)
+    nodes[0].set(HOSTILE + "語".encode() * 100, "x" * 5000)
+    nodes[1].sadd("seen:{a}", *range(2000))
+    nodes[1].set("cache:{a}", "x" * 90_000, ex=5000)
+    ours, theirs = pty.openpty()
+    command = [sys.executable, "-m", "ctl.cli", "cluster", "memory", "--count", "4"]
+    environment = {**os.environ, **pair.environment, "TERM": "xterm", "COLUMNS": "80"}
+    written = b""
+    with subprocess.Popen(command, stdout=theirs, stderr=theirs, env=environment) as process:
+        os.close(theirs)
+        with open(ours, "rb", buffering=0) as terminal, suppress(OSError):  # EIO when ctl has ended
+            while chunk := terminal.read(4096):
+                written += chunk
+    assert process.returncode == 0
+    assert b"\x1b[2J" not in written
+    text = re.sub(r"\x1b\[[\d;?]*\w", "", written.decode())
+    assert re.search(r"[━─]{24}  [\d,]+ of 1,003 keys", text)
+    assert ESCAPED in text
+    assert re.search(r"\ncache:\{a\} +[\d.]+K +string +\d+ min +\d* +127\.0\.0\.1:", text)
+
+
 def test_a_refused_command_makes_the_scan_partial(pair: Any, nodes: tuple[Redis, Redis]) -> None:
     fill(nodes[0], 10)
     nodes[1].set("{a}", "x")
@@ -116,6 +148,25 @@ def test_doctor_bounds_its_scan_and_says_so(
     hits = nodes[0].info("stats")["keyspace_hits"]
     assert "1,500 of 3,000 keys sampled; `ctl cluster memory` scans all" in pair("doctor", status=1)
     assert nodes[0].info("stats")["keyspace_hits"] == hits
+    monkeypatch.setattr(memory, "SAMPLED_WITHIN_S", 0)
+    assert "0 of 3,000 keys sampled" in pair("doctor", status=1)
+
+
+def test_the_page_reuses_its_sample(
+    pair: Any, nodes: tuple[Redis, Redis], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fill(nodes[0], 10)
+    monkeypatch.setattr(details, "SAMPLED_KEYS_PER_S", 0.001)
+    monkeypatch.setattr("ctl.execute.doctor.RATE_WINDOW_S", 0)
+
+    async def look_twice() -> list[int]:
+        async with Fleet(pair.cluster.credentials) as fleet:
+            looks, snapshot = details.CloserLooks(fleet), await gather(fleet, pair.cluster.addresses)
+            first = await looks.look(snapshot)
+            fill(nodes[0], 20)
+            return [each.examination.scan.total.keys for each in (first, await looks.look(snapshot)) if each]
+
+    assert trio.run(look_twice) == [10, 10]
 
 
 def test_other_databases_are_scanned_and_a_dead_primary_is_named(
