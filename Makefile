@@ -24,7 +24,8 @@ help:
 	@echo "make peers        install the newest Redis and Valkey into build/peers, for tests beside them (micromamba)"
 	@echo "make check        ruff, cython-lint, mypy --strict and the rules on which package may import which"
 	@echo "make format       let ruff format the code"
-	@echo "make bench        one node beside Valkey and Redis: rates, latency, memory, the CPU of every state and command"
+	@echo "make bench        one node beside Valkey and Redis: rates, latency, memory, the CPU of every state and command;"
+	@echo "                  then clusters of up to 250 real and 1,000 simulated nodes"
 	@echo "make package      build a wheel and an sdist, install each elsewhere, and use it"
 	@echo "make wheel        build a wheel with the compiled modules, for machines like this one without a compiler"
 	@echo "make newest       run the tests with the newest release of every dependency"
@@ -149,6 +150,7 @@ bench: $(VENV)/installed-for-tests
 	@$(BIN)/python tests/bench/commands.py --cpu 0 --table
 	@$(BIN)/python tests/bench/migration.py
 	@$(BIN)/python tests/bench/peaks.py
+	@$(BIN)/python tests/bench/large.py
 
 package: $(VENV)/installed-for-tests
 	@$(BIN)/python -m pytest tests/shoal/test_installation.py

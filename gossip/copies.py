@@ -41,7 +41,7 @@ from gossip.errors import ClusterError
 from gossip.links import Links
 from gossip.member import Link, Member
 from gossip.messages import GossipEntry, Header, MessageType, NodeFlag, NodeId, Ping
-from gossip.speaker import NO_EXTENSIONS, Speaker, gossip_entry
+from gossip.speaker import NO_EXTENSIONS, Speaker, gossip_entries
 
 ASK_AGAIN_MS = 500
 HOME_MS = 600_000
@@ -150,7 +150,7 @@ class Copies:
 
     def _answer(self, link: Link, member: Member, *, lives: bool) -> None:
         """Send the peer the address at which the node with its id is alive or (not `lives`) awaited."""
-        entry = gossip_entry(member)
+        (entry,) = gossip_entries([member])
         heard_s = self._ctx.now_ms // 1000 if lives else 0
         entry = entry._replace(flags=entry.flags | NodeFlag.MYSELF, pong_received_s=heard_s)
         self._speaker.send(link, Ping(self._speaker.header(), MessageType.PONG, (entry,), NO_EXTENSIONS))

@@ -71,6 +71,7 @@ from gossip.messages import (
     Update,
     type_of,
 )
+from gossip.nodes_conf import record_of
 from gossip.presence import Presence
 from gossip.replica_migration import ReplicaMigration
 from gossip.settings import Host, Settings
@@ -673,7 +674,12 @@ class Core:
         ctx = self._ctx
         ctx.settings = settings
         self.state.lead_with(tls=settings.tls_first)
+        before = record_of(self.state, ctx.me)
         self._announce()
+        if (
+            record_of(self.state, ctx.me) != before
+        ):  # in a large cluster, heartbeats take minutes to reach all
+            self._speaker.broadcast_pong()
         for member in self.state.members.values():
             if not member.myself:
                 ctx.timers.by(member, ctx.now_ms)

@@ -227,8 +227,13 @@ class Candidate:
             self._collided(self._attempt)
 
     def _note_request(self, epoch: int, primary: Member) -> None:
-        self._last_request = max(self._last_request, (epoch, primary.node_id))
+        self._last_request = max(self._recent_request(), (epoch, primary.node_id))
         self._last_request_ms = self._ctx.now_ms
+
+    def _recent_request(self) -> tuple[int, str]:
+        """Requests after an earlier failure do not count: nodes that started since have not heard them."""
+        is_recent = self._ctx.now_ms - self._last_request_ms < self._ctx.settings.node_timeout_ms
+        return self._last_request if is_recent else (0, "")
 
     def _collided(self, attempt: Attempt) -> None:
         if not attempt.ready_ms:
@@ -379,9 +384,7 @@ class Candidate:
     def _failed_before(self, primary: Member) -> int:
         """How many other primaries are to be replaced before ours, suspected ones included."""
         ctx = self._ctx
-        # Nodes that started since an earlier failure have not heard its requests.
-        is_recent = ctx.now_ms - self._last_request_ms < ctx.settings.node_timeout_ms
-        first = self._last_request[1] if is_recent else ""
+        _, first = self._recent_request()
         ours = (primary.node_id < first, primary.node_id)
         return sum(
             any(not replica.unreachable for replica in other.replicas)

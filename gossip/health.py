@@ -14,7 +14,8 @@ counts the same way on its own links. So one side of a partition may be early an
 primary and its successor would both accept writes (as in Redis). Silence is counted from the start of the
 partition at the latest, and the other side cannot suspect us until a time-out after that. So a primary that
 is cut off has stopped before its successor is elected. The writes it acknowledged until then are still lost,
-as replication is asynchronous.
+as replication is asynchronous. Only a primary's own messages end its silence, not gossip about it, so we ping
+the silent in good time (`gossip.heartbeats`).
 
 A primary waits before it reports ok again. After being in a minority it waits for the node time-out, clamped
 to 0.5 to 5 s, so that it can learn whether it was replaced. It skips that wait if it had been in the minority

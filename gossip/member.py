@@ -130,19 +130,28 @@ class Member:
     @property
     def flags(self) -> int:
         """The member's role and health as wire flags."""
-        return (
-            (self.is_primary and 1)
-            | (self.is_replica and 2)
-            | (self.pfail and 4)
-            | (self.failed and 8)
-            | (self.myself and 16)
-            | (self.handshake and 32)
-            | (self.no_address and 64)
-            | (self.wants_meet and 128)
-            | (self.migrate_to and 256)
-            | (self.no_failover and 512)
-            | (self.extensions and 1024)
-        )
+        flags = 1024 if self.extensions else 0  # tests are quicker than arithmetic on booleans
+        if self.is_primary:
+            flags += 1
+        if self.is_replica:
+            flags += 2
+        if self.pfail:
+            flags += 4
+        if self.failed:
+            flags += 8
+        if self.myself:
+            flags += 16
+        if self.handshake:
+            flags += 32
+        if self.no_address:
+            flags += 64
+        if self.wants_meet:
+            flags += 128
+        if self.migrate_to:
+            flags += 256
+        if self.no_failover:
+            flags += 512
+        return flags
 
     def port_of(self, *, second: bool) -> int:
         """The first or second client port; falls back to the first if no second is known."""

@@ -49,13 +49,8 @@ class ReplicaMigration:
         """The first orphaned primary. Also updates every primary's `orphaned_ms`."""
         first: Member | None = None
         for primary in self._ctx.state.primaries():
-            orphaned = (
-                primary.migrate_to
-                and bool(primary.slots)
-                and not primary.failed
-                and working_replicas(primary) == 0
-            )
-            if not orphaned:
+            has_replica = primary.replicas and (not primary.replicas[0].failed or working_replicas(primary))
+            if has_replica or primary.failed or not (primary.migrate_to and primary.slots):
                 primary.orphaned_ms = 0
                 continue
             primary.orphaned_ms = primary.orphaned_ms or self._ctx.now_ms

@@ -55,17 +55,15 @@ for more members than this is brief.
 _pong_time = attrgetter("pong_received_ms")
 
 
-def gossip_entry(member: Member) -> GossipEntry:
-    return GossipEntry(
-        member.node_id,
-        member.ping_sent_ms // 1000,
-        member.pong_received_ms // 1000,
-        member.ip,
-        member.port,
-        member.bus_port,
-        member.flags,
-        member.plain_port,
-    )
+def gossip_entries(members: Iterable[Member]) -> list[GossipEntry]:
+    make = tuple.__new__  # takes half as long as calling the class
+    return [
+        make(GossipEntry, (
+            one.node_id, one.ping_sent_ms // 1000, one.pong_received_ms // 1000,
+            one.ip, one.port, one.bus_port, one.flags, one.plain_port,
+        ))
+        for one in members
+    ]  # fmt: skip
 
 
 def open_links(members: Iterable[Member]) -> list[Link]:
@@ -144,7 +142,7 @@ class Speaker:
 
     def tell(self, links: Iterable[Link], about: list[Member], kind: MessageType = MessageType.PONG) -> None:
         """Send a heartbeat about these members on open links, building only one per dialect."""
-        header, gossip = self.header(), tuple([gossip_entry(member) for member in about])
+        header, gossip = self.header(), tuple(gossip_entries(about))
         by_dialect: dict[int, Ping] = {}
         for link in links:
             member = link.member

@@ -134,8 +134,8 @@ class ClusterState:
         """Every other member whose id we know."""
         return [member for member in self._order if not (member.myself or member.handshake)]
 
-    def primaries(self) -> Iterator[Member]:
-        return (member for member in self._order if member.is_primary)
+    def primaries(self) -> list[Member]:
+        return [member for member in self._order if member.is_primary]
 
     def voters(self) -> Sequence[Member]:
         """The primaries that serve slots; a majority of them decides."""

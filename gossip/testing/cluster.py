@@ -198,6 +198,8 @@ class Life:
         self.carry_out()
 
     def received(self, end: End, frame: bytes) -> None:
+        self.cluster.frames_received += 1
+        self.cluster.bytes_received += len(frame)
         message = _decode(frame)
         assert message is not None
         self.core.receive(end.link, message, self.now_ms)
@@ -346,6 +348,7 @@ class Cluster:
         self.strike: Callable[[int], bool] | None = None
         self.trace: deque[str] = deque(maxlen=TRACE_LINES)
         self.digest = 0
+        self.frames_received = self.bytes_received = 0  # by all nodes together
         self.safety = Safety()
         self.confirmations: Confirmations | None = None
         self.keys: Keys | None = None

@@ -215,8 +215,8 @@ def test_a_link_that_went_dead_is_opened_again(cluster: InstantCluster) -> None:
     assert not a.sees(b).unreachable
 
 
-def test_a_heartbeat_gossips_about_a_tenth_of_the_members_but_at_least_three(cluster: InstantCluster) -> None:
-    """Gossip sections: a tenth of the nodes, at least three, as far as there are that many."""
+def test_a_heartbeat_gossips_about_a_third_of_the_members_but_at_least_three(cluster: InstantCluster) -> None:
+    """Gossip sections: a third of the nodes, at least three, as far as there are that many."""
     small = cluster.cluster(3)
     assert max(len(ping.gossip) for ping in small[0].sent(Ping)) == 1
     bigger = InstantCluster().cluster(6)

@@ -99,6 +99,13 @@ def test_slots_that_are_added_are_announced_at_once(large: Cluster) -> None:
     assert all(16_383 in core.state.members[large.name_of(1)].slots for core in large.cores())
 
 
+def test_a_new_hostname_is_announced_at_once(large: Cluster) -> None:
+    large.core(1).settings = large.core(1).settings.replace(announce_hostname="one.example")
+    large.act(1, Core.tick)
+    large.advance(10)
+    assert {core.state.members[large.name_of(1)].hostname for core in large.cores()} == {"one.example"}
+
+
 def test_all_know_that_the_replicas_have_data() -> None:
     """CLUSTER SLOTS names only those."""
     cluster = Cluster(1, NODES)
