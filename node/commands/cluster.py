@@ -191,36 +191,32 @@ def _shards(
             (bulk(b"id"), bulk(members[0].shard_id.encode())),
         ]
         entries.append(client.reply.map(shard))
-    return [member for members in shards for member in members], array(entries)
+    template = array(entries).replace(b"%", b"%%").replace(b"\0", b"%d")
+    return [member for members in shards for member in members], template
 
 
 def _shard_node(client: Client, audience: Audience, member: Member, is_loading: bool) -> bytes:
     host = audience.host(member)
     plain_port, tls_port = audience.ports(member)
-    facts: list[tuple[bytes, bytes]] = [(b"id", _escaped(member.node_id))]
+    facts: list[tuple[bytes, bytes]] = [(b"id", bulk(member.node_id.encode()))]
     if plain_port:
         facts.append((b"port", number(plain_port)))
     if tls_port:
         facts.append((b"tls-port", number(tls_port)))
     facts += [
-        (b"ip", _escaped(audience.ip(member))),
-        (b"endpoint", client.reply.null if host is None else _escaped(host)),
+        (b"ip", bulk(audience.ip(member).encode())),
+        (b"endpoint", client.reply.null if host is None else bulk(host.encode())),
     ]
     if member.hostname:
-        facts.append((b"hostname", _escaped(member.hostname)))
+        facts.append((b"hostname", bulk(member.hostname.encode())))
     facts += [
-        (b"role", _escaped("replica" if member.is_replica else "master")),
-        (b"replication-offset", b":%d\r\n"),
-        (b"health", _escaped(views.health(member, is_loading))),
+        (b"role", bulk(b"replica" if member.is_replica else b"master")),
+        (b"replication-offset", b":\0\r\n"),  # no name contains a zero byte
+        (b"health", bulk(views.health(member, is_loading).encode())),
     ]
     if member.availability_zone:
-        facts.append((b"availability-zone", _escaped(member.availability_zone)))
+        facts.append((b"availability-zone", bulk(member.availability_zone.encode())))
     return client.reply.map([(bulk(name), value) for name, value in facts])
-
-
-def _escaped(text: str) -> bytes:
-    """A bulk string for use in a template."""
-    return bulk(text.encode()).replace(b"%", b"%%")
 
 
 @command(

@@ -252,8 +252,8 @@ def main() -> None:
             measure_real(kind, count, options.idle)
     if simulated:
         print(
-            "\n| simulated nodes | CPU of the start | messages a second | message | CPU per message | per kB |"
-            " idle CPU | killed | replaced in | epochs | CPU of the run | memory |"
+            "\n| simulated nodes | CPU of the start | messages a second | message | CPU per message |"
+            " per kB | idle CPU | killed | replaced in | epochs | CPU of the run | memory |"
         )
         print("|---" * 12 + "|", flush=True)
     for count in simulated:
