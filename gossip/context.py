@@ -6,8 +6,8 @@ the order that `gossip.effects` promises.
 
 nodes.conf grows with the cluster, and so does the number of changes. Changes to our own shard, votes, and
 whatever a peer relies on are written at once (`save`). News of other shards may wait (`save_news`): losing it
-in a crash is the same as not having heard it yet. It is written at a limited rate of lines per second, which
-a small cluster never reaches.
+in a crash is the same as not having heard it yet. It waits the longer the larger the cluster is, and not
+at all in a small one.
 """
 
 from __future__ import annotations
@@ -23,14 +23,15 @@ from gossip.completeness import OwnPosition
 from gossip.effects import Effect, Local, Log, LogLevel, Network, Persist, PersistSlots, RoutesChanged
 from gossip.member import Link, LinkId, Member, same_shard
 from gossip.messages import MessageType, NodeId, Position
+from gossip.pace import Pace
 from gossip.settings import Host, Settings
 from gossip.state import ClusterState
 from gossip.timers import Timers
 
-SAVE_MS_PER_MEMBER = 2
-"""The pause after a write of nodes.conf before news is written again."""
-SAVE_BURST_MS = 1_000
-"""How much of those pauses a node that was quiet may skip."""
+SMALL_MEMBERS_MAX = 30
+SAVE_MS_PER_MEMBER = 20
+"""How long news may wait for each member beyond SMALL_MEMBERS_MAX."""
+SAVE_MS_MAX = 5_000
 
 
 class Duty(Enum):
@@ -88,6 +89,7 @@ class Context:
     served_ms: int = 0  # when we were last a primary in state ok; 0: never. While ok, read it as now.
     manual: ManualFailoverState = field(default_factory=ManualFailoverState)
     timers: Timers[Member | Duty] = field(default_factory=Timers)
+    pace: Pace = field(default_factory=Pace)
     links: dict[LinkId, Link] = field(default_factory=dict)
     suspected: dict[NodeId, Member] = field(default_factory=dict)
     sent: Counter[MessageType] = field(default_factory=Counter)
@@ -99,7 +101,6 @@ class Context:
     fsync_wanted: bool = False
     slots_changed: list[Iterable[int]] = field(default_factory=list)
     unsaved: bool = False  # whether there is news that nodes.conf lacks
-    save_news_ms: int = 0  # when news may be written again
     version: int = 0  # see `Core.version`
     recheck_wanted: bool = True
     epoch_held: bool = (
@@ -129,13 +130,20 @@ class Context:
 
     def save_news(self, about: Member, *, fsync: bool = False) -> None:
         """Request a save that may wait, unless it concerns our shard."""
+        wait_ms = (len(self.state.members) - SMALL_MEMBERS_MAX) * SAVE_MS_PER_MEMBER
+        if wait_ms <= 0 or same_shard(about, self.me):
+            self.save(fsync=fsync)
+            return
+        self.pace.note(self.now_ms)
         self.unsaved = True
         self.fsync_wanted |= fsync
         self.version += 1
-        if self.now_ms >= self.save_news_ms or same_shard(about, self.me):
-            self.save_wanted = True
-        else:
-            self.timers.by(Duty.SAVE, self.save_news_ms)
+        self.timers.by(Duty.SAVE, self.now_ms + min(wait_ms, SAVE_MS_MAX))
+
+    def save_late(self) -> None:
+        """Save the news that has waited. No message depends on it, so the sync may follow later."""
+        self.fsync_wanted &= self.save_wanted or bool(self.slots_changed)
+        self.save_wanted = True
 
     def save_slots(self, slots: Iterable[int]) -> None:
         """Request a save when only these slots' owners or migration peers have changed."""
@@ -158,16 +166,11 @@ class Context:
         # A slot's line may name a node or a role that is still unsaved.
         if self.save_wanted or (self.slots_changed and self.unsaved):
             batch.append(Persist(self.fsync_wanted))
-            self._saved()
+            self.save_wanted = self.fsync_wanted = self.unsaved = False
+            self.timers.cancel(Duty.SAVE)
         elif self.slots_changed:
             batch.append(PersistSlots(tuple(chain.from_iterable(self.slots_changed))))
         batch += self.network
         self.local, self.network, self.slots_changed = [], [], []
         self.routes_changed = False
         return batch
-
-    def _saved(self) -> None:
-        self.save_wanted = self.fsync_wanted = self.unsaved = False
-        self.timers.cancel(Duty.SAVE)
-        since_ms = min(max(self.save_news_ms, self.now_ms - SAVE_BURST_MS), self.now_ms)
-        self.save_news_ms = since_ms + len(self.state.members) * SAVE_MS_PER_MEMBER

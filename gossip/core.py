@@ -35,7 +35,7 @@ from random import Random
 from gossip.admin import Admin, FailoverMode, SlotAction
 from gossip.claims import Claims
 from gossip.confirmation import Confirmation
-from gossip.context import Context, Duty
+from gossip.context import SMALL_MEMBERS_MAX, Context, Duty
 from gossip.copies import Copies, is_refusal
 from gossip.data_loss import DataLoss
 from gossip.detector import Detector
@@ -80,6 +80,7 @@ from gossip.speaker import Speaker
 from gossip.state import Backup, ClusterState
 
 ALIVE_FRACTION = 3
+REST_FRACTION = 20
 
 
 class _Input:
@@ -147,7 +148,7 @@ class Core:
             Duty.CONNECT: self._links.greet,
             Duty.INTRODUCE: self._introductions.proceed,
             Duty.VERDICT: self._detector.announce,
-            Duty.SAVE: ctx.save,
+            Duty.SAVE: ctx.save_late,
             Duty.HEALTH: self._recheck,
             Duty.QUORUM: self._health.watch_quorum,
             Duty.CONFIRM: self._confirmation.proceed,
@@ -233,6 +234,13 @@ class Core:
         assert next_ms is not None
         return next_ms
 
+    def rest_ms(self) -> int:
+        """How long the adapter may leave its links unread, to save CPU (`gossip.pace`)."""
+        ctx, count = self._ctx, len(self.state.members)
+        if count <= SMALL_MEMBERS_MAX:
+            return 0
+        return min(ctx.pace.rest_ms(ctx.me, count, ctx.now_ms), ctx.settings.node_timeout_ms // REST_FRACTION)
+
     def tick(self, now_ms: int) -> None:
         """Run the timers that are due."""
         self._pass_time(now_ms)
@@ -297,6 +305,7 @@ class Core:
         """A link was closed by its peer or by an error."""
         with self._input(now_ms) as ctx:
             if (link := ctx.links.get(link_id)) is not None:
+                ctx.pace.note(ctx.now_ms)
                 self._links.lost(link)
 
     def bad_frame(self, link_id: LinkId, problem: str, now_ms: int) -> None:
@@ -462,6 +471,7 @@ class Core:
             case Update():
                 self._claims.updated(message)
             case AuthRequest(header=header):
+                self._ctx.pace.note(self._ctx.now_ms)
                 self._candidate.rival_asked(sender, header)
                 self._voter.asked(sender, header)
             case AuthAck(header=header):

@@ -23,9 +23,12 @@ after k * RANK_DELAY_MS: ample time for a better one to be elected and announce 
 
 When several primaries fail together, their replicas' elections would collide in one epoch, in which each
 voter votes once. So the shards take turns in the order of their primaries' ids, going round from the shard
-that asked last; every node hears every request. A shard's turn comes as soon as all before it are replaced,
-so each election takes only a round trip. A shard that does not ask, or does not win, loses its turn after
-SHARD_DELAY_MS, or a millisecond per member in a larger cluster.
+that asked last. A shard's turn comes as soon as all before it are replaced, so each election takes only a
+round trip. When more than FEW_SHARDS wait, it is enough that the one before has asked: a request goes to the
+voters first, so they get the requests in the order of their epochs, and give several votes with one write to
+disk. A shard that does not ask loses its turn after SHARD_DELAY_MS, or later in a large cluster.
+
+In a large cluster, requests go only to the primaries and to the replicas that may be candidates too.
 
 Redis waits half a second plus a random delay before any replica asks. We wait only where we must, and meet
 the purposes of that delay as follows:
@@ -35,7 +38,7 @@ the purposes of that delay as follows:
   candidate sends FAIL again right before its request, on the same link, which keeps order.
 - Elections must not collide. The turns above see to that. A candidate that hears another request in its
   epoch, or of a later epoch, may get no more votes. It asks again in a new epoch when its turn comes, but not
-  before COLLISION_WAIT_MS, doubled with each request. A voter may vote again for the candidate it chose
+  before two turns' time, doubled with each request. A voter may vote again for the candidate it chose
   before (redis-server would not, for two node time-outs). Votes are counted separately for every epoch we
   asked in.
 
@@ -62,7 +65,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from gossip.completeness import is_complete
-from gossip.context import Context, Duty
+from gossip.context import SMALL_MEMBERS_MAX, Context, Duty
 from gossip.effects import LogLevel
 from gossip.epochs import Epochs
 from gossip.failover import Roles
@@ -70,11 +73,15 @@ from gossip.member import LinkId, Member
 from gossip.messages import REPLICAS_MAX, AuthAck, AuthRequest, Fail, Header, MessageFlag, NodeId
 from gossip.presence import Presence
 from gossip.settings import StreamState
-from gossip.speaker import Speaker
+from gossip.speaker import Speaker, open_links
 
 RANK_DELAY_MS = 500
 SHARD_DELAY_MS = 100
-COLLISION_WAIT_MS = 200
+SHARD_DELAY_MS_PER_MEMBER = 4
+SHARD_DELAY_MS_MAX = 1_000
+FEW_SHARDS = 4
+JITTER_MS = 2
+"""Keeps our request from overtaking the one that we have just heard."""
 OFFSETS_WAIT_MS = 200
 VOTE_PAUSE_TIMEOUTS = 2
 RELOG_MS = 10_000
@@ -237,7 +244,7 @@ class Candidate:
 
     def _collided(self, attempt: Attempt) -> None:
         if not attempt.ready_ms:
-            attempt.ready_ms = self._ctx.now_ms + (COLLISION_WAIT_MS << len(attempt.votes) - 1)
+            attempt.ready_ms = self._ctx.now_ms + (self._shard_ms << len(attempt.votes))
 
     def proceed(self) -> None:
         """Take whatever step is due; called after every input while we are a replica."""
@@ -316,6 +323,12 @@ class Candidate:
     def _timeout_ms(self) -> int:
         return max(2 * self._ctx.settings.node_timeout_ms, 2_000)
 
+    @property
+    def _shard_ms(self) -> int:
+        """How long a shard's turn lasts."""
+        scaled_ms = len(self._ctx.state.members) * SHARD_DELAY_MS_PER_MEMBER
+        return min(max(scaled_ms, SHARD_DELAY_MS), SHARD_DELAY_MS_MAX)
+
     # the steps of an attempt
 
     def _begin(self, primary: Member, *, manual: bool) -> Attempt:
@@ -377,20 +390,25 @@ class Candidate:
         """When to ask, unless another election begins or ends before."""
         if manual or attempt.awaited:
             return attempt.ready_ms
-        shard_ms = max(SHARD_DELAY_MS, len(self._ctx.state.members))
-        delay_ms = self._failed_before(attempt.primary) * shard_ms + attempt.rank * RANK_DELAY_MS
-        return max(attempt.ready_ms, self._last_request_ms) + delay_ms
+        delay_ms = self._failed_before(attempt.primary) * self._shard_ms + attempt.rank * RANK_DELAY_MS
+        return max(attempt.ready_ms, self._last_request_ms + JITTER_MS) + delay_ms
 
     def _failed_before(self, primary: Member) -> int:
         """How many other primaries are to be replaced before ours, suspected ones included."""
         ctx = self._ctx
         _, first = self._recent_request()
-        ours = (primary.node_id < first, primary.node_id)
-        return sum(
-            any(not replica.unreachable for replica in other.replicas)
+        broken = [
+            other
             for other in ctx.state.voters()
-            if (other.pfail or other.failed) and (other.node_id < first, other.node_id) < ours
-        )
+            if (other.pfail or other.failed or (other.reached and not (other.link and other.link.is_open)))
+            and any(not replica.unreachable for replica in other.replicas)
+        ]
+        # When many die at once, ours may be declared failed before we suspect the others.
+        waiting = [other.node_id for other in broken if other.unreachable or len(broken) > FEW_SHARDS]
+        if len(waiting) > FEW_SHARDS:
+            first += "0"  # sorts right after that id: its turn is over
+        ours = (primary.node_id < first, primary.node_id)
+        return sum((other < first, other) < ours for other in waiting)
 
     def _rank(self) -> int:
         me, host = self._ctx.me, self._ctx.host
@@ -455,11 +473,29 @@ class Candidate:
         attempt.ready_ms = 0
         self._note_request(attempt.epoch, attempt.primary)
         ctx.log(LogLevel.NOTICE, f"Starting a failover election for epoch {attempt.epoch}.")
+        links = open_links(self._audience())
         if attempt.primary.failed:
-            self._speaker.broadcast(Fail(self._speaker.header(), attempt.primary.node_id))
-        flags = MessageFlag.FORCE_ACK if manual else 0
-        self._speaker.broadcast(AuthRequest(self._speaker.header(flags)))
+            self._speaker.send_all(links, Fail(self._speaker.header(), attempt.primary.node_id))
+        self._speaker.send_all(
+            links, AuthRequest(self._speaker.header(MessageFlag.FORCE_ACK if manual else 0))
+        )
         ctx.timers.by(Duty.ELECTION, attempt.asked_ms + self._timeout_ms + 1)
+
+    def _audience(self) -> list[Member]:
+        """Who gets a request, the primaries first."""
+        me, others = self._ctx.me, self._ctx.state.others()
+        replicas = [each for each in others if not each.is_primary]
+        if len(others) >= SMALL_MEMBERS_MAX:
+            replicas = [
+                each
+                for each in replicas
+                if (primary := each.primary) is None
+                or primary is me.primary
+                or primary.unreachable
+                or primary.link is None
+                or primary.ping_sent_ms
+            ]
+        return [each for each in others if each.is_primary] + replicas
 
     def _win(self, epoch: int) -> None:
         ctx = self._ctx

@@ -44,7 +44,7 @@ ALL_SLOTS = SlotSet.all()
 WRITABLE_DELAY_MS = 2_000
 # A quorum check later than this means that we were stalled, and have not yet read what others sent.
 LATE_MS = 20
-REACH_OUT_FRACTION = 3
+REACH_OUT_FRACTION = 4
 """A primary pings others when only the node time-out divided by this is left until it loses the majority."""
 AHEAD_FRACTION = 8
 """It then pings enough of them to gain the node time-out divided by this."""

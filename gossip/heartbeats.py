@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from operator import attrgetter
 
-from gossip.context import Context, Duty
+from gossip.context import SMALL_MEMBERS_MAX, Context, Duty
 from gossip.member import Member
 from gossip.speaker import ROUND_MEMBERS_MAX, Speaker
 
@@ -48,7 +48,7 @@ class Heartbeats:
             self._period_ms = ctx.now_ms + PERIOD_MS
             self._speaker.announce_data()
             if idle:
-                due.append(min(idle, key=attrgetter("data_received_ms")))
+                due.append(min(self._preferred(idle), key=attrgetter("data_received_ms")))
                 idle.remove(due[-1])
         self._speaker.ping_all(due)
         next_ms = self._period_ms
@@ -57,6 +57,12 @@ class Heartbeats:
                 next_ms, max(idle[0].pong_received_ms + heartbeat_ms + 1, ctx.now_ms + ROUND_PAUSE_MS)
             )
         ctx.timers.at(Duty.HEARTBEAT, next_ms)
+
+    def _preferred(self, members: list[Member]) -> list[Member]:
+        """In a large cluster a primary prefers primaries; the replicas come to it."""
+        if len(members) <= SMALL_MEMBERS_MAX or not self._ctx.me.votes:
+            return members
+        return [member for member in members if member.is_primary] or members
 
     def keep_in_touch(self, since_ms: int) -> None:
         """Ping enough primaries that, if they answer, we have heard from a majority since that time."""

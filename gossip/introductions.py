@@ -10,11 +10,10 @@ These are ordinary heartbeats, which Redis and Valkey understand. If one is lost
 
 from __future__ import annotations
 
-from gossip.context import Context, Duty
+from gossip.context import SMALL_MEMBERS_MAX, Context, Duty
 from gossip.member import Link, Member
 from gossip.speaker import Speaker, open_links
 
-SMALL_MEMBERS_MAX = 30
 PAUSE_MS_PER_MEMBER = 2
 
 
@@ -27,18 +26,17 @@ class Introductions:
     def met(self, member: Member) -> None:
         """A handshake has made a member."""
         ctx = self._ctx
-        count = len(ctx.state.members)
-        if count == 2:
-            return  # we are the newcomer, or have nobody to introduce
-        member.newcomer = True
         self._newcomers = [*self._known(self._newcomers), member]
+        # A newcomer has only heard of the members, and leaves introductions to those that it meets.
+        count = sum(each.reached or each.handshake for each in ctx.state.members.values())
         if count > SMALL_MEMBERS_MAX:
+            member.newcomer = True
             ctx.timers.by(Duty.INTRODUCE, ctx.now_ms + count * PAUSE_MS_PER_MEMBER)
 
     def welcome(self, link: Link, member: Member) -> bool:
         """Answer a PING with all members, if it is a newcomer's; returns whether it was."""
         state = self._ctx.state
-        if not member.newcomer or member.failed or len(state.members) <= SMALL_MEMBERS_MAX:
+        if not member.newcomer or member.failed:
             return False
         member.newcomer = False
         self._speaker.tell([link], [each for each in self._known(state.others()) if each is not member])

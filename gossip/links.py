@@ -1,7 +1,7 @@
 """The connections of the bus: opened, accepted, tied to members, and replaced when they go stale.
 
 Each member with an address has an outbound link. It is opened as soon as the member is known, and reopened
-whenever it is lost, at most every RETRY_MS. Attempts keep that pace only while their refusals are evidence
+whenever it is lost, at most every RETRY_MS. Attempts keep that pace only while refusals may be evidence
 (`gossip.detector`). After that they are rarer the larger the cluster is, since a member that comes back
 contacts us, and we then connect at once. The wait for a PONG starts with the connection attempt, so a host
 that drops our packets times out like one that accepts and stays silent.
@@ -9,7 +9,7 @@ that drops our packets times out like one that accepts and stays silent.
 A node that starts or joins greets at most GREETINGS_MAX members at a time, in random order; the next one's
 turn comes with a PONG. So nodes that start together go at the pace at which they answer, and a member that
 waits for its turn does not time out. Our own shard never waits. A member that does not accept the connection
-gives up its turn after RETRY_MS, and one that does not answer after a quarter of the node time-out.
+gives up its turn after ACCEPT_MS, and one that does not answer after a quarter of the node time-out.
 
 A link is replaced when it has delivered nothing for half the node time-out, with a PING unanswered all that
 time, and is at least one node time-out old. The node may be healthy and only the connection dead.
@@ -26,6 +26,8 @@ from gossip.member import Link, LinkId, Member, same_shard
 RETRY_MS = 100
 RETRY_MS_PER_MEMBER = 20
 GREETINGS_MAX = 32
+ACCEPT_MS = 300
+DYING_MS = 2_000
 
 
 class Links:
@@ -52,7 +54,7 @@ class Links:
         while queue and len(self._greetings) < GREETINGS_MAX:
             member = queue.pop(ctx.rng.randrange(len(queue)))
             if member.queued and not member.no_address:
-                self._greetings[self._open(member)] = ctx.now_ms + RETRY_MS
+                self._greetings[self._open(member)] = ctx.now_ms + ACCEPT_MS
             member.queued = False
         if queue:
             ctx.timers.by(Duty.CONNECT, min(self._greetings.values()))
@@ -114,7 +116,9 @@ class Links:
         """An outbound link could not be opened."""
         ctx, member = self._ctx, link.member
         assert member is not None
-        if member.handshake or (member.refused_since_ms and not member.unreachable):
+        # A dying process may reset a connection before its host refuses them.
+        may_be_dying = member.refused_since_ms or ctx.now_ms - member.ping_sent_ms < DYING_MS
+        if member.handshake or (may_be_dying and member.reached and not member.unreachable):
             self.lost(link, ctx.now_ms + RETRY_MS)
         else:
             pause_ms = min(len(ctx.state.members) * RETRY_MS_PER_MEMBER, ctx.settings.heartbeat_ms)

@@ -163,8 +163,12 @@ class Speaker:
     # many
 
     def broadcast(self, message: Message) -> None:
-        for member in self._ctx.state.others():
-            self.send(member.link, message)
+        self.send_all(open_links(self._ctx.state.others()), message)
+
+    def send_all(self, links: list[Link], message: Message) -> None:
+        """Queue a message on open links."""
+        self._ctx.network += [Send(link.id, message) for link in links]
+        self._ctx.sent[type_of(message)] += len(links)
 
     def broadcast_pong(self) -> None:
         """Announce a change to every node now, without waiting for the next heartbeat."""

@@ -589,11 +589,6 @@ class FrameReader:
         self._buffer += data
         return self._messages()
 
-    @property
-    def holds_data(self) -> bool:
-        """Whether bytes are left that have not come out as messages."""
-        return bool(self._buffer)
-
     def end(self) -> None:
         """The link was closed. Raises WireError when that cut a frame in half."""
         if self._buffer:

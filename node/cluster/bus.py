@@ -1,8 +1,8 @@
 """The cluster bus on sockets: links opened and accepted, frames in and out.
 
 The bus carries out the core's effects (open, send, close) and reports what happened (`Events`); it decides
-nothing. All links share one epoll and one task, so a link costs nothing while it is quiet. A *round* serves
-the links that are ready, for at most SLICE_S. Frames are gathered per link until `flush`, which takes one
+nothing. All links share one epoll and one task, so a link costs nothing while it is quiet. A *round* reports
+what was read from the ready links, for at most SLICE_S. Frames are gathered per link until `flush`, which takes one
 system call for each link. Bytes that the socket does not take wait until it is ready, so one slow peer delays
 nobody. A connection attempt has no time-out here: the core closes a link that stays silent.
 
@@ -18,6 +18,8 @@ import select
 import socket
 import time
 from collections.abc import Awaitable, Callable
+from functools import partial
+from operator import itemgetter
 from typing import Protocol
 
 import trio
@@ -31,15 +33,17 @@ from node.tls.socket import TlsSocket
 
 READ_BYTES = 64 * 1024
 SLICE_S = 0.002
+"""Of CPU time: a node that is preempted must not cut its rounds short, and so have more of them."""
 WRITE_BYTES = 1 << 20
 HANDSHAKES_MAX = 32
 WARNED_MAX = 1024
-BUFFERED = 1 << 30
-"""An event of our own: the link's reader still holds messages."""
+
+Report = tuple[int, Callable[[], None]]
+"""Something that happened on a link, after the epoch by which it is sorted."""
 
 
 class Events(Protocol):
-    """What the bus reports; after CloseLink nothing more is reported of that link."""
+    """What the bus reports; what it has already read is reported even after CloseLink."""
 
     def accepted(self, peer_ip: str, local_ip: str) -> LinkId: ...
     def opened(self, link: LinkId) -> None: ...
@@ -74,7 +78,8 @@ class BusLink:
 
 class Bus:
     """All links of this node. `limit_exceeded_count` counts links closed for exceeding the send buffer limit.
-    `warn` is called for failed handshakes, once per peer and reason.
+    `warn` is called for failed handshakes, once per peer and reason. `rest_s` is how long to leave the links
+    unread after a round.
     """
 
     def __init__(
@@ -82,6 +87,7 @@ class Bus:
         events: Events,
         *,
         timeout_s: Callable[[], float],
+        rest_s: Callable[[], float],
         send_limit_bytes: Callable[[], int],
         source_address: Callable[[], str | None],
         secure: Secure,
@@ -89,6 +95,7 @@ class Bus:
     ) -> None:
         self._events = events
         self._timeout_s = timeout_s
+        self._rest_s = rest_s
         self._send_limit_bytes = send_limit_bytes
         self._source_address = source_address
         self._secure = secure
@@ -101,9 +108,9 @@ class Bus:
         self._links: dict[LinkId, BusLink] = {}
         self._epoll = select.epoll()
         self._polled: dict[int, BusLink] = {}  # by descriptor
-        self._ready: dict[BusLink | socket.socket, int] = {}  # with their events, in the order of service
+        self._inbox: list[Report] = []  # the next one is last
         self._unsent: list[BusLink] = []  # with frames since the last `flush`
-        self._will_hear = False  # whether a task is about to serve what a round left over
+        self._will_report = False  # whether a task is about to report what a round left over
         self._end_s = 0.0  # of the current round
         self._encoded: tuple[Message | None, bytes] = (None, b"")
         self.limit_exceeded_count = 0
@@ -119,6 +126,10 @@ class Bus:
                 while True:
                     await trio.lowlevel.wait_readable(self._epoll.fileno())
                     self.hear()
+                    while self._inbox:
+                        await trio.lowlevel.checkpoint()
+                    if rest_s := self._rest_s():
+                        await trio.sleep(rest_s)
         finally:
             self._nursery = None
             self._epoll.close()
@@ -195,62 +206,70 @@ class Bus:
 
     def hear(self) -> None:
         """Serves one round now; also for a caller that is blocking the event loop."""
-        if self._nursery is None:
-            return
-        self._events.round(self._serve_ready)
-        if self._ready:
-            self._hear_again()
+        if self._nursery is not None:
+            if not self._inbox:
+                self._poll()
+            self._report()
 
-    def _hear_again(self) -> None:
-        if not self._will_hear:
-            self._will_hear = True
-            self._start(self._hear_soon)
+    def _report(self) -> None:
+        if self._inbox:
+            self._events.round(self._report_slice)
+        if self._inbox:
+            self._report_soon()
 
-    async def _hear_soon(self) -> None:
-        self._will_hear = False
-        self.hear()
+    def _report_slice(self) -> None:
+        self._end_s = time.thread_time() + SLICE_S
+        while self._inbox and time.thread_time() < self._end_s:
+            _, report = self._inbox.pop()
+            report()
 
-    def _serve_ready(self) -> None:
-        """Those that the last round left over come first, so that a busy link starves no other."""
-        self._end_s = time.monotonic() + SLICE_S
-        ready = self._ready
+    def _report_soon(self) -> None:
+        if not self._will_report:
+            self._will_report = True
+            self._start(self._report_rest)
+
+    async def _report_rest(self) -> None:
+        self._will_report = False
+        self._report()
+
+    def _poll(self) -> None:
+        """Fills the inbox from all links that are ready.
+
+        A voter refuses a request once it has heard of a later epoch, so reports are sorted by their messages'
+        epochs. That keeps each link's order.
+        """
+        inbox: list[Report] = []
         for descriptor, events in self._epoll.poll(0):
-            source = self._polled.get(descriptor) or self._listeners[descriptor]
-            ready[source] = ready.get(source, 0) | events
-        for source in list(ready):
-            events = ready.pop(source)
-            if not isinstance(source, BusLink):
-                self._accept(source)
-            elif source.is_open:
+            link = self._polled.get(descriptor)
+            if link is None:
+                inbox.append((0, partial(self._accept, self._listeners[descriptor])))
+            elif not link.is_open:
+                inbox.append((0, partial(self._connected, link)))
+            else:
                 if events & select.EPOLLOUT:
-                    self._write(source)
+                    self._write(link)
                 if events != select.EPOLLOUT:
-                    self._read(source, is_buffered=bool(events & BUFFERED))
-            elif source.events:
-                self._connected(source)
-            if time.monotonic() > self._end_s:
-                return
+                    self._read(link, inbox)
+        self._inbox = sorted(inbox, key=itemgetter(0))[::-1]
 
-    def _read(self, link: BusLink, *, is_buffered: bool) -> None:
-        """Reports the link's messages, or its end."""
+    def _read(self, link: BusLink, inbox: list[Report]) -> None:
+        """Adds the link's messages, or its end."""
+        epoch = 0
         try:
-            data = b"" if is_buffered else link.socket.recv(READ_BYTES)
-            if not (data or is_buffered):
+            data = link.socket.recv(READ_BYTES)
+            if not data:
                 link.reader.end()
-                self._end(link)
-                return
+                inbox.append((epoch, partial(self._end, link)))
             for message in link.reader.feed(data):
-                self._events.received(link.id, message)
-                if link.reader.holds_data and time.monotonic() > self._end_s:
-                    self._ready[link] = BUFFERED  # for example, after a PUBLISH to very many subscribers
-                    return
+                if message.header is not None:
+                    epoch = max(epoch, message.header.current_epoch)
+                inbox.append((epoch, partial(self._events.received, link.id, message)))
         except BlockingIOError:
             return
         except WireError as wrong:
-            self.close(link.id)
-            self._events.bad_frame(link.id, str(wrong))
+            inbox.append((epoch, partial(self._events.bad_frame, link.id, str(wrong))))
         except OSError:
-            self._end(link)
+            inbox.append((epoch, partial(self._end, link)))
 
     def _write(self, link: BusLink) -> None:
         try:
@@ -290,8 +309,10 @@ class Bus:
         link.is_open = True
         self._poll_for(link, select.EPOLLIN)
         if isinstance(link.socket, TlsSocket) and link.socket.holds_data:
-            self._ready[link] = select.EPOLLIN
-            self._hear_again()
+            reports: list[Report] = []
+            self._read(link, reports)
+            self._inbox[:0] = reports[::-1]
+            self._report_soon()
 
     def _fail(self, link: BusLink, *, refused: bool) -> None:
         self.close(link.id)
@@ -300,6 +321,8 @@ class Bus:
     def _connected(self, link: BusLink) -> None:
         """A connection attempt has ended."""
         plain = link.socket
+        if link.id not in self._links:
+            return
         assert isinstance(plain, socket.socket)
         if failure := plain.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             self._fail(link, refused=failure == errno.ECONNREFUSED)
@@ -355,7 +378,7 @@ class Bus:
                 self._handshakes += 1
                 self._set_accepting(self._handshakes < HANDSHAKES_MAX)
                 self._start(self._secure_accepted, secured, address[:2], peer.getsockname()[0])
-            if time.monotonic() > self._end_s:
+            if time.thread_time() > self._end_s:
                 return
 
     async def _accept_later(self) -> None:

@@ -95,7 +95,7 @@ class NodesFile:
                 os.unlink(temporary)
             raise NodesFileError(f"Can't write {self.path}: {failed.strerror}") from failed
         self._retired.append(self._descriptor)
-        if len(self._retired) > RETIRED_MAX:
+        if fsync or len(self._retired) > RETIRED_MAX:  # after a sync, closing them takes no further wait
             _close_all(self._retired)
             self._retired = []
         self._descriptor = descriptor

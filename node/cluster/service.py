@@ -141,6 +141,7 @@ class Cluster:
         self.bus = Bus(
             self,
             timeout_s=lambda: self.core.settings.node_timeout_ms / 1000,
+            rest_s=lambda: self.core.rest_ms() / 1000,
             send_limit_bytes=lambda: config[directives.CLUSTER_LINK_SENDBUF_LIMIT],
             source_address=lambda: config[directives.BIND_SOURCE_ADDR],
             secure=tls.for_bus,
@@ -369,7 +370,7 @@ class Cluster:
             self._file.save(self._state, fsync=save is not None and save.fsync)
         elif slots:
             self._file.add(self._state, slots)
-        if save or slots:
+        if (save or slots) and not (save and save.fsync):
             self._written.set()
         for effect in network:
             if isinstance(effect, Send):

@@ -238,7 +238,7 @@ def main() -> None:
     for kind in kinds:
         parser.add_argument(f"--{kind}", type=int, nargs="+", default=[], metavar="NODES")
     parser.add_argument(
-        "--idle", type=float, default=10, metavar="SECONDS", help="how long to measure idle CPU"
+        "--idle", type=float, default=12, metavar="SECONDS", help="how long to measure idle CPU"
     )
     options = parser.parse_args()
     if any(getattr(options, kind) for kind in kinds):

@@ -9,7 +9,7 @@ import pytest
 
 from gossip.admin import FailoverMode
 from gossip.effects import Persist, Send
-from gossip.election import COLLISION_WAIT_MS, RANK_DELAY_MS
+from gossip.election import RANK_DELAY_MS, SHARD_DELAY_MS
 from gossip.messages import AuthAck, AuthRequest, Fail, Message, MessageFlag, Ping
 from gossip.settings import StreamState
 from gossip.slots import SlotSet
@@ -436,7 +436,7 @@ def test_candidates_that_collide_ask_again_in_new_epochs(cluster: InstantCluster
     (request,) = requests(replica)
     rival = replica_of_c.header()._replace(current_epoch=request.header.current_epoch)
     deliver(cluster, replica, replica_of_c, AuthRequest(rival))
-    cluster.run(COLLISION_WAIT_MS)
+    cluster.run(2 * SHARD_DELAY_MS)
     again = requests(replica)[-1]
     assert again.header.current_epoch == request.header.current_epoch + 1
     for voter, epoch in ((_b, request), (c, again)):

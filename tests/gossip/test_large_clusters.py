@@ -145,6 +145,23 @@ def test_a_third_of_the_primaries_are_replaced_in_one_epoch_each(large: Cluster)
     assert (received(large) - before)[MessageType.FAIL] <= 2 * len(THIRD) * NODES
 
 
+def test_nodes_rest_only_while_many_fail(large: Cluster) -> None:
+    large.crash(PRIMARIES)
+    assert not large.advance_until(lambda: any(core.rest_ms() for core in large.cores()), 1_500, 10)
+    for number in THIRD:
+        large.crash(number)
+    large.advance(10)
+    resting = {
+        number
+        for number in range(len(THIRD) + 1, NODES + 1)
+        if large[number].life and large.core(number).rest_ms()
+    }
+    assert len(resting) == len(large.cores()) - len(THIRD)
+    assert not resting & {PRIMARIES + number for number in THIRD}
+    large.advance(3_000)
+    assert not any(core.rest_ms() for core in large.cores())
+
+
 def test_a_silent_zone_is_replaced_soon_after_the_timeout(large: Cluster) -> None:
     """A third of the primaries, and the replicas of another third."""
     epoch = large.core(NODES).state.current_epoch
@@ -193,12 +210,23 @@ def test_dead_nodes_are_called_less_often_the_larger_the_cluster(large: Cluster)
     assert 4 <= sum(isinstance(effect, OpenLink) for number, effect in seen if number == NODES) <= 6
 
 
+def test_a_reset_by_a_dying_process_does_not_delay_the_suspicion(large: Cluster) -> None:
+    core, now_ms = large.core(NODES), large.agenda.now_ms
+    dying = core.state.members[large.name_of(1)]
+    assert dying.link is not None
+    core.link_closed(dying.link.id, now_ms)
+    for after_ms, refused in ((0, False), (100, True), (200, True)):
+        core.tick(now_ms + after_ms)
+        core.link_failed(dying.link.id, now_ms + after_ms, refused=refused)
+    assert dying.pfail
+
+
 def test_news_of_other_shards_is_saved_together(large: Cluster) -> None:
     seen = watch(large)
     for number in THIRD:
         large.crash(number)
     large.advance(1_000)
-    assert sum(isinstance(effect, Persist) for number, effect in seen if number == NODES) <= 12
+    assert sum(isinstance(effect, Persist) for number, effect in seen if number == NODES) == 1
     saved = nodes_conf.parse(large[NODES].disk.written or b"")
     assert {record.node: record.slots for record in saved.records} == {
         name: member.slots for name, member in large.core(NODES).state.members.items()
@@ -208,7 +236,7 @@ def test_news_of_other_shards_is_saved_together(large: Cluster) -> None:
 @pytest.mark.parametrize("seed", range(40_000, 40_020), ids="seed-{}".format)
 def test_news_that_waits_loses_no_confirmed_write(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Six nodes put off their saves for as long as a thousand would."""
-    monkeypatch.setattr(context, "SAVE_MS_PER_MEMBER", 333)
+    monkeypatch.setattr(context, "SMALL_MEMBERS_MAX", -1_000)
     play(seed, 6, 1, chaos_ms=30_000, moves=True, confirmed_by=1)
 
 

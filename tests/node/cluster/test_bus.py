@@ -14,7 +14,8 @@ import trio
 import trio.testing
 
 from gossip import wire
-from gossip.messages import Publish
+from gossip.messages import AuthRequest, Header, Publish
+from gossip.slots import SlotSet
 from node.cluster import bus
 from node.cluster.bus import Bus
 from waiting import wait_until_async
@@ -28,6 +29,7 @@ async def running(
     made = Bus(
         events,
         timeout_s=lambda: 60,
+        rest_s=float,
         send_limit_bytes=int,
         source_address=str,
         secure=secure,
@@ -83,18 +85,18 @@ async def test_the_frames_of_a_turn_take_one_send(nursery: trio.Nursery) -> None
     send.assert_called_once_with(wire.encode(NEWS) * 50)
 
 
-async def test_a_busy_link_starves_no_other(nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Here every message takes a whole round."""
+async def test_messages_that_wait_together_come_in_the_order_of_their_epochs(nursery: trio.Nursery) -> None:
+    """Otherwise a voter that is behind would refuse the earlier of two requests. A link keeps its order."""
     events, listener = Mock(), socket.create_server(("127.0.0.1", 0))
     await running(nursery, events, [listener], plain)
+    first, second, third = (AuthRequest(Header("a" * 40, 0, epoch, 0, 0, SlotSet())) for epoch in (1, 2, 3))
     address = listener.getsockname()
-    with socket.create_connection(address) as busy, socket.create_connection(address) as other:
+    with socket.create_connection(address) as one, socket.create_connection(address) as other:
         await wait_until_async(lambda: events.accepted.call_count == 2, "both links are accepted")
-        monkeypatch.setattr(bus, "SLICE_S", -1)
-        busy.sendall(wire.encode(NEWS) * 100)
-        other.sendall(wire.encode(NEWS))
-        await wait_until_async(lambda: events.received.call_count == 101, "all messages are reported")
-    assert [call.args[0] for call in events.received.call_args_list].index(2) < 99
+        one.sendall(b"".join(map(wire.encode, (first, third, NEWS))))
+        other.sendall(wire.encode(second))
+        await wait_until_async(lambda: events.received.call_count == 4, "all messages are reported")
+    assert [call.args[1] for call in events.received.call_args_list] == [first, second, third, NEWS]
 
 
 async def test_a_refused_connection_is_reported_as_such(nursery: trio.Nursery) -> None:
