@@ -11,6 +11,9 @@ A primary serves only while it hears from a majority of the primaries itself (`g
 cluster the PINGs above see to that. In a large one gossip saves most of them, so a primary also pings as many
 silent primaries as it needs for a majority (`keep_in_touch`).
 
+A node that is short of CPU reads gossip late, so ever more members seem due, and their answers would starve it
+and them further. So in a large cluster a round that starts late is short, and is the last of its period.
+
 Source: the Redis cluster specification, "Heartbeat and gossip messages".
 """
 
@@ -27,6 +30,8 @@ ROUND_FRACTION = 4
 """Members due within the heartbeat interval divided by this, at most PERIOD_MS, join a round."""
 ROUND_PAUSE_MS = 10
 """The pause after a full round, in which its answers may make the next one needless."""
+LATE_MS = 50
+LATE_MEMBERS_MAX = 2
 
 
 class Heartbeats:
@@ -34,6 +39,7 @@ class Heartbeats:
         self._ctx = ctx
         self._speaker = speaker
         self._period_ms = first_ms  # when the next period begins
+        self._due_ms = first_ms
         ctx.timers.at(Duty.HEARTBEAT, first_ms)
 
     def proceed(self) -> None:
@@ -42,7 +48,9 @@ class Heartbeats:
         heartbeat_ms = ctx.settings.heartbeat_ms
         idle = sorted(_idle(ctx.state.others()), key=attrgetter("pong_received_ms"))
         old_ms = ctx.now_ms - heartbeat_ms + min(heartbeat_ms // ROUND_FRACTION, PERIOD_MS)
-        due = [member for member in idle[: ROUND_MEMBERS_MAX - 1] if member.pong_received_ms < old_ms]
+        is_late = ctx.now_ms - self._due_ms > LATE_MS and len(idle) > SMALL_MEMBERS_MAX
+        most = LATE_MEMBERS_MAX if is_late else ROUND_MEMBERS_MAX - 1
+        due = [member for member in idle[:most] if member.pong_received_ms < old_ms]
         del idle[: len(due)]
         if ctx.now_ms >= self._period_ms:
             self._period_ms = ctx.now_ms + PERIOD_MS
@@ -52,10 +60,11 @@ class Heartbeats:
                 idle.remove(due[-1])
         self._speaker.ping_all(due)
         next_ms = self._period_ms
-        if idle:
+        if idle and not is_late:
             next_ms = min(
                 next_ms, max(idle[0].pong_received_ms + heartbeat_ms + 1, ctx.now_ms + ROUND_PAUSE_MS)
             )
+        self._due_ms = next_ms
         ctx.timers.at(Duty.HEARTBEAT, next_ms)
 
     def _preferred(self, members: list[Member]) -> list[Member]:

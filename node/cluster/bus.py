@@ -2,9 +2,9 @@
 
 The bus carries out the core's effects (open, send, close) and reports what happened (`Events`); it decides
 nothing. All links share one epoll and one task, so a link costs nothing while it is quiet. A *round* reports
-what was read from the ready links, for at most SLICE_S. Frames are gathered per link until `flush`, which takes one
-system call for each link. Bytes that the socket does not take wait until it is ready, so one slow peer delays
-nobody. A connection attempt has no time-out here: the core closes a link that stays silent.
+what was read from the ready links, for at most SLICE_S. Frames are gathered per link until `flush`, which
+takes one system call for each link. Bytes that the socket does not take wait until it is ready, so one slow
+peer delays nobody. A connection attempt has no time-out here: the core closes a link that stays silent.
 
 With tls-cluster a link starts with a handshake in which both nodes present certificates. An accepted link is
 reported only after its handshake. At most HANDSHAKES_MAX accepted handshakes are in progress; further

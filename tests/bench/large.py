@@ -88,7 +88,7 @@ class Node:
 
 
 def create(*arguments: str) -> None:
-    command = [*CTL, "cluster", "create", "--yes", "--timeout", str(PATIENCE_S), *arguments]
+    command = [*CTL, "cluster", "create", "--yes", *arguments]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     if done.returncode:
         raise SystemExit(f"bench: ctl create failed: {done.stderr or done.stdout}")
@@ -199,7 +199,7 @@ def measure_simulated(count: int) -> None:
     assert unsettled(cluster.cores()) is None
     print(f"| {count} | {time.process_time():.0f} s |", end="", flush=True)
 
-    idle_s, start_s = 4, time.process_time()
+    idle_s, start_s = 3, time.process_time()
     messages, frame_bytes = cluster.frames_received, cluster.bytes_received
     cluster.advance(idle_s * 1000)
     cpu_s = time.process_time() - start_s

@@ -124,6 +124,15 @@ def test_gossip_saves_most_pings(large: Cluster) -> None:
     assert (received(large) - before)[MessageType.PING] / NODES / 20 < 2.5
 
 
+def test_a_starved_node_does_not_ping_more(large: Cluster) -> None:
+    """It has not read its links for half the time-out, so every member seems due."""
+    core = large.core(NODES)
+    before = core.sent[MessageType.PING]
+    for after_ms in range(TIMEOUT_MS // 2, TIMEOUT_MS // 2 + 900, 10):
+        core.tick(large.agenda.now_ms + after_ms)
+    assert 0 < core.sent[MessageType.PING] - before <= 3
+
+
 def test_primaries_stay_in_touch_with_a_majority() -> None:
     """With a short time-out, the PINGs that gossip leaves reach too few of the primaries."""
     cluster = Cluster(1, 100, Settings(node_timeout_ms=6_000))
