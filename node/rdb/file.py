@@ -459,9 +459,9 @@ class RdbReader:
                 reader.pos = start
                 self._want(cut.missing)
                 return
-            if self._long is not None:
-                self._cut_at = reader.base + start
-            elif item is not None:
+            if item is None:
+                self._cut_at = reader.base + start  # for the error, if the file ends inside a long string
+            else:
                 yield item
                 if type(item) is End:
                     return

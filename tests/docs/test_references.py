@@ -48,7 +48,10 @@ def is_there(name: str) -> bool:
     parts = name.split(".")
     for length in range(len(parts), 1, -1):
         path = ROOT.joinpath(*parts[:length])
-        for module in (path.with_suffix(".py"), path.with_suffix(".pyx"), path / "__init__.py"):
+        for module in (
+            *(path.with_suffix(suffix) for suffix in (".py", ".pyx", ".pxd")),
+            path / "__init__.py",
+        ):
             if module.exists():
                 return all(re.search(rf"\b{part}\b", module.read_text()) for part in parts[length:])
     return False
