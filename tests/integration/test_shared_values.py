@@ -123,3 +123,14 @@ def test_late_readers_of_a_large_value_evict_nothing(shoal_node: Start) -> None:
     wait_until(lambda: client.call("GET", "asked") == b"5", "the replies wait")
     assert (client.call("SET", "one", "more"), field(client, "evicted_keys")) == (b"OK", 0)
     assert readers[0].reply() == VALUE[: 5 * MB]
+
+
+@pytest.mark.parametrize("size", [30_000, MB - 1, 3 * MB])
+def test_a_compressed_string_is_restored_and_loaded(shoal_node: Start, size: int) -> None:
+    client, value = shoal_node(*OPTIONS).connect(), b"x" * size
+    client.call("SET", "k", value)
+    for copy in ("a", "b"):
+        assert client.call("RESTORE", copy, 0, client.call("DUMP", "k")) == b"OK"
+    assert client.call("APPEND", "a", "y") == size + 1
+    assert client.call("DEBUG", "RELOAD") == b"OK"
+    assert client.call("MGET", "k", "a", "b") == [value, value + b"y", value]

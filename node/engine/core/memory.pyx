@@ -109,7 +109,7 @@ cdef void* resized(void* memory, size_t size) noexcept nogil:
     cdef size_t before = allocated_bytes(memory)
     cdef void* moved = NULL
     while moved == NULL:
-        moved = realloc(memory, size)
+        moved = realloc(memory, size or 1)  # with 0, it would free the memory and return NULL
         if moved == NULL:
             _give_reserve(size)
     count_heap(<Py_ssize_t> allocated_bytes(moved) - <Py_ssize_t> before)

@@ -115,7 +115,11 @@ cdef bint _load_string(Input* data, Loaded* value, Content* content) noexcept no
         append(&value.bytes, &number, sizeof(number))
     elif text.size > STRING_BYTES_MAX:
         content.kind = VALUE
-        string = string_of(&value.text) if text.start == value.text.start else new_string(text.start, text.size)
+        if text.start == value.text.start:  # it was decompressed
+            value.text.size = text.size
+            string = string_of(&value.text)
+        else:
+            string = new_string(text.start, text.size)
         append(&value.bytes, &string, sizeof(string))
     else:
         content.kind, content.start, content.size = STRING, text.start, text.size
