@@ -151,6 +151,7 @@ bench: $(VENV)/installed-for-tests
 	@$(BIN)/python tests/bench/migration.py
 	@$(BIN)/python tests/bench/peaks.py
 	@$(BIN)/python tests/bench/large.py
+	@$(BIN)/python tests/bench/fragmentation.py
 
 package: $(VENV)/installed-for-tests
 	@$(BIN)/python -m pytest tests/shoal/test_installation.py

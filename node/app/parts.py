@@ -48,6 +48,7 @@ from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy
 from node.keyspace.lazyfree import LazyFree
 from node.memory.client_eviction import ClientEviction
+from node.memory.defrag import Defrag
 from node.memory.eviction import Eviction
 from node.memory.keysizes import KeySizes
 from node.modules.service import Modules
@@ -248,12 +249,17 @@ class Parts:
             self.loop.end_turn,
             self.lazyfree,
         )
+        self.defrag = Defrag(
+            config, self.stats, self.server_state, self.databases, self.memory, self.timers, self.forks
+        )
+        self.cron.every_round.append(self.defrag.tick)
 
     def _make_storage(self) -> None:
         """Persistence and replication, both of which also carry the function libraries."""
         config, log = self.config, self.log
         self.loading = Loading(self.server_state)
         self.accesses = Accesses(config, self.clock, self.policy.uses)
+        self.forks.on_child.append(self.accesses.follow_child)
         self.snapshots = Snapshots(
             self.databases, self.log, self.forks, self.scripting.texts, self.accesses.usage
         )
@@ -424,6 +430,7 @@ class Parts:
             self.config,
             self.accesses,
             self.memory_report,
+            self.defrag,
             self.lifecycle,
             self.identity,
             self.acl,

@@ -86,6 +86,7 @@ def _add_info(parts: Parts) -> None:
             "total_blocking_keys_on_nokey": parts.blocking.count_keys_of_groups,
         },
     )
+    info.add("memory", {"active_defrag_running": Of(parts.defrag, "cpu_percent")})
     info.add("memory", parts.scripting.info_memory())
     info.add("memory", parts.eviction.info_memory())
     info.add("memory", {"mem_aof_buffer": Of(parts.aof, "writer.buffer_bytes")})
@@ -103,6 +104,7 @@ def _add_info(parts: Parts) -> None:
     info.add("stats", parts.command_log.info())
     info.add("stats", parts.scripting.info_stats())
     info.add("stats", parts.eviction.info_stats())
+    info.add("stats", parts.defrag.info_stats())
     info.add("stats", {"migrate_cached_sockets": Of(parts.moving.targets, "count")})
     add_replication(info, parts.replication, parts.config, parts.clock)
     info.add("modules", parts.modules.info())

@@ -21,6 +21,7 @@ from node.config.config import Config
 from node.config.table import ENABLE_DEBUG_COMMAND
 from node.keyspace.database import Policy
 from node.keyspace.digest import dataset_digest
+from node.memory.defrag import Defrag
 from node.observe.log import Log
 from node.persistence.aof.errors import AofError
 from node.persistence.aof.service import Aof
@@ -51,7 +52,7 @@ SUBCOMMANDS = Subcommands(FAULT_SUBCOMMANDS, SUITE_SUBCOMMANDS)
     b"DEBUG", arity=-2, group="server", since="1.0.0", flags=ADMIN | NOSCRIPT | LOADING | STALE,
     complexity="Depends on the subcommand",
     needs=(
-        Config, Policy, Log, Saving, Reload, Aof, Faults, Scripting, Cron, ClusterAccess,
+        Config, Policy, Log, Saving, Reload, Aof, Faults, Scripting, Cron, ClusterAccess, Defrag,
     ),
 )  # fmt: skip
 def debug(
@@ -65,13 +66,14 @@ def debug(
     scripting: Scripting,
     cron: Cron,
     cluster: ClusterAccess,
+    defrag: Defrag,
     client: Client,
     argv: list[bytes],
 ) -> bytes:
     """Inspects the server, or makes it misbehave for tests."""
     if not may_use(config[ENABLE_DEBUG_COMMAND], client.address):
         raise CommandError(_DENIED)
-    deps = DebugDeps(config, policy, log, saving, reload, aof, faults, scripting, cron, cluster)
+    deps = DebugDeps(config, policy, log, saving, reload, aof, faults, scripting, cron, cluster, defrag)
     return SUBCOMMANDS.run(deps, client, argv)
 
 
@@ -106,6 +108,18 @@ def _digest_of(client: Client, key: bytes) -> bytes:
 @SUBCOMMANDS.add(b"ERROR", arity=3, help=("ERROR <text>", "    Reply with this error."))
 def _error(_deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:
     return error(argv[2])
+
+
+@SUBCOMMANDS.add(
+    b"FORCE-DEFRAG",
+    arity=3,
+    help=("FORCE-DEFRAG (0|1)", "    Make defragmentation move all data all the time (1), needed or not."),
+)
+def _force_defrag(deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:
+    if argv[2] not in (b"0", b"1"):
+        raise CommandError(b"ERR DEBUG FORCE-DEFRAG takes 0 or 1")
+    deps.defrag.force(is_on=argv[2] == b"1")
+    return OK
 
 
 @SUBCOMMANDS.add(b"JMAP", arity=2, help=("JMAP", "    Do nothing."))

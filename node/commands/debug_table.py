@@ -19,6 +19,7 @@ from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
 from node.config.config import Config
 from node.keyspace.database import Policy
+from node.memory.defrag import Defrag
 from node.observe.log import Log
 from node.persistence.aof.service import Aof
 from node.persistence.reload import Reload
@@ -41,6 +42,7 @@ class DebugDeps(NamedTuple):
     scripting: Scripting
     cron: Cron
     cluster: ClusterAccess
+    defrag: Defrag
 
 
 Handler: TypeAlias = Callable[[DebugDeps, Client, list[bytes]], bytes]

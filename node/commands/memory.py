@@ -6,6 +6,7 @@ Source: https://redis.io/commands/?group=server
 from __future__ import annotations
 
 from node.client.client import Client
+from node.memory.defrag import Defrag
 from node.observe import memory
 from node.observe.memory_report import MemoryReport
 from node.registry.help import help_reply
@@ -45,12 +46,13 @@ def malloc_stats(client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"MEMORY|PURGE", arity=2, group="server", since="4.0.0",
-    complexity="O(N), N: blocks of the allocator",
+    complexity="O(N), N: blocks of the allocator", needs=Defrag,
     tips=["request_policy:all_shards", "response_policy:all_succeeded"],
 )  # fmt: skip
-def purge(_client: Client, _argv: list[bytes]) -> bytes:
+def purge(defrag: Defrag, _client: Client, _argv: list[bytes]) -> bytes:
     """Gives memory that is free back to the system."""
     memory.purge()
+    defrag.purge()
     return OK
 
 
@@ -67,7 +69,7 @@ def help_(_client: Client, _argv: list[bytes]) -> bytes:
             "MALLOC-STATS",
             "    Return the allocators' internal statistics.",
             "PURGE",
-            "    Release free memory to the operating system.",
+            "    Release free memory to the operating system, and defragment the rest in the background.",
             "STATS",
             "    Return a breakdown of the server's memory use.",
             "USAGE <key> [SAMPLES <count>]",

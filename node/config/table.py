@@ -246,6 +246,25 @@ LFU_DECAY_TIME = integer("lfu-decay-time", 1, "Minutes until a frequency counter
 ACTIVE_EXPIRE_EFFORT = integer(
     "active-expire-effort", 1, "Effort spent on removing expired keys.", low=1, high=10
 )
+ACTIVEDEFRAG = yes_no("activedefrag", True, "Defragment memory in the background.")
+ACTIVE_DEFRAG_IGNORE_BYTES = memory(
+    "active-defrag-ignore-bytes", 4 << 20, "Wasted bytes at which defragmentation starts.", low=1
+)
+ACTIVE_DEFRAG_THRESHOLD_LOWER = integer(
+    "active-defrag-threshold-lower", 5, "Waste at which defragmentation starts, per cent.", high=1000
+)
+ACTIVE_DEFRAG_THRESHOLD_UPPER = integer(
+    "active-defrag-threshold-upper", 10, "Waste for the maximum effort, per cent.", high=1000
+)
+ACTIVE_DEFRAG_CYCLE_MIN = integer(
+    "active-defrag-cycle-min", 1, "Minimum CPU for defragmentation, per cent.", low=1, high=99
+)
+ACTIVE_DEFRAG_CYCLE_MAX = integer(
+    "active-defrag-cycle-max", 25, "Maximum CPU for defragmentation, per cent.", low=1, high=99
+)
+ACTIVE_DEFRAG_CYCLE_US = integer(
+    "active-defrag-cycle-us", 500, "Microseconds per slice of defragmentation.", high=100_000
+)
 IMPORT_MODE = yes_no("import-mode", False, "Keys neither expire nor are evicted while they are imported.")
 NOTIFY_KEYSPACE_EVENTS = special("notify-keyspace-events", KeyspaceEvents(), 0, "Events that are published.")
 HASH_MAX_LISTPACK_ENTRIES = integer(

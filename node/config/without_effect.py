@@ -107,34 +107,13 @@ SANITIZE_DUMP_PAYLOAD = choice(
     ignored="loaded values are always checked in full",
 )
 ACTIVEREHASHING = yes_no("activerehashing", True, "Rehash in the background.", ignored=_ALLOCATOR)
-ACTIVEDEFRAG = yes_no("activedefrag", False, "Defragment memory.", ignored=_ALLOCATOR)
-ACTIVE_DEFRAG_CYCLE_MIN = integer(
-    "active-defrag-cycle-min",
-    1,
-    "Minimum CPU for defragmentation, per cent.",
-    low=1,
-    high=99,
-    ignored=_ALLOCATOR,
-)
-ACTIVE_DEFRAG_CYCLE_MAX = integer(
-    "active-defrag-cycle-max",
-    25,
-    "Maximum CPU for defragmentation, per cent.",
-    low=1,
-    high=99,
-    ignored=_ALLOCATOR,
-)
-ACTIVE_DEFRAG_THRESHOLD_LOWER = integer(
-    "active-defrag-threshold-lower", 10, "Fragmentation at which to start.", high=1000, ignored=_ALLOCATOR
-)
-ACTIVE_DEFRAG_THRESHOLD_UPPER = integer(
-    "active-defrag-threshold-upper", 100, "Fragmentation for maximum effort.", high=1000, ignored=_ALLOCATOR
-)
-ACTIVE_DEFRAG_IGNORE_BYTES = memory(
-    "active-defrag-ignore-bytes", 100 * MB, "Wasted bytes at which to start.", low=1, ignored=_ALLOCATOR
-)
 ACTIVE_DEFRAG_MAX_SCAN_FIELDS = integer(
-    "active-defrag-max-scan-fields", 1000, "Items moved at once.", low=1, high=LONG_MAX, ignored=_ALLOCATOR
+    "active-defrag-max-scan-fields",
+    1000,
+    "Items moved at once.",
+    low=1,
+    high=LONG_MAX,
+    ignored="every value is defragmented in slices, whatever its size",
 )
 JEMALLOC_BG_THREAD = yes_no("jemalloc-bg-thread", True, "Let jemalloc purge.", ignored=_ALLOCATOR)
 RDB_DEL_SYNC_FILES = yes_no(
@@ -234,9 +213,6 @@ LOOKAHEAD = integer(
 
 # --- Valkey 9.1 ---------------------------------------------------------------------------------------------
 
-ACTIVE_DEFRAG_CYCLE_US = integer(
-    "active-defrag-cycle-us", 500, "Microseconds per defragmentation cycle.", high=100_000, ignored=_ALLOCATOR
-)
 CLUSTER_CONFIG_SAVE_BEHAVIOR = choice(
     "cluster-config-save-behavior",
     ("sync", "best-effort"),

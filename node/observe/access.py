@@ -60,6 +60,10 @@ class Accesses:
 
     # Snapshots
 
+    def follow_child(self, is_running: bool) -> None:
+        """As in Redis, reads are not recorded while a child runs: the kernel would copy each key's page."""
+        self.uses.ignores_reads = is_running
+
     def usage(self) -> Callable[[int], tuple[int | None, int | None]] | None:
         """Converts LRU/LFU data to (idle seconds, LFU counter) for snapshots; None if the policy needs
         neither.

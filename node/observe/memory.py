@@ -5,8 +5,8 @@ freed memory, so a server that evicted until its pages were returned would empty
 therefore what has been allocated and not freed, from three sources:
 
 - Records of keys: the engine's own allocator counts them (`node.engine.core.memory`).
-- Larger blocks of the engine and of Python (`node.observe.python_heap`), from the C library: a running sum.
-  The library's own statistics walk every free chunk, which takes milliseconds in a fragmented heap.
+- Larger blocks of the engine and of Python (`node.observe.python_heap`): a running sum.
+  The C library's own statistics walk every free chunk, which takes milliseconds in a fragmented heap.
 - Python's objects of up to 512 bytes: its allocator reports totals only to a C stream, so we give it one in
   memory. It visits each of its pools (16 KB), which takes about a tenth of a millisecond and does not grow
   with the keys. Frequent callers limit their share of the time (`MemoryWatch.measure`).
@@ -117,7 +117,8 @@ def statistics() -> str:
     python = _python_statistics()
     return (
         f"{python.decode()}\nin use: {_small_objects_bytes(python)} bytes in small blocks, "
-        f"{memory.in_use()[0]} in records of keys, {memory.heap_bytes()} from the C library\n"
+        f"{memory.in_use()[0]} in records of keys, {memory.heap_bytes()} from the C library and the arena; "
+        f"{memory.slack_bytes()} free between the data\n"
     )
 
 
@@ -175,6 +176,10 @@ class MemoryWatch:
     def used_bytes(self) -> int:
         """Without measuring: Python's small objects are those of the last measurement."""
         return self._objects_bytes + memory.counted_bytes() - self._program.used_bytes
+
+    def wasted_bytes(self) -> int:
+        """Private resident memory that is not in use. Negative if much is allocated but not resident."""
+        return _pages()[0] - self.used_bytes() - self.beside_bytes
 
     def sample(self) -> None:
         """Called by the cron, to catch a peak between two measurements."""

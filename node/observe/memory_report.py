@@ -72,7 +72,7 @@ def _findings(figures: Figures, clients: int, replicas: int) -> Iterable[str]:
         ratio = figures.private / figures.allocated
         yield (
             f" * Fragmentation: the process holds {ratio:.2f} times the memory in use, because "
-            "its pages are partly free. New values may fill the gaps; a restart compacts the memory."
+            "its pages are partly free. Set activedefrag to yes, or run MEMORY PURGE."
         )
     if figures.clients > clients * _CLIENT_BYTES:
         yield (

@@ -16,9 +16,7 @@ _FIELDS = {
     ),
     "persistence": "module_fork_in_progress module_fork_last_cow_size",
     "stats": (
-        "slave_expires_tracked_keys active_defrag_hits active_defrag_misses active_defrag_key_hits "
-        "active_defrag_key_misses total_active_defrag_time current_active_defrag_time "
-        "dump_payload_sanitizations reply_buffer_shrinks reply_buffer_expands "
+        "slave_expires_tracked_keys dump_payload_sanitizations reply_buffer_shrinks reply_buffer_expands "
         "io_threaded_freed_objects io_threaded_accept_processed io_threaded_poll_processed"
     ),
     "replication": "replicas_waiting_psync",

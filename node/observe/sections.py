@@ -214,7 +214,6 @@ def _memory_fields(
 
 def _lazyfree(lazyfree: LazyFree) -> Sources:
     return {
-        "active_defrag_running": 0,
         "lazyfree_pending_objects": Of(lazyfree, "pending"),
         "lazyfreed_objects": Of(lazyfree, "freed"),
     }

@@ -46,6 +46,11 @@ class Stats(Counters):
 
     __slots__ = (
         "command_rate",
+        "defrag_cycles_ms",
+        "defrag_hits",
+        "defrag_key_hits",
+        "defrag_key_misses",
+        "defrag_misses",
         "evicted_clients",
         "evicted_keys",
         "expire_cycles_cut",
@@ -93,6 +98,8 @@ class Stats(Counters):
         self.sync_partial_err = 0
         self.evicted_keys = 0
         self.evicted_clients = 0
+        self.defrag_hits = self.defrag_misses = self.defrag_key_hits = self.defrag_key_misses = 0
+        self.defrag_cycles_ms = 0
         self.expire_cycles_cut = 0
         self.expire_cycles_ns = 0
         self.expired_actively = 0

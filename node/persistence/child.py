@@ -136,6 +136,7 @@ class Forks:
         self.total = 0
         self.latest_us = 0
         self.on_fork: list[Callable[[float], None]] = []  # called with each fork's duration in milliseconds
+        self.on_child: list[Callable[[bool], None]] = []  # called with True at `claim`, False at `release`
         self.in_child: list[Callable[[], None]] = []  # called first in each child; they must not raise
 
     def info(self) -> Sources:
@@ -145,10 +146,15 @@ class Forks:
     def claim(self, kind: str) -> None:
         """Reserves the right to fork until `release`."""
         assert not self.kind, f"a child is there already: {self.kind}"
-        self.kind = kind
+        self._set_kind(kind)
 
     def release(self) -> None:
-        self.kind = ""
+        self._set_kind("")
+
+    def _set_kind(self, kind: str) -> None:
+        self.kind = kind
+        for hear in self.on_child:
+            hear(bool(kind))
 
     def fork(self) -> int:
         """os.fork, counted and timed. Raises OSError."""

@@ -163,24 +163,26 @@ def test_every_line_of_a_json_log_is_an_object_like_valkeys(shoal_node, start_pe
 
 
 def test_a_directive_without_effect_is_reported_unless_it_has_its_default(shoal_node):
-    node = shoal_node("--activedefrag", "yes", "--dynamic-hz", "yes", "--tls-session-cache-size", "0")
+    node = shoal_node("--activerehashing", "no", "--dynamic-hz", "yes", "--tls-session-cache-size", "0")
     client = node.connect()
-    assert info(client)["directives_without_effect"] == "activedefrag,tls-session-cache-size"
-    client.call("CONFIG", "SET", "locale-collate", "C", "activedefrag", "no", "tls-session-cache-size", 20480)
+    assert info(client)["directives_without_effect"] == "activerehashing,tls-session-cache-size"
+    client.call(
+        "CONFIG", "SET", "locale-collate", "C", "activerehashing", "yes", "tls-session-cache-size", 20480
+    )
     assert info(client)["directives_without_effect"] == "locale-collate"
     client.call("CONFIG", "SET", "locale-collate", "")
     assert info(client)["directives_without_effect"] == ""
     warned = re.findall(r" # Directive (\S+) ", node.logged())
-    assert sorted(warned) == ["activedefrag", "locale-collate", "tls-session-cache-size"]
+    assert sorted(warned) == ["activerehashing", "locale-collate", "tls-session-cache-size"]
 
 
 def test_the_doctor_finds_directives_without_effect(shoal_node, ctl):
-    node = shoal_node("--cluster-enabled", "yes", "--activedefrag", "yes")
+    node = shoal_node("--cluster-enabled", "yes", "--activerehashing", "no")
     node.connect().call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
     found = json.loads(ctl("doctor", "--addr", f"127.0.0.1:{node.port}", "--json", status=1))["findings"]
     [finding] = [each for each in found if each["code"] == "without-effect"]
     assert finding["severity"] == "warning"
-    assert "activedefrag" in str(finding)
+    assert "activerehashing" in str(finding)
 
 
 @pytest.mark.parametrize("preamble", ["yes", "no"])

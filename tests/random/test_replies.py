@@ -16,6 +16,7 @@ from forked import ForkedNode
 from random_commands import Generator, Step, duel, shown, shrink, surviving
 from random_commands.nodes import Node
 from random_commands.seeds import seeds
+from random_commands.settings import defragmentation
 from random_commands.table import FAMILIES, SERVER, commands
 from waiting import wait_until
 from wire import Wire
@@ -69,6 +70,7 @@ class Rivals(ExitStack):
         super().__init__()
         self._new_node = new_node
         self._start_peer = start_peer
+        self.seed: int | None = None
         self._start()
 
     def _start(self) -> None:
@@ -80,6 +82,7 @@ class Rivals(ExitStack):
 
     def difference(self, turns: list[duel.Turn]) -> object:
         try:
+            assert self._ours.call(*defragmentation(self.seed)).startswith(b"+OK")
             return duel.first_difference(self._ours, self._theirs, turns)
         except (ConnectionError, TimeoutError) as error:
             error.add_note(f"ours: {self._ours.log_end()}\ntheirs: {self._theirs.log_end()}")
@@ -97,6 +100,7 @@ def test_replies_events_and_data_equal_those_of_redis(
 ) -> None:
     with Rivals(new_node, start_peer) as rivals:
         for seed in seeds(66_000, COMMANDS_PER_SEED, share=0.9):
+            rivals.seed = seed
             turns = duel.turns_of(seed, STEPS_PER_SEED)
             if difference := rivals.difference(turns):
                 fail(seed, turns, difference, rivals.difference)

@@ -137,5 +137,6 @@ cdef size_t splice_cells(
 cdef bint overwrite_cell(const Cells* cells, size_t nth, const Args* arg, size_t kept_max) noexcept nogil
 cdef void read_nth(const Cells* cells, size_t nth, Item* item) noexcept nogil
 cdef void free_far(const Cells* cells, size_t start, size_t stop) noexcept nogil
+cdef bint defragment_far(const char* start, size_t* nth) noexcept nogil
 cdef void copy_far(const char* start) noexcept nogil
 cdef size_t far_bytes(const Cells* cells) noexcept nogil

@@ -12,7 +12,7 @@ it is not copied along with its neighbours. A small array is copied as a whole a
 """
 
 from node.engine.lists.runs cimport read_text, text_at, write_text
-from node.engine.core.memory cimport block_bytes, give_block, take_block
+from node.engine.core.memory cimport block_bytes, give_block, move_block, should_move, take_block
 from node.engine.core.numbers cimport parse_integer
 
 
@@ -109,6 +109,23 @@ cdef void copy_far(const char* start) noexcept nogil:
             copied = take_block(_block_size(far))
             memcpy(copied, far, _block_size(far))
             memcpy(<char*> item.text + 1, &copied, 8)
+
+
+cdef bint defragment_far(const char* start, size_t* nth) noexcept nogil:
+    """Offers the separate blocks from string `nth` on to the allocator, until one is moved; False if none was."""
+    cdef Cells cells = cells_at(start)
+    cdef const char* at = text_at(&cells.run, min(nth[0], cells.run.count))
+    cdef char* far
+    cdef Item item
+    while nth[0] < cells.run.count:
+        at = read_text(cells.run.sizes[nth[0]], at, &item)
+        nth[0] += 1
+        far = _far_text(&item)
+        if far != NULL and should_move(far, _block_size(far)):
+            far = move_block(far, _block_size(far))
+            memcpy(<char*> item.text + 1, &far, 8)
+            return True
+    return False
 
 
 cdef size_t far_bytes(const Cells* cells) noexcept nogil:

@@ -17,16 +17,16 @@ from libc.stdint cimport int64_t
 from libc.string cimport memset
 
 from node.engine.arrays.cells cimport (
-    CELLS_BYTES_MAX, DIGITS_MAX, HEAD_BYTES, KEPT_MAX, NO_CELLS, SMALL_KEPT_MAX, Draft, add_cells, add_args, begin_cells,
-    cells_before, copy_far, end_cells, far_bytes, free_far, overwrite_cell, read_cell, read_nth, splice_cells,
+    CELLS_BYTES_MAX, DIGITS_MAX, HEAD_BYTES, KEPT_MAX, NO_CELLS, SMALL_KEPT_MAX, Draft, add_args, add_cells, begin_cells,
+    cells_before, copy_far, defragment_far, end_cells, far_bytes, free_far, overwrite_cell, read_cell, read_nth, splice_cells,
 )
 from node.engine.lists.runs cimport text_at
 from node.engine.core.bounds cimport bounded
-from node.engine.core.memory cimport allocate, block_bytes, free, give_block, take_block
+from node.engine.core.memory cimport Progress, allocate, block_bytes, defragmented_block, free, give_block, take_block
 from node.engine.core.records cimport VALUE, changed_record
 from node.engine.streams.order cimport (
-    Position, add_to, close_order, copy_order, entry_at, last_entry, look_up, move_back, move_on, open_order, order_bytes, seek,
-    take_from, to_first,
+    Position, add_to, close_order, copy_order, defragment_order, entry_at, entry_to_move, last_entry, look_up, move_back,
+    move_on, open_order, order_bytes, seek, take_from, to_first,
 )
 from node.engine.core.table cimport replace
 from node.engine.core.values cimport register_type, release
@@ -731,10 +731,32 @@ cdef bint _free(void* value, size_t* _at) noexcept nogil:
     return False
 
 
+cdef bint _defragment(Value* value, Progress* progress) noexcept nogil:
+    """`progress.part` is the page of a dense slice, and `progress.item` the string in it."""
+    cdef BigArray* big = <BigArray*> value
+    cdef Slice* slice = <Slice*> entry_to_move(&big.slices, progress)
+    cdef char** cells
+    if slice == NULL:
+        return defragment_order(&big.slices, progress)
+    if progress.part >= max(<size_t> slice.pages, <size_t> 1):
+        if slice.pages:
+            slice.memory = defragmented_block(slice.memory, slice.pages * sizeof(char*))
+        progress.position, progress.part = progress.position + 1, 0
+        return True
+    cells = _pages(slice) + progress.part if slice.pages else &slice.memory
+    if cells[0] != NULL:
+        if defragment_far(cells[0], &progress.item):
+            return True
+        cells[0] = defragmented_block(cells[0], _capacity_for(cells_at(cells[0]).bytes))
+    progress.part, progress.item = progress.part + 1, 0
+    return True
+
+
 array_type.name = b"array"
 array_type.encoding = _encoding
 array_type.length = _length
 array_type.bytes = _bytes
 array_type.copy = _copy
 array_type.free = _free
+array_type.defragment = _defragment
 register_type(&array_type, SMALL_ARRAY)

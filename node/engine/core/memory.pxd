@@ -13,7 +13,22 @@ cdef enum:
     FINE_STEP_BYTES = 4  # for blocks from STEP_BYTES to FINE_BYTES_MAX
     FINE_BYTES_MAX = 64
     PAGE_BYTES = 16384
-    BLOCK_BYTES_MAX = 512  # larger blocks come from malloc
+    BLOCK_BYTES_MAX = 512  # larger blocks come from the arena
+
+
+cdef struct Progress:  # where the defragmentation of one structure resumes; initially zeros
+    # These are indices, and the structure may change between two steps: check them against its bounds.
+    size_t bucket, position
+    size_t chunk
+    size_t part, item
+
+
+cdef struct Moves:  # allocations that defragmentation has looked at
+    size_t hits  # moved
+    size_t misses  # left in place
+
+
+cdef Moves moves
 
 
 cdef inline size_t block_bytes(size_t size) noexcept nogil:
@@ -36,8 +51,15 @@ cdef void give_block(char* block, size_t size) noexcept nogil
 cdef void give_pages(char* start, size_t size) noexcept nogil
 cdef bint is_exhausted() noexcept nogil
 cdef void* allocate(size_t size) noexcept nogil
+cdef void* allocate_movable(size_t size) noexcept nogil
 cdef void* resized(void* memory, size_t size) noexcept nogil
 cdef void free(void* memory) noexcept nogil
 cdef size_t allocated_bytes(void* memory) noexcept nogil
 cpdef Py_ssize_t counted_bytes() noexcept nogil
 cdef void count_heap(Py_ssize_t change_bytes) noexcept nogil
+
+cdef void begin_moving(bint moves_all) noexcept nogil
+cdef bint should_move(const char* block, size_t size) noexcept nogil
+cdef char* move_block(char* block, size_t size) noexcept nogil
+cdef char* defragmented_block(char* block, size_t size) noexcept nogil
+cdef void* defragmented(void* memory) noexcept nogil

@@ -9,8 +9,12 @@ passes the size when it frees a block, and no header is needed.
 Blocks of one size share pages. An empty page is returned to the kernel at once (its address stays mapped), so
 memory use falls as keys are removed. Only one thread at a time may allocate.
 
-Everything else comes from the C library through `allocate`, `resized` and `free`, which keep a running total. Never mix them with
-the C library's own functions: the total would drift, and maxmemory with it.
+Larger blocks come from the arena (arena.pyx), and so do the parts of tables and big values (`allocate_movable`). Everything else
+comes from the C library (`allocate`), which any thread may use. `resized` and `free` take both kinds, and keep a running total.
+Never mix them with the C library's own functions: the total would drift, and maxmemory with it.
+
+Defragmentation moves a block out of any page that is not full, into the page that serves new blocks of its size. So pages fill
+up one after the other, and those that are left at the end of a cycle are empty. The arena chooses which of its segments to empty.
 
 Allocation never fails. When the system runs out of memory, a reserve is released and the node shuts down
 cleanly (`is_exhausted`). If the reserve runs out too, the process aborts, as Redis does. A command asks
@@ -25,6 +29,10 @@ from libc.stdlib cimport abort, malloc, realloc
 from libc.stdlib cimport free as free_uncounted
 from libc.string cimport memcpy
 
+from node.engine.core.arena cimport (
+    ARENA_BYTES_MAX, arena_allocate, arena_free, arena_held_bytes, arena_used_bytes, chunk_bytes, is_draining, is_in_arena,
+    plan_draining,
+)
 from node.engine.core.bounds cimport bounded
 
 
@@ -48,7 +56,7 @@ cdef extern from * nogil:
 
 
 cdef enum:
-    CHUNK_BYTES = 8  # the C library's header before each allocation
+    CHUNK_BYTES = 8  # the C library's header, and the arena's, before each allocation
     REGION_PAGES = 64
     SIZES = 129  # BLOCK_BYTES_MAX // FINE_STEP_BYTES, and 0
     RESERVE_BYTES = 16 << 20
@@ -73,6 +81,7 @@ cdef size_t _system_page_bytes = os.sysconf("SC_PAGE_SIZE")  # 4 KB on most mach
 cdef Page* _roomy[SIZES]  # for each size, the first page with free blocks
 cdef Region* _regions  # with free pages
 cdef size_t _used_bytes, _held_bytes
+cdef bint _moves_all
 cdef Py_ssize_t _heap_bytes  # other threads allocate too
 cdef void* _reserve = mmap(NULL, RESERVE_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)  # addresses alone
 # A sanitizer must know the bounds of each block, so under one all blocks come from malloc.
@@ -104,10 +113,26 @@ cdef void* allocate(size_t size) noexcept nogil:
     return memory
 
 
+cdef void* allocate_movable(size_t size) noexcept nogil:
+    """Like `allocate`, for memory that its owner offers to `defragmented`. As with blocks, only one thread at a time may use it."""
+    cdef void* memory = arena_allocate(size) if size <= ARENA_BYTES_MAX and _longest else NULL
+    return allocate(size) if memory == NULL else memory
+
+
+cdef void* _reallocated(void* memory, size_t size) noexcept nogil:
+    """Moves an allocation's content to a new, movable one."""
+    cdef void* moved = allocate_movable(size)
+    memcpy(moved, memory, min(size, allocated_bytes(memory) - CHUNK_BYTES))
+    free(memory)
+    return moved
+
+
 cdef void* resized(void* memory, size_t size) noexcept nogil:
     """Like `realloc`, but never NULL. `memory` may be NULL, and may move."""
     cdef size_t before = allocated_bytes(memory)
     cdef void* moved = NULL
+    if is_in_arena(memory):
+        return memory if size + CHUNK_BYTES <= before < size + CHUNK_BYTES + 16 else _reallocated(memory, size)
     while moved == NULL:
         moved = realloc(memory, size or 1)  # with 0, it would free the memory and return NULL
         if moved == NULL:
@@ -117,14 +142,18 @@ cdef void* resized(void* memory, size_t size) noexcept nogil:
 
 
 cdef void free(void* memory) noexcept nogil:
-    """Frees memory from `allocate` or `resized`; NULL is ignored."""
-    if memory != NULL:
+    """Frees memory from `allocate`, `allocate_movable` or `resized`; NULL is ignored."""
+    if is_in_arena(memory):
+        arena_free(memory)
+    elif memory != NULL:
         count_heap(-<Py_ssize_t> allocated_bytes(memory))
         free_uncounted(memory)
 
 
 cdef size_t allocated_bytes(void* memory) noexcept nogil:
-    """The size of one allocation in the C library's heap, with its header; 0 for NULL."""
+    """The size of one allocation, with its header; 0 for NULL."""
+    if is_in_arena(memory):
+        return chunk_bytes(memory)
     return 0 if memory == NULL else malloc_usable_size(memory) + CHUNK_BYTES
 
 
@@ -134,17 +163,22 @@ cdef void count_heap(Py_ssize_t change_bytes) noexcept nogil:
 
 cpdef Py_ssize_t counted_bytes() noexcept nogil:
     """The running total of all that is allocated here."""
-    return _used_bytes + _heap_bytes
+    return _used_bytes + arena_used_bytes() + _heap_bytes
 
 
 def heap_bytes() -> int:
-    """The running total of allocations from the C library."""
-    return _heap_bytes
+    """The running total of allocations from the C library and the arena."""
+    return _heap_bytes + arena_used_bytes()
 
 
 def in_use() -> tuple[int, int]:
     """The bytes in allocated blocks, and the bytes in their pages."""
     return _used_bytes, _held_bytes
+
+
+def slack_bytes() -> int:
+    """The free space in pages and segments that are in use: the most that defragmentation can gain."""
+    return _held_bytes - _used_bytes + arena_held_bytes() - arena_used_bytes()
 
 
 cdef inline bint _is_full(const Page* page, size_t size) noexcept nogil:
@@ -159,7 +193,7 @@ cdef char* take_block(size_t size) noexcept nogil:
     global _used_bytes
     size = block_bytes(size)
     if size > _longest:
-        return bounded(<char*> allocate(size), wanted)
+        return bounded(<char*> allocate_movable(size), wanted)
     page = _roomy[size // FINE_STEP_BYTES]
     if page == NULL:
         page = _new_page(size)
@@ -183,7 +217,7 @@ cdef void give_block(char* block, size_t size) noexcept nogil:
     global _used_bytes
     size = block_bytes(size)
     if size > _longest:
-        free(block)
+        free(bounded(block, size))
         return
     _used_bytes -= size
     was_full = _is_full(page, size)
@@ -203,6 +237,56 @@ cdef void give_pages(char* start, size_t size) noexcept nogil:
     cdef size_t last = (<size_t> start + size) & ~(_system_page_bytes - 1)
     if last > first:
         madvise(<void*> first, last - first, MADV_DONTNEED)
+
+
+# Defragmentation
+
+
+cdef void begin_moving(bint moves_all) noexcept nogil:
+    """Starts a cycle. `moves_all` is for tests: every allocation is moved, needed or not."""
+    global _moves_all
+    _moves_all = moves_all
+    plan_draining(moves_all)
+
+
+cdef inline bint _decided(bint is_sparse) noexcept nogil:
+    if is_sparse or _moves_all:
+        moves.hits += 1
+        return True
+    moves.misses += 1
+    return False
+
+
+cdef bint should_move(const char* block, size_t size) noexcept nogil:
+    """Whether moving this block would help to empty its page or segment. If so, the caller must call `move_block`."""
+    cdef const Page* page = <const Page*> (<size_t> block & ~<size_t> (PAGE_BYTES - 1))
+    size = block_bytes(size)
+    if size > _longest:
+        return _decided(is_in_arena(block) and is_draining(block))
+    return _decided(not _is_full(page, size) and page != _roomy[size // FINE_STEP_BYTES])
+
+
+cdef char* move_block(char* block, size_t size) noexcept nogil:
+    """Moves a block with `size` bytes of content; returns its new address."""
+    cdef char* moved = take_block(size)
+    memcpy(moved, block, size)
+    give_block(block, size)
+    return moved
+
+
+cdef char* defragmented_block(char* block, size_t size) noexcept nogil:
+    """Moves a block if that helps; returns its address."""
+    return move_block(block, size) if should_move(block, size) else block
+
+
+cdef void* defragmented(void* memory) noexcept nogil:
+    """Moves memory from `allocate_movable` if that helps; returns its address."""
+    if _decided(is_in_arena(memory) and is_draining(memory)):
+        return _reallocated(memory, allocated_bytes(memory) - CHUNK_BYTES)
+    return memory
+
+
+# Pages
 
 
 cdef void _link(Page* page, size_t size) noexcept nogil:

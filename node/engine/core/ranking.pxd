@@ -1,6 +1,8 @@
 """A sorted index of a table's records: see ranking.pyx."""
 
-from libc.stdint cimport uint16_t
+from libc.stdint cimport uint16_t, uint64_t
+
+from node.engine.core.memory cimport Progress
 
 
 cdef struct Entry:
@@ -57,3 +59,5 @@ cdef void fill(Ranking* ranking, const Entry* entries, Py_ssize_t count) noexcep
 cdef void sort_entries(Entry* entries, Py_ssize_t count) noexcept nogil
 cdef bint close_chunks(Ranking* ranking) noexcept nogil
 cdef size_t ranking_bytes(const Ranking* ranking) noexcept nogil
+cdef bint defragment_ranking(Ranking* ranking, Progress* progress) noexcept nogil
+cdef void defragment_ranked(Ranking* ranking, uint64_t* entry, double score) noexcept nogil

@@ -11,12 +11,13 @@ by summing chunk sizes from the nearer end.
 Callers must remove an entry before changing or freeing its record, and add it only after creating the record.
 """
 
-from libc.stdint cimport uint16_t
+from libc.stdint cimport uint16_t, uint64_t
 from libc.stdlib cimport qsort
 from libc.string cimport memcmp, memcpy, memmove
 
-from node.engine.core.memory cimport allocate, free, resized
-from node.engine.core.records cimport key_bytes, key_of
+from node.engine.core.memory cimport allocate_movable, defragmented, free, move_block, resized, should_move
+from node.engine.core.records cimport content_bytes, key_bytes, key_of
+from node.engine.core.table cimport put_back, record_at
 
 
 cdef enum:
@@ -198,6 +199,25 @@ cdef size_t ranking_bytes(const Ranking* ranking) noexcept nogil:
     return entries * sizeof(Entry) + ranking.size * BLOCK_BYTES + ranking.capacity * sizeof(Chunk)
 
 
+cdef bint defragment_ranking(Ranking* ranking, Progress* progress) noexcept nogil:
+    """One step over the chunks, using `progress.chunk`; False at the end."""
+    if progress.chunk >= <size_t> ranking.size:
+        return False
+    ranking.chunks[progress.chunk].memory = <Entry*> defragmented(ranking.chunks[progress.chunk].memory)
+    progress.chunk += 1
+    return True
+
+
+cdef void defragment_ranked(Ranking* ranking, uint64_t* entry, double score) noexcept nogil:
+    """Like `defragment_entry` of the table, for a record that is in the ranking with this score."""
+    cdef char* record = record_at(entry)
+    cdef Entry* ranked
+    if should_move(record, content_bytes(record)):
+        ranked = entry_of(ranking, record, score)
+        ranked.record = move_block(record, content_bytes(record))
+        put_back(entry, ranked.record)
+
+
 # Chunks
 
 
@@ -249,7 +269,7 @@ cdef void _new_chunk(Ranking* ranking, Py_ssize_t at, size_t capacity) noexcept 
         ranking.chunks = <Chunk*> resized(ranking.chunks, ranking.capacity * sizeof(Chunk))
     chunk = &ranking.chunks[at]
     memmove(chunk + 1, chunk, (ranking.size - at) * sizeof(Chunk))
-    chunk.memory, chunk.capacity = <Entry*> allocate(capacity * sizeof(Entry)), <uint16_t> capacity
+    chunk.memory, chunk.capacity = <Entry*> allocate_movable(capacity * sizeof(Entry)), <uint16_t> capacity
     chunk.first = chunk.count = 0
     ranking.size += 1
 
@@ -276,7 +296,7 @@ cdef void _join(Ranking* ranking, Py_ssize_t at) noexcept nogil:
     if at + 1 == ranking.size or chunk.count + chunk[1].count > HALF_ENTRIES:
         return
     total = chunk.count + chunk[1].count
-    memory = <Entry*> allocate(total * sizeof(Entry))
+    memory = <Entry*> allocate_movable(total * sizeof(Entry))
     memcpy(memory, entries_of(chunk), chunk.count * sizeof(Entry))
     memcpy(memory + chunk.count, entries_of(chunk + 1), chunk[1].count * sizeof(Entry))
     free(chunk.memory)

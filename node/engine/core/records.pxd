@@ -67,6 +67,11 @@ cdef inline char* value_of(const char* record) noexcept nogil:
     return <char*> key_of(record) + key_bytes(record)
 
 
+cdef inline size_t content_bytes(const char* record) noexcept nogil:
+    """The record's length, before the allocator rounds it up."""
+    return value_of(record) + value_bytes(record) - record
+
+
 cdef inline int64_t integer_of(const char* record) noexcept nogil:
     """The value of an INTEGER record."""
     cdef int64_t value

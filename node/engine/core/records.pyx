@@ -16,7 +16,7 @@ cdef enum:
 
 cdef size_t record_bytes(const char* record) noexcept nogil:
     """The memory of a record."""
-    return block_bytes(value_of(record) + value_bytes(record) - record)
+    return block_bytes(content_bytes(record))
 
 
 cdef char* _bare_record(

@@ -2,7 +2,7 @@
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from node.engine.core.memory cimport prefetch
+from node.engine.core.memory cimport Progress, prefetch
 from node.engine.core.records cimport free_record
 
 
@@ -93,3 +93,6 @@ cdef char* random_record(const Table* table, uint64_t* random) noexcept nogil
 cdef void absorb(Table* table, Table* other) noexcept nogil
 cdef size_t table_bytes(const Table* table) noexcept nogil
 cdef size_t records_bytes(const Table* table, size_t samples) noexcept nogil
+cdef uint64_t* next_entry_to_move(Table* table, Progress* progress) noexcept nogil
+cdef bint defragment_entry(uint64_t* entry) noexcept nogil
+cdef bint defragment_table(Table* table, Progress* progress) noexcept nogil

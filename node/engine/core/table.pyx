@@ -12,10 +12,11 @@ entry above the record's address, so a record is seldom looked at in vain, and g
 from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
-from node.engine.core.memory cimport allocate, allocated_bytes, prefetch_block, free
+from node.engine.core.memory cimport allocate_movable, allocated_bytes, defragmented, defragmented_block, free, prefetch_block
 from node.engine.core.random cimport below
 from node.engine.core.records cimport (
-    HAS_LRU, free_record, is_big, key_bytes, key_of, new_record, lru_of, record_with_lru, record_bytes, write_lru,
+    HAS_LRU, content_bytes, free_record, is_big, key_bytes, key_of, lru_of, new_record, record_bytes, record_with_lru,
+    write_lru,
 )
 
 
@@ -32,7 +33,7 @@ BUCKET_KEYS = SPLIT_KEYS
 
 
 cdef void* _allocate(Table* table, size_t size) noexcept nogil:
-    cdef void* memory = allocate(size)
+    cdef void* memory = allocate_movable(size)
     if table.tally != NULL:
         table.tally[0] += allocated_bytes(memory)
     return memory
@@ -329,6 +330,59 @@ cdef size_t records_bytes(const Table* table, size_t samples) noexcept nogil:
         seen += 1
         record = following(table, &bucket, &position)
     return <size_t> (<double> total / seen * table.count) if seen else 0
+
+
+# Defragmentation
+
+
+cdef void* _defragmented(Table* table, void* memory) noexcept nogil:
+    cdef size_t before = allocated_bytes(memory)
+    memory = defragmented(memory)
+    if table.tally != NULL:
+        table.tally[0] += allocated_bytes(memory) - before
+    return memory
+
+
+cdef uint64_t* next_entry_to_move(Table* table, Progress* progress) noexcept nogil:
+    """The next entry of a walk that defragments the directory and the buckets on its way; NULL at the end.
+
+    The table may change between two calls. Uses `bucket` and `position` of `progress`.
+    """
+    cdef Bucket* bucket
+    cdef size_t at
+    if not progress.bucket and not progress.position and table.directory != &table.only:
+        table.directory = <Bucket**> _defragmented(table, table.directory)
+    while progress.bucket < <size_t> 1 << table.depth:
+        bucket = table.directory[progress.bucket]
+        if progress.bucket >> bucket.depth == 0:
+            if not progress.position:
+                bucket = <Bucket*> _defragmented(table, bucket)
+                if bucket != table.directory[progress.bucket]:
+                    _point(table, progress.bucket, bucket.depth, bucket)
+            for at in range(progress.position, bucket.capacity):
+                if at + AHEAD < bucket.capacity:
+                    prefetch_block(record_at(&bucket.entries[at + AHEAD]))
+                if bucket.entries[at]:
+                    progress.position = at + 1
+                    return &bucket.entries[at]
+        progress.bucket += 1
+        progress.position = 0
+    return NULL
+
+
+cdef bint defragment_entry(uint64_t* entry) noexcept nogil:
+    """Moves a record that only its table points to, if that helps; returns whether it did."""
+    cdef char* record = record_at(entry)
+    put_back(entry, defragmented_block(record, content_bytes(record)))
+    return record_at(entry) != record
+
+
+cdef bint defragment_table(Table* table, Progress* progress) noexcept nogil:
+    """One step for a table whose records nothing else points to; False at the end."""
+    cdef uint64_t* entry = next_entry_to_move(table, progress)
+    if entry != NULL:
+        defragment_entry(entry)
+    return entry != NULL
 
 
 # Buckets

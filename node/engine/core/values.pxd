@@ -10,6 +10,7 @@ from node.engine.core.buffer cimport Buffer
 from node.engine.core.lazyfree cimport Free, let_go
 from node.engine.files.reading cimport Input
 from node.engine.core.limits cimport Limits
+from node.engine.core.memory cimport Progress
 
 cdef enum:
     # The target server for hashes with field expiries: `node.rdb.primitives.FieldExpiry`
@@ -32,6 +33,8 @@ cdef struct Type:
     size_t (*bytes)(const Value* value, size_t samples) noexcept nogil  # estimated from samples; 0: use all
     Value* (*copy)(const Value* value) noexcept nogil
     Free free
+    # One step: offers a block or a few to the allocator (memory.pxd); False when there are no more. NULL: nothing can move.
+    bint (*defragment)(Value* value, Progress* progress) noexcept nogil
     int (*save)(const char* record, Saving* to) noexcept nogil  # in RDB format; returns the RDB type code
     object (*shown)(const char* record)  # the value for Python code; NULL: a subclass of `Held`
 

@@ -21,17 +21,18 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
 from node.engine.core.items cimport item_bytes, read_item, skip_item, write_item
-from node.engine.core.memory cimport allocate, free
+from node.engine.core.memory cimport Progress, allocate, free
 from node.engine.core.records cimport (
     STRING, VALUE, changed_record, free_record, new_record, stretched_record, timed_record,
 )
 from node.engine.core.table cimport (
-    close_some, find, hash_of, insert, open_table, put_back, record_at, records_bytes, replace, store_at, table_bytes,
-    take,
+    close_some, defragment_entry, find, hash_of, insert, next_entry_to_move, open_table, put_back, record_at, records_bytes,
+    replace, store_at, table_bytes, take,
 )
 from node.engine.core.values cimport register_type
 from node.engine.core.ranking cimport (
-    Entry, add_entry, close_chunks, fill, rank_of, ranking_bytes, sort_entries, take_entry,
+    Entry, add_entry, close_chunks, defragment_ranked, defragment_ranking, fill, rank_of, ranking_bytes, sort_entries,
+    take_entry,
 )
 
 
@@ -372,11 +373,24 @@ cdef bint _free(void* value, size_t* at) noexcept nogil:
     return False
 
 
+cdef bint _defragment(Value* value, Progress* progress) noexcept nogil:
+    cdef BigHash* hash = <BigHash*> value
+    cdef uint64_t* entry = next_entry_to_move(&hash.table, progress)
+    if entry == NULL:
+        return defragment_ranking(&hash.expiring, progress)
+    if record_at(entry)[0] & TIMED:
+        defragment_ranked(&hash.expiring, entry, <double> expiry_of(record_at(entry)))
+    else:
+        defragment_entry(entry)
+    return True
+
+
 hash_type.name = b"hash"
 hash_type.encoding = _encoding
 hash_type.length = _length
 hash_type.bytes = _bytes
 hash_type.copy = _copy
 hash_type.free = _free
+hash_type.defragment = _defragment
 hash_type.due_ms = next_expiry
 register_type(&hash_type, SMALL_HASH)

@@ -45,6 +45,7 @@ cdef class KeyExpiries:
 
     cdef void add(self, int slot, uint64_t hashed, int64_t expire_at_ms) noexcept nogil
     cdef void drop(self, int slot) noexcept nogil
+    cdef void defragment(self, int slot) noexcept nogil
     cdef Sample sample(self, int64_t now_ms) noexcept
     cdef size_t count_in(self, int slot) noexcept nogil
     cdef const char* random_in(self, int slot, uint64_t* random) noexcept nogil

@@ -19,7 +19,7 @@ from libc.string cimport memset
 
 from node.engine.keyspace.slots cimport PAGE_BITS, SLOTS, table_at
 from node.engine.core.crc16 cimport slot_of
-from node.engine.core.memory cimport allocate, free, resized
+from node.engine.core.memory cimport allocate, allocate_movable, defragmented, free, resized
 from node.engine.core.random cimport below as random_below
 from node.engine.core.records cimport TIMED, expiry_of, key_bytes, key_of
 from node.engine.core.table cimport Bucket, find, following, hash_of, home_index, record_at
@@ -31,6 +31,7 @@ cdef enum:
     STALE_MIN = 8  # fewer are not worth removing
     DENSE = 4  # if one key in this many has an expiry time, scanning the slot is the cheapest way to rebuild
     SAMPLES = 64
+    REBUILT_MAX = 1024  # entries of a heap that one step of defragmentation may rebuild
 
 cdef uint64_t NEVER = UINT64_MAX
 cdef int64_t LAST_MS = (NEVER >> TIME_SHIFT) - 1  # in the year 2109; entries of later expiry times are clamped
@@ -259,7 +260,7 @@ cdef class KeyExpiries:
         cdef Page* page = self._page_for(slot)
         cdef Heap* heap = page.heaps[slot % PAGE_SLOTS]
         if heap == NULL:
-            heap = <Heap*> allocate(_heap_bytes(1))
+            heap = <Heap*> allocate_movable(_heap_bytes(1))
             heap.keys, heap.size, heap.capacity = 0, 0, 1
             self._heaps_bytes += _heap_bytes(1)
         elif heap.size == heap.capacity:
@@ -282,6 +283,19 @@ cdef class KeyExpiries:
             heap.keys -= 1
             self._directory.pages[slot >> PAGE_BITS].keys -= 1
             self.count -= 1
+
+    cdef void defragment(self, int slot) noexcept nogil:
+        """Offers the slot's heap to the allocator. A small one first loses its stale entries, if they are the majority."""
+        cdef Heap* heap = self._heap_of(slot)
+        cdef Page* page
+        if heap == NULL:
+            return
+        if 2 * heap.keys + STALE_MIN < heap.size <= REBUILT_MAX:
+            _drop_stale(heap, self._table_of(slot))
+            heap = self._fitted(heap)
+        page = self._directory.pages[slot >> PAGE_BITS]
+        page.firsts[slot % PAGE_SLOTS] = heap.entries[0]
+        page.heaps[slot % PAGE_SLOTS] = <Heap*> defragmented(heap)
 
     cdef Sample sample(self, int64_t now_ms) noexcept:
         """Samples the expiry times of the first slots that have any."""

@@ -79,12 +79,12 @@ cdef class UseClock:
     cpdef uint32_t used(self, uint32_t lru, int64_t now_ms, bint creates, bint touches) noexcept nogil:
         """The LRU/LFU value of a key after a command on it.
 
-        With `creates`, a key without a value counts as new. Without `touches`, other keys keep their value.
+        With `creates` (a write), a key without a value counts as new. Without `touches`, other keys keep their value.
         """
         cdef int64_t counter
         if creates and lru >> NUMBER_SHIFT != self._number:
             return self.made(now_ms)
-        if not touches:
+        if not touches or (self.ignores_reads and not creates):
             return lru
         if self.observed == TIMES:
             return self.made(now_ms)

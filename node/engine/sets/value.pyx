@@ -19,7 +19,7 @@ from libc.string cimport memcpy, memset
 
 from node.engine.core.buffer cimport clear, close, reserve
 from node.engine.core.items cimport find_item, item_bytes, read_item, skip_item, write_item
-from node.engine.core.memory cimport allocate, free
+from node.engine.core.memory cimport Progress, allocate, free
 from node.engine.core.numbers cimport parse_integer
 from node.engine.core.random cimport below
 from node.engine.core.records cimport (
@@ -27,8 +27,8 @@ from node.engine.core.records cimport (
     value_of,
 )
 from node.engine.core.table cimport (
-    prefetch_entry, bucket_of, close_some, find, following, hash_of, insert, open_table, home_index, prefetch, put_back,
-    random_record, record_at, records_bytes, replace, table_bytes, take,
+    bucket_of, close_some, defragment_table, find, following, hash_of, home_index, insert, open_table, prefetch,
+    prefetch_entry, put_back, random_record, record_at, records_bytes, replace, table_bytes, take,
 )
 from node.engine.core.values cimport register_type
 
@@ -400,12 +400,17 @@ cdef bint _free(void* value, size_t* at) noexcept nogil:
     return False
 
 
+cdef bint _defragment(Value* value, Progress* progress) noexcept nogil:
+    return defragment_table(&(<BigSet*> value).table, progress)
+
+
 set_type.name = b"set"
 set_type.encoding = _encoding
 set_type.length = _length
 set_type.bytes = _bytes
 set_type.copy = _copy
 set_type.free = _free
+set_type.defragment = _defragment
 register_type(&set_type, PACKED_SET)
 register_type(&set_type, ints_kind(2))
 register_type(&set_type, ints_kind(4))

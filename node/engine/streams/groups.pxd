@@ -2,6 +2,7 @@
 
 from libc.stdint cimport int64_t, uint64_t
 
+from node.engine.core.memory cimport Progress
 from node.engine.streams.ids cimport StreamId
 from node.engine.streams.order cimport Order
 from node.engine.streams.names cimport Name, Names
@@ -75,3 +76,4 @@ cdef int64_t entries_up_to(const Stream* stream, StreamId id) noexcept nogil
 cdef void copy_groups(const Names* groups, Names* others) noexcept nogil
 cdef bint close_some_groups(Names* groups) noexcept nogil
 cdef size_t groups_bytes(const Names* groups) noexcept nogil
+cdef bint defragment_group(Group* group, Progress* progress) noexcept nogil

@@ -21,7 +21,8 @@ from node.engine.streams.ages cimport ages_bytes, close_ages, copy_ages, drop_ag
 from node.engine.streams.ids cimport LAST_ID
 from node.engine.streams.names cimport Name, add_name, find_name, take_name
 from node.engine.streams.order cimport (
-    Position, add_to, close_order, copy_order, entry_at, id_of, look_up, move_on, open_order, order_bytes, seek, take_from, to_first,
+    Position, add_to, close_order, copy_order, defragment_order, entry_at, id_of, look_up, move_on, open_order, order_bytes,
+    seek, take_from, to_first,
 )
 
 cdef enum:
@@ -301,3 +302,19 @@ cdef size_t groups_bytes(const Names* groups) noexcept nogil:
             consumer = <const Consumer*> group.consumers.items[nth]
             total += sizeof(Consumer) + consumer.name.size + order_bytes(&consumer.pending)
     return total
+
+
+cdef bint defragment_group(Group* group, Progress* progress) noexcept nogil:
+    """One step; False at the end. `progress.item` counts the consumers' pending entries, then the group's, then their ages."""
+    cdef Order* order
+    if progress.item < group.consumers.count:
+        order = &(<Consumer*> group.consumers.items[progress.item]).pending
+    elif progress.item == group.consumers.count:
+        order = &group.pending
+    elif progress.item == group.consumers.count + 1 and group.ages != NULL:
+        order = &group.ages.order
+    else:
+        return False
+    if not defragment_order(order, progress):
+        progress.item, progress.chunk = progress.item + 1, 0
+    return True

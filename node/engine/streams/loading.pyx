@@ -28,7 +28,7 @@ from node.engine.files.reading cimport (
     Input, big_endian, has, read_length, read_string, reply_error, skip_bytes, skip_lengths, skip_strings,
 )
 from node.engine.core.limits cimport Limits
-from node.engine.core.memory cimport allocate, free
+from node.engine.core.memory cimport allocate, allocate_movable, free
 from node.engine.streams.ages cimport keep_ages
 from node.engine.streams.elements cimport read_number
 from node.engine.streams.groups cimport (
@@ -391,7 +391,7 @@ cdef bint _read_node(Reader* reader) noexcept nogil:
         return False
     if not HEADER_BYTES < text.size <= 0xFFFFFFFFu:
         return reply_error(&reader.input, b"a corrupt stream node")
-    node.pack, node.size, node.capacity = <char*> allocate(text.size), <uint32_t> text.size, <uint32_t> text.size
+    node.pack, node.size, node.capacity = <char*> allocate_movable(text.size), <uint32_t> text.size, <uint32_t> text.size
     memcpy(node.pack, text.start, text.size)
     if not _validate_node(&node, &last):
         free(node.pack)

@@ -2,6 +2,7 @@
 
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 
+from node.engine.core.memory cimport Progress
 from node.engine.streams.ids cimport StreamId
 
 
@@ -79,3 +80,5 @@ cdef void copy_order(const Order* order, Order* other) noexcept nogil
 cdef void close_last(Order* order) noexcept nogil
 cdef void close_order(Order* order) noexcept nogil
 cdef size_t order_bytes(const Order* order) noexcept nogil
+cdef bint defragment_order(Order* order, Progress* progress) noexcept nogil
+cdef void* entry_to_move(const Order* order, Progress* progress) noexcept nogil

@@ -9,7 +9,7 @@ small neighbours are merged.
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memmove
 
-from node.engine.core.memory cimport allocate, free, resized
+from node.engine.core.memory cimport allocate, allocate_movable, defragmented, free, resized
 
 cdef enum:
     CHUNK_ENTRIES = 256
@@ -155,7 +155,7 @@ cdef void copy_order(const Order* order, Order* other) noexcept nogil:
         chunk = &order.chunks[at]
         other.chunks[at] = chunk[0]
         other.chunks[at].first, other.chunks[at].capacity = 0, chunk.count
-        other.chunks[at].memory = <char*> allocate(chunk.count * order.width)
+        other.chunks[at].memory = <char*> allocate_movable(chunk.count * order.width)
         memcpy(other.chunks[at].memory, _entries(order, chunk), chunk.count * order.width)
 
 
@@ -217,7 +217,7 @@ cdef void _new_chunk(Order* order, uint32_t at, StreamId low, uint32_t capacity)
         order.chunks = <Chunk*> resized(order.chunks, order.capacity * sizeof(Chunk))
     chunk = &order.chunks[at]
     memmove(chunk + 1, chunk, (order.size - at) * sizeof(Chunk))
-    chunk.low, chunk.memory, chunk.capacity = low, <char*> allocate(capacity * order.width), <uint16_t> capacity
+    chunk.low, chunk.memory, chunk.capacity = low, <char*> allocate_movable(capacity * order.width), <uint16_t> capacity
     chunk.first = chunk.count = 0
     order.size += 1
 
@@ -243,7 +243,7 @@ cdef void _join(Order* order, uint32_t at) noexcept nogil:
     if at + 1 == order.size or chunk.count + chunk[1].count > HALF_ENTRIES:
         return
     total = chunk.count + chunk[1].count
-    memory = <char*> allocate(total * width)
+    memory = <char*> allocate_movable(total * width)
     memcpy(memory, _entries(order, chunk), chunk.count * width)
     memcpy(memory + chunk.count * width, _entries(order, chunk + 1), chunk[1].count * width)
     free(chunk.memory)
@@ -256,3 +256,25 @@ cdef void _drop(Order* order, uint32_t at) noexcept nogil:
     free(order.chunks[at].memory)
     order.size -= 1
     memmove(order.chunks + at, order.chunks + at + 1, (order.size - at) * sizeof(Chunk))
+
+
+# Defragmentation
+
+
+cdef bint defragment_order(Order* order, Progress* progress) noexcept nogil:
+    """One step over the chunks, using `progress.chunk`; False at the end."""
+    if progress.chunk >= order.size:
+        return False
+    order.chunks[progress.chunk].memory = <char*> defragmented(order.chunks[progress.chunk].memory)
+    progress.chunk += 1
+    return True
+
+
+cdef void* entry_to_move(const Order* order, Progress* progress) noexcept nogil:
+    """The first entry at or after `bucket` and `position` of `progress`; NULL at the end. The caller advances `position`."""
+    while progress.bucket < order.size:
+        if progress.position < order.chunks[progress.bucket].count:
+            return _entries(order, &order.chunks[progress.bucket]) + progress.position * order.width
+        progress.bucket += 1
+        progress.position = 0
+    return NULL

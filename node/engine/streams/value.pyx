@@ -24,13 +24,13 @@ from libc.stdint cimport INT64_MAX, int64_t, uint32_t
 from libc.string cimport memcpy, memmove
 
 from node.engine.files.listpacks cimport FRAME_BYTES_MAX, LISTPACK_END, SHORT_MAX, put_bytes, write_number, write_text
-from node.engine.core.memory cimport allocate, free, resized
+from node.engine.core.memory cimport Progress, allocate, allocate_movable, defragmented, free, resized
 from node.engine.streams.elements cimport element_before, is_text, read_number, skip
-from node.engine.streams.groups cimport close_some_groups, copy_groups, groups_bytes
+from node.engine.streams.groups cimport Group, close_some_groups, copy_groups, defragment_group, groups_bytes
 from node.engine.streams.ids cimport LAST_ID, make_id, ms_of, seq_of
 from node.engine.streams.order cimport (
-    add_to, close_last, close_order, copy_order, entry_at, last_entry, move_back, move_on, open_order, order_bytes, seek,
-    take_first, take_from, to_first,
+    add_to, close_last, close_order, copy_order, defragment_order, entry_at, entry_to_move, last_entry, move_back, move_on,
+    open_order, order_bytes, seek, take_first, take_from, to_first,
 )
 from node.engine.streams.producers cimport close_producers, copy_producers, producers_bytes
 
@@ -240,7 +240,7 @@ cdef void _make_capacity(Node* node, size_t more) noexcept nogil:
     if capacity > node.capacity:
         if node.size:
             capacity += capacity >> 2
-        node.pack = <char*> resized(node.pack, capacity)
+        node.pack = <char*> (allocate_movable(capacity) if node.pack == NULL else resized(node.pack, capacity))
         node.capacity = <uint32_t> capacity
 
 
@@ -549,7 +549,7 @@ cdef Value* _copy(const Value* value) noexcept nogil:
     while position.chunk < other.nodes.size:
         node = <Node*> entry_at(&other.nodes, &position)
         pack = node.pack
-        node.pack, node.capacity = <char*> allocate(node.size), node.size
+        node.pack, node.capacity = <char*> allocate_movable(node.size), node.size
         memcpy(node.pack, pack, node.size)
         move_on(&other.nodes, &position)
     return &other.head
@@ -572,9 +572,30 @@ cdef bint _free(void* value, size_t* _at) noexcept nogil:
     return False
 
 
+cdef bint _defragment(Value* value, Progress* progress) noexcept nogil:
+    """The nodes' content; then part 0, their order; then a part for each group."""
+    cdef Stream* stream = <Stream*> value
+    cdef Node* node = <Node*> entry_to_move(&stream.nodes, progress)
+    cdef bint goes_on
+    if node != NULL:
+        node.pack = <char*> defragmented(node.pack)
+        progress.position += 1
+        return True
+    if progress.part > stream.groups.count:
+        return False
+    if progress.part:
+        goes_on = defragment_group(<Group*> stream.groups.items[progress.part - 1], progress)
+    else:
+        goes_on = defragment_order(&stream.nodes, progress)
+    if not goes_on:
+        progress.part, progress.item, progress.chunk = progress.part + 1, 0, 0
+    return True
+
+
 stream_type.name = b"stream"
 stream_type.encoding = _encoding
 stream_type.length = _length
 stream_type.bytes = _bytes
 stream_type.copy = _copy
 stream_type.free = _free
+stream_type.defragment = _defragment

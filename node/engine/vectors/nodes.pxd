@@ -139,6 +139,7 @@ cdef size_t graph_bytes(const Graph* graph) noexcept nogil
 cdef uint32_t new_node(Graph* graph, const Point* point, float length, char* record, int level) noexcept nogil
 cdef void put_attributes(Node* node, const char* text, size_t size) noexcept nogil
 cdef size_t attributes_bytes(const Node* node) noexcept nogil
+cdef void defragment_node(const Graph* graph, Node* node) noexcept nogil
 cdef void free_last(Graph* graph) noexcept nogil
 cdef void copy_graph(const Graph* graph, Graph* other) noexcept nogil
 

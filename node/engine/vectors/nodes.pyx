@@ -20,7 +20,7 @@ from libc.stdint cimport int8_t, int32_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
 from node.engine.core.bounds cimport bounded
-from node.engine.core.memory cimport allocate, block_bytes, free, give_block, resized, take_block
+from node.engine.core.memory cimport allocate, block_bytes, defragmented_block, free, give_block, resized, take_block
 
 
 cdef extern from "../core/processor.h":
@@ -182,6 +182,14 @@ cdef void put_attributes(Node* node, const char* text, size_t size) noexcept nog
         bounded(<char*> node.attributes, sizeof(uint32_t) + size)
         node.attributes.size = <uint32_t> size
         memcpy(node.attributes.text, text, size)
+
+
+cdef void defragment_node(const Graph* graph, Node* node) noexcept nogil:
+    """Offers a node's attributes and upper layers to the allocator."""
+    if node.attributes != NULL:
+        node.attributes = <Attributes*> defragmented_block(<char*> node.attributes, sizeof(uint32_t) + node.attributes.size)
+    if node.upper != NULL:
+        node.upper = <uint32_t*> defragmented_block(<char*> node.upper, _upper_bytes(graph, node.level))
 
 
 cdef void free_last(Graph* graph) noexcept nogil:

@@ -3,7 +3,7 @@
 
 A set is always a big value: a table of its members, their alphabetical order, and the graph of their vectors.
 A member's record holds the index (`position`) of its node in the graph. The node holds the attributes and points
-back to the record, so a record never moves.
+back to the record, so only defragmentation moves a record.
 
 Vectors can be reduced to fewer dimensions with the signs of a Hadamard matrix, as in Redis. Output i is the
 product of row i and the vector, where component j is negated if i and j have an odd number of bits in common.
@@ -17,13 +17,19 @@ from libc.math cimport sqrtf
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
-from node.engine.core.memory cimport allocate, free
-from node.engine.core.ranking cimport Entry, Position, add_entry, close_chunks, entry_in, fill, move_on, ranking_bytes, take_entry
+from node.engine.core.memory cimport Progress, allocate, free
+from node.engine.core.ranking cimport (
+    Entry, Position, add_entry, close_chunks, defragment_ranked, defragment_ranking, entry_in, fill, move_on, ranking_bytes,
+    take_entry,
+)
 from node.engine.core.records cimport STRING, changed_record, free_record, key_bytes, key_of, new_record, record_bytes
-from node.engine.core.table cimport close_some, find, following, hash_of, insert, open_table, record_at, table_bytes, take
+from node.engine.core.table cimport (
+    close_some, find, following, hash_of, insert, next_entry_to_move, open_table, record_at, table_bytes, take,
+)
 from node.engine.vectors.graph cimport add_node, remove_node
 from node.engine.vectors.nodes cimport (
-    Attributes, attributes_bytes, close_nodes, copy_graph, graph_bytes, open_graph, peak_at, put_attributes, vector_at,
+    Attributes, attributes_bytes, close_nodes, copy_graph, defragment_node, graph_bytes, open_graph, peak_at, put_attributes,
+    vector_at,
 )
 from node.engine.vectors.search cimport Search, close_search
 from node.engine.vectors.shared cimport hold_searches, let_go_on
@@ -222,9 +228,24 @@ cdef bint _free(void* value, size_t* at) noexcept nogil:
     return False
 
 
+cdef bint _defragment(Value* value, Progress* progress) noexcept nogil:
+    """Vectors and nodes stay: their chunks are large and always full. A set that is being searched has a second owner."""
+    cdef VectorSet* set = <VectorSet*> value
+    cdef uint64_t* entry = next_entry_to_move(&set.table, progress)
+    cdef Node* node
+    if entry == NULL:
+        return defragment_ranking(&set.ranking, progress)
+    defragment_ranked(&set.ranking, entry, 0)
+    node = node_of(set, record_at(entry))
+    node.record = record_at(entry)
+    defragment_node(&set.graph, node)
+    return True
+
+
 vectors_type.name = b"vectorset"
 vectors_type.encoding = _encoding
 vectors_type.length = _length
 vectors_type.bytes = _bytes
 vectors_type.copy = _copy
 vectors_type.free = _free
+vectors_type.defragment = _defragment

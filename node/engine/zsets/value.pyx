@@ -22,18 +22,19 @@ from libc.string cimport memcmp, memcpy, memmove
 
 from node.engine.core.buffer cimport append, reserve
 from node.engine.core.items cimport find_item, item_bytes, read_item, skip_item, write_item
-from node.engine.core.memory cimport allocate, free
+from node.engine.core.memory cimport Progress, allocate, free
 from node.engine.core.records cimport (
     DOUBLE, VALUE, changed_record, double_of, free_record, key_bytes, key_of, new_record, stretched_record,
     value_bytes, value_of,
 )
 from node.engine.core.table cimport (
-    close_some, find, following, hash_of, insert, open_table, put_back, record_at, records_bytes, replace, table_bytes,
-    take,
+    close_some, find, following, hash_of, insert, next_entry_to_move, open_table, put_back, record_at, records_bytes, replace,
+    table_bytes, take,
 )
 from node.engine.core.values cimport register_type, release
 from node.engine.core.ranking cimport (
-    Entry, add_entry, close_chunks, fill, locate, rank_of, ranking_bytes, sort_entries, take_entries, take_entry,
+    Entry, add_entry, close_chunks, defragment_ranked, defragment_ranking, fill, locate, rank_of, ranking_bytes, sort_entries,
+    take_entries, take_entry,
 )
 
 
@@ -498,10 +499,20 @@ cdef bint _free(void* value, size_t* at) noexcept nogil:
     return False
 
 
+cdef bint _defragment(Value* value, Progress* progress) noexcept nogil:
+    cdef BigZset* zset = <BigZset*> value
+    cdef uint64_t* entry = next_entry_to_move(&zset.table, progress)
+    if entry == NULL:
+        return defragment_ranking(&zset.ranking, progress)
+    defragment_ranked(&zset.ranking, entry, double_of(record_at(entry)))
+    return True
+
+
 zset_type.name = b"zset"
 zset_type.encoding = _encoding
 zset_type.length = _length
 zset_type.bytes = _bytes
 zset_type.copy = _copy
 zset_type.free = _free
+zset_type.defragment = _defragment
 register_type(&zset_type, SMALL_ZSET)

@@ -36,6 +36,13 @@ REDIS_CHANGED = {
     "slave-lazy-flush",
 }
 VALKEY_CHANGED = {"repl-backlog-size", "syslog-ident"}
+# Defragmentation is on by default, and starts earlier.
+OUR_DEFAULTS = {
+    "activedefrag",
+    "active-defrag-ignore-bytes",
+    "active-defrag-threshold-lower",
+    "active-defrag-threshold-upper",
+}
 
 
 @pytest.mark.parametrize(
@@ -55,7 +62,7 @@ def test_every_recorded_directive_is_known_with_its_default(recording: str, chan
         for name in recorded
     }
     differing = {name for name in recorded if ours[name] != recorded[name]}
-    assert differing == changed
+    assert differing == changed | OUR_DEFAULTS
 
 
 def test_names_are_unique_and_constants_are_named_after_them() -> None:

@@ -19,7 +19,7 @@ from random_commands.clients import CHECKPOINT, MEMORY, RESYNC, SAME_EVERYWHERE,
 from random_commands.data_set import NEVER, DataSet, alive_at, differences, read_data_set
 from random_commands.generator import Request
 from random_commands.nodes import Node
-from random_commands.settings import directives
+from random_commands.settings import defragmentation, directives
 
 Start = Callable[..., Node]
 """Starts a node with a name and arguments."""
@@ -142,6 +142,7 @@ class Nodes(ABC):
         same = [setting for setting in directives(seed) if setting[0] in SAME_EVERYWHERE]
         for number, node in enumerate(self.all):
             node.configure([*directives(seed and seed + number * (seed % 2)), *same])
+            node.ask([defragmentation(seed)])
         self.primary.ask([[b"FLUSHALL"], [b"DEBUG", b"SET-ACTIVE-EXPIRE", b"1"]])
         self.primary.configure([(b"notify-keyspace-events", b""), (b"maxmemory-policy", b"noeviction")])
         self._thaw()

@@ -1,4 +1,7 @@
-"""The directives that decide how values are encoded: the default first, then low and high values."""
+"""The directives that decide how values are encoded: the default first, then low and high values.
+
+A seed also decides whether defragmentation is forced.
+"""
 
 from __future__ import annotations
 
@@ -32,3 +35,8 @@ def directives(seed: int | None) -> Iterator[tuple[bytes, bytes]]:
     share_of_defaults = 1 if seed is None else rng.choice((0, 0.5, 1))
     for name, values in THRESHOLDS.items():
         yield name, b"%d" % (values[0] if rng.random() < share_of_defaults else rng.choice(values[1:]))
+
+
+def defragmentation(seed: int | None) -> list[bytes]:
+    """The request that makes a node move all of its data all the time, for two seeds in three."""
+    return [b"DEBUG", b"FORCE-DEFRAG", b"0" if seed is None or seed % 3 == 2 else b"1"]

@@ -1,0 +1,10 @@
+from typing import Any
+
+class Walk:
+    hits: int
+    misses: int
+    key_hits: int
+    key_misses: int
+    def __init__(self, databases: list[Any], moves_all: bool) -> None: ...
+    def skip_rest(self) -> None: ...
+    def run(self, slice_us: int) -> bool: ...
