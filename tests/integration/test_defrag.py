@@ -77,13 +77,14 @@ def test_memory_of_deleted_strings_is_returned(node: Node, count: int, size: int
     [
         lambda key, number, text: ("HSET", key, number, text),
         lambda key, number, text: ("HSETEX", key, "EX", 9000 + number, "FIELDS", 1, number, text),
+        lambda key, _number, text: ("RPUSH", key, text),
         lambda key, number, text: ("SADD", key, f"{number}{text}"),
         lambda key, number, text: ("ZADD", key, number % 7, f"{number}{text}"),
         lambda key, number, text: ("XADD", key, number + 1, "field", text),
         lambda key, number, text: ("ARSET", key, number * 3, text),
         lambda key, number, text: ("VADD", key, "VALUES", 2, 1, number, f"{number}{text}", "EF", 4),
     ],
-    ids=["hash", "hash with expiry", "set", "sorted set", "stream", "array", "vector set"],
+    ids=["hash", "hash with expiry", "list", "set", "sorted set", "stream", "array", "vector set"],
 )
 def test_memory_between_the_parts_of_a_value_is_returned(node: Node, write: Callable[..., Words]) -> None:
     node.run(write(f"key:{key}", number, "x" * 10_000) for number in range(600) for key in range(5))

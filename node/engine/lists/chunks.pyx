@@ -19,7 +19,7 @@ from node.engine.files.lzf cimport pack, unpack
 from node.engine.lists.runs cimport (
     Cut, count_equal, cut_of, read_before, spliced_text, text_at, text_bytes, write_spliced, write_text, write_without,
 )
-from node.engine.core.memory cimport allocate, free
+from node.engine.core.memory cimport allocate, allocate_movable, free
 
 
 cdef enum:
@@ -87,7 +87,7 @@ cdef void _compress(Chunk* chunk) noexcept nogil:
         chunk.state = INCOMPRESSIBLE
         return
     free(chunk.memory)
-    chunk.memory = <char*> memcpy(allocate(packed), _scratch, packed)
+    chunk.memory = <char*> memcpy(allocate_movable(packed), _scratch, packed)
     chunk.state, chunk.slots, chunk.capacity = COMPRESSED, 0, <uint32_t> packed
 
 
@@ -105,7 +105,7 @@ cdef inline void _make_plain(Chunk* chunk) noexcept nogil:
     """Prepares a chunk for a change in place."""
     cdef char* memory
     if chunk.state == COMPRESSED:
-        memory = <char*> allocate(chunk.count + chunk.end)
+        memory = <char*> allocate_movable(chunk.count + chunk.end)
         unpack(<const unsigned char*> chunk.memory, chunk.capacity, <unsigned char*> memory, chunk.count + chunk.end)
         free(chunk.memory)
         chunk.memory, chunk.slots, chunk.capacity = memory, chunk.count, chunk.end
@@ -170,7 +170,7 @@ cdef Chunk* _begin_chunk(BigList* big, uint32_t text, bint left) noexcept nogil:
         chunk.number = neighbour.number + (0 if left else neighbour.count)
         _fit(neighbour)
         slots, capacity = LIKELY_ITEMS, capacity + (min(neighbour.capacity, <uint32_t> CHUNK_BYTES) >> 3)
-    chunk.memory = <char*> allocate(slots + capacity)
+    chunk.memory = <char*> allocate_movable(slots + capacity)
     chunk.slots, chunk.capacity, chunk.count, chunk.state = slots, capacity, 0, PLAIN
     chunk.first = slots if left else 0
     chunk.start = chunk.end = capacity if left else 0
@@ -200,7 +200,7 @@ cdef void _fit(Chunk* chunk) noexcept nogil:
 
 cdef void _move(Chunk* chunk, uint8_t slots, uint8_t first, uint32_t capacity, uint32_t start) noexcept nogil:
     """Moves a chunk's content to a new allocation with this layout."""
-    cdef char* memory = <char*> allocate(slots + capacity)
+    cdef char* memory = <char*> allocate_movable(slots + capacity)
     cdef uint32_t used = chunk.end - chunk.start
     memcpy(memory + first, chunk.memory + chunk.first, chunk.count)
     memcpy(memory + slots + start, chunk.memory + chunk.slots + chunk.start, used)
@@ -247,7 +247,7 @@ cdef void drop_items(BigList* big, Py_ssize_t count, bint left) noexcept nogil:
 cdef void _splice(Chunk* to, const Run* run, Cut cut, const Item* item) noexcept nogil:
     """Builds a chunk from a run, with the cut replaced by `item` (NULL: by nothing)."""
     cdef size_t text = spliced_text(run, &cut, item), count = run.count - cut.count + (item != NULL)
-    to.memory = <char*> allocate(max(count + text, <size_t> 1))
+    to.memory = <char*> allocate_movable(max(count + text, <size_t> 1))
     to.slots, to.first, to.count, to.state = <uint8_t> count, 0, <uint8_t> count, PLAIN
     to.capacity, to.start, to.end = <uint32_t> text, 0, <uint32_t> text
     write_spliced(run, &cut, item, <unsigned char*> to.memory, to.memory + count)
@@ -428,7 +428,7 @@ cdef void copy_chunks(const BigList* big, BigList* other) noexcept nogil:
         chunk = chunks_of(other) + at
         chunk[0] = chunks_of(big)[at]
         size = chunk.slots + chunk.capacity
-        chunk.memory = <char*> memcpy(allocate(size), chunk.memory, size)
+        chunk.memory = <char*> memcpy(allocate_movable(size), chunk.memory, size)
         _fit(chunk)
 
 

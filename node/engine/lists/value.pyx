@@ -35,7 +35,7 @@ from node.engine.lists.chunks cimport (
 from node.engine.lists.runs cimport (
     Cut, count_equal, cut_of, find_equal, spliced_text, text_at, text_bytes, write_spliced, write_text, write_without,
 )
-from node.engine.core.memory cimport allocate, free
+from node.engine.core.memory cimport Progress, allocate, defragmented, free
 from node.engine.core.records cimport VALUE, changed_record
 from node.engine.core.table cimport record_at, replace
 from node.engine.core.values cimport Value, register_type, release
@@ -488,10 +488,20 @@ cdef bint _free(void* value, size_t* _at) noexcept nogil:
     return False
 
 
+cdef bint _defragment(Value* value, Progress* progress) noexcept nogil:
+    cdef BigList* big = <BigList*> value
+    if progress.chunk >= <size_t> big.size:
+        return False
+    chunks_of(big)[progress.chunk].memory = <char*> defragmented(chunks_of(big)[progress.chunk].memory)
+    progress.chunk += 1
+    return True
+
+
 list_type.name = b"list"
 list_type.encoding = _encoding
 list_type.length = _length
 list_type.bytes = _bytes
 list_type.copy = _copy
 list_type.free = _free
+list_type.defragment = _defragment
 register_type(&list_type, SMALL_LIST)
