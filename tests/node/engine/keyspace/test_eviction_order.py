@@ -98,9 +98,11 @@ def test_the_keys_nearest_to_expiry_are_evicted_first(count):
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "volatile-lru", "volatile-lfu"])
 def test_the_pool_comes_close_to_the_true_order(policy, count, tag):
     """Nearly all of the evicted tenth is from the less used half, and most from the least used fifth."""
-    data = Dataset(policy, count, tag=tag, seed=2)
-    data.make_volatile()
-    evicted = data.evict_numbers(count // 10)
+    evicted = []
+    for seed in range(40_000 // count):  # the order in a table differs from process to process
+        data = Dataset(policy, count, tag=b"%b%d" % (tag, seed), seed=seed)
+        data.make_volatile()
+        evicted += data.evict_numbers(count // 10)
     assert sum(number >= count // 2 for number in evicted) > 0.97 * len(evicted)
     assert sum(number >= count * 8 // 10 for number in evicted) > 0.6 * len(evicted)
 
