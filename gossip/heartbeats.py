@@ -11,8 +11,8 @@ A primary serves only while it hears from a majority of the primaries itself (`g
 cluster the PINGs above see to that. In a large one gossip saves most of them, so a primary also pings as many
 silent primaries as it needs for a majority (`keep_in_touch`).
 
-A node that is short of CPU reads gossip late, so ever more members seem due, and their answers would starve it
-and them further. So in a large cluster a round that starts late is short, and is the last of its period.
+A node that is short of CPU reads gossip late, so ever more members seem due, and their answers would starve
+it and them further. So in a large cluster a round that starts late is short, and is the last of its period.
 
 Source: the Redis cluster specification, "Heartbeat and gossip messages".
 """
