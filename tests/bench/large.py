@@ -1,6 +1,6 @@
 """Large clusters: what a node costs, and how soon a third of the primaries is replaced.
 
-    python tests/bench/large.py [--real 6 120 250] [--peer 120] [--mixed 120] [--simulated 120 250 500 1000]
+    python tests/bench/large.py [--real 6 120] [--peer 120] [--mixed 120] [--simulated 120 250]
 
 Each option takes sizes; without options, these are run. Half of the nodes are replicas, and the node time-out
 is 15 s. Real nodes are processes on this machine, created by `ctl`: Shoal (--real), the peer (--peer), or
@@ -234,7 +234,7 @@ def measure_simulated(count: int) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
-    kinds = {"real": [6, 120, 250], "peer": [120], "mixed": [120], "simulated": [120, 250, 500, 1000]}
+    kinds = {"real": [6, 120], "peer": [120], "mixed": [120], "simulated": [120, 250]}
     for kind in kinds:
         parser.add_argument(f"--{kind}", type=int, nargs="+", default=[], metavar="NODES")
     parser.add_argument(
