@@ -45,9 +45,9 @@ def null_record(call, argv):
 
 @command(b"ABORTON", arity=2, group="module", since="1.0.0")
 def abort_on(call, argv):
-    """Aborts at the next call of a function in this file of node/commands."""
+    """Aborts at the next call of a function in this file of node."""
     def trace(frame, *_):
-        if frame.f_code.co_filename.endswith(f"commands/{argv[1].decode()}.py"):
+        if frame.f_code.co_filename.endswith(f"node/{argv[1].decode()}.py"):
             os.abort()
     sys.settrace(trace)
     return OK
@@ -144,10 +144,14 @@ def test_arguments_are_escaped_and_cut_when_they_may_be_shown(node_with):
 @pytest.mark.parametrize(
     ("file", "request_", "line"),
     [
-        ("config", ("CONFIG", "GET", "port"), 'CONFIG|GET "port"'),
-        ("config", ("CONFIG", "SET", "requirepass", "hunter2"), "CONFIG|SET (arguments not shown: 2)"),
-        ("acl", ("ACL", "SETUSER", "bob", ">hunter2"), "ACL|SETUSER (arguments not shown: 2)"),
-        ("connection", ("AUTH", "bob", "hunter2"), "AUTH (arguments not shown: 2)"),
+        ("commands/config", ("CONFIG", "GET", "port"), 'CONFIG|GET "port"'),
+        (
+            "commands/config",
+            ("CONFIG", "SET", "requirepass", "hunter2"),
+            "CONFIG|SET (arguments not shown: 2)",
+        ),
+        ("commands/acl", ("ACL", "SETUSER", "bob", ">hunter2"), "ACL|SETUSER (arguments not shown: 2)"),
+        ("acl/service", ("AUTH", "bob", "hunter2"), "AUTH (arguments not shown: 2)"),
     ],
 )
 def test_passwords_are_never_shown(node_with, file, request_, line):
