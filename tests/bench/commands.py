@@ -3,10 +3,10 @@
     python tests/bench/commands.py [--only REGEX] [--depth 16] [--rounds 3] [--cpu N] [--first REQUESTS]
                                    [--worker] [--table]
 
-One connection to each server sends pipelines, in turns (side_by_side.py). With `--table` it prints what
-docs/performance.md has of it. `--first 'HELLO 3|CLIENT TRACKING ON'` measures every command for a client that
-has sent these, and `--worker` while another client waits for a key. A peer that refuses a request is left out
-of that case.
+One connection to each server sends pipelines, in turns (side_by_side.py). With `--table` it prints one
+row for each group of commands. `--first 'HELLO 3|CLIENT TRACKING ON'` measures every command for a client
+that has sent these, and `--worker` while another client waits for a key. A peer that refuses a request is
+left out of that case.
 
 In a request `?1000` stands for a random number below that, `#` for the number of a key or element that is
 made before, and `@name` for the sum of a script of scripts/. Between `;` stand requests that are sent and
@@ -222,7 +222,7 @@ def main() -> None:
     parser.add_argument("--cpu", help="pin the servers to this core, and the client to another")
     parser.add_argument("--first", default="", help="what the client sends before all else, between |")
     parser.add_argument("--worker", action="store_true", help="another client waits for a key meanwhile")
-    parser.add_argument("--table", action="store_true", help="by name, as in docs/performance.md")
+    parser.add_argument("--table", action="store_true", help="one row for each group of commands")
     options = parser.parse_args()
     ratios = []
     with running(options.cpu) as servers:
