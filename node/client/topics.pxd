@@ -15,6 +15,7 @@ cdef struct Interest:
     Interest* previous_own
     Interest* next_own
     int mark  # for the user of the topic
+    bint is_indexed
 
 
 cdef struct Interests:  # oldest first; all zeros: empty
@@ -42,6 +43,7 @@ cdef struct Length:
 
 cdef struct Topics:
     Table table  # names, each with the address of its first topic
+    Table index  # of some interests, by their `topic` and `own`
     size_t count
     bint counts_lengths
     Buffer lengths  # of the names, as `Length`, shortest first

@@ -3,7 +3,8 @@
 
 A *topic* is a name (a key, a channel, a prefix) in a database, with an optional *detail* that tells topics of
 the same name apart. An *interest* joins a client to a topic. It is in two lists, the topic's and the client's,
-both in order of arrival, so either side can visit or drop its interests in constant time each.
+both in order of arrival, so either side can visit or drop its interests in constant time each. An interest
+that joins two long lists is also indexed. So any is found near the start of a list, or in the index.
 
 A topic is freed with its last interest, unless it is *pinned*: code that walks a topic while clients leave it
 increments `pins` first, and calls `unpin` afterwards.
@@ -16,10 +17,19 @@ from node.engine.core.memory cimport give_block, take_block
 from node.engine.core.records cimport STRING, free_record, key_of, new_record, value_of
 from node.engine.core.table cimport close_table, find, following, hash_of, insert, open_table, record_at, take
 
+cdef enum:
+    SEARCHED_MAX = 16  # interests at the start of a list
+
+
+cdef struct Pair:  # the key of an interest in the index
+    const Topic* topic
+    const Interests* own
+
 
 cdef void open_topics(Topics* topics, bint counts_lengths) noexcept nogil:
     """`topics` is all zeros, and must stay where it is. With `counts_lengths`, a name can be looked up by its prefixes."""
     open_table(&topics.table)
+    open_table(&topics.index)
     topics.counts_lengths = counts_lengths
 
 
@@ -32,22 +42,23 @@ cdef void close_topics(Topics* topics) noexcept nogil:
         (<Topic**> pinned.start)[at].pins = 1
     unpin_all(&pinned)
     close_table(&topics.table)
+    close_table(&topics.index)
     close(&topics.lengths)
 
 
 # Topics
 
 
-cdef inline Topic* _first_in(const char* record) noexcept nogil:
-    cdef Topic* topic
-    memcpy(&topic, value_of(record), sizeof(topic))
-    return topic
+cdef inline void* _address_in(const char* record) noexcept nogil:
+    cdef void* address
+    memcpy(&address, value_of(record), sizeof(address))
+    return address
 
 
 cdef Topic* first_topic(const Topics* topics, const char* name, size_t size, uint64_t hashed) noexcept nogil:
     """The oldest topic of this name, or NULL; `other` leads to the rest."""
     cdef uint64_t* entry = find(&topics.table, name, size, hashed) if topics.count else NULL
-    return NULL if entry == NULL else _first_in(record_at(entry))
+    return NULL if entry == NULL else <Topic*> _address_in(record_at(entry))
 
 
 cdef Topic* find_topic(const Topics* topics, const char* name, size_t size) noexcept nogil:
@@ -88,7 +99,7 @@ cdef void _free_if_unused(Topic* topic) noexcept nogil:
     if topics == NULL or topic.pins or topic.interests.count:
         return
     record = record_at(find(&topics.table, topic.name, topic.size, topic.hashed))
-    before = _first_in(record)
+    before = <Topic*> _address_in(record)
     if before != topic:
         while before.other != topic:
             before = before.other
@@ -125,7 +136,7 @@ cdef Topic* next_topic(const Topics* topics, Walk* walk) noexcept nogil:
     cdef const char* record
     walk.topic = NULL if walk.topic == NULL else walk.topic.other
     if walk.topic == NULL and (record := following(&topics.table, &walk.bucket, &walk.position)) != NULL:
-        walk.topic = _first_in(record)
+        walk.topic = <Topic*> _address_in(record)
     return walk.topic
 
 
@@ -154,20 +165,34 @@ cdef void unpin_all(Buffer* pinned) noexcept nogil:
 
 
 cdef Interest* find_interest(const Topic* topic, const Interests* own) noexcept nogil:
-    """A holder's interest in a topic, or NULL; `topic` may be NULL. It searches the shorter list."""
-    cdef Interest* interest
-    if topic == NULL:
-        return NULL
-    cdef bint by_topic = topic.interests.count < own.count
-    interest = topic.interests.first if by_topic else own.first
-    while interest != NULL and not (interest.topic == topic and interest.own == own):
-        interest = interest.next if by_topic else interest.next_own
-    return interest
+    """A holder's interest in a topic that has a name, or NULL; `topic` may be NULL."""
+    cdef Pair pair = Pair(topic, own)
+    cdef Interest* of_topic = NULL if topic == NULL else topic.interests.first
+    cdef Interest* of_holder = own.first
+    for _ in range(SEARCHED_MAX):
+        if of_topic == NULL or of_holder == NULL:
+            return NULL
+        if of_topic.own == own:
+            return of_topic
+        if of_holder.topic == topic:
+            return of_holder
+        of_topic, of_holder = of_topic.next, of_holder.next_own
+    cdef uint64_t* entry = find(&topic.topics.index, <const char*> &pair, sizeof(pair), _hash_of_pair(&pair))
+    return NULL if entry == NULL else <Interest*> _address_in(record_at(entry))
+
+
+cdef inline uint64_t _hash_of_pair(const Pair* pair) noexcept nogil:
+    return hash_of(<const char*> pair, sizeof(Pair))
 
 
 cdef Interest* add_interest(Topic* topic, Interests* own, void* holder) noexcept nogil:
     cdef Interest* interest = <Interest*> take_block(sizeof(Interest))
-    interest[0] = Interest(topic, holder, own, topic.interests.last, NULL, own.last, NULL, 0)
+    cdef Pair pair = Pair(topic, own)
+    cdef bint is_indexed = topic.topics != NULL and min(topic.interests.count, own.count) >= SEARCHED_MAX
+    interest[0] = Interest(topic, holder, own, topic.interests.last, NULL, own.last, NULL, 0, is_indexed)
+    if is_indexed:
+        record = new_record(<const char*> &pair, sizeof(pair), STRING, <const char*> &interest, sizeof(interest), 0, NULL)
+        insert(&topic.topics.index, record, _hash_of_pair(&pair))
     (&topic.interests.first if interest.previous == NULL else &interest.previous.next)[0] = interest
     (&own.first if interest.previous_own == NULL else &interest.previous_own.next_own)[0] = interest
     topic.interests.last = own.last = interest
@@ -179,6 +204,9 @@ cdef Interest* add_interest(Topic* topic, Interests* own, void* holder) noexcept
 cdef void drop_interest(Interest* interest) noexcept nogil:
     cdef Topic* topic = interest.topic
     cdef Interests* own = interest.own
+    cdef Pair pair = Pair(topic, own)
+    if interest.is_indexed:
+        free_record(take(&topic.topics.index, <const char*> &pair, sizeof(pair), _hash_of_pair(&pair)))
     (&topic.interests.first if interest.previous == NULL else &interest.previous.next)[0] = interest.next
     (&topic.interests.last if interest.next == NULL else &interest.next.previous)[0] = interest.previous
     (&own.first if interest.previous_own == NULL else &interest.previous_own.next_own)[0] = interest.next_own

@@ -84,3 +84,18 @@ def test_messages_of_earlier_turns_hold_nobody_back(new_peer: Any) -> None:
     peer.node.clock.now_ms += 1
     assert peer.exchange([command([b"PUBLISH", b"c", b"m"]) * 9]) == b":1\r\n" * 9
     assert peer.node.pubsub.queued == 9
+
+
+def test_many_clients_on_many_channels_are_subscribed_once_each(new_peer: Any) -> None:
+    """More of both than are searched one by one."""
+    rng, peer = random.Random(1), new_peer()
+    clients, names = [peer.another() for _ in range(40)], [b"c%d" % number for number in range(40)]
+    subscribed: list[set[bytes]] = [set() for _ in clients]
+    for _ in range(400):
+        number, chosen, joins = rng.randrange(len(clients)), rng.sample(names, 20), rng.random() < 0.75
+        replies = clients[number].exchange([command([b"SUBSCRIBE" if joins else b"UNSUBSCRIBE", *chosen])])
+        (subscribed[number].update if joins else subscribed[number].difference_update)(chosen)
+        assert replies.endswith(b":%d\r\n" % len(subscribed[number]))
+    for name in names:
+        audience = sum(name in own for own in subscribed)
+        assert peer.exchange([command([b"PUBLISH", name, b"m"])]) == b":%d\r\n" % audience
