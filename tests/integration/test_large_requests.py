@@ -9,6 +9,7 @@ import hiredis
 import pytest
 
 from node.engine.files.crc64 import crc64
+from waiting import wait_until
 
 MB = 1 << 20
 MEMBER = "m" * 1024
@@ -178,3 +179,24 @@ def test_a_reply_is_not_built_beyond_the_output_limit(shoal_node):
         peak_kb = next(int(line.split()[1]) for line in status if line.startswith("VmHWM:"))
     assert peak_kb < 500_000
     assert observer.call("EVAL", "return #redis.call('SRANDMEMBER', 'set', -10000)", 0) == 10_000
+
+
+@pytest.mark.parametrize("edit", [("SETBIT", 0, 1), ("SETRANGE", 0, "x"), ("APPEND", "x")], ids=str)
+def test_editing_a_string_that_a_reply_still_refers_to_needs_memory_for_a_copy(shoal_node, edit):
+    node = shoal_node("--save", "")
+    client, reader = node.connect(), node.connect()
+    client.call("SETRANGE", "k", 100 * MB, "v")
+    reader.send(b"GET k\r\n")
+    wait_until(lambda: b"cmd=get" in client.call("CLIENT", "LIST"), "the reply is waiting")
+    _limit(node, 48 * MB)
+    assert _error(client.call(edit[0], "k", *edit[1:])) == NO_MEMORY
+    assert client.call("GETRANGE", "k", 0, 0) == b"\0"
+
+
+def test_the_dump_of_a_compressed_list_needs_memory_for_its_elements(shoal_node):
+    node = shoal_node("--save", "", "--rdbcompression", "no", "--list-compress-depth", "1")
+    client = node.connect()
+    for _ in range(100):
+        client.call("RPUSH", "k", *[MEMBER] * 1024)
+    _limit(node, 48 * MB)
+    assert _error(client.call("DUMP", "k")) == NO_MEMORY

@@ -9,6 +9,8 @@ from libc.string cimport memset
 from node.engine.core.buffer cimport reserve
 from node.engine.command cimport engine_handler
 from node.engine.files.value cimport append_footer, close_saving, save_value
+from node.engine.lists.chunks cimport span_bytes
+from node.engine.lists.value cimport big_list, is_list
 from node.engine.request cimport Key, Request
 from node.engine.core.values cimport Saving, big_bytes
 
@@ -21,7 +23,10 @@ cdef int dump(Request request) noexcept nogil:
     cdef Saving to
     if not request.read(&key, 1):
         return request.reply_null()
-    if not request.has_memory(big_bytes(key.record) * 3 // 2):  # a buffer grows by half
+    cdef size_t size = big_bytes(key.record)
+    if size and is_list(key.record) and big_list(key.record).depth and not request.db.small.dump_compressed:
+        size += span_bytes(big_list(key.record), 0, big_list(key.record).count)
+    if not request.has_memory(size * 3 // 2):  # a buffer grows by half
         return 0
     memset(&to, 0, sizeof(Saving))
     to.compresses, to.reader = request.db.small.dump_compressed, request.db.small.dump_reader

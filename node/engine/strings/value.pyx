@@ -76,7 +76,9 @@ cdef int64_t longest_string(Request request) noexcept nogil:
 cdef bint may_grow_string(Request request, const Key* key, size_t size) noexcept nogil:
     """Whether there is memory to edit the key's string to `size` bytes; False if the request is refused."""
     cdef const BigString* string = big_string(key.record) if key.record != NULL and is_big_string(key.record) else NULL
-    cdef size_t capacity = 0 if string == NULL or (string.blob != NULL and string.blob.owners > 1) else string.capacity
+    cdef size_t capacity = 0 if string == NULL else string.capacity
+    if string != NULL and string.blob != NULL and string.blob.owners > 1:  # the edit copies all of it
+        size, capacity = max(size, string.size), 0
     return size <= capacity or request.has_memory(size + size // SPARE_SHARE - capacity)
 
 
