@@ -32,6 +32,7 @@ class Buffers:
     longest_input: int = 0
     longest_output: int = 0
     client_output: int = 0
+    client_shared: int = 0  # replies that only refer to long strings; not part of `client_output`
     replica_output: int = 0
     client_input: int = 0
     replica_input: int = 0
@@ -39,8 +40,7 @@ class Buffers:
     def add(self, clients: Collection[Client], now_ms: int) -> None:
         self.active += count_seen(clients, now_ms - _ACTIVE_MS)
         for client in not_at_rest(clients):
-            transport = client
-            output, pending = transport.output_bytes(), transport.pending_bytes()
+            output, pending = client.output_bytes(), client.pending_bytes()
             self.longest_input = max(self.longest_input, pending)
             self.longest_output = max(self.longest_output, output)
             if client.is_replica:
@@ -48,7 +48,9 @@ class Buffers:
                 self.replica_output += output
                 self.replica_input += pending
             else:
-                self.client_output += output
+                shared = client.shared_output_bytes()
+                self.client_shared += shared
+                self.client_output += output - shared
                 self.client_input += pending
 
 

@@ -139,7 +139,6 @@ def keep_for_large_values() -> None:
         choose(_TRIM_THRESHOLD, _KEPT_BYTES)
 
 
-@cache
 class MemoryWatch:
     """Measures the data: `used_bytes` in its answers excludes the program and Lua (`scripts_bytes`). Tracks
     the peak, and the cost of a measurement. `changes` returns the number of changes to keys so far.

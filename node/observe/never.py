@@ -11,7 +11,7 @@ from node.observe.info import Info
 
 _FIELDS = {
     "memory": (
-        "allocator_muzzy mem_replica_full_sync_buffer mem_clients_normal_shared mem_clients_normal_unshared "
+        "allocator_muzzy mem_replica_full_sync_buffer mem_clients_normal_unshared "
         "mem_overhead_db_hashtable_rehashing mem_replicas_repl_buffer"
     ),
     "persistence": "module_fork_in_progress module_fork_last_cow_size",

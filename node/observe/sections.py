@@ -208,6 +208,7 @@ def _memory_fields(
         ("mem_total_replication_buffers", backlog + clients.replica_output),
         ("mem_clients_slaves", clients.replica_output),
         ("mem_clients_normal", clients.client_output),
+        ("mem_clients_normal_shared", clients.client_shared),
         ("mem_allocator", "python"),
     ]
 

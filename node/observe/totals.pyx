@@ -53,7 +53,7 @@ cdef class Totals:
             self.hits += each.hits
             self.misses += each.misses
             self.expired_keys += each.expired_total
-            self.expired_fields += <int64_t> (<object> each).expired_fields_total
+            self.expired_fields += each.expired_fields_total
             if each.count:
                 sample = (<KeyExpiries> each.expiries).sample(now_ms)
                 looked_at += sample.looked_at

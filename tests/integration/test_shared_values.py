@@ -134,3 +134,13 @@ def test_a_compressed_string_is_restored_and_loaded(shoal_node: Start, size: int
     assert client.call("APPEND", "a", "y") == size + 1
     assert client.call("DEBUG", "RELOAD") == b"OK"
     assert client.call("MGET", "k", "a", "b") == [value, value + b"y", value]
+
+
+def test_a_reply_that_refers_to_a_value_is_not_counted_as_a_buffer(shoal_node: Start) -> None:
+    node = shoal_node(*OPTIONS)
+    client, reader = node.connect(), node.connect()
+    client.call("SET", "k", VALUE)
+    reader.send(packed(("GET", "k"), ("GET", "k")))
+    wait_until(lambda: field(client, "mem_clients_normal_shared") > len(VALUE), "the replies are waiting")
+    assert field(client, "mem_clients_normal") < MB
+    assert field(client, "used_memory_dataset") >= len(VALUE)
