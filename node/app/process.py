@@ -54,7 +54,7 @@ class PidFile:
         try:
             with open(self._path, "w", encoding="ascii") as file:
                 file.write(f"{os.getpid()}\n")
-            self._written = True
+            self._written = os.path.isfile(self._path)  # a device, such as /dev/null, must not be removed
         except OSError as failed:
             self._log.warning(f"Failed to write PID file: {failed.strerror}")
 

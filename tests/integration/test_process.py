@@ -116,6 +116,14 @@ class TestStart:
         assert node.exit_status() == 0
         assert "bye bye" in (node.directory / "node.log").read_text()
 
+    def test_a_pidfile_that_is_a_device_is_not_removed(self, shoal_node, tmp_path):
+        link = tmp_path / "null"
+        link.symlink_to(os.devnull)
+        node = shoal_node("--pidfile", str(link), "--save", "")
+        node.process.terminate()
+        assert node.exit_status() == 0
+        assert link.is_symlink()
+
     def test_pidfile(self, shoal_node):
         node = shoal_node("--pidfile", "node.pid")
         file = node.directory / "node.pid"
