@@ -25,6 +25,7 @@ from ctl.plan.doctor_facts import Examination
 from ctl.plan.findings.stopped import suggest_start
 from ctl.render import machine
 from ctl.render.memory import coverage
+from ctl.text import one_line
 
 
 def sample_option(function: Decorated) -> Decorated:
@@ -59,6 +60,9 @@ def command(
     where = target(addr, directory, user, password)
     examination = run(lambda: _examine(where, sample))
     scan = examination.scan
+    why = next(
+        (node.problem for node in scan.nodes.values() if node.problem), "`ctl cluster memory` scans all"
+    )
     report_findings(
         examination.snapshot,
         suggest_start(diagnose(examination), examination.snapshot, where.startable),
@@ -66,7 +70,7 @@ def command(
         as_json=as_json,
         facts=machine.sample(scan),
         advice=True,
-        footer=f"{coverage(scan)} sampled" + ("" if scan.complete else "; `ctl cluster memory` scans all"),
+        footer=f"{coverage(scan)} sampled" + ("" if scan.complete else f"; {one_line(why)}"),
     )
 
 

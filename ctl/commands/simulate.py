@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +14,7 @@ from ctl.errors import EXIT_FAILED, UsageError
 from ctl.execute.inspection import inspect
 from ctl.execute.simulation.run import simulate
 from ctl.inspection import Inspection
-from ctl.plan.simulation.directives import NODE_TIMEOUT, parse_directives
+from ctl.plan.simulation.directives import NODE_TIMEOUT, PERIOD_MS_MAX, parse_directives
 from ctl.plan.simulation.scenario import VERBS, Question, plan_scenario
 from ctl.plan.simulation.shape import ZONES, Shape, imagine
 from ctl.render import machine, simulation
@@ -21,7 +22,13 @@ from ctl.render.console import say, stdout
 from ctl.render.progress import progress
 
 OF_A_SHAPE = ("replicas", "hosts", "zones", "durable")
-OF_A_CLUSTER = {"addr": "--addr", "directory": "--dir", "user": "--user", "password": "--password"}
+OF_A_CLUSTER = {
+    "addr": "--addr",
+    "directory": "--dir",
+    "user": "--user",
+    "password": "--password",
+    "tls_on": "--tls",
+}
 
 
 def fault_options(function: Decorated) -> Decorated:
@@ -50,9 +57,14 @@ def fault_options(function: Decorated) -> Decorated:
 @click.option("--zones", default=1, type=click.IntRange(1, len(ZONES)), help="Zones, named a, b, c …")
 @click.option("--durable", is_flag=True, help="As in `ctl cluster create`.")
 @click.option(
-    "--node-timeout", type=click.IntRange(100, 600_000), metavar="MS", help=f"Another {NODE_TIMEOUT}."
+    "--node-timeout",
+    type=click.IntRange(100, PERIOD_MS_MAX),
+    metavar="MS",
+    help=f"Set {NODE_TIMEOUT} on all nodes.",
 )
-@click.option("--node-option", multiple=True, metavar="NAME=VALUE", help="Another directive; repeatable.")
+@click.option(
+    "--node-option", multiple=True, metavar="NAME=VALUE", help="Set a directive on all nodes; repeatable."
+)
 @click.option(
     "--latency",
     default=1,
@@ -91,6 +103,8 @@ def command(html: Path | None, as_json: bool, **options: Any) -> None:
 
 def _question(options: dict[str, Any]) -> Question:
     """Raises UsageError, PlanError."""
+    if math.isnan(options["duration"] or 0):
+        raise UsageError("--duration is not a number")
     directives = parse_directives(options["node_option"])
     if options["node_timeout"] is not None:
         if NODE_TIMEOUT in directives:

@@ -96,7 +96,7 @@ def _heading(report: Report) -> str:
 
 
 def _setting(report: Report) -> str:
-    """`40 of 120 nodes are hit, 20 of 60 primaries · node time-out 15000 ms · seed 1`."""
+    """`hits 40 of 120 nodes, 20 of 60 primaries · node time-out 15000 ms · seed 1`."""
     scenario = report.scenario
     hit = [member for fault in scenario.faults for member in fault.members]
     primaries = sum(bool(member.line.slots) for member in hit)
@@ -166,7 +166,7 @@ def _unavailable(report: Report) -> Section:
         (name, _slots_cell(shards), _how_long(shards), _bar(shards, scale_ms), CAUSES[cause])
         for name, cause, shards in _rows(report)
     ]
-    headings = ("shard", "slots", "how long", f"0 to {duration(scale_ms)}", "why")
+    headings = ("shard", "slots", "how long", f"0 to {duration(scale_ms)}", "first cause")
     sentences = []
     if report.recovers and any(cause == "coverage" for _, cause, _ in _rows(report)):
         sentences.append(

@@ -188,7 +188,8 @@ class Simulated(Cluster):
         up = [life.core.state.me for life in lives]
         for life in lives:
             seen = life.core.state.members
-            if not all(seen[node_id].unreachable for node_id in down):
+            # Without a majority, a suspicion never becomes a verdict.
+            if not all(seen[each].failed if life.core.ok else seen[each].unreachable for each in down):
                 return False
             if any(seen[me.node_id].unreachable or seen[me.node_id].votes != me.votes for me in up):
                 return False

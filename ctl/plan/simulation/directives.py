@@ -8,6 +8,7 @@ from ctl.plan.steps import ArgumentError
 from gossip.settings import Settings
 
 NODE_TIMEOUT = "cluster-node-timeout"
+PERIOD_MS_MAX = 600_000  # a run lasts several periods
 
 
 def _number(least: int, unit: int = 1) -> Callable[[str], int]:
@@ -54,6 +55,9 @@ def parse_directives(options: Iterable[str]) -> dict[str, str]:
             )
         if name.lower() not in _FIELDS:
             raise ArgumentError(f"{name} is not simulated", f"These are: {', '.join(_FIELDS)}.")
+        is_period = name.lower() in (NODE_TIMEOUT, "cluster-ping-interval")
+        if is_period and value.isdecimal() and float(value) > PERIOD_MS_MAX:
+            raise ArgumentError(f"{name} can be at most {PERIOD_MS_MAX}")
         directives[name.lower()] = value
     return directives
 

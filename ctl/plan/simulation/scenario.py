@@ -98,8 +98,15 @@ def plan_scenario(inspection: Inspection, question: Question) -> Scenario:
     rng = Random(question.seed)
     faults: list[Fault] = []
     hit: set[Member] = set()
-    for kind, text in question.faults or (_usual_fault(inspection),):
-        targets = [_target(inspection, part.strip(), hit, rng) for part in text.split(",")]
+    asked = question.faults or (_usual_fault(inspection),)
+    parts = [part.strip() for _, text in asked for part in text.split(",")]
+    named = [_target(inspection, part, set(), rng) for part in parts if not part.startswith("primaries:")]
+    taken = {member for _, some in named for member in some}
+    for kind, text in asked:
+        targets = []
+        for part in text.split(","):
+            targets.append(_target(inspection, part.strip(), taken, rng))
+            taken.update(targets[-1][1])
         members = tuple(dict.fromkeys(m for _, some in targets for m in some if m not in absent))
         if not members:
             raise ArgumentError(f"{text} is down already")
@@ -129,12 +136,14 @@ def _usual_fault(inspection: Inspection) -> tuple[Kind, str]:
     return ("power-off", f"zone:{min(zones)}") if len(zones) > 1 else ("kill", inspection.voters[0].node_id)
 
 
-def _target(inspection: Inspection, text: str, hit: set[Member], rng: Random) -> tuple[str, Sequence[Member]]:
-    """A phrase for the target, and its members. Primaries are drawn from those that are not `hit` yet."""
+def _target(
+    inspection: Inspection, text: str, taken: set[Member], rng: Random
+) -> tuple[str, Sequence[Member]]:
+    """A phrase for the target, and its members. Primaries are drawn from those that are not `taken`."""
     members = inspection.snapshot.members
     kind, _, name = text.partition(":")
     if kind == "primaries":
-        drawn = _drawn([member for member in inspection.voters if member not in hit], name, rng)
+        drawn = _drawn([member for member in inspection.voters if member not in taken], name, rng)
         return count(len(drawn), "primary"), drawn
     places = {
         "host": {member: member.host for member in members},
@@ -158,9 +167,9 @@ def _target(inspection: Inspection, text: str, hit: set[Member], rng: Random) ->
 
 def _drawn(primaries: list[Member], text: str, rng: Random) -> list[Member]:
     digits = text.removesuffix("%")
-    number = int(digits) if digits.isdecimal() else 0
+    number = int(digits) if digits.isdecimal() and len(digits) < 6 else 0
     if number and digits != text:
-        number = max(1, round(len(primaries) * number / 100))
+        number = max(1, round(len(primaries) * number / 100)) if number <= 100 else 0
     if not 0 < number <= len(primaries):
         raise ArgumentError(
             f"primaries:{text} needs a number from 1 to {len(primaries)}, or a percentage", TARGETS
@@ -179,5 +188,14 @@ def _notes(inspection: Inspection, absent: frozenset[Member]) -> Iterator[str]:
             f"{names(others, 'runs')} another server, but Shoal's logic is simulated. Redis and Valkey"
             " notice a killed process only after the node time-out, and take longer to elect."
         )
+    if strict := [member for member in present if _needs_replicas(inspection, member)]:
+        yield (
+            f"{names(strict, 'has')} min-replicas-to-write set, which is not simulated: a primary with too"
+            " few replicas refuses writes."
+        )
     if unknown := [member for member in present if inspection.facts_of(member).config is None]:
         yield f"The settings of {names(unknown)} cannot be read; the defaults are simulated."
+
+
+def _needs_replicas(inspection: Inspection, member: Member) -> bool:
+    return (inspection.facts_of(member).config or {}).get("min-replicas-to-write", "0") != "0"

@@ -10,12 +10,15 @@ from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from ctl.execute.local import cluster as local
 from ctl.execute.local import ports
 from ctl.execute.local.processes import is_running
+from ctl.execute.slots import move_step
+from ctl.plan import create as create_plan
 from waiting import wait_until
 
 
@@ -207,7 +210,10 @@ def test_nodes_join_in_waves(
     ctl: Any, free_run: Callable[[int], int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("ctl.plan.create.FEW_NODES", 3)
+    stages = Mock(wraps=create_plan.Stage)
+    monkeypatch.setattr(create_plan, "Stage", stages)
     document = ctl.json("create", "--nodes", "8", "--base-port", str(free_run(8)))
+    assert any(call.args[0].endswith(" to 8 of 8") for call in stages.call_args_list)
     assert document["state"] == "ok"
     assert [node["link"] for node in document["nodes"]] == [None, "up"] * 4
 
@@ -218,7 +224,10 @@ def test_slots_move_when_only_their_shards_are_asked(
     monkeypatch.setattr("ctl.snapshot.FEW_NODES", 3)
     base = free_run(6)
     assert "6 healthy nodes" in ctl("create", "--base-port", str(base))
+    asked = AsyncMock(wraps=move_step.gather_only)
+    monkeypatch.setattr(move_step, "gather_only", asked)
     document = ctl.json("rebalance", "--weight", f"{base}=2", "--yes")
+    assert {len(call.args[1]) for call in asked.call_args_list} == {4}
     assert sorted(node["slot_count"] for node in document["nodes"])[3:] == [4096, 4096, 8192]
 
 

@@ -67,6 +67,14 @@ def test_one_of_three_zones_may_fail(simulate: Any) -> None:
 def test_losing_a_replica_costs_nothing(simulate: Any) -> None:
     document = simulate("--nodes 6 --kill 7003")
     assert (document["recovered_ms"], [shard["gaps"] for shard in document["shards"]]) == (0, [[], [], []])
+    names = [each["name"] for each in document["milestones"]]
+    assert names.index("FAIL") < names.index("all is well again")
+
+
+@pytest.mark.parametrize("seed", range(1, 6))
+def test_a_random_primary_is_not_one_that_is_named(simulate: Any, seed: int) -> None:
+    """Two of three leave no majority."""
+    assert "no-majority" in obstacles(simulate(f"--nodes 6 --kill primaries:1,7000 --seed {seed}", status=1))
 
 
 @pytest.mark.parametrize(
@@ -120,6 +128,11 @@ def test_the_report_and_its_page(ctl: Any, tmp_path: Path) -> None:
         ("--nodes 6 --kill 7009", "no node 7009"),
         ("--nodes 6 --kill 7000,", "a target is empty"),
         ("--nodes 6 --kill primaries:4", "from 1 to 3"),
+        ("--nodes 6 --kill primaries:110%", "from 1 to 3"),
+        (f"--nodes 6 --kill primaries:{'9' * 400}%", "from 1 to 3"),
+        ("--nodes 6 --duration nan", "not a number"),
+        ("--nodes 6 --tls", "--tls is for a running cluster"),
+        ("--nodes 6 --node-option cluster-ping-interval=100000000", "at most 600000"),
         ("--nodes 6 --kill 7000 --pause 7000", "hit by two faults"),
         ("--nodes 2 --cut-off 7000,7001", "no node is left on the other side"),
         ("--nodes 6 --node-option maxmemory=1", "maxmemory is not simulated"),
@@ -156,3 +169,6 @@ def test_a_running_cluster_does_what_was_predicted(ctl: Any, free_run: Callable[
     degraded = simulation.json(f"--kill={promoted[0]['node']}", status=1)
     assert obstacles(degraded)[0] == "no-replica"
     assert degraded["notes"] == [f"127.0.0.1:{base} is down or not in sync now, and simulated as down."]
+
+    ctl("call", "--node", str(base + 1), "CONFIG", "SET", "min-replicas-to-write", "1")
+    assert "min-replicas-to-write set" in simulation.json(f"--kill={base + 1}")["notes"][1]
