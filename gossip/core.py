@@ -686,9 +686,8 @@ class Core:
         self.state.lead_with(tls=settings.tls_first)
         before = record_of(self.state, ctx.me)
         self._announce()
-        if (
-            record_of(self.state, ctx.me) != before
-        ):  # in a large cluster, heartbeats take minutes to reach all
+        # In a large cluster, heartbeats take minutes to reach all nodes.
+        if record_of(self.state, ctx.me) != before:
             self._speaker.broadcast_pong()
         for member in self.state.members.values():
             if not member.myself:

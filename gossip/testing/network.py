@@ -133,9 +133,7 @@ class Network:
 
     def reachable(self, sender: int, receiver: int) -> bool:
         """Whether what one sends arrives at the other."""
-        if (self._mute and (sender, receiver) in self._mute) or self._groups[sender] != self._groups[
-            receiver
-        ]:
+        if (sender, receiver) in self._mute or self._groups[sender] != self._groups[receiver]:
             return False
         return self._powered[sender] and self._powered[receiver]
 

@@ -53,8 +53,8 @@ def test_a_round_of_heartbeats_has_an_end(cluster: InstantCluster) -> None:
     assert 1 < max(rounds) <= ROUND_MEMBERS_MAX + 1
 
 
-def test_one_member_a_second_is_pinged_at_random(cluster: InstantCluster) -> None:
-    """With a long time-out, what is left is the random PING each second."""
+def test_one_member_a_second_is_pinged(cluster: InstantCluster) -> None:
+    """With a long time-out, what is left is one PING each second."""
     nodes = cluster.cluster(3, settings=SETTINGS.replace(node_timeout_ms=60_000))
     before = [len(node.sent(Ping)) for node in nodes]
     cluster.run(10_000)
@@ -221,6 +221,7 @@ def test_a_heartbeat_gossips_about_a_third_of_the_members_but_at_least_three(clu
     assert max(len(ping.gossip) for ping in small[0].sent(Ping)) == 1
     bigger = InstantCluster().cluster(6)
     assert max(len(ping.gossip) for ping in bigger[0].sent(Ping)) == 3
+    assert max(len(ping.gossip) for ping in InstantCluster().cluster(15)[0].sent(Ping)) == 5
 
 
 def test_all_suspects_are_in_every_heartbeat(cluster: InstantCluster) -> None:
