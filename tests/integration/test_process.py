@@ -117,11 +117,14 @@ class TestStart:
         assert "bye bye" in (node.directory / "node.log").read_text()
 
     def test_a_pidfile_that_is_a_device_is_not_removed(self, shoal_node, tmp_path):
-        link = tmp_path / "null"
-        link.symlink_to(os.devnull)
-        node = shoal_node("--pidfile", str(link), "--save", "")
-        node.process.terminate()
-        assert node.exit_status() == 0
+        screen, terminal = os.openpty()
+        with open(screen, "rb", buffering=0) as shown, open(terminal, "wb"):
+            link = tmp_path / "terminal"
+            link.symlink_to(os.ttyname(terminal))
+            node = shoal_node("--pidfile", str(link), "--save", "")
+            assert shown.readline().strip() == b"%d" % node.process.pid
+            node.process.terminate()
+            assert node.exit_status() == 0
         assert link.is_symlink()
 
     def test_pidfile(self, shoal_node):

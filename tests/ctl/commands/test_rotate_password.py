@@ -191,14 +191,18 @@ def test_a_refused_client_restores_the_old_password_on_servers_without_login_tra
     assert not any(takes(port, OLD) for port in ports)
 
 
-def test_usage_errors_are_immediate_and_print_no_password(ctl: Any, free_run: Callable[[int], int]) -> None:
+def test_usage_errors_are_immediate_and_print_no_password(
+    ctl: Any, free_run: Callable[[int], int], tmp_path: Path
+) -> None:
     given = {"SHOAL_NEW_PASSWORD": NEW}
     ports = create(ctl, free_run(2), "--replicas", "0", nodes=2)
     mistaken = ctl("rotate-password", "s3cret-typed-here", "--yes", status=2, **given)
     assert "no user of that name" in mistaken
     assert "s3cret" not in mistaken
     assert "no terminal to ask on" in ctl("rotate-password", status=2)
-    assert "is empty" in ctl("rotate-password", "--new-password-file", "/dev/null", status=2)
+    empty = tmp_path / "empty"
+    empty.touch()
+    assert "is empty" in ctl("rotate-password", "--new-password-file", str(empty), status=2)
     assert "cannot read nowhere" in ctl("rotate-password", "--new-password-file", "nowhere", status=2)
     ctl("call", "ACL", "SETUSER", "open", "on", "nopass")
     assert "open needs no password" in ctl("rotate-password", "open", status=1, **given)
