@@ -143,6 +143,7 @@ class Parts:
             script_flags=self.scripting.flags_of,
             busy_text=self.scripting.runs.busy_text,
             route=self.cluster.router.route if self.cluster else None,
+            moved=self.cluster.router.moved if self.cluster else [],
             holds=[*([self.migrations.slot_pause] if self.migrations else []), self.moving.flight.hindrance],
             primary=lambda: self.replication.follower.primary,
             relieve_memory=self.eviction.relieve,

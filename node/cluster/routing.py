@@ -2,7 +2,8 @@
 
 The dispatcher checks `served` (`served_readonly` for READONLY clients): one `SlotMark` per slot, rebuilt
 whenever the core reports that routes changed. Unless the mark admits a request, `route` decides: the slot
-belongs to another node (MOVED) or is migrating (ASK, TRYAGAIN), or the cluster is down.
+belongs to another node (MOVED) or is migrating (ASK, TRYAGAIN), or the cluster is down. A MOVED that holds
+for any request is cached in `moved` until the cluster changes, and the dispatcher repeats it from there.
 
 Source: the Redis cluster specification, "MOVED redirection", "ASK redirection", "Multi-keys operations" and
 "Scaling reads using replica nodes".
@@ -18,7 +19,10 @@ from gossip.slots import SLOT_COUNT, SlotSet
 from gossip.state import slots_of
 from node.client.client import Client
 from node.client.transaction import spans_databases
-from node.dispatch.checks import SlotMark
+from node.cluster.endpoints import audience
+from node.config import table as directives
+from node.config.config import Config
+from node.dispatch.checks import SlotMark, moved_index
 from node.registry.command import Command
 from node.registry.spec import Flag
 
@@ -26,6 +30,12 @@ UNBOUND = b"-CLUSTERDOWN Hash slot not served\r\n"
 DOWN = b"-CLUSTERDOWN The cluster is down\r\n"
 DOWN_READS_ONLY = b"-CLUSTERDOWN The cluster is down and only accepts read commands\r\n"
 TRYAGAIN = b"-TRYAGAIN Multiple keys request during rehashing of slot\r\n"
+
+_ENDPOINT_DIRECTIVES = (
+    directives.CLUSTER_INSIDE_NETWORKS,
+    directives.CLUSTER_PREFERRED_ENDPOINT_TYPE,
+    directives.TLS_CLUSTER,
+)
 
 CountKeys = Callable[[Client, Command, list[bytes]], int]
 """How many of the keys of a request exist here."""
@@ -37,23 +47,13 @@ def copy_error(core: Core) -> bytes:
 
 
 class Router:
-    """`endpoint` formats the host:port of a redirect for a client; `reads_when_down` and
-    `shard_channels_when_down` read the directives.
-    """
-
-    def __init__(
-        self,
-        core: Core,
-        endpoint: Callable[[Client, Member], str],
-        reads_when_down: Callable[[], bool],
-        shard_channels_when_down: Callable[[], bool],
-        count_keys: CountKeys,
-    ) -> None:
+    def __init__(self, core: Core, config: Config, count_keys: CountKeys) -> None:
         self._core = core
-        self._endpoint = endpoint
-        self._reads_when_down = reads_when_down
-        self._shard_channels_when_down = shard_channels_when_down
+        self._config = config
         self._count_keys = count_keys
+        self.moved: list[bytes | None] = []
+        self._moved_version = core.version
+        config.on_change_of(_ENDPOINT_DIRECTIVES, self.moved.clear)
         self.served = bytearray(SLOT_COUNT)
         self.served_readonly = bytearray(SLOT_COUNT)
         self._own = self._readable = self._migrating_slots = SlotSet()
@@ -62,6 +62,7 @@ class Router:
     def rebuild(self) -> None:
         """Rebuilds the arrays from the core's state, in place, since clients hold references to them."""
         state = self._core.state
+        self.moved.clear()
         own = readable = migrating = SlotSet()
         if self._core.ok:
             if state.me.is_primary:
@@ -86,10 +87,17 @@ class Router:
         """Has `route` decide for a slot whose state is ahead of the arrays, until `resume`."""
         self._suspended.add(slot)
         self._mark(slot)
+        self.moved.clear()
 
     def resume(self) -> None:
         while self._suspended:
             self._mark(self._suspended.pop())
+
+    def check_version(self) -> None:
+        """Call whenever the core may have changed."""
+        if self._moved_version != self._core.version:
+            self._moved_version = self._core.version
+            self.moved.clear()
 
     def route(
         self,
@@ -110,7 +118,7 @@ class Router:
         if command.flags & Flag.PUBSUB:
             return self._route_channel(client, slot, owner, asking)
         if not self._core.ok:
-            if not self._reads_when_down():
+            if not self._config[directives.CLUSTER_ALLOW_READS_WHEN_DOWN]:
                 return DOWN
             if not command.flags & Flag.READONLY:
                 return DOWN_READS_ONLY
@@ -125,11 +133,17 @@ class Router:
             return TRYAGAIN if missing or _spans(client, command, argv) else None
         if client.readonly and command.flags & Flag.READONLY and owner is state.me.primary:
             return None
-        return self._redirect(b"MOVED", client, slot, owner)
+        reply = self._redirect(b"MOVED", client, slot, owner)
+        is_open = slot in state.importing or slot in state.migrating
+        if self._core.ok and not is_open and not self._config[directives.CLUSTER_INSIDE_NETWORKS]:
+            at = moved_index(client, slot)
+            self.moved += [None] * (at + 1 - len(self.moved))
+            self.moved[at] = reply
+        return reply
 
     def _route_channel(self, client: Client, slot: int, owner: Member, asking: bool) -> bytes | None:
         """Every node of the shard that owns the slot serves its shard channels, wherever its keys are."""
-        if not (self._core.ok or self._shard_channels_when_down()):
+        if not (self._core.ok or self._config[directives.CLUSTER_ALLOW_PUBSUBSHARD_WHEN_DOWN]):
             return DOWN
         state = self._core.state
         if owner is state.my_primary or (asking and slot in state.importing):
@@ -175,7 +189,9 @@ class Router:
         return TRYAGAIN if here else self._redirect(b"ASK", client, slot, target)
 
     def _redirect(self, kind: bytes, client: Client, slot: int, owner: Member) -> bytes:
-        return b"-%b %d %b\r\n" % (kind, slot, self._endpoint(client, owner).encode())
+        """An empty host means the one that the client already used."""
+        values = audience(self._config, client.address, over_tls=client.over_tls)
+        return b"-%b %d %b:%d\r\n" % (kind, slot, (values.host(owner) or "").encode(), values.port(owner))
 
 
 def _spans(client: Client, command: Command, argv: list[bytes]) -> bool:

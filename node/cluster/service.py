@@ -40,7 +40,7 @@ from gossip.effects import (
 )
 from gossip.errors import ClusterError
 from gossip.health import LATE_MS
-from gossip.member import LinkId, Member
+from gossip.member import LinkId
 from gossip.messages import Message, MessageType, Ping, type_of
 from gossip.settings import Host
 from gossip.slots import SlotSet
@@ -48,10 +48,8 @@ from gossip.state import Backup, ClusterState
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.faults import Faults
-from node.client.client import Client
 from node.client.registry import Clients
 from node.cluster.bus import Bus
-from node.cluster.endpoints import audience
 from node.cluster.host import count_keys
 from node.cluster.nodes_file import NodesFile, NodesFileError
 from node.cluster.routing import Router
@@ -149,13 +147,7 @@ class Cluster:
         )
         self.cut: frozenset[str] = frozenset()  # fault injection: the ids of nodes we are cut off from
         self.dropped_type = -1  # fault injection: the message type to drop; -1: none
-        self.router = Router(
-            self.core,
-            self.endpoint,
-            lambda: config[directives.CLUSTER_ALLOW_READS_WHEN_DOWN],
-            lambda: config[directives.CLUSTER_ALLOW_PUBSUBSHARD_WHEN_DOWN],
-            count_keys,
-        )
+        self.router = Router(self.core, config, count_keys)
         config.on_change_of(FOLLOWED, self._settings_changed)
         config.store(directives.CLUSTER_LAST_BACKUP, state.last_backup or ())
         config.on_change(directives.CLUSTER_LAST_BACKUP, self._record_backup)
@@ -348,6 +340,7 @@ class Cluster:
             self._cannot_keep(failed)
         finally:
             self._busy = False
+            self.router.check_version()
         if not self._in_round:
             if self.core.slots_concluded:
                 self.router.resume()
@@ -494,11 +487,6 @@ class Cluster:
             self._views[key] = build()
         view: T = self._views[key]
         return view
-
-    def endpoint(self, client: Client, member: Member) -> str:
-        """The address of a redirect; an empty host means the one that the client already used."""
-        values = audience(self._config, client.address, over_tls=client.over_tls)
-        return f"{values.host(member) or ''}:{values.port(member)}"
 
 
 _UNSETTLING = (FollowPrimary, BecomePrimary, SlotsLost, FlushAll)

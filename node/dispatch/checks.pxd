@@ -18,6 +18,7 @@ cpdef enum SlotMark:  # in `Client.served`; 0: node.cluster.routing decides
 cdef class Checks:
     cdef ServerState state
     cdef object deps, _script_flags
+    cdef list _moved
     cdef bint is_clustered
     cdef int64_t _changes_seen  # when memory was last relieved
 
@@ -27,7 +28,8 @@ cdef class Checks:
     cdef bint _lacks_memory(self, Call call) noexcept nogil
     cdef bint is_permitted(self, Call call) except -1 nogil
     cdef int flags_of(self, Call call) except -1 nogil
-    cdef int route(self, Call call, int slot, bint asking) except -1 with gil
+    cdef int route(self, Call call, int slot, bint asking) except -1 nogil
+    cdef int _ask_router(self, Call call, int slot, bint asking) except -1 with gil
     cdef int _redirect(self, Call call) except -1 with gil
     cdef int _pause(self, Call call, int flags) except -1 with gil
     cdef bint _may_be_held(self, Call call) except -1 nogil

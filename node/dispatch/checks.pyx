@@ -10,15 +10,18 @@ Source: the Redis cluster specification, "MOVED redirection"; the order and the 
 from cpython.object cimport PyObject
 from libc.stdint cimport uint64_t
 
-from node.base.borrowed cimport bytes_in, item_at, length_of
+from node.base.borrowed cimport bytes_in, item_at, length_of, size_of, text_of
 from node.base.state cimport (
     ALL_PAUSED, AOF_FAILED, ASYNC_LOADING, BUSY, DURABLE, FEW_REPLICAS, IMPORT_MODE, LOADING as IS_LOADING, MAXMEMORY,
     OUT_OF_MEMORY, PAUSED, REPLICA, SAVE_FAILED, SLOTS_HELD, STALE as IS_STALE,
 )
+from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT, Transaction
+from node.engine.core.buffer cimport append
 from node.engine.core.memory cimport counted_bytes
 from node.engine.core.records cimport TIMED, expiry_of
 from node.engine.keyspace.database cimport Keyspace
+from node.engine.keyspace.slots cimport SLOTS
 from node.engine.request cimport Located
 from node.engine.permissions cimport Patterns
 from node.engine.core.table cimport record_at
@@ -51,7 +54,7 @@ cdef class Checks:
     def __init__(self, ServerState state not None, deps):
         """`deps`: see node.dispatch.deps."""
         self.state, self.deps, self.is_clustered = state, deps, deps.route is not None
-        self._script_flags = deps.script_flags
+        self._script_flags, self._moved = deps.script_flags, deps.moved
 
     cdef int admit(self, Call call) except -1 nogil:
         cdef const Transaction* transaction = call.client.transaction
@@ -172,8 +175,17 @@ cdef class Checks:
         flags = flags & ~of_all | transaction.all_flags & (flags & of_all | PUBSUB) | transaction.any_flags & (MAY_WRITE | DENYOOM)
         return flags if flags & WRITE else flags | READONLY
 
-    cdef int route(self, Call call, int slot, bint asking) except -1 with gil:
+    cdef int route(self, Call call, int slot, bint asking) except -1 nogil:
         """For a slot that is not simply served here: it has moved or is moving, or the cluster is down."""
+        cdef int at = moved_index(call.client, slot)
+        cdef PyObject* moved = item_at(self._moved, at) if at < length_of(self._moved) else <PyObject*> None
+        if moved == <PyObject*> None or call.client.readonly or call.command.flags & PUBSUB or call.command.identity == EXEC:
+            return self._ask_router(call, slot, asking)
+        call.error.size = 0
+        append(&call.error, text_of(<bytes> moved) + 1, size_of(<bytes> moved) - 3)
+        return REJECTED
+
+    cdef int _ask_router(self, Call call, int slot, bint asking) except -1 with gil:
         cdef bytes reply
         cdef int number
         command, arguments = self._as_one(call)
@@ -231,6 +243,11 @@ cdef class Checks:
         if call.command.identity == EXEC and call.client.transaction != NULL:
             return as_one(call.client, call.command, flags)
         return call.command if flags == call.command.flags else call.command.with_flags(flags), call.arguments()
+
+
+cpdef int moved_index(Client client, int slot) noexcept nogil:
+    """A redirect depends on the slot, and on whether the client uses TLS and IPv6."""
+    return SLOTS * (client.over_tls + 2 * (text_of(client.address)[0] == c"[")) + slot
 
 
 cdef inline bint _is_served(Call call, int slot, bint is_exec) noexcept nogil:

@@ -32,6 +32,7 @@ class CheckDeps(NamedTuple):
     script_flags: Callable[[Any], int]  # those of a `Call` that runs a script
     busy_text: Callable[[], bytes]
     route: Route | None  # None outside a cluster
+    moved: list[bytes | None]  # cached replies of `route`, by `checks.moved_index`; it may be shorter
     holds: Sequence[Hold]
     primary: Callable[[], tuple[str, int] | None]  # the one that this node follows
     relieve_memory: Callable[[int], None]

@@ -323,6 +323,46 @@ def test_replicas_serve_reads_to_clients_that_ask_for_it(cluster: LocalCluster) 
             node.execute_command("GET", "key:1")
 
 
+def test_a_repeated_redirect_follows_the_directives_and_an_import(cluster: LocalCluster) -> None:
+    owner, slot = cluster.owner_of(b"key:1"), key_slot(b"key:1")
+    other = next(port for key in (b"a", b"b", b"c") if (port := cluster.owner_of(key)) != owner)
+    with cluster.node(other) as node, cluster.node(owner) as source, node.client() as client:
+
+        def check_redirects(address: str) -> None:
+            for _ in range(2):
+                with pytest.raises(redis.ResponseError, match=rf"{slot} {address}$"):
+                    client.get("key:1")
+
+        check_redirects(f"127.0.0.1:{owner}")
+        node.config_set("cluster-preferred-endpoint-type", "unknown-endpoint")
+        check_redirects(f":{owner}")
+        node.config_set("cluster-preferred-endpoint-type", "ip")
+        check_redirects(f"127.0.0.1:{owner}")
+        node.execute_command(
+            "CLUSTER", "SETSLOT", slot, "IMPORTING", source.execute_command("CLUSTER", "MYID")
+        )
+        check_redirects(f"127.0.0.1:{owner}")
+        client.execute_command("ASKING")
+        assert client.get("key:1") is None
+        node.execute_command("CLUSTER", "SETSLOT", slot, "STABLE")
+
+
+def test_a_repeated_redirect_follows_a_failover(cluster: LocalCluster) -> None:
+    owner = cluster.owner_of(b"key:1")
+    successor = cluster.replica_of(owner)
+    other = next(port for key in (b"a", b"b", b"c") if (port := cluster.owner_of(key)) != owner)
+    with cluster.node(other) as node, cluster.node(successor) as replica:
+
+        def is_sent_to(port: int) -> bool:
+            with pytest.raises(redis.ResponseError) as redirect:
+                node.get("key:1")
+            return str(redirect.value).endswith(f":{port}")
+
+        assert is_sent_to(owner)
+        replica.execute_command("CLUSTER", "FAILOVER")
+        wait_until(lambda: is_sent_to(successor), "clients are sent to the new primary")
+
+
 def test_the_links_of_a_peer_stand_together(cluster: LocalCluster) -> None:
     """As in Redis: the one to it, and behind that the one from it. Clients read them in pairs."""
     with cluster.node(cluster.ports[0]) as node:
