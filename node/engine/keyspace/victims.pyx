@@ -36,6 +36,7 @@ cdef enum:
     SIZE_SAMPLES = 5  # elements sampled to estimate the size of a big value
     MISSES_MAX = 8  # draws in a row of slots that have no candidates left
     AHEAD = 8
+    SMALL_BUCKET = 16  # entries; a sample takes most of its keys
 
 cdef enum:
     BY_USE = 0
@@ -154,16 +155,21 @@ cdef class Victims:
         """Slots are drawn a few samples ahead, so that each pointer on the way to their keys can be prefetched."""
         cdef int slot = lottery.drawn[0]
         cdef Table* table
+        cdef size_t at
         memmove(lottery.drawn, &lottery.drawn[1], (AHEAD - 1) * sizeof(int))
         cdef int last = lottery.tickets[below(&self._random, lottery.ticket_count)]
         lottery.drawn[AHEAD - 1] = last
         prefetch(&db.slots.pages[last >> PAGE_BITS][last & (PAGE_SLOTS - 1)])
-        if (table := table_at(db.slots, lottery.drawn[4])) != NULL:
+        if (table := table_at(db.slots, lottery.drawn[5])) != NULL:
             prefetch(table)
             prefetch(&table.count)
-        if (table := table_at(db.slots, lottery.drawn[1])) != NULL:
+        if (table := table_at(db.slots, lottery.drawn[2])) != NULL:
             prefetch(table.directory[0])
             prefetch(<char*> table.directory[0] + 64)
+        if (table := table_at(db.slots, lottery.drawn[0])) != NULL and table.directory[0].capacity <= SMALL_BUCKET:
+            for at in range(table.directory[0].capacity):
+                if table.directory[0].entries[at]:
+                    prefetch(record_at(&table.directory[0].entries[at]))
         return slot
 
     cdef size_t _weight(self, Keyspace db, int slot) noexcept:
