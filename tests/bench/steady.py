@@ -3,6 +3,7 @@
     python tests/bench/steady.py [--only REGEX] [--rounds 3] [--seconds 4]
 
 The servers take turns on core 0, and the load runs on another. Each figure is the median of the rounds.
+A round is repeated if a hypervisor took a core away meanwhile: its tail would show the host, not the server.
 """
 
 from __future__ import annotations
@@ -22,6 +23,8 @@ from states import CLUSTER, Node, request
 
 KEYS = 1_000_000
 CONNECTIONS = 50
+STOLEN_TICKS_MAX = 2  # of 10 ms
+ATTEMPTS = 4
 PRODUCTION = (
     f"{CLUSTER} --appendonly yes --auto-aof-rewrite-percentage 0 "
     "--maxmemory 4gb --maxmemory-policy allkeys-lru"
@@ -51,6 +54,20 @@ def one_round(program: Path, node: Node, rate: int, seconds: float, scrape: str)
     return [median, p99, p999, (node.server.cpu_s() - before_s) / count * 1e6]
 
 
+def stolen_ticks() -> int:
+    return int(Path("/proc/stat").read_text().split(maxsplit=9)[8])
+
+
+def undisturbed_round(program: Path, node: Node, rate: int, seconds: float, scrape: str) -> list[float]:
+    """The first such round, or else the last attempt."""
+    for _ in range(ATTEMPTS):
+        before = stolen_ticks()
+        figures = one_round(program, node, rate, seconds, scrape)
+        if stolen_ticks() - before <= STOLEN_TICKS_MAX:
+            break
+    return figures
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("--only", default="", metavar="REGEX", help="set-ups whose name matches")
@@ -71,7 +88,7 @@ def main() -> None:
                 for node in nodes:
                     node.client.run(keys, 500)
                 rounds = [
-                    [one_round(program, node, rate, options.seconds, scrape) for node in nodes]
+                    [undisturbed_round(program, node, rate, options.seconds, scrape) for node in nodes]
                     for _ in range(options.rounds)
                 ]
             for server, runs in zip(lineup(), zip(*rounds, strict=True), strict=True):
