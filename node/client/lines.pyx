@@ -10,14 +10,13 @@ Source: https://redis.io/commands/client-list/
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport int64_t
-from libc.string cimport strlen
+from libc.string cimport memcmp, strlen
 
 from node.client.client cimport READABLE, WRITABLE, Client
 from node.client.modes cimport CHANNEL, PATTERN, SHARD_CHANNEL, queued_count
 from node.engine.core.buffer cimport Buffer, append, clear, reserve
 from node.engine.core.numbers cimport write_integer
-
-import sys
+from node.registry.command cimport Command
 
 FLAGS = b"bcdeirtuxABEIMNOPRSTU"
 """The letters that `flags` may contain, here or in Redis and Valkey."""
@@ -57,6 +56,11 @@ cdef bytes _taken():
     return text
 
 
+cdef inline bint _is_of_unix_socket(bytes address) noexcept:
+    cdef Py_ssize_t size = PyBytes_GET_SIZE(address)
+    return size >= 2 and memcmp(PyBytes_AS_STRING(address) + size - 2, b":0", 2) == 0
+
+
 cdef int _put_flags(Client client) except -1:
     cdef size_t start = _out.size
     cdef object tracked = client.tracked
@@ -71,7 +75,7 @@ cdef int _put_flags(Client client) except -1:
     _put_if(b"B", tracked is not None and tracked.broadcasts)
     _put_if(b"d", client.is_touched)
     _put_if(b"c", client.closing)
-    _put_if(b"U", (<bytes?> client.address).endswith(b":0"))
+    _put_if(b"U", _is_of_unix_socket(client.address))
     _put_if(b"r", client.readonly)
     _put_if(b"e", client.no_evict)
     _put_if(b"T", client.no_touch)
@@ -81,9 +85,13 @@ cdef int _put_flags(Client client) except -1:
 
 
 cdef int _put_line(Client client, int64_t now_ms, list argv) except -1:
-    cdef object command = client.last_command, tracked = client.tracked
+    cdef object tracked = client.tracked
     cdef int64_t query_bytes = client.pending_bytes(), output_bytes = client.unsent_bytes()
-    cdef int64_t argument_bytes = 0 if argv is None else sum([len(arg) for arg in argv])
+    cdef int64_t argument_bytes = 0, list_bytes = 0
+    if argv is not None:
+        list_bytes = len(argv) * sizeof(void*)
+        for argument in argv:
+            argument_bytes += len(argument)
     _put_number(b"id=", client.id)
     _put_text(b" addr=", client.address)
     _put_text(b" laddr=", client.local_address)
@@ -102,14 +110,14 @@ cdef int _put_line(Client client, int64_t now_ms, list argv) except -1:
     _put_number(b" watch=", client.watched.count)
     _put_number(b" qbuf=", query_bytes)
     _put_number(b" qbuf-free=0 argv-mem=", argument_bytes)
-    _put_number(b" multi-mem=", client.queued_bytes)
+    _put_number(b" multi-mem=", 0 if client.transaction == NULL else client.transaction.size_bytes)
     _put_number(b" rbs=0 rbp=0 obl=0 oll=", client.output_parts() if output_bytes else 0)
     _put_number(b" omem=", output_bytes)
-    _put_number(b" tot-mem=", CLIENT_BYTES + query_bytes + output_bytes + argument_bytes + (sys.getsizeof(argv) if argv else 0))
+    _put_number(b" tot-mem=", CLIENT_BYTES + query_bytes + output_bytes + argument_bytes + list_bytes)
     _put(b" events=")
     _put_if(b"r", client.events & READABLE or client.from_primary)
     _put_if(b"w", client.events & WRITABLE)
-    _put_text(b" cmd=", b"NULL" if command is None else command.title)
+    _put_text(b" cmd=", b"NULL" if client.command == NULL else (<Command> client.command).title)
     _put_text(b" user=", client.user)
     _put_number(b" redir=", -1 if tracked is None else tracked.redirect_id)
     _put_number(b" resp=", client.protocol)

@@ -5,6 +5,8 @@ The subcommands for client-side caching are in tracking.py, and those that name 
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from node.acl.service import Acl
 from node.base.errors import CommandError
 from node.base.integers import INT64_MAX
@@ -65,15 +67,27 @@ def list_(
     clients: Clients, acl: Acl, replies: LongReplies, client: Client, argv: list[bytes]
 ) -> bytes | Block:
     """Describes open connections."""
-    caller, now_ms, encoder = client, clients.clock.steady_ms, client.reply
+    now_ms = clients.clock.steady_ms
     if len(argv) == 2:
         candidates, fits = list(clients.by_id.values()), None
     else:
-        asked = Asked(caller, acl, now_ms)
+        asked = Asked(client, acl, now_ms)
         candidates, fits = chosen(clients, asked, argv[2:], skip_me=False, not_an_id=b"ERR Invalid client ID")
-    if len(candidates) <= LISTED_AT_ONCE:
-        listed = candidates if fits is None else list(filter(fits, candidates))
-        return encoder.verbatim(client_lines(listed, now_ms, caller, argv))
+    if len(candidates) > LISTED_AT_ONCE:
+        return _list_in_slices(clients, replies, client, argv, candidates, fits)
+    listed = candidates if fits is None else list(filter(fits, candidates))
+    return client.reply.verbatim(client_lines(listed, now_ms, client, argv))
+
+
+def _list_in_slices(
+    clients: Clients,
+    replies: LongReplies,
+    caller: Client,
+    argv: list[bytes],
+    candidates: list[Client],
+    fits: Callable[[Client], bool] | None,
+) -> bytes | Block:
+    now_ms, encoder = clients.clock.steady_ms, caller.reply
     # The caller's own line is built now, before it is blocked.
     own = client_line(caller, now_ms, argv) + b"\n" if fits is None or fits(caller) else b""
 

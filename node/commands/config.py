@@ -38,17 +38,22 @@ container(
 )  # fmt: skip
 def get(config: Config, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the values of the configuration parameters that match any of the patterns."""
-    kept, asked = config.answers, (client.reply.version, *argv)
-    if reply := kept.get(asked):  # clients and exporters ask the same again and again
-        return reply
+    asked = client.reply.version, *argv[2:]  # clients and exporters ask the same again and again
+    return config.answers.get(asked) or _new_answer(config, replies, client, argv[2:], asked)
+
+
+def _new_answer(
+    config: Config, replies: LongReplies, client: Client, patterns: list[bytes], asked: tuple[object, ...]
+) -> bytes | Block:
+    kept = config.answers
     if len(kept) >= _ANSWERS_MAX:
         kept.clear()
-    if argv[2:] == [b"*"]:
+    if patterns == [b"*"]:
         count, pairs = config.get_all()
         pieces = chain([client.reply.map_head(count)], (bulk(name) + bulk(value) for name, value in pairs))
         return replies.answer(client, pieces, lambda chunks: [kept.setdefault(asked, b"".join(chunks))])
-    reply = client.reply.map([(bulk(name), bulk(value)) for name, value in config.get(argv[2:])])
-    if len(argv) + sum(map(len, argv)) <= _ASKED_BYTES_MAX:
+    reply = client.reply.map([(bulk(name), bulk(value)) for name, value in config.get(patterns)])
+    if len(patterns) + sum(map(len, patterns)) <= _ASKED_BYTES_MAX:
         kept[asked] = reply
     return reply
 

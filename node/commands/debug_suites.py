@@ -16,7 +16,7 @@ from node.engine.hashes.object import Hash
 from node.engine.sets.object import Set
 from node.engine.zsets.object import Zset
 from node.keyspace.database import Database
-from node.keyspace.sizes import expiries_bytes, table_bytes
+from node.observe.memory_figures import table_bytes
 from node.registry.args import NO_SUCH_KEY, SYNTAX, integer, within
 from node.resp.encode import OK, Encoder, array, bulk, error
 from node.resp.encode import integer as number
@@ -181,7 +181,7 @@ def _tables(client: Client, index: int) -> bytes:
     database: Database = client.databases[index]
     return b"[Dictionary HT]\n%b[Expires HT]\n%b" % (
         _table(database.count, table_bytes(database)),
-        _table(len(database.expiries), expiries_bytes(database)),
+        _table(len(database.expiries), database.expiries.memory_bytes()),
     )
 
 

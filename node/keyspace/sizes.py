@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import sys
 
-from node.keyspace.database import Database, Value
+from node.keyspace.database import Value
 
 
 def value_bytes(value: Value, samples: int = 5) -> int:
@@ -16,15 +16,4 @@ def value_bytes(value: Value, samples: int = 5) -> int:
     if isinstance(value, bytes | int):
         return sys.getsizeof(value)
     size: int = value.memory_bytes(samples)
-    return size
-
-
-def table_bytes(database: Database) -> int:
-    """The size of the key tables, excluding keys and values."""
-    return sys.getsizeof(database.slots) + database.slots.tables_bytes
-
-
-def expiries_bytes(database: Database) -> int:
-    """The size of the expiry index."""
-    size: int = database.expiries.memory_bytes()
     return size

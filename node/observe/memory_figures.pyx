@@ -12,12 +12,15 @@ from node.engine.core.numbers cimport write_integer
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.request cimport Request
 
-from node.keyspace.sizes import expiries_bytes, table_bytes
-
 cdef enum:
     FIELDS = 17  # of the reply, without those of databases
 
 cdef Request _out = Request()
+
+
+cpdef size_t table_bytes(Keyspace database) except? 0:
+    """The size of the key tables, excluding keys and values."""
+    return <size_t> database.slots.__sizeof__() + database.slots.tables_bytes
 
 
 cdef class Figures:
@@ -38,7 +41,7 @@ cdef class Figures:
         self._overhead, self._tables = backlog + self.replicas + self.clients + aof, []
         for each in databases:
             if each.count:
-                tables, expiries = table_bytes(each), expiries_bytes(each)
+                tables, expiries = table_bytes(each), each.expiries.memory_bytes()
                 self._tables.append((each.index, tables, expiries))
                 self._overhead += tables + expiries
                 self._keys += each.count

@@ -103,7 +103,7 @@ _QUIET = frozenset(
 _ARGS_OF_MANY = 8
 _COUNTS = frozenset((b"LPOP", b"RPOP", b"SPOP", b"SRANDMEMBER", b"ZPOPMIN", b"ZPOPMAX"))
 """Fast only without their last argument, the count."""
-_SHORT = frozenset((b"SET", b"LINDEX", b"LSET", b"LMOVE", b"RPOPLPUSH"))
+_SHORT = frozenset((b"SET", b"LINDEX", b"LSET", b"LMOVE", b"RPOPLPUSH", b"CLIENT|SETNAME"))
 """Not flagged FAST, but they never take long."""
 
 
