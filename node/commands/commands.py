@@ -66,10 +66,14 @@ def info(table: Table, replies: LongReplies, client: Client, argv: list[bytes]) 
     """Describes the named commands, or all."""
     if len(argv) == 2:
         return command_(table, replies, client, argv)
-    found = (table.find(name) for name in argv[2:])
-    return array(
-        [command_info(each, client.reply) if each is not None else client.reply.null for each in found]
-    )
+    return array([_info(table, table.find(name), client.reply) for name in argv[2:]])
+
+
+def _info(table: Table, found: Command | None, encoder: Encoder) -> bytes:
+    if found is None:
+        return encoder.null
+    kept, name = table.descriptions, (found, encoder.version)
+    return kept.get(name) or kept.setdefault(name, command_info(found, encoder))
 
 
 @command(
@@ -112,7 +116,8 @@ def list_(table: Table, _client: Client, argv: list[bytes]) -> bytes:
 )  # fmt: skip
 def getkeys(table: Table, _client: Client, argv: list[bytes]) -> bytes:
     """Finds the keys in a request."""
-    return bulks(key for key, _ in _keys(table, argv[2:]))
+    request = argv[2:]
+    return bulks([request[position] for position, _ in _keys(_keyed(table, request), request)])
 
 
 @command(
@@ -122,12 +127,17 @@ def getkeys(table: Table, _client: Client, argv: list[bytes]) -> bytes:
 )  # fmt: skip
 def getkeysandflags(table: Table, client: Client, argv: list[bytes]) -> bytes:
     """Finds the keys in a request, with flags for how each is accessed."""
-    return array(
-        [array([bulk(key), key_flags(flags, client.reply)]) for key, flags in _keys(table, argv[2:])]
-    )
+    request, entries = argv[2:], []
+    found = _keyed(table, request)
+    for position, declared in _keys(found, request):
+        is_variable = declared & KeyFlag.VARIABLE_FLAGS
+        flags = flags_of_request(found.name, request, declared) if is_variable else declared
+        entries.append(array([bulk(request[position]), key_flags(flags, client.reply)]))
+    return array(entries)
 
 
-def _keys(table: Table, request: list[bytes]) -> list[tuple[bytes, KeyFlag]]:
+def _keyed(table: Table, request: list[bytes]) -> Command:
+    """The command of a request that may have keys."""
     found = _meant(table, request)
     if found is None:
         raise CommandError(b"ERR Invalid command specified")
@@ -135,16 +145,17 @@ def _keys(table: Table, request: list[bytes]) -> list[tuple[bytes, KeyFlag]]:
         raise CommandError(b"ERR The command has no key arguments")
     if not found.arity_fits(len(request)):
         raise CommandError(b"ERR Invalid number of arguments specified for command")
+    return found
+
+
+def _keys(found: Command, request: list[bytes]) -> list[tuple[int, KeyFlag]]:
     try:
-        keys = [(request[position], flags) for position, flags in found.keys_of(request)]
+        keys = found.keys_of(request)
     except ValueError:
         keys = []
     if not keys and not found.flags & NO_MANDATORY_KEYS:
         raise CommandError(b"ERR Invalid arguments specified for command")
-    return [
-        (key, flags_of_request(found.name, request, flags) if flags & KeyFlag.VARIABLE_FLAGS else flags)
-        for key, flags in keys
-    ]
+    return keys
 
 
 def _meant(table: Table, request: list[bytes]) -> Command | None:

@@ -1,5 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""The commands that run a script or a function: see node.scripting.evaluation."""
+"""The commands that run a script or a function, and SCRIPT EXISTS, which clients send before a pipeline of scripts.
+
+See node.scripting.evaluation.
+"""
 
 from node.dispatch.call cimport Call, server_handler
 from node.scripting.evaluation cimport Evaluation
@@ -35,6 +38,16 @@ cdef int fcall_ro(Call call) except -1 with gil:
     return (<Evaluation> call.command.service).fcall(call, True)
 
 
+cdef int script_exists(Call call) except -1 with gil:
+    cdef dict known = call.command.service.scripts.by_name
+    cdef int arg
+    call.reply_length(c"*", call.argc - 2)
+    for arg in range(2, call.argc):
+        name = call.argv[arg][:call.sizes[arg]]
+        call.reply_integer(name in known or name.lower() in known)
+    return 0
+
+
 RUNS = NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS
 ALL = {"arity": -3, "group": "scripting", "complexity": "Depends on the script", "categories": ["scripting"], "needs": Scripting}
 WRITES, READS = {"flags": RUNS | MAY_REPLICATE, **ALL}, {"flags": RUNS | READONLY, "since": "7.0.0", **ALL}
@@ -54,3 +67,8 @@ compiled(
 )
 compiled(server_handler(fcall), b"FCALL", "Runs a function of a loaded library.", since="7.0.0", keys=WRITTEN, **WRITES)
 compiled(server_handler(fcall_ro), b"FCALL_RO", "Runs a function that is declared not to write.", keys=READ, **READS)
+compiled(
+    server_handler(script_exists), b"SCRIPT|EXISTS", "Returns for each SHA-1 whether the node knows such a script.",
+    since="2.6.0", flags=NOSCRIPT, tips=("request_policy:all_shards", "response_policy:agg_logical_and"),
+    **ALL | {"complexity": "O(N), N: scripts"},
+)

@@ -10,6 +10,7 @@ Source: https://redis.io/commands/?group=pubsub
 from node.base.borrowed cimport length_of
 from node.client.client cimport ON
 from node.client.modes cimport CHANNEL, PATTERN, SHARD_CHANNEL, Kind
+from node.client.topics cimport Topic, Topics, find_topic
 from node.dispatch.call cimport Call, server_handler
 from node.dispatch.channels cimport Channels, Message
 from node.dispatch.dispatcher cimport Dispatcher
@@ -91,6 +92,29 @@ cdef int sunsubscribe(Call call) except -1 nogil:
     return _change(call, SHARD_CHANNEL, False)
 
 
+cdef int _count_subscribers(Call call, Topics* topics) noexcept nogil:
+    cdef const Topic* topic
+    cdef int arg
+    call.reply_length(c"*", 2 * (call.argc - 2))
+    for arg in range(2, call.argc):
+        topic = find_topic(topics, call.argv[arg], call.sizes[arg])
+        call.reply_bulk(call.argv[arg], call.sizes[arg])
+        call.reply_integer(0 if topic == NULL else topic.interests.count)
+    return 0
+
+
+cdef int numsub(Call call) except -1 nogil:
+    return _count_subscribers(call, (<Channels> call.command.service).topics(CHANNEL))
+
+
+cdef int shardnumsub(Call call) except -1 nogil:
+    return _count_subscribers(call, (<Channels> call.command.service).topics(SHARD_CHANNEL))
+
+
+cdef int numpat(Call call) except -1 nogil:
+    return call.reply_integer((<Channels> call.command.service).topics(PATTERN).count)
+
+
 BOTH = {"arity": 3, "group": "pubsub", "flags": PUBSUB | LOADING | STALE | FAST | MAY_REPLICATE, "needs": PubSub}
 
 compiled(
@@ -100,6 +124,21 @@ compiled(
 compiled(
     server_handler(spublish), b"SPUBLISH", "Sends a message to a channel's subscribers within its shard.",
     since="7.0.0", keys=[key(1, KeyFlag.NOT_KEY)], complexity="O(N), N: subscribers", **BOTH,
+)
+
+COUNTS = {"group": "pubsub", "flags": PUBSUB | LOADING | STALE, "needs": PubSub}
+
+compiled(
+    server_handler(numsub), b"PUBSUB|NUMSUB", "Returns how many clients are subscribed to each of the channels.",
+    arity=-2, since="2.8.0", complexity="O(N), N: channels", **COUNTS,
+)
+compiled(
+    server_handler(shardnumsub), b"PUBSUB|SHARDNUMSUB", "Returns how many clients are subscribed to each of the shard channels.",
+    arity=-2, since="7.0.0", complexity="O(N), N: channels", **COUNTS,
+)
+compiled(
+    server_handler(numpat), b"PUBSUB|NUMPAT", "Returns how many different patterns clients are subscribed to.",
+    arity=2, since="2.8.0", complexity="O(1)", **COUNTS,
 )
 
 LEAVES = {"arity": -1, "group": "pubsub", "flags": PUBSUB | NOSCRIPT | LOADING | STALE, "needs": PubSub}

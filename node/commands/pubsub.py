@@ -1,4 +1,4 @@
-"""PUBSUB; the other commands of its group are in messaging.pyx.
+"""PUBSUB; its counts and the other commands of its group are in messaging.pyx.
 
 Source: https://redis.io/commands/?group=pubsub
 """
@@ -19,7 +19,7 @@ from node.registry.spec import (
     command,
     container,
 )
-from node.resp.encode import array, bulk, integer
+from node.resp.encode import array, bulk
 from node.values.glob import compile_glob
 
 _INTROSPECTION = PUBSUB | LOADING | STALE
@@ -54,35 +54,6 @@ def channels(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
 def shardchannels(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
     """Returns the shard channels that clients are subscribed to, all or those that match a pattern."""
     return _matching(pubsub.names(Kind.SHARD_CHANNEL), argv)
-
-
-@command(
-    b"PUBSUB|NUMSUB", arity=-2, group="pubsub", since="2.8.0", flags=_INTROSPECTION, needs=PubSub,
-    complexity="O(N), N: channels",
-)  # fmt: skip
-def numsub(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
-    """Returns how many clients are subscribed to each of the channels."""
-    counts = [(bulk(name), integer(pubsub.audience_size(Kind.CHANNEL, name))) for name in argv[2:]]
-    return array([part for pair in counts for part in pair])
-
-
-@command(
-    b"PUBSUB|SHARDNUMSUB", arity=-2, group="pubsub", since="7.0.0", flags=_INTROSPECTION, needs=PubSub,
-    complexity="O(N), N: channels",
-)  # fmt: skip
-def shardnumsub(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
-    """Returns how many clients are subscribed to each of the shard channels."""
-    counts = [(bulk(name), integer(pubsub.audience_size(Kind.SHARD_CHANNEL, name))) for name in argv[2:]]
-    return array([part for pair in counts for part in pair])
-
-
-@command(
-    b"PUBSUB|NUMPAT", arity=2, group="pubsub", since="2.8.0", flags=_INTROSPECTION, needs=PubSub,
-    complexity="O(1)",
-)  # fmt: skip
-def numpat(pubsub: PubSub, _client: Client, _argv: list[bytes]) -> bytes:
-    """Returns how many different patterns clients are subscribed to."""
-    return integer(pubsub.count(Kind.PATTERN))
 
 
 @command(

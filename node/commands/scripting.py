@@ -16,7 +16,7 @@ from node.registry.spec import (
     command,
     container,
 )
-from node.resp.encode import OK, ONE, ZERO, array, bulk
+from node.resp.encode import OK, bulk
 from node.scripting.service import Scripting
 
 _CATEGORIES = ("scripting",)
@@ -31,16 +31,6 @@ container(b"SCRIPT", group="scripting", since="2.6.0", summary="Commands that ma
 def script_load(scripting: Scripting, _client: Client, argv: list[bytes]) -> bytes:
     """Keeps a script without running it; returns its SHA-1."""
     return bulk(scripting.load_script(argv[2]))
-
-
-@command(
-    b"SCRIPT|EXISTS", arity=-3, group="scripting", since="2.6.0", flags=NOSCRIPT, categories=_CATEGORIES,
-    complexity="O(N), N: scripts",
-    tips=("request_policy:all_shards", "response_policy:agg_logical_and"), needs=Scripting,
-)  # fmt: skip
-def script_exists(scripting: Scripting, _client: Client, argv: list[bytes]) -> bytes:
-    """Returns for each SHA-1 whether the node knows such a script."""
-    return array([ONE if name.lower() in scripting.scripts.by_name else ZERO for name in argv[2:]])
 
 
 @command(

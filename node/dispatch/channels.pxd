@@ -27,7 +27,7 @@ cdef class Channels:
     cdef int64_t _queued_ms
     cdef Buffer _encoded, _matching
 
-    cdef Topics* _topics(self, Kind kind) noexcept nogil
+    cdef Topics* topics(self, Kind kind) noexcept nogil
     cdef void subscribe(self, Client client, Kind kind, const char* name, size_t size, Buffer* confirmations) noexcept nogil
     cdef void unsubscribe(self, Client client, Kind kind, const char* name, size_t size, Buffer* confirmations) noexcept nogil
     cdef void unsubscribe_all(self, Client client, Kind kind, Buffer* confirmations) noexcept nogil

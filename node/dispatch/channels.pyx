@@ -50,7 +50,7 @@ cdef class Channels:
         close(&self._encoded)
         close(&self._matching)
 
-    cdef Topics* _topics(self, Kind kind) noexcept nogil:
+    cdef Topics* topics(self, Kind kind) noexcept nogil:
         return &self._channels if kind == CHANNEL else &self._patterns.all if kind == PATTERN else &self._shard_channels
 
     # Subscriptions
@@ -60,7 +60,7 @@ cdef class Channels:
         if kind == PATTERN:
             topic = add_pattern(&self._patterns, name, size)
         else:
-            topic = add_topic(self._topics(kind), 0, name, size, b"", 0)
+            topic = add_topic(self.topics(kind), 0, name, size, b"", 0)
         if find_interest(topic, &client.subscriptions[<int> kind]) == NULL:
             add_interest(topic, &client.subscriptions[<int> kind], <void*> client)
         self.subscriber_count += not client.is_subscribed
@@ -68,7 +68,7 @@ cdef class Channels:
         _confirm(confirmations, client, kind, _SUBSCRIBED[<int> kind], name, size)
 
     cdef void unsubscribe(self, Client client, Kind kind, const char* name, size_t size, Buffer* confirmations) noexcept nogil:
-        cdef Interest* interest = find_interest(find_topic(self._topics(kind), name, size), &client.subscriptions[<int> kind])
+        cdef Interest* interest = find_interest(find_topic(self.topics(kind), name, size), &client.subscriptions[<int> kind])
         if interest == NULL:
             _confirm(confirmations, client, kind, _UNSUBSCRIBED[<int> kind], name, size)
         else:
@@ -120,7 +120,7 @@ cdef class Channels:
     cdef Py_ssize_t deliver(self, Message message, bint is_sharded) noexcept nogil:
         """Returns the number of receivers."""
         cdef Kind kind = SHARD_CHANNEL if is_sharded else CHANNEL
-        cdef Py_ssize_t count = self._send(find_topic(self._topics(kind), message.channel, message.channel_size), kind, &message)
+        cdef Py_ssize_t count = self._send(find_topic(self.topics(kind), message.channel, message.channel_size), kind, &message)
         cdef size_t at
         if self._patterns.all.count and not is_sharded:
             match_patterns(&self._patterns, message.channel, message.channel_size, &self._matching)
@@ -155,18 +155,14 @@ cdef class Channels:
 
     def count(self, Kind kind):
         """How many names have subscribers."""
-        return self._topics(kind).count
+        return self.topics(kind).count
 
     def names(self, Kind kind):
         cdef Walk walk = Walk(0, 0, NULL)
         cdef list names = []
-        while next_topic(self._topics(kind), &walk) != NULL:
+        while next_topic(self.topics(kind), &walk) != NULL:
             names.append(walk.topic.name[:walk.topic.size])
         return names
-
-    def audience_size(self, Kind kind, bytes name not None):
-        cdef const Topic* topic = find_topic(self._topics(kind), name, len(name))
-        return 0 if topic == NULL else topic.interests.count
 
 
 cdef void _confirm(Buffer* out, Client client, Kind kind, const char* event, const char* name, size_t size) noexcept nogil:

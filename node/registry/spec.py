@@ -94,9 +94,13 @@ _NO_USE = frozenset(
 )  # fmt: skip
 _QUIET = frozenset(
     (
-        b"HELLO", b"ASKING", b"READONLY", b"READWRITE", b"INFO", b"ROLE", b"CONFIG|GET",
-        b"MEMORY|STATS", b"SLOWLOG|GET", b"SLOWLOG|LEN", b"CLIENT|CACHING", b"CLIENT|CAPA", b"CLIENT|INFO",
-        b"CLIENT|LIST", b"CLIENT|REPLY", b"CLUSTER|INFO", b"CLUSTER|LINKS", b"CLUSTER|MYID", b"CLUSTER|NODES",
+        b"HELLO", b"ASKING", b"READONLY", b"READWRITE", b"INFO", b"ROLE", b"LASTSAVE", b"CONFIG|GET",
+        b"ACL|WHOAMI", b"MEMORY|STATS", b"MODULE|LIST", b"FUNCTION|LIST", b"SLOWLOG|GET", b"SLOWLOG|LEN",
+        b"LATENCY|LATEST", b"LATENCY|HISTOGRAM", b"PUBSUB|CHANNELS", b"PUBSUB|SHARDCHANNELS",
+        b"COMMAND", b"COMMAND|COUNT", b"COMMAND|DOCS", b"COMMAND|GETKEYS", b"COMMAND|INFO",
+        b"CLIENT|CACHING", b"CLIENT|CAPA", b"CLIENT|GETREDIR", b"CLIENT|INFO", b"CLIENT|LIST",
+        b"CLIENT|NO-TOUCH", b"CLIENT|REPLY", b"CLUSTER|COUNTKEYSINSLOT", b"CLUSTER|GETKEYSINSLOT",
+        b"CLUSTER|INFO", b"CLUSTER|KEYSLOT", b"CLUSTER|LINKS", b"CLUSTER|MYID", b"CLUSTER|NODES",
         b"CLUSTER|SHARDS", b"CLUSTER|SLOTS",
     )
 )  # fmt: skip
@@ -149,7 +153,7 @@ class CommandSpec:
         b""  # for an engine command that blocks on keys: what it takes from them, see node.dispatch.blocking
     )
 
-    @property
+    @cached_property
     def names_keys(self) -> bool:
         """Whether requests have real keys, not just arguments that are routed to a slot like keys."""
         return self.find_keys is not None or any(not spec.flags & KeyFlag.NOT_KEY for spec in self.keys)

@@ -202,27 +202,37 @@ def over_tls(depth: int) -> Callable[[Node], Step]:
     return prepare
 
 
-def _add_stranger(node: Node) -> str:
-    """Introduces a node without slots; returns its ID."""
+def _add_stranger(node: Node) -> Server:
+    """Introduces a node without slots."""
     other = node.start()
     other_id = other.ask("CLUSTER", "MYID")
     node.client.ask("CLUSTER", "MEET", "127.0.0.1", str(other.port))
     wait_for(lambda: other_id in node.server.ask("CLUSTER", "NODES"), "the nodes know each other")
-    return other_id
+    return other
 
 
 def in_flight(node: Node) -> Step:
     """The keys' slot is being migrated, and they are still here."""
     node.client.run(mixed("{a}"), 500)
     slot = node.client.ask("CLUSTER", "KEYSLOT", "a")
-    node.client.run([request(f"CLUSTER SETSLOT {slot} MIGRATING {_add_stranger(node)}")], 1)
+    node.client.ask("CLUSTER", "SETSLOT", str(slot), "MIGRATING", _add_stranger(node).ask("CLUSTER", "MYID"))
     return node.pipelines(mixed("{a}"))
 
 
 def redirected(node: Node) -> Step:
     slot = node.client.ask("CLUSTER", "KEYSLOT", "a")
-    node.client.run([request(f"CLUSTER SETSLOT {slot} NODE {_add_stranger(node)}")], 1)
+    node.client.ask("CLUSTER", "SETSLOT", str(slot), "NODE", _add_stranger(node).ask("CLUSTER", "MYID"))
     return failing("GET {a}k")(node)
+
+
+def over_the_bus(depth: int, *, receiving: bool = False) -> Callable[[Node], Step]:
+    def prepare(node: Node) -> Step:
+        other = _add_stranger(node)
+        if receiving:
+            node.measured = other
+        return node.pipelines([request(f"PUBLISH news {VALUE}")], depth)
+
+    return prepare
 
 
 def failing(text: str, *first: str) -> Callable[[Node], Step]:
@@ -343,6 +353,8 @@ STATES = [
     State("MGET and MSET of ten", sending(f"MGET {TEN}", f"MSET {TEN.replace(' ', ' v ')} v")),
     State("transactions", sending("MULTI", "GET k:#", "SET k:# v", "EXEC")),
     State("scripts", sending(SCRIPT)),
+    State("PUBLISH over the bus", over_the_bus(DEPTH), CLUSTER),
+    State("PUBLISH from the bus", over_the_bus(DEPTH, receiving=True), CLUSTER),
     State("no pipeline: GET", sending("GET k", depth=1, first=("SET k v",))),
     State("no pipeline: GET and SET over TLS", over_tls(1)),
     State("no pipeline: values of 1 MB", large(1_000_000, 1), steps_share=0.25),
@@ -352,6 +364,8 @@ STATES = [
     State("no pipeline: PUBLISH to one", publishing("SUBSCRIBE news", 1)),
     State("no pipeline: PUBLISH to ten patterns", publishing("PSUBSCRIBE n*", 10)),
     State("no pipeline: SPUBLISH to one", publishing("SSUBSCRIBE news", 1, "SPUBLISH"), CLUSTER),
+    State("no pipeline: PUBLISH over the bus", over_the_bus(1), CLUSTER),
+    State("no pipeline: PUBLISH from the bus", over_the_bus(1, receiving=True), CLUSTER),
     State("no pipeline: SUBSCRIBE, UNSUBSCRIBE", sending("SUBSCRIBE c:#", "UNSUBSCRIBE c:#", depth=1)),
     State("no pipeline: a job for BLPOP", working("BLPOP jobs 5", "RPUSH jobs job")),
     State(
