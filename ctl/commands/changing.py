@@ -218,7 +218,7 @@ def _nothing(change: Change, *, as_json: bool) -> None:
 
 def _show_only(change: Change, terms: Terms) -> None:
     if terms.out is not None:
-        _write(terms.out, change)
+        write_plan(terms.out, change)
     if terms.as_json:
         written = str(terms.out) if terms.out is not None else None
         say(machine.text({**plan_document(change), "done": False, "out": written}))
@@ -228,15 +228,22 @@ def _show_only(change: Change, terms: Terms) -> None:
         say(f"written to {terms.out}; run it with `{terms.program} apply {terms.out}`")
 
 
-def _write(path: Path, change: Change) -> None:
-    """Writes the plan atomically. The file is private, since a plan may contain a password."""
-    temporary = path.with_name(path.name + ".tmp")
+def write_plan(path: Path, change: Change) -> None:
+    """Writes the plan atomically. The file is private, since a plan may contain a password.
+
+    A device, a pipe or a link, such as /dev/stdout, is written through instead of being replaced.
+    """
     try:
-        with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
+        is_replaced = not path.is_symlink() and (path.is_file() or not path.exists())
+        written = path.with_name(path.name + ".tmp") if is_replaced else path
+        with open(os.open(written, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
+            if written.is_file():
+                os.fchmod(file.fileno(), 0o600)
             file.write(json.dumps(to_json(change), indent=1) + "\n")
-        temporary.replace(path)
+        if is_replaced:
+            written.replace(path)
     except OSError as error:
-        raise CtlError(f"cannot write {path}: {error.strerror}") from error
+        raise CtlError(f"cannot write {path}: {error.strerror}", "Nothing was done.") from error
 
 
 def carry_out(terms: Terms, running: Callable[[OnChangeEvent], Awaitable[Result]]) -> None:

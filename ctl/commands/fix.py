@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 from typing import cast
 
 import click
 
 from ctl.commands.addresses import node_name
+from ctl.commands.changing import write_plan
 from ctl.commands.common import (
     Addresses,
     Target,
@@ -20,10 +20,9 @@ from ctl.commands.common import (
     target_options,
     yes_option,
 )
-from ctl.errors import EXIT_FAILED, CtlError
+from ctl.errors import EXIT_FAILED
 from ctl.execute.fix import carry_out, collisions_of, stable_inspection
 from ctl.inspection import Inspection
-from ctl.plan.change_file import to_json
 from ctl.plan.check import check
 from ctl.plan.findings.stopped import suggest_start
 from ctl.plan.fix import Diagnosis, Wishes, plan_fix
@@ -101,7 +100,7 @@ def command(
     wishes = Wishes(cover_uncovered, cast(Keep, keep or ""), forget)
     looked, diagnosis = run(lambda: _diagnose(where, wishes, patience))
     if out is not None:
-        _write(out, diagnosis)
+        write_plan(out, diagnosis.change)
     stops = dry_run or out is not None or not diagnosis.change.steps
     if not as_json:
         print_diagnosis(stdout() if stops else stderr(), diagnosis, looked.snapshot)
@@ -141,13 +140,6 @@ async def _repair(
         looked = await stable_inspection(fleet, where.seeds, patience_s=max(patience_s, AFTERWARDS_S))
         wishes = Wishes(wishes.cover_uncovered, wishes.keep)
         return looked, plan_fix(looked, await collisions_of(fleet, looked), wishes)
-
-
-def _write(out: Path, diagnosis: Diagnosis) -> None:
-    try:
-        out.write_text(json.dumps(to_json(diagnosis.change), indent=2) + "\n")
-    except OSError as error:
-        raise CtlError(f"cannot write {out}: {error.strerror}", "Nothing was done.") from error
 
 
 def _report(where: Target, done: Diagnosis, looked: Inspection, after: Diagnosis, *, as_json: bool) -> None:

@@ -5,6 +5,7 @@ gone afterwards in the eyes of `check`.
 from __future__ import annotations
 
 import json
+import os
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
@@ -258,6 +259,22 @@ def test_a_plan_is_written_and_applied_later(broken: Broken, tmp_path: Path) -> 
     assert "No such file or directory" in broken.made("fix", "--out", "/nowhere/p", status=1)
     broken.made("apply", str(out), "--yes")
     assert broken.codes() == set()
+
+
+def test_a_plan_is_written_through_a_pipe_and_a_link(broken: Broken, tmp_path: Path) -> None:
+    broken.setslot(broken.other, "IMPORTING", broken.owner_id)
+    pipe, link, target = tmp_path / "pipe", tmp_path / "link", tmp_path / "target"
+    os.mkfifo(pipe)
+    with open(os.open(pipe, os.O_RDONLY | os.O_NONBLOCK)) as reader:
+        broken.made("fix", "--out", str(pipe))
+        assert json.load(reader)["verb"] == "fix"
+    assert pipe.is_fifo()
+    target.write_text("old")
+    link.symlink_to(target)
+    broken.made("fix", "--out", str(link))
+    assert json.loads(target.read_text())["verb"] == "fix"
+    assert target.stat().st_mode & 0o777 == 0o600
+    broken.made("apply", str(link), "--yes")
 
 
 def test_a_node_that_lives_is_not_forgotten(broken: Broken) -> None:
