@@ -117,6 +117,8 @@ def rewritten(
 
 def read_text(path: str) -> bytes:
     """The text of a file that is to be rewritten; empty if the file is missing. Raises OSError."""
+    if os.path.exists(path) and not os.path.isfile(path):  # the new file would replace a device or a pipe
+        raise OSError(errno.EINVAL, "Not a regular file")
     try:
         with open(path, "rb") as file:
             return decoded(file.read())

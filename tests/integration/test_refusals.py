@@ -72,6 +72,30 @@ def test_one_clear_reason_and_status_1(start_node, arguments, reason):
     assert "Traceback" not in node.logged()
 
 
+def test_a_cluster_config_file_that_is_a_pipe(start_node, tmp_path):
+    os.mkfifo(pipe := tmp_path / "pipe")
+    node = start_node("--cluster-enabled", "yes", "--cluster-config-file", str(pipe))
+    assert node.exit_status() == 1
+    assert "cluster-config-file must be a regular file" in node.logged().strip().splitlines()[-1]
+    assert pipe.is_fifo()
+
+
+def test_a_pipe_is_not_replaced_by_a_config_or_acl_file(start_node, tmp_path):
+    conf, users = tmp_path / "node.conf", tmp_path / "users.acl"
+    conf.write_text(f"aclfile {users}\n")
+    users.touch()
+    node = start_node(str(conf))
+    client = node.connect_when_up()
+    for path in (conf, users):
+        path.unlink()
+        os.mkfifo(path)
+    assert "Rewriting config file: Not a regular file" in str(client.call("CONFIG", "REWRITE"))
+    assert "error trying to save the ACLs" in str(client.call("ACL", "SAVE"))
+    assert "Writing ACL file for ACL SAVE: Not a regular file" in node.logged()
+    assert conf.is_fifo()
+    assert users.is_fifo()
+
+
 def test_a_file_that_may_not_be_read(start_node, tmp_path):
     file = tmp_path / "node.conf"
     file.touch()
