@@ -17,12 +17,12 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
-from node.aof.framing import BULK_BYTES_MAX, Framer, part_ends
+from node.aof.framing import BULK_BYTES_MAX, Framer, LongCommand, part_ends
 from node.resp.request import RequestParser
 
 ZEROS_BYTES_MAX = 64 << 20
 _ANNOTATION_BYTES_MAX = 1024
-_STAR, _DOLLAR, _HASH = b"*$#"
+_DOLLAR = ord("$")
 _starts_with_size = re.compile(rb"\d+\r\n|\d*\r?\Z").match
 
 Request = list[bytes]
@@ -41,7 +41,7 @@ class Batch:
     """Consecutive commands in canonical form, from the file offset `offset` up to `end`."""
 
     offset: int
-    data: bytes
+    data: bytes | LongCommand
 
     @property
     def end(self) -> int:
@@ -49,7 +49,7 @@ class Batch:
 
     @cached_property
     def commands(self) -> list[Request]:
-        return RequestParser(BULK_BYTES_MAX).feed(self.data)
+        return RequestParser(BULK_BYTES_MAX).feed(bytes(self.data))
 
     def offset_of(self, index: int) -> int:
         offset = self.offset
@@ -71,9 +71,11 @@ class Scanner:
     """Parses a file starting at `offset`. Afterwards `offset` is always the first byte not yet yielded."""
 
     def __init__(self, offset: int = 0) -> None:
-        self.offset = offset
-        self._raw = bytearray()  # from `offset` on
-        self._framer = Framer()
+        self._framer = Framer(offset)
+
+    @property
+    def offset(self) -> int:
+        return self._framer.offset
 
     @property
     def multi_at(self) -> int | None:
@@ -83,19 +85,18 @@ class Scanner:
     @property
     def rest(self) -> bytes:
         """The bytes not yet yielded; empty after an intact file."""
-        return bytes(self._raw)
+        return self._framer.peek()
 
     def feed(self, data: bytes) -> Iterator[Batch | Annotation]:
         """Yields the items that `data` completes. Raises AofFormatError after the last intact item."""
-        raw = self._raw
-        raw += data
-        while raw:
-            if raw[0] == _HASH:
+        self._framer.add(data)
+        while first := self._framer.peek(1):
+            if first == b"#":
                 item: Batch | Annotation | None = self._annotation()
-            elif raw[0] == _STAR:
+            elif first == b"*":
                 item = self._batch()
             else:
-                raise AofFormatError(self.offset, f"expected a command, found byte {raw[0]:#04x}")
+                raise AofFormatError(self.offset, f"expected a command, found byte {first[0]:#04x}")
             if item is None:
                 return
             yield item
@@ -104,7 +105,7 @@ class Scanner:
         """Raises AofFormatError if `rest` is not a valid start of a command. The parser judges a line or a
         command only when it is complete.
         """
-        raw = self._raw
+        raw = self.rest
         if raw[:1] != b"*":
             return
         if raw.startswith(b"*0\r\n"):
@@ -121,26 +122,21 @@ class Scanner:
             what = "an argument" if at else "a command"
             raise AofFormatError(self.offset + at, f"the size of {what} is not a number")
 
-    def _drop(self, size: int) -> None:
-        del self._raw[:size]
-        self.offset += size
-
     def _batch(self) -> Batch | None:
         """None if the next command is incomplete. Raises AofFormatError."""
-        batch = Batch(self.offset, self._framer.complete_commands(self._raw, self.offset))
-        self._drop(len(batch.data))
+        batch = Batch(self.offset, self._framer.take_commands())
         if not batch.data and self._framer.is_damaged:
             self.check_rest()
         return batch if batch.data else None
 
     def _annotation(self) -> Annotation | None:
-        end = self._raw.find(b"\n")
-        if end < 0:
-            if len(self._raw) > _ANNOTATION_BYTES_MAX:
+        line, line_end, _ = self._framer.peek(_ANNOTATION_BYTES_MAX + 1).partition(b"\n")
+        if not line_end:
+            if len(line) > _ANNOTATION_BYTES_MAX:
                 raise AofFormatError(self.offset, "an unterminated annotation")
             return None
-        found = Annotation(self.offset, bytes(self._raw[1:end]).rstrip(b"\r"))
-        self._drop(end + 1)
+        found = Annotation(self.offset, line[1:].rstrip(b"\r"))
+        self._framer.skip(len(line) + 1)
         return found
 
 

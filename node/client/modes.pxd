@@ -4,6 +4,8 @@ from cpython.object cimport PyObject
 from libc.stdint cimport int64_t
 
 from node.engine.core.buffer cimport Buffer
+from node.engine.core.spliced cimport Run, Spliced
+from node.engine.request cimport Request
 
 
 cdef enum:
@@ -17,7 +19,7 @@ cpdef enum Kind:  # of a subscription
 
 
 cdef struct Transaction:  # the requests queued since MULTI
-    Buffer encoded
+    Spliced encoded
     Buffer commands  # the address of each request's Command
     bint is_broken  # a request was rejected: EXEC will run nothing
     PyObject* selected  # the database of the last queued SELECT, or NULL
@@ -26,6 +28,11 @@ cdef struct Transaction:  # the requests queued since MULTI
     bint has_script
     int slot  # of the first key, in a cluster; NO_SLOT: none
     bint is_cross_slot
+
+
+cdef struct Cursor:  # in a transaction's requests; all zeros: before the first
+    Run rest
+    size_t runs  # that have been begun
 
 
 cdef inline size_t queued_count(const Transaction* transaction) noexcept nogil:
@@ -38,6 +45,7 @@ cdef inline PyObject* queued_command(const Transaction* transaction, size_t inde
 
 cdef Transaction* new_transaction() noexcept nogil
 cdef void free_transaction(Transaction* transaction) noexcept nogil
+cdef Run read_queued(const Transaction* transaction, Cursor* cursor, Request request) noexcept nogil
 cdef list requests_of(const Transaction* transaction)
 
 

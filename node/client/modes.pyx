@@ -5,7 +5,7 @@ from libc.string cimport memset
 
 from node.engine.core.buffer cimport close
 from node.engine.core.memory cimport give_block, take_block
-from node.engine.request cimport Request
+from node.engine.core.spliced cimport close_spliced, run_at
 from node.resp.request cimport parse_encoded
 
 
@@ -19,21 +19,32 @@ cdef Transaction* new_transaction() noexcept nogil:
 cdef void free_transaction(Transaction* transaction) noexcept nogil:
     """NULL is ignored."""
     if transaction != NULL:
-        close(&transaction.encoded)
+        close_spliced(&transaction.encoded)
         close(&transaction.commands)
         give_block(<char*> transaction, sizeof(Transaction))
+
+
+cdef Run read_queued(const Transaction* transaction, Cursor* cursor, Request request) noexcept nogil:
+    """Gives `request` the arguments of the next queued request, which must exist; returns its encoded form."""
+    while not cursor.rest.size:
+        cursor.rest = run_at(&transaction.encoded, cursor.runs)
+        cursor.runs += 1
+    cdef Run found = cursor.rest
+    parse_encoded(request, found.start, &found.size)
+    cursor.rest.start += found.size
+    cursor.rest.size -= found.size
+    return found
 
 
 cdef list requests_of(const Transaction* transaction):
     """Each request's command and arguments."""
     cdef Request request = Request()
-    cdef size_t index, at = 0, length
+    cdef Cursor cursor = Cursor(Run(NULL, 0, NULL), 0)
+    cdef size_t index
     cdef list found = []
     for index in range(queued_count(transaction)):
-        length = transaction.encoded.size - at
-        parse_encoded(request, transaction.encoded.start + at, &length)
+        read_queued(transaction, &cursor, request)
         found.append((<object> queued_command(transaction, index), request.arguments()))
-        at += length
     return found
 
 

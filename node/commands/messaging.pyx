@@ -31,7 +31,7 @@ cdef int _publish(Call call, Dispatcher dispatcher, Channels channels, bint is_s
         with gil:
             channels.forward(call.argv[1][:call.sizes[1]], call.argv[2][:call.sizes[2]], is_sharded)
     elif length_of(dispatcher.log.sinks) and not call.client.is_loader:
-        call.encode(dispatcher.log.open(call.db.index, TO_REPLICAS, 1))
+        call.share(dispatcher.log.open(call.db.index, TO_REPLICAS, 1))
         dispatcher.log.close()
     if channels.queued >= _TURN_MESSAGES:
         with gil:

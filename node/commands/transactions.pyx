@@ -10,12 +10,13 @@ Source: https://redis.io/docs/interact/transactions/; the cluster specification,
 from cpython.object cimport PyObject
 from libc.string cimport memmove, strlen
 
-from node.client.modes cimport Transaction, free_transaction, new_transaction, queued_command, queued_count
+from node.client.modes cimport Cursor, Transaction, free_transaction, new_transaction, queued_command, queued_count, read_queued
 from node.dispatch.call cimport Call, server_handler
 from node.dispatch.dispatcher cimport Dispatcher
+from node.engine.core.blob cimport Blob
+from node.engine.core.spliced cimport Run, spliced_bytes
 from node.engine.request cimport LARGE_BYTES, Request
 from node.registry.command cimport Command
-from node.resp.request cimport parse_encoded
 
 from node.registry.keyspec import keys
 from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NOSCRIPT, RO, SKIP_SLOWLOG, STALE, compiled
@@ -52,6 +53,7 @@ cdef int _run_as_unit(Dispatcher dispatcher, Call call, const Transaction* trans
     """Afterwards the call is EXEC's again."""
     cdef PyObject* command = <PyObject*> call.command
     cdef const char* name = call.argv[0]
+    cdef Blob* source = call.source
     cdef size_t name_bytes = call.sizes[0], request_bytes = call.size_on_wire()
     cdef bint was_in_unit = dispatcher.enter_unit(call.client)
     try:
@@ -59,21 +61,22 @@ cdef int _run_as_unit(Dispatcher dispatcher, Call call, const Transaction* trans
     finally:
         dispatcher.observers.end_run(call)
         call.begin_args(1)
+        call.source = source
         call.argv[0], call.sizes[0], call.encoded, call.request_bytes = name, name_bytes, NULL, request_bytes
         call.prepare(<Command> command)
         call.begin_changes()
-        call.key_count, call.slot, call.queued_bytes = 0, transaction.slot, MULTI_BYTES + transaction.encoded.size
+        call.key_count, call.slot, call.queued_bytes = 0, transaction.slot, MULTI_BYTES + spliced_bytes(&transaction.encoded)
         dispatcher.leave_unit(call.client, was_in_unit)
 
 
 cdef int _run_all(Dispatcher dispatcher, Call call, const Transaction* transaction) except -1 nogil:
     """Runs the queued requests in `call`, so that each reply follows the one before."""
-    cdef size_t index, at = 0, start, begin = call.out_bytes, granted = LARGE_BYTES
+    cdef Cursor cursor = Cursor(Run(NULL, 0, NULL), 0)
+    cdef size_t index, size, start, begin = call.out_bytes, granted = LARGE_BYTES
     call.reply_length(c"*", queued_count(transaction))
     for index in range(queued_count(transaction)):
-        call.encoded, call.request_bytes = transaction.encoded.start + at, transaction.encoded.size - at
-        parse_encoded(call, call.encoded, &call.request_bytes)
-        at += call.request_bytes
+        queued = read_queued(transaction, &cursor, call)
+        call.encoded, call.request_bytes, call.source = queued.start, queued.size, queued.blob
         call.prepare(<Command> queued_command(transaction, index))
         start = call.out_bytes
         if call.permissions is not None and not dispatcher.checks.is_permitted(call) and _is_refused(dispatcher, call):
@@ -81,10 +84,10 @@ cdef int _run_all(Dispatcher dispatcher, Call call, const Transaction* transacti
         dispatcher.run(call)
         if call.from_primary and call.out[start] == c"-":  # the commands after it assume data that we do not have
             call.client.command = <PyObject*> call.command
-            at = call.out_bytes - start
+            size = call.out_bytes - start
             call.drop_reply(begin)
-            memmove(call.out + begin, call.out + start, at)
-            call.out_bytes += at
+            memmove(call.out + begin, call.out + start, size)
+            call.out_bytes += size
             return 0
         if call.command.engine_handler == NULL and call.out_bytes > granted:  # the engine checks by itself
             if Request._may_grow(call, call.out_bytes):

@@ -121,7 +121,7 @@ cdef class Blocking:
         append(&self._takes, text_of(call.command.waits_for), size_of(call.command.waits_for))
         if call.rewritten_count != NOT_REWRITTEN:
             waiter.retried_at, waiter.first, waiter.last = waiter.requests.size, 0, 0
-            append(&waiter.requests, call.rewritten.start + call.rewritten.size, length)
+            append(&waiter.requests, call.rewritten.copied.start + call.rewritten.copied.size, length)
             if _starts_with(self._takes.start, self._takes.size, _OF_GROUP):
                 # If one consumer finds nothing new, neither would the others of its group.
                 parse_encoded(self._scratch, waiter.requests.start + waiter.retried_at, &length)

@@ -4,22 +4,14 @@ from cpython.object cimport PyObject
 from libc.stdint cimport int64_t, uint64_t
 
 from node.client.client cimport Client
-from node.client.output cimport iovec
-from node.engine.core.blob cimport Blob
 from node.engine.core.buffer cimport Buffer
+from node.engine.core.spliced cimport Run, Spliced
 from node.engine.request cimport Request
 from node.registry.command cimport Command, CommandIndex, ServerHandler
 
 cdef enum:
     PREFETCHED_MAX = 16
     NOT_LOCATED = -1
-
-
-cdef struct Shared:  # a long string that a reply refers to
-    size_t at  # its offset among the copied reply bytes
-    const char* start
-    size_t size
-    Blob* blob
 
 
 cdef class Call(Request):
@@ -36,7 +28,7 @@ cdef class Call(Request):
     cdef int slot  # of the first key, or NO_SLOT
     cdef bint is_cross_slot
     # Its reply
-    cdef Buffer _shared
+    cdef Buffer _shared  # a `Splice` for each long string that it refers to
     cdef size_t _shared_bytes
     # The requests that follow it
     cdef int[PREFETCHED_MAX] _next_slots
@@ -56,11 +48,12 @@ cdef class Call(Request):
     cdef void _add_key(self, int arg) noexcept nogil
     cdef size_t size_on_wire(self) noexcept nogil
     cdef void encode(self, Buffer* into) noexcept nogil
+    cdef void share(self, Spliced* into) noexcept nogil
     cdef int fail(self, bytes error) except -1
     cdef int reply_bytes(self, bytes reply) except -1
     cdef bytes take_reply(self)
     cdef bint _may_queue(self, size_t size) noexcept with gil
-    cdef iovec _part(self, size_t index) noexcept nogil
+    cdef Run _run(self, size_t index) noexcept nogil
     cdef int commit(self, bint may_send) except -1 nogil
 
     cdef inline const int* keys(self) noexcept nogil:

@@ -11,12 +11,13 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from libc.string cimport memcpy
 
 from node.client.modes cimport NO_SLOT
-from node.client.output cimport share_output
-from node.engine.core.blob cimport release_blob, shared_blob
+from node.client.output cimport iovec, share_output
+from node.engine.core.blob cimport Blob, release_blob
 from node.engine.core.buffer cimport append, clear, close, reserve
 from node.engine.core.crc16 cimport slot_of
 from node.engine.core.numbers cimport write_integer
 from node.engine.core.records cimport HAS_LRU
+from node.engine.core.spliced cimport Splice, add_splice, append_run, run_among, run_count
 from node.engine.request cimport BULK_FRAME_BYTES, borrow_db, borrow_permissions, prefetch_records
 from node.engine.core.table cimport hash_of
 from node.registry.command cimport BLOCKING, find_key_range
@@ -148,6 +149,13 @@ cdef class Call(Request):
         else:
             encode_args(into, self.argv, self.sizes, self.argc)
 
+    cdef void share(self, Spliced* into) noexcept nogil:
+        """Like `encode`, but refers to a long request instead of copying it."""
+        if self.encoded != NULL:
+            append_run(into, self.encoded, self.request_bytes, self.source)
+        else:
+            self.encode(&into.copied)
+
     # The reply
 
     cdef int fail(self, bytes error) except -1:
@@ -160,22 +168,20 @@ cdef class Call(Request):
         return self.reply(PyBytes_AS_STRING(reply), PyBytes_GET_SIZE(reply))
 
     cdef int reply_shared(self, const char* data, size_t size, Blob* blob) noexcept nogil:
-        cdef Shared shared
         if self.is_cut or (self._shared_bytes + size > UNCHECKED_BYTES_MAX and not self._may_queue(self.reply_end() + size)):
             self.is_cut = True
             return 0
         self.reply_length(c"$", size)
-        shared = Shared(self.out_bytes, data, size, shared_blob(blob))
-        append(&self._shared, &shared, sizeof(Shared))
+        add_splice(&self._shared, self.out_bytes, Run(data, size, blob))
         self._shared_bytes += size
         return self.reply(b"\r\n", 2)
 
     cdef void drop_reply(self, size_t start) noexcept nogil:
-        cdef Shared* last
-        while self._shared.size and (last := <Shared*> (self._shared.start + self._shared.size) - 1).at > start:
-            self._shared.size -= sizeof(Shared)
-            self._shared_bytes -= last.size
-            release_blob(last.blob)
+        cdef Splice* last
+        while self._shared.size and (last := <Splice*> (self._shared.start + self._shared.size) - 1).at > start:
+            self._shared.size -= sizeof(Splice)
+            self._shared_bytes -= last.run.size
+            release_blob(last.run.blob)
         Request.drop_reply(self, start)
 
     cdef bint _may_grow(self, size_t size) noexcept nogil:
@@ -190,33 +196,26 @@ cdef class Call(Request):
         self.forget_reply()
         return reply
 
-    cdef iovec _part(self, size_t index) noexcept nogil:
-        """The replies consist of copied bytes and shared strings in turn; the first and the last part are copied."""
-        cdef const Shared* shared = <const Shared*> self._shared.start
-        cdef size_t at = index // 2, start = shared[at - 1].at if at else 0
-        if index % 2:
-            return iovec(<void*> shared[at].start, shared[at].size)
-        return iovec(self.out + start, (shared[at].at if at < self._shared.size // sizeof(Shared) else self.out_bytes) - start)
+    cdef Run _run(self, size_t index) noexcept nogil:
+        return run_among(Run(self.out, self.out_bytes, NULL), &self._shared, index)
 
     cdef int commit(self, bint may_send) except -1 nogil:
         """Gives the replies to the client. `may_send`: no change has to be written or replicated before them."""
         cdef iovec[DIRECT_PARTS_MAX] parts
-        cdef iovec part
-        cdef size_t index, sent = 0, count = 2 * (self._shared.size // sizeof(Shared)) + 1
+        cdef Run run
+        cdef size_t index, sent = 0, count = run_count(&self._shared)
         if not self.out_bytes:
             return 0
         if may_send and self.reply_end() >= DIRECT_BYTES and self.client.is_connected:
             for index in range(min(count, <size_t> DIRECT_PARTS_MAX)):
-                parts[index] = self._part(index)
+                run = self._run(index)
+                parts[index] = iovec(<void*> run.start, run.size)
             sent = self.client.host.send_at_once(self.client, parts, min(count, <size_t> DIRECT_PARTS_MAX), False)
         for index in range(count if self.client.is_connected else 0):
-            part = self._part(index)
-            if sent < part.iov_len:
-                share_output(
-                    self.client.open_output(), <char*> part.iov_base + sent, part.iov_len - sent,
-                    (<Shared*> self._shared.start)[index // 2].blob if index % 2 else NULL,
-                )
-            sent -= min(sent, part.iov_len)
+            run = self._run(index)
+            if sent < run.size:
+                share_output(self.client.open_output(), run.start + sent, run.size - sent, run.blob)
+            sent -= min(sent, run.size)
         if self._shared.size:
             self.drop_reply(0)
             clear(&self._shared)

@@ -21,6 +21,7 @@ from node.client.queue cimport Queue, dequeue, enqueue, has_items
 from node.client.topics cimport Interest, unpin
 from node.dispatch.call cimport Serve, borrow_client, borrow_command
 from node.dispatch.checks cimport ADMITTED, POSTPONED, REJECTED
+from node.engine.core.blob cimport is_in_blob
 from node.engine.core.buffer cimport KEPT_BYTES, Buffer, append, clear, close
 from node.engine.core.memory cimport resized
 from node.engine.core.numbers cimport parse_integer
@@ -302,10 +303,11 @@ cdef class Dispatcher:
         if transaction.is_broken or call.client.is_touched:
             return 0
         flags = self.checks.flags_of(call)
-        if call.size_on_wire() > KEPT_BYTES:  # spare capacity would count against maxmemory
-            transaction.encoded.capacity = transaction.encoded.size + call.size_on_wire() + BULK_FRAME_BYTES
-            transaction.encoded.start = <char*> resized(transaction.encoded.start, transaction.encoded.capacity)
-        call.encode(&transaction.encoded)
+        if call.size_on_wire() > KEPT_BYTES and not is_in_blob(call.source, call.encoded):
+            copied = &transaction.encoded.copied  # spare capacity would count against maxmemory
+            copied.capacity = copied.size + call.size_on_wire() + BULK_FRAME_BYTES
+            copied.start = <char*> resized(copied.start, copied.capacity)
+        call.share(&transaction.encoded)
         append(&transaction.commands, &call.client.command, sizeof(PyObject*))
         transaction.any_flags |= flags
         transaction.all_flags &= flags

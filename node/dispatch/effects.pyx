@@ -18,11 +18,11 @@ from libc.string cimport strcmp
 from node.base.borrowed cimport count_in, item_at, length_of
 from node.dispatch.call cimport append_bulk, append_length
 from node.dispatch.propagation cimport TO_ALL
-from node.engine.core.blob cimport SHARED_BYTES_MIN, Blob, consume, is_in_blob, lend_buffer
-from node.engine.core.buffer cimport KEPT_BYTES, append, clear, close
+from node.engine.core.buffer cimport append, clear, close
 from node.engine.core.crc16 cimport slot_of
 from node.engine.core.lazyfree cimport EVICTED, EXPIRED, may_wait
 from node.engine.core.records cimport lru_of
+from node.engine.core.spliced cimport append_spliced, clear_spliced, lend_if_long
 from node.engine.core.table cimport hash_of, record_at, set_lru_at
 from node.engine.keyspace.changes cimport EMPTIED, FIELD, FIELDS_EXPIRED, MISSED, Removal, name_of, next_removal
 from node.engine.keyspace.database cimport Keyspace
@@ -77,7 +77,6 @@ cdef class Effects:
     # Propagating
 
     cdef int _propagate(self, Call call, Client client) except -1 nogil:
-        cdef Blob* blob
         cdef bint is_unit = client is not None and (
             self.changes.removals.size or length_of(self.changes.log) or (call is not None and call.rewritten_count > 1)
         )
@@ -89,20 +88,13 @@ cdef class Effects:
         if call is not None and self.changes.rewritten is None and (
             call.change_count or length_of(self.changes.log) > self.changes.expired_logged
         ):
-            if call.rewritten_count > 0 and call.rewritten.size > KEPT_BYTES and not self.log.depth:
-                blob = lend_buffer(&call.rewritten)
-                try:
-                    return self.log.share(client.db.index, blob.start, blob.capacity, blob)
-                finally:
-                    consume(&call.rewritten, blob.capacity, blob)
             if call.rewritten_count > 0:
-                append(self.log.open(client.db.index, TO_ALL, call.rewritten_count), call.rewritten.start, call.rewritten.size)
-                clear(&call.rewritten)
+                lend_if_long(&call.rewritten)
+                append_spliced(self.log.open(client.db.index, TO_ALL, call.rewritten_count), &call.rewritten)
+                clear_spliced(&call.rewritten)
                 self.log.close()
             elif call.rewritten_count == NOT_REWRITTEN and call.command.flags & (WRITE | MAY_REPLICATE):
-                if is_in_blob(call.source, call.encoded) and call.request_bytes >= SHARED_BYTES_MIN and not self.log.depth:
-                    return self.log.share(client.db.index, call.encoded, call.request_bytes, call.source)
-                call.encode(self.log.open(client.db.index, TO_ALL, 1))
+                call.share(self.log.open(client.db.index, TO_ALL, 1))
                 self.log.close()
         return self.log.end_unit() if is_unit else 0
 
@@ -118,7 +110,7 @@ cdef class Effects:
                 field = field if fields else removal
                 fields += 1
             elif removal.reason in (EXPIRED, FIELDS_EXPIRED) or (removal.reason == EVICTED and not is_replica):
-                out = self.log.open(removal.db, TO_ALL, 1)
+                out = &self.log.open(removal.db, TO_ALL, 1).copied
                 append_length(out, c"*", 2 + fields)
                 if fields:
                     append_bulk(out, b"HDEL", 4)

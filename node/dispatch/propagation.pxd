@@ -3,7 +3,7 @@
 from libc.stdint cimport int64_t
 
 from node.engine.core.blob cimport Blob
-from node.engine.core.buffer cimport Buffer
+from node.engine.core.spliced cimport Spliced
 
 
 cpdef enum:  # who gets a command; the values are those of redis.set_repl
@@ -21,7 +21,7 @@ cdef class Sink(Writer):
     cdef int selected  # the database of the last command; -1: the next one is preceded by SELECT
     cdef public int64_t offset
 
-    cdef int take(self, int db, const char* commands, size_t size, Blob* blob) except -1 nogil
+    cdef int take(self, int db, const Spliced* commands) except -1 nogil
     cdef void put(self, const char* data, size_t size, Blob* blob) noexcept nogil
 
 
@@ -31,19 +31,18 @@ cdef class PropagationLog:
     cdef public object on_failure
     cdef readonly int depth
     cdef bint is_dirty  # commands were appended since the loop last had the sinks write them
-    cdef Buffer _pending
+    cdef Spliced _pending
     cdef int _pending_db, _pending_targets
-    cdef Buffer _unit
+    cdef Spliced _unit
     cdef size_t _last  # the offset of the unit's last command
     cdef bint _is_mixed  # its commands have different targets
 
-    cdef Buffer* open(self, int db, int targets, int count) except NULL nogil
+    cdef Spliced* open(self, int db, int targets, int count) except NULL nogil
     cdef int close(self) except -1 nogil
     cdef int append_list(self, int db, int targets, list argv) except -1
-    cdef Buffer* _pending_for(self, int db, int targets) except NULL nogil
+    cdef Spliced* _pending_for(self, int db, int targets) except NULL nogil
     cdef int drain(self) except -1 nogil
-    cdef int share(self, int db, const char* command, size_t size, Blob* blob) except -1 nogil
-    cdef int _feed(self, const char* commands, size_t size, Blob* blob) except -1 nogil
+    cdef int _feed(self, const Spliced* commands) except -1 nogil
     cdef int _failed(self) except -1 with gil
     cdef int end_unit(self) except -1 nogil
     cdef void drop_unit(self) noexcept nogil

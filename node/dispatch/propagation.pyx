@@ -1,9 +1,10 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """The one log of commands that the append-only file, the replicas and slot migrations read.
 
-Commands are appended in encoded form, mostly as the client sent them. The readers are the `sinks`, which get
-a database index and a run of commands. They get them at the end of a turn, and before any Python handler runs,
-so that Python always sees offsets and files that include every change.
+Commands are appended in encoded form, mostly as the client sent them; long arguments are not copied
+(`node.engine.core.spliced`). The readers are the `sinks`, which get a database index and a run of commands.
+They get them at the end of a turn, and before any Python handler runs, so that Python always sees offsets and
+files that include every change.
 
 Several commands may form one *unit*: a transaction, a script, a command together with the keys that it found
 expired. A unit enters the log at its end, wrapped in MULTI and EXEC if it has several commands, so that each
@@ -17,8 +18,10 @@ from libc.string cimport memcmp, memcpy
 
 from node.base.borrowed cimport is_instance, item_at, length_of, raise_pending
 from node.dispatch.call cimport append_bulk, append_length
-from node.engine.core.blob cimport consume, lend_buffer
-from node.engine.core.buffer cimport KEPT_BYTES, append, clear, close as close_buffer
+from node.engine.core.buffer cimport Buffer, append
+from node.engine.core.spliced cimport (
+    Run, append_range, clear_spliced, close_spliced, is_empty, joined, lend_if_long, run_at, run_count,
+)
 
 cdef enum:
     DRAIN_BYTES = 65536
@@ -26,11 +29,11 @@ cdef enum:
 
 cdef const char* _MULTI = b"*1\r\n$5\r\nMULTI\r\n"
 
-ctypedef int (*Feeding)(PropagationLog log, const char* commands, size_t size, Blob* blob) noexcept nogil
+ctypedef int (*Feeding)(PropagationLog log, const Spliced* commands) noexcept nogil
 
 
 cdef struct Entry:  # in a unit, before `count` encoded commands; not aligned
-    size_t size
+    size_t size  # of their copied bytes
     int db, targets, count
 
 
@@ -49,21 +52,23 @@ cdef class Sink(Writer):
 
     def feed(self, int db, bytes commands not None):
         """Takes encoded commands that are not in the log."""
-        self.take(db, commands, len(commands), NULL)
+        cdef Spliced borrowed = Spliced(Buffer(commands, len(commands), 0), Buffer(NULL, 0, 0), NULL)
+        self.take(db, &borrowed)
 
-    cdef int take(self, int db, const char* commands, size_t size, Blob* blob) except -1 nogil:
-        """`blob` has the commands, or is NULL.
-
-        MULTI belongs to no database: a SELECT that the transaction needs comes after it.
-        """
+    cdef int take(self, int db, const Spliced* commands) except -1 nogil:
+        """MULTI belongs to no database: a SELECT that the transaction needs comes after it."""
         cdef char[64] select
-        cdef size_t head = 0
+        cdef size_t index, head = 0
+        cdef Run run = run_at(commands, 0)
         if db != self.selected:
             self.selected = db
-            head = MULTI_BYTES if size >= MULTI_BYTES and memcmp(commands, _MULTI, MULTI_BYTES) == 0 else 0
-            self.put(commands, head, NULL)
+            head = MULTI_BYTES if run.size >= MULTI_BYTES and memcmp(run.start, _MULTI, MULTI_BYTES) == 0 else 0
+            self.put(run.start, head, NULL)
             self.put(select, snprintf(select, 64, b"*2\r\n$6\r\nSELECT\r\n$%d\r\n%d\r\n", snprintf(NULL, 0, b"%d", db), db), NULL)
-        self.put(commands + head, size - head, blob)
+        self.put(run.start + head, run.size - head, run.blob)
+        for index in range(1, run_count(&commands.splices)):
+            run = run_at(commands, index)
+            self.put(run.start, run.size, run.blob)
         return 0
 
     cdef void put(self, const char* data, size_t size, Blob* blob) noexcept nogil:
@@ -81,8 +86,8 @@ cdef class PropagationLog:
         self.sinks, self.targets = sinks, TO_ALL
 
     def __dealloc__(self):
-        close_buffer(&self._pending)
-        close_buffer(&self._unit)
+        close_spliced(&self._pending)
+        close_spliced(&self._unit)
 
     def propagate(self, int db, list argv not None, int targets=TO_ALL):
         """Appends a command for Python code."""
@@ -95,33 +100,33 @@ cdef class PropagationLog:
         self.drain()
 
     cdef int append_list(self, int db, int targets, list argv) except -1:
-        cdef Buffer* buffer = self.open(db, targets, 1)
+        cdef Buffer* buffer = &self.open(db, targets, 1).copied
         cdef bytes argument
         append_length(buffer, c"*", len(argv))
         for argument in argv:
             append_bulk(buffer, PyBytes_AS_STRING(argument), PyBytes_GET_SIZE(argument))
         return self.close()
 
-    cdef Buffer* open(self, int db, int targets, int count) except NULL nogil:
-        """The buffer to append `count` encoded commands to, before `close`. Several need a unit."""
+    cdef Spliced* open(self, int db, int targets, int count) except NULL nogil:
+        """Where to append `count` encoded commands to, before `close`. Several need a unit."""
         cdef Entry entry = Entry(0, db, targets & self.targets, count)
         if not self.depth:
             return self._pending_for(db, targets)
         self._is_mixed |= entry.targets != TO_ALL
-        self._last = self._unit.size
-        append(&self._unit, &entry, sizeof(Entry))
+        self._last = self._unit.copied.size
+        append(&self._unit.copied, &entry, sizeof(Entry))
         return &self._unit
 
     cdef int close(self) except -1 nogil:
         cdef size_t size
         if self.depth:
-            size = self._unit.size - self._last - sizeof(Entry)
-            memcpy(self._unit.start + self._last, &size, sizeof(size))
-        elif self._pending.size >= DRAIN_BYTES:
+            size = self._unit.copied.size - self._last - sizeof(Entry)
+            memcpy(self._unit.copied.start + self._last, &size, sizeof(size))
+        elif self._pending.copied.size >= DRAIN_BYTES or self._pending.splices.size:
             self.drain()
         return 0
 
-    cdef Buffer* _pending_for(self, int db, int targets) except NULL nogil:
+    cdef Spliced* _pending_for(self, int db, int targets) except NULL nogil:
         if db != self._pending_db or targets != self._pending_targets:
             self.drain()
             self._pending_db, self._pending_targets = db, targets
@@ -130,27 +135,21 @@ cdef class PropagationLog:
 
     cdef int drain(self) except -1 nogil:
         """Gives the sinks all that is in the log."""
-        cdef Buffer commands = self._pending
+        cdef Spliced commands = self._pending
         cdef int result
-        if not commands.size:
+        if is_empty(&commands):
             return 0
-        self._pending = Buffer(NULL, 0, 0)  # a function may propagate
-        cdef Blob* blob = lend_buffer(&commands) if commands.size > KEPT_BYTES else NULL
-        result = (<Feeding> PropagationLog._feed)(self, commands.start, commands.size, blob)
-        consume(&commands, commands.size, blob)
-        if self._pending.start == NULL:
-            self._pending = commands
+        self._pending = Spliced(Buffer(NULL, 0, 0), Buffer(NULL, 0, 0), NULL)  # a function may propagate
+        lend_if_long(&commands)
+        result = (<Feeding> PropagationLog._feed)(self, &commands)
+        clear_spliced(&commands)
+        if self._pending.copied.start == NULL:
+            self._pending.copied = commands.copied
         else:
-            close_buffer(&commands)
+            close_spliced(&commands)
         return self._failed() if result < 0 else 0
 
-    cdef int share(self, int db, const char* command, size_t size, Blob* blob) except -1 nogil:
-        """Appends a command that is in a blob, without copying it. Not in a unit."""
-        self.drain()
-        self._pending_for(db, TO_ALL)
-        return self._failed() if (<Feeding> PropagationLog._feed)(self, command, size, blob) < 0 else 0
-
-    cdef int _feed(self, const char* commands, size_t size, Blob* blob) except -1 nogil:
+    cdef int _feed(self, const Spliced* commands) except -1 nogil:
         cdef int db = self._pending_db, targets = self._pending_targets
         cdef Py_ssize_t at = 0
         cdef PyObject* sink
@@ -158,10 +157,10 @@ cdef class PropagationLog:
             sink = item_at(self.sinks, at)
             if is_instance(sink, <PyObject*> Sink):
                 if targets & (TO_FILES if (<Sink> sink).is_file else TO_REPLICAS):
-                    (<Sink> sink).take(db, commands, size, blob)
+                    (<Sink> sink).take(db, commands)
             elif targets & TO_REPLICAS:
                 with gil:
-                    (<object> sink)(db, commands[:size])
+                    (<object> sink)(db, joined(commands))
             at += 1
         return 0
 
@@ -176,7 +175,7 @@ cdef class PropagationLog:
 
     cdef int end_unit(self) except -1 nogil:
         self.depth -= 1
-        if self.depth or not self._unit.size:
+        if self.depth or not self._unit.copied.size:
             return 0
         if self._is_mixed:
             self._commit(TO_FILES)
@@ -188,28 +187,28 @@ cdef class PropagationLog:
 
     cdef void drop_unit(self) noexcept nogil:
         """Discards the unit's commands, as when the node exits in the middle of it."""
-        clear(&self._unit)
+        clear_spliced(&self._unit)
         self._is_mixed = False
 
     cdef int _commit(self, int targets) except -1 nogil:
         """Appends those commands of the unit that have these targets."""
         cdef Entry entry
-        cdef Buffer* pending = NULL
-        cdef size_t at = 0, count = 0
-        while at < self._unit.size and count < 2:
-            memcpy(&entry, self._unit.start + at, sizeof(Entry))
+        cdef Spliced* pending = NULL
+        cdef size_t at = 0, count = 0, passed = 0
+        while at < self._unit.copied.size and count < 2:
+            memcpy(&entry, self._unit.copied.start + at, sizeof(Entry))
             count += entry.count if entry.targets & targets else 0
             at += sizeof(Entry) + entry.size
         at = 0
-        while at < self._unit.size:
-            memcpy(&entry, self._unit.start + at, sizeof(Entry))
+        while at < self._unit.copied.size:
+            memcpy(&entry, self._unit.copied.start + at, sizeof(Entry))
             at += sizeof(Entry) + entry.size
             if not entry.targets & targets:
                 continue
             if pending == NULL and count > 1:
-                append(self._pending_for(entry.db, targets), _MULTI, MULTI_BYTES)
+                append(&self._pending_for(entry.db, targets).copied, _MULTI, MULTI_BYTES)
             pending = self._pending_for(entry.db, targets)
-            append(pending, self._unit.start + at - entry.size, entry.size)
+            append_range(pending, &self._unit, at - entry.size, at, &passed)
         if count > 1:
-            append(pending, b"*1\r\n$4\r\nEXEC\r\n", 14)
+            append(&pending.copied, b"*1\r\n$4\r\nEXEC\r\n", 14)
         return 0

@@ -72,9 +72,9 @@ cdef list changes_in(Request request):
 
 
 cdef list rewritten_in(Request request, int db):
-    """The commands to propagate instead of the request, in the format of node.keyspace.changes."""
-    cdef const char* text = request.rewritten.start
-    cdef const char* end = text + request.rewritten.size
+    """The commands to propagate instead of the request, in the format of node.keyspace.changes. It has no `source`."""
+    cdef const char* text = request.rewritten.copied.start
+    cdef const char* end = text + request.rewritten.copied.size
     cdef list propagated = [], args
     cdef size_t size
     cdef int _, count

@@ -11,6 +11,7 @@ from node.engine.keyspace.database cimport Keyspace
 from node.engine.keyspace.slots cimport Slots
 from node.engine.core.numbers cimport write_integer
 from node.engine.permissions cimport PermissionCache
+from node.engine.core.spliced cimport Spliced
 from node.engine.core.table cimport Table
 
 
@@ -90,7 +91,7 @@ cdef class Request:
     cdef int part_count
     cdef int _parts_capacity
     cdef bint is_followed  # whether anything consumes propagated commands: replicas, files or others
-    cdef Buffer rewritten  # encoded commands to propagate instead of the request
+    cdef Spliced rewritten  # encoded commands to propagate instead of the request
     cdef int rewritten_count  # how many; NOT_REWRITTEN: the request itself is propagated
     cdef size_t retry_bytes  # of the command that follows them: see `wait_with`
     cdef Buffer error  # the error message, starting with its code; empty: no error
@@ -143,7 +144,6 @@ cdef class Request:
     cdef void set_expiry(self, Key* key, int64_t expire_at_ms) noexcept nogil
     cdef bint is_over(self, int64_t expire_at_ms) noexcept nogil
     cdef void select(self, int index) noexcept nogil
-    cdef Table* table_of(self, int slot) noexcept nogil
     cdef void changed(self, Key* key, char kind, const char* event) noexcept nogil
     cdef void record_part(self, int arg) noexcept nogil
     cdef const char* type_before(self, const Key* key) noexcept nogil

@@ -24,13 +24,14 @@ from node.base.free_memory cimport can_allocate
 from node.engine.keyspace.changes cimport MISSED
 from node.engine.keyspace.key_expiry cimport add_key_expiry, drop_key_expiry
 from node.engine.keyspace.slots cimport table_at
-from node.engine.core.buffer cimport append, clear, close, reserve as reserve_in
+from node.engine.core.buffer cimport append, close, reserve as reserve_in
 from node.engine.core.crc16 cimport slot_of
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, parse_bound, parse_double, write_double
 from node.engine.core.lazyfree cimport EXPIRED
 from node.engine.core.memory cimport allocate, free, prefetch, resized
 from node.engine.core.numbers cimport parse_integer, write_integer
 from node.engine.core.records cimport HAS_LRU, TIMED, expiry_of, free_record, new_record, timed_record
+from node.engine.core.spliced cimport append_run, clear_spliced, close_spliced
 from node.engine.core.table cimport (
     Bucket, bucket_of, find as find_entry, hash_of, insert, home_index, prefetch_entry, put_back, record_at, store_at, take,
 )
@@ -77,7 +78,7 @@ cdef class Request:
         free(self._located)
         free(self.changes)
         free(self.parts)
-        close(&self.rewritten)
+        close_spliced(&self.rewritten)
         close(&self.error)
 
     cdef void run(self, int (*handler)(Request request) noexcept nogil) noexcept nogil:
@@ -88,7 +89,7 @@ cdef class Request:
         handler(self)
         self.may_cut = False
         if self.retry_bytes:
-            self.rewritten.size, self.retry_bytes = self.retry_bytes - 1, self.rewritten.size - (self.retry_bytes - 1)
+            self.rewritten.copied.size, self.retry_bytes = self.retry_bytes - 1, self.rewritten.copied.size - (self.retry_bytes - 1)
             self.rewritten_count -= 1
         if self.is_cut:
             self.drop_reply(start)
@@ -145,7 +146,7 @@ cdef class Request:
             self.changes = <Change*> resized(self.changes, self._changes_capacity * sizeof(Change))
             free(self.parts)
             self.parts, self.part_count, self._parts_capacity = NULL, 0, 0
-        clear(&self.rewritten)
+        clear_spliced(&self.rewritten)
 
     # Keys
 
@@ -153,10 +154,6 @@ cdef class Request:
         """Switches to this database. `Key`s found in another database stay valid."""
         if index != self.db.index:
             borrow_db(self, <Keyspace> item_at(self.db.databases, index))
-
-    cdef Table* table_of(self, int slot) noexcept nogil:
-        """The table of a slot's keys; NULL if the slot never had a key."""
-        return table_at(self.db.slots, slot)
 
     cdef const Located* locate(self, int arg) noexcept nogil:
         """The slot and hash of the key in an argument; computed once for a request."""
@@ -187,7 +184,7 @@ cdef class Request:
         else:
             key.slot, key.hashed = slot_of(key.name, key.size), hash_of(key.name, key.size)
         key.entry, key.record, key.was_expired = NULL, NULL, False
-        key.table = self.table_of(key.slot)
+        key.table = table_at(self.db.slots, key.slot)
         if key.table == NULL:
             return False
         key.entry = find_entry(key.table, key.name, key.size, key.hashed)
@@ -300,7 +297,7 @@ cdef class Request:
     cdef void rewrite(self, int count) noexcept nogil:
         """Starts a command of `count` arguments to propagate instead of the request; 0: propagate nothing."""
         if self.rewritten_count == NOT_REWRITTEN:
-            clear(&self.rewritten)
+            clear_spliced(&self.rewritten)
             self.rewritten_count = 0
         if count and self.is_followed:
             self.rewritten_count += 1
@@ -309,8 +306,8 @@ cdef class Request:
     cdef void rewrite_arg(self, const char* text, size_t size) noexcept nogil:
         if self.is_followed:
             self._rewrite_length(c"$", size)
-            append(&self.rewritten, text, size)
-            append(&self.rewritten, b"\r\n", 2)
+            append_run(&self.rewritten, text, size, NULL if self.waits else self.source)  # a retry is parsed again
+            append(&self.rewritten.copied, b"\r\n", 2)
 
     cdef void rewrite_as_del(self, const Key* key) noexcept nogil:
         """Propagates a DEL instead of the request."""
@@ -322,7 +319,7 @@ cdef class Request:
         cdef char[HEAD_BYTES_MAX] head
         cdef int size = 1 + write_integer(head + 1, length)
         head[0], head[size], head[size + 1] = kind, c"\r", c"\n"
-        append(&self.rewritten, head, size + 2)
+        append(&self.rewritten.copied, head, size + 2)
 
     # Arguments
 
@@ -380,7 +377,7 @@ cdef class Request:
         """
         self.waits = self.is_followed = True
         self.rewrite(0)
-        self.retry_bytes = self.rewritten.size + 1  # until `run` ends: one more than its offset
+        self.retry_bytes = self.rewritten.copied.size + 1  # until `run` ends: one more than its offset
         self.rewrite(count)
 
     cdef bint has_memory(self, size_t size) noexcept nogil:

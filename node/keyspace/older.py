@@ -37,8 +37,8 @@ def known_to_older(argv: list[bytes]) -> list[bytes] | None:
 
 
 def may_be_new(data: bytes | memoryview) -> bool:
-    """False if older servers know all of these encoded commands."""
-    return _NEW.search(data) is not None
+    """False if older servers know all of these encoded commands. They may be cut before an argument."""
+    return data[:1] in _NEW_TYPES or _NEW.search(data) is not None
 
 
 def encoded_for_older(data: bytes) -> bytes:

@@ -37,7 +37,7 @@ from node.base.timers import Timers
 from node.config import table as directives
 from node.config.config import Config
 from node.dispatch.propagation import PropagationLog
-from node.engine.core.blob import orphan_bytes
+from node.engine.core.blob import held_bytes
 from node.engine.core.memory import counted_bytes
 from node.engine.keyspace.victims import Victims
 from node.keyspace.database import Database
@@ -166,7 +166,7 @@ class Eviction:
         for each in self._replication.replicas:
             queued += each.client.output_bytes()
             shared += each.client.shared_output_bytes()
-        return queued - shared + min(shared, orphan_bytes())  # what they share with a key is that key's
+        return held_bytes(queued, shared)
 
     def _over_bytes(self, not_counted_bytes: int) -> int:
         return self._watch.used_bytes() - not_counted_bytes - self._limit_bytes

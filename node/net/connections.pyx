@@ -23,14 +23,14 @@ from node.client.client cimport READABLE, WRITABLE
 from node.client.held cimport drop_held, release_held
 from node.client.output cimport CHUNK_BYTES_MAX, Output, append_output, move_output, view_output
 from node.client.queue cimport dequeue, enqueue, queue_length
-from node.engine.core.blob cimport Blob, consume, lend_buffer
+from node.engine.core.blob cimport Blob, consume, expect_bytes, lend_buffer
 from node.engine.core.buffer cimport Buffer, append, close as close_buffer
 from node.engine.core.memory cimport resized
 from node.net.system cimport (
     EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, EPOLLIN, EPOLLOUT, EPOLLRDHUP, epoll_create1, poll_for, receive_bytes,
     send_corked, send_parts,
 )
-from node.resp.request cimport completes_long_request, is_ending
+from node.resp.request cimport completes_long_request, is_ending, missing_bytes
 from node.tls.openssl cimport CAPACITY_BYTES_MIN, SslHandle, receive as receive_tls, send_all as send_tls, send_encrypted
 
 cdef enum:
@@ -142,8 +142,9 @@ cdef class Connections(Host):
             return self.watch(client, client.events & WRITABLE)
         if input.size <= READ_BYTES and not self._is_buffer_used:
             return self._read_shared(client)
-        missing = client.parser.needed - min(client.parser.needed, input.size)
+        missing = missing_bytes(&client.parser, input.size)
         size = READ_BYTES + min(missing, <size_t> LONG_READ_BYTES)
+        expect_bytes(input, missing)
         if input.capacity < input.size + size:
             more = min(missing, 3 * input.size + size) if missing > READ_BYTES or is_ending(&client.parser) else input.size + missing
             input.capacity = input.size + READ_BYTES + more

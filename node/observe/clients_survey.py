@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from node.base.clock import Clock
 from node.client.client import Client
 from node.client.lines import count_seen, not_at_rest
+from node.engine.core.blob import held_bytes
 
 ASKED_AT_ONCE = 256
 STEP_CLIENTS = 2048
@@ -33,22 +34,28 @@ class Buffers:
     longest_output: int = 0
     client_output: int = 0
     client_shared: int = 0  # replies that only refer to long strings; not part of `client_output`
-    replica_output: int = 0
+    replica_queued: int = 0
+    replica_shared: int = 0  # part of `replica_queued`
     client_input: int = 0
     replica_input: int = 0
+
+    @property
+    def replica_output(self) -> int:
+        return held_bytes(self.replica_queued, self.replica_shared)
 
     def add(self, clients: Collection[Client], now_ms: int) -> None:
         self.active += count_seen(clients, now_ms - _ACTIVE_MS)
         for client in not_at_rest(clients):
             output, pending = client.output_bytes(), client.pending_bytes()
+            shared = client.shared_output_bytes()
             self.longest_input = max(self.longest_input, pending)
             self.longest_output = max(self.longest_output, output)
             if client.is_replica:
                 self.replicas += 1
-                self.replica_output += output
+                self.replica_queued += output
+                self.replica_shared += shared
                 self.replica_input += pending
             else:
-                shared = client.shared_output_bytes()
                 self.client_shared += shared
                 self.client_output += output - shared
                 self.client_input += pending

@@ -27,11 +27,11 @@ from functools import cache, lru_cache
 from typing import NamedTuple
 
 from node.engine.core import memory
+from node.engine.core.blob import MAPPED_BYTES
 from node.observe.python_heap import count_python_heap
 
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 _TRIM_THRESHOLD, _MMAP_THRESHOLD = -1, -3  # of mallopt(3)
-_OWN_PAGES_FROM_BYTES = 8 << 20  # a larger value gets a mapping of its own
 _KEPT_BYTES = 16 << 20
 _IN_BLOCKS = re.compile(rb"# bytes in allocated blocks += +([0-9,]+)")
 _ESTIMATE_KEPT_S = 0.1
@@ -135,7 +135,7 @@ def keep_for_large_values() -> None:
     """
     choose = getattr(ctypes.CDLL(None), "mallopt", None)
     if choose is not None:
-        choose(_MMAP_THRESHOLD, _OWN_PAGES_FROM_BYTES)
+        choose(_MMAP_THRESHOLD, MAPPED_BYTES)
         choose(_TRIM_THRESHOLD, _KEPT_BYTES)
 
 

@@ -26,7 +26,7 @@ from node.rdb.errors import RdbError
 from node.rdb.file import Aux, ForeignKey, Function, Item, Key, RdbReader, SlotImport, Stored, Strings
 from node.rdb.key_loader import adopt_keys
 
-PIECE_BYTES = 256 * 1024
+PIECE_BYTES = 128 * 1024
 _REPLID_BYTES = 40
 _KEYS_IN_STEP = 16
 _BYTES_IN_STEP = 64 * 1024

@@ -500,11 +500,14 @@ class RdbReader:
         if self._check:
             self._crc = crc64(memoryview(reader.data)[:done], self._crc)
         reader.base += done
-        # A large record is joined repeatedly. BytesIO extends its bytes in place if it is their only owner.
-        joined, reader.data = BytesIO(reader.data[done:]), b""
-        joined.seek(0, SEEK_END)
-        joined.writelines(self._pieces)
-        reader.data = joined.getvalue()
+        if done == len(reader.data) and len(self._pieces) == 1:
+            reader.data = self._pieces[0]
+        else:
+            # A large record is joined repeatedly. BytesIO extends bytes in place if it is their only owner.
+            joined, reader.data = BytesIO(reader.data[done:]), b""
+            joined.seek(0, SEEK_END)
+            joined.writelines(self._pieces)
+            reader.data = joined.getvalue()
         reader.pos = 0
         self._pieces.clear()
         self._pieces_bytes = 0

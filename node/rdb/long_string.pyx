@@ -3,6 +3,7 @@
 
 from libc.string cimport memcpy
 
+from node.engine.core.blob cimport expect_bytes
 from node.engine.core.buffer cimport Buffer, close
 from node.engine.core.memory cimport resized
 from node.engine.core.records cimport VALUE, new_record
@@ -11,13 +12,14 @@ from node.engine.strings.big cimport string_of
 
 
 cdef class LongString(Held):
-    """A value once no bytes are `missing`. Memory is allocated for what has arrived, not for what is announced."""
+    """A value once no bytes are `missing`. Its memory grows with what has arrived, whatever is announced."""
 
     cdef Buffer _arrived
     cdef readonly size_t missing
 
     def __init__(self, size_t size):
         self.missing = size
+        expect_bytes(&self._arrived, size)
 
     def __dealloc__(self):
         close(&self._arrived)

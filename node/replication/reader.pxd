@@ -7,6 +7,7 @@ from node.dispatch.call cimport Call
 from node.dispatch.dispatcher cimport Dispatcher
 from node.engine.core.blob cimport Blob
 from node.engine.core.buffer cimport Buffer
+from node.engine.core.spliced cimport Spliced
 from node.engine.keyspace.database cimport Policy
 from node.net.source cimport Source
 from node.replication.stream cimport Stream
@@ -26,6 +27,7 @@ cdef class StreamReader(Source):
     cdef tuple _refused  # the name and the reply of the request that ended a run
     cdef Buffer _received  # and not counted yet
     cdef size_t _run_bytes  # of them: the queued commands of an open transaction
+    cdef Spliced _set_aside  # earlier commands of that transaction, up to its last long one
 
     cdef int _read(self) except -1 nogil
     cdef ssize_t _receive(self) except -1 nogil

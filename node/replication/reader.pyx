@@ -11,10 +11,11 @@ from libc.string cimport strerror
 
 from node.base.borrowed cimport raise_pending
 from node.base.clock cimport now_ns
-from node.engine.core.blob cimport consume, lend_buffer
+from node.engine.core.blob cimport consume, expect_bytes, lend_buffer
 from node.engine.core.buffer cimport append, close, reserve
+from node.engine.core.spliced cimport append_run, clear_spliced, close_spliced, is_empty, run_at, run_count, spliced_bytes
 from node.net.system cimport receive_bytes
-from node.resp.request cimport COMPLETE, INCOMPLETE, INVALID, completes_long_request
+from node.resp.request cimport COMPLETE, INCOMPLETE, INVALID, completes_long_request, missing_bytes
 
 from node.replication.refusals import StreamError
 
@@ -39,11 +40,12 @@ cdef class StreamReader(Source):
 
     def __dealloc__(self):
         close(&self._received)
+        close_spliced(&self._set_aside)
 
     @property
     def read_offset(self):
         """The offset of the last byte received."""
-        return self._stream.offset + self._received.size
+        return self._stream.offset + spliced_bytes(&self._set_aside) + self._received.size
 
     def readable(self):
         self.read()
@@ -78,6 +80,7 @@ cdef class StreamReader(Source):
         """Returns how many bytes have arrived. Raises OSError, or EOFError at the end of the stream."""
         cdef ssize_t size
         cdef int error
+        expect_bytes(&self._received, missing_bytes(&self.client.parser, self._received.size - self._run_bytes))
         if self.plain_fd < 0:
             size = self._receive_by_python()
         elif (size := receive_bytes(self.plain_fd, reserve(&self._received, READ_BYTES), READ_BYTES)) < 0:
@@ -172,8 +175,17 @@ cdef class StreamReader(Source):
             self._count(self._run_bytes, NULL)
 
     cdef void _count(self, size_t size, Blob* blob) noexcept nogil:
+        cdef size_t index
+        if size and not is_empty(&self._set_aside):
+            for index in range(run_count(&self._set_aside.splices)):
+                run = run_at(&self._set_aside, index)
+                self._stream.put(run.start, run.size, run.blob)
+            clear_spliced(&self._set_aside)
         if size:
             self._stream.put(self._received.start, size, blob)
             self._dispatcher.log.is_dirty = True
             self._run_bytes -= size
+        if blob != NULL and self.client.transaction != NULL:  # the next buffer would begin with a copy of them
+            append_run(&self._set_aside, self._received.start + size, self._run_bytes, blob)
+            size, self._run_bytes = size + self._run_bytes, 0
         consume(&self._received, size, blob)

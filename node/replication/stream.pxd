@@ -4,6 +4,7 @@ from libc.stdint cimport int64_t
 
 from node.client.output cimport Output
 from node.dispatch.propagation cimport Sink
+from node.engine.core.spliced cimport Spliced
 from node.replication.backlog cimport Backlog
 
 
@@ -14,4 +15,4 @@ cdef class Stream(Sink):
     cdef public Backlog backlog
     cdef Output unsent
 
-    cdef bint _take_for_older(self, int db, const char* commands, size_t size) except -1 with gil
+    cdef bint _take_for_older(self, int db, const Spliced* commands) except -1 with gil

@@ -18,6 +18,8 @@ from cpython.memoryview cimport PyMemoryView_FromMemory
 
 from node.client.output cimport move_output, share_output
 from node.engine.core.blob cimport Blob
+from node.engine.core.buffer cimport Buffer
+from node.engine.core.spliced cimport joined, run_at, run_count
 
 import secrets
 
@@ -45,18 +47,24 @@ cdef class Stream(Sink):
     def __dealloc__(self):
         move_output(&self.unsent, NULL, self.unsent.size)
 
-    cdef int take(self, int db, const char* commands, size_t size, Blob* blob) except -1 nogil:
-        if not (self.is_for_older and self._take_for_older(db, commands, size)):
-            Sink.take(self, db, commands, size, blob)
+    cdef int take(self, int db, const Spliced* commands) except -1 nogil:
+        if not (self.is_for_older and self._take_for_older(db, commands)):
+            Sink.take(self, db, commands)
         self.data_offset = self.offset
         return 0
 
-    cdef bint _take_for_older(self, int db, const char* commands, size_t size) except -1 with gil:
+    cdef bint _take_for_older(self, int db, const Spliced* commands) except -1 with gil:
         """False if they need no translation."""
-        if not may_be_new(PyMemoryView_FromMemory(<char*> commands, size, PyBUF_READ)):
+        cdef size_t index
+        for index in range(run_count(&commands.splices)):
+            run = run_at(commands, index)
+            if run.size and may_be_new(PyMemoryView_FromMemory(<char*> run.start, run.size, PyBUF_READ)):
+                break
+        else:
             return False
-        cdef bytes known = encoded_for_older(commands[:size])
-        Sink.take(self, db, known, len(known), NULL)
+        cdef bytes known = encoded_for_older(joined(commands))
+        cdef Spliced borrowed = Spliced(Buffer(known, len(known), 0), Buffer(NULL, 0, 0), NULL)
+        Sink.take(self, db, &borrowed)
         return True
 
     def feed_bare(self, argv):

@@ -36,5 +36,10 @@ cdef inline bint completes_long_request(const Parser* parser, size_t size) noexc
     return is_ending(parser) and size >= parser.needed
 
 
+cdef inline size_t missing_bytes(const Parser* parser, size_t size) noexcept nogil:
+    """After INCOMPLETE: how much more a request of which `size` bytes have arrived needs at least."""
+    return parser.needed - min(parser.needed, size)
+
+
 cdef int parse(Parser* parser, Request request, const char* data, size_t size) except -1 nogil
 cdef void parse_encoded(Request request, const char* data, size_t* length) noexcept nogil

@@ -36,29 +36,35 @@ def set_and_get(node: Node, value: bytes) -> str:
     return peak(node, lambda: (node.client.ask("SET", "k", value), node.client.ask("GET", "k")))
 
 
-def load(node: Node, value: bytes) -> str:
-    started: list[Server] = []
-
-    def save_and_start() -> None:
-        node.client.ask("SET", "k", value)
-        node.client.ask("SAVE")
-        shutil.move(Path(node.client.ask("CONFIG", "GET", "dir")[1].decode(), "dump.rdb"), node.directory)
-        started.append(node.start("--dir", str(node.directory)))
-        wait_for(lambda: started[0].ask("STRLEN", "k") == str(len(value)), "it has loaded")
-
-    return peak(node, save_and_start, lambda: started[0])
-
-
-def replicated(*options: str, of_replica: bool = False) -> Case:
+def load(*directives: str) -> Case:
     def case(node: Node, value: bytes) -> str:
+        started: list[Server] = []
+
+        def save_and_start() -> None:
+            node.client.ask("SET", "k", value)
+            node.client.ask("SAVE")
+            source = node.client.ask("CONFIG", "GET", "dir")[1].decode()
+            shutil.copytree(source, node.directory / "copy")
+            started.append(node.start("--dir", str(node.directory / "copy"), *directives))
+            wait_for(lambda: started[0].ask("STRLEN", "k") == str(len(value)), "it has loaded")
+
+        return peak(node, save_and_start, lambda: started[0])
+
+    return case
+
+
+def replicated(*requests: str, of_replica: bool = False) -> Case:
+    """VALUE in a request stands for the value."""
+
+    def case(node: Node, value: bytes) -> str:
+        def write() -> None:
+            for each in (*requests, "WAIT 1 0"):
+                node.client.ask(*(value if part == "VALUE" else part for part in each.split()))
+
         node.client.ask("CONFIG", "SET", "client-output-buffer-limit", "replica 0 0 0")
         replica = node.start("--replicaof", "127.0.0.1", str(node.server.port))
         wait_for(lambda: "master_link_status:up" in replica.ask("INFO", "replication"), "the replica follows")
-        return peak(
-            node,
-            lambda: (node.client.ask("SET", "k", value, *options), node.client.ask("WAIT", "1", "0")),
-            (lambda: replica) if of_replica else None,
-        )
+        return peak(node, write, (lambda: replica) if of_replica else None)
 
     return case
 
@@ -89,12 +95,16 @@ def late_readers(node: Node, value: bytes) -> str:
 
 
 AOF = "--appendonly yes --auto-aof-rewrite-percentage 0 --repl-diskless-sync-delay 0"
+TRANSACTION = ("MULTI", "SET k VALUE", "INCR n", "EXEC")
 CASES: dict[str, tuple[str, Case]] = {
     "SET and GET of one value": ("", set_and_get),
-    "loading it": ("", load),
-    "SET with an AOF and a replica": (AOF, replicated()),
-    "the same with EX": (AOF, replicated("EX", "1000")),
-    "that replica": (AOF, replicated(of_replica=True)),
+    "loading it": ("", load()),
+    "replaying it from the AOF": (AOF, load(*AOF.split())),
+    "SET with an AOF and a replica": (AOF, replicated("SET k VALUE")),
+    "the same with EX": (AOF, replicated("SET k VALUE EX 1000")),
+    "the same in a transaction": (AOF, replicated(*TRANSACTION)),
+    "that replica": (AOF, replicated("SET k VALUE", of_replica=True)),
+    "that replica, in a transaction": (AOF, replicated(*TRANSACTION, of_replica=True)),
     "SETBIT of 500 MB into 50": ("--maxmemory 50mb --maxmemory-policy allkeys-lru", bitmaps),
     "20 late readers of 4 × 5 MB": ("--maxmemory 100mb --maxmemory-policy allkeys-lru", late_readers),
 }

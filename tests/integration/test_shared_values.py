@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import shutil
+import signal
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -60,6 +62,76 @@ def test_a_value_is_never_copied_on_its_way_to_files_replicas_and_readers(
         assert peak_bytes(node) - empty_bytes < 1.75 * len(VALUE)  # the backlog has a part
     assert client.call("DEBUG", "LOADAOF") == b"OK"
     assert client.call("GET", "k") == VALUE
+
+
+SHORT = [("INCR", "n")] * 5000  # more than one read takes
+WRITES: dict[str, list[tuple[Any, ...]]] = {
+    "SET EX": [("SET", "k", VALUE, "EX", 1000)],
+    "SET GET": [("SET", "k", VALUE, "NX", "GET")],
+    "SETEX": [("SETEX", "k", 1000, VALUE)],
+    "GETSET": [("GETSET", "k", VALUE)],
+    "MSET": [("MSET", "a", 1, "k", VALUE, "b", 2)],
+    "MSETEX": [("MSETEX", 2, "a", 1, "k", VALUE, "PX", 10**6)],
+    "APPEND": [("APPEND", "k", VALUE)],
+    "later changes": [("SET", "a", VALUE), ("EXPIRE", "a", 1000), ("RENAME", "a", "k"), ("PERSIST", "k")],
+    "MULTI": [("MULTI",), ("INCR", "n"), ("SET", "k", VALUE), *SHORT, ("EXEC",)],
+    "MULTI with EX": [("MULTI",), ("PSETEX", "k", 10**6, VALUE), ("SELECT", 1), ("INCR", "n"), ("EXEC",)],
+}
+
+
+@pytest.mark.parametrize("name", WRITES)
+def test_no_way_of_storing_a_value_copies_it_nor_does_its_replay(shoal_node: Start, name: str) -> None:
+    options = (*OPTIONS, "--appendonly", "yes", "--auto-aof-rewrite-percentage", "0")
+    primary = shoal_node(*options)
+    replica = replica_of(shoal_node, primary)
+    client, empty_bytes = primary.connect(), peak_bytes(replica)
+    client.send(packed(*WRITES[name], ("SELECT", 0), ("WAIT", 1, 0)))
+    assert [client.reply() for _ in range(len(WRITES[name]) + 2)][-1] == 1
+    copy = shutil.copytree(primary.directory / "appendonlydir", primary.directory / "copy" / "appendonlydir")
+    restarted = shoal_node(*options, "--dir", str(copy.parent))
+    nodes = primary, replica, restarted
+    for node in nodes:
+        assert node.connect().call("GET", "k") == VALUE
+        assert peak_bytes(node) - empty_bytes < 1.75 * len(VALUE)  # the backlog has a part
+    assert len({node.connect().call("DEBUG", "DIGEST") for node in nodes}) == 1
+
+
+def test_a_transaction_of_long_and_short_requests_arrives_everywhere_as_it_ran(shoal_node: Start) -> None:
+    primary = shoal_node(*OPTIONS, "--appendonly", "yes")
+    replica = replica_of(shoal_node, primary, "--appendonly", "yes")
+    nodes = primary, replica, replica_of(shoal_node, replica)
+    client, value = primary.connect(), VALUE[: 2 * MB]
+    requests = [
+        ("SET", "a", value),
+        ("SET", "b", value[1:]),
+        ("SETRANGE", "a", 0, "edited"),
+        ("XADD", "stream", "*", "one", value, "two", value[:20_000]),
+        (
+            "EVAL",
+            "redis.set_repl(redis.REPL_NONE) redis.call('DEL', 'b') redis.call('SET', 'b', ARGV[1])",
+            0,
+            value[1:],
+        ),
+        ("SELECT", 1),
+        ("SET", "c", value, "EX", 1000),
+        ("GET", "c"),
+    ]
+    client.send(packed(("MULTI",), *requests, ("EXEC",), ("WAIT", 1, 0)))
+    assert [client.reply() for _ in range(len(requests) + 3)][-2][-1] == value
+    observers = [node.connect() for node in nodes]
+    digest = client.call("DEBUG", "DIGEST")
+    wait_until(lambda: observers[2].call("DEBUG", "DIGEST") == digest, "the replica's replica has all")
+    assert observers[2].call("MGET", "a", "b") == [b"edited" + value[6:], value[1:]]
+    assert client.call("DEBUG", "LOADAOF") == b"OK"
+    assert client.call("DEBUG", "DIGEST") == digest
+    assert [field(each, "sync_full") for each in observers] == [1, 1, 0]
+
+
+def test_a_discarded_transaction_frees_its_long_requests(shoal_node: Start) -> None:
+    client = shoal_node(*OPTIONS).connect()
+    for request in (("MULTI",), ("SET", "k", VALUE), ("DISCARD",)):
+        client.call(*request)
+    wait_until(lambda: field(client, "used_memory") < 4 * MB, "the request is freed")
 
 
 def test_a_file_is_loaded_without_a_second_copy(shoal_node: Start) -> None:
@@ -144,3 +216,23 @@ def test_a_reply_that_refers_to_a_value_is_not_counted_as_a_buffer(shoal_node: S
     wait_until(lambda: field(client, "mem_clients_normal_shared") > len(VALUE), "the replies are waiting")
     assert field(client, "mem_clients_normal") < MB
     assert field(client, "used_memory_dataset") >= len(VALUE)
+
+
+def test_a_value_that_replicas_wait_for_is_counted_once(shoal_node: Start) -> None:
+    primary = shoal_node(*OPTIONS, "--repl-backlog-size", "1mb")
+    replicas, client = [replica_of(shoal_node, primary) for _ in range(2)], primary.connect()
+    client.call("SET", "k", "short")
+    assert client.call("WAIT", 2, 0) == 2
+    for replica in replicas:
+        replica.process.send_signal(signal.SIGSTOP)
+    try:
+        client.call("SET", "k", VALUE * 2)
+        wait_until(lambda: field(client, "client_recent_max_output_buffer") > MB, "the replicas lag")
+        assert field(client, "mem_clients_slaves") < MB
+        assert field(client, "used_memory_dataset") > 2 * len(VALUE) - MB
+        client.call("DEL", "k")
+        wait_until(lambda: field(client, "mem_clients_slaves") > len(VALUE), "only the replicas need it")
+        assert field(client, "mem_clients_slaves") < 2 * len(VALUE) + MB
+    finally:
+        for replica in replicas:
+            replica.process.send_signal(signal.SIGCONT)

@@ -5,6 +5,9 @@ from node.engine.core.buffer cimport Buffer
 cdef enum:
     SHARED_BYTES_MIN = 16384  # fewer bytes are copied
 
+cpdef enum:
+    MAPPED_BYTES = 8 << 20  # from this size on, the C library gives an allocation a mapping of its own
+
 
 cdef struct Blob:
     char* start  # from `allocate`
@@ -27,5 +30,6 @@ cdef Blob* new_blob(char* start, size_t capacity) noexcept nogil
 cdef void mark_blob(Blob* blob, bint is_value) noexcept nogil
 cdef void release_blob(Blob* blob) noexcept nogil
 cdef void unwrap_blob(Blob* blob) noexcept nogil
+cdef void expect_bytes(Buffer* buffer, size_t missing) noexcept nogil
 cdef Blob* lend_buffer(Buffer* buffer) noexcept nogil
 cdef void consume(Buffer* buffer, size_t size, Blob* lent) noexcept nogil

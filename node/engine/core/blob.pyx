@@ -11,12 +11,14 @@ from libc.string cimport memmove
 from node.engine.core.buffer cimport append, clear
 from node.engine.core.memory cimport free, give_block, resized, take_block
 
-cdef size_t _orphan_bytes
+cdef size_t _orphan_bytes  # of the blobs that are not, or no longer, a key's value
 
 
-def orphan_bytes():
-    """The memory of the blobs that are not, or no longer, a key's value."""
-    return _orphan_bytes
+def held_bytes(size_t queued, size_t shared):
+    """The memory that queues of `queued` bytes hold, `shared` of them in blobs. A blob counts once, and not at
+    all while it is a key's value.
+    """
+    return queued - shared + min(shared, _orphan_bytes)
 
 
 cdef Blob* new_blob(char* start, size_t capacity) noexcept nogil:
@@ -46,6 +48,13 @@ cdef void unwrap_blob(Blob* blob) noexcept nogil:
     """Frees a blob, but leaves its allocation to its only owner."""
     mark_blob(blob, True)
     give_block(<char*> blob, sizeof(Blob))
+
+
+cdef void expect_bytes(Buffer* buffer, size_t missing) noexcept nogil:
+    """Gives a buffer its own mapping at once if it is going to need one. What it outgrew in the heap would stay resident."""
+    if buffer.capacity < MAPPED_BYTES <= missing:
+        buffer.capacity = buffer.size + MAPPED_BYTES
+        buffer.start = <char*> resized(buffer.start, buffer.capacity)
 
 
 cdef Blob* lend_buffer(Buffer* buffer) noexcept nogil:

@@ -88,8 +88,8 @@ cdef uint64_t _gather(Request request, const Scan* asked, int end, Records* foun
     cdef int slot = asked.cursor & (SLOTS - 1)
     cdef uint64_t position = asked.cursor >> SLOT_BITS
     while slot < end:
-        if request.table_of(slot) != NULL:
-            position = scan_table(request.table_of(slot), position, asked.count, found)
+        if table_at(request.db.slots, slot) != NULL:
+            position = scan_table(table_at(request.db.slots, slot), position, asked.count, found)
             if position:
                 return position << SLOT_BITS | <uint64_t> slot
         position = 0
@@ -240,7 +240,7 @@ cdef int keys(Request request) noexcept nogil:
     while slot < end:
         index = offset = 0
         while True:
-            record = following(request.table_of(slot), &index, &offset)
+            record = following(table_at(request.db.slots, slot), &index, &offset)
             if record == NULL:
                 break
             if record[0] & TIMED and expiry_of(record) <= now_ms:

@@ -10,6 +10,7 @@ Source: the pages of these commands; t_stream.c of Redis 7.2 for the order of ch
 from libc.stdint cimport INT32_MAX, INT64_MAX, int64_t, uint32_t
 
 from node.engine.core.buffer cimport Buffer, append, close
+from node.engine.core.spliced cimport Spliced, append_spliced, close_spliced
 from node.engine.command cimport engine_handler
 from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport FOUND, NOT_REWRITTEN, FAILED, Key, Request
@@ -321,7 +322,7 @@ cdef void _forget(Request request, Claims* claims, const Delivery* delivery) noe
 
 cdef void _end_claims(Request request, Claims* claims, bint has_moved) noexcept nogil:
     """Records and propagates the remaining changes. `has_moved`: the group's last ID was set."""
-    cdef Buffer rewritten
+    cdef Spliced rewritten
     if claims.has_changed or has_moved:
         request.changed(&claims.key, c"t", b"")
     if has_moved and not claims.claimed:  # each claim carries the position
@@ -331,11 +332,10 @@ cdef void _end_claims(Request request, Claims* claims, bint has_moved) noexcept 
             rewrite_consumer(request, &claims.key, claims.group, 3)
             return
         rewritten = request.rewritten
-        request.rewritten.start, request.rewritten.size, request.rewritten.capacity = NULL, 0, 0
+        request.rewritten = Spliced(Buffer(NULL, 0, 0), Buffer(NULL, 0, 0), NULL)
         rewrite_consumer(request, &claims.key, claims.group, 3)
-        if rewritten.size:
-            append(&request.rewritten, rewritten.start, rewritten.size)
-        close(&rewritten)
+        append_spliced(&request.rewritten, &rewritten)
+        close_spliced(&rewritten)
 
 
 cdef bint _read_claim_options(Request request, Claims* claims, int arg) noexcept nogil:

@@ -7,6 +7,7 @@ from node.base.borrowed cimport has_text
 from node.base.clock cimport now_ns
 from node.client.output cimport move_output, share_output
 from node.engine.core.blob cimport Blob
+from node.engine.core.spliced cimport Spliced
 
 
 cdef class AofBuffer(Sink):
@@ -22,7 +23,7 @@ cdef class AofBuffer(Sink):
     def __dealloc__(self):
         move_output(&self._unwritten, NULL, self._unwritten.size)
 
-    cdef int take(self, int db, const char* commands, size_t size, Blob* blob) except -1 nogil:
+    cdef int take(self, int db, const Spliced* commands) except -1 nogil:
         cdef int64_t now_s = self._clock.now_ms // 1000
         cdef char[32] stamp
         if self.stamps and not self._has_news and now_s > self._stamped_s:
@@ -30,7 +31,7 @@ cdef class AofBuffer(Sink):
             self.put(stamp, snprintf(stamp, 32, b"#TS:%lld\r\n", <long long> now_s), NULL)
         self.fed += 1
         self._has_news = True
-        return Sink.take(self, db, commands, size, blob)
+        return Sink.take(self, db, commands)
 
     cdef void put(self, const char* data, size_t size, Blob* blob) noexcept nogil:
         share_output(&self._unwritten, data, size, blob)

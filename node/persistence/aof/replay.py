@@ -47,7 +47,7 @@ from node.rdb.errors import RdbError
 from node.rdb.file import is_rdb
 from node.registry.foreign import is_foreign
 
-BLOCK_BYTES = 256 * 1024
+BLOCK_BYTES = 64 * 1024
 SLICE_S = 0.005
 _COMPLAINTS_MAX = 10
 _WAY_OUT = "Load the file with the server that wrote it, or a newer one."
@@ -285,9 +285,10 @@ class _FileReading:
                 await self._replay.run(self._path, held, held.end)
             self._held.clear()
             await self._replay.run(self._path, batch, end)
-            batch = Batch(end, batch.data[end - batch.offset :])
-        if batch.data:
+        if end <= batch.offset:
             self._held.append(batch)
+        elif end < batch.end:
+            self._held.append(Batch(end, bytes(batch.data)[end - batch.offset :]))
 
     async def end(self) -> TornTail | None:
         """Returns None if the file is intact. Raises AofError."""

@@ -1,6 +1,9 @@
+from node.aof.framing import LongCommand
 from node.client.client import Client
 from node.dispatch.dispatcher import Dispatcher
 
 class Runner:
     def __init__(self, client: Client, dispatcher: Dispatcher) -> None: ...
-    def run(self, data: bytes, at: int, end: int) -> tuple[int, tuple[int, bytes, bytes] | None]: ...
+    def run(
+        self, data: bytes | LongCommand, at: int, end: int
+    ) -> tuple[int, tuple[int, bytes, bytes] | None]: ...
