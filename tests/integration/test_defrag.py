@@ -146,6 +146,20 @@ def test_nothing_is_moved_while_a_child_runs(node: Node) -> None:
     wait_until(lambda: node.field("active_defrag_hits"), "it goes on after the child")
 
 
+@measures_pages
+def test_reading_long_strings_copies_no_page_of_theirs_while_a_child_runs(node: Node) -> None:
+    def page_faults() -> int:
+        return int(Path(f"/proc/{node.process.process.pid}/stat").read_text().rpartition(")")[2].split()[7])
+
+    keys = [f"long:{number}" for number in range(4000)]
+    node.run(("SET", key, "v" * 20_000) for key in keys)
+    with start_child(node):
+        before = page_faults()
+        for key in keys:
+            node.call("GET", key)
+        assert page_faults() - before < len(keys) // 2
+
+
 def test_reads_are_not_recorded_while_a_child_runs(node: Node) -> None:
     node.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lfu", "lfu-log-factor", 0, "lfu-decay-time", 0)
     node.call("SET", "k", "v")

@@ -5,7 +5,7 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.string cimport memcpy, memmove, memset
 
 from node.engine.core.blob cimport is_in_blob, mark_blob, new_blob, release_blob, shared_blob, unwrap_blob
-from node.engine.core.memory cimport allocate, free, give_pages, resized
+from node.engine.core.memory cimport allocate, free, give_block, give_pages, resized, take_block
 
 cdef enum:
     FREED_BYTES = 1 << 20  # per step
@@ -13,7 +13,8 @@ cdef enum:
 
 
 cdef BigString* _wrapped(char* start, size_t size, Blob* blob) noexcept nogil:
-    cdef BigString* made = <BigString*> allocate(sizeof(BigString))
+    """A reader writes to the head (`blob_of`). So heads share pages, and a child process has few of them copied."""
+    cdef BigString* made = <BigString*> take_block(sizeof(BigString))
     made.head.type, made.head.owners = &string_type, 1
     made.start, made.size, made.capacity, made.blob = start, size, size, blob
     return made
@@ -105,7 +106,7 @@ cdef bint _free(void* value, size_t* at) noexcept nogil:
         at[0] += FREED_BYTES
         return True
     free(string.start)
-    free(string)
+    give_block(<char*> string, sizeof(BigString))
     return False
 
 
