@@ -52,7 +52,8 @@ class NodesFile:
 
     def load(self, now_ms: int, rng: Random) -> ClusterState | None:
         """Locks the file and reads it; None when there was none or it was empty. Raises NodesFileError."""
-        if os.path.exists(self.path) and not os.path.isfile(self.path):  # `save` would replace a device
+        if os.path.exists(self.path) and not (os.path.isfile(self.path) or os.path.isdir(self.path)):
+            # `save` would replace a device, and reading a pipe would block.
             raise NodesFileError(f"Can't open {self.path}: cluster-config-file must be a regular file")
         try:
             descriptor = os.open(self.path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)

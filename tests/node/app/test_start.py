@@ -18,6 +18,7 @@ from node.keyspace.database import Database, Policy
 from node.observe.log import Log
 from node.persistence.child import Forks
 from node.persistence.loading import Pace
+from node.persistence.rdb import PIECE_BYTES
 from node.persistence.snapshot import Snapshots
 
 KEYS = 100_000
@@ -67,7 +68,7 @@ async def test_clients_get_loading_errors_until_the_load_is_complete(
             size = (Path(config[directives.DIR]) / "dump.rdb").stat().st_size
             assert b"\r\nloading:1\r\n" in reported
             assert b"\r\nloading_total_bytes:%d\r\n" % size in reported
-            assert b"\r\nloading_loaded_bytes:262144\r\n" in reported
+            assert b"\r\nloading_loaded_bytes:%d\r\n" % PIECE_BYTES in reported
             go_on.set()
             while (answer := await ask(stream, b"DBSIZE")).startswith(b"-LOADING "):
                 await trio.sleep(0.001)
