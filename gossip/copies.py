@@ -26,9 +26,9 @@ dead node alive for longer than the node time-out. So if enough members to dispu
 longer than that, we are a copy. We then close all links and neither send nor receive, so that we cannot
 replace the original on the day it dies. A restart or CLUSTER RESET starts over.
 
-A node that first hears of a copy after the original has died assumes that the original moved, and replicas
-look for their primary at the copy. They would overwrite acknowledged writes with its stale data instead of
-standing for election. So we send replicas nothing while any member says that our id lives elsewhere.
+A node that first hears of a copy after the original has died assumes that the original moved. So these rules
+cannot protect the data; `gossip.succession` does. For the sake of replicas that do not follow it, such as
+redis-server, we send replicas nothing while any member says that our id lives elsewhere.
 """
 
 from __future__ import annotations
@@ -103,8 +103,9 @@ class Copies:
             if header.run and kind in (MessageType.PING, MessageType.MEET):
                 self._answer(link, member, lives=lives)
             return True
-        if never_came or self._rivals.pop(member.node_id, 0) == header.run != 0:
-            self._homes[member.node_id] = (member.ip, member.bus_port), ctx.now_ms + HOME_MS
+        if never_came:
+            self._keep_home(member)
+        self._rivals.pop(member.node_id, None)
         link.run = header.run
         return False
 
@@ -122,6 +123,8 @@ class Copies:
         if self._rivals.get(member.node_id) == header.run:  # seen twice: not just an overlapping restart
             self.note(member, endpoint[0], header.port)
         self._rivals[member.node_id] = header.run
+        if header.run:
+            self._keep_home(member)  # now, because gossip may move the member before we accept the newcomer
         if member.ping_sent_ms == 0:
             self._speaker.ping(member.link)  # detects a silent death sooner
         return True
@@ -132,9 +135,12 @@ class Copies:
         is_from_file = member.created_ms <= self._begun_ms
         return has_moved and is_from_file and not (member.reached or member.no_address)
 
+    def _keep_home(self, member: Member) -> None:
+        self._homes[member.node_id] = (member.ip, member.bus_port), self._ctx.now_ms + HOME_MS
+
     def _comes_home(self, member: Member, endpoint: Endpoint) -> bool:
         home, until_ms = self._homes.get(member.node_id, (None, 0))
-        if endpoint != home:
+        if endpoint != home or home == (member.ip, member.bus_port):
             return False
         del self._homes[member.node_id]
         return self._ctx.now_ms < until_ms
@@ -200,7 +206,7 @@ class Copies:
     def _judge(self) -> None:
         ctx = self._ctx
         others = [member for member in ctx.state.others() if member.node_id not in self.refusals]
-        admitting = sum(member.link is not None and member.link.run is not None for member in others)
+        admitting = sum(member.run is not None for member in others)
         was_disputed, self.disputed = self.disputed, len(self.refusals) > admitting
         living = [entry for entry in self.refusals.values() if entry.pong_received_s]
         if self.may_feed == bool(living):

@@ -20,8 +20,8 @@ effect starts. After any wait, call `woke_up` before serving clients.
 The parts are modules that each open with their theory: heartbeats, detector and presence (liveness),
 handshake and introductions (membership and addresses), copies (duplicate ids), gossip_section (incoming
 gossip), speaker (outgoing messages), claims (slot ownership), epochs, election, failover, replica_migration,
-confirmation, data_loss and health (whether we may serve), admin (commands). They share a `Context` and do not
-know the core.
+succession (a primary that comes back as another process), confirmation, data_loss and health (whether we may
+serve), admin (commands). They share a `Context` and do not know the core.
 
 Source: the Redis cluster specification.
 """
@@ -78,6 +78,7 @@ from gossip.settings import Host, Settings
 from gossip.slots import SlotSet
 from gossip.speaker import Speaker
 from gossip.state import Backup, ClusterState
+from gossip.succession import Succession
 
 ALIVE_FRACTION = 3
 REST_FRACTION = 20
@@ -130,10 +131,13 @@ class Core:
         presence = Presence(ctx)
         self._voter = Voter(ctx, self._speaker, presence)
         self._candidate = Candidate(ctx, self._speaker, self._epochs, self._roles, presence)
+        self._succession = Succession(ctx, self._speaker, self._candidate)
         self._migration = ReplicaMigration(ctx, self._roles)
         self._confirmation = Confirmation(ctx, self._speaker)
         self._data_loss = DataLoss(ctx)
-        self._health = Health(ctx, self._confirmation, self._data_loss, self._copies, heartbeats)
+        self._health = Health(
+            ctx, self._confirmation, self._data_loss, self._succession, self._copies, heartbeats
+        )
         self._lost_claims = LostClaims(
             ctx, self._speaker, self._roles, self._epochs, self._health, self._data_loss
         )
@@ -205,7 +209,9 @@ class Core:
         """Apply the consequences of an input until nothing more changes."""
         ctx = self._ctx
         if ctx.me.is_replica and not self._copies.disputed:
-            self._roles.refresh()
+            self._succession.as_replica()
+            if not ctx.me.doubts:
+                self._roles.refresh()
             if ctx.manual.active:
                 self._manual.proceed()
             self._candidate.proceed()
@@ -218,6 +224,8 @@ class Core:
             ctx.recheck_wanted = False
             self._confirmation.proceed()
             self._health.update()
+        if ctx.me.is_primary:
+            self._succession.as_primary()
 
     def _recheck(self) -> None:
         self._ctx.recheck_wanted = True
@@ -386,12 +394,14 @@ class Core:
             self._speaker.learn_dialect(sender, header.flags)
         self._epochs.observe(sender, header)
         sender.says_ok = header.state_ok
+        if sender.run in (None, header.run):  # the process at its address
+            sender.unproven, sender.doubts = header.unproven, header.doubts
+            if header.history:
+                sender.position = Position(header.history_epoch, header.history, header.offset)
         if bool(header.offset) != bool(sender.offset):
             self._ctx.version += 1
         sender.offset = header.offset
         sender.offset_ms = self._ctx.now_ms
-        if header.history:
-            sender.position = Position(header.history_epoch, header.history, header.offset)
         self._manual.observe(sender, header)
 
     def _heartbeat(self, link: Link, sender: Member | None, ping: Ping) -> None:
@@ -751,6 +761,21 @@ class Core:
         if ctx.me.is_replica and (whole := ctx.host.whole()) != self.state.whole:
             self.state.whole = whole
             ctx.save(fsync=True)
+
+    @property
+    def may_follow(self) -> bool:
+        """Whether this replica may receive and acknowledge its primary's stream."""
+        return self._copies.may_follow and not self._ctx.me.doubts
+
+    def knows_history(self, history: int) -> bool:
+        """Whether this replica may replace its data with a new history of its primary."""
+        return self._succession.knows_history(history)
+
+    def ping_primary(self, now_ms: int) -> None:
+        """Ask for a heartbeat that `knows_history` lacks."""
+        with self._input(now_ms) as ctx:
+            if ctx.me.primary is not None:
+                self._speaker.ping(ctx.me.primary.link)
 
     @property
     def may_confirm(self) -> bool:

@@ -15,7 +15,10 @@ The candidate's steps (`Candidate`):
                                                                                   │ majority  │ time-out
                                                                                promoted     again later
 
-These start when the primary is not only marked failed but gone (`gossip.presence`).
+These start when the primary is not only marked failed but gone (`gossip.presence`), or when the replica
+contests it (`gossip.succession`). Such a request has FORCE_ACK, for voters that do not know that rule. The
+others postpone their votes while a process answers that is not unproven. The candidate asks again as after a
+collision, because nodes that have just started may have no links yet.
 
 A replica's rank is the number of live siblings with a greater offset, or with the same offset and a smaller
 id. So ranks differ, and two replicas do not split the votes. The best replica asks at once, and rank k asks
@@ -90,6 +93,10 @@ RECHECK_MS = 1_000
 LOOK_PERIOD_MS = 100
 
 
+def _is_manual(request: Header) -> bool:
+    return bool(request.message_flags & MessageFlag.FORCE_ACK) and not request.doubts
+
+
 class Voter:
     def __init__(self, ctx: Context, speaker: Speaker, presence: Presence) -> None:
         self._ctx = ctx
@@ -127,8 +134,9 @@ class Voter:
     def _is_needless(self, candidate: Member, header: Header) -> bool:
         """Whether the primary to be replaced still answers, and the fail-over is not a manual one."""
         assert candidate.primary is not None
-        forced = header.message_flags & MessageFlag.FORCE_ACK
-        return not forced and self._presence.answers(candidate.primary)
+        if _is_manual(header) or (header.doubts and candidate.primary.unproven):
+            return False
+        return candidate.primary.myself or self._presence.answers(candidate.primary)
 
     def _vote(self, candidate: Member) -> None:
         ctx = self._ctx
@@ -158,9 +166,7 @@ class Voter:
             return "I don't know its master"
         if not (primary.failed or header.message_flags & MessageFlag.FORCE_ACK):
             return "its master is up"
-        if not header.message_flags & MessageFlag.FORCE_ACK and (
-            0 < header.replicas < min(len(primary.replicas), REPLICAS_MAX)
-        ):
+        if not _is_manual(header) and 0 < header.replicas < min(len(primary.replicas), REPLICAS_MAX):
             return f"it knows only {header.replicas} of the {len(primary.replicas)} replicas of its master"
         pause_ms = VOTE_PAUSE_TIMEOUTS * ctx.settings.node_timeout_ms
         left_ms = (
@@ -255,7 +261,7 @@ class Candidate:
             if self._attempt is not None:
                 self.reset()
             return
-        if unfit := self._unfit(manual=manual):
+        if not ctx.me.contests and (unfit := self._unfit(manual=manual)):
             self._hindered(unfit)
             ctx.timers.by(Duty.ELECTION, ctx.now_ms + RECHECK_MS)
             return
@@ -266,7 +272,7 @@ class Candidate:
         ):
             attempt = None
         asked = attempt is not None and attempt.epoch
-        if not (manual or asked or self._presence.may_be_replaced(primary)):
+        if not (manual or asked or ctx.me.contests or self._presence.may_be_replaced(primary)):
             self._await_silence(primary)
             return
         if attempt is None:
@@ -282,7 +288,18 @@ class Candidate:
         ctx.timers.by(Duty.ELECTION, ctx.now_ms + LOOK_PERIOD_MS)
 
     def _called_for(self, primary: Member, *, manual: bool) -> bool:
-        return manual or (primary.failed and not self._ctx.settings.replica_no_failover)
+        ctx = self._ctx
+        return manual or ctx.me.contests or (primary.failed and not ctx.settings.replica_no_failover)
+
+    def is_fit(self) -> bool:
+        """Whether we could replace a primary that has not failed. Confirmed writes do not go stale."""
+        ctx = self._ctx
+        if ctx.settings.replica_no_failover or ctx.host.stream() is StreamState.STUCK:
+            return False
+        if not (wanted := ctx.settings.confirming_replicas):
+            return self._data_is_fresh(manual=False)
+        has_data = ctx.host.data_age_ms(ctx.now_ms) is not None or self._has_all_confirmed()
+        return has_data and sum(sibling.failed for sibling in ctx.state.siblings()) < wanted
 
     def _unfit(self, *, manual: bool) -> str:
         """Why our data is unfit to replace the primary's; "" if it is fit."""
@@ -316,7 +333,7 @@ class Candidate:
     def _has_all_confirmed(self) -> bool:
         """Whether it is certain that no write was confirmed without us while we were not running."""
         ctx = self._ctx
-        wanted = 0 if ctx.settings.may_degrade else ctx.settings.must_acknowledge
+        wanted = ctx.settings.confirming_replicas
         return len(ctx.state.siblings()) < wanted and ctx.host.is_whole(ctx.state.whole)
 
     @property
@@ -334,6 +351,8 @@ class Candidate:
     def _begin(self, primary: Member, *, manual: bool) -> Attempt:
         ctx = self._ctx
         attempt = Attempt(primary, ctx.now_ms)
+        if ctx.me.contests:
+            ctx.log(LogLevel.WARNING, "The master was restarted or copied, and may lack data that is here.")
         if not manual:
             attempt.awaited = [
                 sibling for sibling in self._rivals() if sibling.link is not None and sibling.link.is_open
@@ -353,8 +372,8 @@ class Candidate:
         If so, asks again the siblings that have no PING pending.
         """
         ctx = self._ctx
-        wanted, siblings = ctx.settings.must_acknowledge, ctx.state.siblings()
-        if not wanted or ctx.settings.may_degrade or len(siblings) < wanted:
+        wanted, siblings = ctx.settings.confirming_replicas, ctx.state.siblings()
+        if not wanted or len(siblings) < wanted:
             return False
         links = [(each, each.link) for each in siblings if each.link is not None and each.link.is_open]
         at_rest = [(sibling, link) for sibling, link in links if not link.unanswered]
@@ -443,7 +462,7 @@ class Candidate:
     def _count_votes(self, attempt: Attempt, *, manual: bool) -> None:
         ctx = self._ctx
         end_ms = attempt.asked_ms + self._timeout_ms + 1
-        if ctx.state.current_epoch > attempt.epoch:
+        if ctx.state.current_epoch > attempt.epoch or ctx.me.contests:
             self._collided(attempt)
         again_ms = self._turn_ms(attempt, manual=manual) if attempt.ready_ms else end_ms
         if ctx.now_ms >= end_ms:
@@ -476,9 +495,8 @@ class Candidate:
         links = open_links(self._audience())
         if attempt.primary.failed:
             self._speaker.send_all(links, Fail(self._speaker.header(), attempt.primary.node_id))
-        self._speaker.send_all(
-            links, AuthRequest(self._speaker.header(MessageFlag.FORCE_ACK if manual else 0))
-        )
+        header = self._speaker.header(MessageFlag.FORCE_ACK if manual or ctx.me.contests else 0)
+        self._speaker.send_all(links, AuthRequest(header._replace(doubts=ctx.me.contests and not manual)))
         ctx.timers.by(Duty.ELECTION, attempt.asked_ms + self._timeout_ms + 1)
 
     def _audience(self) -> list[Member]:

@@ -100,6 +100,7 @@ class Roles:
         old = ctx.me.primary
         assert old is not None
         self.step_up()
+        ctx.me.unproven = False
         ctx.state.assign(old.slots, ctx.me)
         self._speaker.broadcast_pong()
         self._manual.reset()

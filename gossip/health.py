@@ -20,9 +20,9 @@ the silent in good time (`gossip.heartbeats`).
 A primary waits before it reports ok again. After being in a minority it waits for the node time-out, clamped
 to 0.5 to 5 s, so that it can learn whether it was replaced. It skips that wait if it had been in the minority
 since it started, because a majority has then just confirmed it. A primary restarted with slots waits
-WRITABLE_DELAY_MS, and one restarted without its data waits for its replicas (`gossip.data_loss`). A node that
-never owned slots has nothing to be wrong about and does not wait, so a new cluster is up as soon as it is
-complete. A promoted replica does not wait either, since a majority has just elected it.
+WRITABLE_DELAY_MS, and for replicas that may have more data (`gossip.succession`, `gossip.data_loss`). A node
+that never owned slots has nothing to be wrong about and does not wait, so a new cluster is up as soon as it
+is complete. A promoted replica does not wait either, since a majority has just elected it.
 
 Source: `cluster-require-full-coverage`; the Redis cluster specification, "Availability".
 """
@@ -39,6 +39,7 @@ from gossip.effects import LogLevel
 from gossip.heartbeats import Heartbeats
 from gossip.member import Member
 from gossip.slots import SlotSet
+from gossip.succession import Succession
 
 ALL_SLOTS = SlotSet.all()
 WRITABLE_DELAY_MS = 2_000
@@ -71,6 +72,7 @@ class Health:
         ctx: Context,
         confirmation: Confirmation,
         data_loss: DataLoss,
+        succession: Succession,
         copies: Copies,
         heartbeats: Heartbeats,
     ) -> None:
@@ -79,6 +81,7 @@ class Health:
         self._copies = copies
         self._confirmation = confirmation
         self._data_loss = data_loss
+        self._succession = succession
         self._writable_ms = ctx.now_ms + WRITABLE_DELAY_MS if ctx.me.slots else ctx.now_ms
         self._in_minority = False
         self._was_confirming = False
@@ -103,6 +106,8 @@ class Health:
                 down = Down.REJOINING
         if down is Down.NOT and self._data_loss.holds():
             down = Down.EMPTY
+        if down is Down.NOT and self._succession.holds():
+            down = Down.REJOINING
         if down is not self.down:
             self.down = down
             ctx.routes_changed = True

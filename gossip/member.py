@@ -85,6 +85,8 @@ class Member:
     own_flags: int = 0  # the flags in its last header; 0: no header on this link yet
     said: Extensions | None = None  # from its last heartbeat that had extensions
     says_ok: bool = False  # the cluster state that it reports
+    unproven: bool = False  # this and the next are as in its last header: `gossip.succession`
+    doubts: bool = False
     secret: str = field(default="", repr=False)  # Redis nodes authenticate to each other with it
     alone: bool = False  # it reports that it cannot reach a majority
 
@@ -121,6 +123,16 @@ class Member:
     def unreachable(self) -> bool:
         """Suspected by us or declared failed by the majority."""
         return self.pfail or self.failed
+
+    @property
+    def run(self) -> int | None:
+        """The run id of the process that has accepted us at the member's address; None if none has."""
+        return None if self.link is None else self.link.run
+
+    @property
+    def contests(self) -> bool:
+        """Whether this node doubts its primary, and has had its answer (`gossip.succession`)."""
+        return self.doubts and self.primary is not None and self.primary.run is not None
 
     @property
     def votes(self) -> bool:

@@ -89,7 +89,8 @@ class Header(NamedTuple):
     is the sender's cluster_state. `slots` and `config_epoch` are those of the sender's shard (a replica
     repeats its primary's). Where writes are confirmed, `history` and `history_epoch` give the sender's
     `Position`, and `replicas` counts its primary's replicas, the sender included. `run` identifies the
-    sender's process (0: not sent), see `gossip.copies`.
+    sender's process (0: not sent), see `gossip.copies`. For `unproven` and `doubts`, see
+    `gossip.succession`.
     """
 
     sender: NodeId
@@ -109,6 +110,8 @@ class Header(NamedTuple):
     history_epoch: int = 0
     run: int = 0
     replicas: int = 0
+    unproven: bool = False
+    doubts: bool = False
 
 
 class GossipEntry(NamedTuple):

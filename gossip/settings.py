@@ -85,6 +85,11 @@ class Settings:
         return self.ping_interval_ms or self.node_timeout_ms // 2
 
     @property
+    def confirming_replicas(self) -> int:
+        """How many replicas are certain to have every acknowledged write."""
+        return 0 if self.may_degrade else self.must_acknowledge
+
+    @property
     def rejoin_delay_ms(self) -> int:
         """How long a primary refuses clients after leaving a minority, so that it hears of a fail-over."""
         return min(max(self.node_timeout_ms, 500), 5_000)

@@ -129,6 +129,8 @@ class Speaker:
             history_epoch=position.epoch,
             run=ctx.run,
             replicas=replicas,
+            unproven=me.unproven,
+            doubts=me.doubts,
         )
 
     def ping(self, link: Link | None, kind: MessageType = MessageType.PING, *, brief: bool = False) -> None:

@@ -4,8 +4,8 @@ All integers are big endian. A frame has one of two shapes, distinguished by the
 
     full header, 2256 bytes:  "RCmb" · length · version · port · type · gossip count · current epoch ·
                               config epoch · offset · sender · slots · replica of · ip · extension count ·
-                              history epoch · history · run · replicas · 5 reserved · plain port · bus port ·
-                              flags · state · 3 message flags
+                              history epoch · history · run · replicas · unproven · doubts · 3 reserved ·
+                              plain port · bus port · flags · state · 3 message flags
     light header, 16 bytes:   "RCmb" · length · version · 2 reserved · type · 2 reserved
 
 What follows the full header depends on the type:
@@ -18,7 +18,7 @@ What follows the full header depends on the type:
     MODULE                module id · payload length · type · payload
     AUTH and MFSTART      nothing
 
-The history, the run id and the replica count are our additions, in bytes that Redis reserves and zeroes.
+The fields from history epoch to doubts are our additions, in bytes that Redis reserves and zeroes.
 
 Only PUBLISH, PUBLISHSHARD and MODULE have a light form (Valkey); a light message names no sender.
 
@@ -83,7 +83,7 @@ VERSION = 1
 LIGHT_BIT = 0x8000
 
 _PREFIX = Struct("!4sIHHHH")
-_HEADER = Struct("!4sIHHHHQQQ40s2048s40s46sHQQQB5xHHHBB2x")
+_HEADER = Struct("!4sIHHHHQQQ40s2048s40s46sHQQQB??3xHHHBB2x")
 _GOSSIP = Struct("!40sII46sHHHH2x")
 _EXTENSION = Struct("!IH2x")
 _FORGOTTEN = Struct("!40sQ")
@@ -199,6 +199,8 @@ def _full_frame(
         header.history,
         header.run,
         header.replicas,
+        header.unproven,
+        header.doubts,
         header.plain_port,
         header.bus_port,
         header.flags,
@@ -319,6 +321,8 @@ def _decode_header(frame: bytes) -> tuple[Header, int, int]:
         history,
         run,
         replicas,
+        unproven,
+        doubts,
         plain_port,
         bus_port,
         flags,
@@ -343,6 +347,8 @@ def _decode_header(frame: bytes) -> tuple[Header, int, int]:
         history_epoch=history_epoch,
         run=run,
         replicas=replicas,
+        unproven=unproven,
+        doubts=doubts,
     )
     return header, gossip_count, extension_count
 

@@ -152,6 +152,7 @@ class Life:
         )  # fmt: skip
         self.host.keys = node.keys_on_disk
         self._followed: Address | None = None
+        self._fed_by: Life | None = None
         if node.disk.written is None:
             state = ClusterState.fresh(node.rng)
             node.disk.written = node.disk.durable = nodes_conf.dump(state)
@@ -160,6 +161,7 @@ class Life:
         if state.me.is_primary:
             self.host.lead()
         self.core = Core(node.settings, state, self.host, node.rng, self.now_ms, cluster.new_run())
+        self.host.count_replicas = self._replicas_in_step
         if self.host.keys:
             self.core.adopt_keys(SlotSet(self.host.keys), self.now_ms)
 
@@ -311,9 +313,16 @@ class Life:
             disk.older.clear()  # they would take gigabytes in a large cluster
 
     def replication_source(self) -> SimHost | None:
-        if self.paused or self.dead or not self.core.copies.may_follow:
+        if self.paused or self.dead or not self.core.may_follow:
             return None
         source = self._source()
+        if source is not None and source is not self._fed_by:
+            is_new = self.host.in_step and source.host.past[-1] != self.host.past[-1]
+            if is_new and (
+                self.core.state.me.is_primary or not self.core.knows_history(source.host.past[-1][0])
+            ):
+                return None
+            self._fed_by = source
         above, passed = source, {self}
         while above is not None and above.host.following_since_ms is not None:
             # A replica that has no copy itself has nothing to pass on; a ring of replicas never gets one.
@@ -323,13 +332,18 @@ class Life:
             above = above._source()
         return None if source is None else source.host
 
+    def _replicas_in_step(self) -> int:
+        lives = [self.cluster.life_of(replica.node_id) for replica in self.core.state.me.replicas]
+        fed = [life.host for life in lives if life is not None and life.replication_source() is self.host]
+        return sum(host.history() == self.host.history() for host in fed)
+
     def _source(self) -> Life | None:
         """The process that we follow, if it is reachable."""
         if self._followed is None:
             return None
         source = self.cluster.nodes_by_ip.get(self._followed[0])
         life = source.life if source is not None else None
-        if life is None or life.paused:
+        if life is None or life.paused or not life.core.copies.may_feed:
             return None
         if not self.cluster.network.connected(self.machine, life.machine):
             return None

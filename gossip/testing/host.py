@@ -42,6 +42,7 @@ class SimHost:
     in_step: bool = False
     heard_ms: int = 0
     keys: Mapping[int, frozenset[int]] = field(default_factory=dict)
+    count_replicas: Callable[[], int] = lambda: 0
 
     def __post_init__(self) -> None:
         self.produced_ms = self.agenda.now_ms
@@ -86,7 +87,7 @@ class SimHost:
         return len(self.keys_of(slot))
 
     def replicas_in_step(self) -> int:
-        return 0
+        return self.count_replicas()
 
     # --- what happens to it --------------------------------------------------------------------------------
 

@@ -152,7 +152,7 @@ class InstantCluster:
     def _is_fed(self, replica: Resident) -> bool:
         """Whether the replication stream of its primary reaches a node."""
         primary = replica.me.primary
-        if not replica.core.copies.may_follow:
+        if not replica.core.may_follow:
             return False
         address = (primary.node_id, primary.bus_port) if primary is not None else None
         sources = [node for node in self.residents if (node.id, node.me.bus_port) == address]

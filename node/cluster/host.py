@@ -27,6 +27,11 @@ def run_of_machine() -> str:
         return ""
 
 
+def history_of(replid: bytes) -> int:
+    """A replication id as the bus names it."""
+    return int(replid[:16], 16) or 1
+
+
 class DataHost:
     """Answers the gossip core's questions about the node's data (gossip.settings.Host)."""
 
@@ -40,7 +45,7 @@ class DataHost:
         return self._replication.offset()
 
     def history(self) -> int:
-        return int(self._replication.stream.replid[:16], 16) or 1
+        return history_of(self._replication.stream.replid)
 
     def data_age_ms(self, now_ms: int) -> int | None:  # noqa: ARG002 - the core's clock is not replication's
         return self._replication.data_age_ms(self._clock.update_steady())

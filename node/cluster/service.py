@@ -50,7 +50,7 @@ from node.base.errors import CommandError
 from node.base.faults import Faults
 from node.client.registry import Clients
 from node.cluster.bus import Bus
-from node.cluster.host import count_keys
+from node.cluster.host import count_keys, history_of
 from node.cluster.nodes_file import NodesFile, NodesFileError
 from node.cluster.routing import Router
 from node.cluster.settings import FOLLOWED, bus_port, core_settings
@@ -420,7 +420,7 @@ class Cluster:
         self.router.rebuild()
         core, replication = self.core, self._replication
         replication.primary.confirmation.lead(core.ok)
-        replication.follower.hold(held=not core.copies.may_follow)
+        replication.follower.hold(held=not core.may_follow)
         replication.withhold(withheld=not core.copies.may_feed)
         replication.primary.send_now()  # slot commands must reach replicas now, as peers learn of them
         for callback in self.on_routes_changed:
@@ -446,6 +446,12 @@ class Cluster:
             self.order(lambda core, now_ms: core.failover(FailoverMode.FORCE, now_ms))
         except CommandError as refused:
             self._log.warning(f"No fail-over: {refused.text.decode()}")
+
+    def knows_history(self, replid: bytes) -> bool:
+        """Whether our primary's new history may replace our data; if not, asks the primary about it."""
+        if not (knows := self.core.knows_history(history_of(replid))):
+            self.order(Core.ping_primary)
+        return knows
 
     def may_confirm(self) -> bool:
         """Whether this replica may acknowledge its data now."""

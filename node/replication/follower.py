@@ -379,6 +379,12 @@ class Follower:
 
     async def _load(self, connection: BufferedStream, answer: FullResync) -> bytes:
         """Runs a full sync. Returns the bytes received after the snapshot."""
+        if (
+            self.cluster
+            and self._may_have_lost_data(answer)
+            and not self.cluster.knows_history(answer.replid)
+        ):
+            raise Refused("MASTER has a new replication ID, unknown on the cluster bus so far", soon=True)
         self._set_state(LinkState.SYNC)
         loader = SnapshotLoader(
             self._databases, self._changes, self._policy, self._accesses,

@@ -8,6 +8,7 @@ import pytest
 
 from gossip import nodes_conf
 from gossip.copies import ASK_AGAIN_MS, HOME_MS
+from gossip.effects import FollowPrimary
 from gossip.errors import ClusterError
 from gossip.messages import AuthRequest, MessageType, Ping
 from gossip.testing.instant import SETTINGS, InstantCluster, Resident
@@ -128,20 +129,12 @@ def test_a_copy_that_some_hear_of_too_late_feeds_no_replica(cluster: InstantClus
     cluster.run(ASK_AGAIN_MS - 10)
     cluster.freeze(replica)
     cluster.kill(original)
-    delayed = twin.sent(Ping)[0]
-    cluster.until(lambda: twin.core.copies.is_copy, 2 * TIMEOUT_MS)
     cluster.heal()
-    for other in others[:late]:
-        other.core.receive(
-            other.core.accepted("127.0.0.1", "127.0.0.1", cluster.now_ms), delayed, cluster.now_ms
-        )
-        cluster.carry_out(other)
-    assert any(knows(other, twin) for other in others)
-    cluster.run(TIMEOUT_MS // 2)
-    assert not twin.core.copies.may_feed
+    cluster.run(TIMEOUT_MS)
     cluster.thaw(replica)
     cluster.until(lambda: replica.me.is_primary, 10 * TIMEOUT_MS)
-    assert twin.core.copies.is_copy
+    assert not [each for each in replica.effects(FollowPrimary) if each.port == twin.me.port]
+    assert not any(ping.header.state_ok and not ping.header.replica_of for ping in twin.sent(Ping))
 
 
 def test_copies_may_run_before_the_originals_start(cluster: InstantCluster) -> None:

@@ -214,7 +214,10 @@ def test_failover_has_preconditions(cluster: InstantCluster) -> None:
 
 def test_a_replicas_primary_that_moves_is_followed_to_its_new_address(cluster: InstantCluster) -> None:
     a, _, _, replica = cluster.cluster(3, 1)[:4]
-    cluster.say(a, replica, Ping(a.header()._replace(ip="10.1.1.1"), MessageType.PING))
+    a.core.settings = a.core.settings.replace(announce_ip="10.1.1.1")
+    cluster.carry_out(a)
+    cluster.run(SETTINGS.node_timeout_ms)
+    assert replica.me.is_replica
     assert replica.effects(FollowPrimary)[-1] == FollowPrimary(a.id, "10.1.1.1", a.me.port, 0)
 
 

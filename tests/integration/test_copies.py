@@ -171,3 +171,47 @@ def test_what_was_acknowledged_outlives_a_primary_whose_copy_runs(
         ctl("start", "--timeout", "120", "--dir", str(original.directory))
         original.wait_for_writes()
     assert set(original.written) <= new_keys(others)
+
+
+@pytest.mark.parametrize(
+    ("original", "in_place"),
+    [("ordinary", False), ("durable", False), ("durable", True)],
+    indirect=["original"],
+)
+def test_a_primary_started_from_old_files_overwrites_no_replica(
+    original: Original,
+    start_node: Callable[..., object],
+    free_port: Callable[[], int],
+    tmp_path: Path,
+    in_place: bool,
+) -> None:
+    """The replica is stopped until the others have taken the new process for its primary."""
+    first, *others = original.ports
+    copied = tmp_path / "copy"
+    for port in original.ports:
+        ask(port, "CONFIG SET", "cluster-node-timeout", "600000")
+    with original:
+        original.wait_for_writes()
+        ask(first, "SAVE")
+        wait_until(
+            lambda: copy_whole(original.directory / str(first), copied), "copied", not_yet=(shutil.Error,)
+        )
+        original.wait_for_writes()
+    (replica,) = (port for port in others if ask(port, "INFO", "replication").get("master_port") == first)
+    wait_until(lambda: new_keys([replica]) == new_keys([first]), "the replica has every key")
+    second = next(port for port in others if port != replica)
+    replica_pid = ask(replica, "INFO", "server")["process_id"]
+    os.kill(replica_pid, signal.SIGSTOP)
+    try:
+        os.kill(ask(first, "INFO", "server")["process_id"], signal.SIGKILL)
+        wait_until(lambda: ask(second, "CLUSTER INFO")["cluster_state"] == "fail", "the primary has failed")
+        own = first if in_place else free_port()
+        start_node(str(copied / "node.conf"), "--dir", str(copied), "--logfile", "", port=own)
+        wait_until(
+            lambda: ask(second, "CLUSTER NODES").get(f"127.0.0.1:{own}", {}).get("connected"),
+            "it is accepted",
+        )
+    finally:
+        os.kill(replica_pid, signal.SIGCONT)
+    wait_until(lambda: ask(replica, "ROLE")[0] == "master", "the replica takes over")
+    assert set(original.written) <= new_keys(others)
