@@ -326,7 +326,8 @@ class TestReplication:
         assert (original.process.poll(), last.process.poll()) == (None, None)
 
 
-CLUSTER = ("--cluster-enabled", "yes", "--cluster-node-timeout", "2000")
+CLUSTER = ("--cluster-enabled", "yes", "--cluster-node-timeout", "600000")
+"""No node fails here. The time-out also ends a handshake, and a primary's service among slow peers."""
 OVER_TLS = ("--tls-cluster", "yes", "--tls-replication", "yes")
 
 
