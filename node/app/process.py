@@ -12,11 +12,13 @@ import socket
 
 from node.config.config import Config
 from node.config.directive import ConfigError
-from node.config.table import MAXCLIENTS, PIDFILE, SUPERVISED
+from node.config.table import CLUSTER_ENABLED, MAXCLIENTS, PIDFILE, SUPERVISED
 from node.observe.log import Log
 
 RESERVED_DESCRIPTORS = 32
-"""Descriptors needed besides the clients': listeners, files, epolls, replication and bus links."""
+"""Descriptors needed besides the clients': listeners, files, epolls and replication."""
+BUS_DESCRIPTORS = 4_000
+"""Two links to each of 2,000 other nodes. Asked for in cluster mode, but never taken from maxclients."""
 
 
 class CannotStartError(Exception):
@@ -109,10 +111,12 @@ def fit_open_files(config: Config, log: Log) -> None:
     CONFIG SET maxclients is checked against the same limit. Raises CannotStartError if the limit leaves no
     descriptor for a client.
     """
+    bus = BUS_DESCRIPTORS if config[CLUSTER_ENABLED] else 0
     _fit_at_start(config, log)
+    raise_open_files(config[MAXCLIENTS] + RESERVED_DESCRIPTORS + bus)
 
     def follow(wanted: int) -> None:
-        possible = raise_open_files(wanted + RESERVED_DESCRIPTORS) - RESERVED_DESCRIPTORS
+        possible = raise_open_files(wanted + RESERVED_DESCRIPTORS + bus) - RESERVED_DESCRIPTORS
         if possible < wanted:
             raise ConfigError(
                 "The operating system is not able to handle the specified number of clients, "

@@ -11,7 +11,7 @@ from node.app import process
 from node.app.process import CannotStartError, ServiceManager, fit_open_files
 from node.base.errors import CommandError
 from node.config.config import Config
-from node.config.table import MAXCLIENTS, SUPERVISED
+from node.config.table import CLUSTER_ENABLED, MAXCLIENTS, SUPERVISED
 from node.observe.log import Log
 
 
@@ -74,6 +74,16 @@ def test_maxclients_is_lowered_to_what_the_hard_limit_allows(limits, log, tmp_pa
     logged = (tmp_path / "log").read_text()
     assert "You requested maxclients of 10000 requiring at least 10032 max file descriptors." in logged
     assert "Current maximum open files is 4096. maxclients has been reduced to 4064" in logged
+
+
+@pytest.mark.parametrize(("hard", "soft"), [(20_000, 14_032), (11_000, 11_000)])
+def test_a_cluster_node_asks_for_its_bus_links_too(limits, log, hard, soft):
+    now = limits(1024, hard)
+    config = Config()
+    config.store(CLUSTER_ENABLED, True)
+    fit_open_files(config, log)
+    assert now.now == (soft, hard)
+    assert config[MAXCLIENTS] == 10_000
 
 
 def test_too_few_for_any_client(limits, log):
