@@ -30,6 +30,7 @@ Source: `cluster-require-full-coverage`; the Redis cluster specification, "Avail
 from __future__ import annotations
 
 from enum import Enum
+from operator import attrgetter
 
 from gossip.confirmation import Confirmation
 from gossip.context import Context, Duty
@@ -50,6 +51,8 @@ REACH_OUT_FRACTION = 4
 AHEAD_FRACTION = 8
 """It then pings enough of them to gain the node time-out divided by this."""
 REACH_OUT_AGAIN_MS = 100
+
+_has_failed = attrgetter("failed")
 
 
 class Down(Enum):
@@ -223,7 +226,7 @@ class Health:
 
     def _is_covered(self) -> bool:
         state = self._ctx.state
-        return state.assigned == ALL_SLOTS and not [voter for voter in state.voters() if voter.failed]
+        return state.assigned == ALL_SLOTS and not any(map(_has_failed, state.voters()))
 
     def _ready_ms(self) -> int:
         """The earliest time at which a primary may become ok again."""

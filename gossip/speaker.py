@@ -53,12 +53,12 @@ for more members than this is brief.
 """
 
 _pong_time = attrgetter("pong_received_ms")
+_make = tuple.__new__  # takes half as long as calling the class
 
 
 def gossip_entries(members: Iterable[Member]) -> list[GossipEntry]:
-    make = tuple.__new__  # takes half as long as calling the class
     return [
-        make(GossipEntry, (
+        _make(GossipEntry, (
             one.node_id, one.ping_sent_ms // 1000, one.pong_received_ms // 1000,
             one.ip, one.port, one.bus_port, one.flags, one.plain_port,
         ))
@@ -111,27 +111,12 @@ class Speaker:
                 replicas = min(len(primary.replicas), REPLICAS_MAX)
         offset = ctx.host.offset()
         self._said_no_data |= primary is not None and not offset
-        return Header(
-            sender=me.node_id,
-            flags=me.flags | UNDERSTOOD,
-            current_epoch=ctx.state.current_epoch,
-            config_epoch=stands_for.config_epoch,
-            offset=offset,
-            slots=stands_for.slots,
-            replica_of=primary.node_id if primary is not None else "",
-            ip=settings.announce_ip,
-            port=me.port,
-            bus_port=me.bus_port,
-            plain_port=me.plain_port,
-            state_ok=ctx.ok,
-            message_flags=flags,
-            history=position.history,
-            history_epoch=position.epoch,
-            run=ctx.run,
-            replicas=replicas,
-            unproven=me.unproven,
-            doubts=me.doubts,
-        )
+        return _make(Header, (
+            me.node_id, me.flags | UNDERSTOOD, ctx.state.current_epoch, stands_for.config_epoch, offset,
+            stands_for.slots, "" if primary is None else primary.node_id,
+            settings.announce_ip, me.port, me.bus_port, me.plain_port, ctx.ok, flags,
+            position.history, position.epoch, ctx.run, replicas, me.unproven, me.doubts,
+        ))  # fmt: skip
 
     def ping(self, link: Link | None, kind: MessageType = MessageType.PING, *, brief: bool = False) -> None:
         """Send a heartbeat. A PING or MEET on our own link starts the wait for its PONG."""

@@ -58,7 +58,7 @@ class Succession:
         """Called after every input while we are a primary."""
         ctx = self._ctx
         self._source, ctx.me.doubts = None, False
-        if ctx.me.unproven:
+        if ctx.me.unproven and (ctx.ok or self._until_ms):
             wanted = ctx.settings.confirming_replicas
             if (ctx.ok and not wanted) or ctx.host.replicas_in_step() >= max(wanted, 1):
                 ctx.me.unproven = False
@@ -69,9 +69,11 @@ class Succession:
         if ctx.me.unproven and ctx.host.stream() is StreamState.UP:
             ctx.me.unproven = False
         doubts = False
-        if primary is not None and primary.slots:
-            found = Source(primary, (primary.ip, primary.bus_port), primary.run)
-            may_be_stale = found.run is None or primary.unproven
+        if primary is not None and self._source != (
+            now := (primary, (primary.ip, primary.bus_port), primary.run)
+        ):
+            found = Source(*now)
+            may_be_stale = primary.votes and (found.run is None or primary.unproven)
             doubts = may_be_stale and self._may_differ(found) and self._candidate.is_fit()
             if not doubts and (found.run is not None or not self._source or self._source[:2] != found[:2]):
                 self._source = found

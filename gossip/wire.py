@@ -115,6 +115,7 @@ _EXT_CLIENT_PORT = 6
 _EXT_CLIENT_TLS_PORT = 7
 _EXT_AVAILABILITY_ZONE = 8
 
+_make = tuple.__new__  # takes half as long as calling the class
 _NO_ID = bytes(ID_BYTES)
 _is_id = re.compile(rb"[0-9a-f]{40}").fullmatch
 _is_text = re.compile(rb"[0-9A-Za-z._:%/-]*").fullmatch
@@ -166,7 +167,7 @@ def _encode_heartbeat(ping: Ping) -> bytes:
         )
         for node, ping_sent_s, pong_received_s, ip, port, bus_port, flags, plain_port in gossip
     ]
-    return _full_frame(header, type_, b"".join(entries) + payload, len(entries), count)
+    return _full_frame(header, type_, b"".join([*entries, payload]), len(entries), count)
 
 
 def _payload_frame(header: Header | None, type_: MessageType, body: bytes) -> bytes:
@@ -329,27 +330,11 @@ def _decode_header(frame: bytes) -> tuple[Header, int, int]:
         state,
         message_flags,
     ) = _HEADER.unpack_from(frame)
-    header = Header(
-        sender=_id(sender),
-        flags=flags,
-        current_epoch=current_epoch,
-        config_epoch=config_epoch,
-        offset=offset,
-        slots=_slots(slots),
-        replica_of="" if replica_of == _NO_ID else _id(replica_of),
-        ip=_ip(ip),
-        port=port,
-        bus_port=bus_port,
-        plain_port=plain_port,
-        state_ok=state == 0,
-        message_flags=message_flags,
-        history=history,
-        history_epoch=history_epoch,
-        run=run,
-        replicas=replicas,
-        unproven=unproven,
-        doubts=doubts,
-    )
+    header = _make(Header, (
+        _id(sender), flags, current_epoch, config_epoch, offset, _slots(slots),
+        "" if replica_of == _NO_ID else _id(replica_of), _ip(ip), port, bus_port, plain_port, state == 0,
+        message_flags, history, history_epoch, run, replicas, unproven, doubts,
+    ))  # fmt: skip
     return header, gossip_count, extension_count
 
 
@@ -359,9 +344,8 @@ def _decode_heartbeat(
     gossip_bytes = gossip_count * _GOSSIP.size
     if gossip_bytes > len(body):
         raise WireError(f"{gossip_count} gossip entries do not fit in {len(body)} bytes")
-    make = tuple.__new__  # takes half as long as calling the class
     gossip = [
-        make(GossipEntry, (_id(node), ping_s, pong_s, _ip(ip), port, bus_port, flags, plain_port))
+        _make(GossipEntry, (_id(node), ping_s, pong_s, _ip(ip), port, bus_port, flags, plain_port))
         for node, ping_s, pong_s, ip, port, bus_port, flags, plain_port in _GOSSIP.iter_unpack(
             body[:gossip_bytes]
         )
@@ -372,7 +356,7 @@ def _decode_heartbeat(
     said = bytes(body[gossip_bytes:])
     decode_extensions = _as_before if len(said) <= _REMEMBERED_BYTES_MAX else _decode_extensions
     by_valkey = header.flags & NodeFlag.LIGHT_PUBLISH_SUPPORTED
-    return Ping(header, type_, tuple(gossip), decode_extensions(said, extension_count, by_valkey))
+    return _make(Ping, (header, type_, tuple(gossip), decode_extensions(said, extension_count, by_valkey)))
 
 
 def _decode_extensions(data: bytes, count: int, by_valkey: int) -> Extensions:
