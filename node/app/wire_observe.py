@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from node.app.parts import Parts
 from node.app.wire_aof import aof_fields, running_aof_fields
-from node.cluster.views import backup_info, copies_info, links
+from node.cluster.views import backup_info, copies_info, member_links
 from node.cluster.views import info_lines as cluster_lines
 from node.config import table as directives
 from node.observe.clients_survey import ClientsSurvey
@@ -179,11 +179,11 @@ def _add_cluster_info(info: Info, cluster: Cluster | None, migrations: Migration
         )
         info.add("persistence", {"slot_migration_fork_in_progress": 0})
         return
-    info.add("clients", {"cluster_connections": lambda: len(links(cluster))})
+    info.add("clients", {"cluster_connections": lambda: len(member_links(cluster))})
     info.add(
         "memory",
         {
-            "mem_cluster_links": lambda: sum(link.send_buffer_bytes for link in links(cluster)),
+            "mem_cluster_links": cluster.bus.unsent_bytes,
             "mem_cluster_slot_migration_output_buffer": migrations.source.unsent_bytes,
             "mem_cluster_slot_migration_input_buffer": migrations.target.changes_bytes,
             "mem_cluster_slot_migration_input_buffer_peak": Of(migrations.target, "longest_changes_bytes"),

@@ -196,6 +196,10 @@ class Bus:
         link = self._links.get(link_id)
         return len(link.out) if link is not None else 0
 
+    def unsent_bytes(self) -> int:
+        """The bytes waiting to be sent on all links."""
+        return sum([len(link.out) for link in self._links.values()])
+
     def _frame(self, message: Message) -> bytes:
         """The message's bytes; one message sent on many links in a row is encoded once."""
         if self._encoded[0] is not message:

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
-from gossip.member import Member
+from gossip.member import Link, Member
 from gossip.messages import MessageType, NodeFlag
 from gossip.nodes_conf import node_line, record_of
 from gossip.slots import SLOT_COUNT
@@ -183,16 +183,21 @@ class LinkView(NamedTuple):
     send_buffer_bytes: int
 
 
+def member_links(cluster: Cluster) -> list[tuple[Link, Member]]:
+    """The established links whose peers are known."""
+    return [
+        (link, link.member) for link in cluster.core.links if link.member and (link.inbound or link.is_open)
+    ]
+
+
 def links(cluster: Cluster) -> list[LinkView]:
     """Open links whose peer is known; for each peer, the outbound link comes before the inbound one."""
     found = []
-    for link in cluster.core.links:
-        if link.member is None or not (link.inbound or link.is_open):
-            continue
+    for link, member in member_links(cluster):
         waiting = cluster.bus.send_buffer_bytes(link.id)
         events = "rw" if waiting else "r"
         created_ms = cluster.unix_ms(link.created_ms)
-        found.append(LinkView(not link.inbound, link.member.node_id, created_ms, events, waiting))
+        found.append(LinkView(not link.inbound, member.node_id, created_ms, events, waiting))
     return sorted(found, key=lambda link: (link.node_id, not link.outbound))
 
 
