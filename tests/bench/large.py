@@ -1,6 +1,6 @@
 """Large clusters: what a node costs, and how soon a third of the primaries is replaced.
 
-    python tests/bench/large.py [--real 6 120] [--peer 120] [--mixed 120] [--simulated 120 250]
+    python tests/bench/large.py [--real 6 120 250] [--peer 120] [--mixed 120] [--simulated 120 250 1000]
 
 Each option takes sizes; without options, these are run. Half of the nodes are replicas, and the node time-out
 is 15 s. Real nodes are processes on this machine, created by `ctl`: Shoal (--real), the peer (--peer), or
@@ -38,6 +38,8 @@ PATIENCE_S = 180
 SETTLE_S = 8
 """After a create, all PONG times are equally fresh; PINGs have their usual rate only once those are old."""
 MANUAL_FAILOVERS = 5
+REBALANCED_MAX = 120
+"""More nodes leave two cores little time for anything but their heartbeats."""
 
 
 def wait_for(condition: Callable[[], object], what: str, pause_s: float = 0.05) -> None:
@@ -87,18 +89,18 @@ class Node:
         return int(Path(f"/proc/{self.pid}/smaps_rollup").read_text().split("Pss:")[1].split()[0]) << 10
 
 
-def create(*arguments: str) -> None:
-    command = [*CTL, "cluster", "create", "--yes", *arguments]
+def ctl(verb: str, *arguments: str) -> None:
+    command = [*CTL, "cluster", verb, "--yes", *arguments]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     if done.returncode:
-        raise SystemExit(f"bench: ctl create failed: {done.stderr or done.stdout}")
+        raise SystemExit(f"bench: ctl {verb} failed: {done.stderr or done.stdout}")
 
 
 @contextmanager
 def of_one_kind(count: int, directory: str, *server: str) -> Iterator[None]:
     try:
-        create(
-            "--nodes", str(count), "--base-port", str(BASE_PORT), "--dir", directory, *server,
+        ctl(
+            "create", "--nodes", str(count), "--base-port", str(BASE_PORT), "--dir", directory, *server,
             "--node-option", f"cluster-node-timeout={NODE_TIMEOUT_MS}",
         )  # fmt: skip
         yield
@@ -123,7 +125,7 @@ def mixed(count: int, directory: str) -> Iterator[None]:
             stack.callback(process.kill)
         for port in ports:
             wait_for(lambda: answers(port), "every node runs")  # noqa: B023
-        create(*(f"127.0.0.1:{port}" for port in ports))
+        ctl("create", *(f"127.0.0.1:{port}" for port in ports))
         yield
 
 
@@ -148,6 +150,13 @@ def manual_failover_s(replica: Node) -> float:
     took_s = time.monotonic() - start_s
     time.sleep(0.5)  # the news reaches all nodes
     return took_s
+
+
+def rebalance_s(primary: Node) -> float:
+    """One primary's share doubles, so every other one gives it slots."""
+    start_s, address = time.monotonic(), f"127.0.0.1:{primary.port}"
+    ctl("rebalance", "--addr", address, "--weight", f"{address}=2", "--threshold", "0")
+    return time.monotonic() - start_s
 
 
 def replace_s(shards: list[tuple[Node, Node]], nodes: list[Node]) -> float:
@@ -183,7 +192,11 @@ def measure_real(kind: str, count: int, idle_s: float) -> None:
         manual_s = statistics.median(
             manual_failover_s(replica) for _, replica in shards[killed:][:MANUAL_FAILOVERS]
         )
-        print(f" {manual_s * 1000:.0f} ms | {killed} |", end="", flush=True)
+        print(f" {manual_s * 1000:.0f} ms |", end="", flush=True)
+        rebalanced = (
+            f"{rebalance_s(shards[0][0]):.1f} s" if count <= REBALANCED_MAX and kind != "mixed" else ""
+        )
+        print(f" {rebalanced} | {killed} |", end="", flush=True)
         print(f" {replace_s(shards[:killed], nodes):.1f} s |", flush=True)
 
 
@@ -194,6 +207,8 @@ def measure_simulated(count: int) -> None:
     """Raises InvariantError if a rule is broken."""
     gc.disable()  # nothing here becomes cyclic garbage, and collections would visit millions of objects
     cluster = Cluster(1, count)
+    for node in cluster.nodes:
+        node.offset_on_disk = 1  # replicas that start with data need not announce it
     cluster.form(replicas=1)
     cluster.advance(SETTLE_S * 1000)
     assert unsettled(cluster.cores()) is None
@@ -234,7 +249,7 @@ def measure_simulated(count: int) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
-    kinds = {"real": [6, 120], "peer": [120], "mixed": [120], "simulated": [120, 250]}
+    kinds = {"real": [6, 120, 250], "peer": [120], "mixed": [120], "simulated": [120, 250, 1000]}
     for kind in kinds:
         parser.add_argument(f"--{kind}", type=int, nargs="+", default=[], metavar="NODES")
     parser.add_argument(
@@ -245,8 +260,11 @@ def main() -> None:
         kinds = {kind: getattr(options, kind) for kind in kinds}
     simulated = kinds.pop("simulated")
     if any(kinds.values()):
-        print("| servers | nodes | create | idle CPU | memory | manual fail-over | killed | replaced in |")
-        print("|---" * 8 + "|")
+        print(
+            "| servers | nodes | create | idle CPU | memory | manual fail-over | rebalance | killed |"
+            " replaced in |"
+        )
+        print("|---" * 9 + "|")
     for kind, counts in kinds.items():
         for count in counts:
             measure_real(kind, count, options.idle)
