@@ -154,7 +154,10 @@ async def test_a_replica_that_lacks_writes_does_not_replace_a_primary_without_da
     orders: list[str] = []
     client.call("CONFIG", "SET", "replica-refuse-empty-primary", "yes")
     node.replication.follower.cluster = SimpleNamespace(
-        node_id=b"", may_confirm=lambda: True, replace_primary=lambda: orders.append("replace")
+        node_id=b"",
+        knows_history=lambda _replid: True,
+        may_confirm=lambda: True,
+        replace_primary=lambda: orders.append("replace"),
     )
     await linked.say(wire(["NOSUCH"]))
     again = await primary.accept()
