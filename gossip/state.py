@@ -206,14 +206,16 @@ class ClusterState:
     def assign(self, slots: SlotSet, owner: Member | None) -> None:
         """Assign slots to `owner` (None: unassign them), regardless of their current owner.
 
-        A member that gets slots of ours is assumed to have their keys: see `keep`.
+        A member that gets slots of ours is assumed to have their keys, unless they are marked as importing:
+        see `keep`.
         """
         if not slots:
             return
         if owner is self.me:
             self.given = self.given - slots
         elif owner is not None:
-            self.given = self.given | (self.me.slots & slots)
+            if ours := self.me.slots & slots:
+                self.given = self.given | (ours - slots_of(self.importing))
             _take_away(self.leaving, slots)
         if self.taken and owner is not None and owner is not self.my_primary:
             _take_away(self.taken, slots, [peer for peer in self.taken if not same_shard(peer, owner)])

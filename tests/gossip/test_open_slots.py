@@ -457,3 +457,14 @@ def test_old_keys_of_slots_given_away_go_at_the_next_start(cluster: InstantClust
     cluster.order(again, again.core.keep_keys, SlotSet([0]))
     assert set(again.core.state.importing) == {0, 16_383}
     assert given(again) == SlotSet([1])
+
+
+def test_keys_of_a_slot_that_is_marked_as_importing_never_count_as_stale(cluster: InstantCluster) -> None:
+    """A slot that was taken back may still have that mark when it is handed on."""
+    a, b, _ = cluster.cluster(3)
+    state = a.core.state
+    state.import_from(SLOT, a.sees(b))
+    state.assign(a.me.slots, a.sees(b))
+    assert state.given
+    assert SLOT not in state.given
+    state.check()
