@@ -84,7 +84,7 @@ class TestStartNode:
     def test_a_stop_ends_the_wait(self, tmp_path: Path, program: Callable[[str, str], None]) -> None:
         (tmp_path / "nodes.conf").write_text(PRIMARY)
         # Started in the background, with SIGINT ignored by the shell as in all such processes; it says so.
-        program("sleep", "echo waiting; exec tail -f /dev/null")
+        program("sleep", f"echo waiting; : > {tmp_path}/empty; exec tail -f {tmp_path}/empty")
         process = start(tmp_path, "start-node", SHOAL_RESTART_DELAY="10")
         assert process.stdout is not None
         assert process.stdout.readline() == "waiting\n"

@@ -21,7 +21,7 @@ END = "=== CRASH REPORT ENDS ==="
 ENDLESS = "redis.log(redis.LOG_WARNING, 'looping') while true do end"
 
 MODULE = '''
-import ctypes, os, resource, sys
+import ctypes, os, resource, signal, sys
 from node.engine.core import records
 from node.modules.api import OK, command
 
@@ -50,6 +50,12 @@ def abort_on(call, argv):
         if frame.f_code.co_filename.endswith(f"node/{argv[1].decode()}.py"):
             os.abort()
     sys.settrace(trace)
+    return OK
+
+@command(b"HOLDSAVES", arity=1, group="module", since="1.0.0")
+def hold_saves(call, argv):
+    """A saving child waits for a signal before it syncs its file."""
+    os.register_at_fork(after_in_child=lambda: setattr(os, "fsync", lambda _: signal.pause()))
     return OK
 '''
 
@@ -210,9 +216,10 @@ def test_a_crash_in_an_io_thread_is_reported(node_with):
 
 
 def test_a_crash_in_a_saving_child_is_reported_and_the_node_continues(node_with):
-    node = node_with("--rdb-key-save-delay", "600000000")
+    node = node_with()
     client = node.connect()
     client.call("SET", "a", 1)
+    client.call("HOLDSAVES")
     client.call("BGSAVE")
     child = int(re.search(r"saving started by pid (\d+)", node.wait_for_log("saving started by pid"))[1])
     os.kill(child, signal.SIGSEGV)

@@ -286,6 +286,6 @@ def test_a_program_that_is_slow_to_print_its_version_is_not_missing(
     ctl("upgrade", str(port + 1), "--server", str(server), "--out", plan)
     mode.write_text("exit 1")
     assert "it reports no version" in ctl("apply", plan, "--yes", status=1)
-    mode.write_text("exec tail -f /dev/null")
+    mode.write_text(f"exec tail -n 0 -f {mode}")
     monkeypatch.setattr(versions, "ANSWER_TIMEOUT_S", 0.01)
     assert f"127.0.0.1:{port + 1}  shoal" in ctl("resume")
