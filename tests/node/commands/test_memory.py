@@ -68,7 +68,8 @@ def test_usage_is_near_what_a_collection_takes(client, add, args):
 def test_usage_of_small_keys_is_what_they_take(client, request_):
     name, _, *args = request_.split()
     taken = taken_by(client, lambda number: [name, b"{tag}%05d" % number, *args]) / COUNT
-    assert client.call("MEMORY", "USAGE", "{tag}00500") == pytest.approx(taken, rel=0.1)
+    reported = sum(client.call("MEMORY", "USAGE", b"{tag}%05d" % number) for number in range(COUNT)) / COUNT
+    assert reported == pytest.approx(taken, rel=0.1)
 
 
 @pytest.mark.parametrize(
