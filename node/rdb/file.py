@@ -592,10 +592,10 @@ class RdbReader:
         if code not in dialect.names:
             raise RdbError(reader.offset - 1, f"unknown type or opcode {code}")
         key = reader.read_string()
-        if code == STRING and (long := self._begin_long_string()) is not None:
-            self._long = Key(key, long, expire_at_ms, idle_s, freq, self._db), long
-            return None
         try:
+            if code == STRING and (long := self._begin_long_string()) is not None:
+                self._long = Key(key, long, expire_at_ms, idle_s, freq, self._db), long
+                return None
             value = self._read_value(key, code)
         except RdbEmptyError:
             return None
