@@ -159,6 +159,7 @@ def test_replication_does_not_notice_steps(set_clock, command_starter):
     primary = command_starter.start_ready(*patient, "--repl-ping-replica-period", str(HOUR_S))
     replica = command_starter.start_ready(*patient, "--replicaof", f"127.0.0.1 {primary.port}")
     client, to_replica = primary.connect(), replica.connect()
+    wait_until(lambda: info(to_replica)["master_link_status"] == "up", "the replica has loaded the snapshot")
     client.call("SET", "key", "v")
     assert client.call("WAIT", 1, 0) == 1
     client.call("CONFIG", "SET", "min-replicas-to-write", 1, "min-replicas-max-lag", HOUR_S)
