@@ -22,7 +22,7 @@ from node.rdb.crc64 import crc64
 from node.rdb.errors import RdbEmptyError, RdbError, RdbTruncatedError, RdbUnsupportedError
 from node.rdb.key_writer import TableWriter
 from node.rdb.long_string import LongString
-from node.rdb.primitives import INT8, LZF, FieldExpiry, Reader, Writer
+from node.rdb.primitives import INT8, LZF, STRING_BYTES_MAX, FieldExpiry, Reader, Writer
 from node.rdb.value import (
     REDIS,
     STRING,
@@ -612,7 +612,7 @@ class RdbReader:
         if self._store_keys is not None and start < len(reader.data) and reader.data[start] < INT8:
             size = reader.read_length()
             fits = self._size_bytes is None or reader.offset + size <= self._size_bytes
-            if fits and reader.pos + size - len(reader.data) >= _LONG_BYTES:
+            if fits and size <= STRING_BYTES_MAX and reader.pos + size - len(reader.data) >= _LONG_BYTES:
                 return LongString(size)
             reader.pos = start
         return None
