@@ -20,7 +20,6 @@ eventually = partial(wait_until, not_yet=redis.RedisError)
 """A node that comes or goes may answer with errors for a while."""
 
 DEADLINE_S = 20.0
-TIMEOUT = "cluster-node-timeout=2000"
 
 
 class Cluster:
@@ -52,7 +51,7 @@ def cluster(
     tmp_path_factory: pytest.TempPathFactory, free_port: Callable[[], int], ctl: Callable[..., str]
 ) -> Iterator[Cluster]:
     options = ("--dir", str(tmp_path_factory.mktemp("pubsub") / "cluster"), "--yes")
-    made = ctl("create", "--json", "--base-port", str(free_port()), "--node-option", TIMEOUT, *options)
+    made = ctl("create", "--json", "--base-port", str(free_port()), *options)
     cluster = Cluster([int(node["address"].rsplit(":", 1)[1]) for node in json.loads(made)["nodes"]])
     eventually(
         lambda: all(len(members) == 2 for _, members in cluster.shards()), "replicas are known to be in sync"
@@ -74,7 +73,7 @@ def hand_over(cluster: Cluster, slot: int, source: int, target: int) -> None:
 @pytest.fixture
 def redis_node(cluster: Cluster, start_redis: Any) -> Iterator[int]:
     """The port of a redis-server that has joined the cluster, with no slots."""
-    port: int = start_redis("--cluster-enabled", "yes", "--cluster-node-timeout", "2000").port
+    port: int = start_redis("--cluster-enabled", "yes").port
     with cluster.node(port) as node:
         for known in cluster.ports:
             node.execute_command("CLUSTER", "MEET", "127.0.0.1", known)
