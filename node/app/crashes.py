@@ -21,8 +21,8 @@ def report_crashes(config: Config, log: Log) -> None:
     config.on_change(CRASH_LOG_ENABLED, crash.enable)
 
 
-def report_commands(config: Config, dispatcher: Dispatcher) -> None:
+def report_commands(config: Config, dispatchers: list[Dispatcher]) -> None:
     """Adds the running commands to the report; their arguments too, unless hide-user-data-from-log is on."""
-    crash_commands.watch(dispatcher)
+    crash_commands.watch(dispatchers)
     crash_commands.hide_arguments(config[HIDE_USER_DATA_FROM_LOG])
     config.on_change(HIDE_USER_DATA_FROM_LOG, crash_commands.hide_arguments)

@@ -12,6 +12,7 @@ from node.app.wire_aof import reload_aof
 from node.app.wire_dispatch import wire_serving
 from node.app.wire_observe import observe
 from node.app.wire_routes import wire_routes
+from node.app.wire_workers import wire_workers
 from node.config.config import Config
 from node.config.file import Line
 
@@ -34,6 +35,7 @@ class Node(Parts):
         self.aof.reload = partial(reload_aof, self)
         wire_serving(self)
         wire_routes(self)
+        wire_workers(self)
         self.metrics = observe(self)
 
     async def run(self, pid_file: PidFile) -> int:

@@ -53,7 +53,6 @@ from node.memory.eviction import Eviction
 from node.memory.keysizes import KeySizes
 from node.modules.service import Modules
 from node.net.accepting import Admission
-from node.net.io_threads import IoThreads
 from node.net.loop import EventLoop
 from node.observe.access import Accesses
 from node.observe.call_costs import CallCosts
@@ -141,6 +140,7 @@ class Parts:
             acl=self.acl,
             clients=self.clients,
             script_flags=self.scripting.flags_of,
+            script_reach=self.scripting.reach_of,
             busy_text=self.scripting.runs.busy_text,
             route=self.cluster.router.route if self.cluster else None,
             moved=self.cluster.router.moved if self.cluster else [],
@@ -371,7 +371,7 @@ class Parts:
         self.table = command_table(services, lines, self.acl, self.modules, as_sentinel=self.as_sentinel)
         self._make_eviction()
         self.dispatcher = self.make_dispatcher()
-        self.loop.connect_to(self.dispatcher, self._make_io_threads())
+        self.loop.connect_to(self.dispatcher)
         self.containment = Containment(
             self.errors, self.clients, self.propagation, self.dispatcher, self.loop
         )
@@ -396,16 +396,6 @@ class Parts:
 
         rng = random.Random(secrets.randbits(64))
         return Sentinels(self.config, self.log, self.loop, self.pubsub, self.tls, lines, rng)
-
-    def _make_io_threads(self) -> IoThreads | None:
-        """`io-threads` counts the main thread too."""
-        config = self.config
-        if config[directives.IO_THREADS] == 1:
-            return None
-        threads = IoThreads(config[directives.IO_THREADS] - 1, self.loop.fileno())
-        threads.expect(config[directives.EVENTS_PER_IO_THREAD])
-        config.on_change(directives.EVENTS_PER_IO_THREAD, threads.expect)
-        return threads
 
     def _services(self) -> list[object]:
         """The services that command handlers may ask for: see node.registry.spec."""

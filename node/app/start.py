@@ -98,7 +98,8 @@ def serve(startup: Startup, given: bool) -> int:
     try:
         with undisturbed():  # no garbage collection: nearly all new objects stay alive
             node = Node(config, startup.others, as_sentinel=startup.as_sentinel)
-        report_commands(config, node.dispatcher)
+        threads = node.loop.threads
+        report_commands(config, [node.dispatcher, *(threads.dispatchers if threads else ())])
         configure_kernel(node)
         sys.unraisablehook = node.containment.unraisable
         return trio.run(node.run, pid_file)

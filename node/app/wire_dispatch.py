@@ -43,7 +43,7 @@ def _connect_scripts(parts: Parts) -> None:
     lifecycle, cluster = parts.lifecycle, parts.cluster
     deps = ScriptDeps(
         table=parts.table,
-        hear_peers=cluster.hear if cluster is not None else lambda: None,
+        hear_peers=cluster.hear if cluster is not None else None,
         is_ending=lambda: lifecycle.is_ending,
         is_signalled=lambda: lifecycle.is_signalled,
         forbidden=parts.acl.refusal_of_script,

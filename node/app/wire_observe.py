@@ -7,28 +7,20 @@ from typing import TYPE_CHECKING
 
 from node.app.parts import Parts
 from node.app.wire_aof import aof_fields, running_aof_fields
+from node.app.wire_workers import add_threads_info
 from node.cluster.views import backup_info, copies_info, member_links
 from node.cluster.views import info_lines as cluster_lines
 from node.config import table as directives
-from node.observe.clients_survey import ClientsSurvey
-from node.observe.info import Derived, Fields, If, Info, Of, Size
+from node.observe.info import Derived, Fields, If, Info, Of
 from node.observe.metrics import NodeMetrics
 from node.observe.never import add_never
 from node.observe.pause_info import PauseInfo
 from node.observe.sections import Observed, add_sections
-from node.observe.stats import Stats
 from node.replication.info import add_replication
 
 if TYPE_CHECKING:
     from node.cluster.service import Cluster
-    from node.net.io_threads import IoThreads
     from node.slot_migration.service import Migrations
-
-
-_THREADED = (
-    "io_threaded_reads_processed", "io_threaded_writes_processed",
-    "io_threaded_total_prefetch_batches", "io_threaded_total_prefetch_entries",
-)  # fmt: skip
 
 
 def observe(parts: Parts) -> Callable[[], Iterator[str]]:
@@ -113,7 +105,7 @@ def _add_info(parts: Parts) -> None:
     info.add("keysizes", parts.key_sizes.fields)
     info.add("cluster_info", lambda: _cluster_info(parts).items())
     info.add("scriptingengines", lambda: _engines(parts.scripting.memory_bytes()))
-    _add_threads_info(info, parts.loop.io_threads, parts.stats, clients)
+    add_threads_info(info, parts)
     _add_cluster_info(info, parts.cluster, parts.migrations)
     add_never(info)
     if (sentinels := parts.sentinels) is not None:
@@ -129,38 +121,6 @@ def _engines(used_bytes: int) -> Fields:
         ("engines_total_memory_overhead", 0),
         ("engine_0", f"name=LUA,module=built-in,abi_version=0,used_memory={used_bytes},memory_overhead=0"),
     ]
-
-
-def _add_threads_info(info: Info, threads: IoThreads | None, stats: Stats, clients: ClientsSurvey) -> None:
-    if threads is None:
-        info.add("server", {"io_threads_active": 0})
-        info.add("stats", dict.fromkeys(_THREADED, 0))
-        alone = Size(clients.by_id), Of(stats, "reads_processed"), Of(stats, "writes_processed")
-        info.add("threads", Derived(lambda *counts: [_thread(0, *counts)], *alone))
-        return
-    info.add("server", {"io_threads_active": Of(threads, "is_active")})
-    info.add(
-        "stats",
-        {
-            "io_threaded_reads_processed": Of(threads, "reads"),
-            "io_threaded_writes_processed": Of(threads, "writes"),
-            "io_threaded_total_prefetch_batches": Of(stats, "prefetched_batches"),
-            "io_threaded_total_prefetch_entries": Of(stats, "prefetched_keys"),
-        },
-    )
-
-    def each() -> Fields:
-        counts = threads.counts()
-        others = [sum(column) for column in zip(*counts, strict=True)]
-        all_ = len(clients.by_id), stats.reads_processed, stats.writes_processed
-        main = [max(0, total - other) for total, other in zip(all_, others, strict=True)]
-        return [_thread(number, *each) for number, each in enumerate([main, *counts])]
-
-    info.add("threads", each)
-
-
-def _thread(number: int, clients: int, reads: int, writes: int) -> tuple[str, str]:
-    return f"io_thread_{number}", f"clients={clients},reads={reads},writes={writes}"
 
 
 def _add_cluster_info(info: Info, cluster: Cluster | None, migrations: Migrations | None) -> None:

@@ -1,7 +1,7 @@
 """Python's objects as code without the GIL uses them.
 
 Such code changes no reference count. It *borrows* objects that something else keeps alive, and reads lists and
-bytes that only its own thread changes.
+bytes that no other thread changes meanwhile (`node.base.parallel`).
 """
 
 from cpython.object cimport PyObject

@@ -8,6 +8,8 @@ time, ignores steps of the wall clock, never goes backwards, and counts time in 
 The kernel keeps the wall clock at a constant offset from the boot clock, so a change in that offset is a step.
 """
 
+from node.base.atomics cimport poke_int64
+
 
 cdef extern from "<time.h>":
     int CLOCK_BOOTTIME
@@ -49,7 +51,7 @@ cdef class Clock:
             stepped_ms += (least_ns - self._least_ns) // MS
             self._least_ns, self._most_ns = least_ns, most_ns
         self._latest_ms = max(self._latest_ms, now_ms - stepped_ms)
-        self.now_ms = now_ms
+        poke_int64(&self.now_ms, now_ms)  # workers read it without a lock
         if self.stepped_ms != now_ms - self._latest_ms:
             self.stepped_ms = now_ms - self._latest_ms
             with gil:

@@ -2,6 +2,8 @@
 
 from libc.stdint cimport int64_t
 
+from node.base.parallel cimport add_count
+
 cdef enum:
     ERROR_CODES_MAX = 128
 
@@ -27,8 +29,8 @@ cdef class Counters:
     cdef void count_error(self, const char* text, size_t size) noexcept nogil
 
     cdef inline void prefetched(self, int keys) noexcept nogil:
-        self.prefetched_batches += 1
-        self.prefetched_keys += keys
+        add_count(&self.prefetched_batches, 1)
+        add_count(&self.prefetched_keys, keys)
 
     cdef inline void received(self, size_t size) noexcept nogil:
         """Counts one read of `size` bytes."""

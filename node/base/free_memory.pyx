@@ -17,6 +17,8 @@ from libc.string cimport strcspn, strlen, strncmp, strrchr, strstr
 from posix.mman cimport MAP_ANONYMOUS, MAP_FAILED, MAP_PRIVATE, PROT_READ, PROT_WRITE, mmap, munmap
 from posix.unistd cimport F_OK, access
 
+from node.base.atomics cimport peek_size, poke_size
+
 cdef enum:
     HEADROOM_BYTES = 16 << 20  # large allocations leave this much for all the small ones
     CREDIT_MAX_BYTES = 64 << 20
@@ -50,12 +52,13 @@ cpdef bint can_allocate(size_t size_bytes) noexcept nogil:
 
     Asking the system is slow, so an answer also covers the next allocations, up to CREDIT_MAX_BYTES in all.
     """
-    global _credit_bytes
-    if size_bytes <= _credit_bytes:
-        _credit_bytes -= size_bytes
+    cdef size_t credit_bytes = peek_size(&_credit_bytes)  # workers may spend the same credit; it is an estimate
+    if size_bytes <= credit_bytes:
+        poke_size(&_credit_bytes, credit_bytes - size_bytes)
         return True
-    _credit_bytes = CREDIT_MAX_BYTES if _is_available(size_bytes, HEADROOM_BYTES + CREDIT_MAX_BYTES) else 0
-    return _credit_bytes > 0 or _is_available(size_bytes, HEADROOM_BYTES)
+    credit_bytes = CREDIT_MAX_BYTES if _is_available(size_bytes, HEADROOM_BYTES + CREDIT_MAX_BYTES) else 0
+    poke_size(&_credit_bytes, credit_bytes)
+    return credit_bytes > 0 or _is_available(size_bytes, HEADROOM_BYTES)
 
 
 cdef bint _is_available(size_t size_bytes, size_t spare_bytes) noexcept nogil:

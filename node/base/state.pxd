@@ -19,6 +19,7 @@ cpdef enum StateFlag:
     SLOTS_HELD = 0x1000
     MAXMEMORY = 0x2000
     ALL_PAUSED = 0x4000  # with PAUSED: not only writes
+    REPLICA_BEHIND = 0x8000  # so writes do not run in parallel
 
 
 cdef class ServerState:

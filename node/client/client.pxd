@@ -39,10 +39,13 @@ cdef class Host:
     cdef public size_t query_limit_bytes
     cdef Queue replicas, with_output, with_pushes  # the clients to flush at the end of the turn, in this order
     cdef Queue resumed
+    cdef Queue deferred  # what the workers have left to the main thread
     cdef Batch* holding  # of this turn, or NULL
     cdef bint is_parked
+    cdef readonly int number  # of its thread
 
     cdef void wake(self) noexcept nogil
+    cdef void alert(self) noexcept nogil
     cdef int watch(self, Client client, int events) except -1 nogil
     cdef size_t send_at_once(self, Client client, iovec* parts, int count, bint with_next) except? 0 nogil
     cdef int disconnect(self, Client client, str reason) except -1 with gil
@@ -93,7 +96,12 @@ cdef class Client:
     cdef bint holds_reply  # the reply that ends the block belongs to a write in the durable mode
     cdef public bint closing  # no further request is run
     # Its connection
-    cdef Host host
+    cdef Host host  # the main thread's loop
+    cdef Host worker  # the loop that polls its socket and has it in its queues
+    cdef int deferral  # why the main thread has to serve it next (`Reason`); 0: it does not
+    cdef str close_reason  # not None: the main thread has to close it
+    cdef int64_t load_ns, load_round  # how long it has kept its worker busy, in which round of balancing
+    cdef bint has_unread  # TLS holds input of which the socket knows nothing
     cdef readonly bint is_connected
     cdef readonly int fd
     cdef readonly object socket  # None for a plain descriptor
@@ -119,6 +127,8 @@ cdef class Client:
     cdef void hold_write(self, size_t offset, size_t size, bint is_error) noexcept nogil
     cdef void end_transaction(self) noexcept nogil
     cdef void leave_topics(self) noexcept nogil
+    cdef void alert_worker(self) noexcept nogil
+    cdef void defer(self, int reason) noexcept nogil
     cdef void proceed(self) noexcept nogil
     cpdef size_t pending_bytes(self) except? 0
     cdef bint is_over_output_limit(self) except -1 with gil

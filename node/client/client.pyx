@@ -16,6 +16,7 @@ Source: https://redis.io/docs/reference/protocol-spec/, "RESP3 Pushes"; redis.co
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 
+from node.base.parallel cimport Thread, is_parallel, this_thread
 from node.client.held cimport drop_held, hold_reply, new_batch, release_batch
 from node.client.modes cimport Kind, free_transaction, requests_of
 from node.client.output cimport append_output, count_chunks, move_output
@@ -41,11 +42,16 @@ cdef class Host:
         close_buffer(&self.with_output.items)
         close_buffer(&self.with_pushes.items)
         close_buffer(&self.resumed.items)
+        close_buffer(&self.deferred.items)
         if self.holding != NULL:
             release_batch(self.holding)
 
     cdef void wake(self) noexcept nogil:
         """Called while `is_parked`, when a client needs a turn."""
+        raise NotImplementedError
+
+    cdef void alert(self) noexcept nogil:
+        """Called by another thread, which has left work for this loop."""
         raise NotImplementedError
 
     cdef int watch(self, Client client, int events) except -1 nogil:
@@ -221,7 +227,16 @@ cdef class Client:
     cdef void schedule(self) noexcept nogil:
         if not self.is_scheduled and self.is_connected:
             self.is_scheduled = True
-            enqueue(&self.host.with_output, <void*> self)
+            enqueue(&self.worker.with_output, <void*> self)
+        if is_parallel and self.is_connected:
+            self.alert_worker()
+
+    cdef void alert_worker(self) noexcept nogil:
+        """While workers run in parallel: the client has new output, or may go on."""
+        cdef Thread* thread = this_thread()
+        thread.has_pushed = True
+        if self.worker.number != thread.number:
+            self.worker.alert()
 
     def send(self, bytes data not None):
         """Queues bytes. Inside a transaction they follow its reply."""
@@ -253,13 +268,15 @@ cdef class Client:
         """Never closes the connection, because the caller is looping over clients."""
         if not self.is_connected or self.has_overflowed:
             return
+        if is_parallel:
+            self.alert_worker()
         if self.depth:
             append(&self.deferred, data, size)
             return
         append_output(&self.held.output if self.is_holding() else &self.output, data, size)
         if not self.is_scheduled:
             self.is_scheduled = True
-            enqueue(&self.host.with_pushes, <void*> self)
+            enqueue(&self.worker.with_pushes, <void*> self)
             if self.host.is_parked:
                 self.host.wake()
         if size > LONG_PUSH_BYTES and self.is_over_output_limit():
@@ -305,10 +322,10 @@ cdef class Client:
     cdef void hold_write(self, size_t offset, size_t size, bint is_error) noexcept nogil:
         """Holds the reply to a write (`node.client.held`), which starts `offset` bytes into what is written next."""
         if self.is_connected:
-            if self.host.holding == NULL:
-                self.host.holding = new_batch()
-            if hold_reply(&self.held, self.host.holding, offset, size, is_error):
-                add_interest(&self.host.holding.clients, &self.interests, <void*> self)
+            if self.worker.holding == NULL:
+                self.worker.holding = new_batch()
+            if hold_reply(&self.held, self.worker.holding, offset, size, is_error):
+                add_interest(&self.worker.holding.clients, &self.interests, <void*> self)
 
     # Limits
 
@@ -371,9 +388,18 @@ cdef class Client:
 
     cdef void proceed(self) noexcept nogil:
         if self.is_connected and (self.input.size or self.postponed is not None or not self.events & READABLE or self.has_overflowed):
-            enqueue(&self.host.resumed, <void*> self)
-            if self.host.is_parked:
+            enqueue(&self.worker.resumed, <void*> self)
+            if is_parallel:
+                self.alert_worker()
+            elif self.host.is_parked:
                 self.host.wake()
+
+    cdef void defer(self, int reason) noexcept nogil:
+        """Leaves the client to the main thread, until that has served its input."""
+        if not self.deferral:
+            self.deferral = reason
+            enqueue(&self.host.deferred, <void*> self)
+            self.host.alert()
 
     cpdef close(self, str reason="closed by the server"):
         """Closes the connection at once, and drops its output."""

@@ -28,6 +28,9 @@ cdef struct Transaction:  # the requests queued since MULTI
     bint has_script
     int slot  # of the first key, in a cluster; NO_SLOT: none
     bint is_cross_slot
+    # With worker threads: see node.dispatch.claims
+    Buffer slots
+    bint runs_alone
 
 
 cdef struct Cursor:  # in a transaction's requests; all zeros: before the first

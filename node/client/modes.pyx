@@ -21,6 +21,7 @@ cdef void free_transaction(Transaction* transaction) noexcept nogil:
     if transaction != NULL:
         close_spliced(&transaction.encoded)
         close(&transaction.commands)
+        close(&transaction.slots)
         give_block(<char*> transaction, sizeof(Transaction))
 
 

@@ -3,6 +3,7 @@
 
 from cpython.object cimport PyObject
 
+from node.base.parallel cimport add_count
 from node.registry.command cimport Command
 
 from itertools import count
@@ -115,7 +116,7 @@ cdef class ClientTable:
 
 
 cdef inline void _count_failure(Command command) noexcept nogil:
-    command.counts.failed += 1
+    add_count(&command.counts.failed, 1)
 
 
 cdef class _Timeout:

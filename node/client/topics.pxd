@@ -1,9 +1,14 @@
 """See topics.pyx."""
 
-from libc.stdint cimport uint64_t
+from libc.stdint cimport uint32_t, uint64_t
 
+from node.base.atomics cimport peek_size, peek_uint32
 from node.engine.core.buffer cimport Buffer
 from node.engine.core.table cimport Table
+
+
+cdef enum:
+    FILTER_SIZE = 256
 
 
 cdef struct Interest:
@@ -45,6 +50,7 @@ cdef struct Topics:
     Table table  # names, each with the address of its first topic
     Table index  # of some interests, by their `topic` and `own`
     size_t count
+    uint32_t[FILTER_SIZE] filter  # the same count, by the low bits of the names' hashes
     bint counts_lengths
     Buffer lengths  # of the names, as `Length`, shortest first
 
@@ -56,6 +62,15 @@ cdef struct Walk:  # all zeros: at the start
 
 cdef inline const char* detail_of(const Topic* topic) noexcept nogil:
     return <const char*> (topic + 1)
+
+
+cdef inline bint has_topics(const Topics* topics) noexcept nogil:
+    """Needs no lock, like `may_have_topic`."""
+    return peek_size(&topics.count) != 0
+
+
+cdef inline bint may_have_topic(const Topics* topics, uint64_t hashed) noexcept nogil:
+    return peek_uint32(&topics.filter[hashed % FILTER_SIZE]) != 0
 
 
 cdef inline const Length* length_at(const Topics* topics, size_t index, size_t most) noexcept nogil:

@@ -12,6 +12,7 @@ increments `pins` first, and calls `unpin` afterwards.
 
 from libc.string cimport memcmp, memcpy, memmove, memset
 
+from node.base.atomics cimport poke_size, poke_uint32
 from node.engine.core.buffer cimport append, close, reserve
 from node.engine.core.memory cimport give_block, take_block
 from node.engine.core.records cimport STRING, free_record, key_of, new_record, value_of
@@ -55,6 +56,12 @@ cdef inline void* _address_in(const char* record) noexcept nogil:
     return address
 
 
+cdef inline void _count_topic(const Topic* topic, int change) noexcept nogil:
+    cdef uint32_t* alike = &topic.topics.filter[topic.hashed % FILTER_SIZE]
+    poke_size(&topic.topics.count, topic.topics.count + change)
+    poke_uint32(alike, alike[0] + change)
+
+
 cdef Topic* first_topic(const Topics* topics, const char* name, size_t size, uint64_t hashed) noexcept nogil:
     """The oldest topic of this name, or NULL; `other` leads to the rest."""
     cdef uint64_t* entry = find(&topics.table, name, size, hashed) if topics.count else NULL
@@ -80,7 +87,7 @@ cdef Topic* add_topic(Topics* topics, int db, const char* name, size_t size, con
     memset(topic, 0, sizeof(Topic))
     memcpy(topic + 1, detail, detail_size)
     topic.topics, topic.size, topic.detail_size, topic.hashed, topic.db = topics, size, detail_size, hashed, db
-    topics.count += 1
+    _count_topic(topic, 1)
     if last != NULL:
         last.other, topic.name = topic, last.name
         return topic
@@ -110,7 +117,7 @@ cdef void _free_if_unused(Topic* topic) noexcept nogil:
         free_record(take(&topics.table, topic.name, topic.size, topic.hashed))
         if topics.counts_lengths:
             _count_length(topics, topic.size, -1)
-    topics.count -= 1
+    _count_topic(topic, -1)
     drop_interests(&topic.own)
     give_block(<char*> topic, sizeof(Topic) + topic.detail_size)
 

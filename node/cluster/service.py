@@ -376,13 +376,13 @@ class Cluster:
         self.bus.flush()
 
     def _do_put_off(self) -> None:
-        if self._runs.current is None:
+        if self._runs.running is None:
             effects, self._put_off = self._put_off, []
             for effect in effects:
                 self._do(effect)
 
     def _do(self, effect: Effect) -> None:
-        if isinstance(effect, _UNSETTLING) and self._runs.current is not None:
+        if isinstance(effect, _UNSETTLING) and self._runs.running is not None:
             self._put_off.append(effect)
             return
         match effect:

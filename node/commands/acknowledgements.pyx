@@ -8,8 +8,10 @@ Source: https://redis.io/commands/wait/
 from libc.stdint cimport INT64_MAX, int64_t
 
 from node.base.borrowed cimport member_of
+from node.base.parallel cimport is_parallel
 from node.dispatch.call cimport Call, server_handler
 from node.dispatch.dispatcher cimport Dispatcher
+from node.dispatch.exclusion cimport COMMAND
 from node.engine.core.numbers cimport parse_integer
 from node.replication.reader cimport StreamReader
 from node.replication.sender cimport Sender
@@ -46,23 +48,28 @@ cdef int _wait(Call call, Dispatcher dispatcher, Sender sender) except -1 nogil:
     have = sender.replicas.having(sender.stream.data_offset)
     if have >= count or call.in_unit:
         return call.reply_integer(have)
-    dispatcher.log.is_dirty = True  # the replicas are asked
+    dispatcher.log.is_dirty[0] = True  # the replicas are asked
     return sender.replicas.block(
         dispatcher.clients, call.client, sender.stream.data_offset, count, call.now_ms + timeout_ms if timeout_ms else 0
     )
 
 
 cdef int replconf(Call call) except -1 nogil:
+    cdef void* sender = member_of(<tuple> call.command.service, 0)
+    cdef bint is_ack = call.argc > 1 and call.arg_is(1, b"ack")
     cdef int64_t offset, synced_offset
     (<Dispatcher> call.dispatcher).log.drain()
     if call.argc % 2 == 0:
         return call.reply_syntax_error()
-    if call.argc == 1 or not call.arg_is(1, b"ack"):
+    if is_parallel and (not is_ack or (<Sender> sender).needs_services(call.client)):
+        call.deferral = COMMAND
+        return 0
+    if not is_ack:
         return _configure(call)
     if not (call.argc > 4 and call.arg_is(3, b"fack") and parse_integer(call.argv[4], call.sizes[4], &synced_offset)):
         synced_offset = -1
     if parse_integer(call.argv[2], call.sizes[2], &offset):
-        if (<Sender> member_of(<tuple> call.command.service, 0)).acknowledged(call.client, offset, synced_offset):
+        if (<Sender> sender).acknowledged(call.client, offset, synced_offset):
             (<Dispatcher> call.dispatcher).has_run_python = True
     return 0
 

@@ -148,7 +148,7 @@ def _described(client: Client, library: Library, with_code: bool) -> bytes:
 def function_stats(scripting: Scripting, client: Client, _argv: list[bytes]) -> bytes:
     """Returns which function runs now, and how many there are."""
     reply = client.reply
-    run = scripting.runs.current
+    run = scripting.runs.running
     if run is not None and not run.is_function:
         raise CommandError(scripting.runs.busy_text())
     running = reply.null

@@ -149,7 +149,7 @@ def shutdown(
     if b"FAILOVER" in args and not config[CLUSTER_ENABLED]:
         raise CommandError(b"ERR SHUTDOWN FAILOVER is only supported in cluster mode.")
     save = True if b"SAVE" in args else False if b"NOSAVE" in args else None
-    if scripting.runs.current is not None and save is not False:
+    if scripting.runs.running is not None and save is not False:
         raise CommandError(scripting.runs.busy_text())  # half of what the script writes would be saved
 
     def answer() -> None:

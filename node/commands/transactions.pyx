@@ -10,6 +10,7 @@ Source: https://redis.io/docs/interact/transactions/; the cluster specification,
 from cpython.object cimport PyObject
 from libc.string cimport memmove, strlen
 
+from node.base.parallel cimport lock_node
 from node.client.modes cimport Cursor, Transaction, free_transaction, new_transaction, queued_command, queued_count, read_queued
 from node.dispatch.call cimport Call, server_handler
 from node.dispatch.dispatcher cimport Dispatcher
@@ -79,8 +80,10 @@ cdef int _run_all(Dispatcher dispatcher, Call call, const Transaction* transacti
         call.encoded, call.request_bytes, call.source = queued.start, queued.size, queued.blob
         call.prepare(<Command> queued_command(transaction, index))
         start = call.out_bytes
-        if call.permissions is not None and not dispatcher.checks.is_permitted(call) and _is_refused(dispatcher, call):
-            continue
+        if call.permissions is not None and not dispatcher.checks.is_permitted(call):
+            lock_node()
+            if _is_refused(dispatcher, call):
+                continue
         dispatcher.run(call)
         if call.from_primary and call.out[start] == c"-":  # the commands after it assume data that we do not have
             call.client.command = <PyObject*> call.command

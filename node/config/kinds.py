@@ -103,6 +103,22 @@ class Integer(Kind[int]):
         return f"integer, {low} or more" if high >= INT_MAX else f"integer, {low} to {high}"
 
 
+AUTO = 0
+
+
+class IntegerOrAuto(Integer):
+    """A positive integer, or `auto`, whose value is AUTO."""
+
+    def parse(self, args: Sequence[bytes], old: int, /) -> int:
+        return AUTO if args[0].lower() == b"auto" else super().parse(args, old)
+
+    def format(self, value: int) -> bytes:
+        return b"auto" if value == AUTO else super().format(value)
+
+    def describe(self) -> str:
+        return f"{super().describe()}, or auto"
+
+
 class Memory(Kind[int]):
     """Bytes, with an optional unit; also -1, if that is `low`."""
 

@@ -23,7 +23,7 @@ from node.config.declare import (
     yes_no,
 )
 from node.config.directive import Directive
-from node.config.kinds import INT_MAX, LONG_MAX, UINT_MAX, ULONG_MAX, MemoryOrShare
+from node.config.kinds import INT_MAX, LONG_MAX, UINT_MAX, ULONG_MAX, IntegerOrAuto, MemoryOrShare
 from node.config.special import (
     Addresses,
     BackupTime,
@@ -164,18 +164,16 @@ HZ = integer(
     cap=(1, 500),
     ignored="background work runs when it is due, with periodic checks up to ten times a second",
 )
-IO_THREADS = integer(
-    "io-threads",
+THREADS_MAX = 128
+WORKER_THREADS = Directive(
+    "worker-threads",
+    IntegerOrAuto(1, THREADS_MAX),
     1,
-    "Threads for network I/O, including the main thread.",
-    low=1,
-    high=128,
+    "Threads that serve clients and run their commands; `auto`: one for each processor that the node may use.",
     mutable=False,
 )
-EVENTS_PER_IO_THREAD = integer(
-    "events-per-io-thread",
-    2,
-    "Clients per thread that must be ready at the same time before I/O threads are used.",
+IO_THREADS = integer(
+    "io-threads", 1, "Like worker-threads, if that is 1.", low=1, high=THREADS_MAX, mutable=False
 )
 AVAILABILITY_ZONE = text("availability-zone", "", "Zone that INFO and CLUSTER SLOTS report.", checks.zone)
 

@@ -78,7 +78,13 @@ IO_THREADS_DO_READS = yes_no(
     False,
     "Read in threads.",
     mutable=False,
-    ignored="I/O threads always read as well as write",
+    ignored="worker threads always read as well as write",
+)
+EVENTS_PER_IO_THREAD = integer(
+    "events-per-io-thread",
+    2,
+    "Load at which I/O threads are used.",
+    ignored="worker threads serve their clients at any load",
 )
 PREFETCH_BATCH_MAX_SIZE = integer(
     "prefetch-batch-max-size",

@@ -30,15 +30,17 @@ cdef class Waiter(Block):
 
 cdef class Blocking:
     cdef Topics keys
-    cdef Queue ready  # pinned topics
+    cdef Queue left  # ready keys that the workers have left to the main thread
     cdef ClientTable _clients
     cdef Request _scratch
     cdef Buffer _takes
 
-    cdef int wait(self, Call call) except -1 nogil
-    cdef int _enqueue(self, Call call, Waiter waiter) except -1 nogil
-    cdef void make_ready(self, Topic* key) noexcept nogil
-    cdef Topic* next_ready(self) noexcept nogil
-    cdef void changed(self, const Change* change) noexcept nogil
-    cdef void database_replaced(self, int db) noexcept nogil
+    cdef int wait(self, Call call, Queue* ready) except -1 nogil
+    cdef int _enqueue(self, Call call, Waiter waiter, Queue* ready) except -1 nogil
+    cdef void changed(self, const Change* change, Queue* ready) noexcept nogil
+    cdef void database_replaced(self, int db, Queue* ready) noexcept nogil
     cdef Py_ssize_t _count_keys(self, const char* takes) noexcept
+
+
+cdef void make_ready(Topic* key, Queue* ready) noexcept nogil
+cdef Topic* next_ready(Queue* ready) noexcept nogil

@@ -91,6 +91,8 @@ cdef class Waiter(Block):
 
 
 cdef class Blocking:
+    """`ready` is the queue of the dispatcher that runs the command."""
+
     def __init__(self, ClientTable clients not None):
         self._clients, self._scratch = clients, Request()
 
@@ -99,17 +101,17 @@ cdef class Blocking:
 
     def __dealloc__(self):
         close_topics(&self.keys)
-        close(&self.ready.items)
+        close(&self.left.items)
         close(&self._takes)
 
-    cdef int wait(self, Call call) except -1 nogil:
+    cdef int wait(self, Call call, Queue* ready) except -1 nogil:
         """Blocks the client of a request that `waits`."""
         if call.client.key_block is None:
             with gil:
                 call.client.key_block = Waiter(call.client)
-        return self._enqueue(call, <Waiter> call.client.key_block)
+        return self._enqueue(call, <Waiter> call.client.key_block, ready)
 
-    cdef int _enqueue(self, Call call, Waiter waiter) except -1 nogil:
+    cdef int _enqueue(self, Call call, Waiter waiter, Queue* ready) except -1 nogil:
         cdef Topic* key
         cdef size_t length = call.retry_bytes
         cdef int arg, first, last
@@ -137,37 +139,24 @@ cdef class Blocking:
             if key.interests.last == NULL or key.interests.last.own != &waiter.keys:  # else it has named the key before
                 add_interest(key, &waiter.keys, <void*> waiter)
         if waiter.claims:  # its first retry finds out when the next is due
-            self.make_ready(waiter.keys.first.topic)
+            make_ready(waiter.keys.first.topic, ready)
         return 0
 
     # Keys change
 
-    cdef void make_ready(self, Topic* key) noexcept nogil:
-        if not key.mark & READY:
-            key.mark |= READY
-            key.pins += 1
-            enqueue(&self.ready, key)
-
-    cdef Topic* next_ready(self) noexcept nogil:
-        """A key whose waiters must be tried, for the caller to `unpin`; NULL if there is none."""
-        cdef Topic* key = <Topic*> dequeue(&self.ready)
-        if key != NULL:
-            key.mark &= ~READY
-        return key
-
-    cdef void changed(self, const Change* change) noexcept nogil:
+    cdef void changed(self, const Change* change, Queue* ready) noexcept nogil:
         cdef Topic* key = first_topic(&self.keys, change.key, change.size, change.hashed)
         while key != NULL:
             if key.db == change.db and (change.event[0] or key.mark & CLAIMED):
-                self.make_ready(key)
+                make_ready(key, ready)
             key = key.other
 
-    cdef void database_replaced(self, int db) noexcept nogil:
+    cdef void database_replaced(self, int db, Queue* ready) noexcept nogil:
         """After SWAPDB and the like, any awaited key of the database may exist."""
         cdef Walk walk = Walk(0, 0, NULL)
         while next_topic(&self.keys, &walk) != NULL:
             if walk.topic.db == db:
-                self.make_ready(walk.topic)
+                make_ready(walk.topic, ready)
 
     def recheck(self, verdict):
         """Unblocks the clients for which `verdict(client, first key)` returns a reply, as after a slot move."""
@@ -200,6 +189,21 @@ cdef class Blocking:
                     other = other.other
                 count += other == NULL
         return count
+
+
+cdef void make_ready(Topic* key, Queue* ready) noexcept nogil:
+    if not key.mark & READY:
+        key.mark |= READY
+        key.pins += 1
+        enqueue(ready, key)
+
+
+cdef Topic* next_ready(Queue* ready) noexcept nogil:
+    """A key whose waiters must be tried, for the caller to `unpin`; NULL if there is none."""
+    cdef Topic* key = <Topic*> dequeue(ready)
+    if key != NULL:
+        key.mark &= ~READY
+    return key
 
 
 cdef inline bint _is_taken(const Topic* key, const char* takes) noexcept nogil:

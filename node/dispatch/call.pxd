@@ -11,6 +11,7 @@ from node.registry.command cimport Command, CommandIndex, ServerHandler
 
 cdef enum:
     PREFETCHED_MAX = 16
+    PIPELINE_BYTES = 128  # this much input is taken to be a pipeline
     NOT_LOCATED = -1
 
 
@@ -22,6 +23,7 @@ cdef class Call(Request):
     cdef const char* encoded  # NULL unless it is canonical
     cdef size_t request_bytes  # 0: not known
     cdef size_t queued_bytes  # for EXEC: those of the whole transaction
+    cdef int deferral  # not 0: a worker may not run it now; the result of its claim (claims.pxd)
     # Its keys
     cdef Buffer _keys
     cdef int key_count  # or NOT_LOCATED
@@ -34,13 +36,16 @@ cdef class Call(Request):
     cdef int[PREFETCHED_MAX] _next_slots
     cdef uint64_t[PREFETCHED_MAX] _next_hashes
     cdef int _prefetched_arg, _prefetched, _next
+    cdef bint has_peeked  # at them, but not prefetched their keys: a worker first locks their slots
     # The run of requests that is being timed: see observers.pyx
     cdef PyObject* repeated
     cdef int repeats
     cdef int64_t repeats_since_ns
+    cdef int64_t carried_ns  # not yet counted for a slot
 
     cdef int read_next(self, CommandIndex commands, const char* data, size_t size) except -1 nogil
-    cdef int _prefetch(self, CommandIndex commands, const char* data, size_t size) except -1 nogil
+    cdef int _peek(self, CommandIndex commands, const char* data, size_t size) except -1 nogil
+    cdef void prefetch_next(self) noexcept nogil
     cdef int use_args(self, list arguments) except -1
     cdef void prepare(self, Command command) noexcept nogil
     cdef int locate_keys(self) except -1 nogil
@@ -52,9 +57,13 @@ cdef class Call(Request):
     cdef int fail(self, bytes error) except -1
     cdef int reply_bytes(self, bytes reply) except -1
     cdef bytes take_reply(self)
-    cdef bint _may_queue(self, size_t size) noexcept with gil
+    cdef bint _may_queue(self, size_t size) noexcept nogil
     cdef Run _run(self, size_t index) noexcept nogil
     cdef int commit(self, bint may_send) except -1 nogil
+
+    cdef inline bint will_peek(self, size_t size) noexcept nogil:
+        """Whether `read_next` begins a batch of pipelined requests, with this much input."""
+        return self._next == self._prefetched and size >= PIPELINE_BYTES and not self.client.parser.scanned
 
     cdef inline const int* keys(self) noexcept nogil:
         """After `locate_keys`: the indexes of the arguments that are keys."""

@@ -10,6 +10,7 @@ cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.string cimport memcpy
 
+from node.base.parallel cimport is_parallel
 from node.client.modes cimport NO_SLOT
 from node.client.output cimport iovec, share_output
 from node.engine.core.blob cimport Blob, release_blob
@@ -23,8 +24,9 @@ from node.engine.core.table cimport hash_of
 from node.registry.command cimport BLOCKING, find_key_range
 from node.resp.request cimport COMPLETE, Parser, parse
 
+from node.base.parallel import with_node_lock
+
 cdef enum:
-    PIPELINE_BYTES = 128  # this much input is taken to be a pipeline
     DIRECT_BYTES = 16384  # replies of this size are sent at once if they may be, instead of copied
     DIRECT_PARTS_MAX = 33
     UNCHECKED_BYTES_MAX = 4 << 20  # of shared strings; beyond that the output limit is checked at once
@@ -44,8 +46,8 @@ cdef class Call(Request):
         """Parses the client's next request, with the results of `parse`. `data` is the rest of its input."""
         cdef Parser* parser = &self.client.parser
         cdef int status
-        if self._next == self._prefetched and size >= PIPELINE_BYTES and not parser.scanned:
-            self._prefetch(commands, data, size)
+        if self.will_peek(size):
+            self._peek(commands, data, size)
         status = parse(parser, self, data, size)
         if status != COMPLETE:
             return status
@@ -56,8 +58,8 @@ cdef class Call(Request):
             self._next += 1
         return COMPLETE
 
-    cdef int _prefetch(self, CommandIndex commands, const char* data, size_t size) except -1 nogil:
-        """Prefetches a key of each of the next requests. They probably have it where the first one has."""
+    cdef int _peek(self, CommandIndex commands, const char* data, size_t size) except -1 nogil:
+        """Locates a key of each of the next requests. They probably have it where the first one has."""
         cdef Parser parser = self.client.parser
         cdef PyObject* command
         cdef size_t at = 0
@@ -75,11 +77,15 @@ cdef class Call(Request):
             count += 1
         self.error.size = 0  # an invalid request is found again when it is its turn
         self._prefetched_arg, self._prefetched, self._next = arg, count, 0
-        if count > 1:
-            prefetch_records(self.client.db.slots, self._next_slots, self._next_hashes, count)
-            if self.client.host is not None:
-                self.client.host.stats.prefetched(count)
+        self.has_peeked = is_parallel and count > 1
+        if count > 1 and not is_parallel:
+            self.prefetch_next()
         return 0
+
+    cdef void prefetch_next(self) noexcept nogil:
+        prefetch_records(self.client.db.slots, self._next_slots, self._next_hashes, self._prefetched)
+        if self.client.host is not None:
+            self.client.host.stats.prefetched(self._prefetched)
 
     cdef int use_args(self, list arguments) except -1:
         """Makes a list of `bytes` the request."""
@@ -187,9 +193,14 @@ cdef class Call(Request):
     cdef bint _may_grow(self, size_t size) noexcept nogil:
         return self._may_queue(size) and Request._may_grow(self, size)
 
-    cdef bint _may_queue(self, size_t size) noexcept with gil:
+    cdef bint _may_queue(self, size_t size) noexcept nogil:
         """The output limit of a transaction or script applies to its whole reply, when that is queued."""
-        return self.client.in_unit or self.client.may_queue(size)
+        cdef bint may_queue
+        if self.client.in_unit:
+            return True
+        with gil:
+            may_queue = with_node_lock(self.client.may_queue, size)
+        return may_queue
 
     cdef bytes take_reply(self):
         reply = PyBytes_FromStringAndSize(self.out, self.out_bytes)
@@ -210,7 +221,7 @@ cdef class Call(Request):
             for index in range(min(count, <size_t> DIRECT_PARTS_MAX)):
                 run = self._run(index)
                 parts[index] = iovec(<void*> run.start, run.size)
-            sent = self.client.host.send_at_once(self.client, parts, min(count, <size_t> DIRECT_PARTS_MAX), False)
+            sent = self.client.worker.send_at_once(self.client, parts, min(count, <size_t> DIRECT_PARTS_MAX), False)
         for index in range(count if self.client.is_connected else 0):
             run = self._run(index)
             if sent < run.size:

@@ -5,7 +5,7 @@ from libc.stdint cimport int64_t
 from node.client.client cimport Client
 from node.client.modes cimport Kind
 from node.client.table cimport ClientTable
-from node.client.topics cimport Interest, Topic, Topics
+from node.client.topics cimport Interest, Topic, Topics, has_topics
 from node.dispatch.patterns cimport Patterns
 from node.engine.core.buffer cimport Buffer
 
@@ -37,4 +37,4 @@ cdef class Channels:
 
     cdef inline bint has_listeners(self) noexcept nogil:
         """Whether anybody is subscribed to a channel or a pattern."""
-        return self._channels.count or self._patterns.all.count
+        return has_topics(&self._channels) or has_topics(&self._patterns.all)

@@ -9,6 +9,7 @@ cdef enum:
     ADMITTED = 0
     REJECTED = 1  # the call has its error
     POSTPONED = 2  # the client is blocked, and the request runs again when it resumes
+    DEFERRED = 3  # a worker may not run it: the call has its `deferral`
 
 cpdef enum SlotMark:  # in `Client.served`; 0: node.cluster.routing decides
     SERVED = 1
@@ -23,9 +24,10 @@ cdef class Checks:
     cdef int64_t _changes_seen  # when memory was last relieved
 
     cdef int admit(self, Call call) except -1 nogil
-    cdef int ask_acl(self, Call call) except -1 with gil
+    cdef int ask_acl(self, Call call) except -1 nogil
     cdef int check_state(self, Call call, int flags) except -1 nogil
     cdef bint _lacks_memory(self, Call call) noexcept nogil
+    cdef bint knows_permission(self, Call call) noexcept nogil
     cdef bint is_permitted(self, Call call) except -1 nogil
     cdef int flags_of(self, Call call) except -1 nogil
     cdef int route(self, Call call, int slot, bint asking) except -1 nogil

@@ -11,12 +11,14 @@ from cpython.object cimport PyObject
 from libc.stdint cimport uint64_t
 
 from node.base.borrowed cimport bytes_in, item_at, length_of, size_of, text_of
+from node.base.parallel cimport is_parallel, lock_node
 from node.base.state cimport (
     ALL_PAUSED, AOF_FAILED, ASYNC_LOADING, BUSY, DURABLE, FEW_REPLICAS, IMPORT_MODE, LOADING as IS_LOADING, MAXMEMORY,
-    OUT_OF_MEMORY, PAUSED, REPLICA, SAVE_FAILED, SLOTS_HELD, STALE as IS_STALE,
+    OUT_OF_MEMORY, PAUSED, REPLICA, REPLICA_BEHIND, SAVE_FAILED, SLOTS_HELD, STALE as IS_STALE,
 )
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT, Transaction
+from node.dispatch.exclusion cimport COMMAND, EVICTION
 from node.engine.core.buffer cimport append
 from node.engine.core.memory cimport counted_bytes
 from node.engine.core.records cimport TIMED, expiry_of
@@ -31,6 +33,7 @@ from node.registry.command cimport (
 )
 
 from node.client.transaction import as_one
+from node.dispatch.exclusion import briefly_alone
 
 
 cdef extern from "Python.h":
@@ -39,7 +42,7 @@ cdef extern from "Python.h":
 
 cdef enum:
     MAY_WRITE = WRITE | MAY_REPLICATE
-    HARMLESS = DURABLE | IMPORT_MODE | MAXMEMORY  # states that refuse nothing
+    HARMLESS = DURABLE | IMPORT_MODE | MAXMEMORY | REPLICA_BEHIND  # states that refuse nothing
 
 cdef const char* _MISCONF = (
     b"MISCONF Shoal is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that may "
@@ -61,6 +64,7 @@ cdef class Checks:
         cdef int flags = call.command.flags, slot, verdict, state = self.state.flags
         cdef bint asking = call.client.asking, is_exec = call.command.identity == EXEC and transaction != NULL
         if not call.client.authenticated and not flags & NO_AUTH:
+            lock_node()
             with gil:
                 if self.deps.acl.required:
                     return _reject(call, b"NOAUTH Authentication required.")
@@ -78,6 +82,9 @@ cdef class Checks:
             if slot != NO_SLOT and not _is_served(call, slot, is_exec) and self.route(call, slot, asking) == REJECTED:
                 return REJECTED
         if state & MAXMEMORY and self._lacks_memory(call):
+            if is_parallel:
+                call.deferral = EVICTION
+                return DEFERRED
             if call.client.is_connected:
                 call.commit(False)  # a reply buffer that has grown is freed
             self._changes_seen = call.client.changes.total
@@ -91,6 +98,7 @@ cdef class Checks:
 
         flags = self.flags_of(call)
         if call.client.follows_redirects and call.db.policy.is_replica and not self.is_clustered:
+            lock_node()
             if flags & (WRITE if call.client.readonly else WRITE | READONLY) and (verdict := self._redirect(call)) != ADMITTED:
                 return verdict
         # Other commands may still be queued in a transaction, so that one can empty a full node.
@@ -112,15 +120,17 @@ cdef class Checks:
                 return POSTPONED
         return self._hold(call) if state & SLOTS_HELD and self._may_be_held(call) else ADMITTED
 
-    cdef int ask_acl(self, Call call) except -1 with gil:
-        error = self.deps.acl.refusal(call.client, call.command, call.arguments())
-        return ADMITTED if error is None else _reject_with(call, error)
+    cdef int ask_acl(self, Call call) except -1 nogil:
+        lock_node()
+        with gil:
+            return _reject_if(call, self.deps.acl.refusal(call.client, call.command, call.arguments()))
 
     cdef int check_state(self, Call call, int flags) except -1 nogil:
         """The checks that a script's first write passes too. PING fails with writes, so that health checks notice."""
         cdef int state = self.state.flags
         cdef bint is_ping = call.command.identity == PING
         if state & AOF_FAILED and (flags & MAY_WRITE or is_ping):
+            lock_node()
             with gil:
                 return _reject_with(call, b"MISCONF Errors writing to the AOF file: " + self.deps.aof_error().encode())
         if state & SAVE_FAILED and (flags & WRITE or is_ping):
@@ -143,15 +153,19 @@ cdef class Checks:
         if not self.state.flags & OUT_OF_MEMORY or self.state.flags & BUSY:
             return False
         return (call.command.flags & DENYOOM or call.command.runs_script or call.command.identity == EXEC) and (
-            counted <= self.state.memory_limit_bytes or call.client.changes.total != self._changes_seen
+            is_parallel or counted <= self.state.memory_limit_bytes or call.client.changes.total != self._changes_seen
         )
+
+    cdef bint knows_permission(self, Call call) noexcept nogil:
+        """Whether a restricted user's permissions for the command are cached."""
+        cdef int number = call.command.number
+        return number < length_of(call.permissions.known) and item_at(call.permissions.known, number) != <PyObject*> None
 
     cdef bint is_permitted(self, Call call) except -1 nogil:
         """Whether the cached permissions of a restricted user allow the request. If not, the ACL decides."""
         cdef int number = call.command.number, db = call.db.index
-        if number >= length_of(call.permissions.known) or item_at(call.permissions.known, number) == <PyObject*> None:
-            with gil:
-                call.permissions.learn(call.command, number)
+        if not self.knows_permission(call):
+            _learn_permission(call)
         cdef PyObject* allowance = item_at(call.permissions.known, number)
         if allowance == Py_True or allowance == Py_False:
             return allowance == Py_True
@@ -168,6 +182,7 @@ cdef class Checks:
         cdef const Transaction* transaction = call.client.transaction
         cdef int flags = call.command.flags, of_all = STALE | LOADING | ALLOW_BUSY
         if call.command.runs_script:
+            lock_node()
             with gil:
                 return self._script_flags(call)
         if call.command.identity != EXEC or transaction == NULL:
@@ -178,6 +193,7 @@ cdef class Checks:
     cdef int route(self, Call call, int slot, bint asking) except -1 nogil:
         """For a slot that is not simply served here: it has moved or is moving, or the cluster is down."""
         cdef int at = moved_index(call.client, slot)
+        lock_node()
         cdef PyObject* moved = item_at(self._moved, at) if at < length_of(self._moved) else <PyObject*> None
         if moved == <PyObject*> None or call.client.readonly or call.command.flags & PUBSUB or call.command.identity == EXEC:
             return self._ask_router(call, slot, asking)
@@ -250,6 +266,11 @@ cpdef int moved_index(Client client, int slot) noexcept nogil:
     return SLOTS * (client.over_tls + 2 * (text_of(client.address)[0] == c"[")) + slot
 
 
+cdef int _learn_permission(Call call) except -1 with gil:
+    with briefly_alone(COMMAND):  # workers read the cache without a lock
+        return call.permissions.learn(call.command, call.command.number)
+
+
 cdef inline bint _is_served(Call call, int slot, bint is_exec) noexcept nogil:
     """With READONLY, a replica's table has its primary's slots, but only for reads."""
     cdef int flags = call.client.transaction.any_flags if is_exec else call.command.flags
@@ -279,6 +300,10 @@ cdef int _reject(Call call, const char* error) noexcept nogil:
     call.error.size = 0
     call.reply_error(error)
     return REJECTED
+
+
+cdef int _reject_if(Call call, bytes error) except -1:
+    return ADMITTED if error is None else _reject_with(call, error)
 
 
 cdef int _reject_with(Call call, bytes error) except -1:

@@ -8,21 +8,24 @@ from libc.string cimport strcspn, strlen
 
 from node.base.borrowed cimport item_at, length_of, text_of
 from node.base.crash cimport set_command_writer, write_number, write_text
+from node.base.parallel cimport this_thread
 from node.base.quoting cimport QUOTED_BYTES_MAX, write_quoted
 from node.dispatch.call cimport Call
 from node.dispatch.dispatcher cimport Dispatcher
+from node.dispatch.slot_locks cimport locks_of
 
 cdef enum:
     ARGUMENTS_MAX = 32
     ARGUMENT_BYTES_MAX = 128
 
-cdef list _calls
+cdef list _calls  # those of each thread's dispatcher
 cdef bint _hides_arguments = True
 
 
-def watch(Dispatcher dispatcher not None) -> None:
+def watch(list dispatchers not None) -> None:
+    """By thread number."""
     global _calls
-    _calls = dispatcher.calls
+    _calls = [(<Dispatcher?> dispatcher).calls for dispatcher in dispatchers]
     set_command_writer(_write_commands)
 
 
@@ -32,9 +35,17 @@ def hide_arguments(bint hides) -> None:
 
 
 cdef void _write_commands() noexcept nogil:
+    """A worker's script may run its commands in the main thread's dispatcher."""
+    cdef int number = this_thread().number
+    _write_calls(<list> item_at(_calls, number))
+    if number and locks_of(number).has_token:
+        _write_calls(<list> item_at(_calls, 0))
+
+
+cdef void _write_calls(list calls) noexcept nogil:
     cdef Py_ssize_t at
-    for at in range(length_of(_calls)):
-        _write_call(<Call> item_at(_calls, at), at == 0)
+    for at in range(length_of(calls)):
+        _write_call(<Call> item_at(calls, at), at == 0)
 
 
 cdef void _write_call(Call call, bint is_outermost) noexcept nogil:

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple, Protocol
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import Clients
+from node.dispatch.claims import Reach
 from node.registry.command import Command
 
 Route = Callable[[Client, Command, list[bytes], int, list[bytes], bool], bytes | None]
@@ -30,6 +31,7 @@ class CheckDeps(NamedTuple):
     acl: Permissions
     clients: Clients
     script_flags: Callable[[Any], int]  # those of a `Call` that runs a script
+    script_reach: Callable[[Any], Reach]  # likewise
     busy_text: Callable[[], bytes]
     route: Route | None  # None outside a cluster
     moved: list[bytes | None]  # cached replies of `route`, by `checks.moved_index`; it may be shorter

@@ -12,6 +12,7 @@ from node.client.topics cimport Topic
 from node.dispatch.blocking cimport Blocking, Waiter
 from node.dispatch.call cimport Call
 from node.dispatch.checks cimport Checks
+from node.dispatch.claims cimport Claims
 from node.dispatch.effects cimport Effects
 from node.dispatch.observers cimport Observers
 from node.dispatch.propagation cimport PropagationLog
@@ -23,9 +24,10 @@ cdef class Dispatcher:
     cdef readonly object table
     cdef public object containment
     cdef Checks checks
+    cdef Claims claims
     cdef Effects effects
     cdef Observers observers
-    cdef PropagationLog log
+    cdef readonly PropagationLog log
     cdef ClientTable clients
     cdef Blocking _blocking
     cdef Clock _clock
@@ -40,6 +42,8 @@ cdef class Dispatcher:
 
     cdef size_t serve(self, Client client, const char* data, size_t size, Blob* blob) except? 0 nogil
     cdef size_t _serve(self, Call call, const char* data, size_t size) except? 0 nogil
+    cdef void _defer(self, Client client, int result) noexcept nogil
+    cdef int _end_batch(self, Call call) except -1 nogil
     cdef int _process_postponed(self, Call call) except -1 with gil
     cdef int _end_for_protocol_error(self, Call call) except -1 with gil
     cdef size_t _intercept_many(self, Call call, const char* data, size_t size) except? 0 with gil
@@ -47,6 +51,7 @@ cdef class Dispatcher:
     cdef void leave(self, Call call) noexcept nogil
     cdef int process(self, Call call) except -1 nogil
     cdef int _process(self, Call call, Client client) except -1 nogil
+    cdef inline void _pass_deferred(self, Call call) noexcept nogil
     cdef bint _intercept(self, Call call) except -1 with gil
     cdef PyObject* lookup(self, Call call) noexcept nogil
     cdef int _admit(self, Call call) except -1 nogil
@@ -64,9 +69,11 @@ cdef class Dispatcher:
     cdef int leave_unit(self, Client client, bint was_in_unit) except -1 nogil
     cdef int _wait(self, Call call, size_t start) except -1 nogil
     cdef int serve_waiters(self) except -1 nogil
+    cdef int serve_left_waiters(self) except -1 nogil
+    cdef int _leave_to_main(self, Client client, const Topic* key) except -1 nogil
     cdef int _serve_key(self, const Topic* key) except -1 nogil
     cdef bint _retry(self, Waiter waiter, const Topic* key) except -1 nogil
     cdef int _try_again(self, Call call, Waiter waiter, const Topic* key) except -1 nogil
-    cdef bint _is_still_permitted(self, Call call, Waiter waiter) except -1 nogil
+    cdef bint _is_still_permitted(self, Call call) except -1 nogil
     cdef int _retry_failed(self, Call call, Waiter waiter) except -1 with gil
     cdef int _claim_later(self, Waiter waiter, int64_t delay_ms) except -1 with gil

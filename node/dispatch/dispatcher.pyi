@@ -7,11 +7,13 @@ from node.client.table import ClientTable
 from node.dispatch.checks import Checks
 from node.dispatch.effects import Effects
 from node.dispatch.observers import Observers
+from node.dispatch.propagation import PropagationLog
 from node.registry.command import Command
 from node.registry.registry import Table
 
 class Dispatcher:
     table: Table
+    log: PropagationLog
     containment: object
     def __init__(
         self,
@@ -23,6 +25,7 @@ class Dispatcher:
         effects: Effects,
         observers: Observers,
     ) -> None: ...
+    def for_worker(self) -> Dispatcher: ...
     def execute(self, client: Client, argv: list[bytes]) -> bytes: ...
     def apply_changes(self, client: Client | None = None) -> None: ...
     def current(self) -> tuple[Client | None, Command | None]: ...

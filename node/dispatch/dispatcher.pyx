@@ -9,18 +9,26 @@ other client's command runs in between, none blocks, and all changes are propaga
 
 The path needs no GIL (`node.base.borrowed`). What is declared `with gil` takes it, for a command written in
 Python or for an unusual answer.
+
+Each worker thread has a dispatcher of its own. It claims what a request needs first (claims.pyx), and takes the
+node's lock only for steps that touch what all threads share. Services know only the main thread's dispatcher.
 """
 
 from libc.string cimport memcmp
 
+from node.base.atomics cimport peek_int64
 from node.base.borrowed cimport item_at, length_of, raise_pending
+from node.base.parallel cimport add_count, is_parallel, lock_node, worker_count
 from node.base.state cimport DURABLE, IMPORT_MODE, PAUSED
 from node.client.blocks cimport Block
 from node.client.modes cimport NO_SLOT, Transaction
 from node.client.queue cimport Queue, dequeue, enqueue, has_items
 from node.client.topics cimport Interest, unpin
+from node.dispatch.blocking cimport make_ready, next_ready
 from node.dispatch.call cimport Serve, borrow_client, borrow_command
-from node.dispatch.checks cimport ADMITTED, POSTPONED, REJECTED
+from node.dispatch.checks cimport ADMITTED, DEFERRED, POSTPONED, REJECTED
+from node.dispatch.claims cimport GRANTED, STOPPED, add_to_claim
+from node.dispatch.exclusion cimport COMMAND, is_brief, stop_for_main
 from node.engine.core.blob cimport is_in_blob
 from node.engine.core.buffer cimport KEPT_BYTES, Buffer, append, clear, close
 from node.engine.core.memory cimport resized
@@ -33,6 +41,7 @@ from contextlib import contextmanager
 from functools import partial
 
 from node.base.errors import CommandError
+from node.dispatch.exclusion import briefly_alone
 from node.observe.redaction import WITH_SECRETS
 from node.values.kinds import type_name
 
@@ -50,7 +59,7 @@ ctypedef int (*Retrying)(Dispatcher dispatcher, Call call, Waiter waiter, const 
 
 
 cdef class Dispatcher:
-    """One per node. `containment` (node.server.containment) must be set before the first request."""
+    """`containment` (node.server.containment) must be set before the first request."""
 
     def __init__(
         self, table, Counters stats not None, ClientTable clients not None, Timetable timers not None, Checks checks not None,
@@ -59,8 +68,14 @@ cdef class Dispatcher:
         self.table, self.stats, self.clients, self._clock, self._timers = table, stats, clients, clients.clock, timers
         self.checks, self.effects, self.observers = checks, effects, observers
         self.log, self._blocking, self.calls, self._known = effects.log, effects.blocking, [], []
+        self.claims = Claims(checks.state, self._clock, effects, observers.monitors, checks.deps.script_reach, checks.is_clustered)
         table.on_change.append(self._follow_table)
         self._follow_table()
+
+    def for_worker(self):
+        dispatcher = Dispatcher(self.table, self.stats, self.clients, self._timers, self.checks, self.effects.for_worker(), self.observers)
+        dispatcher.containment = self.containment
+        return dispatcher
 
     def _follow_table(self):
         cdef Command command
@@ -76,7 +91,7 @@ cdef class Dispatcher:
     cdef size_t serve(self, Client client, const char* data, size_t size, Blob* blob) except? 0 nogil:
         """Runs the complete requests in `data` until the client is blocked or closing; returns the bytes consumed.
 
-        `blob` has the data, or is NULL.
+        `blob` has the data, or is NULL. A worker holds the node's lock before and after, and may leave requests for later.
         """
         cdef PyObject* call = self.enter(client)
         (<Call> call).source = blob
@@ -84,37 +99,65 @@ cdef class Dispatcher:
         try:
             return self._serve(<Call> call, data, size)
         finally:
+            if is_parallel:
+                lock_node()
+                self.claims.release()
             self.leave(<Call> call)
 
     cdef size_t _serve(self, Call call, const char* data, size_t size) except? 0 nogil:
         cdef size_t at = 0, requests = 0, intercepted
         cdef int status
+        if is_parallel and (status := self.claims.obstacle(call.client)) != GRANTED:
+            call.client.defer(status)
+            return 0
         if call.client.postponed is not None:
             self._process_postponed(call)
         while at < size and call.client.block == NULL and not call.client.closing:
             if call.client.intercept_many is not None and (intercepted := self._intercept_many(call, data + at, size - at)):
                 at += intercepted
                 continue
+            if is_parallel and call.will_peek(size - at):
+                self.claims.release()
+                self.claims.let_go(False)
             status = call.read_next(self.commands, data + at, size - at)
             if status == INCOMPLETE:
                 break
             if status != COMPLETE:
+                lock_node()
                 self._end_for_protocol_error(call)
                 break
             at += call.request_bytes
             if call.argc:
+                if self._process(call, call.client) == DEFERRED:
+                    at -= call.request_bytes
+                    self._defer(call.client, call.deferral)
+                    call.deferral = 0
+                    break
                 requests += 1
-                self._process(call, call.client)
             if call.has_lists() and call.request_bytes > COMMIT_BYTES:
                 with gil:
                     call.drop_lists()  # the copy would count against maxmemory
             if call.reply_end() > COMMIT_BYTES:
-                self.commit(call)
+                self._end_batch(call)
                 call.client.enforce_output_limit()
+        self._end_batch(call)
         self.stats.batches += requests != 0
         self.stats.requests += requests
-        self.commit(call)
         return at
+
+    cdef void _defer(self, Client client, int result) noexcept nogil:
+        """The client's next request stays in its input."""
+        lock_node()
+        if result == STOPPED:
+            enqueue(&client.worker.resumed, <void*> client)
+        else:
+            client.defer(result)
+
+    cdef int _end_batch(self, Call call) except -1 nogil:
+        if is_parallel:
+            lock_node()
+            self.claims.release()
+        return self.commit(call)
 
     cdef int _process_postponed(self, Call call) except -1 with gil:
         arguments, call.client.postponed = call.client.postponed, None
@@ -163,7 +206,7 @@ cdef class Dispatcher:
         cdef PyObject* call = item_at(self.calls, self.depth)
         borrow_client(<Call> call, client)
         (<Call> call).dispatcher = <PyObject*> self
-        (<Call> call)._next = (<Call> call)._prefetched = 0
+        (<Call> call)._next = (<Call> call)._prefetched = (<Call> call).has_peeked = 0
         self.depth += 1
         client.depth += 1
         return call
@@ -193,10 +236,12 @@ cdef class Dispatcher:
         cdef size_t start, end
         cdef bint asking = client.asking, is_held = False
         cdef int verdict
-        client.now_ms, call.error.size = self._clock.now_ms, 0
+        client.now_ms, call.error.size = peek_int64(&self._clock.now_ms), 0
         if client.intercept is not None and self._intercept(call):
             return 0
         verdict = self._admit(call)
+        if is_parallel:
+            self._pass_deferred(call)  # messages must not follow the reply to an UNSUBSCRIBE
         start, end = call.out_bytes, call.reply_end()
         if verdict == REJECTED:
             self._reject(call)
@@ -205,6 +250,10 @@ cdef class Dispatcher:
         elif verdict == ADMITTED:
             is_held = self.checks.state.flags & DURABLE and _may_write(call)
             self.run(call)
+        if call.deferral:
+            client.asking = asking
+            borrow_command(call, None)
+            return DEFERRED
         if client.block != NULL and (<Block> client.block).retry:
             with gil:
                 client.postponed, client.asking = call.arguments(), asking
@@ -215,19 +264,25 @@ cdef class Dispatcher:
         elif not client.admits_reply():
             call.drop_reply(start)
         elif is_held and call.out_bytes > start:
+            lock_node()
             client.hold_write(end, call.reply_end() - end, call.out[start] == c"-")
         if client.tracked is not None and client.transaction == NULL and (call.command is None or call.command.identity != CLIENT):
             client.tracked.caching = False  # it lasts for one command or transaction
         if not client.is_loader:
             client.total_commands += 1
-            self.stats.commands_processed += 1
-        if has_items(&self._blocking.ready):
+            add_count(&self.stats.commands_processed, 1)
+        if has_items(&self.effects.ready):
+            lock_node()
             self.serve_waiters()
-        if client.deferred.size and client.depth == 1:
-            call.reply(client.deferred.start, client.deferred.size)
-            close(&client.deferred)
+        self._pass_deferred(call)
         borrow_command(call, None)
         return 0
+
+    cdef inline void _pass_deferred(self, Call call) noexcept nogil:
+        """Between two replies: appends the pushes that came meanwhile. A worker does so whenever it has the node's lock."""
+        if (not is_parallel or self.claims.thread.holds_lock) and call.client.deferred.size and call.client.depth == 1:
+            call.reply(call.client.deferred.start, call.client.deferred.size)
+            close(&call.client.deferred)
 
     cdef bint _intercept(self, Call call) except -1 with gil:
         self.commit(call)
@@ -257,13 +312,18 @@ cdef class Dispatcher:
         cdef PyObject* command = self.lookup(call)
         cdef int verdict
         if command == NULL or not (<Command> command).takes(call.argc):
+            lock_node()
             return self._refuse_unknown(call, command)
         call.client.command = command
         call.prepare(<Command> command)
+        if is_parallel and (verdict := self.claims.claim(call)) != GRANTED:
+            call.deferral = verdict
+            return DEFERRED
         if call.command.engine_handler == NULL and call.command.server_handler == NULL and call.client.transaction == NULL:
             self.commit(call)  # a handler in Python may write to the client itself
         verdict = self.checks.admit(call)
-        call.command.counts.rejected += verdict == REJECTED
+        if verdict == REJECTED:
+            add_count(&call.command.counts.rejected, 1)
         self.has_run_python |= verdict == POSTPONED
         return verdict
 
@@ -274,7 +334,7 @@ cdef class Dispatcher:
         client.command = NULL
         client.asking &= client.transaction != NULL
         if command != NULL:
-            (<Command> command).counts.rejected += 1
+            add_count(&(<Command> command).counts.rejected, 1)
             call.fail(b"ERR wrong number of arguments for '%b' command" % (<Command> command).title)
         elif call.arguments()[0].upper() in _HTTP and client.is_connected:
             client.host.server.abort_http(client)
@@ -286,6 +346,7 @@ cdef class Dispatcher:
         """Breaks the client's transaction; a rejected EXEC discards it."""
         if not call.error.size:
             return 0
+        lock_node()
         if call.arg_is(0, b"exec"):
             call.client.end_transaction()
             _word_as_aborted(call)
@@ -300,7 +361,7 @@ cdef class Dispatcher:
         cdef int64_t index
         cdef int arg, flags
         call.reply(b"+QUEUED\r\n", 9)
-        if transaction.is_broken or call.client.is_touched:
+        if transaction.is_broken or (not is_parallel and call.client.is_touched):
             return 0
         flags = self.checks.flags_of(call)
         if call.size_on_wire() > KEPT_BYTES and not is_in_blob(call.source, call.encoded):
@@ -309,6 +370,8 @@ cdef class Dispatcher:
             copied.start = <char*> resized(copied.start, copied.capacity)
         call.share(&transaction.encoded)
         append(&transaction.commands, &call.client.command, sizeof(PyObject*))
+        if worker_count:
+            add_to_claim(transaction, call)
         transaction.any_flags |= flags
         transaction.all_flags &= flags
         transaction.has_script |= call.command.runs_script
@@ -321,6 +384,7 @@ cdef class Dispatcher:
             if 0 <= index < length_of(call.client.databases):
                 transaction.selected = item_at(call.client.databases, index)
         if call.client.is_connected and transaction.size_bytes > call.client.host.query_limit_bytes:
+            lock_node()
             with gil:
                 call.client.host.server.query_limit_exceeded(call.client)
                 call.client.close()
@@ -336,17 +400,21 @@ cdef class Dispatcher:
         if call.command.runs_script and is_observed and length_of(self.observers.monitors):
             self.observers.feed_monitors(call)  # before its commands
         if (<Invoking> Dispatcher._invoke)(self, call) < 0:
+            lock_node()
             self._handler_failed(call, start)
+        if call.deferral:
+            return 0
         has_failed = call.error.size or (call.out_bytes > start and call.out[start] == c"-")
         if call.error.size:
             call.drop_reply(start)
             self.write_error(call)
         if is_observed:
-            call.command.counts.failed += has_failed
+            if has_failed:
+                add_count(&call.command.counts.failed, 1)
             self.observers.end(call, start_ns, call.reply_end() - end)
         if call.lru_flag and call.command.touches_keys and not has_failed and not call.db.uses.counts_only_writes:
             self.effects.touch_keys(call)
-        if call.change_count or self.effects.changes.removals.size or self.effects.changes.has_logged():
+        if call.change_count or self.effects.changes.removals().size or self.effects.changes.has_logged():
             self.effects.apply(call, call.client)
         if call.client.tracked is not None and call.command.reads_keys and call.client.tracked.tracks_reads():
             self.effects.invalidation.remember(call)
@@ -367,8 +435,11 @@ cdef class Dispatcher:
     cdef int _call_handler(self, Call call) except -1 nogil:
         cdef size_t start = call.out_bytes
         if call.command.engine_handler != NULL:
+            if is_parallel and self.claims.thread.holds_lock:
+                self.claims.let_go(call.in_unit)
             call.run(call.command.engine_handler)
             return self._wait(call, start) if call.waits and not call.error.size else 0
+        lock_node()
         call.begin_changes()
         return self._run_python(call) if call.command.server_handler == NULL else (<Serve> call.command.server_handler)(call)
 
@@ -380,7 +451,8 @@ cdef class Dispatcher:
         except Exception as failed:  # a bug costs only this client
             call.drop_reply(start)
             call.begin_changes()
-            call.fail(self.containment.handler_failed(failed, call.client, call.command, call.arguments()))
+            with briefly_alone(COMMAND):
+                call.fail(self.containment.handler_failed(failed, call.client, call.command, call.arguments()))
         return 0
 
     cdef int _run_python(self, Call call) except -1 with gil:
@@ -406,11 +478,14 @@ cdef class Dispatcher:
             if call.error.start[at] in b"\r\n":
                 call.error.start[at] = c" "
         if not call.client.is_loader:
+            lock_node()
             self.stats.count_error(call.error.start, call.error.size)
         _reply_with_error(call)
 
     cdef int commit(self, Call call) except -1 nogil:
-        return call.commit(not self.log.is_dirty and not self.has_run_python) if call.client.is_connected else 0
+        if not call.client.is_connected:
+            return 0
+        return call.commit(not self.log.has_unwritten() and not self.has_run_python and call.client.block == NULL)
 
     def apply_changes(self, Client client=None):
         """Applies the changes that were made outside a command: by expiry, eviction, or a command that failed."""
@@ -434,7 +509,8 @@ cdef class Dispatcher:
 
     cdef int leave_unit(self, Client client, bint was_in_unit) except -1 nogil:
         client.in_unit = was_in_unit
-        if has_items(&self._blocking.ready) and not was_in_unit:
+        if has_items(&self.effects.ready) and not was_in_unit:
+            lock_node()
             self._clock.refresh()  # the unit may have outlasted the time to live of a key that it created
         return self.log.end_unit()
 
@@ -463,19 +539,23 @@ cdef class Dispatcher:
     cdef int _wait(self, Call call, size_t start) except -1 nogil:
         """An engine handler has found nothing to take, or work that is too long to do at once."""
         call.drop_reply(start)
+        if not call.command.flags & BLOCKING and is_parallel:
+            call.deferral = COMMAND
+            return 0
         if not call.command.flags & BLOCKING:
             call.begin_changes()
             return self._run_python(call)
         if call.in_unit or call.from_primary:  # it times out at once; a move replies with one element
             return call.reply_null() if call.command.range_count > 1 else call.reply_null_array()
-        return self._blocking.wait(call)
+        lock_node()  # until the client's input and replies are where another worker, which may unblock it, expects them
+        return self._blocking.wait(call, &self.effects.ready)
 
     cdef int serve_waiters(self) except -1 nogil:
         """Serves blocked clients until no key is ready, since serving one may unblock another."""
         cdef Topic* key
-        if self._serves_waiters or self.log.depth:
+        if self._serves_waiters or self.log.depth or is_brief:
             return 0
-        while (key := self._blocking.next_ready()) != NULL:
+        while (key := next_ready(&self.effects.ready)) != NULL:
             self._serves_waiters = True
             try:
                 self._serve_key(key)
@@ -483,6 +563,20 @@ cdef class Dispatcher:
                 self._serves_waiters = False
                 unpin(key)
         return 0
+
+    cdef int _leave_to_main(self, Client client, const Topic* key) except -1 nogil:
+        """A worker cannot retry a client without waiting. No request starts until the main thread has done it."""
+        cdef int worker
+        make_ready(<Topic*> key, &self._blocking.left)
+        for worker in range(1, worker_count + 1):
+            stop_for_main(worker)
+        client.host.alert()
+        return 0
+
+    cdef int serve_left_waiters(self) except -1 nogil:
+        while has_items(&self._blocking.left):
+            enqueue(&self.effects.ready, dequeue(&self._blocking.left))
+        return self.serve_waiters()
 
     cdef int _serve_key(self, const Topic* key) except -1 nogil:
         cdef const Interest* each = key.interests.first
@@ -522,9 +616,15 @@ cdef class Dispatcher:
         """Writes no reply if there is still nothing to take."""
         cdef bint is_served
         call.client.now_ms = self._clock.now_ms
-        if call.client.permissions is not None and not self._is_still_permitted(call, waiter):
-            return 0
+        if call.client.permissions is not None:
+            waiter.load_sent(call)
+            if is_parallel and not self.checks.knows_permission(call):
+                return self._leave_to_main(call.client, key)
+            if not self._is_still_permitted(call):
+                return 0
         waiter.load_retry(call, key)
+        if is_parallel and not self.claims.try_keys(call):
+            return self._leave_to_main(call.client, key)
         call.tries_again = not waiter.first
         call.run(call.command.engine_handler)
         is_served = not call.waits and not call.error.size
@@ -534,7 +634,7 @@ cdef class Dispatcher:
         if not call.waits and call.error.size and not (waiter.first and _is_wrong_type(call) and not _holds(call, key)):
             _reply_with_error(call)
         if is_served and waiter.first:
-            self.effects.changes.total += 1 - call.change_count  # as in Redis, one change for all events
+            add_count(&self.effects.changes.total, 1 - call.change_count)  # as in Redis, one change for all events
         if is_served and call.out_bytes >= self.observers.large_reply_bytes:
             self.observers.report_large(call, call.out_bytes)
         if is_served and call.lru_flag and not call.db.uses.counts_only_writes:
@@ -546,9 +646,8 @@ cdef class Dispatcher:
             self._claim_later(waiter, max(call.wait_until_ms - call.now_ms, 0) if call.wait_until_ms else -1)
         return 0
 
-    cdef bint _is_still_permitted(self, Call call, Waiter waiter) except -1 nogil:
+    cdef bint _is_still_permitted(self, Call call) except -1 nogil:
         """If not, the call has its reply."""
-        waiter.load_sent(call)
         if self.checks.is_permitted(call) or self.checks.ask_acl(call) == ADMITTED:
             return True
         _reply_with_error(call)
@@ -559,7 +658,8 @@ cdef class Dispatcher:
             raise_pending()
         except Exception as failed:  # a bug costs only this client
             waiter.load_sent(call)
-            self.containment.retry_failed(failed, call.client, call.command, call.arguments())
+            with briefly_alone(COMMAND):
+                self.containment.retry_failed(failed, call.client, call.command, call.arguments())
         return 0
 
     cdef int _claim_later(self, Waiter waiter, int64_t delay_ms) except -1 with gil:

@@ -2,6 +2,7 @@
 
 from node.base.state cimport ServerState
 from node.client.client cimport Client
+from node.client.queue cimport Queue
 from node.dispatch.blocking cimport Blocking
 from node.dispatch.call cimport Call
 from node.dispatch.invalidation cimport Invalidation
@@ -28,13 +29,15 @@ cdef class Effects:
     cdef public object on_failure
     cdef list _seen, _seen_in_slots
     cdef Buffer _fields
+    cdef Queue ready  # pinned topics of keys whose blocked clients must be tried
 
     cdef int apply(self, Call call, Client client) except -1 nogil
-    cdef int _propagate(self, Call call, Client client) except -1 nogil
-    cdef int _propagate_removals(self) except -1 nogil
+    cdef bint _has_audience(self) noexcept nogil
+    cdef int _propagate(self, Call call, Client client, const Buffer* removals) except -1 nogil
+    cdef int _propagate_removals(self, const Buffer* removals) except -1 nogil
     cdef int _propagate_logged(self) except -1 with gil
-    cdef void _signal_all(self, Call call, Client client) noexcept nogil
-    cdef void _signal_removals(self) noexcept nogil
+    cdef void _signal_all(self, Call call, Client client, const Buffer* removals) noexcept nogil
+    cdef void _signal_removals(self, const Buffer* removals) noexcept nogil
     cdef void _signal_logged(self, Client client) noexcept with gil
     cdef void _signal(self, const Change* change, const Part* fields, int field_count, Client client) noexcept nogil
     cdef void _show(self, const Change* change, bint is_held) noexcept with gil

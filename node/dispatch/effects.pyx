@@ -16,6 +16,8 @@ from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport strcmp
 
 from node.base.borrowed cimport count_in, item_at, length_of
+from node.base.parallel cimport add_count, lock_node
+from node.client.topics cimport has_topics, may_have_topic
 from node.dispatch.call cimport append_bulk, append_length
 from node.dispatch.propagation cimport TO_ALL
 from node.engine.core.buffer cimport append, clear, close
@@ -24,7 +26,7 @@ from node.engine.core.lazyfree cimport EVICTED, EXPIRED, may_wait
 from node.engine.core.records cimport lru_of
 from node.engine.core.spliced cimport append_spliced, clear_spliced, lend_if_long
 from node.engine.core.table cimport hash_of, record_at, set_lru_at
-from node.engine.keyspace.changes cimport EMPTIED, FIELD, FIELDS_EXPIRED, MISSED, Removal, name_of, next_removal
+from node.engine.keyspace.changes cimport EMPTIED, FIELD, FIELDS_EXPIRED, MISSED, Removal, is_removal, name_of, next_removal
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.request cimport NOT_REWRITTEN, Located
 from node.registry.command cimport MAY_REPLICATE, WRITE
@@ -53,36 +55,51 @@ cdef class Effects:
 
     def __dealloc__(self):
         close(&self._fields)
+        close(&self.ready.items)
+
+    def for_worker(self):
+        """The same, with a log and ready keys of its own."""
+        cdef Effects effects = Effects(
+            self._databases, self.changes, self._state, self.log.for_worker(), self.watches, self.blocking, self.invalidation,
+            self._notifications,
+        )
+        effects.watchers, effects.slot_watchers, effects.on_failure = self.watchers, self.slot_watchers, self.on_failure
+        return effects
 
     cdef int apply(self, Call call, Client client) except -1 nogil:
         """Applies and clears all recorded changes. Without `call`, none is propagated as a request."""
+        cdef Buffer* removals = self.changes.removals()
         if client is None or not client.is_loader:
             if length_of(self.log.sinks):
-                self._propagate(call, client)
-            if (
-                self.watches.keys.count or self.blocking.keys.count or count_in(self.invalidation.clients)
-                or length_of(self.watchers) or length_of(self.slot_watchers) or self._uses.counts_only_writes
-                or (self._notifications.is_on and self._notifications.channels.has_listeners())
-            ):
-                self._signal_all(call, client)
+                self._propagate(call, client, removals)
+            if self._has_audience():
+                self._signal_all(call, client, removals)
         if call is not None:
-            self.changes.total += call.change_count
+            add_count(&self.changes.total, call.change_count)
             call.change_count = 0
-        clear(&self.changes.removals)
+        if removals.size:
+            clear(removals)
         if self.changes.has_logged():
             with gil:
                 self.changes.clear()
         return 0
 
+    cdef bint _has_audience(self) noexcept nogil:
+        return (
+            has_topics(&self.watches.keys) or has_topics(&self.blocking.keys) or count_in(self.invalidation.clients)
+            or length_of(self.watchers) or length_of(self.slot_watchers) or self._uses.counts_only_writes
+            or (self._notifications.is_on and self._notifications.channels.has_listeners())
+        )
+
     # Propagating
 
-    cdef int _propagate(self, Call call, Client client) except -1 nogil:
+    cdef int _propagate(self, Call call, Client client, const Buffer* removals) except -1 nogil:
         cdef bint is_unit = client is not None and (
-            self.changes.removals.size or length_of(self.changes.log) or (call is not None and call.rewritten_count > 1)
+            removals.size or length_of(self.changes.log) or (call is not None and call.rewritten_count > 1)
         )
         self.log.depth += is_unit
-        if self.changes.removals.size:
-            self._propagate_removals()
+        if removals.size:
+            self._propagate_removals(removals)
         if self.changes.has_logged():
             self._propagate_logged()
         if call is not None and self.changes.rewritten is None and (
@@ -98,14 +115,14 @@ cdef class Effects:
                 self.log.close()
         return self.log.end_unit() if is_unit else 0
 
-    cdef int _propagate_removals(self) except -1 nogil:
+    cdef int _propagate_removals(self, const Buffer* removals) except -1 nogil:
         """One HDEL is enough for a hash's last fields, because a replica removes the key with them too."""
-        cdef const Removal* removal = self.changes.first_removal()
+        cdef const Removal* removal = <const Removal*> removals.start
         cdef const Removal* field = NULL
         cdef Buffer* out
         cdef size_t fields = 0
         cdef bint is_replica = (<Keyspace> item_at(self._databases, 0)).policy.is_replica  # it evicts for itself
-        while self.changes.is_removal(removal):
+        while is_removal(removals, removal):
             if removal.reason == FIELD:
                 field = field if fields else removal
                 fields += 1
@@ -133,10 +150,10 @@ cdef class Effects:
 
     # Signalling
 
-    cdef void _signal_all(self, Call call, Client client) noexcept nogil:
+    cdef void _signal_all(self, Call call, Client client, const Buffer* removals) noexcept nogil:
         cdef int number, first, part = 0
-        if self.changes.removals.size:
-            self._signal_removals()
+        if removals.size:
+            self._signal_removals(removals)
         if length_of(self.changes.log):
             self._signal_logged(client)
         for number in range(0 if call is None else call.change_count):
@@ -147,11 +164,11 @@ cdef class Effects:
         if length_of(self._seen) or length_of(self._seen_in_slots):
             self._call_watchers(client)
 
-    cdef void _signal_removals(self) noexcept nogil:
-        cdef const Removal* removal = self.changes.first_removal()
+    cdef void _signal_removals(self, const Buffer* removals) noexcept nogil:
+        cdef const Removal* removal = <const Removal*> removals.start
         cdef Change change
         cdef Part field
-        while self.changes.is_removal(removal):
+        while is_removal(removals, removal):
             change = Change(b"expired", name_of(removal), removal.size, removal.hashed, removal.db, c"x")
             if removal.reason == EVICTED:
                 change.event, change.kind = b"evicted", c"e"
@@ -161,6 +178,7 @@ cdef class Effects:
                 change.event, change.kind = b"del", c"g"
             if removal.reason == MISSED:
                 change.event = b"keymiss"
+                lock_node()
                 self._notifications.publish(&change, NULL, 0)
             elif removal.reason != FIELD:
                 self._signal(&change, <const Part*> self._fields.start, self._fields.size // sizeof(Part), None)
@@ -180,7 +198,7 @@ cdef class Effects:
                 is_replaced = True
                 self._show(&change, True)
                 self.watches.database_replaced(db)
-                self.blocking.database_replaced(db)
+                self.blocking.database_replaced(db, &self.ready)
             else:
                 self._signal(&change, NULL, 0, client)
         if is_replaced:
@@ -191,13 +209,17 @@ cdef class Effects:
         cdef bint is_held = self._state.holds != NULL and self._state.holds[slot_of(change.key, change.size)]
         if is_held or length_of(self.watchers):
             self._show(change, is_held)
-        if self.watches.keys.count:
+        if may_have_topic(&self.watches.keys, change.hashed):
+            lock_node()
             self.watches.changed(change)
-        if self.blocking.keys.count:
-            self.blocking.changed(change)
+        if may_have_topic(&self.blocking.keys, change.hashed):
+            lock_node()
+            self.blocking.changed(change, &self.ready)
         if self._notifications.wanted[<int> change.kind] and change.event[0] and self._notifications.channels.has_listeners():
+            lock_node()
             self._notifications.publish(change, fields, field_count)
         if count_in(self.invalidation.clients):
+            lock_node()
             self.invalidation.changed(change, 0 if client is None else client.id)
         if self._uses.counts_only_writes and client is not None:
             self._record_modification(change, client)

@@ -8,6 +8,7 @@ from libc.stdint cimport uint64_t
 from libc.stdlib cimport qsort
 from libc.string cimport memcmp, strcmp, strlen, strncmp
 
+from node.base.parallel cimport lock_node
 from node.client.topics cimport (
     Interest, Length, add_interest, add_topic, close_topics, drop_interest, find_interest, find_topic, length_at, open_topics,
 )
@@ -55,6 +56,7 @@ cdef class Invalidation:
         """Records that a tracking client has read the request's keys."""
         cdef int number, arg
         call.locate_keys()
+        lock_node()
         for number in range(call.key_count):
             arg = call.keys()[number]
             self.keys.hold(call.argv[arg], call.sizes[arg], call.client.id)

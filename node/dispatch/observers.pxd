@@ -23,7 +23,6 @@ cdef class Observers:
     cdef uint64_t* _bytes_in
     cdef uint64_t* _bytes_out
     cdef object _totals  # keeps these alive
-    cdef int64_t _carried_ns
     cdef Buffer _line
 
     cdef void end(self, Call call, int64_t start_ns, size_t reply_bytes) noexcept nogil

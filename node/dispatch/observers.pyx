@@ -17,6 +17,7 @@ from libc.string cimport memcpy
 
 from node.base.borrowed cimport item_at, length_of, size_of, text_of
 from node.base.clock cimport time_of_day, timespec
+from node.base.parallel cimport add_count, lock_node
 from node.base.quoting cimport QUOTED_BYTES_MAX, write_quoted
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT
@@ -57,13 +58,16 @@ cdef class Observers:
             elapsed_ns = now_ns() - start_ns
             call.command.counts.count(elapsed_ns, 1)
             if not call.client.in_unit:
-                self._stats.commands_ns += elapsed_ns
+                add_count(&self._stats.commands_ns, elapsed_ns)
             if elapsed_ns >= self._slow_ns:
+                lock_node()
                 self._report_slow(call, elapsed_ns)
         if not call.client.in_script:  # its commands count as part of the script's call
             if reply_bytes >= self.large_reply_bytes or call.size_on_wire() >= self.large_request_bytes:
+                lock_node()
                 self.report_large(call, reply_bytes)
             if self._costs is not None and call.command.has_keys:
+                lock_node()
                 self._count_keys(call, elapsed_ns, reply_bytes)
         if self._operations != NULL and not call.client.in_unit and not call.client.from_primary:
             self._count_slot(call, elapsed_ns, reply_bytes)
@@ -76,7 +80,7 @@ cdef class Observers:
             elapsed_ns = now_ns() - call.repeats_since_ns
             (<Command> call.repeated).counts.count(elapsed_ns, call.repeats)
             if not call.client.in_unit:
-                self._stats.commands_ns += elapsed_ns
+                add_count(&self._stats.commands_ns, elapsed_ns)
         call.repeated, call.repeats = NULL, 0
 
     cdef void report_large(self, Call call, size_t reply_bytes) noexcept with gil:
@@ -98,14 +102,14 @@ cdef class Observers:
         call.locate_keys()
         if call.slot == NO_SLOT:
             return
-        self._operations[call.slot] += 1
+        add_count(&self._operations[call.slot], 1)
         if self._cpu_us != NULL:
-            self._carried_ns += elapsed_ns  # most calls take less than the unit
-            self._cpu_us[call.slot] += self._carried_ns // 1000
-            self._carried_ns %= 1000
+            call.carried_ns += elapsed_ns  # most calls take less than the unit
+            add_count(&self._cpu_us[call.slot], call.carried_ns // 1000)
+            call.carried_ns %= 1000
         if self._bytes_in != NULL:
-            self._bytes_in[call.slot] += call.size_on_wire() + call.queued_bytes
-            self._bytes_out[call.slot] += reply_bytes
+            add_count(&self._bytes_in[call.slot], call.size_on_wire() + call.queued_bytes)
+            add_count(&self._bytes_out[call.slot], reply_bytes)
 
     cdef void feed_monitors(self, Call call) noexcept nogil:
         """See node.observe.monitor."""

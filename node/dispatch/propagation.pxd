@@ -3,7 +3,7 @@
 from libc.stdint cimport int64_t
 
 from node.engine.core.blob cimport Blob
-from node.engine.core.spliced cimport Spliced
+from node.engine.core.spliced cimport Spliced, is_empty
 
 
 cpdef enum:  # who gets a command; the values are those of redis.set_repl
@@ -30,7 +30,9 @@ cdef class PropagationLog:
     cdef public int targets
     cdef public object on_failure
     cdef readonly int depth
-    cdef bint is_dirty  # commands were appended since the loop last had the sinks write them
+    cdef bint* is_dirty  # the sinks have got commands since a loop last had them write; shared with the workers' logs
+    cdef bint _is_dirty
+    cdef PropagationLog _original
     cdef Spliced _pending
     cdef int _pending_db, _pending_targets
     cdef Spliced _unit
@@ -47,3 +49,6 @@ cdef class PropagationLog:
     cdef int end_unit(self) except -1 nogil
     cdef void drop_unit(self) noexcept nogil
     cdef int _commit(self, int targets) except -1 nogil
+
+    cdef inline bint has_unwritten(self) noexcept nogil:
+        return self.is_dirty[0] or not is_empty(&self._pending)

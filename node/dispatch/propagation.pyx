@@ -17,10 +17,11 @@ from libc.stdio cimport snprintf
 from libc.string cimport memcmp, memcpy
 
 from node.base.borrowed cimport is_instance, item_at, length_of, raise_pending
+from node.base.parallel cimport lock_node
 from node.dispatch.call cimport append_bulk, append_length
 from node.engine.core.buffer cimport Buffer, append
 from node.engine.core.spliced cimport (
-    Run, append_range, clear_spliced, close_spliced, is_empty, joined, lend_if_long, run_at, run_count,
+    Run, append_range, clear_spliced, close_spliced, joined, lend_if_long, run_at, run_count,
 )
 
 cdef enum:
@@ -83,7 +84,13 @@ cdef class PropagationLog:
     """
 
     def __init__(self, list sinks not None):
-        self.sinks, self.targets = sinks, TO_ALL
+        self.sinks, self.targets, self.is_dirty = sinks, TO_ALL, &self._is_dirty
+
+    def for_worker(self):
+        """A log with the same sinks, in which a worker collects its commands without the node's lock."""
+        cdef PropagationLog log = PropagationLog(self.sinks)
+        log._original, log.is_dirty, log.on_failure = self, self.is_dirty, self.on_failure
+        return log
 
     def __dealloc__(self):
         close_spliced(&self._pending)
@@ -130,7 +137,6 @@ cdef class PropagationLog:
         if db != self._pending_db or targets != self._pending_targets:
             self.drain()
             self._pending_db, self._pending_targets = db, targets
-        self.is_dirty = True
         return &self._pending
 
     cdef int drain(self) except -1 nogil:
@@ -139,6 +145,8 @@ cdef class PropagationLog:
         cdef int result
         if is_empty(&commands):
             return 0
+        lock_node()
+        self.is_dirty[0] = True
         self._pending = Spliced(Buffer(NULL, 0, 0), Buffer(NULL, 0, 0), NULL)  # a function may propagate
         lend_if_long(&commands)
         result = (<Feeding> PropagationLog._feed)(self, &commands)

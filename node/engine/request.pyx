@@ -19,8 +19,10 @@ from libc.math cimport ceil
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 from libc.string cimport memcpy, memmove, memset, strcmp, strlen
 
+from node.base.atomics cimport peek_int64, replace_int64
 from node.base.borrowed cimport item_at
 from node.base.free_memory cimport can_allocate
+from node.base.parallel cimport add_count
 from node.engine.keyspace.changes cimport MISSED
 from node.engine.keyspace.key_expiry cimport add_key_expiry, drop_key_expiry
 from node.engine.keyspace.slots cimport table_at
@@ -206,9 +208,9 @@ cdef class Request:
     cdef bint read(self, Key* key, int arg) noexcept nogil:
         """Like `find`, for read commands: counts a hit or a miss."""
         if self.find(key, arg):
-            self.db.hits += 1
+            add_count(&self.db.hits, 1)
             return True
-        self.db.misses += 1
+        add_count(&self.db.misses, 1)
         if self.db.changes.records_missed:
             self.db.changes.removed(self.db.index, key.name, key.size, key.hashed, MISSED)
         return False
@@ -227,13 +229,14 @@ cdef class Request:
             return
         if self.find_hidden(key):  # on a writable replica, or just as a pause ends
             self.db.remove_for(EXPIRED, key.record, key.slot, key.hashed)
-            self.db.expired_total += 1
+            add_count(&self.db.expired_total, 1)
         if key.table == NULL:
             key.table = self.db.slots.create(key.slot)
         key.record = new_record(key.name, key.size, kind, <const char*> value, size, 0, NULL)
         key.entry = insert(key.table, key.record, key.hashed)
-        self.db.count += 1
-        self.db.longest = max(self.db.longest, key.table.count)
+        add_count(&self.db.count, 1)
+        while (longest := peek_int64(&self.db.longest)) < key.table.count:
+            replace_int64(&self.db.longest, longest, key.table.count)
         if self.records_new:
             self.changed(key, c"n", b"new")
 
@@ -242,7 +245,7 @@ cdef class Request:
         self.db.unindex(key.record, key.slot, key.hashed)
         free_record(take(key.table, key.name, key.size, key.hashed))
         key.entry, key.record = NULL, NULL
-        self.db.count -= 1
+        add_count(&self.db.count, -1)
 
     cdef void remove(self, Key* key) noexcept nogil:
         """Like `drop`, and records a `del` event."""

@@ -9,26 +9,29 @@ from, once it has sent anything; only a hang-up is noticed.
 
 **Output** is sent until the socket is full, and the rest when it is writable again.
 
-**With I/O threads** (io_threads.pyx), the socket of a client that only sends requests and reads replies may
-belong to a thread. It is taken back as soon as the client does anything else.
+**With worker threads** (workers.pyx), a worker polls each client's socket, and gives up the node's lock while it
+receives or sends. The main thread may serve any client while it runs alone. Whichever worker ends a turn sends to the
+replicas, so their sockets are used only with the lock.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from libc.errno cimport EAGAIN, ECONNABORTED, EINTR, errno
 from libc.stdlib cimport free, malloc
-from libc.string cimport memcpy, memset, strerror
+from libc.string cimport memcpy, strerror
 from posix.unistd cimport close
 
+from node.base.parallel cimport is_parallel, lock_node, this_thread, unlock_node
 from node.client.client cimport READABLE, WRITABLE
 from node.client.held cimport drop_held, release_held
-from node.client.output cimport CHUNK_BYTES_MAX, Output, append_output, move_output, view_output
-from node.client.queue cimport dequeue, enqueue, queue_length
+from node.client.output cimport move_output, view_output
+from node.client.queue cimport Queue, dequeue, enqueue, queue_length
+from node.dispatch.exclusion cimport BACKGROUND
 from node.engine.core.blob cimport Blob, consume, expect_bytes, lend_buffer
 from node.engine.core.buffer cimport Buffer, append, close as close_buffer
 from node.engine.core.memory cimport resized
 from node.net.system cimport (
-    EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, EPOLLIN, EPOLLOUT, EPOLLRDHUP, epoll_create1, poll_for, receive_bytes,
-    send_corked, send_parts,
+    EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, EPOLLEXCLUSIVE, EPOLLIN, EPOLLOUT, EPOLLRDHUP, epoll_create1, poll_for,
+    receive_bytes, send_corked, send_parts,
 )
 from node.resp.request cimport completes_long_request, is_ending, missing_bytes
 from node.tls.openssl cimport CAPACITY_BYTES_MIN, SslHandle, receive as receive_tls, send_all as send_tls, send_encrypted
@@ -44,7 +47,7 @@ cdef enum:
 
 cdef class Connections(Host):
     def __cinit__(self):
-        self.sources, self.removed = [], []
+        self.sources, self.removed, self.workers, self._polled_by = [], [], [], {}
         self._buffer = <char*> malloc(SHARED_BYTES + READ_BYTES)  # not counted as data
         self.epoll = epoll_create1(EPOLL_CLOEXEC)
         if self.epoll < 0 or self._buffer == NULL:
@@ -52,35 +55,98 @@ cdef class Connections(Host):
 
     def __dealloc__(self):
         free(self._buffer)
-        close_buffer(&self._from_threads.items)
         close(self.epoll)
 
     # What is polled
 
     cpdef add(self, int fd, source):
         """Polls a descriptor for reading. A source that is not a client has the methods of `node.net.loop.Source`."""
-        if poll_for(self.epoll, EPOLL_CTL_ADD, fd, EPOLLIN):
-            raise OSError(errno, strerror(errno).decode())
+        self._poll_with([self], fd, source)
+
+    def add_to_any(self, int fd, source):
+        """Like `add`, for a source that a worker may serve: it touches no data and calls no service."""
+        self._poll_with([self._least_used()], fd, source)
+
+    def add_to_all(self, int fd, source):
+        """Like `add_to_any`, but whichever worker is free serves it."""
+        self._poll_with(self.workers or [self], fd, source)
+
+    cdef int _poll_with(self, list loops, int fd, source) except -1:
+        cdef Connections loop
+        for loop in loops:
+            if poll_for(loop.epoll, EPOLL_CTL_ADD, fd, EPOLLIN | (EPOLLEXCLUSIVE if len(loops) > 1 else 0)):
+                raise OSError(errno, strerror(errno).decode())
         while len(self.sources) <= fd:
             self.sources.append(None)
         self.sources[fd] = source
+        if loops[0] is not self:
+            self._polled_by[fd] = loops
+        return 0
+
+    cdef list _loops_of(self, int fd):
+        return self._polled_by.get(fd) or [self]
+
+    cdef Connections _least_used(self):
+        cdef Connections worker, least = self
+        for worker in self.workers:
+            least = worker if least is self or worker.client_count < least.client_count else least
+        return least
 
     def modify(self, int fd, uint32_t events):
-        poll_for(self.epoll, EPOLL_CTL_MOD, fd, events)
+        cdef list loops = self._loops_of(fd)
+        cdef Connections loop
+        for loop in loops:
+            if len(loops) == 1:
+                poll_for(loop.epoll, EPOLL_CTL_MOD, fd, events)
+                continue
+            poll_for(loop.epoll, EPOLL_CTL_DEL, fd, 0)  # an exclusive entry cannot be changed
+            if events:
+                poll_for(loop.epoll, EPOLL_CTL_ADD, fd, events | EPOLLEXCLUSIVE)
 
     cpdef remove(self, int fd):
-        poll_for(self.epoll, EPOLL_CTL_DEL, fd, 0)  # closing would not do it: a child process may hold the socket
-        self.removed.append(self.sources[fd])
+        cdef Connections loop
+        for loop in self._loops_of(fd):
+            poll_for(loop.epoll, EPOLL_CTL_DEL, fd, 0)  # closing would not do it: a child process may hold the socket
+            loop.removed.append(self.sources[fd])
+            loop.forget_events(fd)
+        if self._polled_by.pop(fd, None) is not None:
+            self.forget_events(fd)
         self.sources[fd] = None
 
-    cdef void free_removed(self) noexcept with gil:
-        """Only when no request is being served."""
+    cdef void forget_events(self, int fd) noexcept:
+        """Drops the events that were fetched for a descriptor. It may be reused before their turn."""
+        raise NotImplementedError
+
+    cdef int move(self, Client client, Connections to) except -1:
+        """Gives a client to another worker, unless that cannot poll it. Its old one must then `sort_queues`."""
+        cdef Connections old = <Connections> client.worker
+        if client.close_reason is None and not poll_for(to.epoll, EPOLL_CTL_ADD, client.fd, _polled(client.events)):
+            poll_for(old.epoll, EPOLL_CTL_DEL, client.fd, 0)
+            old.forget_events(client.fd)
+            client.worker, self._polled_by[client.fd] = to, [to]
+            old.client_count -= 1
+            to.client_count += 1
+        return 0
+
+    cdef void sort_queues(self) noexcept nogil:
+        """Removes the clients that are closed, and passes on those that belong to another worker now."""
+        cdef void* client
+        for _ in range(queue_length(&self.with_output)):
+            if (<Client> (client := dequeue(&self.with_output))).is_connected:
+                enqueue(&(<Client> client).worker.with_output, client)
+        for _ in range(queue_length(&self.with_pushes)):
+            if (<Client> (client := dequeue(&self.with_pushes))).is_connected:
+                enqueue(&(<Client> client).worker.with_pushes, client)
+        for _ in range(queue_length(&self.resumed)):
+            if (<Client> (client := dequeue(&self.resumed))).is_connected:
+                enqueue(&(<Client> client).worker.resumed, client)
+
+    cdef void free_removed(self, Connections loop) noexcept with gil:
+        """Only when `loop`, which is this one or one of its workers, serves no request."""
         _drop_closed(&self.replicas)
-        _drop_closed(&self.with_output)
-        _drop_closed(&self.with_pushes)
-        _drop_closed(&self.resumed)
-        _drop_closed(&self._from_threads)
-        self.removed = []
+        _drop_closed(&self.deferred)
+        loop.sort_queues()
+        loop.removed = []
 
     def source(self, int fd):
         """What is polled on a descriptor, or None."""
@@ -89,8 +155,11 @@ cdef class Connections(Host):
     cdef int attach(self, Client client, int fd, socket) except -1:
         """Connects a client. `socket` is None, or an object that reads, writes and closes the descriptor, as for TLS."""
         cdef SslHandle handle
+        cdef Connections worker = self._least_used()
         if fd >= 0:
-            self.add(fd, client)
+            self._poll_with([worker], fd, client)
+        client.worker = worker
+        worker.client_count += 1
         client.host, client.fd, client.socket, client.events, client.is_connected = self, fd, socket, READABLE, True
         if socket is not None and hasattr(socket, "ssl"):
             client.tls_owner = handle = SslHandle(socket.ssl)
@@ -100,17 +169,20 @@ cdef class Connections(Host):
     cdef int watch(self, Client client, int events) except -1 nogil:
         if events != client.events and client.is_connected:
             client.events = events
-            if self.io_threads is not None and self.io_threads.holds(client.fd):
-                self.take_back(client, _polled(events))
-            else:
-                poll_for(self.epoll, EPOLL_CTL_MOD, client.fd, _polled(events))
+            poll_for((<Connections> client.worker).epoll, EPOLL_CTL_MOD, client.fd, _polled(events))
         return 0
 
     cdef int disconnect(self, Client client, str reason) except -1 with gil:
-        self.removed.append(client)
+        """For the main thread's loop. A worker leaves it to the main thread if services have to be told."""
+        cdef Connections worker = <Connections> client.worker
+        if is_parallel and (client.has_state or worker.number != this_thread().number):
+            poll_for(worker.epoll, EPOLL_CTL_DEL, client.fd, 0)
+            client.closing, client.close_reason = True, client.close_reason or reason
+            client.defer(BACKGROUND)
+            return 0
+        worker.removed.append(client)
+        worker.client_count -= 1
         client.is_connected, client.closing = False, True
-        if self.io_threads is not None and self.io_threads.holds(client.fd):
-            self.take_back(client, 0)
         if client.fd >= 0:
             self.remove(client.fd)
         if client.socket is None:
@@ -138,7 +210,7 @@ cdef class Connections(Host):
         cdef Buffer* input = &client.input
         cdef size_t missing, size, more
         cdef ssize_t got
-        if client.block != NULL or client.closing:  # few blocked clients send anything, so only they pay for this
+        if client.block != NULL or client.closing or client.deferral:  # few blocked clients send anything, so only they pay for this
             return self.watch(client, client.events & WRITABLE)
         if input.size <= READ_BYTES and not self._is_buffer_used:
             return self._read_shared(client)
@@ -180,34 +252,26 @@ cdef class Connections(Host):
         cdef ssize_t got
         cdef bint is_drained
         cdef int error = 0
+        _let_go(client)
         if client.socket is None:
             got = receive_bytes(client.fd, data, size)
         elif client.tls != NULL:
             got = receive_tls(client.tls, client.fd, data, size, &is_drained)
         else:
             got = _with_errno(_receive_from_object(client, data, size, &error), &error)
+        lock_node()
         if got > 0:
+            self.reads += 1
             self.stats.received(got)
             client.last_seen_ms = self.clock.steady()
         elif got == 0:
-            self.disconnect(client, "the client closed the connection")
+            client.host.disconnect(client, "the client closed the connection")
         elif errno != EAGAIN and errno != EINTR:
             self.broke(client, errno)
         return got
 
     cdef int broke(self, Client client, int error) except -1 with gil:
-        return self.disconnect(client, strerror(error).decode())
-
-    cdef int received(self, Client client, const char* data, size_t size) except -1 nogil:
-        """Serves input that was read elsewhere."""
-        cdef size_t at
-        self.stats.received(size)
-        client.last_seen_ms = self.clock.steady()
-        if client.input.size:
-            append(&client.input, data, size)
-            return self.serve_input(client)
-        at = self.dispatcher.serve(client, data, size, NULL)
-        return self._keep(client, data + at, size - at)
+        return client.host.disconnect(client, strerror(error).decode())
 
     cdef int serve_input(self, Client client) except -1 nogil:
         """Serves what is in the client's own buffer."""
@@ -230,10 +294,10 @@ cdef class Connections(Host):
         return self._check_input(client)
 
     cdef int _check_input(self, Client client) except -1 nogil:
-        if client.input.size > self.query_limit_bytes and not client.moves_slots:
+        if client.input.size > client.host.query_limit_bytes and not client.moves_slots:
             with gil:
-                self.server.query_limit_exceeded(client)
-            self.disconnect(client, "the query buffer limit was exceeded")
+                client.host.server.query_limit_exceeded(client)
+            client.host.disconnect(client, "the query buffer limit was exceeded")
         return 0
 
     # Output
@@ -243,19 +307,23 @@ cdef class Connections(Host):
         cdef iovec[PARTS_MAX] parts
         cdef int count
         cdef ssize_t sent
+        cdef size_t size
         client.is_scheduled = False
         if client.is_holding() and not client.depth:
             release_held(&client.held, &client.output)
-        if not client.is_connected or (self.io_threads is not None and self._flush_by_thread(client)):
+        if not client.is_connected or client.close_reason is not None:
             return 0
         if client.output.size or client.has_encrypted:
             count = view_output(&client.output, 0, parts, 1 if client.is_paced else PARTS_MAX)
             if client.is_paced and count:
                 parts[0].iov_len = min(parts[0].iov_len, <size_t> PACED_BYTES)
+            size = client.output.size
             sent = self._send(client, parts, count, False)
             if sent < 0:
                 return self.broke(client, errno)
             move_output(&client.output, NULL, sent)
+            if client.is_scheduled and <size_t> sent == size:  # another worker has added output meanwhile
+                return 0
         if client.output.size or client.has_encrypted:
             self.watch(client, client.events | WRITABLE)
             client.enforce_output_limit()
@@ -268,31 +336,41 @@ cdef class Connections(Host):
         cdef ssize_t sent = 0, more = 0
         cdef size_t encrypted = 0
         cdef int number, error = 0
+        cdef bint has_encrypted = client.has_encrypted
+        _let_go(client)
         if client.socket is None:
             sent = send_parts(client.fd, parts, count, with_next)
-        elif client.has_encrypted and not send_encrypted(client.tls, client.fd):
+        elif has_encrypted and not send_encrypted(client.tls, client.fd):
             sent = -1
         else:
-            client.has_encrypted = False
+            has_encrypted = False
             for number in range(count):
                 if client.tls != NULL:
                     more = send_tls(client.tls, client.fd, <char*> parts[number].iov_base, parts[number].iov_len, &encrypted)
                 else:
                     more = _with_errno(_send_to_object(client, &parts[number], &error), &error)
                 sent = sent + more + encrypted if more >= 0 else sent or -1
-                client.has_encrypted = encrypted
+                has_encrypted = encrypted
                 if more != <ssize_t> parts[number].iov_len:
                     break
+        lock_node()
+        client.has_encrypted = has_encrypted
         if sent >= 0:
+            self.writes += 1
             self.stats.sent(sent)
         return 0 if sent < 0 and (errno == EAGAIN or errno == EINTR) else sent
 
     cdef int _all_sent(self, Client client) except -1 nogil:
         client.soft_limit_since_ms, client.is_paced = 0, False
         if client.closing and not client.is_holding() and not client.depth:
-            return self.disconnect(client, "closed after the last reply")
+            return client.host.disconnect(client, "closed after the last reply")
         self.watch(client, client.events & READABLE)
-        return self._report_sent(client) if client.on_sent is not None and not client.is_holding() else 0
+        if client.on_sent is None or client.is_holding():
+            return 0
+        if not is_parallel:
+            return self._report_sent(client)
+        client.defer(BACKGROUND)  # it is flushed again then
+        return 0
 
     cdef int _report_sent(self, Client client) except -1 with gil:
         callbacks, client.on_sent = client.on_sent, None
@@ -302,7 +380,7 @@ cdef class Connections(Host):
         return 0
 
     cdef size_t send_at_once(self, Client client, iovec* parts, int count, bint with_next) except? 0 nogil:
-        if client.unsent_bytes() or client.is_holding() or client.socket is not None or self.io_threads is not None:
+        if client.unsent_bytes() or client.is_holding() or client.socket is not None:
             return 0
         return max(self._send(client, parts, count, with_next), 0)  # the next flush finds the cause of an error
 
@@ -310,72 +388,15 @@ cdef class Connections(Host):
         if client.socket is None:
             send_corked(client.fd)
 
-    # I/O threads
-
-    cdef bint _flush_by_thread(self, Client client) except -1 nogil:
-        """Hands the output to a thread; False if the loop must send it."""
-        cdef iovec part
-        cdef bint is_held = self.io_threads.holds(client.fd)
-        if is_held:
-            # If nothing was handed in, the thread may still hold input.
-            if client.closing or (
-                self.io_threads.has_handed_in(client.fd) and not (self.io_threads.is_active and _is_ordinary(client))
-            ):
-                self.take_back(client, _polled(client.events))
-                return False
-        elif not (client.output.size and self.io_threads.wants(client.fd, self.clock.steady()) and _is_ordinary(client)):
-            return False
-        self.stats.sent(client.output.size)
-        while view_output(&client.output, 0, &part, 1):
-            if is_held:
-                self.io_threads.answer(client.fd, <char*> part.iov_base, part.iov_len)
-            else:
-                self.io_threads.join(client.fd, client.tls, <char*> part.iov_base, part.iov_len)
-                is_held = True
-            move_output(&client.output, NULL, part.iov_len)
-        return True
-
-    cdef int answer_threads(self) except -1 nogil:
-        """Lets the threads read again from the clients just served, and dispatches all orders."""
-        cdef void* client
-        cdef int fd
-        while (client := dequeue(&self._from_threads)) != NULL:
-            fd = (<Client> client).fd
-            if self.io_threads.holds(fd) and self.io_threads.has_handed_in(fd) and not (<Client> client).depth:
-                if self.io_threads.is_active and _is_ordinary(<Client> client):
-                    self.io_threads.answer(fd, NULL, 0)
-                else:
-                    self.take_back(<Client> client, _polled((<Client> client).events))
-        return self.io_threads.dispatch()
-
-    cdef int take_back(self, Client client, uint32_t events) except -1 with gil:
-        """Moves a socket from its thread to the loop, which polls it for `events`; 0: it is being closed."""
-        cdef bytes unsent
-        cdef size_t encrypted
-        cdef Output later = client.output
-        unsent, encrypted = self.io_threads.leave(client.fd, events, self.clock.steady())
-        if unsent and events:
-            memset(&client.output, 0, sizeof(Output))
-            append_output(&client.output, PyBytes_AS_STRING(unsent) + encrypted, len(unsent) - encrypted)
-            move_output(&later, &client.output, later.size)
-            client.has_encrypted = encrypted
-            self.watch(client, client.events | WRITABLE)
-        return 0
-
 
 cdef inline uint32_t _polled(int events) noexcept nogil:
     return (EPOLLIN if events & READABLE else EPOLLRDHUP) | (EPOLLOUT if events & WRITABLE else 0)
 
 
-cdef bint _is_ordinary(Client client) noexcept nogil:
-    """Whether a thread may have the socket: nothing is sent to the client but the replies to what it sends."""
-    return (
-        client.events == READABLE and client.block == NULL and client.postponed is None and not (client.closing or client.depth)
-        and not (client.is_holding() or client.has_encrypted or client.is_paced or client.input.size > READ_BYTES)
-        and not (client.is_replica or client.monitors or client.moves_slots or client.output.size > 8 * CHUNK_BYTES_MAX)
-        and client.on_sent is None and not client.is_subscribed and client.tracked is None and client.intercept is None
-        and (client.socket is None or client.tls != NULL)
-    )
+cdef inline void _let_go(Client client) noexcept nogil:
+    """Gives up the node's lock for a system call on a client's socket, if it may. `lock_node` leaves errno as it is."""
+    if is_parallel and not client.is_replica and (client.socket is None or client.tls != NULL):
+        unlock_node()
 
 
 cdef void _drop_closed(Queue* clients) noexcept nogil:

@@ -26,12 +26,14 @@ class Idleness(trio.abc.Instrument):
         self.descriptor = -1
         self.runnable: set[trio.lowlevel.Task] = set()
         self._runner: Any = None
+        self._task: trio.lowlevel.Task | None = None
 
     async def begin(self) -> None:
         """To be called in a task, once. Of several in one run, only the first may wait."""
         if _waiter.get() is not None:
             return
         _waiter.set(self)
+        self._task = trio.lowlevel.current_task()
         trio.lowlevel.add_instrument(self)
         for _ in range(2):  # by then, all tasks that were already runnable have run
             await trio.lowlevel.checkpoint()
@@ -47,6 +49,11 @@ class Idleness(trio.abc.Instrument):
         if _waiter.get() is self:
             _waiter.set(None)
             trio.lowlevel.remove_instrument(self)
+
+    def lend_trio(self) -> None:
+        """Lets the calling thread wake tasks, as our task would. It may do so only while that waits in place of trio."""
+        context = trio._core._run.GLOBAL_RUN_CONTEXT
+        context.runner, context.task = self._runner, self._task  # type: ignore[assignment]
 
     def task_scheduled(self, task: trio.lowlevel.Task) -> None:
         self.runnable.add(task)

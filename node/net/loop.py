@@ -2,19 +2,23 @@
 
 While clients are active, the task waits for them itself, in place of trio. When they fall silent, it parks:
 it waits for its epoll in trio like any task, so that the bus and the timers of a quiet node do not pay for
-it.
+it. With worker threads it never parks, because they work only while it waits.
 """
 
 from __future__ import annotations
 
+import math
 import time
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 import trio
 
 from node.base.clock import Clock
 from node.net.idleness import Idleness
 from node.net.turns import Turns
+
+if TYPE_CHECKING:  # a node with one thread does not load it
+    from node.net.workers import Workers
 
 PARK_AFTER_S = 0.5
 
@@ -34,6 +38,7 @@ class EventLoop(Turns):
     def __init__(self, clock: Clock) -> None:
         super().__init__(clock)
         self._parked = trio.CancelScope()
+        self.threads: Workers | None = None
 
     def interrupt(self) -> None:
         """Ends the parked wait, because a client needs a turn."""
@@ -41,19 +46,25 @@ class EventLoop(Turns):
 
     async def run(self) -> None:
         """The task; runs until cancelled."""
-        idleness, threads = Idleness(), self.io_threads
-        if threads is not None:
-            self.add(threads.begin(), threads)
+        idleness = Idleness()
         await idleness.begin()
         try:
+            if self.threads is not None:
+                await self._run_beside(self.threads, idleness)
             while True:
                 await self._park()
                 if self.run_turns() and idleness.may_wait():
-                    await self._wait_for_trio(idleness)
+                    await self._wait_for_trio(idleness, PARK_AFTER_S)
         finally:
             idleness.end()
-            if threads is not None:
-                threads.end()
+
+    async def _run_beside(self, threads: Workers, idleness: Idleness) -> None:
+        threads.start(idleness)
+        try:
+            await self._wait_for_trio(idleness, math.inf)
+            raise RuntimeError(f"worker threads do not work with trio {trio.__version__}")
+        finally:
+            threads.end()
 
     async def _park(self) -> None:
         if not self.park(True):
@@ -64,13 +75,13 @@ class EventLoop(Turns):
         self.park(False)
         await trio.lowlevel.checkpoint_if_cancelled()  # no write may follow the final save
 
-    async def _wait_for_trio(self, idleness: Idleness) -> None:
+    async def _wait_for_trio(self, idleness: Idleness, silence_s: float) -> None:
         """Waits in place of trio for as long as clients keep coming."""
         trio.lowlevel.notify_closing(self.fileno())  # two epolls cannot poll each other
         self.poll_trio(idleness.descriptor)
         try:
             served_s = time.monotonic()
-            while idleness.may_wait() and time.monotonic() - served_s < PARK_AFTER_S:
+            while idleness.may_wait() and time.monotonic() - served_s < silence_s:
                 await trio.lowlevel.checkpoint()
                 if self.run_turns(idleness):
                     served_s = time.monotonic()

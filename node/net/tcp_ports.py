@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
+from node.base.parallel import without_node_lock
 from node.config import table as directives
 from node.config.config import Config
 from node.config.directive import ConfigError, Directive
@@ -63,7 +64,7 @@ class TcpPort:
                 set_tcp_options(each, config[directives.TCP_KEEPALIVE])
                 listener = Listener(each, self._accepted, lambda: config[per_turn], self._deps)
                 self._listeners.append(listener)
-                self._loop.add(each.fileno(), listener)
+                self._loop.add_to_all(each.fileno(), listener)
         self._bound = (addresses, port)
 
     def _follow_keepalive(self, keepalive_s: int) -> None:
@@ -110,22 +111,25 @@ class Handshake:
         self.deadline_s = deadline_s
         self._loop = loop
         self._ended: Ended | None = ended
-        loop.add(socket.fileno(), self)
+        loop.add_to_any(socket.fileno(), self)
 
-    def readable(self) -> None:
+    def readable(self) -> bool:
+        """Takes the next step. This needs no `end_turn`."""
         if self._ended is None:
-            return  # the event belongs to the connection that replaced this handshake
+            return True  # the event belongs to the connection that replaced this handshake
         try:
-            events = self.socket.handshake()
+            events = without_node_lock(self.socket.handshake)
         except OSError as failed:
             self.end(str(failed))
-            return
+            return True
         if events:
             self._loop.modify(self.socket.fileno(), events)
         else:
             self.end(None)
+        return True
 
-    writable = readable
+    def writable(self) -> None:
+        self.readable()
 
     def hung_up(self) -> None:
         self.end("the connection was closed during the TLS handshake")

@@ -3,15 +3,19 @@
 from cpython.object cimport PyObject
 from libc.stdint cimport int64_t, uint32_t
 
+from node.base.clock cimport time_of_day, timespec
 from node.client.client cimport Client
 from node.client.held cimport Batch
 from node.client.queue cimport Queue
 from node.net.connections cimport Connections
-from node.net.io_threads cimport Message
 from node.net.system cimport epoll_event
 
 cdef enum:
     EVENTS_MAX = 1024
+    MS = 1000000  # nanoseconds
+    SLICE_NS = 2 * MS
+    HOOKS_MS = 80  # below any workable node timeout: a primary that was stopped for that long must notice
+    WORKERS_HOOKS_MS = 56  # workers wake the main thread for the hooks in good time
 
 
 cdef class Holder:
@@ -25,20 +29,42 @@ cdef class Turns(Connections):
     cdef epoll_event[EVENTS_MAX] _events
     cdef int _event_count, _next_event
     cdef int _trio_fd  # -1 unless it is polled here
-    cdef int _load  # average number of ready sockets per turn, in units of 2^-LOAD_BITS
     cdef int64_t _turn_ms, _hooks_ms, _due_ns, _slice_end_ns
 
+    # With worker threads
+    cdef public int64_t patience_ms
+    cdef Queue* all_replicas  # the main thread's queue
+    cdef object failure  # of a worker, or None
+    cdef int _alarm  # a descriptor by which other threads wake this one, or -1
+    cdef bint is_waiting  # in its epoll, and not woken yet
+    cdef bint _is_alerted
+    cdef bint _is_polling, _is_stale  # a socket has left while it was polling
+    cdef int64_t _alone_since_ns
+    cdef bint _stands_in
+
+    cdef int open_alarm(self) except -1
     cdef int _run_turns(self, object idleness, set runnable) except -1 nogil
     cdef bint _has_work(self) noexcept nogil
     cdef int _poll(self, int timeout_ms) except -1 nogil
+    cdef int _wait_beside_workers(self, int timeout_ms) except -2 nogil
+    cdef int take_events(self, Turns loop, int count) except -1 nogil
     cdef int _begin_turn(self, int64_t now, bint is_first) except -1 nogil
     cdef bint _serve_events(self) except -1 nogil
+    cdef bint _must_pause(self) noexcept nogil
     cdef int _serve(self, int fd, uint32_t events) except -1 nogil
     cdef int _serve_source(self, PyObject* source, uint32_t events) except -1 nogil
-    cdef int _serve_handed_in(self) except -1 nogil
-    cdef int _serve_message(self, Client client, const Message* message) except -1 nogil
-    cdef int _contain(self, PyObject* source) except -1 with gil
+    cdef int _contain(self, PyObject* source) except -1 nogil
     cdef int _end_turn(self) except -1 nogil
+    cdef inline PyObject* _loop_at(self, Py_ssize_t at) noexcept nogil
+    cdef bint _serve_resumed(self) except -1 nogil
+    cdef int _serve_deferred(self, Client client) except -1 nogil
     cdef int _resume(self, Client client) except -1 nogil
+    cdef int _write_changes(self, bint has_run_python) except -1 nogil
+    cdef int _after_python(self) except -1 nogil
     cdef bint _flush_next(self, Queue* clients) except -1 nogil
-    cdef int _flush_pushes(self) except -1 nogil
+    cdef int _flush_pushes(self, Turns loop) except -1 nogil
+
+
+cdef inline int64_t wall_ms() noexcept nogil:
+    cdef timespec time = time_of_day()
+    return <int64_t> time.tv_sec * 1000 + time.tv_nsec // MS

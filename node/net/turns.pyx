@@ -13,35 +13,43 @@ before it polls: no client is served twice before all are served once.
 
 Turns run without the GIL. It is taken for what is written in Python: some commands, the hooks, accepting and
 closing a connection.
+
+Each worker thread (workers.pyx) runs turns too. The main thread lets them work while it waits in its epoll, and runs
+alone at all other times. If that lasts for longer than a slice, it *stands in* for them: it serves their sockets itself.
 """
 
 from libc.errno cimport EINTR, errno
+from libc.stdint cimport uint64_t
 from libc.string cimport strerror
+from posix.unistd cimport close
 
 from node.base.borrowed cimport count_in, is_instance, item_at, length_of, raise_pending
-from node.base.clock cimport Clock, now_ns, time_of_day, timespec
+from node.base.clock cimport Clock, now_ns
+from node.base.parallel cimport add_count, give_node_lock, is_parallel, lock_node, take_node_lock
 from node.client.client cimport READABLE, WRITABLE
 from node.client.queue cimport dequeue, enqueue, has_items
 from node.dispatch.dispatcher cimport Dispatcher
+from node.dispatch.exclusion cimport BACKGROUND, COMMAND, REPLICATION, Reason, begin_exclusive, charge_to, end_exclusive
 from node.dispatch.propagation cimport Writer
 from node.engine.core.memory cimport is_exhausted
-from node.net.io_threads cimport ENDED, LOAD_BITS, RECEIVED, STUCK, IoThreads
 from node.net.source cimport Source
-from node.net.system cimport EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP, epoll_wait, poll_for
+from node.net.system cimport (
+    EFD_CLOEXEC, EFD_NONBLOCK, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP, epoll_wait, eventfd,
+    eventfd_read, eventfd_write, poll_for,
+)
+from node.registry.command cimport Command
+
+from node.dispatch.exclusion import briefly_alone
 
 cdef enum:
-    MS = 1000000  # nanoseconds
-    SLICE_NS = 2 * MS
     PUSHES_NS = MS
     PUSHES_BETWEEN_CLOCK_READS = 16
-    HOOKS_MS = 80  # below any workable node timeout: a primary that was stopped for that long must notice
     AHEAD_MS = 24
-    LOAD_TURNS_BITS = 5  # the load is a moving average over about 2 ** 5 turns
+    CHANCE_NS = 100000  # a sleeping worker needs about so long to get going
     WAIT_MS_MAX = 1 << 30
 
 # For catching an exception: see `raise_pending`
 ctypedef int (*OfSource)(Turns loop, PyObject* source, uint32_t events) noexcept nogil
-ctypedef int (*OfMessage)(Turns loop, Client client, const Message* message) noexcept nogil
 ctypedef int (*OfClient)(Turns loop, Client client) noexcept nogil
 
 
@@ -61,14 +69,27 @@ cdef class Turns(Connections):
     - `before_sleep`: after those, if Python has run.
 
     `holder` gets the held replies of each turn. `connect_to` must be called before the first turn.
+
+    While the main thread waits for a long command, the other workers go on until `now_and_then` is `patience_ms` old.
+    With 0 they never wait for those hooks.
     """
 
     def __init__(self, Clock clock not None):
-        self.clock, self._trio_fd = clock, -1
+        self.clock, self._trio_fd, self._alarm, self.all_replicas = clock, -1, -1, &self.replicas
         self.now_and_then, self.writers, self.before_sleep = [], [], []
 
-    def connect_to(self, Dispatcher dispatcher not None, IoThreads io_threads):
-        self.dispatcher, self.stats, self.io_threads = dispatcher, dispatcher.stats, io_threads
+    def __dealloc__(self):
+        if self._alarm > 0:
+            close(self._alarm)
+
+    def connect_to(self, Dispatcher dispatcher not None):
+        self.dispatcher, self.stats = dispatcher, dispatcher.stats
+
+    cdef int open_alarm(self) except -1:
+        self._alarm = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)
+        if self._alarm < 0 or poll_for(self.epoll, EPOLL_CTL_ADD, self._alarm, EPOLLIN):
+            raise OSError(errno, strerror(errno).decode())
+        return 0
 
     def fileno(self):
         return self.epoll
@@ -91,12 +112,18 @@ cdef class Turns(Connections):
         with gil:
             self.interrupt()
 
-    cpdef remove(self, int fd):
+    cdef void alert(self) noexcept nogil:
+        self._is_alerted = True
+        if self.is_waiting:
+            self.is_waiting = False
+            eventfd_write(self._alarm, 1)
+
+    cdef void forget_events(self, int fd) noexcept:
         cdef int number
         for number in range(self._next_event, self._event_count):
             if self._events[number].data.fd == fd:
-                self._events[number].events = 0  # the descriptor may be reused before its turn
-        Connections.remove(self, fd)
+                self._events[number].events = 0
+        self._is_stale |= self._is_polling
 
     # Turns
 
@@ -111,6 +138,7 @@ cdef class Turns(Connections):
         cdef int64_t began, now = now_ns()
         cdef bint is_wanted = idleness is None, is_due_known = is_wanted
         cdef int timeout_ms, turns = 0
+        cdef Py_ssize_t at
         self._slice_end_ns = now + SLICE_NS
         while True:
             if not is_due_known:
@@ -131,8 +159,9 @@ cdef class Turns(Connections):
             is_wanted |= self._serve_events()
             is_due_known = is_wanted or not self.dispatcher.has_run_python
             self._end_turn()
-            if length_of(self.removed):
-                self.free_removed()
+            for at in range(length_of(self.workers) + 1):
+                if length_of((<Turns> self._loop_at(at)).removed):
+                    self.free_removed(<Turns> self._loop_at(at))
             turns += 1
             began, now = now, now_ns()
             self.stats.turn_ended(now - began)
@@ -141,56 +170,107 @@ cdef class Turns(Connections):
         """Whether a turn is needed although no socket may be ready."""
         return (
             self._next_event < self._event_count or has_items(&self.with_pushes) or has_items(&self.resumed)
-            or has_items(&self.with_output) or length_of(self.removed)
-            or (self.io_threads is not None and not self.io_threads.may_sleep())
+            or has_items(&self.with_output) or has_items(&self.replicas) or length_of(self.removed) or self._is_alerted
+            or self.holding != NULL
         )
 
     cdef int _poll(self, int timeout_ms) except -1 nogil:
         """Fetches the ready sockets; returns whether trio has work."""
-        cdef int number, count = epoll_wait(self.epoll, self._events, EVENTS_MAX, timeout_ms)
+        cdef Py_ssize_t at
+        cdef int count, is_wanted
+        if timeout_ms and length_of(self.workers):
+            count = self._wait_beside_workers(timeout_ms)
+        else:
+            count = epoll_wait(self.epoll, self._events, EVENTS_MAX, timeout_ms)
+        self._next_event = self._event_count = 0
+        is_wanted = self.take_events(self, count)
+        self._stands_in = length_of(self.workers) and now_ns() > self._alone_since_ns + SLICE_NS
+        for at in range(length_of(self.workers) if self._stands_in else 0):
+            count = (EVENTS_MAX - self._event_count) // (length_of(self.workers) - at)
+            count = epoll_wait((<Turns> item_at(self.workers, at)).epoll, &self._events[self._event_count], count, 0) if count else 0
+            self.take_events(<Turns> item_at(self.workers, at), count)
+            self._is_alerted |= has_items(&(<Turns> item_at(self.workers, at)).resumed)
+            self._is_alerted |= has_items(&(<Turns> item_at(self.workers, at)).with_pushes)
+        return is_wanted
+
+    cdef int _wait_beside_workers(self, int timeout_ms) except -2 nogil:
+        """Has the result of `epoll_wait`."""
+        cdef int64_t since_ns = now_ns()
+        cdef Py_ssize_t at
+        cdef int count, error
+        end_exclusive()
+        for at in range(length_of(self.workers)):
+            if (<Turns> item_at(self.workers, at))._has_work():
+                (<Turns> item_at(self.workers, at)).alert()
+        self.is_waiting = True
+        give_node_lock()
+        count = epoll_wait(self.epoll, self._events, EVENTS_MAX, timeout_ms)
+        error = errno
+        take_node_lock()
+        self.is_waiting = False
+        begin_exclusive(BACKGROUND, False)
+        if now_ns() > since_ns + CHANCE_NS:
+            self._alone_since_ns = now_ns()
+        if self.failure is not None:
+            with gil:
+                raise self.failure
+        self.dispatcher.serve_left_waiters()
+        (&errno)[0] = error
+        return count
+
+    cdef int take_events(self, Turns loop, int count) except -1 nogil:
+        """Keeps the `count` events of sockets that were fetched from a loop's epoll; returns whether trio has work."""
+        cdef int number, end = self._event_count + max(count, 0)
+        cdef bint is_wanted = count < 0
+        cdef uint64_t alarms
         if count < 0 and errno != EINTR:
             return _raise_os_error(errno)
-        self._next_event, self._event_count = 0, max(count, 0)
-        for number in range(count):
-            if self._events[number].data.fd == self._trio_fd:
-                self._event_count -= 1
-                self._events[number] = self._events[self._event_count]
-                return True
-        return count < 0
+        for number in range(self._event_count, end):
+            if self._events[number].data.fd == loop._trio_fd:
+                is_wanted = True
+            elif self._events[number].data.fd != loop._alarm:
+                self._events[self._event_count] = self._events[number]
+                self._event_count += 1
+            elif loop is self:
+                eventfd_read(self._alarm, &alarms)
+        return is_wanted
 
     cdef int _begin_turn(self, int64_t now, bint is_first) except -1 nogil:
         """Raises MemoryError if the node is out of memory and must exit."""
-        cdef timespec time = time_of_day()
-        cdef int64_t now_ms = <int64_t> time.tv_sec * 1000 + time.tv_nsec // MS, since_ms = now_ms - self._hooks_ms
+        cdef int64_t now_ms = wall_ms(), since_ms = now_ms - self._hooks_ms
+        cdef int64_t period_ms = WORKERS_HOOKS_MS if length_of(self.workers) else HOOKS_MS
         if is_exhausted():
             raise MemoryError
+        self.dispatcher.has_run_python |= self._is_alerted
         if now_ms == self._turn_ms and not is_first:
             return 0
         self._turn_ms = now_ms
         self.clock.refresh()
-        if not 0 <= since_ms < HOOKS_MS or (since_ms >= AHEAD_MS and 0 < self._due_ns - now < AHEAD_MS * MS):
+        if not 0 <= since_ms < period_ms or (since_ms >= AHEAD_MS and 0 < self._due_ns - now < AHEAD_MS * MS):
             self._hooks_ms, self.dispatcher.has_run_python = now_ms, True
             _call_each(self.now_and_then)
         return 0
 
     cdef bint _serve_events(self) except -1 nogil:
         """Serves the ready sockets; True if the slice has ended before the last."""
-        cdef int count = self._event_count - self._next_event
         while self._next_event < self._event_count:
             self._next_event += 1
             self._serve(self._events[self._next_event - 1].data.fd, self._events[self._next_event - 1].events)
-            if self._next_event < self._event_count and now_ns() > self._slice_end_ns:
+            if self._next_event < self._event_count and (now_ns() > self._slice_end_ns or self._must_pause()):
                 return True
-        if self.io_threads is not None:
-            self._load += (count + self._serve_handed_in() << LOAD_BITS) - self._load >> LOAD_TURNS_BITS
-            self.io_threads.follow(self._load)
+        return False
+
+    cdef bint _must_pause(self) noexcept nogil:
+        """Whether another thread waits for this turn to end."""
         return False
 
     cdef int _serve(self, int fd, uint32_t events) except -1 nogil:
         cdef PyObject* source = item_at(self.sources, fd)
-        if not events or source == <PyObject*> None or (self.io_threads is not None and self.io_threads.holds(fd)):
+        if not events or source == <PyObject*> None:
             return 0
-        return self._contain(source) if (<OfSource> Turns._serve_source)(self, source, events) < 0 else 0
+        if (<OfSource> Turns._serve_source)(self, source, events) < 0:
+            self._contain(source)
+        return 0
 
     cdef int _serve_source(self, PyObject* source, uint32_t events) except -1 nogil:
         if is_instance(source, <PyObject*> Client):
@@ -199,64 +279,51 @@ cdef class Turns(Connections):
             if events & EPOLLIN:
                 self.read(<Client> source)
             elif events & (EPOLLHUP | EPOLLRDHUP | EPOLLERR):
-                self.disconnect(<Client> source, "the client closed the connection")
+                (<Client> source).host.disconnect(<Client> source, "the client closed the connection")
             if events & EPOLLOUT:
                 (<Client> source).schedule()
         elif events & EPOLLIN and is_instance(source, <PyObject*> Source):
+            if length_of(self.workers):
+                charge_to(REPLICATION)
             (<Source> source).read()
+            if length_of(self.workers):
+                charge_to(BACKGROUND)
         elif _call_source(<object> source, events):
             self.dispatcher.has_run_python = True
         return 0
 
-    cdef int _contain(self, PyObject* source) except -1 with gil:
-        try:
-            raise_pending()
-        except Exception as failed:  # a bug costs only this client
-            self.dispatcher.has_run_python = True
-            self.dispatcher.containment.source_failed(failed, <object> source)
+    cdef int _contain(self, PyObject* source) except -1 nogil:
+        lock_node()
+        with gil:
+            try:
+                raise_pending()
+            except Exception as failed:  # a bug costs only this client
+                with briefly_alone(BACKGROUND):
+                    self.dispatcher.has_run_python = True
+                    self.dispatcher.containment.source_failed(failed, <object> source)
         return 0
 
     def serve_input_of(self, Client client not None):
         """Reads a client's socket without an event: TLS may hold input that came with the handshake."""
-        self.read(client)
-
-    cdef int _serve_handed_in(self) except -1 nogil:
-        """Serves the input that I/O threads have received; returns the number of clients."""
-        cdef Message* message
-        cdef PyObject* client
-        cdef int count = 0
-        while (message := self.io_threads.next_message(self.is_pumping)) != NULL:
-            count += 1
-            client = item_at(self.sources, message.fd)
-            if (<OfMessage> Turns._serve_message)(self, <Client> client, message) < 0:
-                self._contain(client)
-            if now_ns() > self._slice_end_ns and not self.is_pumping:
-                break
-        return count
-
-    cdef int _serve_message(self, Client client, const Message* message) except -1 nogil:
-        if message.kind == RECEIVED:
-            self.received(client, <char*> (message + 1), message.size)
-            enqueue(&self._from_threads, <void*> client)
-            return 0
-        if message.kind == STUCK:
-            return self.watch(client, client.events | WRITABLE)
-        if message.kind == ENDED:
-            return self.disconnect(client, "the client closed the connection")
-        return self.broke(client, -message.kind)
+        if is_parallel:
+            client.has_unread = True
+            enqueue(&client.worker.resumed, <void*> client)
+            client.alert_worker()
+        else:
+            self.read(client)
 
     def pump(self):
         """Serves the other clients during a long command."""
         cdef epoll_event[64] events
+        cdef Turns loop
         cdef int number
         self.is_pumping = True
         try:
             self.clock.refresh()
-            for number in range(epoll_wait(self.epoll, events, 64, 0)):
-                if events[number].data.fd != self._trio_fd:
-                    self._serve(events[number].data.fd, events[number].events)
-            if self.io_threads is not None:
-                self._serve_handed_in()
+            for loop in (self, *self.workers):
+                for number in range(epoll_wait(loop.epoll, events, 64, 0)):
+                    if events[number].data.fd != loop._trio_fd and events[number].data.fd != loop._alarm:
+                        self._serve(events[number].data.fd, events[number].events)
             self.end_turn()
         finally:
             self.is_pumping = False
@@ -266,60 +333,115 @@ cdef class Turns(Connections):
     def end_turn(self):
         """Ends a turn. A task outside the loop must call it after producing replies or unblocking clients."""
         self.dispatcher.has_run_python = True
-        self._end_turn()
+        if not is_parallel:  # else the worker that calls it is about to end its own
+            self._end_turn()
 
     cdef int _end_turn(self) except -1 nogil:
-        cdef void* client
-        cdef Batch* batch
         cdef Py_ssize_t at
-        cdef bint has_run_python
-        while True:
+        cdef Batch* batch
+        cdef bint has_run_python, has_more = True
+        while has_more:
             self.dispatcher.serve_waiters()
-            while (client := dequeue(&self.resumed)) != NULL:
-                if (<OfClient> Turns._resume)(self, <Client> client) < 0:
-                    self._contain(<PyObject*> client)
+            self._serve_resumed()
             self.dispatcher.log.drain()
             has_run_python, self.dispatcher.has_run_python = self.dispatcher.has_run_python, False
-            if self.holding != NULL:
-                batch, self.holding = self.holding, NULL
-                self.holder.hold(batch)
-                self.dispatcher.log.is_dirty = True  # the replicas are asked to acknowledge
-            if has_run_python or self.dispatcher.log.is_dirty:
-                self.dispatcher.log.is_dirty, at = False, 0
-                while at < length_of(self.writers):
-                    (<Writer> item_at(self.writers, at)).end_turn()
-                    at += 1
-            if has_run_python:
-                _call_each(self.before_sleep)
-            self.dispatcher.effects.invalidation.broadcast()
-            if not has_items(&self.resumed) and self.holding == NULL:
-                break
-        while self._flush_next(&self.replicas) or self._flush_next(&self.with_output):
-            pass
-        if has_items(&self.with_pushes):
-            self._flush_pushes()
-        return self.answer_threads() if self.io_threads is not None else 0
+            for at in range(length_of(self.workers) + 1):
+                batch, (<Turns> self._loop_at(at)).holding = (<Turns> self._loop_at(at)).holding, NULL
+                if batch != NULL:
+                    self.holder.hold(batch)
+                    self.dispatcher.log.is_dirty[0] = True  # the replicas are asked to acknowledge
+            self._is_alerted = False
+            self._write_changes(has_run_python)
+            has_more = self._serve_resumed() or self.holding != NULL
+        for at in range(length_of(self.workers) + 1):
+            while self._flush_next(&(<Turns> self._loop_at(at)).with_output):
+                pass
+        for at in range(length_of(self.workers) + 1):
+            if has_items(&(<Turns> self._loop_at(at)).with_pushes):
+                self._flush_pushes(<Turns> self._loop_at(at))
+        return 0
+
+    cdef inline PyObject* _loop_at(self, Py_ssize_t at) noexcept nogil:
+        """This loop, and then its workers."""
+        return item_at(self.workers, at - 1) if at else <PyObject*> self
+
+    cdef bint _serve_resumed(self) except -1 nogil:
+        """Returns whether there were any."""
+        cdef void* client
+        cdef Py_ssize_t at
+        cdef bint has_served = False
+        while (client := dequeue(&self.deferred)) != NULL:
+            has_served = True
+            if (<OfClient> Turns._serve_deferred)(self, <Client> client) < 0:
+                self._contain(<PyObject*> client)
+        for at in range(length_of(self.workers) + 1 if self._stands_in or self.is_pumping else 1):
+            while not self._must_pause() and (client := dequeue(&(<Turns> self._loop_at(at)).resumed)) != NULL:
+                has_served = True
+                if (<OfClient> Turns._resume)(self, <Client> client) < 0:
+                    self._contain(<PyObject*> client)
+        return has_served
+
+    cdef int _serve_deferred(self, Client client) except -1 nogil:
+        """Does what a worker has left to the main thread."""
+        cdef int reason = client.deferral
+        cdef PyObject* command = client.command
+        cdef int64_t spent_ns
+        client.deferral = 0
+        if client.close_reason is not None and client.is_connected:
+            return self.disconnect(client, client.close_reason)
+        charge_to(<Reason> reason)
+        self._resume(client)
+        client.schedule()
+        spent_ns = charge_to(BACKGROUND)
+        if reason == COMMAND and command != NULL:
+            add_count(&(<Command> command).counts.exclusive_ns, spent_ns)
+        return 0
 
     cdef int _resume(self, Client client) except -1 nogil:
         """Serves the input that waited while the client was blocked."""
         if client.has_overflowed:
             client.enforce_output_limit()
-        if not client.closing and client.block == NULL and not client.depth:
+        if not client.closing and client.block == NULL and not client.depth and not client.deferral:
             self.watch(client, client.events | READABLE)
+            if client.has_unread:
+                client.has_unread = False
+                return self.read(client)
             self.serve_input(client)
         return 0
 
+    cdef int _write_changes(self, bint has_run_python) except -1 nogil:
+        """All that must precede the replies."""
+        cdef Py_ssize_t at = 0
+        if has_run_python or self.dispatcher.log.is_dirty[0]:
+            self.dispatcher.log.is_dirty[0] = False
+            while at < length_of(self.writers):
+                (<Writer> item_at(self.writers, at)).end_turn()
+                at += 1
+        if has_run_python:
+            self._after_python()
+        self.dispatcher.effects.invalidation.broadcast()
+        while self._flush_next(self.all_replicas):
+            pass
+        return 0
+
+    cdef int _after_python(self) except -1 nogil:
+        return _call_each(self.before_sleep)
+
     cdef bint _flush_next(self, Queue* clients) except -1 nogil:
         """False if there is none."""
-        cdef void* client = dequeue(clients)
+        cdef void* client
+        if self._is_alerted and is_parallel:  # while we were sending, another worker has told a client of its changes
+            self._is_alerted = False
+            self._write_changes(False)
+        client = dequeue(clients)
         if client != NULL and (<OfClient> Connections.flush)(self, <Client> client) < 0:
             self._contain(<PyObject*> client)
         return client != NULL
 
-    cdef int _flush_pushes(self) except -1 nogil:
+    cdef int _flush_pushes(self, Turns loop) except -1 nogil:
         cdef int64_t end_ns = 0
         cdef size_t count = 0
-        while self._flush_next(&self.with_pushes):
+        while self._flush_next(&loop.with_pushes):
             count += 1
             if count % PUSHES_BETWEEN_CLOCK_READS == 0:
                 end_ns = end_ns or now_ns() + PUSHES_NS

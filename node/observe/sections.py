@@ -46,7 +46,7 @@ _PLATFORM = {
     "arch_bits": 64 if sys.maxsize > 2**32 else 32,
     "monotonic_clock": "POSIX clock_gettime",
     "multiplexing_api": "epoll",
-    "atomicvar_api": "atomic-builtin",  # used by the I/O threads: node.net.io_threads
+    "atomicvar_api": "atomic-builtin",  # node.base.atomics
     "python_version": platform.python_version(),
     **({} if _COMPILER is None else {"gcc_version": _COMPILER[1]}),
 }

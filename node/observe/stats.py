@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import deque
+from collections.abc import Callable
 from itertools import repeat
 
 from node.base.counters import Counters
@@ -59,6 +60,7 @@ class Stats(Counters):
         "expired_fields_actively",
         "input_rate",
         "internal_errors",
+        "on_reset",
         "output_buffer_disconnections",
         "output_rate",
         "query_buffer_disconnections",
@@ -77,6 +79,7 @@ class Stats(Counters):
 
     def __init__(self) -> None:
         self.sampled_s = 0.0
+        self.on_reset: list[Callable[[], None]] = []
         self.command_rate = Rate()
         self.input_rate = Rate()
         self.output_rate = Rate()
@@ -89,6 +92,8 @@ class Stats(Counters):
     def reset(self) -> None:
         """CONFIG RESETSTAT."""
         self.reset_counters()
+        for reset in self.on_reset:
+            reset()
         self.replication_input_bytes = 0
         self.replication_output_bytes = 0
         self.slot_import_bytes = 0

@@ -8,6 +8,7 @@ class CallCounts:
     total_ns: int
     failed: int
     rejected: int
+    exclusive_ns: int
 
     def add(self, elapsed_ns: int) -> None: ...
     def forget(self) -> None: ...

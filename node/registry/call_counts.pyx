@@ -10,6 +10,8 @@ from libc.stdint cimport int64_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.string cimport memset
 
+from node.base.atomics cimport peek_pointer, poke_pointer
+from node.base.parallel cimport add_count, lock_node
 from node.engine.core.memory cimport allocate, free
 
 
@@ -37,15 +39,27 @@ cdef inline int64_t _highest_ns(int row, int step) noexcept nogil:
     return step if not row else (<int64_t> (STEPS + step + 1) << row - 1) - 1
 
 
+cdef inline void* _zeros_at(void* pointer, size_t size) noexcept nogil:
+    """What a pointer points to; the first call allocates it."""
+    if peek_pointer(pointer) == NULL:
+        lock_node()
+        if peek_pointer(pointer) == NULL:
+            poke_pointer(pointer, memset(allocate(size), 0, size))
+    return peek_pointer(pointer)
+
+
 cdef class CallCounts:
-    """One command's counts: `calls` ran, `failed` of them with an error; `rejected` ones never ran."""
+    """One command's counts: `calls` ran, `failed` of them with an error; `rejected` ones never ran.
+
+    For `exclusive_ns` they kept the worker threads stopped.
+    """
 
     def __dealloc__(self):
         self.forget()
 
     def forget(self) -> None:
         cdef int row
-        self.calls = self.total_ns = self.failed = self.rejected = 0
+        self.calls = self.total_ns = self.failed = self.rejected = self.exclusive_ns = 0
         if self._rows != NULL:
             for row in range(ROWS):
                 free(self._rows[row])
@@ -56,15 +70,11 @@ cdef class CallCounts:
         """Counts `calls` calls that took `elapsed_ns` in total."""
         cdef int64_t each_ns = min(elapsed_ns // calls, <int64_t> NS_MAX)
         cdef int row = _row_of(each_ns)
-        self.calls += calls
-        self.total_ns += elapsed_ns
-        if self._rows == NULL:
-            self._rows = <int64_t**> allocate(ROWS * sizeof(int64_t*))
-            memset(self._rows, 0, ROWS * sizeof(int64_t*))
-        if self._rows[row] == NULL:
-            self._rows[row] = <int64_t*> allocate(STEPS * sizeof(int64_t))
-            memset(self._rows[row], 0, STEPS * sizeof(int64_t))
-        self._rows[row][each_ns >> (row - 1 if row else 0) & STEPS - 1] += calls
+        cdef int64_t** rows = <int64_t**> _zeros_at(&self._rows, ROWS * sizeof(int64_t*))
+        cdef int64_t* steps = <int64_t*> _zeros_at(&rows[row], STEPS * sizeof(int64_t))
+        add_count(&self.calls, calls)
+        add_count(&self.total_ns, elapsed_ns)
+        add_count(&steps[each_ns >> (row - 1 if row else 0) & STEPS - 1], calls)
 
     def add(self, int64_t elapsed_ns) -> None:
         """Counts one call."""

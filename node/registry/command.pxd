@@ -66,6 +66,8 @@ cdef class Command:
     cdef public int flags
     cdef public bint has_keys
     cdef readonly bint has_one_key, runs_script, reads_keys, touches_keys, is_quiet, is_queued, serves_subscribers, always_touches
+    cdef readonly bint runs_in_parallel  # it touches no data but the keys that `ranges` find
+    cdef readonly bint has_fixed_keys  # their positions depend on nothing but the number of arguments
     cdef public object run, service
     cdef public dict subcommands
     cdef public CommandIndex subcommand_index

@@ -18,6 +18,8 @@ class Command:
     flags: int
     has_keys: bool
     has_one_key: bool
+    has_fixed_keys: bool
+    runs_in_parallel: bool
     runs_script: bool
     reads_keys: bool
     is_write: bool

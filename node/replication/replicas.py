@@ -129,6 +129,10 @@ class Replica(Link):
         self._held.clear()
         self._held_bytes = 0
 
+    def unsent_bytes(self) -> int:
+        """The part of the stream that waits for this replica."""
+        return self._held_bytes + (self.client.output_bytes() if self.state is State.ONLINE else 0)
+
     def exceeds(self, limit: BufferLimit, now_ms: int) -> bool:
         """Whether the buffered stream exceeds client-output-buffer-limit for replicas."""
         size = self._held_bytes

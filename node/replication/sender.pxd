@@ -1,5 +1,6 @@
 """See sender.pyx."""
 
+from cpython.object cimport PyObject
 from libc.stdint cimport int64_t
 
 from node.base.clock cimport Clock
@@ -40,4 +41,6 @@ cdef class Sender(Writer):
 
     cdef int _send(self, bint with_next) except -1 nogil
     cdef int _send_to(self, Link link, const Output* data, bint with_next) except -1 nogil
+    cdef PyObject* _link_of(self, Client client) noexcept nogil
+    cdef bint needs_services(self, Client client) noexcept nogil
     cdef bint acknowledged(self, Client client, int64_t offset, int64_t synced_offset) except -1 nogil

@@ -4,7 +4,6 @@ releases the replies that waited for them. `ReplyQueue` and `Sender` are the bas
 the rest.
 """
 
-from cpython.object cimport PyObject
 from libc.string cimport memset, strlen
 
 from node.base.borrowed cimport item_at, length_of
@@ -158,28 +157,37 @@ cdef class Sender(Writer):
             with gil:
                 link.client.send_with_next(output_as_bytes(data))
         elif link.client.is_connected:
-            copy_output(data, link.client.open_output())
+            copy_output(data, &link.client.output)
         if link.client.output.size:  # ahead of the replies that acknowledge these writes
             enqueue(&link.client.host.replicas, <void*> link.client)
         return 0
 
+    cdef PyObject* _link_of(self, Client client) noexcept nogil:
+        """NULL if it is not a replica."""
+        cdef Py_ssize_t at
+        for at in range(length_of(self.replicas.all) if client.is_replica else 0):
+            if (<Link> item_at(self.replicas.all, at)).client is client:
+                return item_at(self.replicas.all, at)
+        return NULL
+
+    cdef bint needs_services(self, Client client) noexcept nogil:
+        """Whether more than the waiting replies and clients depend on this client's next acknowledgement."""
+        cdef PyObject* link = self._link_of(client)
+        return link != NULL and (
+            not (<Link> link).has_loaded or (<Link> link).starts_on_ack or length_of(self.replicas.on_ack) or self.has_too_few
+            or self.confirmation.is_short
+        )
+
     cdef bint acknowledged(self, Client client, int64_t offset, int64_t synced_offset) except -1 nogil:
         """REPLCONF ACK; `synced_offset` is its FACK, what the replica has on disk. True if services were called."""
-        cdef PyObject* link = NULL
-        cdef Py_ssize_t at
-        for at in range(length_of(self.replicas.all)):
-            if (<Link> item_at(self.replicas.all, at)).client is client:
-                link = item_at(self.replicas.all, at)
-        if link == NULL or not client.is_replica:
+        cdef PyObject* link = self._link_of(client)
+        if link == NULL:
             return False
         (<Link> link).ack_offset = max((<Link> link).ack_offset, offset)
         (<Link> link).synced_offset = max((<Link> link).synced_offset, synced_offset)
         (<Link> link).ack_ms = self._clock.steady()
         self.confirmation.acknowledged()
-        cdef bint is_unusual = (
-            not (<Link> link).has_loaded or (<Link> link).starts_on_ack or length_of(self.replicas.on_ack) or self.has_too_few
-            or self.confirmation.is_short
-        )
+        cdef bint is_unusual = self.needs_services(client)
         if is_unusual:
             with gil:
                 self.heard_from(<Link> link)

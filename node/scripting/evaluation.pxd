@@ -1,5 +1,7 @@
 """See evaluation.pyx."""
 
+from libc.stdint cimport int64_t
+
 from node.dispatch.call cimport Call
 from node.scripting.runs cimport ScriptCalls
 
@@ -9,6 +11,7 @@ cdef class Evaluation:
     cdef readonly object scripts
     cdef public object loaded
     cdef public set debugged
+    cdef public int64_t one_at_a_time_ns
     cdef dict _by_text, _by_name
 
     cdef int eval(self, Call call, bint by_name, bint read_only) except -1

@@ -1,3 +1,4 @@
+from node.dispatch.claims import Reach
 from node.scripting.libraries import FunctionLibraries
 from node.scripting.scripts import Scripts
 from node.scripting.supervision import Runs
@@ -9,5 +10,7 @@ class Evaluation:
     scripts: Scripts
     loaded: FunctionLibraries | None
     debugged: set[int]
+    one_at_a_time_ns: int
     def __init__(self, runs: Runs, scripts: Scripts) -> None: ...
+    def reach_of(self, call: object) -> Reach: ...
     def flags_of(self, call: object) -> int: ...

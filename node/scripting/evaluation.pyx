@@ -4,9 +4,10 @@
 This is the part of `node.scripting.service.Scripting` that every run passes. Compiling a script is left to it.
 """
 
-from libc.stdint cimport int64_t
-
+from node.base.clock cimport now_ns
+from node.base.parallel cimport is_parallel, lock_node, unlock_node
 from node.client.modes cimport NO_SLOT
+from node.dispatch.claims cimport ANY_KEYS, DECLARED_KEYS, UNKNOWN
 from node.dispatch.dispatcher cimport Dispatcher
 from node.engine.core.numbers cimport parse_integer
 from node.registry.command cimport DENYOOM, MAY_REPLICATE, READONLY, STALE, WRITE
@@ -23,7 +24,10 @@ cdef enum:
 
 
 cdef class Evaluation:
-    """`loaded` has the function libraries, or is None. `debugged` has the ids of the clients that want the debugger."""
+    """`loaded` has the function libraries, or is None. `debugged` has the ids of the clients that want the debugger.
+
+    For `one_at_a_time_ns`, worker threads have run scripts that may touch any key.
+    """
 
     def __init__(self, ScriptCalls runs not None, scripts):
         self.runs, self.scripts, self._by_text, self._by_name = runs, scripts, scripts.by_text, scripts.by_name
@@ -40,9 +44,13 @@ cdef class Evaluation:
             call.client.slot = max(call.slot, 0)
             return call.reply_bytes(self.debugger.begin(call.client, call.arguments(), key_count, read_only))
         script = (self._by_name if by_name else self._by_text).get(given)
-        if script is None or script.interpreter.broken:
-            script = self.compile(given, by_name)
-        self._perform(call, script.name, script.flags, NO_LIBRARY, script.interpreter, key_count, read_only)
+        if is_parallel and not (<Dispatcher> call.dispatcher).claims.locks.has_token:
+            interpreter = self.compile_for_worker(script)
+        else:
+            if script is None or script.interpreter.broken:
+                script = self.compile(given, by_name)
+            interpreter = script.interpreter
+        self._perform(call, script.name, script.flags, NO_LIBRARY, interpreter, key_count, read_only)
         if not script.is_kept and script is not self.scripts.last:
             self.scripts.used(script)
         return 0
@@ -58,23 +66,31 @@ cdef class Evaluation:
     cdef int _perform(self, Call call, bytes name, flags, int library, interpreter, int key_count, bint read_only) except -1:
         cdef Run run = Run.__new__(Run, call.client, None, name, flags, library != NO_LIBRARY)
         cdef Bridge bridge = interpreter.bridge
+        cdef ScriptCalls runs = <ScriptCalls?> bridge.commands
         cdef size_t start = call.out_bytes
         cdef Job job
         cdef int arg
         cdef bint is_done
         run.caller, run.slot = call, call.locate(3).slot if key_count else NO_SLOT
-        self.runs.check(run, read_only)
+        runs.check(run, read_only)
         job.name, job.name_bytes, job.library, job.key_count = name, len(name), library, key_count
         job.count, job.argv, job.sizes, job.args_bytes = call.argc - 3, &call.argv[3], &call.sizes[3], 0
         for arg in range(3, call.argc):
             job.args_bytes += call.sizes[arg]
         if not bridge.fits(3 * job.args_bytes):
             return call.fail(NO_MEMORY)
-        self.runs.begin(run)
+        runs.begin(run)
         try:
-            is_done = bridge.perform(&job, call)
+            if is_parallel:
+                with nogil:
+                    unlock_node()
+                    is_done = bridge.perform(&job, call)
+                    lock_node()
+                self.one_at_a_time_ns += now_ns() - run.started_ns if runs is self.runs else 0
+            else:
+                is_done = bridge.perform(&job, call)
         finally:
-            self.runs.finish(run)
+            runs.finish(run)
         if not is_done:
             interpreter.broken = True
         if bridge.failure is not None:
@@ -86,6 +102,19 @@ cdef class Evaluation:
         if call.out[start] == c"-" and not job.is_counted:
             (<Dispatcher> call.dispatcher).stats.count_error(call.out + start + 1, call.out_bytes - start - 3)
         return 0
+
+    def reach_of(self, Call call not None):
+        """Which keys a request that runs a script may touch."""
+        if self.debugged and call.client.id in self.debugged:
+            return UNKNOWN
+        if call.command.name.startswith(b"FCALL"):  # a library may keep state in its Lua state, so there is only one
+            return UNKNOWN if self.loaded is None else ANY_KEYS
+        script = (self._by_name if call.command.name.startswith(b"EVALSHA") else self._by_text).get(call.argv[1][:call.sizes[1]])
+        if script is None:
+            return UNKNOWN
+        if script.is_confined is None:
+            script.is_confined = self.is_confined(script)
+        return DECLARED_KEYS if script.is_confined else ANY_KEYS
 
     def flags_of(self, Call call not None):
         """The flags of a request that runs a script.

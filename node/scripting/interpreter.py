@@ -23,6 +23,7 @@ from typing import Any, Protocol
 from lupa import lua51
 
 from node.base.errors import CommandError
+from node.base.parallel import with_node_lock
 from node.base.version import REDIS_VERSION
 from node.scripting.lua import api
 from node.scripting.lua.bridge import Bridge, Commands
@@ -126,7 +127,7 @@ class Interpreter:
 
         def run(*args: Any) -> Any:
             try:
-                result = work(*args)
+                result = with_node_lock(work, *args)
             except BaseException as failed:  # noqa: BLE001  raised again by raise_kept
                 self.bridge.failure = self.bridge.failure or failed
                 return False

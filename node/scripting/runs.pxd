@@ -31,6 +31,7 @@ cdef class Run:
     cdef Call caller  # whose request it is, while `_argv` is None
     cdef int flags
     cdef int slot  # of its keys, or NO_SLOT
+    cdef bint is_alone  # it began beside other workers, and has stopped them
     cdef bint is_full  # memory was full when it started
     # The client's state before it, which it may change
     cdef Keyspace db
@@ -51,6 +52,7 @@ cdef class ScriptCalls(Commands):
     cdef int _check_state(self, int flags) except -1
     cpdef int begin(self, Run run) except -1
     cpdef int finish(self, Run run) except -1
-    cdef int _run_command(self) except -1
-    cdef bytes _refusal(self, Run run, Call call)
-    cdef bytes _route(self, Run run, Call call)
+    cdef int _run_command(self, Run run, Call call) except -1 nogil
+    cdef int _claim(self, Run run, Call call) except -1 nogil
+    cdef int _check_call(self, Run run, Call call) except -1 nogil
+    cdef int _route(self, Run run, Call call) except -1 nogil

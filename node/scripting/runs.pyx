@@ -1,21 +1,28 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """The running script: what it may do, and the commands that it calls.
 
-A node runs one script at a time, on behalf of one client. Its commands form a unit (`node.dispatch.dispatcher`):
+A dispatcher runs one script at a time, on behalf of one client. Its commands form a unit (`node.dispatch.dispatcher`):
 other clients see all of it or nothing, and replicas get its effects, never the script. While it runs, the script
 may change the client's database and protocol; both are restored after. `node.scripting.supervision` deals with
 scripts that run for long.
+
+On a worker thread, a script that may touch any key uses the main thread's dispatcher and Lua state, which it has to
+itself by its token (`node.dispatch.slot_locks`). So it can stop the other workers at any command, and go on as if there
+were none.
 
 Source: https://redis.io/docs/interact/programmability/, "Read-only scripts"; lua-api, "Script flags".
 """
 
 from cpython.object cimport PyObject
 
+from node.base.borrowed cimport bytes_in
 from node.base.clock cimport now_ns
+from node.base.parallel cimport is_parallel, lock_node
 from node.base.state cimport AOF_FAILED, FEW_REPLICAS, OUT_OF_MEMORY, REPLICA, SAVE_FAILED, STALE as IS_STALE
 from node.client.modes cimport NO_SLOT
 from node.dispatch.call cimport borrow_command
 from node.dispatch.checks cimport REJECTED, SERVED
+from node.dispatch.exclusion cimport SCRIPT, begin_exclusive, end_exclusive
 from node.dispatch.propagation cimport TO_ALL
 from node.engine.core.buffer cimport close, reserve
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX
@@ -106,6 +113,8 @@ cdef class ScriptCalls(Commands):
         """Makes `run` the current run until `finish`."""
         cdef Client client = run.client
         assert self.current is None, "scripts do not run scripts"
+        if is_parallel:
+            self._dispatcher.claims.use_in_this_thread()
         self.current, self._call = run, <Call> self._dispatcher.enter(client)
         run.db, run.reply_version, run.was_in_unit = client.db, client.reply_version, self._dispatcher.enter_unit(client)
         client.reply_version, client.in_script = 2, True
@@ -121,94 +130,115 @@ cdef class ScriptCalls(Commands):
         client.db, client.reply_version, client.in_script = run.db, run.reply_version, False
         self.current = self._call = None
         dispatcher.leave_unit(client, run.was_in_unit)
+        if is_parallel or run.is_alone:  # the dispatcher of the script's request may be another
+            dispatcher.serve_waiters()
+            dispatcher.log.drain()
+        if run.is_alone:
+            end_exclusive()
+            client.host.alert()
         if run.is_slow:
             self.slow_run_ended()
         return 0
 
     # Its commands
 
-    cdef bint serve(self, State* state, bint speaks_resp3, const char** reply, size_t* reply_bytes) except -1:
-        cdef Call call = self._call
+    cdef bint serve(self, State* state, bint speaks_resp3, const char** reply, size_t* reply_bytes) except -1 nogil:
         cdef int arg, count = lua.gettop(state)
         cdef char* digits = reserve(&self._numbers, count * DOUBLE_BYTES_MAX)
-        call.begin_args(count)
-        call.encoded, call.request_bytes = NULL, 0
+        self._call.begin_args(count)
+        self._call.encoded, self._call.request_bytes = NULL, 0
         for arg in range(count):
-            call.argv[arg] = argument_at(state, arg + 1, digits + arg * DOUBLE_BYTES_MAX, &call.sizes[arg])
-            if call.argv[arg] == NULL:
+            self._call.argv[arg] = argument_at(state, arg + 1, digits + arg * DOUBLE_BYTES_MAX, &self._call.sizes[arg])
+            if self._call.argv[arg] == NULL:
                 return False
-        call.client.reply_version = 3 if speaks_resp3 else 2
-        self._run_command()
-        reply[0], reply_bytes[0] = call.out, call.out_bytes
+        self._call.client.reply_version = 3 if speaks_resp3 else 2
+        self._run_command(self.current, self._call)
+        if is_parallel:
+            self._dispatcher.claims.let_go(True)
+        reply[0], reply_bytes[0] = self._call.out, self._call.out_bytes
         return True
 
     def call(self, list argv not None):
         """Like `redis.call`, for Python code; returns the reply."""
         self._call.use_args(argv)
-        self._run_command()
+        self._run_command(self.current, self._call)
         return self._call.take_reply()
 
-    cdef int _run_command(self) except -1:
-        cdef Call call = self._call
-        cdef PyObject* found = self._dispatcher.lookup(call)
-        cdef Command command = None if found == NULL else <Command> found
-        cdef bytes error
+    cdef int _run_command(self, Run run, Call call) except -1 nogil:
+        cdef PyObject* command = self._dispatcher.lookup(call)
         call.forget_reply()
-        if command is None:
-            error = b"ERR Unknown Redis command called from script"
-        elif not command.takes(call.argc):
-            error = b"ERR Wrong number of args calling Redis command from script"
+        call.error.size = 0
+        if command == NULL:
+            call.reply_error(b"ERR Unknown Redis command called from script")
+        elif not (<Command> command).takes(call.argc):
+            call.reply_error(b"ERR Wrong number of args calling Redis command from script")
         else:
-            call.prepare(command)
-            error = self._refusal(self.current, call)
-        if error is not None:
-            call.fail(error)
+            call.prepare(<Command> command)
+            self._check_call(run, call)
+        if call.error.size:
             self._dispatcher.write_error(call)
             return 0
-        self.current.wrote |= command.flags & WRITE != 0
+        run.wrote |= call.command.flags & WRITE != 0
         self._dispatcher.run(call)
         borrow_command(call, None)
         self._dispatcher.observers.end_run(call)  # Lua's time is not the next command's
         return 0
 
-    cdef bytes _refusal(self, Run run, Call call):
-        """Why the script may not call a command now, or None."""
+    cdef int _claim(self, Run run, Call call) except -1 nogil:
+        """On a worker thread: locks the command's slots, or stops the other workers."""
+        if self._dispatcher.claims.claim_in_script(call):
+            return 0
+        if not self._dispatcher.claims.locks.has_token:  # node.scripting.reach rules that out
+            return call.reply_error(b"ERR Script attempted to access a key that it has not declared")
+        begin_exclusive(SCRIPT, False)
+        run.is_alone = True
+        return 0
+
+    cdef int _check_call(self, Run run, Call call) except -1 nogil:
+        """Sets the call's error if the script may not make it now."""
         cdef int flags = call.command.flags, state = self._state.flags
         if flags & NOSCRIPT and not self.allows_all:
-            return b"ERR This Redis command is not allowed from script"
+            return call.reply_error(b"ERR This Redis command is not allowed from script")
         if call.permissions is not None and not self._dispatcher.checks.is_permitted(call):
-            if (error := self.deps.forbidden(run.client, call.command, call.arguments())) is not None:
-                return error
+            lock_node()
+            with gil:
+                call.fail(self.deps.forbidden(run.client, call.command, call.arguments()) or b"")
         if run.read_only and flags & (WRITE | MAY_REPLICATE):
-            return b"ERR Write commands are not allowed from read-only scripts."
-        if run.client.from_primary:
-            return None
+            call.reply_error(b"ERR Write commands are not allowed from read-only scripts.")
+        if call.error.size or run.client.from_primary:
+            return 0
         if state & IS_STALE and not flags & STALE:
-            return b"ERR Can not execute the command on a stale replica"
+            return call.reply_error(b"ERR Can not execute the command on a stale replica")
         if state and flags & WRITE and not run.wrote:
             if self._dispatcher.checks.check_state(call, flags) == REJECTED:
-                return call.error.start[:call.error.size]
+                return 0
             if run.is_full and flags & DENYOOM:
-                return b"OOM command not allowed when used memory > 'maxmemory'."
-        return self._route(run, call) if self._dispatcher.checks.is_clustered and call.command.has_keys else None
+                return call.reply_error(b"OOM command not allowed when used memory > 'maxmemory'.")
+        if is_parallel:
+            self._claim(run, call)
+        return self._route(run, call) if self._dispatcher.checks.is_clustered and call.command.has_keys and not call.error.size else 0
 
-    cdef bytes _route(self, Run run, Call call):
+    cdef int _route(self, Run run, Call call) except -1 nogil:
         call.locate_keys()
         if call.is_cross_slot:
-            return b"ERR Command '%b' in script attempted to access keys that don't hash to the same slot" % call.command.title
+            with gil:
+                return call.fail(
+                    b"ERR Command '%b' in script attempted to access keys that don't hash to the same slot" % call.command.title
+                )
         if call.slot == NO_SLOT:
-            return None
+            return 0
         if self._state.holds != NULL and self._state.holds[call.slot] and run.slot not in (NO_SLOT, call.slot):
             if call.command.flags & WRITE:  # the script could not wait for a slot that it did not name
-                return _in_script(b"TRYAGAIN", call.command)
-        cdef bint is_served = (<const char*> run.client.served)[call.slot] == SERVED
-        if not is_served and self._dispatcher.checks.route(call, call.slot, call.slot == run.slot):
-            return _in_script(call.error.start[:call.error.size], call.command)
+                with gil:
+                    return call.fail(_in_script(b"TRYAGAIN", call.command))
+        if bytes_in(run.client.served)[call.slot] != SERVED and self._dispatcher.checks.route(call, call.slot, call.slot == run.slot):
+            with gil:
+                return call.fail(_in_script(call.error.start[:call.error.size], call.command))
         if run.flags != UNDECLARED and not run.flags & ALLOW_CROSS_SLOT_KEYS:
             if run.slot != NO_SLOT and run.slot != call.slot:
-                return b"ERR Script attempted to access keys that do not hash to the same slot"
+                return call.reply_error(b"ERR Script attempted to access keys that do not hash to the same slot")
             run.slot = call.slot
-        return None
+        return 0
 
 
 cdef bytes _in_script(bytes refusal, Command command):

@@ -21,7 +21,7 @@ def sha1hex(text: bytes) -> bytes:
 
 
 class Script:
-    __slots__ = ("flags", "interpreter", "is_kept", "name", "text")
+    __slots__ = ("copies", "flags", "interpreter", "is_confined", "is_kept", "name", "text")
 
     def __init__(self, name: bytes, text: bytes, flags: ScriptFlag | None) -> None:
         self.name = name
@@ -29,6 +29,8 @@ class Script:
         self.flags = flags
         self.is_kept = False
         self.interpreter: Interpreter | None = None  # in which it is compiled
+        self.is_confined: bool | None = None  # to its declared keys; None until a worker thread asks
+        self.copies: set[Interpreter] = set()  # those of the worker threads in which it is compiled too
 
 
 class Scripts:
@@ -72,10 +74,13 @@ class Scripts:
         return script
 
     def _compile(self, script: Script, body: bytes, interpreter: Interpreter) -> None:
-        wrong = interpreter.compile(script.name, body)
-        if wrong is not None:
-            raise CommandError(b"ERR Error compiling script (new function): " + wrong)
+        _compile(script, body, interpreter)
         script.interpreter = interpreter
+
+    def copy_to(self, script: Script, interpreter: Interpreter) -> None:
+        """Raises CommandError, ScriptMemoryError."""
+        _compile(script, shebang(script.text)[1], interpreter)
+        script.copies = {interpreter, *(each for each in script.copies if not each.broken)}
 
     def _add(self, script: Script) -> None:
         while len(self._passing) >= EVAL_SCRIPTS_MAX:
@@ -92,8 +97,9 @@ class Scripts:
         del self.by_text[script.text]
         self._passing.pop(script.name, None)
         self.text_bytes -= len(script.text)
-        if script.interpreter is not None and not script.interpreter.broken:
-            script.interpreter.forget(script.name)
+        for interpreter in (script.interpreter, *script.copies):
+            if interpreter is not None and not interpreter.broken:
+                interpreter.forget(script.name)
 
     def used(self, script: Script) -> None:
         """Marks the script as the most recently used, and so the last to be evicted."""
@@ -110,3 +116,9 @@ class Scripts:
         self.last = None
         self._passing.clear()
         self.text_bytes = 0
+
+
+def _compile(script: Script, body: bytes, interpreter: Interpreter) -> None:
+    wrong = interpreter.compile(script.name, body)
+    if wrong is not None:
+        raise CommandError(b"ERR Error compiling script (new function): " + wrong)

@@ -3,6 +3,8 @@
 Scripts and functions have one interpreter each, created on first use. An interpreter that is broken, because
 Lua ran out of memory at a bad moment, is replaced. Scripts are then recompiled when they are called, and
 libraries are reloaded at once.
+
+Each worker thread has a further interpreter, for the scripts that touch only their declared keys.
 """
 
 from __future__ import annotations
@@ -12,9 +14,11 @@ from collections.abc import Callable
 from node.acl.service import Acl
 from node.base.clock import Clock
 from node.base.errors import CommandError
+from node.base.parallel import worker_number
 from node.base.state import ServerState
 from node.client.registry import Clients
 from node.config.config import Config
+from node.dispatch.dispatcher import Dispatcher
 from node.dispatch.propagation import PropagationLog
 from node.net.loop import EventLoop
 from node.observe.info import Derived, Fields, If, Of, Provider, Size, Sources
@@ -59,6 +63,7 @@ class Scripting(Evaluation):
         self._log = log
         self._for_scripts: Interpreter | None = None
         self._for_functions: Interpreter | None = None
+        self._for_workers: dict[int, Interpreter] = {}  # by number
         self.debugger = Debugger(
             self.runs,
             log,
@@ -107,6 +112,30 @@ class Scripting(Evaluation):
         except ScriptMemoryError:
             raise CommandError(NO_MEMORY) from None
 
+    def add_workers(self, dispatchers: list[Dispatcher]) -> None:
+        self.runs.of_workers += [self.runs.for_worker(dispatcher) for dispatcher in dispatchers]
+
+    def is_confined(self, script: Script) -> bool:
+        from node.scripting.reach import keeps_to_declared_keys  # only for worker threads
+
+        return keeps_to_declared_keys(script.text, self.runs.deps.table.resolve)
+
+    def compile_for_worker(self, script: Script) -> Interpreter:
+        """The calling worker's interpreter, with the script compiled in it. Raises CommandError."""
+        number = worker_number()
+        interpreter = self._for_workers.get(number)
+        if interpreter is None or interpreter.broken:
+            if interpreter is not None:
+                interpreter.close()
+            runs = self.runs.of_workers[number - 1]
+            interpreter = self._for_workers[number] = Interpreter(runs, runs, sha1hex, _knows_flags)
+        if interpreter not in script.copies:
+            try:
+                self.scripts.copy_to(script, interpreter)
+            except ScriptMemoryError:
+                raise CommandError(NO_MEMORY) from None
+        return interpreter
+
     def load_script(self, text: bytes) -> bytes:
         """SCRIPT LOAD: returns the script's SHA-1. Raises CommandError."""
         try:
@@ -116,6 +145,8 @@ class Scripting(Evaluation):
 
     def flush_scripts(self) -> None:
         self.scripts.clear()
+        while self._for_workers:
+            self._for_workers.popitem()[1].close()
         if self._for_scripts is not None:
             self._for_scripts.close()
             self._for_scripts = None
@@ -197,18 +228,22 @@ class Scripting(Evaluation):
 
     def memory_bytes(self) -> int:
         """What the interpreters hold, garbage included."""
-        scripts, functions = self._for_scripts, self._for_functions
-        held = 0 if scripts is None else scripts.memory_bytes
-        return held if functions is None else held + functions.memory_bytes
+        functions = self._for_functions
+        return self._scripts_bytes() + (0 if functions is None else functions.memory_bytes)
+
+    def _scripts_bytes(self) -> int:
+        held = 0 if self._for_scripts is None else self._for_scripts.memory_bytes
+        for interpreter in self._for_workers.values():
+            held += interpreter.memory_bytes
+        return held
 
     # INFO
 
     def info_memory(self) -> Provider:
         """Fields of INFO memory."""
-        for_scripts = Of(self, "_for_scripts")
         return Derived(
             _memory_fields,
-            If(for_scripts, lambda: for_scripts().memory_bytes, 0),
+            If(Of(self, "_for_scripts"), self._scripts_bytes, 0),
             self.memory_bytes,
             Of(self.scripts, "text_bytes"),
             Size(Of(self.scripts, "by_name")),

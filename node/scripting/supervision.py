@@ -25,6 +25,8 @@ from node.base.state import ServerState, StateFlag
 from node.client.client import Client
 from node.config.config import Config
 from node.config.table import BUSY_REPLY_THRESHOLD
+from node.dispatch.dispatcher import Dispatcher
+from node.dispatch.exclusion import Reason, briefly_alone
 from node.dispatch.propagation import PropagationLog
 from node.net.loop import EventLoop
 from node.observe.log import Log
@@ -46,14 +48,14 @@ class ScriptDeps:
     """What scripts need from the parts that are created later, and what the compiled calls ask."""
 
     table: Table
-    hear_peers: Callable[[], None]  # serves the cluster bus
+    hear_peers: Callable[[], None] | None  # serves the cluster bus
     is_ending: Callable[[], bool]  # whether a client has requested an immediate shutdown
     is_signalled: Callable[[], bool]  # whether a signal has requested an orderly shutdown
     forbidden: Callable[[Client, Command, list[bytes]], bytes | None]  # the ACL error, which is logged
 
 
 class Runs(ScriptCalls):
-    """One per node; the object that Lua calls (`node.scripting.interpreter.Surroundings`)."""
+    """One per dispatcher; the object that Lua calls (`node.scripting.interpreter.Surroundings`)."""
 
     def __init__(
         self,
@@ -72,6 +74,21 @@ class Runs(ScriptCalls):
         self._loop = loop
         self._acl = acl
         self._load_until_s = 0.0
+        self.of_workers: list[Runs] = []
+        self._main: Runs | None = None
+
+    def for_worker(self, dispatcher: Dispatcher) -> Runs:
+        runs = Runs(self._config, self._log, self._server_state, dispatcher.log, self._loop, self._acl)
+        runs.connect(dispatcher, self.deps)
+        runs._main = self
+        return runs
+
+    @property
+    def running(self) -> Run | None:
+        """For a thread that runs alone: a run of any thread. Slow ones that can still be killed come first."""
+        main = self._main or self
+        runs = [each.current for each in (main, *main.of_workers) if each.current is not None]
+        return min(runs, key=lambda run: (not run.is_slow, run.end is not None, run.wrote), default=None)
 
     @contextmanager
     def loading(self, from_primary: bool) -> Iterator[None]:
@@ -88,15 +105,24 @@ class Runs(ScriptCalls):
         now_ns = time.monotonic_ns()
         if run.end is not None or now_ns < run.next_poll_ns:
             return run.end
-        if now_ns > max(run.next_peers_ns, run.started_ns + _PEERS_FROM_NS):
-            self._propagation.flush()
-            self.deps.hear_peers()
+        if self.deps.hear_peers is not None and now_ns > max(
+            run.next_peers_ns, run.started_ns + _PEERS_FROM_NS
+        ):
+            with briefly_alone(Reason.SCRIPT):
+                self._propagation.flush()
+                self.deps.hear_peers()
             run.next_peers_ns = now_ns + _PEERS_POLL_NS
         run.next_poll_ns = now_ns + _POLL_NS
         if not run.is_slow:
             threshold_ms = self._config[BUSY_REPLY_THRESHOLD]
             if not threshold_ms or run.duration_ms < threshold_ms:
                 return None
+        with briefly_alone(Reason.SCRIPT):
+            self._serve_others(run)
+        return run.end
+
+    def _serve_others(self, run: Run) -> None:
+        if not run.is_slow:
             run.is_slow = True
             self._server_state.set(StateFlag.BUSY, True)
             self._log.warning(
@@ -109,10 +135,10 @@ class Runs(ScriptCalls):
             run.end = ENDED
         elif self.deps.is_signalled() and not run.wrote and not run.client.from_primary:
             run.end = run.end or _LEFT
-        return run.end
 
     def slow_run_ended(self) -> None:
-        self._server_state.set(StateFlag.BUSY, False)
+        with briefly_alone(Reason.SCRIPT):
+            self._server_state.set(StateFlag.BUSY, self.running is not None and self.running.is_slow)
 
     def log(self, level: int, text: bytes) -> None:
         say = (self._log.debug, self._log.verbose, self._log.notice, self._log.warning)[level]
@@ -136,7 +162,7 @@ class Runs(ScriptCalls):
 
     def kill(self, wants_function: bool) -> None:
         """SCRIPT KILL, FUNCTION KILL. Raises CommandError."""
-        run = self.current
+        run = self.running
         if run is None:
             raise CommandError(b"NOTBUSY No scripts in execution right now.")
         if run.client.from_primary:
@@ -157,10 +183,10 @@ class Runs(ScriptCalls):
 
     def busy_text(self) -> bytes:
         """The BUSY error for other clients."""
-        assert self.current is not None
+        assert self.running is not None
         return (
             b"BUSY Redis is busy running a script. You can only call %b or SHUTDOWN NOSAVE."
-            % _kill_command(self.current).encode()
+            % _kill_command(self.running).encode()
         )
 
 

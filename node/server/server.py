@@ -114,7 +114,7 @@ class Server:
             lambda: config[directives.MAX_NEW_CONNECTIONS_PER_CYCLE],
             self._listener_deps,
         )
-        self._loop.add(listener.fileno(), served)
+        self._loop.add_to_all(listener.fileno(), served)
         return served
 
     def stop_listening(self) -> None:

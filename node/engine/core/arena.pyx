@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Memory of any size up to 32 KB that can be defragmented. Only memory.pyx allocates here.
+"""Memory of any size up to 32 KB that can be defragmented. Only memory.pyx allocates here, under its lock.
 
 The C library cannot say which of its pages are nearly empty, nor keep new allocations out of them. The arena can, at the same
 cost: a *chunk* has a header of 8 bytes, and its size is a multiple of 16. Chunks lie back to back in *segments* of 512 KB. Free
@@ -14,6 +14,8 @@ from libc.stdint cimport uint32_t, uint64_t
 from posix.mman cimport (
     MADV_DONTNEED, MAP_ANONYMOUS, MAP_FAILED, MAP_PRIVATE, PROT_READ, PROT_WRITE, madvise, mmap, munmap,
 )
+
+from node.base.atomics cimport peek_pointer, peek_size, poke_pointer, poke_size
 
 
 cdef extern from *:
@@ -69,7 +71,7 @@ cdef size_t _drained, _opened  # segments, since it started
 
 cdef inline Segment* _segment_of(const void* memory) noexcept nogil:
     """NULL if the arena has nothing in this zone."""
-    cdef Segment* zone = _zones[<size_t> memory >> ZONE_BITS & (ZONES - 1)]
+    cdef Segment* zone = <Segment*> peek_pointer(&_zones[<size_t> memory >> ZONE_BITS & (ZONES - 1)])
     return NULL if zone == NULL else zone + (<size_t> memory >> SEGMENT_BITS & (ZONE_SEGMENTS - 1))
 
 
@@ -82,7 +84,7 @@ cdef inline Chunk* _behind(const Chunk* chunk) noexcept nogil:
 cdef bint is_in_arena(const void* memory) noexcept nogil:
     """Any thread may ask."""
     cdef Segment* segment = _segment_of(memory)
-    return segment != NULL and segment.start != NULL
+    return segment != NULL and peek_pointer(&segment.start) != NULL
 
 
 cdef size_t chunk_bytes(const void* memory) noexcept nogil:
@@ -91,7 +93,7 @@ cdef size_t chunk_bytes(const void* memory) noexcept nogil:
 
 
 cdef size_t arena_used_bytes() noexcept nogil:
-    return _used_bytes
+    return peek_size(&_used_bytes)
 
 
 cdef size_t arena_held_bytes() noexcept nogil:
@@ -104,7 +106,6 @@ cdef void* arena_allocate(size_t size) noexcept nogil:
     cdef uint32_t needed = max((<uint32_t> size + HEAD_BYTES + 15) & ~<uint32_t> 15, <uint32_t> CHUNK_BYTES_MIN), rest_bytes
     cdef Chunk* chunk = _smallest_from(needed >> 4)
     cdef Chunk* rest
-    global _used_bytes
     if chunk != NULL:
         _unlink(chunk)
     else:
@@ -120,7 +121,7 @@ cdef void* arena_allocate(size_t size) noexcept nogil:
         _mark_free(rest, rest_bytes)
         _link(rest)
     _segment_of(chunk).used_bytes += chunk.size
-    _used_bytes += chunk.size
+    poke_size(&_used_bytes, _used_bytes + chunk.size)
     return <char*> chunk + HEAD_BYTES
 
 
@@ -129,9 +130,8 @@ cdef void arena_free(void* memory) noexcept nogil:
     cdef Chunk* other = _behind(chunk)
     cdef Segment* segment = _segment_of(chunk)
     cdef uint32_t size = chunk.size
-    global _used_bytes
     segment.used_bytes -= size
-    _used_bytes -= size
+    poke_size(&_used_bytes, _used_bytes - size)
     if other != NULL and other.size & FREE:
         size += other.size - FREE
         if not segment.is_draining:
@@ -258,11 +258,11 @@ cdef Segment* _map_segment() noexcept nogil:
     if excess:
         munmap(start + SEGMENT_BYTES, excess)
     if _segment_of(start) == NULL:
-        _zones[<size_t> start >> ZONE_BITS] = <Segment*> _mapped(ZONE_SEGMENTS * sizeof(Segment))
+        poke_pointer(&_zones[<size_t> start >> ZONE_BITS], _mapped(ZONE_SEGMENTS * sizeof(Segment)))
         if _segment_of(start) == NULL:
             munmap(start, SEGMENT_BYTES)
             return NULL
-    _segment_of(start).start = start
+    poke_pointer(&_segment_of(start).start, start)
     return _segment_of(start)
 
 

@@ -1,5 +1,6 @@
 """See blob.pyx."""
 
+from node.base.atomics cimport acquire_int, add_int
 from node.engine.core.buffer cimport Buffer
 
 cdef enum:
@@ -17,8 +18,13 @@ cdef struct Blob:
 
 
 cdef inline Blob* shared_blob(Blob* blob) noexcept nogil:
-    blob.owners += 1
+    add_int(&blob.owners, 1)
     return blob
+
+
+cdef inline bint is_shared(const Blob* blob) noexcept nogil:
+    """For an owner. Another thread may give up its share at any time, as when it has sent a reply."""
+    return acquire_int(&blob.owners) > 1
 
 
 cdef inline bint is_in_blob(const Blob* blob, const char* data) noexcept nogil:

@@ -6,8 +6,11 @@ queues for replicas and the append-only file refer to the request in it. Replies
 same way. Nobody changes a blob: a string that is edited while others still own its blob gets a copy first.
 """
 
+from libc.stdint cimport int64_t
 from libc.string cimport memmove
 
+from node.base.atomics cimport add_int
+from node.base.parallel cimport add_count
 from node.engine.core.buffer cimport append, clear
 from node.engine.core.memory cimport free, give_block, resized, take_block
 
@@ -23,23 +26,20 @@ def held_bytes(size_t queued, size_t shared):
 
 cdef Blob* new_blob(char* start, size_t capacity) noexcept nogil:
     """Takes over an allocation; the caller is its one owner."""
-    global _orphan_bytes
     cdef Blob* blob = <Blob*> take_block(sizeof(Blob))
     blob[0] = Blob(start, capacity, 1, False)
-    _orphan_bytes += capacity
+    add_count(&_orphan_bytes, capacity)
     return blob
 
 
 cdef void mark_blob(Blob* blob, bint is_value) noexcept nogil:
-    global _orphan_bytes
     if is_value != blob.is_value:
         blob.is_value = is_value
-        _orphan_bytes = _orphan_bytes - blob.capacity if is_value else _orphan_bytes + blob.capacity
+        add_count(&_orphan_bytes, -<int64_t> blob.capacity if is_value else <int64_t> blob.capacity)
 
 
 cdef void release_blob(Blob* blob) noexcept nogil:
-    blob.owners -= 1
-    if not blob.owners:
+    if not add_int(&blob.owners, -1):
         free(blob.start)
         unwrap_blob(blob)
 
@@ -66,7 +66,7 @@ cdef Blob* lend_buffer(Buffer* buffer) noexcept nogil:
 cdef void consume(Buffer* buffer, size_t size, Blob* lent) noexcept nogil:
     """Removes the first `size` bytes of a buffer. `lent` is the result of `lend_buffer`, or NULL."""
     cdef size_t rest = buffer.size - size
-    if lent != NULL and (size or lent.owners > 1):
+    if lent != NULL and (size or is_shared(lent)):
         buffer[0] = Buffer(NULL, 0, 0)
         if rest:
             append(buffer, lent.start + size, rest)

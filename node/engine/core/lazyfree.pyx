@@ -6,9 +6,10 @@ the timer (`free_for`), or freed at once if the directive for that reason says s
 that removes many keys frees at most `PIECES` of them itself.
 """
 
-from libc.stdint cimport INT64_MAX, int64_t
+from libc.stdint cimport int64_t
 
 from node.base.clock cimport now_ns
+from node.base.parallel cimport CACHE_LINE_BYTES, THREADS_MAX, Mutex, lock, pthread_mutex_init, thread_number, unlock
 from node.engine.core.memory cimport resized
 
 
@@ -23,22 +24,29 @@ cdef struct Pending:
     bint counts
 
 
+cdef struct Occasion:  # of a thread's frees
+    int reason
+    int64_t pieces  # that it has freed synchronously
+    char[CACHE_LINE_BYTES] _apart
+
+
+cdef Occasion[THREADS_MAX] _occasions
+cdef Mutex _mutex  # of the queue
+pthread_mutex_init(&_mutex, NULL)
+
 cdef Pending* _queue = NULL
 cdef size_t _size = 0, _capacity = 0
 cdef size_t _pending = 0, _freed = 0  # whole objects only: parts of other objects do not count
 cdef bint[REASONS] _later
-cdef int _reason = REPLACED
-cdef int64_t _pieces = INT64_MAX  # how many more may be freed synchronously
 
 _later[REPLACED] = _later[DELETED] = _later[UNLINKED] = _later[EXPIRED] = _later[EVICTED] = _later[IN_SLICES] = True
 
 
 cdef int because(int reason) noexcept nogil:
     """Sets the reason for the frees that follow; returns the previous reason, for the caller to restore."""
-    global _reason, _pieces
-    cdef int before = _reason
-    _reason = reason
-    _pieces = INT64_MAX if reason == REPLACED else 0 if reason == IN_SLICES else PIECES
+    cdef Occasion* occasion = &_occasions[thread_number()]
+    cdef int before = occasion.reason
+    occasion.reason, occasion.pieces = reason, 0
     return before
 
 
@@ -49,22 +57,25 @@ cdef bint may_wait(int reason) noexcept nogil:
 
 cdef void let_go(void* thing, Free free) noexcept nogil:
     """Frees an object that has no owner left, either completely or by queueing the rest for later."""
-    global _queue, _pieces, _size, _capacity, _pending
+    global _queue, _size, _capacity, _pending
+    cdef Occasion* occasion = &_occasions[thread_number()]
     cdef size_t at = 0
-    if not _later[_reason]:
+    if not _later[occasion.reason]:
         while free(thing, &at):
             pass
         return
-    if _pieces:
-        _pieces -= 1
+    if occasion.reason == REPLACED or (occasion.reason != IN_SLICES and occasion.pieces < PIECES):
+        occasion.pieces += 1
         if not free(thing, &at):
             return
+    lock(&_mutex)
     if _size == _capacity:
         _capacity = 2 * _capacity or 64
         _queue = <Pending*> resized(_queue, _capacity * sizeof(Pending))
-    _queue[_size] = Pending(thing, free, at, _reason != IN_SLICES)
+    _queue[_size] = Pending(thing, free, at, occasion.reason != IN_SLICES)
     _pending += _queue[_size].counts
     _size += 1
+    unlock(&_mutex)
 
 
 cdef void _free_piece() noexcept nogil:

@@ -48,6 +48,7 @@ cdef inline void prefetch_block(const char* block) noexcept nogil:
 
 cdef char* take_block(size_t size) noexcept nogil
 cdef void give_block(char* block, size_t size) noexcept nogil
+cdef void return_cached_blocks(int worker) noexcept nogil
 cdef void give_pages(char* start, size_t size) noexcept nogil
 cdef bint is_exhausted() noexcept nogil
 cdef void* allocate(size_t size) noexcept nogil

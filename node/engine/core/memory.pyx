@@ -7,7 +7,8 @@ up to 16, and the C library adds a header to each allocation. A record knows its
 passes the size when it frees a block, and no header is needed.
 
 Blocks of one size share pages. An empty page is returned to the kernel at once (its address stays mapped), so
-memory use falls as keys are removed. Only one thread at a time may allocate.
+memory use falls as keys are removed. Pages and the arena have one lock. Each worker thread keeps a few free
+blocks of each size, so it seldom needs that lock; they go back to their pages before a thread runs alone.
 
 Larger blocks come from the arena (arena.pyx), and so do the parts of tables and big values (`allocate_movable`). Everything else
 comes from the C library (`allocate`), which any thread may use. `resized` and `free` take both kinds, and keep a running total.
@@ -23,12 +24,14 @@ before it makes a large allocation (`Request.has_memory`), and is refused if the
 
 import os
 
-from libc.stdint cimport uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from libc.stdio cimport fprintf, stderr
 from libc.stdlib cimport abort, malloc, realloc
 from libc.stdlib cimport free as free_uncounted
 from libc.string cimport memcpy
 
+from node.base.atomics cimport add_int64, peek_int64, peek_size, poke_size
+from node.base.parallel cimport CACHE_LINE_BYTES, THREADS_MAX, Mutex, is_parallel, lock, pthread_mutex_init, thread_number, unlock
 from node.engine.core.arena cimport (
     ARENA_BYTES_MAX, arena_allocate, arena_free, arena_held_bytes, arena_used_bytes, chunk_bytes, is_draining, is_in_arena,
     plan_draining,
@@ -48,18 +51,13 @@ cdef extern from "malloc.h" nogil:
     size_t malloc_usable_size(void* memory)
 
 
-cdef extern from * nogil:
-    """
-    #define shoal_add(total, change) __atomic_fetch_add(total, change, __ATOMIC_RELAXED)
-    """
-    void _add_atomically "shoal_add"(Py_ssize_t* total, Py_ssize_t change)
-
 
 cdef enum:
     CHUNK_BYTES = 8  # the C library's header, and the arena's, before each allocation
     REGION_PAGES = 64
     SIZES = 129  # BLOCK_BYTES_MAX // FINE_STEP_BYTES, and 0
     RESERVE_BYTES = 16 << 20
+    BATCH_BLOCKS = 16  # a worker takes and returns so many at a time
 
 
 cdef struct Region:
@@ -77,12 +75,22 @@ cdef struct Page:  # its blocks follow
     uint32_t fresh  # offset of the part that was never used
 
 
+cdef struct Cache:  # a worker's free blocks, by size; each holds the address of the next
+    (char*)[SIZES] first
+    uint8_t[SIZES] counts
+    char[CACHE_LINE_BYTES] _apart
+
+
+cdef Cache[THREADS_MAX] _caches
+cdef Mutex _mutex
+pthread_mutex_init(&_mutex, NULL)
+
 cdef size_t _system_page_bytes = os.sysconf("SC_PAGE_SIZE")  # 4 KB on most machines, 64 KB on some ARM servers
 cdef Page* _roomy[SIZES]  # for each size, the first page with free blocks
 cdef Region* _regions  # with free pages
 cdef size_t _used_bytes, _held_bytes
 cdef bint _moves_all
-cdef Py_ssize_t _heap_bytes  # other threads allocate too
+cdef int64_t _heap_bytes  # other threads allocate too
 cdef void* _reserve = mmap(NULL, RESERVE_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)  # addresses alone
 # A sanitizer must know the bounds of each block, so under one all blocks come from malloc.
 cdef size_t _longest = 0 if os.environ.get("PYTHONMALLOC", "").startswith("malloc") else BLOCK_BYTES_MAX
@@ -114,8 +122,12 @@ cdef void* allocate(size_t size) noexcept nogil:
 
 
 cdef void* allocate_movable(size_t size) noexcept nogil:
-    """Like `allocate`, for memory that its owner offers to `defragmented`. As with blocks, only one thread at a time may use it."""
-    cdef void* memory = arena_allocate(size) if size <= ARENA_BYTES_MAX and _longest else NULL
+    """Like `allocate`, for memory that its owner offers to `defragmented`. Like blocks, it is for the threads that run commands."""
+    cdef void* memory = NULL
+    if size <= ARENA_BYTES_MAX and _longest:
+        lock(&_mutex)
+        memory = arena_allocate(size)
+        unlock(&_mutex)
     return allocate(size) if memory == NULL else memory
 
 
@@ -144,7 +156,9 @@ cdef void* resized(void* memory, size_t size) noexcept nogil:
 cdef void free(void* memory) noexcept nogil:
     """Frees memory from `allocate`, `allocate_movable` or `resized`; NULL is ignored."""
     if is_in_arena(memory):
+        lock(&_mutex)
         arena_free(memory)
+        unlock(&_mutex)
     elif memory != NULL:
         count_heap(-<Py_ssize_t> allocated_bytes(memory))
         free_uncounted(memory)
@@ -158,12 +172,12 @@ cdef size_t allocated_bytes(void* memory) noexcept nogil:
 
 
 cdef void count_heap(Py_ssize_t change_bytes) noexcept nogil:
-    _add_atomically(&_heap_bytes, change_bytes)
+    add_int64(&_heap_bytes, change_bytes)
 
 
 cpdef Py_ssize_t counted_bytes() noexcept nogil:
     """The running total of all that is allocated here."""
-    return _used_bytes + arena_used_bytes() + _heap_bytes
+    return peek_size(&_used_bytes) + arena_used_bytes() + peek_int64(&_heap_bytes)
 
 
 def heap_bytes() -> int:
@@ -187,14 +201,28 @@ cdef inline bint _is_full(const Page* page, size_t size) noexcept nogil:
 
 cdef char* take_block(size_t size) noexcept nogil:
     """A block of at least this size."""
-    cdef Page* page
-    cdef char* block
     cdef size_t wanted = size
-    global _used_bytes
     size = block_bytes(size)
     if size > _longest:
         return bounded(<char*> allocate_movable(size), wanted)
-    page = _roomy[size // FINE_STEP_BYTES]
+    return bounded(_take_cached(size) if is_parallel else _take_from_page(size), wanted)
+
+
+cdef void give_block(char* block, size_t size) noexcept nogil:
+    """Frees a block. `size` must round (`block_bytes`) to the same size as when it was allocated."""
+    size = block_bytes(size)
+    bounded(block, size)
+    if size > _longest:
+        free(block)
+    elif is_parallel:
+        _give_cached(block, size)
+    else:
+        _give_to_page(block, size)
+
+
+cdef inline char* _take_from_page(size_t size) noexcept nogil:
+    cdef Page* page = _roomy[size // FINE_STEP_BYTES]
+    cdef char* block
     if page == NULL:
         page = _new_page(size)
     block = page.given_back
@@ -204,24 +232,17 @@ cdef char* take_block(size_t size) noexcept nogil:
         block = <char*> page + page.fresh
         page.fresh += <uint32_t> size
     page.count += 1
-    _used_bytes += size
+    poke_size(&_used_bytes, _used_bytes + size)
     if _is_full(page, size):
         _unlink(page, size)
-    return bounded(block, wanted)
+    return block
 
 
-cdef void give_block(char* block, size_t size) noexcept nogil:
-    """Frees a block. `size` must round (`block_bytes`) to the same size as when it was allocated."""
+cdef inline void _give_to_page(char* block, size_t size) noexcept nogil:
     cdef Page* page = <Page*> (<size_t> block & ~<size_t> (PAGE_BYTES - 1))
-    cdef bint was_full
-    global _used_bytes
-    size = block_bytes(size)
-    if size > _longest:
-        free(bounded(block, size))
-        return
-    _used_bytes -= size
-    was_full = _is_full(page, size)
-    memcpy(bounded(block, size), &page.given_back, sizeof(char*))
+    cdef bint was_full = _is_full(page, size)
+    poke_size(&_used_bytes, _used_bytes - size)
+    memcpy(block, &page.given_back, sizeof(char*))
     page.given_back = block
     page.count -= 1
     if was_full:
@@ -237,6 +258,50 @@ cdef void give_pages(char* start, size_t size) noexcept nogil:
     cdef size_t last = (<size_t> start + size) & ~(_system_page_bytes - 1)
     if last > first:
         madvise(<void*> first, last - first, MADV_DONTNEED)
+
+
+# The workers' free blocks
+
+
+cdef inline void _push(Cache* cache, char* block, size_t size) noexcept nogil:
+    memcpy(bounded(block, size), &cache.first[size // FINE_STEP_BYTES], sizeof(char*))
+    cache.first[size // FINE_STEP_BYTES] = block
+    cache.counts[size // FINE_STEP_BYTES] += 1
+
+
+cdef inline char* _pop(Cache* cache, size_t size) noexcept nogil:
+    cdef char* block = cache.first[size // FINE_STEP_BYTES]
+    memcpy(&cache.first[size // FINE_STEP_BYTES], block, sizeof(char*))
+    cache.counts[size // FINE_STEP_BYTES] -= 1
+    return block
+
+
+cdef char* _take_cached(size_t size) noexcept nogil:
+    cdef Cache* cache = &_caches[thread_number()]
+    if not cache.counts[size // FINE_STEP_BYTES]:
+        lock(&_mutex)
+        for _ in range(BATCH_BLOCKS):
+            _push(cache, _take_from_page(size), size)
+        unlock(&_mutex)
+    return _pop(cache, size)
+
+
+cdef void _give_cached(char* block, size_t size) noexcept nogil:
+    cdef Cache* cache = &_caches[thread_number()]
+    _push(cache, block, size)
+    if cache.counts[size // FINE_STEP_BYTES] > 2 * BATCH_BLOCKS:
+        lock(&_mutex)
+        for _ in range(BATCH_BLOCKS):
+            _give_to_page(_pop(cache, size), size)
+        unlock(&_mutex)
+
+
+cdef void return_cached_blocks(int worker) noexcept nogil:
+    """For a thread that runs alone."""
+    cdef int index
+    for index in range(SIZES):
+        while _caches[worker].counts[index]:
+            _give_to_page(_pop(&_caches[worker], index * FINE_STEP_BYTES), index * FINE_STEP_BYTES)
 
 
 # Defragmentation

@@ -12,6 +12,7 @@ entry above the record's address, so a record is seldom looked at in vain, and g
 from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
+from node.base.parallel cimport add_count
 from node.engine.core.memory cimport allocate_movable, allocated_bytes, defragmented, defragmented_block, free, prefetch_block
 from node.engine.core.random cimport below
 from node.engine.core.records cimport (
@@ -35,13 +36,13 @@ BUCKET_KEYS = SPLIT_KEYS
 cdef void* _allocate(Table* table, size_t size) noexcept nogil:
     cdef void* memory = allocate_movable(size)
     if table.tally != NULL:
-        table.tally[0] += allocated_bytes(memory)
+        add_count(table.tally, allocated_bytes(memory))
     return memory
 
 
 cdef void _free(Table* table, void* memory) noexcept nogil:
     if table.tally != NULL:
-        table.tally[0] -= allocated_bytes(memory)
+        add_count(table.tally, -<Py_ssize_t> allocated_bytes(memory))
     free(memory)
 
 

@@ -9,6 +9,8 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
+from node.base.parallel cimport THREADS_MAX, thread_number
+
 
 cdef extern from *:
     int trailing_zeros "__builtin_ctzll"(unsigned long long number) nogil
@@ -25,8 +27,13 @@ cdef enum:
     POSITIONS_BITS = 13
     STRIDE = 16  # copying this many bytes is as fast as copying one
 
-cdef uint32_t[1 << POSITIONS_BITS] _seen
-cdef uint64_t _passed = DISTANCE_MAX + 1  # position of the next string, out of reach of all earlier ones
+
+cdef struct History:  # of a thread
+    uint64_t passed  # position of the next string, out of reach of all earlier ones; 0: there was none
+    uint32_t[1 << POSITIONS_BITS] seen
+
+
+cdef History[THREADS_MAX] _histories
 
 
 cdef inline uint32_t _three(const unsigned char* at) noexcept nogil:
@@ -93,27 +100,27 @@ cdef inline size_t _literals_bytes(size_t size) noexcept nogil:
 cdef size_t pack(const unsigned char* data, size_t size, unsigned char* out) noexcept nogil:
     """Compresses into `out`, of capacity `size`; returns the length, or 0 if it saves fewer than 4 bytes.
 
-    The caller must hold the GIL.
+    Only for the threads that run commands.
     """
     cdef unsigned char* start = out
     cdef unsigned char* limit
     cdef size_t at = 0, literals = 0, patience = 1 << PATIENCE_BITS, distance, copied, position
     cdef uint64_t base
     cdef uint32_t arg
-    global _passed
+    cdef History* history = &_histories[thread_number()]
     if size < MIN_LENGTH:
         return 0
-    if (_passed + size) >> 32:
-        memset(_seen, 0, sizeof(_seen))
-        _passed = DISTANCE_MAX + 1
-    base = _passed
-    _passed += size + DISTANCE_MAX
+    if not history.passed or (history.passed + size) >> 32:
+        memset(history.seen, 0, sizeof(history.seen))
+        history.passed = DISTANCE_MAX + 1
+    base = history.passed
+    history.passed += size + DISTANCE_MAX
     limit = out + size - GAIN_MIN
     while at + COPY_MIN < size:
         arg = _three(data + at)
         position = <uint32_t> (arg * <uint32_t> 2654435761) >> (32 - POSITIONS_BITS)
-        distance = base + at - _seen[position]
-        _seen[position] = <uint32_t> (base + at)
+        distance = base + at - history.seen[position]
+        history.seen[position] = <uint32_t> (base + at)
         if distance > DISTANCE_MAX or _three(data + at - distance) != arg:
             at += patience >> PATIENCE_BITS
             patience = patience + 1 if patience < PATIENCE_MAX else 1 << PATIENCE_BITS

@@ -13,6 +13,7 @@ For each hash with field expiries, `db.field_expiries` holds the earliest one, o
 
 from libc.stdint cimport int64_t
 
+from node.base.parallel cimport add_count
 from node.engine.keyspace.changes cimport EMPTIED, FIELD, FIELDS_EXPIRED
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.keyspace.field_expiry cimport put_expiry, take_expiry
@@ -67,7 +68,7 @@ def expire_fields(Keyspace db not None, bytes key not None, int64_t now_ms, size
 cdef void _remove_expired(Request request, Key* key, int first_arg, size_t limit) noexcept nogil:
     """Removes the expired fields among the arguments from `first_arg` on, and up to `limit` others."""
     cdef Field field
-    cdef int64_t before = request.db.expired_fields_total
+    cdef Py_ssize_t before = hash_length(key.record)
     cdef int arg
     if not request.db.policy.expires or request.db.policy.from_primary:
         return
@@ -77,7 +78,7 @@ cdef void _remove_expired(Request request, Key* key, int first_arg, size_t limit
     while limit and next_due(key.record, request.now_ms, &field):
         _remove_field(request.db, key, field.name, field.name_size)
         limit -= 1
-    if request.db.expired_fields_total != before:
+    if hash_length(key.record) != before:
         request.db.changes.removed(request.db.index, key.name, key.size, key.hashed, FIELDS_EXPIRED)
     if next_expiry(key.record):
         put_expiry(request.db.field_expiries, key.name, key.size, key.hashed, next_expiry(key.record))
@@ -90,7 +91,7 @@ cdef void _remove_expired(Request request, Key* key, int first_arg, size_t limit
 
 cdef void _remove_field(Keyspace db, Key* key, const char* name, size_t size) noexcept nogil:
     db.changes.removed(db.index, name, size, 0, FIELD)
-    db.expired_fields_total += 1
+    add_count(&db.expired_fields_total, 1)
     remove_field(key, name, size)
 
 

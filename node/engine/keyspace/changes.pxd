@@ -3,6 +3,7 @@
 from libc.stdint cimport int64_t, uint64_t
 
 from node.base.borrowed cimport length_of
+from node.base.parallel cimport THREADS_MAX, thread_number
 from node.engine.core.buffer cimport Buffer
 
 cdef enum:  # further reasons of a `Removal`
@@ -20,7 +21,7 @@ cdef struct Removal:  # followed by the key, padded to a multiple of 8 bytes
 
 
 cdef class Changes:
-    cdef Buffer removals
+    cdef Buffer[THREADS_MAX] _removals
     cdef public list log, expired, rewritten
     cdef public Py_ssize_t expired_logged
     cdef readonly list sinks, on_flush
@@ -34,12 +35,14 @@ cdef class Changes:
         """Whether Python code has left anything to apply."""
         return length_of(self.log) or self.rewritten is not None
 
-    cdef inline const Removal* first_removal(self) noexcept nogil:
-        return <const Removal*> self.removals.start
+    cdef inline Buffer* removals(self) noexcept nogil:
+        """Those of the calling thread."""
+        return &self._removals[thread_number()]
 
-    cdef inline bint is_removal(self, const Removal* removal) noexcept nogil:
-        """False after the last."""
-        return <size_t> removal - <size_t> self.removals.start < self.removals.size
+
+cdef inline bint is_removal(const Buffer* removals, const Removal* removal) noexcept nogil:
+    """False after the last."""
+    return <size_t> removal - <size_t> removals.start < removals.size
 
 
 cdef inline const char* name_of(const Removal* removal) noexcept nogil:

@@ -7,6 +7,7 @@ its own in its request.
 
 from libc.string cimport memcpy
 
+from node.base.parallel cimport add_count
 from node.engine.core.buffer cimport clear as clear_buffer, close, reserve
 from node.engine.core.table cimport hash_of
 
@@ -27,17 +28,19 @@ cdef class Changes:
         self.log, self.expired, self.sinks, self.on_flush = [], [], [], []
 
     def __dealloc__(self):
-        close(&self.removals)
+        for number in range(THREADS_MAX):
+            close(&self._removals[number])
 
     def __bool__(self):
-        return self.removals.size != 0 or len(self.log) != 0
+        return self.removals().size != 0 or len(self.log) != 0
 
     cdef void removed(self, int db, const char* key, size_t size, uint64_t hashed, int reason) noexcept nogil:
-        cdef Removal* removal = <Removal*> reserve(&self.removals, sizeof(Removal) + size + 7)
+        cdef Buffer* removals = self.removals()
+        cdef Removal* removal = <Removal*> reserve(removals, sizeof(Removal) + size + 7)
         removal[0] = Removal(hashed, size, db, reason)
         memcpy(removal + 1, key, size)
-        self.removals.size = <const char*> next_removal(removal) - self.removals.start
-        self.total += reason != MISSED and reason != FIELD
+        removals.size = <const char*> next_removal(removal) - removals.start
+        add_count(&self.total, reason != MISSED and reason != FIELD)
 
     def missed(self, int db, bytes key not None):
         """Records that a read has found no such key."""
@@ -45,7 +48,7 @@ cdef class Changes:
             self.removed(db, key, len(key), hash_of(key, len(key)), MISSED)
 
     cpdef clear(self):
-        clear_buffer(&self.removals)
+        clear_buffer(self.removals())
         self.rewritten = None
         if self.log:
             self.total += len(self.log)

@@ -28,7 +28,7 @@ cdef class Keyspace:
     cdef public int64_t hits, misses, expired_total, expired_fields_total
     cdef public Changes changes
     cdef public Policy policy
-    cdef public Py_ssize_t longest  # upper bound on the keys in any slot, for RANDOMKEY
+    cdef public int64_t longest  # upper bound on the keys in any slot, for RANDOMKEY
     cdef public object expiries, field_expiries
     cdef public UseClock uses  # of the node
     cdef Limits small

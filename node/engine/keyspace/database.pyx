@@ -1,6 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
 """The part of a database that every command touches. The rest is in `node.keyspace.database`."""
 
+from node.base.parallel cimport add_count
 from node.engine.core.crc16 cimport slot_of
 from node.engine.core.lazyfree cimport EXPIRED, because
 from node.engine.keyspace.field_expiry cimport take_expiry
@@ -53,7 +54,7 @@ cdef class Keyspace:
         self.unindex(record, slot, hashed)
         free_record(take(table_at(self.slots, slot), key_of(record), key_bytes(record), hashed))
         because(before)
-        self.count -= 1
+        add_count(&self.count, -1)
 
     # Expiry
 
@@ -63,7 +64,7 @@ cdef class Keyspace:
             return False
         if self.policy.expires:
             self.remove_for(EXPIRED, record, slot, hashed)
-            self.expired_total += 1
+            add_count(&self.expired_total, 1)
         return True
 
     def expire_found(self, bytes key not None, int slot):

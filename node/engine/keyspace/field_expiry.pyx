@@ -12,6 +12,7 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memcpy
 
+from node.base.parallel cimport Mutex, lock, pthread_mutex_init, unlock
 from node.engine.keyspace.partition cimport Table
 from node.engine.core.memory cimport free, resized
 from node.engine.core.records cimport INTEGER, free_record, integer_of, key_bytes, key_of, new_record, value_of
@@ -20,6 +21,9 @@ from node.engine.core.table cimport find, find_hashed, following, hash_of, inser
 cdef enum:
     FIRST_CAPACITY = 8
     STALE_MIN = 64  # a smaller heap is never worth rebuilding
+
+cdef Mutex _mutex  # the index has the keys of all slots
+pthread_mutex_init(&_mutex, NULL)
 
 
 cdef class FieldExpiries:
@@ -38,19 +42,23 @@ cdef class FieldExpiries:
         self.put(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key), expire_at_ms)
 
     cdef void put(self, const char* key, size_t size, uint64_t hashed, int64_t expire_at_ms) noexcept nogil:
+        lock(&_mutex)
         cdef uint64_t* entry = find(self.at.data, key, size, hashed)
         if entry != NULL:
             memcpy(value_of(record_at(entry)), &expire_at_ms, 8)
         else:
             insert(self.at.data, new_record(key, size, INTEGER, <const char*> &expire_at_ms, 8, 0, NULL), hashed)
         self._push(expire_at_ms, hashed)
+        unlock(&_mutex)
 
     def discard(self, bytes key not None):
         """Forgets the expiry time of `key`; False when it had none."""
         return self.remove(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
 
     cdef bint remove(self, const char* key, size_t size, uint64_t hashed) noexcept nogil:
+        lock(&_mutex)
         cdef char* record = take(self.at.data, key, size, hashed)
+        unlock(&_mutex)
         if record == NULL:
             return False
         free_record(record)

@@ -49,6 +49,8 @@ cdef class KeyExpiries:
     cdef Sample sample(self, int64_t now_ms) noexcept
     cdef size_t count_in(self, int slot) noexcept nogil
     cdef const char* random_in(self, int slot, uint64_t* random) noexcept nogil
+    cdef inline void _count_keys(self, Page* page, Py_ssize_t change) noexcept nogil
+    cdef inline Page* _page_of(self, int slot) noexcept nogil
     cdef Page* _page_for(self, int slot) noexcept nogil
     cdef Heap* _heap_of(self, int slot) noexcept nogil
     cdef Heap* _fitted(self, Heap* heap) noexcept nogil

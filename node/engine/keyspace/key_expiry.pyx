@@ -17,6 +17,8 @@ from libc.stdint cimport UINT64_MAX
 from libc.stdlib cimport qsort
 from libc.string cimport memset
 
+from node.base.atomics cimport peek_pointer, peek_uint64, poke_pointer, replace_uint64
+from node.base.parallel cimport Mutex, add_count, lock, pthread_mutex_init, unlock
 from node.engine.keyspace.slots cimport PAGE_BITS, SLOTS, table_at
 from node.engine.core.crc16 cimport slot_of
 from node.engine.core.memory cimport allocate, allocate_movable, defragmented, free, resized
@@ -35,6 +37,9 @@ cdef enum:
 
 cdef uint64_t NEVER = UINT64_MAX
 cdef int64_t LAST_MS = (NEVER >> TIME_SHIFT) - 1  # in the year 2109; entries of later expiry times are clamped
+
+cdef Mutex _mutex  # for giving a database a directory or a page
+pthread_mutex_init(&_mutex, NULL)
 
 
 # Entries
@@ -137,6 +142,12 @@ cdef inline int _least(const uint64_t* entries, int count) noexcept nogil:
         if entries[at] < least:
             least, found = entries[at], at
     return found
+
+
+cdef inline void _lower(uint64_t* bound, uint64_t entry) noexcept nogil:
+    cdef uint64_t before = peek_uint64(bound)
+    while entry < before and not replace_uint64(bound, before, entry):
+        before = peek_uint64(bound)
 
 
 cdef class KeyExpiries:
@@ -262,17 +273,16 @@ cdef class KeyExpiries:
         if heap == NULL:
             heap = <Heap*> allocate_movable(_heap_bytes(1))
             heap.keys, heap.size, heap.capacity = 0, 0, 1
-            self._heaps_bytes += _heap_bytes(1)
+            add_count(&self._heaps_bytes, _heap_bytes(1))
         elif heap.size == heap.capacity:
             heap = self._fitted(heap)
         _push(heap, _entry_for(expire_at_ms, hashed))
         heap.keys += 1
-        page.keys += 1
-        self.count += 1
+        self._count_keys(page, 1)
         if heap.size > 2 * heap.keys + STALE_MIN:
             _drop_stale(heap, self._table_of(slot))
         page.heaps[slot % PAGE_SLOTS], page.firsts[slot % PAGE_SLOTS] = heap, heap.entries[0]
-        self._directory.firsts[slot >> PAGE_BITS] = min(self._directory.firsts[slot >> PAGE_BITS], heap.entries[0])
+        _lower(&self._directory.firsts[slot >> PAGE_BITS], heap.entries[0])
 
     cdef void drop(self, int slot) noexcept nogil:
         """Reports that a record of the slot loses its expiry time."""
@@ -281,8 +291,11 @@ cdef class KeyExpiries:
             free(self._take_heap(slot))
         else:
             heap.keys -= 1
-            self._directory.pages[slot >> PAGE_BITS].keys -= 1
-            self.count -= 1
+            self._count_keys(self._directory.pages[slot >> PAGE_BITS], -1)
+
+    cdef inline void _count_keys(self, Page* page, Py_ssize_t change) noexcept nogil:
+        add_count(&page.keys, change)
+        add_count(&self.count, change)
 
     cdef void defragment(self, int slot) noexcept nogil:
         """Offers the slot's heap to the allocator. A small one first loses its stale entries, if they are the majority."""
@@ -321,17 +334,25 @@ cdef class KeyExpiries:
         found.mean_left_ms = <int64_t> min(left_ms / max(1, found.looked_at), 9e18)
         return found
 
+    cdef inline Page* _page_of(self, int slot) noexcept nogil:
+        cdef Directory* directory = <Directory*> peek_pointer(&self._directory)
+        return NULL if directory == NULL else <Page*> peek_pointer(&directory.pages[slot >> PAGE_BITS])
+
     cdef Page* _page_for(self, int slot) noexcept nogil:
-        cdef Page* page
+        cdef Page* page = self._page_of(slot)
+        cdef Directory* directory
+        if page != NULL:
+            return page
+        lock(&_mutex)
         if self._directory == NULL:
-            self._directory = <Directory*> allocate(sizeof(Directory))
-            memset(self._directory, 0, sizeof(Directory))
-            memset(self._directory.firsts, 0xFF, sizeof(self._directory.firsts))
-        page = self._directory.pages[slot >> PAGE_BITS]
-        if page == NULL:
-            page = self._directory.pages[slot >> PAGE_BITS] = <Page*> allocate(sizeof(Page))
-            memset(page, 0, sizeof(Page))
+            directory = <Directory*> memset(allocate(sizeof(Directory)), 0, sizeof(Directory))
+            memset(directory.firsts, 0xFF, sizeof(directory.firsts))
+            poke_pointer(&self._directory, directory)
+        if (page := self._page_of(slot)) == NULL:
+            page = <Page*> memset(allocate(sizeof(Page)), 0, sizeof(Page))
             memset(page.firsts, 0xFF, sizeof(page.firsts))
+            poke_pointer(&self._directory.pages[slot >> PAGE_BITS], page)
+        unlock(&_mutex)
         return page
 
     cdef size_t count_in(self, int slot) noexcept nogil:
@@ -348,15 +369,14 @@ cdef class KeyExpiries:
         return record
 
     cdef Heap* _heap_of(self, int slot) noexcept nogil:
-        if self._directory == NULL or self._directory.pages[slot >> PAGE_BITS] == NULL:
-            return NULL
-        return self._directory.pages[slot >> PAGE_BITS].heaps[slot % PAGE_SLOTS]
+        cdef Page* page = self._page_of(slot)
+        return NULL if page == NULL else page.heaps[slot % PAGE_SLOTS]
 
     cdef Heap* _fitted(self, Heap* heap) noexcept nogil:
         """Resizes a heap to its entries and an eighth more."""
-        self._heaps_bytes -= _heap_bytes(heap.capacity)
-        heap.capacity = heap.size + heap.size // 8 + 2
-        self._heaps_bytes += _heap_bytes(heap.capacity)
+        cdef uint32_t capacity = heap.size + heap.size // 8 + 2
+        add_count(&self._heaps_bytes, <Py_ssize_t> _heap_bytes(capacity) - <Py_ssize_t> _heap_bytes(heap.capacity))
+        heap.capacity = capacity
         return <Heap*> resized(heap, _heap_bytes(heap.capacity))
 
     cdef Heap* _take_heap(self, int slot) noexcept nogil:
@@ -366,9 +386,8 @@ cdef class KeyExpiries:
         if heap != NULL:
             page = self._directory.pages[slot >> PAGE_BITS]
             page.heaps[slot % PAGE_SLOTS], page.firsts[slot % PAGE_SLOTS] = NULL, NEVER
-            page.keys -= heap.keys
-            self.count -= heap.keys
-            self._heaps_bytes -= _heap_bytes(heap.capacity)
+            self._count_keys(page, -<Py_ssize_t> heap.keys)
+            add_count(&self._heaps_bytes, -<Py_ssize_t> _heap_bytes(heap.capacity))
         return heap
 
     cdef const Table* _table_of(self, int slot) noexcept nogil:

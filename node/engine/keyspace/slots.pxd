@@ -1,5 +1,6 @@
 """The tables of a database, by slot: see slots.pyx."""
 
+from node.base.atomics cimport peek_pointer
 from node.engine.core.table cimport Table
 
 
@@ -20,4 +21,4 @@ cdef class Slots:
 
 cdef inline Table* table_at(Slots slots, int slot) noexcept nogil:
     """The table of a slot, NULL while it has none."""
-    return slots.pages[slot >> PAGE_BITS][slot & (PAGE_SLOTS - 1)]
+    return (<Table**> peek_pointer(&slots.pages[slot >> PAGE_BITS]))[slot & (PAGE_SLOTS - 1)]

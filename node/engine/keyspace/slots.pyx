@@ -8,12 +8,16 @@ its last. So an empty database is small, and a lookup is as fast as in a list. A
 from cpython.object cimport PyObject
 from libc.string cimport memset
 
+from node.base.atomics cimport poke_pointer
+from node.base.parallel cimport Mutex, add_count, lock, pthread_mutex_init, unlock
 from node.engine.keyspace.partition cimport Table as Partition, handle_of, new_table, release_table, share_table
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.table cimport Table, table_bytes
 
 
 cdef Table* _nothing[PAGE_SLOTS]
+cdef Mutex _mutex  # for giving a database a page
+pthread_mutex_init(&_mutex, NULL)
 
 
 cdef bint _is_empty(Table** page) noexcept nogil:
@@ -28,10 +32,10 @@ cdef void _count_in(Table* table, size_t* tally) noexcept nogil:
     """Moves the table's bytes to another tally; NULL: to none."""
     cdef size_t size = table_bytes(table)
     if table.tally != NULL:
-        table.tally[0] -= size
+        add_count(table.tally, -<Py_ssize_t> size)
     table.tally = tally
     if tally != NULL:
-        tally[0] += size
+        add_count(tally, size)
 
 
 cdef class Slots:
@@ -66,7 +70,9 @@ cdef class Slots:
     cdef Table* create(self, int slot) noexcept nogil:
         """Gives a slot its table."""
         cdef Table* table = new_table()
+        lock(&_mutex)
         self._put(slot, table)
+        unlock(&_mutex)
         return table
 
     cdef void _put(self, int slot, Table* table) noexcept nogil:
@@ -80,8 +86,8 @@ cdef class Slots:
             page[slot & (PAGE_SLOTS - 1)] = NULL
         if table != NULL:
             if page == _nothing:
-                page = self.pages[slot >> PAGE_BITS] = <Table**> allocate(sizeof(_nothing))
-                memset(page, 0, sizeof(_nothing))
+                page = <Table**> memset(allocate(sizeof(_nothing)), 0, sizeof(_nothing))
+                poke_pointer(&self.pages[slot >> PAGE_BITS], page)
             _count_in(table, &self.tables_bytes)
             page[slot & (PAGE_SLOTS - 1)] = table
         elif page != _nothing and _is_empty(page):

@@ -19,6 +19,8 @@ Source: https://redis.io/docs/reference/eviction/, "The new LFU mode".
 cimport cython
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
+from node.base.parallel cimport is_parallel, this_thread
+
 
 cdef enum:
     INITIAL = 5  # the counter of a new key
@@ -93,13 +95,14 @@ cdef class UseClock:
 
     cdef bint _grows(self, int64_t counter) noexcept nogil:
         """Whether this access increments the counter."""
+        cdef uint64_t* chance = &this_thread().random if is_parallel else &self._chance
         if counter <= INITIAL or counter == MOST:
             return counter != MOST
         # xorshift64: George Marsaglia, "Xorshift RNGs", 2003
-        self._chance ^= self._chance << 13
-        self._chance ^= self._chance >> 7
-        self._chance ^= self._chance << 17
-        return (self._chance >> 11) * (1.0 / (<uint64_t> 1 << 53)) * ((counter - INITIAL) * self._log_factor + 1) < 1
+        chance[0] ^= chance[0] << 13
+        chance[0] ^= chance[0] >> 7
+        chance[0] ^= chance[0] << 17
+        return (chance[0] >> 11) * (1.0 / (<uint64_t> 1 << 53)) * ((counter - INITIAL) * self._log_factor + 1) < 1
 
     cpdef int64_t idle_ms(self, uint32_t lru, int64_t now_ms) noexcept nogil:
         """How long a key has been unused. Valid while times are tracked."""

@@ -15,11 +15,12 @@ buffer, and leaves the list as it is. A writer compresses the chunks that it has
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 from libc.string cimport memcpy, memmove
 
+from node.base.parallel cimport THREADS_MAX, thread_number
 from node.engine.files.lzf cimport pack, unpack
 from node.engine.lists.runs cimport (
     Cut, count_equal, cut_of, read_before, spliced_text, text_at, text_bytes, write_spliced, write_text, write_without,
 )
-from node.engine.core.memory cimport allocate, allocate_movable, free
+from node.engine.core.memory cimport allocate, allocate_movable, allocated_bytes, count_heap, free
 
 
 cdef enum:
@@ -37,7 +38,16 @@ cdef enum:
     SPARSE_CAPACITY = 16  # chunks; a larger array shrinks when it is three quarters empty
     BLOCK_BYTES = 8  # the allocator's overhead per block
 
-cdef unsigned char[COMPRESSED_BYTES_MAX] _scratch  # takes memory only as far as it has been used
+cdef (unsigned char*)[THREADS_MAX] _scratches
+
+
+cdef unsigned char* _scratch() noexcept nogil:
+    """The thread's buffer. It takes memory only as far as it has been used, and is not counted."""
+    cdef unsigned char** scratch = &_scratches[thread_number()]
+    if scratch[0] == NULL:
+        scratch[0] = <unsigned char*> allocate(COMPRESSED_BYTES_MAX)
+        count_heap(-<Py_ssize_t> allocated_bytes(scratch[0]))
+    return scratch[0]
 
 
 cdef inline uint32_t _chunk_bytes(const BigList* big) noexcept nogil:
@@ -82,21 +92,22 @@ cdef void _compress(Chunk* chunk) noexcept nogil:
     cdef size_t size = chunk.count + chunk.end - chunk.start, packed = 0
     _fit(chunk)
     if size <= COMPRESSED_BYTES_MAX:
-        packed = pack(<const unsigned char*> chunk.memory, size, _scratch)
+        packed = pack(<const unsigned char*> chunk.memory, size, _scratch())
     if not packed:
         chunk.state = INCOMPRESSIBLE
         return
     free(chunk.memory)
-    chunk.memory = <char*> memcpy(allocate_movable(packed), _scratch, packed)
+    chunk.memory = <char*> memcpy(allocate_movable(packed), _scratch(), packed)
     chunk.state, chunk.slots, chunk.capacity = COMPRESSED, 0, <uint32_t> packed
 
 
 cdef Run decompressed_run(const Chunk* chunk) noexcept nogil:
-    """The strings of a compressed chunk, in the shared buffer."""
+    """The strings of a compressed chunk, in the thread's buffer."""
+    cdef unsigned char* scratch = _scratch()
     cdef Run run
-    unpack(<const unsigned char*> chunk.memory, chunk.capacity, _scratch, chunk.count + chunk.end)
-    run.sizes, run.count = _scratch, chunk.count
-    run.start = <const char*> &_scratch[chunk.count]
+    unpack(<const unsigned char*> chunk.memory, chunk.capacity, scratch, chunk.count + chunk.end)
+    run.sizes, run.count = scratch, chunk.count
+    run.start = <const char*> &scratch[chunk.count]
     run.end = run.start + chunk.end
     return run
 

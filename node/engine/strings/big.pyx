@@ -4,7 +4,7 @@
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.string cimport memcpy, memmove, memset
 
-from node.engine.core.blob cimport is_in_blob, mark_blob, new_blob, release_blob, shared_blob, unwrap_blob
+from node.engine.core.blob cimport is_in_blob, is_shared, mark_blob, new_blob, release_blob, shared_blob, unwrap_blob
 from node.engine.core.memory cimport allocate, free, give_block, give_pages, resized, take_block
 
 cdef enum:
@@ -55,7 +55,7 @@ cdef void _leave_blob(BigString* string, size_t kept) noexcept nogil:
     """Gives the string an allocation of its own, with its first `kept` bytes."""
     cdef Blob* blob = string.blob
     string.blob = NULL
-    if blob.owners == 1:
+    if not is_shared(blob):
         if string.start != blob.start:
             memmove(blob.start, string.start, kept)
         string.start, string.capacity = blob.start, blob.capacity

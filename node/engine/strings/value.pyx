@@ -8,7 +8,7 @@ stored in the record; a longer string is a separate value (big.pyx).
 from libc.stdint cimport INT64_MAX, int64_t
 from libc.string cimport memcpy, memset
 
-from node.engine.core.blob cimport SHARED_BYTES_MIN
+from node.engine.core.blob cimport SHARED_BYTES_MIN, is_shared
 from node.engine.core.numbers cimport parse_integer, write_integer
 from node.engine.core.records cimport (
     EDITED, INTEGER, KIND, STRING, STRING_BYTES_MAX, VALUE, changed_record, integer_of, stretched_record, value_bytes, value_of,
@@ -77,7 +77,7 @@ cdef bint may_grow_string(Request request, const Key* key, size_t size) noexcept
     """Whether there is memory to edit the key's string to `size` bytes; False if the request is refused."""
     cdef const BigString* string = big_string(key.record) if key.record != NULL and is_big_string(key.record) else NULL
     cdef size_t capacity = 0 if string == NULL else string.capacity
-    if string != NULL and string.blob != NULL and string.blob.owners > 1:  # the edit copies all of it
+    if string != NULL and string.blob != NULL and is_shared(string.blob):  # the edit copies all of it
         size, capacity = max(size, string.size), 0
     return size <= capacity or request.has_memory(size + size // SPARE_SHARE - capacity)
 

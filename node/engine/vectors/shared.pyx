@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Searches that run in threads while their graph changes.
 
-Only the command thread changes graphs, and only it starts and ends these searches. Before a change, it waits
+Only commands change graphs, and only a thread that runs alone starts and ends these searches. A change waits
 until every search is between two steps. That takes microseconds, so searching a million vectors delays no
 other client. The change then updates each search's state for nodes that moved or were removed. So a search
 finds members that existed from its start to its end. It may or may not find those added or removed meanwhile.
@@ -65,7 +65,7 @@ cdef void let_change() noexcept nogil:
         enter_graph()
 
 
-# For the command thread
+# For commands
 
 
 cdef void begin_shared(Graph* graph, Search* search) noexcept nogil:

@@ -15,6 +15,7 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t
 from libc.string cimport memmove, memset, strlen
 
+from node.base.parallel cimport THREADS_MAX, add_count, is_parallel, thread_number
 from node.engine.command cimport engine_handler
 from node.engine.core.doubles cimport parse_double
 from node.engine.core.memory cimport allocate
@@ -54,7 +55,7 @@ cdef struct Question:
     Filter filter
 
 
-cdef Search _search
+cdef Search[THREADS_MAX] _searches
 cdef const char* WRONG_FILTER = b"ERR syntax error in FILTER expression near: "
 
 
@@ -165,18 +166,20 @@ cdef bint _is_long(const Graph* graph, const Plan* plan) noexcept nogil:
     return nodes * each > AT_ONCE_BYTES
 
 
-cdef void _run_search(const Graph* graph, Search* search, const Point* point, const Plan* plan) noexcept nogil:
-    """Finds the nearest members. The caller must then call `finish`."""
+cdef void _run_search(const Graph* graph, Search* search, const Point* point, const Plan* plan, bint is_shared) noexcept nogil:
+    """Finds the nearest members. The caller must then call `finish`. `is_shared`: see shared.pyx."""
     cdef uint32_t start
     if plan.is_scan:
         begin_scan(graph, search)
         while scan(graph, search, point, plan.count, plan.asked):
-            let_change()
+            if is_shared:
+                let_change()
     else:
         start = descend(graph, point, 0, graph.top, 0)
         begin_layer(graph, search, point, start, plan.asked)
         while follow(graph, search, point, 0, plan.count, plan.asked):
-            let_change()
+            if is_shared:
+                let_change()
 
 
 cdef int _reply_found(Request request, const Graph* graph, const Search* search, const Question* question) noexcept nogil:
@@ -238,6 +241,7 @@ cdef int vsim(Request request) noexcept nogil:
     cdef Point point
     cdef Plan plan
     cdef Graph* graph
+    cdef Search* search = &_searches[thread_number()]
     cdef int arg, found = read_vector_set(request, &key, 1)
     if found == MISSING:
         return request.reply(b"*0\r\n", 4)
@@ -248,17 +252,17 @@ cdef int vsim(Request request) noexcept nogil:
     arg = _read_vector(request, vector_set(key.record), &given, &point)
     if arg and _read_options(request, arg, &question):
         _make_plan(graph, &question, &plan)
-        if not question.stays and _is_long(graph, &plan):
+        if not question.stays and not (request.in_unit and is_parallel) and _is_long(graph, &plan):
             request.waits = True
             if request.can_wait:
                 _begin_long(&key, &question, &given, &point)
                 return 0
-            request.db.hits -= 1  # the command will run again and count the hit then
+            add_count(&request.db.hits, -1)  # the command will run again and count the hit then
         else:
-            _run_search(graph, &_search, &point, &plan)
-            finish(&_search)
-            _reply_found(request, graph, &_search, &question)
-            close_search(&_search)
+            _run_search(graph, search, &point, &plan, False)
+            finish(search)
+            _reply_found(request, graph, search, &question)
+            close_search(search)
     close_filter(&question.filter)
     close_given(&given)
     return 0
@@ -285,7 +289,7 @@ cdef void _run(Work* work) noexcept nogil:
     cdef Task* task = <Task*> work
     enter_graph()
     if task.graph.count:
-        _run_search(task.graph, &task.search, &task.point, &task.plan)
+        _run_search(task.graph, &task.search, &task.point, &task.plan, True)
     leave_graph()
 
 

@@ -17,6 +17,8 @@ from libc.math cimport sqrtf
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
+from node.base.atomics cimport add_int64
+from node.base.parallel cimport THREADS_MAX, thread_number
 from node.engine.core.memory cimport Progress, allocate, free
 from node.engine.core.ranking cimport (
     Entry, Position, add_entry, close_chunks, defragment_ranked, defragment_ranking, entry_in, fill, move_on, ranking_bytes,
@@ -34,18 +36,16 @@ from node.engine.vectors.nodes cimport (
 from node.engine.vectors.search cimport Search, close_search
 from node.engine.vectors.shared cimport hold_searches, let_go_on
 
-cdef Search _search  # reused for adding vectors
+cdef Search[THREADS_MAX] _searches  # reused for adding vectors
 cdef int64_t _sets_made = 0
 
 
 cdef VectorSet* new_vector_set(int form, uint32_t dimensions, uint32_t given_dimensions, uint32_t links_max) noexcept nogil:
     """An empty set with one owner. `given_dimensions` is 0 if vectors are not reduced."""
     cdef VectorSet* set = <VectorSet*> allocate(sizeof(VectorSet))
-    global _sets_made
     memset(set, 0, sizeof(VectorSet))
     set.head.type, set.head.owners = &vectors_type, 1
-    set.given_dimensions, set.number = given_dimensions, _sets_made
-    _sets_made += 1
+    set.given_dimensions, set.number = given_dimensions, add_int64(&_sets_made, 1) - 1
     open_table(&set.table)
     open_graph(&set.graph, form, dimensions, links_max)
     return set
@@ -91,11 +91,11 @@ cdef bint add_vector(
         attributes = node_at(&set.graph, position).attributes
         node_at(&set.graph, position).attributes = NULL
         remove_node(&set.graph, position)
-    position = add_node(&set.graph, &_search, point, length, member, effort)
+    position = add_node(&set.graph, &_searches[thread_number()], point, length, member, effort)
     node_at(&set.graph, position).attributes = attributes
     if is_shared:
         let_go_on(&set.graph)
-    close_search(&_search)
+    close_search(&_searches[thread_number()])
     return is_new
 
 

@@ -26,7 +26,8 @@ cdef class Commands:
     cdef object call
     cdef bytes reply  # of the last call
 
-    cdef bint serve(self, State* state, bint speaks_resp3, const char** reply, size_t* reply_bytes) except -1
+    cdef bint serve(self, State* state, bint speaks_resp3, const char** reply, size_t* reply_bytes) except -1 nogil
+    cdef bint _call_python(self, State* state, const char** reply, size_t* reply_bytes) except -1 with gil
 
 
 cdef class Bridge:
@@ -39,5 +40,5 @@ cdef class Bridge:
     cdef Request _replies  # of scripts that Python runs
     cdef public object failure
 
-    cdef bint fits(self, size_t size) except -1
-    cdef bint perform(self, Job* job, Request out) noexcept
+    cdef bint fits(self, size_t size) except -1 nogil
+    cdef bint perform(self, Job* job, Request out) noexcept nogil

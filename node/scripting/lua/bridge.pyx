@@ -5,13 +5,17 @@ At regular instruction counts, a hook checks whether the script must be aborted 
 instruction raises, so that no pcall can continue. Python is consulted only for long-running scripts.
 
 Functions that create Lua values hold no Python object, and those that use Python create none: see api.pyx.
+A worker thread runs a script without the GIL.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport int64_t
 from libc.string cimport memset, strlen
 
+from node.base.borrowed cimport raise_pending
 from node.base.clock cimport now_ns
+from node.base.parallel cimport is_parallel, lock_node, this_thread, unlock_node
+from node.dispatch.exclusion cimport allow_brief
 from node.scripting.lua.api cimport (
     ARGV, BIG_NUMBER, COUNT_KILOBYTES, COUNT_REST, DOUBLE, ENVIRONMENT, ERR, ERROR_REPLY, EXPLAIN, GLOBALS, IS_COUNTED, KEYS,
     LIBRARIES, LONG, MAP, OK, PERFORM, REGISTRY, SCRIPT_GLOBALS, SCRIPTS, SET, VERBATIM_STRING, WRAPPED, Hook, Kept, define,
@@ -38,6 +42,9 @@ cdef enum:
     FAILED = 2
     FULL = 3  # there is no memory for the reply
 
+# For catching an exception: see `raise_pending`
+ctypedef int (*Serving)(Bridge bridge, State* state, const char** reply) noexcept nogil
+
 cdef char HOST  # its address is a key in Lua's registry
 
 
@@ -47,8 +54,11 @@ cdef class Commands:
     def __init__(self, call):
         self.call = call
 
-    cdef bint serve(self, State* state, bint speaks_resp3, const char** reply, size_t* reply_bytes) except -1:
+    cdef bint serve(self, State* state, bint speaks_resp3, const char** reply, size_t* reply_bytes) except -1 nogil:
         """Runs the request on Lua's stack; False if invalid. The reply is valid until the next call."""
+        return self._call_python(state, reply, reply_bytes)
+
+    cdef bint _call_python(self, State* state, const char** reply, size_t* reply_bytes) except -1 with gil:
         cdef char[DOUBLE_BYTES_MAX] digits
         cdef const char* text
         cdef size_t size
@@ -133,13 +143,14 @@ cdef class Bridge:
         out.forget_reply()
         return reply, job.is_counted
 
-    cdef bint fits(self, size_t size) except -1:
+    cdef bint fits(self, size_t size) except -1 nogil:
         """Whether Lua has memory for `size` more bytes of values."""
         if self.heap.used_bytes + size > self.host.capacity_bytes:
-            self.make_room()
+            with gil:
+                self.make_room()
         return self.heap.used_bytes + size <= self.host.capacity_bytes
 
-    cdef bint perform(self, Job* job, Request out) noexcept:
+    cdef bint perform(self, Job* job, Request out) noexcept nogil:
         """Runs a job and replies. False if memory ran out outside the script: the state is then unusable."""
         cdef bint is_done
         job.out, job.is_counted = <void*> out, False
@@ -248,19 +259,22 @@ cdef void _reply(State* state, Host* host, Job* job, Request out, bint is_done) 
 # Commands called by a script
 
 
-cdef int _serve(State* state, Host* host, const char** reply) noexcept:
-    cdef Bridge bridge = <Bridge> host.bridge
+cdef int _serve(Bridge bridge, State* state, const char** reply) except -1 nogil:
     cdef size_t size
+    if not bridge.commands.serve(state, bridge.host.speaks_resp3, reply, &size):
+        return NO_REQUEST
+    return DONE if size < LONG or bridge.fits(size) else FULL
+
+
+cdef int _keep_failure(Bridge bridge) noexcept with gil:
     try:
-        if not bridge.commands.serve(state, host.speaks_resp3, reply, &size):
-            return NO_REQUEST
-        return DONE if size < LONG or bridge.fits(size) else FULL
+        raise_pending()
     except BaseException as failed:  # raised again by the script's caller
         bridge.failure = bridge.failure or failed
-        return FAILED
+    return FAILED
 
 
-cdef bint _push_result(State* state) noexcept:
+cdef bint _push_result(State* state) noexcept nogil:
     """Runs the request on the stack and pushes its reply; True if the reply is an error."""
     cdef Host* host = host_of(state)
     cdef const char* reply = b"ERR Please specify at least one argument for this redis lib call"
@@ -271,7 +285,8 @@ cdef bint _push_result(State* state) noexcept:
         reply = b"ERR Commands cannot be called while a library is being loaded"
     elif lua.gettop(state):
         reply = b"ERR Lua redis lib command arguments must be strings or integers"
-        answer = _serve(state, host, &reply)
+        if (answer := (<Serving> _serve)(<Bridge> host.bridge, state, &reply)) < 0:
+            answer = _keep_failure(<Bridge> host.bridge)
     if answer == NO_REQUEST:
         push_error(state, host, reply, strlen(reply))
         return True
@@ -284,11 +299,11 @@ cdef bint _push_result(State* state) noexcept:
     return reply[0] == c"-"
 
 
-cdef int _call(State* state) noexcept:
+cdef int _call(State* state) noexcept nogil:
     return lua.error(state) if _push_result(state) else 1
 
 
-cdef int _pcall(State* state) noexcept:
+cdef int _pcall(State* state) noexcept nogil:
     _push_result(state)
     return 1
 
@@ -318,7 +333,12 @@ cdef void _ask_now(State* state, Host* host) noexcept nogil:
     cdef const char* verdict
     if not host.is_running:
         return
+    cdef bint has_lock = is_parallel and this_thread().holds_lock
+    lock_node()
+    allow_brief()
     verdict = _verdict(host)
+    if not has_lock:
+        unlock_node()
     host.asked_ns = now_ns()
     if verdict != NULL:
         lua.sethook(state, <Hook> _on_count, BY_COUNT, 1)

@@ -1,0 +1,117 @@
+"""Creates the worker threads, if the node has any, and reports on them in INFO."""
+
+from __future__ import annotations
+
+import time
+from functools import partial
+from typing import TYPE_CHECKING
+
+from node.app.parts import Parts
+from node.base.state import StateFlag
+from node.config import table as directives
+from node.config.config import Config
+from node.config.kinds import AUTO
+from node.config.limits import replica_output_limit
+from node.dispatch.exclusion import exclusive_count, exclusive_ns, reset_exclusive_times
+from node.observe.info import Derived, Fields, Info, Of, Size
+
+if TYPE_CHECKING:
+    from node.net.workers import Workers
+
+BEHIND_BYTES = 8 << 20
+_THREADED = (
+    "io_threaded_reads_processed", "io_threaded_writes_processed",
+    "io_threaded_total_prefetch_batches", "io_threaded_total_prefetch_entries",
+)  # fmt: skip
+
+
+def worker_count(config: Config) -> int:
+    wanted = config[directives.WORKER_THREADS]
+    if wanted == AUTO:
+        from node.base.processors import usable_processors
+
+        return min(usable_processors(), directives.THREADS_MAX)
+    return wanted if wanted > 1 else config[directives.IO_THREADS]
+
+
+def wire_workers(parts: Parts) -> None:
+    """To be called when the main thread's dispatcher is complete."""
+    count = 1 if parts.as_sentinel else worker_count(parts.config)
+    if count == 1:
+        return
+    from node.net.workers import Workers
+
+    workers = parts.loop.threads = Workers(parts.loop, count)
+    parts.scripting.add_workers(workers.dispatchers)
+    parts.cron.every_round += [workers.balance, partial(_follow_replicas, parts)]
+    if parts.cluster is not None:
+        follow = partial(_follow_node_timeout, parts)
+        parts.config.on_change(directives.CLUSTER_NODE_TIMEOUT, follow)
+        follow(parts.config[directives.CLUSTER_NODE_TIMEOUT])
+
+
+def _follow_node_timeout(parts: Parts, timeout_ms: int) -> None:
+    parts.loop.patience_ms = max(1, timeout_ms // 4)
+
+
+def _follow_replicas(parts: Parts) -> None:
+    """A replica applies the stream in one thread. While one lags, its primary runs writes in one thread too."""
+    limit = replica_output_limit(parts.config)
+    most_bytes = min([BEHIND_BYTES, *(each // 8 for each in (limit.hard_bytes, limit.soft_bytes) if each)])
+    is_behind = any(replica.unsent_bytes() > most_bytes for replica in parts.replication.replicas)
+    parts.server_state.set(StateFlag.REPLICA_BEHIND, is_behind)
+
+
+def add_threads_info(info: Info, parts: Parts) -> None:
+    workers, stats, clients = parts.loop.threads, parts.stats, parts.clients
+    if workers is None:
+        info.add("server", {"io_threads_active": 0, "worker_threads": 1})
+        info.add("stats", dict.fromkeys(_THREADED, 0))
+        alone = Size(clients.by_id), Of(stats, "reads_processed"), Of(stats, "writes_processed")
+        info.add("threads", Derived(lambda *counts: [_thread(0, *counts)], *alone))
+        return
+    report = _Report(parts, workers)
+    info.add("server", {"io_threads_active": 1, "worker_threads": len(workers.dispatchers)})
+    info.add("stats", report.totals)
+    info.add("threads", report.threads)
+    stats.on_reset.append(report.reset)
+
+
+class _Report:
+    def __init__(self, parts: Parts, workers: Workers) -> None:
+        self._parts = parts
+        self._workers = workers
+        self._since_ns = time.monotonic_ns()
+
+    def reset(self) -> None:
+        self._since_ns = time.monotonic_ns()
+        self._parts.scripting.one_at_a_time_ns = 0
+        self._workers.reset_counts()
+        reset_exclusive_times()
+
+    def totals(self) -> Fields:
+        _, reads, writes = map(sum, zip(*self._workers.counts()[1:], strict=True))
+        stats = self._parts.stats
+        return list(
+            zip(_THREADED, (reads, writes, stats.prefetched_batches, stats.prefetched_keys), strict=True)
+        )
+
+    def threads(self) -> Fields:
+        reasons = exclusive_ns()
+        commands = [each for each in self._parts.table.walk() if each.counts.exclusive_ns]
+        return [
+            *(_thread(number, *counts) for number, counts in enumerate(self._workers.counts())),
+            ("observed_usec", (time.monotonic_ns() - self._since_ns) // 1000),
+            ("exclusive_usec", sum(reasons.values()) // 1000),
+            ("exclusive_count", exclusive_count()),
+            *((f"exclusive_usec_{reason.name.lower()}", ns // 1000) for reason, ns in reasons.items()),
+            *(
+                (f"exclusive_cmd_{each.title.decode()}", f"usec={each.counts.exclusive_ns // 1000}")
+                for each in commands
+            ),
+            ("one_at_a_time_script_usec", self._parts.scripting.one_at_a_time_ns // 1000),
+        ]
+
+
+def _thread(number: int, clients: int, reads: int, writes: int) -> tuple[str, str]:
+    return f"io_thread_{number}", f"clients={clients},reads={reads},writes={writes}"

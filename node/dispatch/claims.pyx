@@ -1,0 +1,213 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""What a worker must have before it runs a request beside other workers: the locks of the request's slots.
+
+A request that may touch anything else is left to the main thread, which runs it alone (exclusion.pyx).
+
+Short pipelined requests form a *batch*. Their slots are locked together, which lets the worker prefetch their
+keys, and are unlocked together. A worker appends its changes to the node's log before it unlocks their slots, so the
+log has the changes of each slot in the order in which they were made.
+"""
+
+from cpython.object cimport PyObject
+
+from node.base.atomics cimport peek_int64
+from node.base.borrowed cimport bytes_in, is_instance, item_at, length_of
+from node.base.parallel cimport lock_node, this_thread, unlock_node
+from node.base.state cimport ASYNC_LOADING, BUSY, IMPORT_MODE, LOADING, PAUSED, REPLICA_BEHIND, SLOTS_HELD
+from node.client.modes cimport NO_SLOT
+from node.client.topics cimport Interest
+from node.dispatch.checks cimport SERVED
+from node.dispatch.exclusion cimport COMMAND, MODE, SCRIPT, SLOW_REPLICA, must_stop
+from node.dispatch.propagation cimport Sink
+from node.dispatch.slot_locks cimport give_token, lock_slots, locks_of, owners, take_token, try_slot, unlock_slots
+from node.engine.core.buffer cimport append, clear, close
+from node.engine.core.crc16 cimport slot_of
+from node.engine.core.memory cimport prefetch
+from node.registry.command cimport ADMIN, EXEC, READONLY
+
+cdef enum:
+    MODES = LOADING | ASYNC_LOADING | PAUSED | BUSY | IMPORT_MODE | SLOTS_HELD  # in which no request runs in parallel
+
+
+cdef class Claims:
+    """One per dispatcher. `script_reach` gets a `Call` that runs a script, and returns its `Reach`."""
+
+    def __init__(self, ServerState state, Clock clock, Effects effects, list monitors, script_reach, bint is_clustered):
+        self._state, self._clock, self._effects, self._monitors = state, clock, effects, monitors
+        self._script_reach, self._is_clustered = script_reach, is_clustered
+
+    def __dealloc__(self):
+        close(&self._wanted)
+
+    cdef void use_in_this_thread(self) noexcept nogil:
+        self.thread = this_thread()
+        self.locks = locks_of(self.thread.number)
+
+    cdef int obstacle(self, Client client) noexcept nogil:
+        """Why none of the client's requests may run in parallel now; GRANTED if they may."""
+        cdef Py_ssize_t at
+        if client.intercept is not None or client.intercept_many is not None or client.postponed is not None or client.moves_slots:
+            return MODE
+        for at in range(length_of(self._effects.log.sinks)):
+            if not is_instance(item_at(self._effects.log.sinks, at), <PyObject*> Sink):
+                return MODE
+        if length_of(self._monitors) or length_of(self._effects.watchers) or length_of(self._effects.slot_watchers):
+            return MODE
+        return GRANTED
+
+    cdef int claim(self, Call call) except -2 nogil:
+        """For a prepared request. If it is granted, one with a server handler also has the node's lock."""
+        cdef bint is_queued = call.client.transaction != NULL and call.command.is_queued
+        cdef int state = self._state.flags, result = GRANTED
+        if state & MODES:
+            return MODE
+        if not call.command.runs_in_parallel:
+            return COMMAND
+        if state & REPLICA_BEHIND and not call.command.flags & (READONLY | ADMIN):
+            return SLOW_REPLICA
+        if not is_queued and call.argc > call.command.short_args:
+            self.release()  # it must not delay others on the slots of earlier or later requests
+        elif call.has_peeked:
+            self._begin_batch(call)
+        self.thread.has_pushed = call.has_peeked = False
+        call.locate_keys()
+        if is_queued and not (self._is_clustered and call.key_count and bytes_in(call.client.served)[call.slot] != SERVED):
+            pass  # else routing looks at its keys
+        elif call.command.identity == EXEC and call.client.transaction != NULL:
+            result = self._claim_transaction(call)
+        elif call.command.runs_script and not is_queued:
+            result = self._claim_script(call)
+        elif call.key_count == 1 and call.command.has_fixed_keys:
+            result = self._lock(&call.slot, 1)
+        elif call.key_count:
+            clear(&self._wanted)
+            _add_slots(&self._wanted, call)
+            result = self._lock(<int*> self._wanted.start, self._wanted.size // sizeof(int))
+        elif call.command.engine_handler != NULL:
+            return COMMAND
+        if result != GRANTED or must_stop(self.thread.number):
+            return result or STOPPED
+        call.client.now_ms = call.now_ms = peek_int64(&self._clock.now_ms)  # not earlier than the slots' last command
+        if call.command.server_handler != NULL:
+            lock_node()
+            self._effects.log.drain()  # the checks may sleep without the lock
+        elif self.thread.holds_lock:
+            self.let_go(False)
+        return GRANTED
+
+    cdef void _begin_batch(self, Call call) noexcept nogil:
+        """Locks those slots of the next requests that are free."""
+        cdef int number
+        for number in range(call._prefetched):
+            prefetch(&owners[max(call._next_slots[number], 0)])
+        for number in range(call._prefetched):
+            if call._next_slots[number] != NO_SLOT and not try_slot(self.locks, call._next_slots[number]):
+                call._next_slots[number] = NO_SLOT
+        call.prefetch_next()
+
+    cdef int _claim_script(self, Call call) except -2 nogil:
+        cdef int reach
+        lock_node()
+        with gil:
+            reach = self._script_reach(call)
+        if reach == UNKNOWN:
+            return SCRIPT
+        if reach == ANY_KEYS and not take_token(self.locks):
+            return STOPPED
+        clear(&self._wanted)
+        _add_slots(&self._wanted, call)
+        return GRANTED if lock_slots(self.locks, <int*> self._wanted.start, self._wanted.size // sizeof(int)) else STOPPED
+
+    cdef int _claim_transaction(self, Call call) except -2 nogil:
+        cdef const Interest* watch
+        cdef int slot
+        if call.client.transaction.runs_alone:
+            return COMMAND
+        clear(&self._wanted)
+        if call.client.transaction.slots.size:
+            append(&self._wanted, call.client.transaction.slots.start, call.client.transaction.slots.size)
+        lock_node()
+        watch = call.client.watched.first
+        while watch != NULL:
+            slot = slot_of(watch.topic.name, watch.topic.size)
+            append(&self._wanted, &slot, sizeof(slot))
+            watch = watch.next_own
+        return self._lock(<int*> self._wanted.start, self._wanted.size // sizeof(int))
+
+    cdef int _lock(self, const int* slots, size_t count) except -2 nogil:
+        if self._try(slots, count):
+            return GRANTED
+        self.release()  # a batch ends at the first slot that is taken
+        return GRANTED if lock_slots(self.locks, slots, count) else STOPPED
+
+    cdef bint _try(self, const int* slots, size_t count) noexcept nogil:
+        cdef size_t at
+        for at in range(count):
+            if not try_slot(self.locks, slots[at]):
+                return False
+        return True
+
+    cdef bint try_keys(self, Call call) except -1 nogil:
+        """Locks the slots of a request if they are all free."""
+        clear(&self._wanted)
+        _add_slots(&self._wanted, call)
+        return self._try(<int*> self._wanted.start, self._wanted.size // sizeof(int))
+
+    cdef bint claim_in_script(self, Call call) except -1 nogil:
+        """False if the script must run alone from now on. Only the holder of the token waits for slots."""
+        if not _runs_in_unit(call):
+            return False
+        if self.try_keys(call):
+            return True
+        return self.locks.has_token and lock_slots(self.locks, <int*> self._wanted.start, self._wanted.size // sizeof(int))
+
+    cdef int release(self) except -1 nogil:
+        """Ends the batch."""
+        try:
+            self._effects.log.drain()
+        finally:
+            unlock_slots(self.locks)
+            if self.locks.has_token:
+                give_token(self.locks)
+        return 0
+
+    cdef int let_go(self, bint in_unit) except -1 nogil:
+        """Gives up the node's lock, for work that does not need it.
+
+        What the worker has pushed to clients may then be sent, so its changes are logged first. A unit that has
+        pushed anything keeps the lock: its changes are not complete, and no other message may come between its own.
+        """
+        if self.thread.holds_lock and not (in_unit and self.thread.has_pushed):
+            self._effects.log.drain()
+            unlock_node()
+        return 0
+
+
+cdef int add_to_claim(Transaction* transaction, Call call) except -1 nogil:
+    """Records what EXEC must claim for a request that is being queued."""
+    if _runs_in_unit(call):
+        _add_slots(&transaction.slots, call)
+    else:
+        transaction.runs_alone = True
+    return 0
+
+
+cdef bint _runs_in_unit(Call call) except -1 nogil:
+    """Whether a request can be part of a transaction or script that runs in parallel."""
+    if not call.command.runs_in_parallel or call.command.runs_script or call.command.flags & ADMIN:
+        return False
+    call.locate_keys()
+    return call.key_count or call.command.server_handler != NULL
+
+
+cdef int _add_slots(Buffer* slots, Call call) except -1 nogil:
+    """A keyword that precedes the keys may also occur earlier, as a name. So all arguments after it count as keys."""
+    cdef int number
+    call.locate_keys()
+    if call.key_count and call.command.ranges[0].keyword != NULL:
+        for number in range(call.keys()[0], call.argc):
+            append(slots, &call.locate(number).slot, sizeof(int))
+    else:
+        for number in range(call.key_count):
+            append(slots, &call.locate(call.keys()[number]).slot, sizeof(int))
+    return 0

@@ -1,0 +1,204 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""Lets one thread run alone, by stopping the workers between two requests.
+
+A thread runs alone while it holds the node's lock and no worker is at work. That is mostly the main thread: for
+trio's tasks, and for the requests that the workers leave to it. It then sees the node as without workers.
+
+A worker that does not stop at once is in a long command. The others go on meanwhile, and are stopped again when
+it has ended. Each such worker stays stopped, so a series of long commands cannot keep the main thread out.
+
+A worker may need to run alone in the middle of a request, as a long script does to serve the cluster bus. Two such
+workers would wait for each other. So they run alone *briefly*: others may be paused in their requests meanwhile,
+and the thread must touch no data. Only one worker at a time, the holder of the token (slot_locks.pyx), may wait
+for all other requests to end.
+
+All functions are for a thread that holds the node's lock, unless they say otherwise.
+"""
+
+from libc.string cimport memset
+
+from node.base.atomics cimport poke_int
+from node.base.clock cimport now_ns
+from node.base.parallel cimport (
+    announce_change, is_parallel, settle_counts, take_node_lock, this_thread, thread_at, wait_for_change, worker_count,
+)
+from node.engine.core.memory cimport return_cached_blocks
+
+from contextlib import contextmanager
+
+cdef enum:
+    PATIENCE_NS = 500000
+
+cdef enum:  # what a thread asks of a worker
+    NOTHING
+    STOP
+    STAY  # stopped, even while the others go on
+
+cdef char[THREADS_MAX][THREADS_MAX] _asked
+cdef bint _is_ending, _wants_brief
+
+cdef Reason _reason
+cdef int64_t _since_ns, _count
+cdef int64_t[REASONS] _spent_ns
+
+
+# Workers
+
+
+cdef bint resume_work(int worker) noexcept nogil:
+    """Between two requests: waits while the worker is to be stopped. False: it must end."""
+    if statuses[worker].stops:
+        set_activity(worker, IDLE)
+    while statuses[worker].stops and not _is_ending:
+        wait_for_change(0)
+    statuses[worker].activity = IDLE if _is_ending else RUNNING
+    return not _is_ending
+
+
+cdef void set_activity(int thread, int activity) noexcept nogil:
+    statuses[thread].activity = activity
+    if statuses[thread].stops and activity != RUNNING:
+        announce_change()
+
+
+cdef void stop_for_main(int worker) noexcept nogil:
+    """Stops a worker until the main thread has run. The caller wakes that."""
+    _ask(0, worker, STAY)
+    announce_change()
+
+
+cdef void end_work() noexcept nogil:
+    """For the main thread, while it runs alone: no worker resumes."""
+    global _is_ending
+    _is_ending = True
+    announce_change()
+
+
+cdef void _ask(int thread, int worker, char what) noexcept nogil:
+    poke_int(&statuses[worker].stops, statuses[worker].stops + (what != NOTHING) - (_asked[thread][worker] != NOTHING))
+    _asked[thread][worker] = what
+
+
+# Running alone
+
+
+cdef void begin_exclusive(Reason reason, bint briefly) noexcept nogil:
+    """Takes the node's lock, and returns once the thread runs alone. It must not do so yet, nor hold the GIL."""
+    global is_brief, is_parallel, _count, _reason, _wants_brief
+    cdef int worker, me = this_thread().number
+    take_node_lock()
+    set_activity(me, PAUSED)
+    while briefly and _wants_brief:
+        wait_for_change(0)
+    _wants_brief |= briefly
+    while not _stop_others(me, briefly):
+        _wait_for_long_commands(me, briefly)
+    is_parallel, is_brief, _reason = False, briefly, reason
+    _count += 1
+    for worker in range(1, worker_count + 1):
+        settle_counts(thread_at(worker))
+        return_cached_blocks(worker)
+
+
+cdef inline bint _is_at_work(int worker, int me, bint briefly) noexcept nogil:
+    return worker != me and (statuses[worker].activity == RUNNING or (statuses[worker].activity == PAUSED and not briefly))
+
+
+cdef bint _stop_others(int me, bint briefly) noexcept nogil:
+    """False if some are still at work after a moment."""
+    global _since_ns
+    cdef int64_t since_ns = now_ns()
+    cdef int worker
+    for worker in range(1, worker_count + 1):
+        if worker != me and _asked[me][worker] == NOTHING:
+            _ask(me, worker, STOP)
+    if _first_at_work(me, briefly, STOP):
+        announce_change()  # they may be waiting for a slot
+    while _first_at_work(me, briefly, STOP):
+        if not wait_for_change(since_ns + PATIENCE_NS) and _first_at_work(me, briefly, STOP):
+            return False
+    _since_ns = since_ns
+    return True
+
+
+cdef int _first_at_work(int me, bint briefly, char asked) noexcept nogil:
+    """Among those that were asked at least this; 0: none."""
+    cdef int worker
+    for worker in range(1, worker_count + 1):
+        if _asked[me][worker] >= asked and _is_at_work(worker, me, briefly):
+            return worker
+    return 0
+
+
+cdef void _wait_for_long_commands(int me, bint briefly) noexcept nogil:
+    cdef int worker
+    for worker in range(1, worker_count + 1):
+        if _asked[me][worker] == STOP:
+            _ask(me, worker, STAY if _is_at_work(worker, me, briefly) else NOTHING)
+    announce_change()
+    while _first_at_work(me, briefly, STAY):
+        wait_for_change(0)
+
+
+cdef void end_exclusive() noexcept nogil:
+    """The thread keeps the node's lock."""
+    global is_brief, is_parallel, _wants_brief
+    cdef int worker, me = this_thread().number
+    charge_to(BACKGROUND)
+    _wants_brief &= not is_brief
+    is_parallel, is_brief = True, False
+    statuses[me].activity = RUNNING if me else IDLE
+    for worker in range(1, worker_count + 1):
+        _ask(me, worker, NOTHING)
+    announce_change()
+
+
+cdef void allow_brief() noexcept nogil:
+    """For a long script: pauses while another worker runs alone briefly."""
+    cdef int me = this_thread().number
+    if is_parallel and _wants_brief:
+        set_activity(me, PAUSED)
+        while _wants_brief:
+            wait_for_change(0)
+        set_activity(me, RUNNING)
+
+
+@contextmanager
+def briefly_alone(Reason reason):
+    cdef bint has_begun = is_parallel
+    if has_begun:
+        with nogil:
+            begin_exclusive(reason, True)
+    try:
+        yield
+    finally:
+        if has_begun:
+            end_exclusive()
+
+
+# Statistics
+
+
+cdef int64_t charge_to(Reason reason) noexcept nogil:
+    """Sets why the thread runs alone from now on; returns for how long the previous reason applied."""
+    global _reason, _since_ns
+    cdef int64_t now = now_ns(), spent_ns = now - _since_ns if _since_ns else 0
+    _spent_ns[<int> _reason] += spent_ns
+    _reason, _since_ns = reason, now
+    return spent_ns
+
+
+def exclusive_count():
+    """How often the workers were stopped."""
+    return _count
+
+
+def exclusive_ns():
+    """For how long, by reason."""
+    return {reason: _spent_ns[reason] for reason in Reason}
+
+
+def reset_exclusive_times():
+    global _count
+    _count = 0
+    memset(_spent_ns, 0, sizeof(_spent_ns))

@@ -1,0 +1,34 @@
+"""See slot_locks.pyx."""
+
+from libc.stdint cimport uint8_t, uint16_t, uint64_t
+
+from node.base.atomics cimport peek_byte, replace_byte
+from node.engine.keyspace.slots cimport SLOTS
+
+
+cdef struct Locks:  # of a worker
+    int worker
+    int count
+    int is_awaited  # another worker sleeps until it unlocks
+    bint has_token
+    uint64_t ticket  # while it waits for slots: the lower, the longer it has waited; else 0
+    uint16_t[SLOTS] slots
+
+
+cdef uint8_t[SLOTS] owners  # the number of the worker that has locked each slot; 0: none
+
+cdef Locks* locks_of(int worker) noexcept nogil
+cdef bint lock_slots(Locks* locks, const int* slots, size_t count) noexcept nogil
+cdef void unlock_slots(Locks* locks) noexcept nogil
+cdef bint take_token(Locks* locks) noexcept nogil
+cdef void give_token(Locks* locks) noexcept nogil
+
+
+cdef inline bint try_slot(Locks* locks, int slot) noexcept nogil:
+    """Whether the worker has the slot now."""
+    cdef uint8_t owner = peek_byte(&owners[slot])
+    if owner or not replace_byte(&owners[slot], 0, <uint8_t> locks.worker):
+        return owner == locks.worker
+    locks.slots[locks.count] = <uint16_t> slot
+    locks.count += 1
+    return True

@@ -1,0 +1,109 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""A lock for each hash slot, which covers that slot in all databases.
+
+A worker locks all slots of a request before it runs it. If one is taken, it spins for a moment and then sleeps.
+It keeps its other slots meanwhile only if it has waited for longer than the owner, so no circle of waiting
+workers can form, and a request with many keys is not starved ("wait-die": Rosenkrantz, Stearns and Lewis, 1978).
+
+A script that may touch keys that it has not declared cannot give up its slots once it has begun. So it first
+takes the one *token*, and counts as having waited for longer than anybody else.
+"""
+
+from node.base.atomics cimport exchange_int, peek_int, poke_int, relax, release_byte
+from node.base.parallel cimport THREADS_MAX, announce_change, lock_node, unlock_node, wait_for_change
+from node.dispatch.exclusion cimport PAUSED, RUNNING, must_stop, set_activity
+
+cdef enum:
+    SPINS = 512  # about as long as a batch of short commands takes
+
+cdef Locks[THREADS_MAX] _locks  # takes memory only as far as it has been used
+cdef uint64_t _tickets
+cdef int _token_holder
+
+
+cdef Locks* locks_of(int worker) noexcept nogil:
+    """For that worker's thread."""
+    _locks[worker].worker = worker
+    return &_locks[worker]
+
+
+cdef bint lock_slots(Locks* locks, const int* slots, size_t count) noexcept nogil:
+    """False if the worker must stop instead. Without the token, it may have to give up slots that it already has."""
+    cdef size_t at = 0
+    cdef bint has_waited = False
+    while at < count:
+        if try_slot(locks, slots[at]) or _spin_for(locks, slots[at]):
+            at += 1
+            continue
+        has_waited = True
+        if not _sleep_for(locks, slots[at]):
+            break
+        at = at if locks.count else 0
+    if has_waited:
+        lock_node()
+        locks.ticket = 0
+    return at == count
+
+
+cdef bint _spin_for(Locks* locks, int slot) noexcept nogil:
+    unlock_node()  # the owner needs it to log its changes
+    for _ in range(SPINS):
+        relax()
+        if try_slot(locks, slot):
+            return True
+    return False
+
+
+cdef bint _sleep_for(Locks* locks, int slot) noexcept nogil:
+    """Until the slot is free; False if the worker must stop."""
+    global _tickets
+    cdef int owner
+    lock_node()
+    if not locks.ticket:
+        locks.ticket = _tickets = _tickets + 1
+    if locks.has_token:
+        set_activity(locks.worker, PAUSED)
+    while (owner := peek_byte(&owners[slot])) and (locks.has_token or not must_stop(locks.worker)):
+        if not locks.has_token and (owner == _token_holder or 0 < _locks[owner].ticket < locks.ticket):
+            unlock_slots(locks)
+        exchange_int(&_locks[owner].is_awaited, True)
+        if peek_byte(&owners[slot]) == owner:
+            wait_for_change(0)
+    set_activity(locks.worker, RUNNING)
+    return not owner
+
+
+cdef void unlock_slots(Locks* locks) noexcept nogil:
+    cdef int at
+    if not locks.count:
+        return
+    for at in range(locks.count):
+        release_byte(&owners[locks.slots[at]], 0)
+    locks.count = 0
+    if exchange_int(&locks.is_awaited, False):
+        lock_node()
+        announce_change()
+
+
+cdef bint take_token(Locks* locks) noexcept nogil:
+    """For a worker that has no slots; False if it must stop instead."""
+    if peek_int(&_token_holder):
+        unlock_node()
+    for _ in range(SPINS):
+        if not peek_int(&_token_holder):
+            break
+        relax()
+    lock_node()
+    while _token_holder and not must_stop(locks.worker):
+        wait_for_change(0)
+    if not _token_holder:
+        poke_int(&_token_holder, locks.worker)
+        locks.has_token = True
+    return locks.has_token
+
+
+cdef void give_token(Locks* locks) noexcept nogil:
+    lock_node()
+    poke_int(&_token_holder, 0)
+    locks.has_token = False
+    announce_change()

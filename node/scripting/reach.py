@@ -1,0 +1,180 @@
+"""Finds out from a script's text whether it can touch only the keys that it declares.
+
+Worker threads run such scripts side by side. Any other script may need a slot that another one holds, so only
+one of those runs at a time (node.dispatch.slot_locks). The answer errs on that side: every `redis.call` must
+name its command literally, and every key must be `KEYS[…]` or a local variable that is never anything else.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+
+from node.registry.command import Command
+from node.registry.spec import Flag
+
+_TOKEN = re.compile(
+    rb"""\s+ | --\[(?P<a>=*)\[.*?\](?P=a)\] | --[^\n\r]* | \A\#![^\n]*
+    | (?P<token> \[(?P<b>=*)\[.*?\](?P=b)\] | "(?:\\.|[^"\\])*" | '(?:\\.|[^'\\])*' | \w+ | \.{1,3} | [=~<>]= | . )""",
+    re.VERBOSE | re.DOTALL,
+)
+_TEXT_BYTES_MAX = 65536
+_NESTING_MAX = 64
+_APIS = (b"redis", b"server")
+_CALLS = (b"call", b"pcall")
+_REFLECTION = frozenset((b"_G", b"getfenv", b"setfenv", b"loadstring", b"load", b"debug"))
+_SHARED_JSON = frozenset(
+    (b"encode", b"decode", b"null", b"new")
+)  # the rest changes settings of the Lua state
+_CLOSING = {b"(": b")", b"[": b"]", b"{": b"}"}
+_OPERATORS = frozenset((b"and", b"or", b"not"))
+_KEYWORDS = _OPERATORS | frozenset(
+    b"break do else elseif end for function if in local repeat return then until while".split()
+)
+
+
+def keeps_to_declared_keys(text: bytes, resolve: Callable[[list[bytes]], Command | None]) -> bool:
+    """`text` has compiled without an error."""
+    if len(text) > _TEXT_BYTES_MAX:
+        return False
+    script = _Tokens([found["token"] for found in _TOKEN.finditer(text) if found["token"]])
+    return script.nesting <= _NESTING_MAX and all(
+        script.is_harmless(at, resolve) for at in range(1, len(script.tokens) - 1)
+    )
+
+
+def _is_name(token: bytes) -> bool:
+    return (token[:1].isalpha() or token[:1] == b"_") and token not in _KEYWORDS
+
+
+class _Tokens:
+    """A script's tokens, between empty ones."""
+
+    def __init__(self, tokens: list[bytes]) -> None:
+        self.tokens = [b"", *tokens, b""]
+        self.nesting = 0
+        self._after: dict[int, int] = {}  # what follows the closing bracket, by opening bracket
+        opened: list[int] = []
+        for at, token in enumerate(self.tokens):
+            if token in _CLOSING:
+                opened.append(at)
+                self.nesting = max(self.nesting, len(opened))
+            elif token in _CLOSING.values():
+                self._after[opened.pop()] = at + 1
+        self._written = self._written_places()
+        self._key_names = self._names_of_keys()
+
+    def _is_variable(self, at: int) -> bool:
+        return _is_name(self.tokens[at]) and self.tokens[at - 1] not in (b".", b":")
+
+    def _written_places(self) -> set[int]:
+        """The positions of all names that are declared or assigned to, or whose fields are. It may have more."""
+        tokens, written = self.tokens, set()
+        before = {end - 1: start for start, end in self._after.items()}
+        for at, token in enumerate(tokens):
+            if token == b"=":
+                written |= self._targets_before(at, before)
+            elif token in (b"local", b"for", b"function"):
+                following = (b",", b".", b":", b"(") if token == b"function" else (b",",)
+                while _is_name(tokens[at + 1]) or tokens[at + 1] in following:
+                    at += 1
+                    written.add(at)
+                    if _is_name(tokens[at]) and tokens[at + 1] not in following:
+                        break
+        return written
+
+    def _targets_before(self, at: int, before: dict[int, int]) -> set[int]:
+        tokens, targets = self.tokens, set()
+        while True:
+            at -= 1
+            if at in before:
+                at = before[at]
+                if tokens[at] == b"(":  # as in `(KEYS)[1] = …`, where KEYS is used in a way that is refused
+                    return targets
+            elif _is_name(tokens[at]):
+                targets.add(at)
+                if tokens[at - 1] not in (b".", b","):
+                    return targets
+            elif tokens[at] not in (b".", b","):
+                return targets
+
+    def _names_of_keys(self) -> set[bytes]:
+        """The variables that are written only by `local a, b = KEYS[1], KEYS[2]`."""
+        tokens, bound = self.tokens, set()
+        for at in [at for at, token in enumerate(tokens) if token == b"local"]:
+            end = at + 2
+            while _is_name(tokens[end - 1]) and tokens[end] == b",":
+                end += 2
+            if tokens[end] != b"=":
+                continue
+            for name in range(at + 1, end, 2):
+                if not (end := self._after_key(end + 1)):
+                    break
+                if tokens[end] == b"," or self._ends_statement(end):
+                    bound.add(name)
+                if tokens[end] != b",":
+                    break
+        others = {tokens[at] for at in self._written - bound if self._is_variable(at)}
+        return {tokens[at] for at in bound} - others
+
+    def _after_key(self, at: int) -> int:
+        """The position after `KEYS[…]`; 0 if that is not there."""
+        return self._after[at + 1] if self.tokens[at : at + 2] == [b"KEYS", b"["] else 0
+
+    def _ends_statement(self, at: int) -> bool:
+        token = self.tokens[at]
+        return token in (b"", b";") or _is_name(token) or token in _KEYWORDS - _OPERATORS
+
+    def is_harmless(self, at: int, resolve: Callable[[list[bytes]], Command | None]) -> bool:
+        tokens = self.tokens
+        if not self._is_variable(at):
+            return True
+        if tokens[at] == b"KEYS":
+            return at not in self._written and (tokens[at + 1] == b"[" or tokens[at - 1] == b"#")
+        if tokens[at] == b"cjson":
+            return tokens[at + 1] == b"." and tokens[at + 2] in _SHARED_JSON
+        if tokens[at] not in _APIS:
+            return tokens[at] not in _REFLECTION
+        if at in self._written or tokens[at + 1] != b".":
+            return False
+        if tokens[at + 2] not in _CALLS:
+            return True
+        return tokens[at + 3] == b"(" and self._is_harmless_call(self._arguments(at + 3), resolve)
+
+    def _arguments(self, bracket: int) -> list[range]:
+        arguments, start, at = [], bracket + 1, bracket + 1
+        while at < self._after[bracket] - 1:
+            if self.tokens[at] == b"function":  # its commas would be taken for ours
+                return []
+            if self.tokens[at] == b",":
+                arguments.append(range(start, at))
+                start = at + 1
+            at = self._after.get(at, at + 1)
+        return [*arguments, range(start, at)] if at > start else []
+
+    def _is_harmless_call(
+        self, arguments: list[range], resolve: Callable[[list[bytes]], Command | None]
+    ) -> bool:
+        if not arguments or len(arguments[0]) != 1:
+            return False
+        name = self.tokens[arguments[0][0]]
+        if name[:1] not in (b"'", b'"') or (command := resolve([name[1:-1]])) is None:
+            return False
+        if not (command.runs_in_parallel and command.has_fixed_keys) or command.flags & (
+            Flag.NOSCRIPT | Flag.ADMIN
+        ):
+            return False
+        last = self.tokens[arguments[-1][-1]]
+        is_open = len(arguments) > 1 and (
+            last in (b")", b"}", b"...") or (len(arguments[-1]) > 1 and last[-1:] in b"'\"]" and last != b"]")
+        )
+        try:  # a function call as the last argument may add any number of them
+            keys = command.keys_of([b""] * (len(arguments) + 2 * is_open))
+        except ValueError:
+            return False
+        return all(position < len(arguments) and self._is_key(arguments[position]) for position, _ in keys)
+
+    def _is_key(self, argument: range) -> bool:
+        if len(argument) == 1:
+            return self.tokens[argument.start] in self._key_names
+        return self._after_key(argument.start) == argument.stop
