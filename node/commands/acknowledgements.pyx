@@ -48,7 +48,7 @@ cdef int _wait(Call call, Dispatcher dispatcher, Sender sender) except -1 nogil:
     have = sender.replicas.having(sender.stream.data_offset)
     if have >= count or call.in_unit:
         return call.reply_integer(have)
-    dispatcher.log.is_dirty[0] = True  # the replicas are asked
+    dispatcher.log.unwritten.is_dirty = True  # the replicas are asked
     return sender.replicas.block(
         dispatcher.clients, call.client, sender.stream.data_offset, count, call.now_ms + timeout_ms if timeout_ms else 0
     )

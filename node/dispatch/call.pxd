@@ -36,11 +36,13 @@ cdef class Call(Request):
     cdef int[PREFETCHED_MAX] _next_slots
     cdef uint64_t[PREFETCHED_MAX] _next_hashes
     cdef int _prefetched_arg, _prefetched, _next
+    cdef bint was_peeked  # this request is number `_next - 1` among them
     cdef bint has_peeked  # at them, but not prefetched their keys: a worker first locks their slots
     # The run of requests that is being timed: see observers.pyx
     cdef PyObject* repeated
     cdef int repeats
     cdef int64_t repeats_since_ns
+    cdef int64_t uncounted  # commands that a worker has not added to the statistics yet
     cdef int64_t carried_ns  # not yet counted for a slot
 
     cdef int read_next(self, CommandIndex commands, const char* data, size_t size) except -1 nogil

@@ -52,7 +52,8 @@ cdef class Call(Request):
         if status != COMPLETE:
             return status
         self.encoded, self.request_bytes = data if parser.is_canonical else NULL, parser.length
-        if self._next < self._prefetched:
+        self.was_peeked = self._next < self._prefetched
+        if self.was_peeked:
             if self._next_slots[self._next] != NO_SLOT:
                 self.remember_key(self._prefetched_arg, self._next_slots[self._next], self._next_hashes[self._next])
             self._next += 1

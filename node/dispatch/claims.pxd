@@ -1,7 +1,7 @@
 """See claims.pyx."""
 
 from node.base.clock cimport Clock
-from node.base.parallel cimport Thread
+from node.base.parallel cimport CACHE_LINE_BYTES, Thread
 from node.base.state cimport ServerState
 from node.client.client cimport Client
 from node.client.modes cimport Transaction
@@ -30,10 +30,14 @@ cdef class Claims:
     cdef object _script_reach
     cdef bint _is_clustered
     cdef Buffer _wanted
+    cdef bint _has_batch
+    cdef char[CACHE_LINE_BYTES] _apart  # from the next worker's
 
     cdef void use_in_this_thread(self) noexcept nogil
     cdef int obstacle(self, Client client) noexcept nogil
     cdef int claim(self, Call call) except -2 nogil
+    cdef int _claim_keys(self, Call call, bint is_queued) except -2 nogil
+    cdef int end_batch(self) except -1 nogil
     cdef void _begin_batch(self, Call call) noexcept nogil
     cdef int _claim_script(self, Call call) except -2 nogil
     cdef int _claim_transaction(self, Call call) except -2 nogil

@@ -19,14 +19,14 @@ from node.client.topics cimport Interest
 from node.dispatch.checks cimport SERVED
 from node.dispatch.exclusion cimport COMMAND, MODE, SCRIPT, SLOW_REPLICA, must_stop
 from node.dispatch.propagation cimport Sink
-from node.dispatch.slot_locks cimport give_token, lock_slots, locks_of, owners, take_token, try_slot, unlock_slots
+from node.dispatch.slot_locks cimport give_token, lock_slots, locks_of, prefetch_lock, take_token, try_slot, unlock_slots
 from node.engine.core.buffer cimport append, clear, close
 from node.engine.core.crc16 cimport slot_of
-from node.engine.core.memory cimport prefetch
 from node.registry.command cimport ADMIN, EXEC, READONLY
 
 cdef enum:
     MODES = LOADING | ASYNC_LOADING | PAUSED | BUSY | IMPORT_MODE | SLOTS_HELD  # in which no request runs in parallel
+    KEPT_SLOTS_MAX = 16
 
 
 cdef class Claims:
@@ -70,21 +70,8 @@ cdef class Claims:
         elif call.has_peeked:
             self._begin_batch(call)
         self.thread.has_pushed = call.has_peeked = False
-        call.locate_keys()
-        if is_queued and not (self._is_clustered and call.key_count and bytes_in(call.client.served)[call.slot] != SERVED):
-            pass  # else routing looks at its keys
-        elif call.command.identity == EXEC and call.client.transaction != NULL:
-            result = self._claim_transaction(call)
-        elif call.command.runs_script and not is_queued:
-            result = self._claim_script(call)
-        elif call.key_count == 1 and call.command.has_fixed_keys:
-            result = self._lock(&call.slot, 1)
-        elif call.key_count:
-            clear(&self._wanted)
-            _add_slots(&self._wanted, call)
-            result = self._lock(<int*> self._wanted.start, self._wanted.size // sizeof(int))
-        elif call.command.engine_handler != NULL:
-            return COMMAND
+        if not (call.command.has_one_key and self._has_batch and _is_in_batch(call)):
+            result = self._claim_keys(call, is_queued)
         if result != GRANTED or must_stop(self.thread.number):
             return result or STOPPED
         call.client.now_ms = call.now_ms = peek_int64(&self._clock.now_ms)  # not earlier than the slots' last command
@@ -95,14 +82,38 @@ cdef class Claims:
             self.let_go(False)
         return GRANTED
 
+    cdef int _claim_keys(self, Call call, bint is_queued) except -2 nogil:
+        call.locate_keys()
+        if is_queued and not (self._is_clustered and call.key_count and bytes_in(call.client.served)[call.slot] != SERVED):
+            return GRANTED  # else routing looks at its keys
+        if call.command.identity == EXEC and call.client.transaction != NULL:
+            return self._claim_transaction(call)
+        if call.command.runs_script and not is_queued:
+            return self._claim_script(call)
+        if not call.key_count:
+            return GRANTED if call.command.engine_handler == NULL else COMMAND
+        clear(&self._wanted)
+        _add_slots(&self._wanted, call)
+        return self._lock(<int*> self._wanted.start, self._wanted.size // sizeof(int))
+
+    cdef int end_batch(self) except -1 nogil:
+        """Before the next requests are looked at. A few slots are kept: that halves the appends to the log, and a hot
+        slot does not change hands all the time.
+        """
+        self._has_batch = False
+        if self.locks.count > KEPT_SLOTS_MAX:
+            self.release()
+        return self.let_go(False)
+
     cdef void _begin_batch(self, Call call) noexcept nogil:
         """Locks those slots of the next requests that are free."""
         cdef int number
         for number in range(call._prefetched):
-            prefetch(&owners[max(call._next_slots[number], 0)])
+            prefetch_lock(max(call._next_slots[number], 0))
         for number in range(call._prefetched):
             if call._next_slots[number] != NO_SLOT and not try_slot(self.locks, call._next_slots[number]):
                 call._next_slots[number] = NO_SLOT
+        self._has_batch = True
         call.prefetch_next()
 
     cdef int _claim_script(self, Call call) except -2 nogil:
@@ -162,7 +173,8 @@ cdef class Claims:
         return self.locks.has_token and lock_slots(self.locks, <int*> self._wanted.start, self._wanted.size // sizeof(int))
 
     cdef int release(self) except -1 nogil:
-        """Ends the batch."""
+        """Unlocks all slots."""
+        self._has_batch = False
         try:
             self._effects.log.drain()
         finally:
@@ -190,6 +202,11 @@ cdef int add_to_claim(Transaction* transaction, Call call) except -1 nogil:
     else:
         transaction.runs_alone = True
     return 0
+
+
+cdef inline bint _is_in_batch(Call call) noexcept nogil:
+    """Whether the slot of its first argument was locked with the batch."""
+    return call.was_peeked and call._prefetched_arg == 1 and call._next_slots[call._next - 1] != NO_SLOT
 
 
 cdef bint _runs_in_unit(Call call) except -1 nogil:

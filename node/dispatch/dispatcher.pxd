@@ -5,6 +5,7 @@ from libc.stdint cimport int64_t
 
 from node.base.clock cimport Clock
 from node.base.counters cimport Counters
+from node.base.parallel cimport CACHE_LINE_BYTES
 from node.base.timetable cimport Timetable
 from node.client.client cimport Client
 from node.client.table cimport ClientTable
@@ -39,11 +40,12 @@ cdef class Dispatcher:
     cdef int depth
     cdef bint has_run_python  # in this turn: services may have work for its end
     cdef bint _serves_waiters
+    cdef char[CACHE_LINE_BYTES] _apart  # from the next worker's
 
     cdef size_t serve(self, Client client, const char* data, size_t size, Blob* blob) except? 0 nogil
     cdef size_t _serve(self, Call call, const char* data, size_t size) except? 0 nogil
     cdef void _defer(self, Client client, int result) noexcept nogil
-    cdef int _end_batch(self, Call call) except -1 nogil
+    cdef int _commit_batch(self, Call call) except -1 nogil
     cdef int _process_postponed(self, Call call) except -1 with gil
     cdef int _end_for_protocol_error(self, Call call) except -1 with gil
     cdef size_t _intercept_many(self, Call call, const char* data, size_t size) except? 0 with gil
@@ -59,6 +61,7 @@ cdef class Dispatcher:
     cdef int _reject(self, Call call) except -1 nogil
     cdef int _queue(self, Call call) except -1 nogil
     cdef int run(self, Call call) except -1 nogil
+    cdef inline bint _has_removals(self) noexcept nogil
     cdef int _invoke(self, Call call) except -1 nogil
     cdef int _call_handler(self, Call call) except -1 nogil
     cdef int _handler_failed(self, Call call, size_t start) except -1 with gil

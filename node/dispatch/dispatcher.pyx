@@ -73,7 +73,8 @@ cdef class Dispatcher:
         self._follow_table()
 
     def for_worker(self):
-        dispatcher = Dispatcher(self.table, self.stats, self.clients, self._timers, self.checks, self.effects.for_worker(), self.observers)
+        effects = self.effects.for_worker()
+        dispatcher = Dispatcher(self.table, self.stats, self.clients, self._timers, self.checks, effects, self.observers)
         dispatcher.containment = self.containment
         return dispatcher
 
@@ -117,8 +118,7 @@ cdef class Dispatcher:
                 at += intercepted
                 continue
             if is_parallel and call.will_peek(size - at):
-                self.claims.release()
-                self.claims.let_go(False)
+                self.claims.end_batch()
             status = call.read_next(self.commands, data + at, size - at)
             if status == INCOMPLETE:
                 break
@@ -138,11 +138,14 @@ cdef class Dispatcher:
                 with gil:
                     call.drop_lists()  # the copy would count against maxmemory
             if call.reply_end() > COMMIT_BYTES:
-                self._end_batch(call)
+                self._commit_batch(call)
                 call.client.enforce_output_limit()
-        self._end_batch(call)
+        self._commit_batch(call)
         self.stats.batches += requests != 0
         self.stats.requests += requests
+        if call.uncounted:
+            add_count(&self.stats.commands_processed, call.uncounted)
+            call.uncounted = 0
         return at
 
     cdef void _defer(self, Client client, int result) noexcept nogil:
@@ -153,7 +156,7 @@ cdef class Dispatcher:
         else:
             client.defer(result)
 
-    cdef int _end_batch(self, Call call) except -1 nogil:
+    cdef int _commit_batch(self, Call call) except -1 nogil:
         if is_parallel:
             lock_node()
             self.claims.release()
@@ -270,7 +273,10 @@ cdef class Dispatcher:
             client.tracked.caching = False  # it lasts for one command or transaction
         if not client.is_loader:
             client.total_commands += 1
-            add_count(&self.stats.commands_processed, 1)
+            if is_parallel:
+                call.uncounted += 1
+            else:
+                self.stats.commands_processed += 1
         if has_items(&self.effects.ready):
             lock_node()
             self.serve_waiters()
@@ -414,11 +420,14 @@ cdef class Dispatcher:
             self.observers.end(call, start_ns, call.reply_end() - end)
         if call.lru_flag and call.command.touches_keys and not has_failed and not call.db.uses.counts_only_writes:
             self.effects.touch_keys(call)
-        if call.change_count or self.effects.changes.removals().size or self.effects.changes.has_logged():
+        if call.change_count or self._has_removals() or self.effects.changes.has_logged():
             self.effects.apply(call, call.client)
         if call.client.tracked is not None and call.command.reads_keys and call.client.tracked.tracks_reads():
             self.effects.invalidation.remember(call)
         return 0
+
+    cdef inline bint _has_removals(self) noexcept nogil:
+        return self.effects.changes._removals[self.claims.thread.number if is_parallel else 0].size
 
     cdef int _invoke(self, Call call) except -1 nogil:
         """In import mode, the client that copies sees expired keys, and a write removes them."""

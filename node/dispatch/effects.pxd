@@ -1,5 +1,6 @@
 """See effects.pyx."""
 
+from node.base.parallel cimport CACHE_LINE_BYTES
 from node.base.state cimport ServerState
 from node.client.client cimport Client
 from node.client.queue cimport Queue
@@ -30,6 +31,7 @@ cdef class Effects:
     cdef list _seen, _seen_in_slots
     cdef Buffer _fields
     cdef Queue ready  # pinned topics of keys whose blocked clients must be tried
+    cdef char[CACHE_LINE_BYTES] _apart  # from the next worker's
 
     cdef int apply(self, Call call, Client client) except -1 nogil
     cdef bint _has_audience(self) noexcept nogil

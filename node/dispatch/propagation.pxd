@@ -2,6 +2,7 @@
 
 from libc.stdint cimport int64_t
 
+from node.base.parallel cimport CACHE_LINE_BYTES
 from node.engine.core.blob cimport Blob
 from node.engine.core.spliced cimport Spliced, is_empty
 
@@ -10,6 +11,11 @@ cpdef enum:  # who gets a command; the values are those of redis.set_repl
     TO_FILES = 1
     TO_REPLICAS = 2
     TO_ALL = 3
+
+
+cdef struct Unwritten:
+    bint is_dirty  # the sinks have got commands since a loop last had them write
+    int writing  # how many loops are having them write
 
 
 cdef class Writer:
@@ -30,14 +36,15 @@ cdef class PropagationLog:
     cdef public int targets
     cdef public object on_failure
     cdef readonly int depth
-    cdef bint* is_dirty  # the sinks have got commands since a loop last had them write; shared with the workers' logs
-    cdef bint _is_dirty
+    cdef Unwritten* unwritten  # shared with the workers' logs
+    cdef Unwritten _unwritten
     cdef PropagationLog _original
     cdef Spliced _pending
     cdef int _pending_db, _pending_targets
     cdef Spliced _unit
     cdef size_t _last  # the offset of the unit's last command
     cdef bint _is_mixed  # its commands have different targets
+    cdef char[CACHE_LINE_BYTES] _apart  # from the next worker's
 
     cdef Spliced* open(self, int db, int targets, int count) except NULL nogil
     cdef int close(self) except -1 nogil
@@ -51,4 +58,4 @@ cdef class PropagationLog:
     cdef int _commit(self, int targets) except -1 nogil
 
     cdef inline bint has_unwritten(self) noexcept nogil:
-        return self.is_dirty[0] or not is_empty(&self._pending)
+        return self.unwritten.is_dirty or self.unwritten.writing or not is_empty(&self._pending)

@@ -84,12 +84,12 @@ cdef class PropagationLog:
     """
 
     def __init__(self, list sinks not None):
-        self.sinks, self.targets, self.is_dirty = sinks, TO_ALL, &self._is_dirty
+        self.sinks, self.targets, self.unwritten = sinks, TO_ALL, &self._unwritten
 
     def for_worker(self):
         """A log with the same sinks, in which a worker collects its commands without the node's lock."""
         cdef PropagationLog log = PropagationLog(self.sinks)
-        log._original, log.is_dirty, log.on_failure = self, self.is_dirty, self.on_failure
+        log._original, log.unwritten, log.on_failure = self, self.unwritten, self.on_failure
         return log
 
     def __dealloc__(self):
@@ -146,7 +146,7 @@ cdef class PropagationLog:
         if is_empty(&commands):
             return 0
         lock_node()
-        self.is_dirty[0] = True
+        self.unwritten.is_dirty = True
         self._pending = Spliced(Buffer(NULL, 0, 0), Buffer(NULL, 0, 0), NULL)  # a function may propagate
         lend_if_long(&commands)
         result = (<Feeding> PropagationLog._feed)(self, &commands)

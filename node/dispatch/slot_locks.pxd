@@ -6,6 +6,17 @@ from node.base.atomics cimport peek_byte, replace_byte
 from node.engine.keyspace.slots cimport SLOTS
 
 
+cdef extern from * nogil:
+    """
+    #ifdef __x86_64__
+    #define shoal_prefetch_to_write(byte) __asm__ volatile("prefetchw %0" : : "m"(*(byte)))
+    #else
+    #define shoal_prefetch_to_write(byte) __builtin_prefetch(byte, 1)
+    #endif
+    """
+    void _prefetch_to_write "shoal_prefetch_to_write"(const uint8_t* byte)
+
+
 cdef struct Locks:  # of a worker
     int worker
     int count
@@ -22,6 +33,10 @@ cdef bint lock_slots(Locks* locks, const int* slots, size_t count) noexcept nogi
 cdef void unlock_slots(Locks* locks) noexcept nogil
 cdef bint take_token(Locks* locks) noexcept nogil
 cdef void give_token(Locks* locks) noexcept nogil
+
+
+cdef inline void prefetch_lock(int slot) noexcept nogil:
+    _prefetch_to_write(&owners[slot])
 
 
 cdef inline bint try_slot(Locks* locks, int slot) noexcept nogil:

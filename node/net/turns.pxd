@@ -62,6 +62,7 @@ cdef class Turns(Connections):
     cdef int _write_changes(self, bint has_run_python) except -1 nogil
     cdef int _after_python(self) except -1 nogil
     cdef bint _flush_next(self, Queue* clients) except -1 nogil
+    cdef inline int _flush(self, void* client) except -1 nogil
     cdef int _flush_pushes(self, Turns loop) except -1 nogil
 
 

@@ -26,11 +26,11 @@ from posix.unistd cimport close
 from node.base.borrowed cimport count_in, is_instance, item_at, length_of, raise_pending
 from node.base.clock cimport Clock, now_ns
 from node.base.parallel cimport add_count, give_node_lock, is_parallel, lock_node, take_node_lock
-from node.client.client cimport READABLE, WRITABLE
+from node.client.client cimport READABLE
 from node.client.queue cimport dequeue, enqueue, has_items
 from node.dispatch.dispatcher cimport Dispatcher
 from node.dispatch.exclusion cimport BACKGROUND, COMMAND, REPLICATION, Reason, begin_exclusive, charge_to, end_exclusive
-from node.dispatch.propagation cimport Writer
+from node.dispatch.propagation cimport Unwritten, Writer
 from node.engine.core.memory cimport is_exhausted
 from node.net.source cimport Source
 from node.net.system cimport (
@@ -349,7 +349,7 @@ cdef class Turns(Connections):
                 batch, (<Turns> self._loop_at(at)).holding = (<Turns> self._loop_at(at)).holding, NULL
                 if batch != NULL:
                     self.holder.hold(batch)
-                    self.dispatcher.log.is_dirty[0] = True  # the replicas are asked to acknowledge
+                    self.dispatcher.log.unwritten.is_dirty = True  # the replicas are asked to acknowledge
             self._is_alerted = False
             self._write_changes(has_run_python)
             has_more = self._serve_resumed() or self.holding != NULL
@@ -412,16 +412,20 @@ cdef class Turns(Connections):
     cdef int _write_changes(self, bint has_run_python) except -1 nogil:
         """All that must precede the replies."""
         cdef Py_ssize_t at = 0
-        if has_run_python or self.dispatcher.log.is_dirty[0]:
-            self.dispatcher.log.is_dirty[0] = False
+        cdef void* replica
+        cdef Unwritten* unwritten = self.dispatcher.log.unwritten
+        if has_run_python or unwritten.is_dirty or unwritten.writing:
+            unwritten.is_dirty = False
+            unwritten.writing += 1  # a worker writes the append-only file without the node's lock
             while at < length_of(self.writers):
                 (<Writer> item_at(self.writers, at)).end_turn()
                 at += 1
+            unwritten.writing -= 1
         if has_run_python:
             self._after_python()
         self.dispatcher.effects.invalidation.broadcast()
-        while self._flush_next(self.all_replicas):
-            pass
+        while (replica := dequeue(self.all_replicas)) != NULL:
+            self._flush(replica)
         return 0
 
     cdef int _after_python(self) except -1 nogil:
@@ -430,13 +434,15 @@ cdef class Turns(Connections):
     cdef bint _flush_next(self, Queue* clients) except -1 nogil:
         """False if there is none."""
         cdef void* client
-        if self._is_alerted and is_parallel:  # while we were sending, another worker has told a client of its changes
+        while self._is_alerted and is_parallel:  # during our last system call, another worker has told a client of its changes
             self._is_alerted = False
             self._write_changes(False)
-        client = dequeue(clients)
-        if client != NULL and (<OfClient> Connections.flush)(self, <Client> client) < 0:
-            self._contain(<PyObject*> client)
+        if (client := dequeue(clients)) != NULL:
+            self._flush(client)
         return client != NULL
+
+    cdef inline int _flush(self, void* client) except -1 nogil:
+        return self._contain(<PyObject*> client) if (<OfClient> Connections.flush)(self, <Client> client) < 0 else 0
 
     cdef int _flush_pushes(self, Turns loop) except -1 nogil:
         cdef int64_t end_ns = 0

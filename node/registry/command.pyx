@@ -50,7 +50,7 @@ cdef class Command:
             self.range_count = -1
         elif spec.keys:
             _compile_keys(self)
-        self.has_fixed_keys = not any([self.ranges[at].keyword != NULL or self.ranges[at].count_at >= 0 for at in range(self.range_count)])
+        self.has_fixed_keys = all([self.ranges[at].keyword == NULL and self.ranges[at].count_at < 0 for at in range(self.range_count)])
         self.runs_in_parallel = self.server_handler != NULL or (
             self.engine_handler != NULL and 0 < self.range_count == len(spec.keys) and not (spec.waits and self.flags & WRITE)
         )

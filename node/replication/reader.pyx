@@ -183,7 +183,7 @@ cdef class StreamReader(Source):
             clear_spliced(&self._set_aside)
         if size:
             self._stream.put(self._received.start, size, blob)
-            self._dispatcher.log.is_dirty[0] = True
+            self._dispatcher.log.unwritten.is_dirty = True
             self._run_bytes -= size
         if blob != NULL and self.client.transaction != NULL:  # the next buffer would begin with a copy of them
             append_run(&self._set_aside, self._received.start + size, self._run_bytes, blob)

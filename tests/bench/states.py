@@ -19,8 +19,8 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+import trustme
 from bench import Server, encode, wait_for
-from io_threads import certified
 from lineup import free_port, lineup
 from side_by_side import Client, RefusedError, against_quicker, in_turns, peers_named, pinned
 
@@ -32,6 +32,14 @@ FULL = "--maxmemory 16mb --maxmemory-policy "
 
 Step = Callable[[], int]
 """Does a few milliseconds of work, and returns how many requests or jobs that was."""
+
+
+def certified(directory: Path) -> list[str]:
+    """Options for a server that is to speak TLS too; its certificate is put into `directory`."""
+    issued = trustme.CA().issue_cert("127.0.0.1")
+    path = str(directory / "server.pem")
+    issued.private_key_and_cert_chain_pem.write_to_path(path)
+    return ["--tls-cert-file", path, "--tls-key-file", path, "--tls-auth-clients", "no"]
 
 
 def request(text: str) -> bytes:

@@ -51,7 +51,6 @@ cdef extern from "malloc.h" nogil:
     size_t malloc_usable_size(void* memory)
 
 
-
 cdef enum:
     CHUNK_BYTES = 8  # the C library's header, and the arena's, before each allocation
     REGION_PAGES = 64

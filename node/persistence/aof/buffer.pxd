@@ -22,4 +22,5 @@ cdef class AofBuffer(Sink):
     cdef public double sync_due_s  # monotonic time
 
     cdef int _write(self, bint force) except -1 nogil
+    cdef int _append(self, size_t* written_bytes) noexcept nogil
     cdef bint write_all(self) except -1 nogil

@@ -2,12 +2,27 @@
 """What `node.persistence.aof.writer.AofWriter` does in every turn: it buffers the changes, and appends them."""
 
 from libc.stdio cimport snprintf
+from libc.string cimport memset
 
 from node.base.borrowed cimport has_text
 from node.base.clock cimport now_ns
+from node.base.parallel cimport Mutex, is_parallel, lock, lock_node, pthread_mutex_init, unlock, unlock_node
 from node.client.output cimport move_output, share_output
 from node.engine.core.blob cimport Blob
 from node.engine.core.spliced cimport Spliced
+
+
+cdef Mutex _writer  # held by the worker that appends to the file, which gives up the node's lock meanwhile
+cdef bint _is_appending
+pthread_mutex_init(&_writer, NULL)
+
+
+cdef void _wait_for_writer() noexcept nogil:
+    while _is_appending:
+        unlock_node()
+        lock(&_writer)
+        unlock(&_writer)
+        lock_node()
 
 
 cdef class AofBuffer(Sink):
@@ -43,6 +58,8 @@ cdef class AofBuffer(Sink):
 
     cdef int end_turn(self) except -1 nogil:
         """Does not retry after a write error."""
+        if is_parallel:
+            _wait_for_writer()
         if not self._has_news:
             return 0
         if has_text(self.write_error) or has_text(self.sync_error):
@@ -55,19 +72,23 @@ cdef class AofBuffer(Sink):
         self._write(False)
 
     cdef int _write(self, bint force) except -1 nogil:
-        cdef size_t size = self._unwritten.size
+        cdef size_t size
+        cdef int64_t fed, offset
         cdef int error
+        if is_parallel:
+            _wait_for_writer()
         if self.postpones and not force:
             with gil:
                 if self.postpone():
                     return 0
-        self._has_news, error = False, self.appender.append(&self._unwritten)
-        self.size_bytes += size - self._unwritten.size
+        self._has_news, fed, offset = False, self.fed, self._stream.offset
+        error = self._append(&size)
+        self.size_bytes += size
         if error:
             with gil:
-                self.write_failed(error, size - self._unwritten.size)
+                self.write_failed(error, size)
             return 0
-        self.written_fed, self.written_offset = self.fed, self._stream.offset
+        self.written_fed, self.written_offset = fed, offset
         if has_text(self.write_error):
             with gil:
                 self.write_recovered()
@@ -76,14 +97,35 @@ cdef class AofBuffer(Sink):
                 self.sync_if_due()
         return 0
 
+    cdef int _append(self, size_t* written_bytes) noexcept nogil:
+        """Returns errno. Other workers may add to the buffer meanwhile."""
+        global _is_appending
+        cdef Output data = self._unwritten
+        cdef int error
+        memset(&self._unwritten, 0, sizeof(Output))
+        written_bytes[0], _is_appending = data.size, True
+        lock(&_writer)
+        unlock_node()
+        error = self.appender.append(&data)
+        lock_node()
+        written_bytes[0], _is_appending = written_bytes[0] - data.size, False
+        unlock(&_writer)
+        if data.size:
+            move_output(&self._unwritten, &data, self._unwritten.size)
+            self._unwritten = data
+        return error
+
     def write_out(self):
         """Writes all pending data, even during a sync; returns the error if some remains, else ""."""
         return "" if self.write_all() else self.write_error
 
     cdef bint write_all(self) except -1 nogil:
+        """Whether all that was fed so far is in the file."""
+        if is_parallel:
+            _wait_for_writer()
         if self._unwritten.size:
             self._write(True)
-        return not self._unwritten.size
+        return not self._unwritten.size or not has_text(self.write_error)
 
     def drop_pending(self):
         move_output(&self._unwritten, NULL, self._unwritten.size)
