@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 
 import trio
@@ -57,7 +58,7 @@ def start(argv: list[str]) -> int:
         if arguments.help:
             print(USAGE, end="")
             return 0
-        startup = load(arguments)
+        startup = load(arguments, environment=os.environ)
     except ConfigFileError as wrong:
         print(wrong.report(SHOAL_VERSION), file=sys.stderr)
         return 1

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -138,9 +138,15 @@ def _options(args: Iterable[str], path: str) -> bytes:
     return b"".join(b" ".join(line) + b"\n" for line in lines)
 
 
-def load(arguments: Arguments, read_stdin: Callable[[], bytes] | None = None) -> Startup:
-    """Read the file, standard input and options. Raises ConfigFileError."""
+def load(
+    arguments: Arguments,
+    read_stdin: Callable[[], bytes] | None = None,
+    environment: Mapping[str, str] | None = None,
+) -> Startup:
+    """Read the environment, the file, standard input and options. Raises ConfigFileError."""
     reader = _Reader(Config(arguments.path), arguments.sentinel)
+    if threads := (environment or {}).get("SHOAL_WORKER_THREADS"):
+        reader.read_text(b"worker-threads " + os.fsencode(threads), "SHOAL_WORKER_THREADS")
     if arguments.path:
         reader.read_file(arguments.path, None)
     if arguments.stdin:

@@ -21,7 +21,10 @@ from node.engine.core.memory cimport is_exhausted
 from node.net.system cimport epoll_wait
 from node.net.turns cimport EVENTS_MAX, HOOKS_MS, SLICE_NS, WORKERS_HOOKS_MS, Turns, wall_ms
 
+import signal
 from threading import Thread
+
+cdef set _FATAL = {signal.SIGSEGV, signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGABRT}
 
 cdef enum:  # in percent of the time between two rounds of balancing
     BUSY_MIN = 30
@@ -42,6 +45,7 @@ cdef class Worker(Turns):
 
     def run(self, idleness):
         """The thread. An exception that a turn cannot contain is raised in the main thread."""
+        signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals() - _FATAL)  # they are for the main thread
         become_worker(self.number)
         self.dispatcher.claims.use_in_this_thread()
         self._runnable = idleness.runnable

@@ -120,7 +120,9 @@ class Sender:
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         Client(server, self.socket).run([encoded(each) for each in load.prepare(number)], 1000)
         count = max(10_000 // load.depth, 1)
-        self._pipelines = [b"".join(encoded(load.request(number)) for _ in range(load.depth)) for _ in range(count)]
+        self._pipelines = [
+            b"".join(encoded(load.request(number)) for _ in range(load.depth)) for _ in range(count)
+        ]
         self._sent = self.missing_bytes = 0
         self._reply_bytes = load.depth * self._size_of_reply(encoded(load.request(number)))
 
@@ -171,7 +173,9 @@ def compare(name: str, chosen: dict[str, list[list[str]]], rounds: int, seconds:
                 ready[setup] = servers, [Sender(servers[n % len(servers)], load, n) for n in range(CLIENTS)]
             except (ValueError, RefusedError):
                 continue
-        figures = [{s: measure(*each, load.depth, seconds) for s, each in ready.items()} for _ in range(rounds)]
+        figures = [
+            {s: measure(*each, load.depth, seconds) for s, each in ready.items()} for _ in range(rounds)
+        ]
     first = next(iter(ready))
     for setup in ready:
         rate, cpu = (statistics.median(each[setup][at] for each in figures) for at in (0, 1))
@@ -235,7 +239,9 @@ def main() -> None:
         print(f"exclusive share with a scraper and a job queue: {exclusive_share(5 * args.seconds):.2%}")
         for workers in (1, 2):
             took_ms, wait_ms = beside_a_long_command(workers, 3 * args.seconds)
-            print(f"workers: {workers}; beside commands of {took_ms:.0f} ms, a client waits up to {wait_ms:.1f} ms")
+            print(
+                f"workers: {workers}; beside commands of {took_ms:.0f} ms, a client waits up to {wait_ms:.1f} ms"
+            )
         return
     wanted = tuple(args.setups.split(",")) if args.setups else ""
     chosen = {name: commands for name, commands in setups().items() if name.startswith(wanted)}

@@ -41,8 +41,8 @@ from wire import SETTLED, SETTLED_REPLY, Wire, replies_in
 START_DEADLINE_S = 20.0
 CLOCKS_APART = 2000
 MARKS = "~*=-"
-IO_THREADS = ["--io-threads", "3", "--events-per-io-thread", "0"]
-"""Every connection that may is served by a thread, which is how most other tests do not have it."""
+WORKER_THREADS = ["--worker-threads", "4"]
+"""Most other tests run commands in the main thread."""
 
 OURS = "node"
 REDIS, VALKEY = "redis-8/redis-server", "valkey-9/valkey-server"
@@ -221,7 +221,7 @@ def server(free_port: Callable[[], int], tmp_path_factory: pytest.TempPathFactor
 
     def find(name: str) -> Server:
         if name not in started:
-            command = [sys.executable, "-m", "node", *IO_THREADS] if name == OURS else [program(name)]
+            command = [sys.executable, "-m", "node", *WORKER_THREADS] if name == OURS else [program(name)]
             directory = tmp_path_factory.mktemp("compat")
             port, log = free_port(), directory / "server.log"
             options = ["--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", str(directory)]

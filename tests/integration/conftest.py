@@ -265,8 +265,7 @@ def ctl(ctl_forks: None) -> Callable[..., str]:
 
 @pytest.fixture(scope="session")
 def threaded() -> list[str]:
-    """For a node whose clients are served by I/O threads, few as they are."""
-    return ["--io-threads", "4", "--events-per-io-thread", "0"]
+    return ["--worker-threads", "4"]
 
 
 @pytest.fixture(

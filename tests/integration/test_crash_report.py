@@ -197,22 +197,22 @@ def test_crash_log_enabled_turns_it_off(node_with):
     assert "CRASH" not in crashed_by(node, "DEBUG", "SEGFAULT")
 
 
-def test_a_crash_in_an_io_thread_is_reported(node_with):
-    node = node_with("--io-threads", "2")
+def test_a_crash_in_a_worker_thread_is_reported(node_with):
+    node = node_with("--worker-threads", "2")
     pid = node.process.pid
 
-    def io_threads():
+    def workers():
         """They alone block SIGTERM, and all but the fatal signals once they run."""
         for task in Path(f"/proc/{pid}/task").iterdir():
             blocked = int(re.search(r"SigBlk:\s*(\w+)", (task / "status").read_text())[1], 16)
             if blocked >> signal.SIGTERM - 1 & 1 and not blocked >> signal.SIGSEGV - 1 & 1:
                 yield int(task.name)
 
-    [thread] = wait_until(lambda: list(io_threads()), "the I/O thread runs", not_yet=OSError)
+    thread = wait_until(lambda: next(workers(), None), "a worker runs", not_yet=OSError)
     assert ctypes.CDLL(None).tgkill(pid, thread, signal.SIGSEGV) == 0
     assert node.exit_status() == -signal.SIGSEGV
     assert f"Process: {pid}, thread {thread}\n" in node.logged()
-    assert "io_threads__run in " in node.logged().partition("C stack")[2]
+    assert "workers_6Worker__run in " in node.logged().partition("C stack")[2]
 
 
 def test_a_crash_in_a_saving_child_is_reported_and_the_node_continues(node_with):

@@ -72,7 +72,7 @@ def test_a_session_of_redis_cli_is_that_with_redis(
 
 @pytest.mark.parametrize("threads", [1, 2])
 def test_others_are_served_and_see_nothing_of_it(shoal_node: Start, threads: int) -> None:
-    node = shoal_node("--io-threads", str(threads))
+    node = shoal_node("--worker-threads", str(threads))
     client, other = debugging(node, "YES", WRITES), node.connect()
     assert client.call("step")[:2] == [b"<redis> SADD k a b c", b"<reply> 3"]
     assert other.call("SET", "k", "mine") == b"OK"

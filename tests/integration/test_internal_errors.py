@@ -127,7 +127,7 @@ def test_the_changes_of_a_half_done_command_are_propagated(subject: Subject, req
     assert subject.replica.call("PEXPIRETIME", "c") == subject.other.call("PEXPIRETIME", "c") > 0
 
 
-@pytest.mark.parametrize("threads", [False, True], ids=["main thread", "I/O threads"])
+@pytest.mark.parametrize("threads", [False, True], ids=["main thread", "workers"])
 @pytest.mark.parametrize(
     ("requests", "spared", "replies"),
     [
@@ -225,7 +225,7 @@ def test_an_exception_that_compiled_code_cannot_raise(shoal_node: Start) -> None
     subject.check()
 
 
-@pytest.mark.parametrize("threads", [False, True], ids=["main thread", "I/O threads"])
+@pytest.mark.parametrize("threads", [False, True], ids=["main thread", "workers"])
 @pytest.mark.parametrize(
     ("function", "request_"),
     [
