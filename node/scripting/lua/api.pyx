@@ -33,7 +33,8 @@ def find(path: bytes) -> str:
         found = NULL if library == NULL else dlsym(library, name.encode())
         if found == NULL:
             return name
-        (<void**> &lua)[at] = found
+        if (<void**> &lua)[at] != found:  # other workers may be reading it
+            (<void**> &lua)[at] = found
     return ""
 
 
