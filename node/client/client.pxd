@@ -73,6 +73,7 @@ cdef class Client:
     cdef Transaction* transaction  # or NULL
     cdef Interests watched  # keys
     cdef bint is_touched  # one of them has changed; it then watches none
+    cdef int touched_slot  # of that key
     cdef Interests[3] subscriptions  # by Kind
     cdef readonly bint is_subscribed
     cdef Interests interests  # all others

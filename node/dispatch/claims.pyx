@@ -138,6 +138,8 @@ cdef class Claims:
         if call.client.transaction.slots.size:
             append(&self._wanted, call.client.transaction.slots.start, call.client.transaction.slots.size)
         lock_node()
+        if call.client.is_touched:  # the unit that did it may still be running, and must end before EXEC fails
+            append(&self._wanted, &call.client.touched_slot, sizeof(int))
         watch = call.client.watched.first
         while watch != NULL:
             slot = slot_of(watch.topic.name, watch.topic.size)

@@ -146,6 +146,7 @@ cdef Interest* _touch(Interest* watch) noexcept nogil:
     """Returns the next watch of the same key, which must be pinned."""
     cdef Interest* following = watch.next
     cdef void* client = watch.holder
+    (<Client> client).touched_slot = slot_of(watch.topic.name, watch.topic.size)
     (<Client> client).unwatch()
     (<Client> client).is_touched = True
     return following
