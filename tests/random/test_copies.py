@@ -17,7 +17,7 @@ from random_commands.search import Search
 from random_commands.seeds import seeds
 
 COMMANDS_PER_SEED = 4000
-IO_THREADS = ("--io-threads", "3", "--events-per-io-thread", "0")
+WORKERS = ("--worker-threads", "3")
 MAX = 2**63 - 1
 
 
@@ -54,9 +54,9 @@ def written(*lines: str) -> list[Turn]:
     ("kind", "arguments", "commands_by_default", "share"),
     [
         pytest.param(Standalone, (), 28_000, 0.55, id="standalone"),
-        pytest.param(Standalone, IO_THREADS, 8000, 0.2, id="standalone with threads"),
+        pytest.param(Standalone, WORKERS, 8000, 0.2, id="standalone with workers"),
         pytest.param(Cluster, (), 8000, 0.2, id="moving slot"),
-        pytest.param(Cluster, IO_THREADS, 4000, 0.05, id="moving slot with threads"),
+        pytest.param(Cluster, WORKERS, 4000, 0.05, id="moving slot with workers"),
     ],
 )
 def test_copies_are_equal_after_random_commands(

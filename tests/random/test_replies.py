@@ -30,7 +30,7 @@ REDIS = (
     *("--hz", "500"),  # it notices a time-out only this often in a second
     *("--vset-force-single-threaded-execution", "yes"),  # with threads, VADD does not count its attributes
 )
-IO_THREADS = ("--io-threads", "3", "--events-per-io-thread", "0")
+WORKERS = ("--worker-threads", "3")
 
 Start = Callable[..., Any]
 
@@ -126,7 +126,7 @@ def death(new_node: Start, arguments: tuple[str, ...], turns: list[surviving.Tur
 
 
 @pytest.mark.parametrize(
-    "arguments", [(), IO_THREADS, ("--cluster-enabled", "yes")], ids=["alone", "threads", "cluster"]
+    "arguments", [(), WORKERS, ("--cluster-enabled", "yes")], ids=["alone", "workers", "cluster"]
 )
 def test_no_command_ends_a_node(
     new_node: Start, arguments: tuple[str, ...], report_count: Callable[[int], None]

@@ -37,14 +37,14 @@ MEMORY = "memory"  # its request is a policy, and the bytes that maxmemory leave
 SAME_EVERYWHERE = frozenset((b"hll-sparse-max-bytes", b"stream-idmp-maxsize"))
 """These directives change what a command stores, as in Redis, so a replay needs the original's values."""
 
-_POLICIES = [policy.encode() for policy in MAXMEMORY_POLICY.kind.choices]
-_SUBSCRIPTIONS = (
+POLICIES = [policy.encode() for policy in MAXMEMORY_POLICY.kind.choices]
+SUBSCRIPTIONS = (
     [[b"PSUBSCRIBE", b"*"]],
     [[b"HELLO", b"3"], [b"PSUBSCRIBE", b"__key*:*"], [b"SUBSCRIBE", b"news"]],
     [[b"SUBSCRIBE", b"news", b"__keyevent@0__:del", b"__keyevent@0__:expired"]],
 )
-_TRACKING = ([], [b"BCAST"], [b"NOLOOP"], [b"OPTOUT"], [b"BCAST", b"NOLOOP"])
-_EVENTS = (b"KEA", b"KEAnmoc", b"Ex", b"Kg$lshzt")
+TRACKING = ([], [b"BCAST"], [b"NOLOOP"], [b"OPTOUT"], [b"BCAST", b"NOLOOP"])
+EVENTS = (b"KEA", b"KEAnmoc", b"Ex", b"Kg$lshzt")
 _UPKEEP = (
     *[[b"DEBUG", b"SLEEP", b"0.002"]] * 8,
     *[[b"PUBLISH", b"news", b"x" * 20_000]] * 4,
@@ -84,7 +84,7 @@ def turns(seed: int, request_count: int, *, prefix: bytes = b"") -> list[Turn]:
     """Rounds of requests with checkpoints between them. A checkpoint disconnects all clients."""
     rng = random.Random(f"clients {seed}")
     generator = Generator(seed, prefix=prefix, deterministic=False)
-    steps = filter(_has_exact_copies, generator.steps())
+    steps = filter(has_exact_copies, generator.steps())
     found = [Turn(WRITER, next(steps))]
     count = 0
     while count < request_count:
@@ -98,7 +98,7 @@ def turns(seed: int, request_count: int, *, prefix: bytes = b"") -> list[Turn]:
     return found[:-1]
 
 
-def _has_exact_copies(step: Step) -> bool:
+def has_exact_copies(step: Step) -> bool:
     """An RDB cannot tell a stream that was given Redis's default settings from a stream without settings."""
     has_default = any(b"XCFGSET" in request and b"100" in request for request in step)
     return not has_default and SAME_EVERYWHERE.isdisjoint(step[0][:3])
@@ -110,13 +110,13 @@ def _round(rng: random.Random, generator: Generator, steps: Iterator[Step], pref
     blocking = [title for title, each in commands(False).items() if each.is_blocking and each.group != SERVER]
     share_of_blocked, is_tight = rng.choice((0, 0.3)), rng.random() < 0.2
     if TRACKER in actors:
-        yield Turn(TRACKER, [[b"HELLO", b"3"], [b"CLIENT", b"TRACKING", b"ON", *rng.choice(_TRACKING)]])
+        yield Turn(TRACKER, [[b"HELLO", b"3"], [b"CLIENT", b"TRACKING", b"ON", *rng.choice(TRACKING)]])
     if READER in actors:
         yield Turn(READER, [[b"READONLY"]])
-    events = rng.choice(_EVENTS) if rng.random() < 0.25 else b""
+    events = rng.choice(EVENTS) if rng.random() < 0.25 else b""
     yield Turn(WRITER, [[b"CONFIG", b"SET", b"notify-keyspace-events", events]])
     for actor in (LISTENER, f"{SLOW} 2") if events else ():
-        yield Turn(actor, rng.choice(_SUBSCRIPTIONS))
+        yield Turn(actor, rng.choice(SUBSCRIPTIONS))
     if rng.random() < 0.1:
         yield Turn(rng.choice((f"{LISTENER} 2", f"{SLOW} 3")), [[b"MONITOR"]])
     if rng.random() < 0.25:
@@ -135,7 +135,7 @@ def _round(rng: random.Random, generator: Generator, steps: Iterator[Step], pref
         if rng.random() < 0.002:
             yield Turn(RESYNC, [])
         if is_tight and rng.random() < 0.2:
-            yield Turn(MEMORY, [[rng.choice(_POLICIES), b"%d" % rng.choice((-10_000, 0, 20_000, 10**9))]])
+            yield Turn(MEMORY, [[rng.choice(POLICIES), b"%d" % rng.choice((-10_000, 0, 20_000, 10**9))]])
 
 
 class Clients:

@@ -56,7 +56,7 @@ def _now_ms() -> int:
 
 
 def compare_replayed(node: Node, original: DataSet) -> None:
-    _wait_for_children(node)
+    wait_for_children(node)
     node.call(b"DEBUG", b"LOADAOF")
     compare(original, read_data_set(node))
 
@@ -67,7 +67,7 @@ def compare_rewritten(node: Node, preamble: bytes, original: DataSet) -> None:
     compare_replayed(node, original)
 
 
-def _wait_for_children(node: Node) -> None:
+def wait_for_children(node: Node) -> None:
     def is_done() -> bool:
         fields = node.info(b"persistence")
         assert fields["aof_last_bgrewrite_status"] == "ok", "the rewrite has failed"
@@ -76,7 +76,7 @@ def _wait_for_children(node: Node) -> None:
     node.wait_until(is_done, "no child is at work")
 
 
-def _is_synced(replica: Node) -> bool:
+def is_synced(replica: Node) -> bool:
     return replica.info(b"replication")["master_link_status"] == "up"
 
 
@@ -175,7 +175,7 @@ class Nodes(ABC):
 
     def wait_for_replica(self) -> None:
         self.replica.wait_until(
-            lambda: _is_synced(self.replica) and self.primary.call(b"WAIT", b"1", b"1000"), "it has caught up"
+            lambda: is_synced(self.replica) and self.primary.call(b"WAIT", b"1", b"1000"), "it has caught up"
         )
 
     def compare_replica(self, original: DataSet) -> None:
@@ -213,7 +213,7 @@ class Standalone(Nodes):
     def _compare_synced(self, original: DataSet) -> None:
         other = self.other
         other.call(b"REPLICAOF", *self.primary.address)
-        other.wait_until(lambda: _is_synced(other), "it has synced")
+        other.wait_until(lambda: is_synced(other), "it has synced")
         other.call(b"REPLICAOF", b"NO", b"ONE")
         compare(original, read_data_set(other))
 
@@ -230,7 +230,7 @@ class Standalone(Nodes):
 
     def _save_and_compare_replayed(self, original: DataSet) -> None:
         """The RDB is loaded later, because that drops expired keys, but it is written from the original."""
-        _wait_for_children(self.primary)
+        wait_for_children(self.primary)
         self.primary.call(b"SAVE")
         compare_replayed(self.primary, original)
 

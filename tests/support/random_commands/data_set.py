@@ -113,7 +113,9 @@ def _shared(pairs: list[Any]) -> dict[bytes, Any]:
 
 
 def _stream(stream: dict[bytes, Any]) -> dict[bytes, Any]:
-    if stream[b"idmp-duration"] < _LONGEST_RUN_S:  # the clock may have changed them between two reads
+    if (
+        stream.get(b"idmp-duration", _LONGEST_RUN_S) < _LONGEST_RUN_S
+    ):  # the clock may have changed them between two reads
         del stream[b"pids-tracked"], stream[b"iids-tracked"]
     if stream[b"max-deleted-entry-id"] == b"0-1":  # XSETID cannot restore 0-0: see streams/trimming.pyx
         stream[b"max-deleted-entry-id"] = b"0-0"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from hashlib import sha1
 
 from random_commands.values import Values
@@ -25,8 +26,9 @@ _CALLS = (
     (b"EVALSHA_RO", DIGESTS[1]),
     (b"FCALL_RO", b"read"),
 )
-_CALLERS = frozenset(name for name, _ in _CALLS)
+CALLERS = frozenset(name for name, _ in _CALLS)
 _HEAD = 4
+_KEY = re.compile(rb"[\w{}-]+:\d")
 _REPLY_WITH_MAPS = frozenset(b"ARINFO LCS VINFO XINFO XREAD XREADGROUP".split())
 """These are not called in RESP3, because Lua's tables have no defined order."""
 
@@ -51,4 +53,20 @@ def dump_and_restore(values: Values) -> list[bytes]:
 
 def unwrapped(request: list[bytes]) -> list[bytes]:
     """The request that a script of `in_script` runs; any other request as it is."""
-    return request[_HEAD:] if request[0] in _CALLERS and request[2] == b"1" else request
+    return request[_HEAD:] if request[0] in CALLERS and request[2] == b"1" else request
+
+
+def with_declared_key(request: list[bytes]) -> list[bytes]:
+    """Like `in_script`, but the script's text shows which key it touches, so workers run it side by side.
+
+    A request that does not begin with a key is returned as it is.
+    """
+    if len(request) < 2 or not _KEY.fullmatch(request[1]):
+        return request
+    return [
+        b"EVAL",
+        b"return redis.pcall('%b', KEYS[1], unpack(ARGV, 3))" % request[0],
+        b"1",
+        request[1],
+        *request,
+    ]

@@ -1,0 +1,188 @@
+"""Clients cannot tell worker threads from one thread, and neither can those who replay the log.
+
+`make sanitize` also runs these tests under ThreadSanitizer. A failure depends on timing, so it is not
+shrunk, and its seed may need several runs.
+"""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from itertools import permutations
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from forked import ForkedNode
+from programs import program
+from random_commands.clients import SAME_EVERYWHERE
+from random_commands.copies import compare, is_synced, wait_for_children
+from random_commands.crowd import Crowd
+from random_commands.data_set import DataSet, read_data_set
+from random_commands.generator import Step
+from random_commands.histories import Operation, record, steps_of, violation
+from random_commands.nodes import Node
+from random_commands.scripts import unwrapped
+from random_commands.seeds import seeds
+from random_commands.settings import directives
+
+STEPS_PER_SEED = 2400
+WORKERS = ("--worker-threads", "8")
+ONE_THREAD = ("--worker-threads", "1")
+
+Start = Callable[..., Node]
+
+
+@pytest.fixture
+def start(
+    fork_node: Callable[..., ForkedNode], free_port: Callable[[], int], tmp_path: Path
+) -> Iterator[Start]:
+    def start(name: str, *arguments: str, fork: Callable[..., Any] = fork_node) -> Node:
+        node = Node(name, fork, free_port(), Path(tempfile.mkdtemp(dir=tmp_path)), arguments)
+        stack.callback(node.stop)
+        node.connect()
+        return node
+
+    with ExitStack() as stack:
+        yield start
+
+
+@contextmanager
+def naming(seed: int, node: Node) -> Iterator[None]:
+    try:
+        yield
+        node.check_health()
+    except (AssertionError, OSError) as failure:
+        failure.add_note(f"SHOAL_SEED={seed}; the end of the node's log:\n{node.log_end()}")
+        raise
+
+
+def run_crowd(primary: Node, replica: Node, seed: int, is_wanted: Callable[[Step], bool]) -> int:
+    """Returns the number of requests. Freezes the primary, closes its AOF, and promotes the replica."""
+    crowd = Crowd(seed, STEPS_PER_SEED, is_wanted)
+    primary.thaw()
+    primary.call(b"FLUSHALL")
+    primary.configure(
+        [*(each for each in directives(seed) if each[0] not in SAME_EVERYWHERE), (b"appendonly", b"yes")]
+    )
+    replica.ask([[b"DEBUG", b"SET-ACTIVE-EXPIRE", b"0"], [b"REPLICAOF", *primary.address]])
+    wait_for_replica(primary, replica)
+    wait_for_children(primary)
+    primary.call(b"CONFIG", b"RESETSTAT")
+    crowd.run(primary)
+    assert primary.info(b"threads")["exclusive_usec_mode"] == "0", "something keeps the workers from running"
+    primary.freeze()
+    wait_for_replica(primary, replica)
+    assert primary.info(b"stats")["sync_full"] == "0"
+    primary.configure([(b"appendonly", b"no")])
+    replica.call(b"REPLICAOF", b"NO", b"ONE")
+    return crowd.count
+
+
+def wait_for_replica(primary: Node, replica: Node) -> None:
+    replica.wait_until(
+        lambda: is_synced(replica) and primary.call(b"WAIT", b"1", b"1000"), "it has caught up"
+    )
+
+
+def data_of(node: Node) -> DataSet:
+    node.freeze()
+    data_set = read_data_set(node)
+    node.thaw()
+    return data_set
+
+
+def test_a_replica_and_the_replayed_aof_have_the_data_of_the_workers(
+    start: Start, tmp_path: Path, report_count: Callable[[int], None]
+) -> None:
+    primary, replica = start("primary", *WORKERS), start("replica", *ONE_THREAD)
+    for seed in seeds(11 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.1):
+        with naming(seed, primary):
+            report_count(run_crowd(primary, replica, seed, lambda _: True))
+            original = read_data_set(primary)
+            compare(original, data_of(replica))
+            replica.check_health()
+            copy = shutil.copytree(primary.log.parent, tmp_path / "copy")
+            loader = start(
+                "loader", *ONE_THREAD, "--dir", str(copy), "--appendonly", "yes", "--import-mode", "yes"
+            )
+            compare(original, data_of(loader))
+            loader.check_health()
+            loader.stop()
+            shutil.rmtree(copy)
+
+
+def start_valkey(arguments: list[str], *, output: int, directory: Path) -> subprocess.Popen[bytes]:
+    """It gets only the port of a node's arguments."""
+    command = [program("valkey-9/valkey-server"), "--port", arguments[arguments.index("--port") + 1]]
+    command += [
+        "--bind",
+        "127.0.0.1",
+        "--save",
+        "",
+        "--enable-debug-command",
+        "yes",
+        "--repl-timeout",
+        "3600",
+    ]
+    command += ["--repl-diskless-load", "swapdb"]  # else each sync takes a second
+    return subprocess.Popen(command, stdout=output, stderr=output, cwd=directory)
+
+
+def test_valkey_as_a_replica_has_the_data_of_the_workers(
+    start: Start, report_count: Callable[[int], None]
+) -> None:
+    valkey = start("Valkey", fork=start_valkey)
+    primary = start("primary", *WORKERS, "--rdb-field-expiry", "valkey")
+    known = {name.upper() for name in valkey.call(b"COMMAND", b"LIST")}
+
+    def is_wanted(step: Step) -> bool:
+        """Unlike Redis, Valkey refuses hexadecimal scores."""
+        return all(unwrapped(request)[0] in known and b"0x10" not in request for request in step)
+
+    for seed in seeds(9 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.1):
+        with naming(seed, primary):
+            report_count(run_crowd(primary, valkey, seed, is_wanted))
+            compare(without_redis_fields(read_data_set(primary)), without_redis_fields(data_of(valkey)))
+            assert valkey.info(b"stats")["unexpected_error_replies"] == "0", valkey.log_end()
+
+
+def without_redis_fields(data_set: DataSet) -> DataSet:
+    """Valkey's streams have no idempotent producers and no released entries. It estimates a lag otherwise."""
+    for stream in (key.content for key in data_set.values() if key.kind == b"stream"):
+        for name in (b"idmp-duration", b"idmp-maxsize", b"pids-tracked", b"iids-tracked"):
+            stream.pop(name, None)
+        for group in stream[b"groups"]:
+            group.pop(b"nacked-count", None)
+            del group[b"lag"]
+    return data_set
+
+
+def test_histories_are_linearizable(start: Start, report_count: Callable[[int], None]) -> None:
+    node, model = start("node", *WORKERS), start("model", *ONE_THREAD)
+    for seed in seeds(8 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.1):
+        with naming(seed, node):
+            order = record(node, seed, steps_of(seed, STEPS_PER_SEED))
+            why = violation(order, model)
+            assert why is None, why
+            assert node.call(b"DEBUG", b"DIGEST") == model.call(b"DEBUG", b"DIGEST")
+            report_count(sum(len(operation.step) for operation in order))
+
+
+def test_a_history_that_is_not_linearizable_fails_in_every_order(start: Start) -> None:
+    model = start("model", *ONE_THREAD)
+
+    def is_linearizable(*history: Operation) -> bool:
+        return any(violation(order, model) is None for order in permutations(history))
+
+    write = Operation(0, [[b"MSET", b"a", b"1", b"b", b"1"]], b"+OK\r\n", 10, 20)
+    old = Operation(1, [[b"MGET", b"a", b"b"]], b"*2\r\n$-1\r\n$-1\r\n", 15, 30)
+    assert is_linearizable(write, old)
+    assert not is_linearizable(write, old._replace(invoked_ns=25)), "a stale read"
+    assert not is_linearizable(write, old._replace(replies=b"*2\r\n$1\r\n1\r\n$-1\r\n")), "half of a write"
+    increment = Operation(0, [[b"INCR", b"a"]], b":1\r\n", 10, 20)
+    assert not is_linearizable(increment, increment._replace(client=1)), "a lost update"
