@@ -237,8 +237,7 @@ def sanitized_starter(
 ) -> Iterator[Starter]:
     """For nodes under ThreadSanitizer; a module fails in the end when that has something to say."""
     directory = tmp_path_factory.mktemp("sanitized")
-    shared_by_threads = ("io_threads", "connections", "turns")
-    sanitized = Sanitized(directory, "thread", [f"node.net.{name}" for name in shared_by_threads])
+    sanitized = Sanitized(directory, "thread", allocator="pages")
     starter = Starter(free_port, directory, sanitized.start_node)
     yield starter
     starter.stop()

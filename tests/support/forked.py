@@ -46,6 +46,8 @@ LATE = (
 )
 """What nodes import when they need it: each fork would do so for itself."""
 ROOT = Path(__file__).parents[2]
+NODE_PYTHON = "SHOAL_NODE_PYTHON"
+"""This variable may name another Python for the nodes, such as one with a sanitizer."""
 
 
 class ForkedNode:
@@ -159,7 +161,7 @@ def starts_of_ctl(fork: Callable[..., ForkedNode]) -> dict[str, Callable[..., An
 
 def _start_parent(listener: socket.socket) -> subprocess.Popen[bytes]:
     return subprocess.Popen(
-        [sys.executable, __file__, str(listener.fileno())],
+        [os.environ.get(NODE_PYTHON, sys.executable), __file__, str(listener.fileno())],
         stdin=subprocess.DEVNULL,
         pass_fds=[listener.fileno()],
         env={**os.environ, "PYTHONPATH": str(ROOT)},

@@ -1,14 +1,14 @@
 """Runs compiled code under gcc's sanitizers, which report what C allows and nobody means.
 
-    sanitized = Sanitized(tmp_path, "thread", ["node.net.io_threads"])
+    sanitized = Sanitized(tmp_path, "address", ["node.base.crash"])
     process = sanitized.start_node(["--port", "10000"], output=log.fileno(), directory=tmp_path)
     ...
     assert sanitized.reports() == ""
 
 setup.py builds the instrumented modules into build/sanitized, and rebuilds only what has changed.
 
-As a script, this is `make sanitize`: it instruments all modules and runs `RUNS`. Arguments are for pytest,
-and replace the tests of each run.
+As a script, this is `make sanitize`: it instruments all modules and runs `RUNS` and `THREAD_RUN`.
+Arguments are for pytest, and replace the tests of each run. SANITIZERS=thread (or address) selects the runs.
 """
 
 from __future__ import annotations
@@ -20,12 +20,13 @@ import subprocess
 import sys
 import sysconfig
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Literal
 
 import pytest
 
+from forked import NODE_PYTHON
 from programs import program
 
 ROOT = Path(__file__).parents[2]
@@ -52,6 +53,7 @@ RUNS: dict[Allocator, list[str]] = {
     "malloc": ["tests/compat", "tests/random"],
     "pages": ["tests/node/engine", "tests/node/dispatch", "tests/node/net"],
 }
+THREAD_RUN = ["tests/random/test_workers.py", "tests/integration/test_worker_threads.py"]
 
 
 class Sanitized:
@@ -125,23 +127,40 @@ def _build(sanitizer: str, modules: Sequence[str]) -> None:
         subprocess.run(command, cwd=ROOT, env={**os.environ, "CC": program("gcc")}, check=True)
 
 
+def _passes(sanitized: Sanitized, python: Path | str, tests: list[str], **variables: str) -> bool:
+    command = [python, "-m", "pytest", "-m", "not slow", "--numprocesses", "auto"]
+    command += ["--max-worker-restart", "0"]  # a new worker would repeat the test, and its report
+    failed = subprocess.run([*command, *tests], cwd=ROOT, env=os.environ | variables, check=False).returncode
+    if reports := sanitized.reports():
+        print(reports, flush=True)
+    return not failed and not reports
+
+
+def _address_runs(directory: Path, arguments: list[str]) -> Iterator[bool]:
+    _build("address", ())
+    if not arguments:
+        self_test = [PYTHON, "-m", "pytest", "tests/node/engine/core/test_bounds.py"]
+        yield subprocess.run(self_test, cwd=ROOT, check=False).returncode == 0
+    for allocator, tests in RUNS.items():
+        sanitized = Sanitized(directory, "address", allocator=allocator)
+        print(f"Under ASan and UBSan, with records from {allocator}:", flush=True)
+        yield _passes(sanitized, sanitized.python, arguments or tests)
+
+
+def _thread_runs(directory: Path, arguments: list[str]) -> Iterator[bool]:
+    """Only the nodes are instrumented, so that the clients keep their speed."""
+    sanitized = Sanitized(directory, "thread", allocator="pages")
+    print("With the nodes under ThreadSanitizer:", flush=True)
+    yield _passes(sanitized, PYTHON, arguments or THREAD_RUN, **{NODE_PYTHON: str(sanitized.python)})
+
+
 def main(arguments: list[str]) -> int:
     """Fails if a test fails, or if a sanitizer reports anything, even in a process that no test misses."""
-    _build("address", ())
-    self_test = [PYTHON, "-m", "pytest", "tests/node/engine/core/test_bounds.py"]
-    status = 0 if arguments else subprocess.run(self_test, cwd=ROOT, check=False).returncode
+    runs = {"address": _address_runs, "thread": _thread_runs}
+    names = os.environ.get("SANITIZERS", "").split() or runs
     with tempfile.TemporaryDirectory() as directory:
-        for allocator, tests in RUNS.items():
-            sanitized = Sanitized(Path(directory), "address", allocator=allocator)
-            print(f"Under ASan and UBSan, with records from {allocator}:", flush=True)
-            command = [sanitized.python, "-m", "pytest", "-m", "not slow", "--numprocesses", "auto"]
-            command += ["--max-worker-restart", "0"]  # a new worker would repeat the test, and its report
-            failed = subprocess.run([*command, *(arguments or tests)], cwd=ROOT, check=False).returncode
-            if reports := sanitized.reports():
-                print(reports, flush=True)
-            if failed or reports:
-                status = 1
-    return status
+        passed = [each for name in names for each in runs[name](Path(directory), arguments)]
+    return 0 if all(passed) else 1
 
 
 if __name__ == "__main__":
