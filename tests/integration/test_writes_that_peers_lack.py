@@ -66,7 +66,10 @@ CONVERTED = {
     "xtrim ACKED": f"{ACKED}; XTRIM @ MAXLEN 1 ACKED",
     "xtrim DELREF": f"{STREAM}; XTRIM @ MAXLEN 1 DELREF",
     "xtrim KEEPREF": f"{STREAM}; XTRIM @ MAXLEN 1 KEEPREF",
-    "zinterstore COUNT": "ZINTERSTORE @ 2 {b}z1 {b}z2 WEIGHTS 0.1 inf AGGREGATE COUNT",
+    "zinterstore COUNT": (
+        "ZINTERSTORE @ 2 {b}z1 {b}z2 AGGREGATE COUNT AGGREGATE MAX; "
+        "ZINTERSTORE @ 3 @ {b}z1 {b}z2 WEIGHTS 1 0.1 inf AGGREGATE COUNT"
+    ),
     "zunionstore COUNT": (
         "ZADD @ " + " ".join(f"{n} m{n}" for n in range(3000)) + "; ZUNIONSTORE @ 2 @ {b}z2 AGGREGATE COUNT"
     ),

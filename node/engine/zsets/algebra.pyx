@@ -62,6 +62,7 @@ cdef struct Operands:
     Source* sources  # sorted from smallest to largest, except for a difference
     int count
     int aggregate
+    bint names_count  # even if another AGGREGATE follows
     int form  # of the reply
     int64_t limit
 
@@ -78,7 +79,7 @@ cdef bint _read_operands(Request request, Operands* operands, int numkeys_at, in
     cdef int nth, arg = numkeys_at + 1
     cdef Key key
     cdef Source* source
-    operands.sources, operands.count = NULL, 0
+    operands.sources, operands.count, operands.names_count = NULL, 0, False
     operands.aggregate, operands.form, operands.limit = SUM, ALONE, 0
     if not request.integer(numkeys_at, &numkeys):
         return False
@@ -114,6 +115,7 @@ cdef bint _read_options(Request request, Operands* operands, int arg, int option
                     return False
         elif options & WEIGHTS and arg + 1 < request.argc and request.arg_is(arg, b"aggregate"):
             arg += 1
+            operands.names_count |= request.arg_is(arg, b"count")
             for nth in range(operands.count):
                 operands.sources[nth].counts = request.arg_is(arg, b"count")
             if request.arg_is(arg, b"sum") or request.arg_is(arg, b"count"):
@@ -321,14 +323,12 @@ cdef int _store_result(
 ) noexcept nogil:
     cdef Operands operands
     cdef BigZset* result = NULL
-    cdef bint counts = False
     if _read_operands(request, &operands, 2, options, none) and _has_memory(request, &operands, operation):
-        counts = operands.sources[0].counts
         result = operation(&operands)
     _close(&operands)
     if result != NULL:
         store_zset(request, 1, result, event)
-        if counts:  # Valkey has no AGGREGATE COUNT
+        if operands.names_count:  # Valkey has no AGGREGATE COUNT
             propagate_stored(request, 1)
     return 0
 
