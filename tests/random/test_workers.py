@@ -11,6 +11,7 @@ import subprocess
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from itertools import permutations
 from pathlib import Path
 from typing import Any
@@ -21,17 +22,19 @@ from forked import ForkedNode
 from programs import program
 from random_commands.clients import SAME_EVERYWHERE
 from random_commands.copies import compare, is_synced, wait_for_children
-from random_commands.crowd import Crowd
+from random_commands.crowd import TEAMS, TEAMS_IN_CLUSTER, Crowd, at_once
 from random_commands.data_set import DataSet, read_data_set
 from random_commands.generator import Step
 from random_commands.histories import Operation, record, steps_of, violation
+from random_commands.moving_slot import IN_CLUSTER
 from random_commands.nodes import Node
 from random_commands.scripts import unwrapped
 from random_commands.seeds import seeds
 from random_commands.settings import directives
+from random_commands.table import commands
 
 STEPS_PER_SEED = 2400
-WORKERS = ("--worker-threads", "8")
+WORKERS = ("--worker-threads", "8", "--min-replicas-acknowledge-timeout", "3600000")
 ONE_THREAD = ("--worker-threads", "1")
 
 Start = Callable[..., Node]
@@ -63,7 +66,7 @@ def naming(seed: int, node: Node) -> Iterator[None]:
 
 def run_crowd(primary: Node, replica: Node, seed: int, is_wanted: Callable[[Step], bool]) -> int:
     """Returns the number of requests. Freezes the primary, closes its AOF, and promotes the replica."""
-    crowd = Crowd(seed, STEPS_PER_SEED, is_wanted)
+    crowd = Crowd(seed, STEPS_PER_SEED, is_wanted, TEAMS)
     primary.thaw()
     primary.call(b"FLUSHALL")
     primary.configure(
@@ -78,6 +81,7 @@ def run_crowd(primary: Node, replica: Node, seed: int, is_wanted: Callable[[Step
     primary.freeze()
     wait_for_replica(primary, replica)
     assert primary.info(b"stats")["sync_full"] == "0"
+    wait_for_children(primary)
     primary.configure([(b"appendonly", b"no")])
     replica.call(b"REPLICAOF", b"NO", b"ONE")
     return crowd.count
@@ -116,6 +120,32 @@ def test_a_replica_and_the_replayed_aof_have_the_data_of_the_workers(
             shutil.rmtree(copy)
 
 
+def test_a_replica_in_a_cluster_has_the_data_of_the_workers(
+    start: Start, report_count: Callable[[int], None]
+) -> None:
+    """The replica has workers too, which serve reads meanwhile."""
+    arguments = (*WORKERS, *IN_CLUSTER, "--cluster-slot-stats-enabled", "yes")
+    primary, replica = start("primary", *arguments), start("replica", *arguments)
+    primary.ask([[b"CLUSTER", b"ADDSLOTSRANGE", b"0", b"16383"], [b"CLUSTER", b"MEET", *replica.address]])
+    for node in (primary, replica):
+        node.wait_until(
+            lambda node=node: b"cluster_state:ok" in node.call(b"CLUSTER", b"INFO"), "the cluster is up"
+        )
+    replica.ask([[b"CLUSTER", b"REPLICATE", primary.call(b"CLUSTER", b"MYID")], [b"READONLY"]])
+    wait_for_replica(primary, replica)
+    for seed in seeds(4 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.05):
+        with naming(seed, primary):
+            crowd = Crowd(seed, STEPS_PER_SEED, lambda _: True, TEAMS_IN_CLUSTER)
+            primary.thaw()
+            primary.call(b"FLUSHALL")
+            at_once([partial(crowd.run, primary), partial(crowd.read, replica)])
+            primary.freeze()
+            wait_for_replica(primary, replica)
+            compare(read_data_set(primary), data_of(replica))
+            replica.check_health()
+            report_count(crowd.count)
+
+
 def start_valkey(arguments: list[str], *, output: int, directory: Path) -> subprocess.Popen[bytes]:
     """It gets only the port of a node's arguments."""
     command = [program("valkey-9/valkey-server"), "--port", arguments[arguments.index("--port") + 1]]
@@ -139,10 +169,13 @@ def test_valkey_as_a_replica_has_the_data_of_the_workers(
     valkey = start("Valkey", fork=start_valkey)
     primary = start("primary", *WORKERS, "--rdb-field-expiry", "valkey")
     known = {name.upper() for name in valkey.call(b"COMMAND", b"LIST")}
+    unknown = {command.name[0] for command in commands(False).values()} - known
 
     def is_wanted(step: Step) -> bool:
-        """Unlike Redis, Valkey refuses hexadecimal scores."""
-        return all(unwrapped(request)[0] in known and b"0x10" not in request for request in step)
+        """A script may fill an array. Unlike Redis, Valkey refuses hexadecimal scores."""
+        arguments = [argument for request in step for argument in request]
+        is_refused = any(argument == b"0x10" or b"'ARSET'" in argument for argument in arguments)
+        return not is_refused and not any(unwrapped(request)[0] in unknown for request in step)
 
     for seed in seeds(9 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.1):
         with naming(seed, primary):

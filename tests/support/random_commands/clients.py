@@ -104,6 +104,12 @@ def has_exact_copies(step: Step) -> bool:
     return not has_default and SAME_EVERYWHERE.isdisjoint(step[0][:3])
 
 
+def filling(rng: random.Random, prefix: bytes) -> Request:
+    key, times, command = rng.choice(_FILLS)
+    sizes = [b"%d" % rng.choice((3, 3, times // 10 + 1, times)), b"%d" % rng.choice(_LONG_BYTES)]
+    return [b"EVAL", _FILLING % command, b"1", prefix + key, *sizes]
+
+
 def _round(rng: random.Random, generator: Generator, steps: Iterator[Step], prefix: bytes) -> Iterator[Turn]:
     actors = [WRITER] * 4 + [f"{WRITER} 2", PATIENT, LEAVER]
     actors += [actor for actor in (READER, SLOW, TRACKER) if rng.random() < 0.25]
@@ -120,9 +126,7 @@ def _round(rng: random.Random, generator: Generator, steps: Iterator[Step], pref
     if rng.random() < 0.1:
         yield Turn(rng.choice((f"{LISTENER} 2", f"{SLOW} 3")), [[b"MONITOR"]])
     if rng.random() < 0.25:
-        key, times, command = rng.choice(_FILLS)
-        sizes = [b"%d" % rng.choice((3, 3, times // 10 + 1, times)), b"%d" % rng.choice(_LONG_BYTES)]
-        yield Turn(WRITER, [[b"EVAL", _FILLING % command, b"1", prefix + key, *sizes]])
+        yield Turn(WRITER, [filling(rng, prefix)])
     while True:
         actor = rng.choice(actors)
         for _ in range(rng.choice((1, 3) if actor in (LEAVER, PATIENT) else (1, 10, 40, 100))):

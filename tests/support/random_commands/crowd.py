@@ -17,7 +17,7 @@ from itertools import islice
 from threading import Barrier
 from typing import TypeVar
 
-from random_commands.clients import EVENTS, POLICIES, SUBSCRIPTIONS, TRACKING, has_exact_copies
+from random_commands.clients import EVENTS, POLICIES, SUBSCRIPTIONS, TRACKING, filling, has_exact_copies
 from random_commands.generator import Generator, Step
 from random_commands.nodes import Node
 from random_commands.scripts import with_declared_key
@@ -26,7 +26,9 @@ from wire import SETTLED, SETTLED_REPLY, Wire, packed
 
 T = TypeVar("T")
 
-_TEAMS = (b"a", b"b", b"c", b"{d}")
+TEAMS = (b"a", b"b", b"c", b"{d}")
+TEAMS_IN_CLUSTER = (b"{a}", b"{b}", b"{c}", b"{d}")
+"""The prefixes of their keys."""
 _WRITERS_PER_TEAM = 3
 _DEPTHS = (1, 5, 20, 60)
 _SHARE_OF_SCRIPTS = 0.05
@@ -45,6 +47,40 @@ _OF_VISITORS = (
         "info",
     ),
     *("client|list", "client|info", "client|setname", "client|tracking", "client|caching", "client|reply"),
+)
+_RESTRICT = [
+    b"ACL",
+    b"SETUSER",
+    b"restricted",
+    b"reset",
+    b"on",
+    b"nopass",
+    b"~*:[01]",
+    b"&*",
+    b"+@all",
+    b"-@geo",
+]
+_UPKEEP = (
+    _RESTRICT,
+    *(
+        line.encode().split()
+        for line in (
+            "BGSAVE SCHEDULE",
+            "BGREWRITEAOF",
+            "INFO everything",
+            "MEMORY STATS",
+            "CLIENT KILL TYPE pubsub",
+            "WAIT 1 1",
+            "HOTKEYS START METRICS 2 CPU NET",
+            "HOTKEYS STOP",
+            "HOTKEYS STOP",
+            "PUBLISH news " + "x" * 20_000,
+            "CONFIG SET latency-monitor-threshold 1",
+            "CONFIG SET latency-monitor-threshold 0",
+            "CONFIG SET tracking-table-max-keys 3",
+            "CONFIG SET tracking-table-max-keys 1000000",
+        )
+    ),
 )
 
 
@@ -69,11 +105,14 @@ def in_pipelines(rng: random.Random, items: Sequence[T]) -> Iterator[Sequence[T]
 class Crowd:
     """The clients of a seed. They send only the steps that `is_wanted` accepts: `count` requests.
 
-    *Writers* wait for the replies to each pipeline, and some use tracking. *Visitors* connect again and
+    *Writers* wait for the replies to each pipeline, and some use tracking or are restricted by the ACL.
+    *Visitors* connect again and
     again, subscribe or block, and leave without having read anything.
     """
 
-    def __init__(self, seed: int, step_count: int, is_wanted: Callable[[Step], bool]) -> None:
+    def __init__(
+        self, seed: int, step_count: int, is_wanted: Callable[[Step], bool], teams: Sequence[bytes]
+    ) -> None:
         self._rng = rng = random.Random(f"crowd {seed}")
         self._is_wanted = is_wanted
         self.count = 0
@@ -81,15 +120,19 @@ class Crowd:
         self._visitors: list[list[bytes]] = []
         self._events = rng.choice(EVENTS) if seed % 3 == 0 else b""
         self._policy = rng.choice(POLICIES) if seed % 4 == 0 else b""
-        for prefix in _TEAMS:
+        self._acknowledging = b"1" if seed % 5 == 0 else b"0"
+        for prefix in teams:
             generator = Generator(seed, prefix=prefix, deterministic=False)
             steps = filter(is_wanted, filter(has_exact_copies, generator.steps()))
             self._loading = next(steps)
             for _ in range(_WRITERS_PER_TEAM):
-                own = list(islice(steps, step_count // len(_TEAMS) // _WRITERS_PER_TEAM))
+                own = list(islice(steps, step_count // len(teams) // _WRITERS_PER_TEAM))
+                if seed % 2 == 0:
+                    for step in filter(is_wanted, ([filling(rng, prefix)], [rng.choice(_UPKEEP)])):
+                        own.insert(rng.randrange(len(own)), step)
                 self._writers.append(self._pipelines(own, is_tracking=seed % 2 == 1 and rng.random() < 0.3))
             self._visitors.append(
-                [self._visit(generator) for _ in range(step_count // len(_TEAMS) // _STEPS_PER_VISIT)]
+                [self._visit(generator) for _ in range(step_count // len(teams) // _STEPS_PER_VISIT)]
             )
 
     def _pipelines(self, steps: list[Step], is_tracking: bool) -> list[bytes]:
@@ -99,6 +142,8 @@ class Crowd:
                 step[-1] = with_declared_key(step[-1])
         if is_tracking:
             steps.insert(0, [[b"HELLO", b"3"], [b"CLIENT", b"TRACKING", b"ON", *rng.choice(TRACKING)]])
+        if rng.random() < 0.1:
+            steps.insert(0, [[b"AUTH", b"restricted", b"any"]])
         self.count += sum(map(len, steps))
         return [b"".join(map(packed, [*some, [[b"PING", SETTLED]]])) for some in in_pipelines(rng, steps)]
 
@@ -117,9 +162,11 @@ class Crowd:
         return packed(requests)
 
     def run(self, node: Node) -> None:
-        """Afterwards no request of theirs runs, and the node has no memory limit."""
-        node.ask(self._loading)
-        node.configure([(b"notify-keyspace-events", self._events)])
+        """The node needs a replica. Afterwards none of their requests runs, and there is no memory limit."""
+        node.ask([*self._loading, _RESTRICT])
+        node.configure(
+            [(b"notify-keyspace-events", self._events), (b"min-replicas-to-acknowledge", self._acknowledging)]
+        )
         if self._policy:
             limit = int(node.info(b"memory")["used_memory"]) + self._rng.choice((300_000, 1_000_000))
             node.configure([(b"maxmemory-policy", self._policy), (b"maxmemory", b"%d" % limit)])
@@ -127,7 +174,23 @@ class Crowd:
         visitors = [partial(_visit, node, visits) for visits in self._visitors]
         at_once([*writers, *visitors])
         node.ask([[b"CLIENT", b"KILL", b"TYPE", kind] for kind in (b"normal", b"pubsub")])
-        node.configure([(b"maxmemory", b"0"), (b"maxmemory-policy", b"noeviction")])
+        node.configure(
+            [
+                (b"maxmemory", b"0"),
+                (b"maxmemory-policy", b"noeviction"),
+                (b"min-replicas-to-acknowledge", b"0"),
+            ]
+        )
+
+    def read(self, replica: Node) -> None:
+        """A writer of each team sends its requests to a replica, which refuses the writes."""
+        first = packed([[b"READONLY"], [b"PING", SETTLED]])
+        at_once(
+            [
+                partial(_write, replica, [first, *pipelines])
+                for pipelines in self._writers[::_WRITERS_PER_TEAM]
+            ]
+        )
 
 
 def _write(node: Node, pipelines: list[bytes]) -> None:

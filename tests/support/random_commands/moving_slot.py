@@ -22,7 +22,7 @@ MIGRATION = "migration"
 """The turn in which the slot starts to move."""
 TAG = b"{moving}"
 
-_IN_CLUSTER = (
+IN_CLUSTER = (
     *("--cluster-enabled", "yes", "--cluster-databases", "16", "--cluster-allow-replica-migration", "no"),
     *("--cluster-node-timeout", "3600000", "--slot-migration-max-pause", "60000"),
 )
@@ -43,7 +43,7 @@ class Cluster(Nodes):
     """The seed chooses the protocol: Redis's, in which the target pulls the slot, or Valkey's."""
 
     def __init__(self, start: Start, *arguments: str) -> None:
-        arguments = (*WITH_AOF, *_IN_CLUSTER, *arguments)
+        arguments = (*WITH_AOF, *IN_CLUSTER, *arguments)
         super().__init__(*(start(name, *arguments) for name in ("primary", "replica", "other")))
         self._is_pulled = self._is_moving = False
         self._owner = self.primary
