@@ -11,12 +11,13 @@ SHARE ?= 1/1
 # Which versions pip may install: those that were tested, unless said otherwise.
 VERSIONS ?= --constraint constraints.txt
 
-.PHONY: help up down test quick slow soak sanitize peers check format bench package wheel newest lowest constraints clean editable extensions
+.PHONY: help up down test quick threaded slow soak sanitize peers check format bench package wheel newest lowest constraints clean editable extensions
 
 help:
 	@echo "make up           install what is missing, start a six-node cluster on this machine, say how to connect"
 	@echo "make down         stop that cluster and remove its data"
 	@echo "make test         install what is missing and run the tests on all cores; JOBS=0: one after the other"
+	@echo "make threaded     run the tests of real nodes with four worker threads each; TESTS=tests: all tests"
 	@echo "make slow         only the long tests; SHARE=3/8 runs the third of eight shares, as CI does"
 	@echo "make soak         all tests, with new seeds and ten million random commands; SHOAL_SOAK_S=3600 lets the"
 	@echo "                  mixed workload between Shoal and redis-server run for an hour in each direction"
@@ -109,6 +110,10 @@ test: $(VENV)/installed-for-tests
 
 quick: test  # scripts may know it by this name
 
+threaded: export SHOAL_WORKER_THREADS = 4
+threaded: $(VENV)/installed-for-tests
+	@$(BIN)/python -m pytest -m "not slow" --numprocesses $(JOBS) --no-loadscope-reorder $(or $(TESTS),tests/integration tests/random)
+
 # The installations are left to make package.
 slow: $(VENV)/installed-for-tests
 	@$(BIN)/python -m pytest -m slow --slow-share $(SHARE) --ignore tests/shoal/test_installation.py --durations 10
@@ -147,6 +152,8 @@ bench: $(VENV)/installed-for-tests
 	@$(BIN)/python tests/bench/bench.py
 	@$(BIN)/python tests/bench/states.py --cpu 0
 	@$(BIN)/python tests/bench/steady.py
+	@$(BIN)/python tests/bench/workers.py
+	@$(BIN)/python tests/bench/workers.py --others
 	@$(BIN)/python tests/bench/connecting.py --cpu 0
 	@$(BIN)/python tests/bench/commands.py --cpu 0 --table
 	@$(BIN)/python tests/bench/migration.py

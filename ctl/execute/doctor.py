@@ -51,7 +51,7 @@ async def examination_of(fleet: Fleet, inspected: Inspection, *, sample: int | N
 
 async def _vitals(fleet: Fleet, view: NodeView, facts: NodeFacts) -> NodeVitals:
     begun_s = trio.current_time()
-    now, slow, requests, replies, user, replication = await fleet.pipeline(
+    now, slow, requests, replies, user, threads, replication = await fleet.pipeline(
         view.address,
         [
             ("TIME",),
@@ -59,6 +59,7 @@ async def _vitals(fleet: Fleet, view: NodeView, facts: NodeFacts) -> NodeVitals:
             ("COMMANDLOG", "GET", LOGGED_ENTRIES, "large-request"),
             ("COMMANDLOG", "GET", LOGGED_ENTRIES, "large-reply"),
             ("ACL", "GETUSER", "default"),
+            ("INFO", "threads"),
             ("INFO", "replication"),
         ],
     )
@@ -69,7 +70,8 @@ async def _vitals(fleet: Fleet, view: NodeView, facts: NodeFacts) -> NodeVitals:
         await trio.sleep_until(begun_s + RATE_WINDOW_S)
         later = await fleet.call(view.address, "INFO", "replication")
         rate = written_bytes_per_s(replication, later, trio.current_time() - begun_s)
-    return NodeVitals(is_open(user, facts), slow_commands(slow, now_ms), large, rate)
+    of_threads = parse_info(threads.decode(errors="replace")) if isinstance(threads, bytes) else {}
+    return NodeVitals(is_open(user, facts), slow_commands(slow, now_ms), large, rate, of_threads)
 
 
 def written_bytes_per_s(before: Reply, after: Reply, elapsed_s: float) -> float | None:

@@ -44,12 +44,14 @@ class LargeCommand:
 class NodeVitals:
     """`open_default_user`: whether a client that gives no password may run commands.
     `written_bytes_per_s`: how fast the replication stream grew while the node was examined.
+    `threads`: the fields of INFO threads.
     """
 
     open_default_user: bool | None = None
     slow: tuple[SlowCommand, ...] | None = None
     large: tuple[LargeCommand, ...] = ()
     written_bytes_per_s: float | None = None
+    threads: Mapping[str, str] = field(default_factory=dict)
 
 
 NO_VITALS = NodeVitals()

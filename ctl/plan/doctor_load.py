@@ -37,6 +37,32 @@ RECENT_S = 3600
 SLOW_US = 100_000
 HUGE_KEY_BYTES = 10 * MIB
 LISTED_KEYS = 5
+SERIAL_SHARE = 0.1
+OBSERVED_MIN_US = 10_000_000  # a node that has just started has mostly been loading
+OF_COMMAND = "exclusive_cmd_"
+SERIAL = {
+    "exclusive_usec_command": ("commands that stop all workers ({})", "Send fewer of them, or add shards."),
+    "exclusive_usec_eviction": ("eviction", "Raise maxmemory, or add shards."),
+    "exclusive_usec_replication": ("its primary's stream", "Add shards."),
+    "exclusive_usec_slow_replica": (
+        "writes that were slowed down for a replica",
+        "Check the replica's CPU and network, or add shards.",
+    ),
+    "exclusive_usec_mode": (
+        "loading, pauses, MONITOR, migrations or a module that watches changes",
+        "Look for a client in MONITOR: ctl cluster call CLIENT LIST",
+    ),
+    "exclusive_usec_script": (
+        "new scripts, or scripts that call commands on the whole node",
+        "Pass values as arguments, not in a script's text.",
+    ),
+    "exclusive_usec_background": ("expiry, defragmentation and the cluster bus", "Add shards."),
+    "one_at_a_time_script_usec": (
+        "functions, or scripts that may touch keys that they do not declare",
+        "Name each key as KEYS[…] where the script calls a command, or add shards.",
+    ),
+}
+"""By field of INFO threads: what it counts, and what to do."""
 SINCE = "since start-up or CONFIG RESETSTAT"
 
 
@@ -218,7 +244,7 @@ def slow_commands(examination: Examination) -> Iterator[Finding]:
             "slow-commands",
             f"{member.name} logged {count(len(recent), 'slow command')} in the last hour ({often}); the"
             f" slowest, {worst.name}, took {worst.took_us / 1000:.0f} ms",
-            "Commands run one at a time, so all clients of the node waited.",
+            "The other clients of the thread that ran it waited.",
             (member.node_id,),
             f"ctl cluster call --node {member.name} SLOWLOG GET 10",
         )
@@ -280,6 +306,34 @@ def hot_keys(examination: Examination) -> Iterator[Finding]:
             )
 
 
+def held_up_workers(examination: Examination) -> Iterator[Finding]:
+    """What a node with worker threads runs in only one of them."""
+    for member in examination.answering():
+        fields = examination.vitals_of(member).threads
+        times_us = {name: int(fields.get(name, 0)) for name in SERIAL}
+        cause = max(times_us, key=times_us.__getitem__)
+        share = times_us[cause] / max(int(fields.get("observed_usec", 0)), OBSERVED_MIN_US)
+        if share < SERIAL_SHARE:
+            continue
+        what, action = SERIAL[cause]
+        commands = Counter(
+            {
+                name.removeprefix(OF_COMMAND).upper().replace("|", " "): int(value.removeprefix("usec="))
+                for name, value in fields.items()
+                if name.startswith(OF_COMMAND)
+            }
+        )
+        yield Finding(
+            "info",
+            "workers-held-up",
+            f"{member.name} spent {share:.0%} of its time on "
+            + what.format(", ".join(name for name, _ in commands.most_common(3))),
+            f"That runs in one thread at a time, so more workers do not help. It is counted {SINCE}.",
+            (member.node_id,),
+            action,
+        )
+
+
 LOOKS = (
     memory_use,
     fragmentation,
@@ -292,4 +346,5 @@ LOOKS = (
     large_commands,
     big_keys,
     hot_keys,
+    held_up_workers,
 )

@@ -5,7 +5,8 @@ A thread runs alone while it holds the node's lock and no worker is at work. Tha
 trio's tasks, and for the requests that the workers leave to it. It then sees the node as without workers.
 
 A worker that does not stop at once is in a long command. The others go on meanwhile, and are stopped again when
-it has ended. Each such worker stays stopped, so a series of long commands cannot keep the main thread out.
+it has ended. From the third such round on, those that have ended stay stopped, so a series of long commands cannot
+keep the main thread out.
 
 A worker may need to run alone in the middle of a request, as a long script does to serve the cluster bus. Two such
 workers would wait for each other. So they run alone *briefly*: others may be paused in their requests meanwhile,
@@ -15,6 +16,7 @@ for all other requests to end.
 All functions are for a thread that holds the node's lock, unless they say otherwise.
 """
 
+from cpython.exc cimport PyErr_CheckSignals
 from libc.string cimport memset
 
 from node.base.atomics cimport poke_int
@@ -28,11 +30,14 @@ from contextlib import contextmanager
 
 cdef enum:
     PATIENCE_NS = 500000
+    LENIENT_ROUNDS = 2
+    SIGNALS_NS = 20000000
 
 cdef enum:  # what a thread asks of a worker
     NOTHING
     STOP
-    STAY  # stopped, even while the others go on
+    FINISH  # its long command, and then stop, while the others go on
+    STAY  # stopped in any case
 
 cdef char[THREADS_MAX][THREADS_MAX] _asked
 cdef bint _is_ending, _wants_brief
@@ -85,14 +90,15 @@ cdef void _ask(int thread, int worker, char what) noexcept nogil:
 cdef void begin_exclusive(Reason reason, bint briefly) noexcept nogil:
     """Takes the node's lock, and returns once the thread runs alone. It must not do so yet, nor hold the GIL."""
     global is_brief, is_parallel, _count, _reason, _wants_brief
-    cdef int worker, me = this_thread().number
+    cdef int worker, rounds = 0, me = this_thread().number
     take_node_lock()
     set_activity(me, PAUSED)
     while briefly and _wants_brief:
         wait_for_change(0)
     _wants_brief |= briefly
     while not _stop_others(me, briefly):
-        _wait_for_long_commands(me, briefly)
+        rounds += 1
+        _wait_for_long_commands(me, briefly, rounds <= LENIENT_ROUNDS)
     is_parallel, is_brief, _reason = False, briefly, reason
     _count += 1
     for worker in range(1, worker_count + 1):
@@ -130,14 +136,23 @@ cdef int _first_at_work(int me, bint briefly, char asked) noexcept nogil:
     return 0
 
 
-cdef void _wait_for_long_commands(int me, bint briefly) noexcept nogil:
+cdef void _wait_for_long_commands(int me, bint briefly, bint is_lenient) noexcept nogil:
+    """A worker may also be late because it had no processor. So a lenient round holds none up for another's command."""
     cdef int worker
-    for worker in range(1, worker_count + 1):
-        if _asked[me][worker] == STOP:
-            _ask(me, worker, STAY if _is_at_work(worker, me, briefly) else NOTHING)
-    announce_change()
-    while _first_at_work(me, briefly, STAY):
-        wait_for_change(0)
+    while _first_at_work(me, briefly, STOP):
+        for worker in range(1, worker_count + 1):
+            if _asked[me][worker] == STOP and _is_at_work(worker, me, briefly):
+                _ask(me, worker, FINISH)
+            elif _asked[me][worker] == STOP or (_asked[me][worker] == FINISH and is_lenient and not _is_at_work(worker, me, briefly)):
+                _ask(me, worker, NOTHING)
+                announce_change()
+        if not wait_for_change(0 if me else now_ns() + SIGNALS_NS):
+            _handle_signals()
+
+
+cdef void _handle_signals() noexcept with gil:
+    """Python does that only in the main thread. A script asks whether the node is to shut down."""
+    PyErr_CheckSignals()
 
 
 cdef void end_exclusive() noexcept nogil:

@@ -1,5 +1,5 @@
 # cython: language_level=3
-"""What the event loop reads without the GIL, apart from clients: the primary's link, the alarm of the I/O threads."""
+"""What the event loop reads without the GIL, apart from clients: the primary's link."""
 
 
 cdef class Source:

@@ -15,17 +15,18 @@ from node.registry.spec import Flag
 
 _TOKEN = re.compile(
     rb"""\s+ | --\[(?P<a>=*)\[.*?\](?P=a)\] | --[^\n\r]* | \A\#![^\n]*
-    | (?P<token> \[(?P<b>=*)\[.*?\](?P=b)\] | "(?:\\.|[^"\\])*" | '(?:\\.|[^'\\])*' | \w+ | \.{1,3} | [=~<>]= | . )""",
+    | (?P<token> \[(?P<b>=*)\[.*?\](?P=b)\] | "(?:\\.|[^"\\])*" | '(?:\\.|[^'\\])*' 
+    | \.?\d[\d.]*(?:[eE][+-])?\w* | \w+ | \.{1,3} | [=~<>]= | . )""",
     re.VERBOSE | re.DOTALL,
 )
 _TEXT_BYTES_MAX = 65536
-_NESTING_MAX = 64
 _APIS = (b"redis", b"server")
 _CALLS = (b"call", b"pcall")
 _REFLECTION = frozenset((b"_G", b"getfenv", b"setfenv", b"loadstring", b"load", b"debug"))
 _SHARED_JSON = frozenset(
     (b"encode", b"decode", b"null", b"new")
 )  # the rest changes settings of the Lua state
+_IMPLICIT = frozenset((b"self", b"arg", b"_VERSION"))  # they may be strings without having been assigned to
 _CLOSING = {b"(": b")", b"[": b"]", b"{": b"}"}
 _OPERATORS = frozenset((b"and", b"or", b"not"))
 _KEYWORDS = _OPERATORS | frozenset(
@@ -38,7 +39,7 @@ def keeps_to_declared_keys(text: bytes, resolve: Callable[[list[bytes]], Command
     if len(text) > _TEXT_BYTES_MAX:
         return False
     script = _Tokens([found["token"] for found in _TOKEN.finditer(text) if found["token"]])
-    return script.nesting <= _NESTING_MAX and all(
+    return all(
         script.is_harmless(at, resolve) for at in range(1, len(script.tokens) - 1)
     )
 
@@ -47,18 +48,20 @@ def _is_name(token: bytes) -> bool:
     return (token[:1].isalpha() or token[:1] == b"_") and token not in _KEYWORDS
 
 
+def _is_string(token: bytes) -> bool:
+    return len(token) > 1 and token[:1] in b"'\"["
+
+
 class _Tokens:
     """A script's tokens, between empty ones."""
 
     def __init__(self, tokens: list[bytes]) -> None:
         self.tokens = [b"", *tokens, b""]
-        self.nesting = 0
         self._after: dict[int, int] = {}  # what follows the closing bracket, by opening bracket
         opened: list[int] = []
         for at, token in enumerate(self.tokens):
             if token in _CLOSING:
                 opened.append(at)
-                self.nesting = max(self.nesting, len(opened))
             elif token in _CLOSING.values():
                 self._after[opened.pop()] = at + 1
         self._written = self._written_places()
@@ -84,18 +87,17 @@ class _Tokens:
         return written
 
     def _targets_before(self, at: int, before: dict[int, int]) -> set[int]:
-        tokens, targets = self.tokens, set()
+        """Walks back from an `=` until two operands meet, or to an operator or a keyword."""
+        tokens, targets = self.tokens, set[int]()
         while True:
             at -= 1
             if at in before:
                 at = before[at]
-                if tokens[at] == b"(":  # as in `(KEYS)[1] = …`, where KEYS is used in a way that is refused
-                    return targets
             elif _is_name(tokens[at]):
                 targets.add(at)
-                if tokens[at - 1] not in (b".", b","):
+                if tokens[at - 1] not in (b".", b":", b","):
                     return targets
-            elif tokens[at] not in (b".", b","):
+            elif tokens[at] not in (b".", b":", b",") and not _is_string(tokens[at]):
                 return targets
 
     def _names_of_keys(self) -> set[bytes]:
@@ -115,7 +117,7 @@ class _Tokens:
                 if tokens[end] != b",":
                     break
         others = {tokens[at] for at in self._written - bound if self._is_variable(at)}
-        return {tokens[at] for at in bound} - others
+        return {tokens[at] for at in bound} - others - _IMPLICIT
 
     def _after_key(self, at: int) -> int:
         """The position after `KEYS[…]`; 0 if that is not there."""
@@ -165,11 +167,9 @@ class _Tokens:
         ):
             return False
         last = self.tokens[arguments[-1][-1]]
-        is_open = len(arguments) > 1 and (
-            last in (b")", b"}", b"...") or (len(arguments[-1]) > 1 and last[-1:] in b"'\"]" and last != b"]")
-        )
+        is_call = last in (b")", b"}") or (_is_string(last) and len(arguments[-1]) > 1)
         try:  # a function call as the last argument may add any number of them
-            keys = command.keys_of([b""] * (len(arguments) + 2 * is_open))
+            keys = command.keys_of([b""] * (len(arguments) + 2 * (is_call or last == b"...")))
         except ValueError:
             return False
         return all(position < len(arguments) and self._is_key(arguments[position]) for position, _ in keys)

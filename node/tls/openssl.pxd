@@ -1,4 +1,4 @@
-"""What the event loop and the I/O threads use of OpenSSL: see openssl.pyx."""
+"""What the event loop uses of OpenSSL: see openssl.pyx."""
 
 cdef enum:
     CAPACITY_BYTES_MIN = 36864  # twice the longest TLS record

@@ -1,10 +1,16 @@
-"""Clients whose sockets are served by I/O threads notice nothing of it, in whatever state they are."""
+"""Clients that worker threads serve notice nothing of it, in whatever state they are."""
 
 from __future__ import annotations
+
+import os
+import select
+import signal
+from concurrent.futures import ThreadPoolExecutor
 
 import hiredis
 import pytest
 
+from node.base.processors import usable_processors
 from waiting import wait_until
 
 SANITIZED = pytest.param("sanitized_starter", marks=pytest.mark.slow)
@@ -27,45 +33,166 @@ def reported(client, section, field):
     return int(dict(line.split(":", 1) for line in lines if ":" in line)[field])
 
 
-def in_thread(node):
-    """A client whose socket a thread has."""
-    client = node.connect()
-    client.call("PING")
-    before = reported(client, "stats", "io_threaded_reads_processed")
-    wait_until(lambda: reported(client, "stats", "io_threaded_reads_processed") > before)
-    return client
-
-
 def pack(*requests):
     return b"".join(map(hiredis.pack_command, requests))
 
 
-def test_info_reports_their_work(node):
-    client = in_thread(node)
-    assert reported(client, "server", "io_threads_active") == 1
-    assert reported(client, "stats", "io_threaded_writes_processed") > 0
+def loaded(client, script):
+    """Its first run would be left to the main thread."""
+    return client.call("SCRIPT", "LOAD", script)
 
 
-@pytest.mark.usefixtures("threaded")
-def test_a_single_client_is_served_without_them(shoal_node):
-    client = shoal_node("--io-threads", "2").connect()
-    for _ in range(100):
-        client.call("PING")
-    assert reported(client, "server", "io_threads_active") == 0
-    assert reported(client, "stats", "io_threaded_reads_processed") == 0
-    client.call("CONFIG", "SET", "events-per-io-thread", 0)
-    wait_until(lambda: reported(client, "stats", "io_threaded_reads_processed") > 0)
+def has_reply(client):
+    return bool(select.select([client.socket], [], [], 0)[0])
+
+
+def at_once(*works):
+    with ThreadPoolExecutor(len(works)) as pool:
+        return [future.result() for future in [pool.submit(work) for work in works]]
+
+
+def repeating(client, request, times):
+    """A function that sends a request so often, in pipelines, and returns the replies."""
+
+    def work():
+        replies = []
+        for _ in range(times // 50):
+            client.send(pack(*[request] * 50))
+            replies += [client.reply() for _ in range(50)]
+        return replies
+
+    return work
+
+
+def clients_by_worker(client):
+    lines = client.call("INFO", "threads").decode().splitlines()
+    return [int(line.split("=")[1].split(",")[0]) for line in lines if line.startswith("io_thread_")][1:]
+
+
+@pytest.mark.parametrize(
+    ("options", "count"),
+    [
+        (("--worker-threads", "3"), 3),
+        (("--worker-threads", "1", "--io-threads", "2"), 2),
+        (("--worker-threads", "1"), 1),
+        (("--worker-threads", "auto"), usable_processors()),
+    ],
+)
+def test_how_many_there_are(shoal_node, options, count):
+    client = shoal_node(*options).connect()
+    assert reported(client, "server", "worker_threads") == count
+    assert client.call("CONFIG", "GET", "worker-threads")[1] == options[1].encode()
+
+
+def test_info_says_what_has_stopped_them(node):
+    client = node.connect()
+    client.call("CONFIG", "RESETSTAT")
+    client.send(pack(*[("SET", f"k{number}", 1) for number in range(5000)]))
+    assert {client.reply() for _ in range(5000)} == {b"OK"}
+    assert len(client.call("KEYS", "*")) == 5000
+    threads = client.call("INFO", "threads")
+    assert b"exclusive_cmd_keys:usec=" in threads
+    assert b"exclusive_cmd_set" not in threads
+    assert 0 < reported(client, "threads", "exclusive_usec_command") < reported(client, "threads", "observed_usec")
+    assert reported(client, "stats", "io_threaded_reads_processed") > 0
+    assert b"cmdstat_set:calls=5000," in client.call("INFO", "commandstats")
+
+
+def test_a_long_script_delays_only_its_own_slots(shoal_node, threaded):
+    node = shoal_node(*threaded, "--busy-reply-threshold", "0")
+    slow, waiting, other = node.connect(), node.connect(), node.connect()
+    endless = loaded(slow, "redis.call('SET', KEYS[1], 1) redis.log(3, 'begun') while true do end")
+    counting = loaded(other, "return redis.call('INCR', KEYS[1])")
+    slow.send(pack(("EVALSHA", endless, 1, "held")))
+    node.wait_for_log("begun")
+    waiting.send(pack(("GET", "held")))
+    for number in range(1, 400, 2):
+        assert other.call("INCR", "free") == number
+        assert other.call("EVALSHA", counting, 1, "free") == number + 1
+    assert not has_reply(waiting)
+
+
+def test_two_endless_scripts_can_be_killed(node):
+    first, second, other = node.connect(), node.connect(), node.connect()
+    other.call("CONFIG", "SET", "busy-reply-threshold", 500)
+    endless = loaded(other, "while true do end")
+    first.send(pack(("EVALSHA", endless, 1, "a")))
+    second.send(pack(("EVALSHA", endless, 1, "b")))
+    wait_until(lambda: other.call("SCRIPT", "KILL") and has_reply(first) and has_reply(second))
+    assert all(isinstance(client.reply(), hiredis.ReplyError) for client in (first, second))
+    assert other.call("PING") == b"PONG"
+
+
+@pytest.mark.parametrize("between", ["", "redis.call('DBSIZE')"], ids=["keys", "whole keyspace"])
+def test_scripts_that_take_each_others_keys_are_atomic(node, between):
+    """Each writes its declared key, and then the one that the other declares."""
+    move = f"redis.call('DECR', KEYS[1]) {between} return redis.call('INCR', ARGV[1]) + redis.call('GET', KEYS[1])"
+    name = loaded(node.connect(), move)
+    there, back, sums = at_once(
+        repeating(node.connect(), ("EVALSHA", name, 1, "a", "b"), 1000),
+        repeating(node.connect(), ("EVALSHA", name, 1, "b", "a"), 1000),
+        repeating(node.connect(), ("MGET", "a", "b"), 5000),
+    )
+    assert set(there + back) == {0}
+    assert {int(a or 0) + int(b or 0) for a, b in sums} == {0}
+
+
+def test_a_blocked_move_to_a_busy_slot_is_not_overtaken(node):
+    mover, pusher, other = node.connect(), node.connect(), node.connect()
+    busy = loaded(other, "for i = 1, 200000 do end return redis.call('LLEN', KEYS[1])")
+    for number in range(20):
+        mover.send(pack(("BLMOVE", "from", "to", "LEFT", "RIGHT", 0)))
+        wait_until(lambda: reported(pusher, "clients", "blocked_clients") == 1)
+        other.send(pack(*[("EVALSHA", busy, 1, "to")] * 5))
+        pusher.send(pack(("RPUSH", "from", number), ("LPOP", "from")))
+        assert [pusher.reply(), pusher.reply(), mover.reply()] == [1, None, b"%d" % number]
+        assert {other.reply() for _ in range(5)} <= {number, number + 1}
+
+
+def test_busy_clients_of_one_worker_are_spread(shoal_node):
+    node = shoal_node("--worker-threads", "2")
+    clients = [node.connect() for _ in range(4)]  # they go to the workers in turn
+    name = loaded(clients[-1], "for i = 1, 100000 do end")
+    assert clients_by_worker(clients[-1]) == [2, 2]
+
+    def is_spread():
+        at_once(*(repeating(clients[at], ("EVALSHA", name, 0), 200) for at in (0, 2)))
+        return clients_by_worker(clients[-1]) == [1, 3]
+
+    wait_until(is_spread)
+
+
+def test_a_primary_slows_down_for_a_replica_that_lags(shoal_node, threaded):
+    primary = shoal_node(*threaded, "--repl-diskless-sync-delay", "0")
+    replica = shoal_node("--replicaof", "127.0.0.1", str(primary.port))
+    client = primary.connect()
+    client.call("SET", "k", 1)
+    wait_until(lambda: client.call("WAIT", 1, 100) == 1)
+
+    def slowed_us():
+        assert client.call("SET", "k", b"x" * 500_000) == b"OK"
+        return reported(client, "threads", "exclusive_usec_slow_replica")
+
+    assert not slowed_us()
+    os.kill(replica.process.pid, signal.SIGSTOP)
+    try:
+        wait_until(slowed_us)
+    finally:
+        os.kill(replica.process.pid, signal.SIGCONT)
+    wait_until(lambda: client.call("WAIT", 1, 100) == 1)
+    wait_until(lambda: slowed_us() == slowed_us())
+    assert reported(client, "stats", "sync_full") == 1
 
 
 def test_requests_that_are_left_for_the_next_turn_are_served(node):
     """After a long transaction and a slow kind of request, the turn ends. No more input follows."""
-    client = in_thread(node)
+    client = node.connect()
     client.send(pack(("MULTI",), *[("SET", "k", b"x" * 3000)] * 100, ("EXEC",), ("LASTSAVE",), ("PING",)))
     assert [client.reply() for _ in range(104)][-1] == b"PONG"
 
 
 def test_requests_in_pieces_and_long_ones(node):
-    client = in_thread(node)
+    client = node.connect()
     for byte in pack(("SET", "k", "value")):
         client.send(bytes([byte]))
     assert client.reply() == b"OK"
@@ -78,21 +205,20 @@ def test_requests_in_pieces_and_long_ones(node):
 
 
 def test_a_client_that_reads_late_gets_all_in_order(node):
-    client = in_thread(node)
+    client = node.connect()
     client.call("SET", "k", b"v" * 50_000)
     client.send(
         pack(*[request for number in range(400) for request in (("GET", "k"), ("ECHO", str(number)))])
     )
-    other = in_thread(node)
+    other = node.connect()
     wait_until(lambda: reported(other, "stats", "total_commands_processed") > 0)
     for number in range(400):
         assert len(client.reply()) == 50_000
         assert client.reply() == b"%d" % number
 
 
-def test_states_in_which_the_event_loop_takes_over(node):
-    """Each begins and ends with a client that a thread serves."""
-    client, other = in_thread(node), in_thread(node)
+def test_clients_of_different_workers_reach_each_other(node):
+    client, other = node.connect(), node.connect()
     client.send(pack(("BLPOP", "l", 0), ("PING",)))
     wait_until(lambda: reported(other, "clients", "blocked_clients") == 1)
     assert other.call("RPUSH", "l", "a") == 1
@@ -119,24 +245,24 @@ def test_states_in_which_the_event_loop_takes_over(node):
 
 
 def test_connections_end_from_either_side(node):
-    client = in_thread(node)
+    client = node.connect()
     connected = reported(client, "clients", "connected_clients")
     for _ in range(300):  # descriptors are used again and again
         short = node.connect()
         assert short.call("ECHO", "a") == b"a"
         assert short.call("ECHO", "b") == b"b"
         short.close()
-    killed = in_thread(node)
+    killed = node.connect()
     name = killed.call("CLIENT", "ID")
     assert client.call("CLIENT", "KILL", "ID", name) == 1
     assert killed.is_closed()
-    quitting = in_thread(node)
+    quitting = node.connect()
     assert quitting.lines(pack(("PING",), ("QUIT",)))[-1] == b"OK"
     wait_until(lambda: reported(client, "clients", "connected_clients") == connected)
 
 
 def test_a_child_saves_while_clients_continue(node):
-    client = in_thread(node)
+    client = node.connect()
     client.send(pack(*[("SET", f"k{number}", "v" * 100) for number in range(20_000)]))
     assert {client.reply() for _ in range(20_000)} == {b"OK"}
     client.call("BGSAVE")
@@ -146,7 +272,7 @@ def test_a_child_saves_while_clients_continue(node):
 
 
 def test_other_clients_are_answered_during_a_long_script(node):
-    client, other = in_thread(node), in_thread(node)
+    client, other = node.connect(), node.connect()
     other.call("CONFIG", "SET", "busy-reply-threshold", 50)
     client.send(pack(("EVAL", "while true do end", 0)))
     wait_until(lambda: isinstance(other.call("GET", "k"), hiredis.ReplyError))
@@ -156,7 +282,7 @@ def test_other_clients_are_answered_during_a_long_script(node):
 
 
 def test_a_client_is_not_served_again_during_its_own_long_script(node):
-    client, other = in_thread(node), in_thread(node)
+    client, other = node.connect(), node.connect()
     other.call("CONFIG", "SET", "busy-reply-threshold", 50)
     client.send(pack(("CONFIG", "GET", "hz"), ("EVAL", "while true do end", 0), ("INCR", "n")))
     wait_until(lambda: isinstance(other.call("GET", "k"), hiredis.ReplyError))
@@ -171,7 +297,7 @@ def test_a_client_is_not_served_again_during_its_own_long_script(node):
 
 def test_the_last_replies_are_sent(shoal_node, threaded):
     node = shoal_node(*threaded)
-    client = in_thread(node)
+    client = node.connect()
     client.send(pack(*[("INCR", "n")] * 1000, ("SHUTDOWN", "NOSAVE")))
     assert client.lines(b"")[:1000] == list(range(1, 1001))
     assert node.exit_status() == 0

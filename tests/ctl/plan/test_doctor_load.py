@@ -140,3 +140,18 @@ def test_hot_keys_are_those_of_a_high_counter(clusters: Any) -> None:
 )
 def test_sizes_are_shown_in_a_suitable_unit(byte_count: int, text: str) -> None:
     assert size(byte_count) == text
+
+
+def test_what_holds_up_worker_threads_is_named(clusters: Any) -> None:
+    threads = {
+        "observed_usec": "100000000",
+        "exclusive_usec_background": "2000000",
+        "exclusive_usec_command": "31000000",
+        "exclusive_cmd_config|get": "usec=1000000",
+        "exclusive_cmd_scan": "usec=30000000",
+    }
+    [found] = look(clusters, threads=threads)
+    assert found.code == "workers-held-up"
+    assert found.text.endswith("spent 31% of its time on commands that stop all workers (SCAN, CONFIG GET)")
+    assert not look(clusters, threads=threads | {"exclusive_usec_command": "9000000"})
+    assert not look(clusters, threads={"observed_usec": "1000000", "exclusive_usec_mode": "900000"})
