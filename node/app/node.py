@@ -26,8 +26,10 @@ class Node(Parts):
         lines: Mapping[str, Sequence[Line]] | None = None,
         *,
         as_sentinel: bool = False,
+        workers: int = 1,
     ) -> None:
         """`lines` holds the configuration lines that are not directives, keyed by their first argument.
+        Only one node in a process may have several `workers`.
 
         Raises ConfigFileError or CannotStartError for errors in those lines or in the ACL file.
         """
@@ -35,7 +37,7 @@ class Node(Parts):
         self.aof.reload = partial(reload_aof, self)
         wire_serving(self)
         wire_routes(self)
-        wire_workers(self)
+        wire_workers(self, workers)
         self.metrics = observe(self)
 
     async def run(self, pid_file: PidFile) -> int:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import sys
 
 import trio
@@ -12,6 +11,7 @@ from node.app.crashes import report_commands, report_crashes
 from node.app.kernel import configure_kernel
 from node.app.node import Node
 from node.app.process import CannotStartError, PidFile, daemonize
+from node.app.wire_workers import worker_count
 from node.base.collector import undisturbed
 from node.base.version import REDIS_VERSION, SHOAL_VERSION
 from node.cluster.nodes_file import NodesFileError
@@ -58,7 +58,7 @@ def start(argv: list[str]) -> int:
         if arguments.help:
             print(USAGE, end="")
             return 0
-        startup = load(arguments, environment=os.environ)
+        startup = load(arguments)
     except ConfigFileError as wrong:
         print(wrong.report(SHOAL_VERSION), file=sys.stderr)
         return 1
@@ -98,9 +98,10 @@ def serve(startup: Startup, given: bool) -> int:
     pid_file = PidFile(config, log)
     try:
         with undisturbed():  # no garbage collection: nearly all new objects stay alive
-            node = Node(config, startup.others, as_sentinel=startup.as_sentinel)
-        threads = node.loop.threads
-        report_commands(config, [node.dispatcher, *(threads.dispatchers if threads else ())])
+            node = Node(
+                config, startup.others, as_sentinel=startup.as_sentinel, workers=worker_count(startup)
+            )
+        report_commands(config, node.containment.dispatchers)
         configure_kernel(node)
         sys.unraisablehook = node.containment.unraisable
         return trio.run(node.run, pid_file)

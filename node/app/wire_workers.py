@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import os
 import time
 from functools import partial
 from typing import TYPE_CHECKING
 
 from node.app.parts import Parts
+from node.app.process import CannotStartError
 from node.base.state import StateFlag
 from node.config import table as directives
-from node.config.config import Config
+from node.config.directive import ConfigError
+from node.config.file import Startup
 from node.config.kinds import AUTO
 from node.config.limits import replica_output_limit
 from node.dispatch.exclusion import exclusive_count, exclusive_ns, reset_exclusive_times
@@ -18,6 +21,7 @@ from node.observe.info import Derived, Fields, Info, Of, Size
 if TYPE_CHECKING:
     from node.net.workers import Workers
 
+DEFAULT = "SHOAL_WORKER_THREADS"
 BEHIND_BYTES = 8 << 20
 _THREADED = (
     "io_threaded_reads_processed", "io_threaded_writes_processed",
@@ -25,8 +29,16 @@ _THREADED = (
 )  # fmt: skip
 
 
-def worker_count(config: Config) -> int:
-    wanted = config[directives.WORKER_THREADS]
+def worker_count(startup: Startup) -> int:
+    """Raises CannotStartError."""
+    config, wanted = startup.config, startup.config[directives.WORKER_THREADS]
+    if startup.as_sentinel:
+        return 1
+    if directives.WORKER_THREADS not in startup.given and (default := os.environ.get(DEFAULT)):
+        try:
+            wanted = directives.WORKER_THREADS.parse([default])
+        except ConfigError as wrong:
+            raise CannotStartError(f"{DEFAULT}: {wrong}") from None
     if wanted == AUTO:
         from node.base.processors import usable_processors
 
@@ -34,14 +46,14 @@ def worker_count(config: Config) -> int:
     return wanted if wanted > 1 else config[directives.IO_THREADS]
 
 
-def wire_workers(parts: Parts) -> None:
+def wire_workers(parts: Parts, count: int) -> None:
     """To be called when the main thread's dispatcher is complete."""
-    count = 1 if parts.as_sentinel else worker_count(parts.config)
     if count == 1:
         return
     from node.net.workers import Workers
 
     workers = parts.loop.threads = Workers(parts.loop, count)
+    parts.containment.dispatchers += workers.dispatchers
     parts.scripting.add_workers(workers.dispatchers)
     parts.cron.every_round += [workers.balance, partial(_follow_replicas, parts)]
     if parts.cluster is not None:

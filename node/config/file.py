@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -83,12 +83,13 @@ class Arguments(NamedTuple):
 @dataclass(slots=True)
 class Startup:
     """A loaded configuration. `others` holds the lines that other parts of the node handle, by first
-    argument: user, loadmodule, rename-command, sentinel, and module.name.
+    argument: user, loadmodule, rename-command, sentinel, and module.name. `given` has the directives that were set.
     """
 
     config: Config
     others: dict[str, list[Line]] = field(default_factory=dict)
     as_sentinel: bool = False
+    given: frozenset[Directive[Any]] = frozenset()
 
 
 def parse_arguments(argv: Sequence[str]) -> Arguments:
@@ -138,15 +139,9 @@ def _options(args: Iterable[str], path: str) -> bytes:
     return b"".join(b" ".join(line) + b"\n" for line in lines)
 
 
-def load(
-    arguments: Arguments,
-    read_stdin: Callable[[], bytes] | None = None,
-    environment: Mapping[str, str] | None = None,
-) -> Startup:
-    """Read the environment, the file, standard input and options. Raises ConfigFileError."""
+def load(arguments: Arguments, read_stdin: Callable[[], bytes] | None = None) -> Startup:
+    """Read the file, standard input and options. Raises ConfigFileError."""
     reader = _Reader(Config(arguments.path), arguments.sentinel)
-    if threads := (environment or {}).get("SHOAL_WORKER_THREADS"):
-        reader.read_text(b"worker-threads " + os.fsencode(threads), "SHOAL_WORKER_THREADS")
     if arguments.path:
         reader.read_file(arguments.path, None)
     if arguments.stdin:
@@ -260,6 +255,7 @@ class _Reader:
                 raise ConfigFileError(
                     f"Can't open the log file: {_reason(error)}", self.at.get(LOGFILE)
                 ) from error
+        self.startup.given = frozenset(self.at)
         return self.startup
 
 

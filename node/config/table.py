@@ -169,7 +169,7 @@ WORKER_THREADS = Directive(
     "worker-threads",
     IntegerOrAuto(1, THREADS_MAX),
     1,
-    "Threads that serve clients and run their commands; `auto`: one for each processor that the node may use.",
+    "Threads that serve clients and run their commands; `auto`: one for each usable processor.",
     mutable=False,
 )
 IO_THREADS = integer(

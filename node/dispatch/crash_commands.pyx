@@ -35,10 +35,11 @@ def hide_arguments(bint hides) -> None:
 
 
 cdef void _write_commands() noexcept nogil:
-    """A worker's script may run its commands in the main thread's dispatcher."""
-    cdef int number = this_thread().number
-    _write_calls(<list> item_at(_calls, number))
-    if number and locks_of(number).has_token:
+    """The main thread, which gets signals from outside, writes those of all. A worker's script may use its dispatcher."""
+    cdef int number, own = this_thread().number
+    for number in range(own or 1, own + 1 if own else length_of(_calls)):
+        _write_calls(<list> item_at(_calls, number))
+    if not own or locks_of(own).has_token:
         _write_calls(<list> item_at(_calls, 0))
 
 

@@ -89,7 +89,7 @@ cdef void _ask(int thread, int worker, char what) noexcept nogil:
 
 cdef void begin_exclusive(Reason reason, bint briefly) noexcept nogil:
     """Takes the node's lock, and returns once the thread runs alone. It must not do so yet, nor hold the GIL."""
-    global is_brief, is_parallel, _count, _reason, _wants_brief
+    global is_brief, _count, _reason, _wants_brief
     cdef int worker, rounds = 0, me = this_thread().number
     take_node_lock()
     set_activity(me, PAUSED)
@@ -99,7 +99,7 @@ cdef void begin_exclusive(Reason reason, bint briefly) noexcept nogil:
     while not _stop_others(me, briefly):
         rounds += 1
         _wait_for_long_commands(me, briefly, rounds <= LENIENT_ROUNDS)
-    is_parallel, is_brief, _reason = False, briefly, reason
+    (&is_parallel)[0], is_brief, _reason = False, briefly, reason
     _count += 1
     for worker in range(1, worker_count + 1):
         settle_counts(thread_at(worker))
@@ -157,11 +157,11 @@ cdef void _handle_signals() noexcept with gil:
 
 cdef void end_exclusive() noexcept nogil:
     """The thread keeps the node's lock."""
-    global is_brief, is_parallel, _wants_brief
+    global is_brief, _wants_brief
     cdef int worker, me = this_thread().number
     charge_to(BACKGROUND)
     _wants_brief &= not is_brief
-    is_parallel, is_brief = True, False
+    (&is_parallel)[0], is_brief = True, False
     statuses[me].activity = RUNNING if me else IDLE
     for worker in range(1, worker_count + 1):
         _ask(me, worker, NOTHING)

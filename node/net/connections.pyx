@@ -100,6 +100,8 @@ cdef class Connections(Host):
                 poll_for(loop.epoll, EPOLL_CTL_MOD, fd, events)
                 continue
             poll_for(loop.epoll, EPOLL_CTL_DEL, fd, 0)  # an exclusive entry cannot be changed
+            loop.forget_events(fd)
+            self.forget_events(fd)
             if events:
                 poll_for(loop.epoll, EPOLL_CTL_ADD, fd, events | EPOLLEXCLUSIVE)
 

@@ -143,8 +143,7 @@ cdef class Workers:
 
     def __init__(self, Turns main not None, int count):
         """The main loop must be complete, but must not poll anything yet."""
-        global worker_count
-        self._main, self._threads, worker_count = main, [], count
+        self._main, self._threads, (&worker_count)[0] = main, [], count
         main.open_alarm()
         main.workers.extend([Worker(main, number) for number in range(1, count + 1)])
         self.dispatchers = [(<Worker> worker).dispatcher for worker in main.workers]

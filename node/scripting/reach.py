@@ -39,9 +39,7 @@ def keeps_to_declared_keys(text: bytes, resolve: Callable[[list[bytes]], Command
     if len(text) > _TEXT_BYTES_MAX:
         return False
     script = _Tokens([found["token"] for found in _TOKEN.finditer(text) if found["token"]])
-    return all(
-        script.is_harmless(at, resolve) for at in range(1, len(script.tokens) - 1)
-    )
+    return all(script.is_harmless(at, resolve) for at in range(1, len(script.tokens) - 1))
 
 
 def _is_name(token: bytes) -> bool:
@@ -135,6 +133,8 @@ class _Tokens:
             return at not in self._written and (tokens[at + 1] == b"[" or tokens[at - 1] == b"#")
         if tokens[at] == b"cjson":
             return tokens[at + 1] == b"." and tokens[at + 2] in _SHARED_JSON
+        if tokens[at] == b"math":  # the generator belongs to the Lua state
+            return tokens[at + 1] == b"." and not tokens[at + 2].startswith(b"random")
         if tokens[at] not in _APIS:
             return tokens[at] not in _REFLECTION
         if at in self._written or tokens[at + 1] != b".":

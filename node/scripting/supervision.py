@@ -85,7 +85,7 @@ class Runs(ScriptCalls):
 
     @property
     def running(self) -> Run | None:
-        """For a thread that runs alone: a run of any thread. Slow ones that can still be killed come first."""
+        """For a thread that runs alone: a run of any thread, preferably a slow one that can be killed."""
         main = self._main or self
         runs = [each.current for each in (main, *main.of_workers) if each.current is not None]
         return min(runs, key=lambda run: (not run.is_slow, run.end is not None, run.wrote), default=None)

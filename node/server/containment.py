@@ -20,6 +20,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from node.base.parallel import runs_in_parallel, with_node_lock, worker_number
 from node.client.client import Client
 from node.client.registry import Clients
 from node.client.table import INTERNAL_ERROR
@@ -55,7 +56,7 @@ class Containment:
         self._errors = errors
         self._clients = clients
         self._propagation = propagation
-        self._dispatcher = dispatcher
+        self.dispatchers = [dispatcher]  # by thread
         self._loop = loop
 
     def handler_failed(self, error: Exception, client: Client, command: Command, argv: list[bytes]) -> bytes:
@@ -126,15 +127,18 @@ class Containment:
             changes.rewritten = [(index, _recreating(client, index, key)) for index, key in changed]
         except Exception as failed:  # noqa: BLE001  the changes must not be skipped, whatever the cause
             self.propagation_failed(failed)
-        self._dispatcher.apply_changes(client)
+        self.dispatchers[0].apply_changes(client)
 
     def unraisable(self, event: UnraisableHookArgs) -> None:
         """For `sys.unraisablehook`: compiled code has abandoned a function that cannot raise, and goes on.
 
         In the engine, that may have skipped a step of a write that is propagated in full.
         """
+        with_node_lock(self._contain_unraisable, event)
+
+    def _contain_unraisable(self, event: UnraisableHookArgs) -> None:
         error = event.exc_value or event.exc_type()
-        client, command = self._dispatcher.current()
+        client, command = self.dispatchers[worker_number() if runs_in_parallel() else 0].current()
         is_read = command is not None and command.flags & Flag.READONLY
         if isinstance(error, MemoryError):  # nothing can be raised from here
             error = RuntimeError(f"out of memory in {event.object!r}")

@@ -1,7 +1,7 @@
-"""What worker threads gain: one, two and eight workers, two independent nodes, and the peers with I/O threads.
+"""What worker threads gain: one, two and eight workers, two independent nodes, and the peers' I/O threads.
 
-The client shares the cores with the servers, so it is cheap: it sends prepared pipelines, and counts the bytes
-of the replies. Two independent nodes are the ceiling. All set-ups take turns; figures are medians of the rounds.
+The client shares the cores with the servers, so it is cheap: it sends prepared pipelines, and counts the
+bytes of the replies. Two independent nodes are the ceiling. All set-ups take turns, and figures are medians.
 
     python tests/bench/workers.py [--loads get,set] [--setups 1,2] [--rounds 5] [--seconds 1]
     python tests/bench/workers.py --others      the exclusive share, and a long command beside short ones
@@ -38,7 +38,7 @@ Request = Sequence[Any]
 
 
 class Load(NamedTuple):
-    """`prepare` and `request` get the client's number. All replies of a pipeline's round have the same size."""
+    """`prepare` and `request` get the client's number. All replies must have the same size."""
 
     depth: int
     request: Callable[[int], Request]
@@ -211,19 +211,21 @@ def exclusive_share(seconds: float) -> float:
 
 def beside_a_long_command(workers: int, seconds: float) -> tuple[float, float]:
     """How long the long command takes, and the longest wait of another client meanwhile, in milliseconds."""
-    with started([*SHOAL, "--worker-threads", str(workers)]) as server:
-        with socket.create_connection(("127.0.0.1", server.port)) as connection:
-            slow, quick, took, waits = Client(server, connection), Client(server), [], []
-            slow.run([encoded(each) for each in texts(0, 60_000)], 2)
-            end_s = time.monotonic() + seconds
-            while (began_s := time.monotonic()) < end_s:
-                slow.send(encoded(("LCS", "a:0", "b:0", "IDX")))
-                while not select.select([connection], [], [], 0)[0]:
-                    asked_s = time.monotonic()
-                    quick.ask("INCR", "other")
-                    waits.append(time.monotonic() - asked_s)
-                took.append(time.monotonic() - began_s)
-                slow.reply()
+    with (
+        started([*SHOAL, "--worker-threads", str(workers)]) as server,
+        socket.create_connection(("127.0.0.1", server.port)) as connection,
+    ):
+        slow, quick, took, waits = Client(server, connection), Client(server), [], []
+        slow.run([encoded(each) for each in texts(0, 60_000)], 2)
+        end_s = time.monotonic() + seconds
+        while (began_s := time.monotonic()) < end_s:
+            slow.send(encoded(("LCS", "a:0", "b:0", "IDX")))
+            while not select.select([connection], [], [], 0)[0]:
+                asked_s = time.monotonic()
+                quick.ask("INCR", "other")
+                waits.append(time.monotonic() - asked_s)
+            took.append(time.monotonic() - began_s)
+            slow.reply()
     return statistics.median(took) * 1000, max(waits) * 1000
 
 
@@ -240,7 +242,7 @@ def main() -> None:
         for workers in (1, 2):
             took_ms, wait_ms = beside_a_long_command(workers, 3 * args.seconds)
             print(
-                f"workers: {workers}; beside commands of {took_ms:.0f} ms, a client waits up to {wait_ms:.1f} ms"
+                f"workers: {workers}; beside commands of {took_ms:.0f} ms, others wait up to {wait_ms:.1f} ms"
             )
         return
     wanted = tuple(args.setups.split(",")) if args.setups else ""

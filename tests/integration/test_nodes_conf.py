@@ -125,8 +125,9 @@ def test_a_killed_node_knows_each_order_that_was_answered(owner, start_node):
     assert b" 0-5464 6000-16383" in successor.call("CLUSTER", "NODES")
 
 
-def test_an_order_about_a_slot_writes_no_file_of_its_own(owner):
+def test_an_order_about_a_slot_writes_no_file_of_its_own(shoal_node):
     """A write would wait for whatever the file system commits just then."""
+    owner = _owner(shoal_node("--cluster-enabled", "yes", "--worker-threads", "1"))  # wake-ups count too
     client = owner.connect()
     my_id = client.call("CLUSTER", "MYID")
     counted = Path(f"/proc/{owner.process.pid}/io")

@@ -93,7 +93,11 @@ def test_info_says_what_has_stopped_them(node):
     threads = client.call("INFO", "threads")
     assert b"exclusive_cmd_keys:usec=" in threads
     assert b"exclusive_cmd_set" not in threads
-    assert 0 < reported(client, "threads", "exclusive_usec_command") < reported(client, "threads", "observed_usec")
+    assert (
+        0
+        < reported(client, "threads", "exclusive_usec_command")
+        < reported(client, "threads", "observed_usec")
+    )
     assert reported(client, "stats", "io_threaded_reads_processed") > 0
     assert b"cmdstat_set:calls=5000," in client.call("INFO", "commandstats")
 
@@ -126,7 +130,8 @@ def test_two_endless_scripts_can_be_killed(node):
 @pytest.mark.parametrize("between", ["", "redis.call('DBSIZE')"], ids=["keys", "whole keyspace"])
 def test_scripts_that_take_each_others_keys_are_atomic(node, between):
     """Each writes its declared key, and then the one that the other declares."""
-    move = f"redis.call('DECR', KEYS[1]) {between} return redis.call('INCR', ARGV[1]) + redis.call('GET', KEYS[1])"
+    move = f"redis.call('DECR', KEYS[1]) {between} "
+    move += "return redis.call('INCR', ARGV[1]) + redis.call('GET', KEYS[1])"
     name = loaded(node.connect(), move)
     there, back, sums = at_once(
         repeating(node.connect(), ("EVALSHA", name, 1, "a", "b"), 1000),

@@ -19,7 +19,10 @@ ONE = "sys/fs/cgroup/cpu/one/cpu.cfs_"
         ({}, 8),
         (VERSION_2 | {"sys/fs/cgroup/pods/one/cpu.max": "max 100000\n"}, 8),
         (VERSION_2 | {"sys/fs/cgroup/pods/one/cpu.max": "350000 100000\n"}, 3),
-        (VERSION_2 | {"sys/fs/cgroup/pods/one/cpu.max": "max 100000", "sys/fs/cgroup/pods/cpu.max": "2 1"}, 2),
+        (
+            VERSION_2 | {"sys/fs/cgroup/pods/one/cpu.max": "max 100000", "sys/fs/cgroup/pods/cpu.max": "2 1"},
+            2,
+        ),
         (VERSION_2 | {"sys/fs/cgroup/cpu.max": "10000 100000\n"}, 1),
         (VERSION_2 | {"sys/fs/cgroup/cpu.max": "6400000 100000\n"}, 8),
         (VERSION_1 | {ONE + "quota_us": "400000\n", ONE + "period_us": "100000\n"}, 4),

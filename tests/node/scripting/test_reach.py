@@ -66,6 +66,7 @@ OTHERS = [
     "local self = KEYS[1] function string:f() return redis.call('get', self) end",
     "local n = 1. redis.call('get', 'a')",
     "cjson.encode_max_depth(1)",
+    "return math.random(10)",
 ]
 
 

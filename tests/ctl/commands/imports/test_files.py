@@ -48,7 +48,8 @@ def written(start: Callable[..., Any]) -> Callable[..., Any]:
     """A server whose append-only file has 50 keys in its base, and 29 more with other changes behind it."""
 
     def make(name: str = "redis-server", *arguments: str) -> Any:
-        source = start(name, "--appendonly", "yes", "--aof-timestamp-enabled", "yes", *arguments)
+        unsynced = ("--appendfsync", "no")  # during a slow fsync a server would postpone its writes
+        source = start(name, "--appendonly", "yes", "--aof-timestamp-enabled", "yes", *unsynced, *arguments)
         for number in range(50):
             source.set(f"k:{number}", number)
         rewrite(source)
