@@ -67,7 +67,7 @@ def _follow_node_timeout(parts: Parts, timeout_ms: int) -> None:
 
 
 def _follow_replicas(parts: Parts) -> None:
-    """A replica applies the stream in one thread. While one lags, its primary runs writes in one thread too."""
+    """A replica applies the stream in one thread. While one lags, its primary writes in one too."""
     limit = replica_output_limit(parts.config)
     most_bytes = min([BEHIND_BYTES, *(each // 8 for each in (limit.hard_bytes, limit.soft_bytes) if each)])
     is_behind = any(replica.unsent_bytes() > most_bytes for replica in parts.replication.replicas)

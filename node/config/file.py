@@ -83,7 +83,8 @@ class Arguments(NamedTuple):
 @dataclass(slots=True)
 class Startup:
     """A loaded configuration. `others` holds the lines that other parts of the node handle, by first
-    argument: user, loadmodule, rename-command, sentinel, and module.name. `given` has the directives that were set.
+    argument: user, loadmodule, rename-command, sentinel, and module.name. `given` has the directives
+    that were set.
     """
 
     config: Config

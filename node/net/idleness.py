@@ -51,7 +51,7 @@ class Idleness(trio.abc.Instrument):
             trio.lowlevel.remove_instrument(self)
 
     def lend_trio(self) -> None:
-        """Lets the calling thread wake tasks, as our task would. It may do so only while that waits in place of trio."""
+        """Lets the calling thread wake tasks, but only while our task waits in place of trio."""
         context = trio._core._run.GLOBAL_RUN_CONTEXT
         context.runner, context.task = self._runner, self._task  # type: ignore[assignment]
 

@@ -15,7 +15,7 @@ from node.registry.spec import Flag
 
 _TOKEN = re.compile(
     rb"""\s+ | --\[(?P<a>=*)\[.*?\](?P=a)\] | --[^\n\r]* | \A\#![^\n]*
-    | (?P<token> \[(?P<b>=*)\[.*?\](?P=b)\] | "(?:\\.|[^"\\])*" | '(?:\\.|[^'\\])*' 
+    | (?P<token> \[(?P<b>=*)\[.*?\](?P=b)\] | "(?:\\.|[^"\\])*" | '(?:\\.|[^'\\])*'
     | \.?\d[\d.]*(?:[eE][+-])?\w* | \w+ | \.{1,3} | [=~<>]= | . )""",
     re.VERBOSE | re.DOTALL,
 )
@@ -69,7 +69,7 @@ class _Tokens:
         return _is_name(self.tokens[at]) and self.tokens[at - 1] not in (b".", b":")
 
     def _written_places(self) -> set[int]:
-        """The positions of all names that are declared or assigned to, or whose fields are. It may have more."""
+        """The positions of at least all names that are declared or assigned to, or whose fields are."""
         tokens, written = self.tokens, set()
         before = {end - 1: start for start, end in self._after.items()}
         for at, token in enumerate(tokens):

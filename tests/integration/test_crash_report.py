@@ -161,7 +161,7 @@ def test_arguments_are_escaped_and_cut_when_they_may_be_shown(node_with):
     ],
 )
 def test_passwords_are_never_shown(node_with, file, request_, line):
-    node = node_with(*SHOWN)
+    node = node_with("--worker-threads", "1", *SHOWN)  # ABORTON traces one thread
     assert node.connect().call("ABORTON", file) == b"OK"
     report = crashed_by(node, *request_, number=signal.SIGABRT)
     assert section(report, "Commands being run") == f"  {line}"

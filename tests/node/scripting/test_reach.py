@@ -15,7 +15,7 @@ CONFINED = [
     "local a, b, n = KEYS[1], KEYS[2], 3; return redis.call('lmove', a, b, 'left', 'right')",
     "return redis.call('hset', KEYS[1], unpack(ARGV))",
     "return redis.call('del', KEYS[1], KEYS[2])",
-    "redis.call('publish', ARGV[1], cjson.encode({KEYS[1], a = 1})) return redis.call('time')",
+    "redis.call('publish', ARGV[1], cjson.encode({a = 1, KEYS[1]})) return redis.call('time')",
     "-- redis.call('get', 'a')\nlocal text = [==[ ]] redis.call('get', 'a') ]==] return '_G \\' KEYS'",
     "redis.log(redis.LOG_WARNING, 'a') return redis.error_reply(KEYS[1])",
 ]
