@@ -12,6 +12,10 @@ from node.engine.core.blob cimport Blob
 from node.engine.core.spliced cimport Spliced
 
 
+cdef extern from "<pthread.h>" nogil:
+    int pthread_mutex_trylock(Mutex* mutex)
+
+
 cdef Mutex _writer  # held by the worker that appends to the file, which gives up the node's lock meanwhile
 cdef bint _is_appending
 pthread_mutex_init(&_writer, NULL)
@@ -104,7 +108,9 @@ cdef class AofBuffer(Sink):
         cdef int error
         memset(&self._unwritten, 0, sizeof(Output))
         written_bytes[0], _is_appending = data.size, True
-        lock(&_writer)
+        if is_parallel and pthread_mutex_trylock(&_writer):  # no thread waits for it while it has the node's lock
+            unlock_node()
+            lock(&_writer)
         unlock_node()
         error = self.appender.append(&data)
         lock_node()
