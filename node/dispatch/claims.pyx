@@ -172,6 +172,8 @@ cdef class Claims:
             return False
         if self.try_keys(call):
             return True
+        if self.thread.has_pushed:  # a client could react to the message before the script has locked the rest
+            return False
         return self.locks.has_token and lock_slots(self.locks, <int*> self._wanted.start, self._wanted.size // sizeof(int))
 
     cdef int release(self) except -1 nogil:

@@ -96,6 +96,9 @@ cdef void begin_exclusive(Reason reason, bint briefly) noexcept nogil:
     while briefly and _wants_brief:
         wait_for_change(0)
     _wants_brief |= briefly
+    if me and not briefly and this_thread().has_pushed:  # no request may start in reaction to an unfinished script
+        for worker in range(1, worker_count + 1):
+            _ask(me, worker, NOTHING if worker == me else STAY)
     while not _stop_others(me, briefly):
         rounds += 1
         _wait_for_long_commands(me, briefly, rounds <= LENIENT_ROUNDS)

@@ -142,6 +142,23 @@ def test_scripts_that_take_each_others_keys_are_atomic(node, between):
     assert {int(a or 0) + int(b or 0) for a, b in sums} == {0}
 
 
+def test_a_message_of_a_script_is_not_seen_before_its_later_writes(shoal_node, threaded):
+    """The script has to wait for a slot after it has published."""
+    node = shoal_node(*threaded)
+    writer, other, subscriber, reader = (node.connect() for _ in range(4))
+    busy = loaded(other, "redis.log(3, 'begun ' .. ARGV[1]) for i = 1, 10000000 do end")
+    script = loaded(
+        writer, "redis.call('PUBLISH', 'c', 1) redis.call('GET', 'held') redis.call('INCR', 'count')"
+    )
+    subscriber.call("SUBSCRIBE", "c")
+    for number in range(1, 4):
+        other.send(pack(("EVALSHA", busy, 1, "held", number)))
+        node.wait_for_log(f"begun {number}")
+        writer.send(pack(("EVALSHA", script, 0)))
+        assert subscriber.reply()[0] == b"message"
+        assert reader.call("GET", "count") == b"%d" % number
+
+
 def test_a_blocked_move_to_a_busy_slot_is_not_overtaken(node):
     mover, pusher, other = node.connect(), node.connect(), node.connect()
     busy = loaded(other, "for i = 1, 200000 do end return redis.call('LLEN', KEYS[1])")
