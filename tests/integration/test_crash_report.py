@@ -212,7 +212,7 @@ def test_a_crash_in_a_worker_thread_is_reported(node_with):
     assert ctypes.CDLL(None).tgkill(pid, thread, signal.SIGSEGV) == 0
     assert node.exit_status() == -signal.SIGSEGV
     assert f"Process: {pid}, thread {thread}\n" in node.logged()
-    assert "workers_6Worker__run in " in node.logged().partition("C stack")[2]
+    assert "/net/workers." in node.logged().partition("C stack")[2]
 
 
 def test_a_crash_in_a_saving_child_is_reported_and_the_node_continues(node_with):

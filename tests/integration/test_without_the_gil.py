@@ -31,6 +31,7 @@ int pthread_mutex_lock(void *mutex) {
 OPTIONS = (
     *("--user", "app", "on", "nopass", "~k*", "&*", "+@all", "--notify-keyspace-events", "KEA"),
     *("--appendonly", "yes", "--appendfsync", "no", "--slowlog-log-slower-than", "-1"),
+    *("--worker-threads", "1"),  # workers lock other mutexes too
 )
 
 
