@@ -29,6 +29,13 @@ cdef enum:  # the events of a socket that the loop waits for; hang-ups are alway
     WRITABLE = 2
 
 
+cdef struct Load:  # of a client on its worker, in one round of balancing: see node.net.workers
+    int64_t round
+    int64_t busy_ns, waited_ns
+    int rival  # the worker that it last waited for
+    int64_t stays_until_ns
+
+
 cdef class Client
 
 
@@ -101,7 +108,7 @@ cdef class Client:
     cdef Host worker  # the loop that polls its socket and has it in its queues
     cdef int deferral  # why the main thread has to serve it next (`Reason`); 0: it does not
     cdef str close_reason  # not None: the main thread has to close it
-    cdef int64_t load_ns, load_round  # how long it has kept its worker busy, in which round of balancing
+    cdef Load load
     cdef bint has_unread  # TLS holds input of which the socket knows nothing
     cdef readonly bint is_connected
     cdef readonly int fd

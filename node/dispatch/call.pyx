@@ -33,6 +33,7 @@ cdef enum:
 
 
 @cython.no_gc
+@cython.final
 cdef class Call(Request):
     def __dealloc__(self):
         borrow_client(self, None)

@@ -7,6 +7,7 @@ service in Python: why a user may not do something, where a slot has gone, what 
 Source: the Redis cluster specification, "MOVED redirection"; the order and the messages are those of Redis 7.2.
 """
 
+cimport cython
 from cpython.object cimport PyObject
 from libc.stdint cimport uint64_t
 
@@ -53,6 +54,7 @@ cdef bytes _SUBSCRIBED = (
 )
 
 
+@cython.final
 cdef class Checks:
     def __init__(self, ServerState state not None, deps):
         """`deps`: see node.dispatch.deps."""

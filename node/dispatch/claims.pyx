@@ -8,6 +8,7 @@ keys, and are unlocked together. A worker appends its changes to the node's log 
 log has the changes of each slot in the order in which they were made.
 """
 
+cimport cython
 from cpython.object cimport PyObject
 
 from node.base.atomics cimport peek_int64
@@ -29,6 +30,7 @@ cdef enum:
     KEPT_SLOTS_MAX = 16
 
 
+@cython.final
 cdef class Claims:
     """One per dispatcher. `script_reach` gets a `Call` that runs a script, and returns its `Reach`."""
 

@@ -14,6 +14,7 @@ Each worker thread has a dispatcher of its own. It claims what a request needs f
 node's lock only for steps that touch what all threads share. Services know only the main thread's dispatcher.
 """
 
+cimport cython
 from libc.string cimport memcmp
 
 from node.base.atomics cimport peek_int64
@@ -58,6 +59,7 @@ ctypedef int (*Invoking)(Dispatcher dispatcher, Call call) noexcept nogil
 ctypedef int (*Retrying)(Dispatcher dispatcher, Call call, Waiter waiter, const Topic* key) noexcept nogil
 
 
+@cython.final
 cdef class Dispatcher:
     """`containment` (node.server.containment) must be set before the first request."""
 

@@ -11,6 +11,7 @@ Each change is signalled at once, also inside a transaction: to WATCH, to blocke
 caches, as a keyspace notification, and to any `watchers`.
 """
 
+cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport strcmp
@@ -39,6 +40,7 @@ cdef enum:
 cdef dict _CLASSES = {kind.value: kind for kind in EventClass}
 
 
+@cython.final
 cdef class Effects:
     """The `watchers` get a list of all changes (`node.keyspace.changes.Change`); the `slot_watchers` get those
     in held slots and those of whole databases. `on_failure` gets an exception of a watcher, and the client.

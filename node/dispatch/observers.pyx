@@ -11,6 +11,7 @@ or while time is counted by key or by slot.
 Nothing here raises: a bug goes to `sys.unraisablehook` (`node.server.containment`), and the command completes.
 """
 
+cimport cython
 from cpython.buffer cimport PyBUF_READ
 from cpython.memoryview cimport PyMemoryView_FromMemory
 from libc.string cimport memcpy
@@ -31,6 +32,7 @@ from functools import partial
 from node.observe.redaction import redacted
 
 
+@cython.final
 cdef class Observers:
     def __init__(self, Counters stats not None, timing, call_costs, slot_counters, list monitors not None):
         """`monitors` has the clients in MONITOR mode."""

@@ -11,6 +11,7 @@ expired. A unit enters the log at its end, wrapped in MULTI and EXEC if it has s
 reader gets all or none. A nested unit is part of the outer one.
 """
 
+cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from cpython.object cimport PyObject
 from libc.stdio cimport snprintf
@@ -76,6 +77,7 @@ cdef class Sink(Writer):
         raise NotImplementedError
 
 
+@cython.final
 cdef class PropagationLog:
     """A sink is a `Sink`, or a function (`node.keyspace.changes.SinkFunction`) that gets what replicas get. `targets` is
     where the running unit's further changes go.

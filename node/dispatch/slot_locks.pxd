@@ -1,6 +1,6 @@
 """See slot_locks.pyx."""
 
-from libc.stdint cimport uint8_t, uint16_t, uint64_t
+from libc.stdint cimport int64_t, uint8_t, uint16_t, uint64_t
 
 from node.base.atomics cimport peek_byte, replace_byte
 from node.engine.keyspace.slots cimport SLOTS
@@ -23,6 +23,8 @@ cdef struct Locks:  # of a worker
     int is_awaited  # another worker sleeps until it unlocks
     bint has_token
     uint64_t ticket  # while it waits for slots: the lower, the longer it has waited; else 0
+    int64_t waited_ns  # asleep, since the worker last reset it
+    int rival  # the worker that it last waited for
     uint16_t[SLOTS] slots
 
 

@@ -10,6 +10,7 @@ takes the one *token*, and counts as having waited for longer than anybody else.
 """
 
 from node.base.atomics cimport exchange_int, peek_int, poke_int, relax, release_byte
+from node.base.clock cimport now_ns
 from node.base.parallel cimport THREADS_MAX, announce_change, lock_node, unlock_node, wait_for_change
 from node.dispatch.exclusion cimport PAUSED, RUNNING, must_stop, set_activity
 
@@ -68,9 +69,16 @@ cdef bint _sleep_for(Locks* locks, int slot) noexcept nogil:
             unlock_slots(locks)
         exchange_int(&_locks[owner].is_awaited, True)
         if peek_byte(&owners[slot]) == owner:
-            wait_for_change(0)
+            _wait_for(locks, owner)
     set_activity(locks.worker, RUNNING)
     return not owner
+
+
+cdef void _wait_for(Locks* locks, int rival) noexcept nogil:
+    cdef int64_t since_ns = now_ns()
+    wait_for_change(0)
+    locks.waited_ns += now_ns() - since_ns
+    locks.rival = rival
 
 
 cdef void unlock_slots(Locks* locks) noexcept nogil:
@@ -95,7 +103,7 @@ cdef bint take_token(Locks* locks) noexcept nogil:
         relax()
     lock_node()
     while _token_holder and not must_stop(locks.worker):
-        wait_for_change(0)
+        _wait_for(locks, _token_holder)
     if not _token_holder:
         poke_int(&_token_holder, locks.worker)
         locks.has_token = True

@@ -7,6 +7,9 @@ A worker holds the node's lock during its turn, and gives it up for system calls
 The main thread then serves no ordinary client. It runs trio's tasks and the hooks, and the requests that the
 workers leave to it. A worker wakes it when the hooks are due. In a cluster it also waits for them if they are
 overdue: a primary that was stopped may have been replaced, and must notice that before it serves anybody.
+
+A new client goes to the worker with the fewest. Clients are then moved to even out the load. But those that mostly wait
+for another worker's slots join that worker: taking turns on a hot key costs more than running in one thread.
 """
 
 from cpython.object cimport PyObject
@@ -15,8 +18,9 @@ from libc.stdint cimport int64_t, uint32_t
 from node.base.borrowed cimport count_in, is_instance, item_at, length_of
 from node.base.clock cimport now_ns
 from node.base.parallel cimport become_worker, give_node_lock, take_node_lock, worker_count
-from node.client.client cimport Client
+from node.client.client cimport Client, Load
 from node.dispatch.exclusion cimport IDLE, PAUSED, end_work, must_stop, resume_work, set_activity, statuses, stop_for_main
+from node.dispatch.slot_locks cimport Locks
 from node.engine.core.memory cimport is_exhausted
 from node.net.system cimport epoll_wait
 from node.net.turns cimport EVENTS_MAX, HOOKS_MS, SLICE_NS, WORKERS_HOOKS_MS, Turns, wall_ms
@@ -29,12 +33,16 @@ cdef set _FATAL = {signal.SIGSEGV, signal.SIGBUS, signal.SIGFPE, signal.SIGILL, 
 cdef enum:  # in percent of the time between two rounds of balancing
     BUSY_MIN = 30
     GAP_MIN = 20
+    WAITED_MIN = 25
+
+cdef enum:
+    STAY_NS = 2000000000  # for a client that has joined its rival
 
 
 cdef class Worker(Turns):
     cdef Turns _main
     cdef set _runnable  # trio's tasks
-    cdef int64_t load_ns, load_round
+    cdef int64_t busy_ns, waited_ns, round
 
     def __init__(self, Turns main not None, int number):
         Turns.__init__(self, main.clock)
@@ -114,16 +122,20 @@ cdef class Worker(Turns):
     cdef int _serve(self, int fd, uint32_t events) except -1 nogil:
         cdef PyObject* source = item_at(self.sources, fd)
         cdef int64_t began = now_ns()
+        self.dispatcher.claims.locks.waited_ns = 0
         Turns._serve(self, fd, events)
         if is_instance(source, <PyObject*> Client):
-            self._add_load(<Client> source, now_ns() - began)
+            self._add_load(&(<Client> source).load, now_ns() - began, self.dispatcher.claims.locks)
         return 0
 
-    cdef void _add_load(self, Client client, int64_t load_ns) noexcept nogil:
-        if client.load_round != self.load_round:
-            client.load_round, client.load_ns = self.load_round, 0
-        client.load_ns += load_ns
-        self.load_ns += load_ns
+    cdef void _add_load(self, Load* load, int64_t busy_ns, const Locks* locks) noexcept nogil:
+        if load.round != self.round:
+            load.round, load.busy_ns, load.waited_ns = self.round, 0, 0
+        load.busy_ns += busy_ns
+        self.busy_ns += busy_ns
+        if locks.waited_ns and busy_ns < SLICE_NS * 4:  # else it has waited for a long command
+            load.waited_ns, load.rival = load.waited_ns + locks.waited_ns, locks.rival
+            self.waited_ns += locks.waited_ns
 
     cdef bint _must_pause(self) noexcept nogil:
         return must_stop(self.number)
@@ -165,23 +177,44 @@ cdef class Workers:
             thread.join()
 
     def balance(self):
-        """Moves clients from the busiest worker to the least busy one, if that evens out their load since the last call."""
-        cdef int64_t now = now_ns(), period_ns = now - self._round_ns, gap_ns
+        """Moves clients by their load since the last call."""
+        cdef int64_t now = now_ns(), percent_ns = (now - self._round_ns) // 100
+        cdef Worker worker
+        if any([worker.waited_ns > WAITED_MIN * percent_ns for worker in self._main.workers]):
+            self._join_rivals(now)
+        else:
+            self._even_out(now, percent_ns)
+        self._round_ns = now
+        for worker in self._main.workers:
+            worker.sort_queues()
+            worker.busy_ns, worker.waited_ns, worker.round = 0, 0, now
+
+    cdef int _join_rivals(self, int64_t now) except -1:
+        """Only towards lower numbers, or two clients would swap their workers."""
+        cdef Client client
+        for client in self._main.dispatcher.clients.by_id.values():
+            if client.load.round == self._round_ns and client.load.waited_ns > client.load.busy_ns // 100 * WAITED_MIN:
+                client.load.stays_until_ns = now + STAY_NS
+                if client.load.rival < client.worker.number:
+                    self._main.move(client, self._main.workers[client.load.rival - 1])
+        return 0
+
+    cdef int _even_out(self, int64_t now, int64_t percent_ns) except -1:
+        """From the busiest worker to the least busy one."""
         cdef Worker worker, busiest = self._main.workers[0], idlest = busiest
         cdef Client client
         for worker in self._main.workers:
-            busiest = worker if worker.load_ns > busiest.load_ns else busiest
-            idlest = worker if worker.load_ns < idlest.load_ns else idlest
-        gap_ns = busiest.load_ns - idlest.load_ns
-        if busiest.load_ns > period_ns // 100 * BUSY_MIN and gap_ns > period_ns // 100 * GAP_MIN:
-            for client in self._main.dispatcher.clients.by_id.values():
-                if client.worker is busiest and client.load_round == busiest.load_round and 3 * client.load_ns < 2 * gap_ns:
-                    gap_ns -= 2 * client.load_ns
+            busiest = worker if worker.busy_ns > busiest.busy_ns else busiest
+            idlest = worker if worker.busy_ns < idlest.busy_ns else idlest
+        cdef int64_t gap_ns = busiest.busy_ns - idlest.busy_ns
+        if busiest.busy_ns < BUSY_MIN * percent_ns or gap_ns < GAP_MIN * percent_ns:
+            return 0
+        for client in self._main.dispatcher.clients.by_id.values():
+            if client.worker is busiest and client.load.round == self._round_ns and client.load.stays_until_ns < now:
+                if 3 * client.load.busy_ns < 2 * gap_ns:
+                    gap_ns -= 2 * client.load.busy_ns
                     self._main.move(client, idlest)
-            busiest.sort_queues()
-        self._round_ns = now
-        for worker in self._main.workers:
-            worker.load_ns, worker.load_round = 0, now
+        return 0
 
     def counts(self):
         """The clients, reads and writes of each thread, the main thread first."""

@@ -98,6 +98,14 @@ cdef inline int _wait(Parser* parser, size_t scanned, int64_t remaining, size_t 
 
 cdef inline int _parse_header(const char* data, size_t size, size_t* at, int64_t* number) noexcept nogil:
     """Reads the line at offset `at`, a type byte and a number, and advances past it."""
+    cdef const unsigned char* line = <const unsigned char*> data + at[0]
+    if size - at[0] > 4 and c"1" <= line[1] <= c"9":  # most numbers have one or two digits
+        if line[2] == c"\r" and line[3] == c"\n":
+            at[0], number[0] = at[0] + 4, line[1] - c"0"
+            return COMPLETE
+        if c"0" <= line[2] <= c"9" and line[3] == c"\r" and line[4] == c"\n":
+            at[0], number[0] = at[0] + 5, 10 * (line[1] - c"0") + line[2] - c"0"
+            return COMPLETE
     cdef size_t start = at[0] + 1, end = start
     cdef int64_t value = 0
     while end < size and end - start < 10 and c"0" <= data[end] <= c"9":

@@ -54,12 +54,13 @@ def all_keys(client: int) -> list[Request]:
     return [("SET", f"key:{number}", VALUE) for number in range(KEYS if client < 2 else 0)]
 
 
-def texts(client: int, size: int = 180) -> list[Request]:
-    return [("SET", f"{name}:{client}", random.randbytes(size // 2).hex()) for name in "ab"]
+def texts(client: int) -> list[Request]:
+    return [("SET", f"{name}:{client}", random.randbytes(750).hex()) for name in "ab"]
 
 
-def sets(client: int) -> list[Request]:
-    return [("SADD", f"{name}:{client}", *(f"m{each}" for each in range(2000))) for name in "ab"]
+def sets(client: int, size: int = 2000) -> list[Request]:
+    members = [f"m{each}" for each in range(size)]
+    return [("SADD", f"{name}:{client}", *members) for name in "ab"]
 
 
 def vectors(client: int) -> list[Request]:
@@ -70,9 +71,9 @@ def vectors(client: int) -> list[Request]:
 
 
 LOADS = {
-    "lcs": Load(8, lambda client: ("LCS", f"a:{client}", f"b:{client}", "LEN"), lambda c: texts(c, 1200)),
+    "lcs": Load(8, lambda client: ("LCS", f"a:{client}", f"b:{client}", "LEN"), texts),
     "sintercard": Load(8, lambda client: ("SINTERCARD", 2, f"a:{client}", f"b:{client}"), sets),
-    "vsim": Load(8, lambda client: ("VSIM", f"v:{client}", "ELE", "e1", "COUNT", 1), vectors),
+    "vsim": Load(8, lambda client: ("VSIM", f"v:{client}", "ELE", "e1", "COUNT", 1, "EF", 200), vectors),
     "script": Load(8, lambda client: ("EVAL", DECLARED, 1, f"s:{client}")),
     "script-undeclared": Load(8, lambda client: ("EVAL", UNDECLARED, 1, f"s:{client}")),
     "get": Load(1000, lambda client: ("GET", any_key(client)), all_keys, AOF),
@@ -216,10 +217,10 @@ def beside_a_long_command(workers: int, seconds: float) -> tuple[float, float]:
         socket.create_connection(("127.0.0.1", server.port)) as connection,
     ):
         slow, quick, took, waits = Client(server, connection), Client(server), [], []
-        slow.run([encoded(each) for each in texts(0, 60_000)], 2)
+        slow.run([encoded(each) for each in sets(0, 700_000)], 2)
         end_s = time.monotonic() + seconds
         while (began_s := time.monotonic()) < end_s:
-            slow.send(encoded(("LCS", "a:0", "b:0", "IDX")))
+            slow.send(encoded(("SINTERCARD", 2, "a:0", "b:0")))
             while not select.select([connection], [], [], 0)[0]:
                 asked_s = time.monotonic()
                 quick.ask("INCR", "other")

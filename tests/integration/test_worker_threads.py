@@ -184,6 +184,18 @@ def test_busy_clients_of_one_worker_are_spread(shoal_node):
     wait_until(is_spread)
 
 
+def test_clients_of_a_hot_key_join_one_worker(shoal_node):
+    node = shoal_node("--worker-threads", "2")
+    clients = [node.connect() for _ in range(2)]
+    name = loaded(clients[0], "for i = 1, 100000 do end")
+
+    def have_joined():
+        at_once(*(repeating(client, ("EVALSHA", name, 1, "hot"), 200) for client in clients))
+        return clients_by_worker(clients[0]) == [2, 0]
+
+    wait_until(have_joined)
+
+
 def test_a_primary_slows_down_for_a_replica_that_lags(shoal_node, threaded):
     primary = shoal_node(*threaded, "--repl-diskless-sync-delay", "0")
     replica = shoal_node("--replicaof", "127.0.0.1", str(primary.port))

@@ -3,6 +3,7 @@
 from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memcpy
 
+from node.base.parallel cimport CACHE_LINE_BYTES
 from node.engine.vectors.nodes cimport Graph, Node, Point
 
 
@@ -20,6 +21,7 @@ cdef struct Search:  # a search's state; the graph is only read. Must be zeroed 
     uint32_t next  # for a scan: nodes from this index on have been checked
     bint is_stopped  # ends the search before its next step
     Search* other  # the next in the graph's `searches` list
+    char[CACHE_LINE_BYTES] _apart  # from the next worker's
 
 
 cdef struct Condition:
