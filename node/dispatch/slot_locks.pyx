@@ -16,6 +16,7 @@ from node.dispatch.exclusion cimport PAUSED, RUNNING, must_stop, set_activity
 
 cdef enum:
     SPINS = 512  # about as long as a batch of short commands takes
+    LONG_COMMAND_NS = 20000000  # a wait of this length does not show that a slot is hot
 
 cdef Locks[THREADS_MAX] _locks  # takes memory only as far as it has been used
 cdef uint64_t _tickets
@@ -77,8 +78,9 @@ cdef bint _sleep_for(Locks* locks, int slot) noexcept nogil:
 cdef void _wait_for(Locks* locks, int rival) noexcept nogil:
     cdef int64_t since_ns = now_ns()
     wait_for_change(0)
-    locks.waited_ns += now_ns() - since_ns
-    locks.rival = rival
+    cdef int64_t waited_ns = now_ns() - since_ns
+    if waited_ns < LONG_COMMAND_NS:
+        locks.waited_ns, locks.rival = locks.waited_ns + waited_ns, rival
 
 
 cdef void unlock_slots(Locks* locks) noexcept nogil:

@@ -133,7 +133,7 @@ cdef class Worker(Turns):
             load.round, load.busy_ns, load.waited_ns = self.round, 0, 0
         load.busy_ns += busy_ns
         self.busy_ns += busy_ns
-        if locks.waited_ns and busy_ns < SLICE_NS * 4:  # else it has waited for a long command
+        if locks.waited_ns:
             load.waited_ns, load.rival = load.waited_ns + locks.waited_ns, locks.rival
             self.waited_ns += locks.waited_ns
 

@@ -35,7 +35,7 @@ def slot_pause(node: Node, monkeypatch: pytest.MonkeyPatch) -> SlotPause:
     monkeypatch.setattr(node, "migrations", SimpleNamespace(slot_pause=made.check))
     node.dispatcher = node.make_dispatcher()
     node.dispatcher.containment = node.containment
-    node.loop.connect_to(node.dispatcher, None)
+    node.loop.connect_to(node.dispatcher)
     return made
 
 
