@@ -20,6 +20,10 @@ cdef dict _IDENTITIES = {
     b"PING": PING, b"MULTI": MULTI, b"EXEC": EXEC, b"SELECT": SELECT, b"CLIENT": CLIENT, b"MOVE": MOVE_OR_COPY,
     b"COPY": MOVE_OR_COPY,
 }
+cdef tuple _RUN_ALONE = (
+    b"RESTORE",  # it may leave its work to Python
+    b"OBJECT|IDLETIME",  # its first call makes the node record the use of keys
+)
 cdef Request _examined = Request()
 
 
@@ -52,7 +56,7 @@ cdef class Command:
             _compile_keys(self)
         self.has_fixed_keys = all([self.ranges[at].keyword == NULL and self.ranges[at].count_at < 0 for at in range(self.range_count)])
         self.runs_in_parallel = self.server_handler != NULL or (
-            self.engine_handler != NULL and 0 < self.range_count == len(spec.keys) and not (spec.waits and self.flags & WRITE)
+            self.engine_handler != NULL and 0 < self.range_count == len(spec.keys) and self.name not in _RUN_ALONE
         )
 
     def __dealloc__(self):

@@ -294,7 +294,7 @@ cdef void _run(Work* work) noexcept nogil:
 
 
 cdef class LongSearch:
-    """A search that can run in any thread. All methods but `run` and `stop` are for the command thread."""
+    """A search that can run in any thread. All methods but `run` and `stop` are for a thread that runs alone."""
 
     cdef list _args  # the request's arguments, which the filter points into
     cdef Task _task
