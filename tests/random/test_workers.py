@@ -172,10 +172,15 @@ def test_valkey_as_a_replica_has_the_data_of_the_workers(
     unknown = {command.name[0] for command in commands(False).values()} - known
 
     def is_wanted(step: Step) -> bool:
-        """A script may fill an array. Unlike Redis, Valkey refuses hexadecimal scores."""
+        """A script may fill an array. Unlike Redis, Valkey refuses hexadecimal scores. The order of equal
+        weights in SORT ALPHA is undefined.
+        """
         arguments = [argument for request in step for argument in request]
         is_refused = any(argument == b"0x10" or b"'ARSET'" in argument for argument in arguments)
-        return not is_refused and not any(unwrapped(request)[0] in unknown for request in step)
+        is_undefined = {b"ALPHA", b"BY", b"STORE"} <= {argument.upper() for argument in arguments}
+        return not (is_refused or is_undefined) and not any(
+            unwrapped(request)[0] in unknown for request in step
+        )
 
     for seed in seeds(9 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.1):
         with naming(seed, primary):
