@@ -21,7 +21,7 @@ cdef dict _IDENTITIES = {
     b"COPY": MOVE_OR_COPY,
 }
 cdef tuple _RUN_ALONE = (
-    b"RESTORE",  # it may leave its work to Python
+    b"RESTORE", b"RESTORE-ASKING",  # they may leave their work to Python
     b"OBJECT|IDLETIME",  # its first call makes the node record the use of keys
 )
 cdef Request _examined = Request()
