@@ -13,6 +13,7 @@ import argparse
 import contextlib
 import random
 import select
+import signal
 import socket
 import statistics
 import tempfile
@@ -106,6 +107,7 @@ def started(command: list[str], *options: str) -> Iterator[Server]:
         try:
             yield server
         finally:
+            signal_all([server], signal.SIGCONT)
             server.stop()
 
 
@@ -159,10 +161,17 @@ def drive(senders: list[Sender], seconds: float) -> int:
 
 def measure(servers: list[Server], senders: list[Sender], depth: int, seconds: float) -> tuple[float, float]:
     """Commands a second, and microseconds of CPU for each."""
+    signal_all(servers, signal.SIGCONT)
     began_s, cpu_s = time.monotonic(), sum(server.cpu_s() for server in servers)
     commands = depth * drive(senders, seconds)
-    cpu_s = sum(server.cpu_s() for server in servers) - cpu_s
-    return commands / (time.monotonic() - began_s), cpu_s / commands * 1e6
+    cpu_s, took_s = sum(server.cpu_s() for server in servers) - cpu_s, time.monotonic() - began_s
+    signal_all(servers, signal.SIGSTOP)  # an I/O thread of a peer may go on spinning
+    return commands / took_s, cpu_s / commands * 1e6
+
+
+def signal_all(servers: list[Server], number: int) -> None:
+    for server in servers:
+        server.process.send_signal(number)
 
 
 def compare(name: str, chosen: dict[str, list[list[str]]], rounds: int, seconds: float) -> None:
