@@ -24,9 +24,10 @@ cpdef enum ReplyMode:  # CLIENT REPLY; SKIP_NEXT becomes SKIP for one command, t
     SKIP_NEXT
     SKIP
 
-cdef enum:  # the events of a socket that the loop waits for; hang-ups are always noticed
+cdef enum:  # the events of a socket that the loop waits for; hang-ups are noticed too
     READABLE = 1
     WRITABLE = 2
+    MUTED = 4  # no event is reported for now, not even a hang-up
 
 
 cdef struct Load:  # of a client on its worker, in one round of balancing: see node.net.workers
@@ -107,6 +108,7 @@ cdef class Client:
     cdef Host host  # the main thread's loop
     cdef Host worker  # the loop that polls its socket and has it in its queues
     cdef int deferral  # why the main thread has to serve it next (`Reason`); 0: it does not
+    cdef bint is_stopped  # its worker was stopped before its next request, and has to resume it
     cdef str close_reason  # not None: the main thread has to close it
     cdef Load load
     cdef bint has_unread  # TLS holds input of which the socket knows nothing

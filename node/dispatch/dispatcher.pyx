@@ -154,6 +154,7 @@ cdef class Dispatcher:
         """The client's next request stays in its input."""
         lock_node()
         if result == STOPPED:
+            client.is_stopped = True
             enqueue(&client.worker.resumed, <void*> client)
         else:
             client.defer(result)

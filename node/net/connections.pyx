@@ -21,7 +21,7 @@ from libc.string cimport memcpy, strerror
 from posix.unistd cimport close
 
 from node.base.parallel cimport is_parallel, lock_node, this_thread, unlock_node
-from node.client.client cimport READABLE, WRITABLE
+from node.client.client cimport MUTED, READABLE, WRITABLE
 from node.client.held cimport drop_held, release_held
 from node.client.output cimport move_output, view_output
 from node.client.queue cimport Queue, dequeue, enqueue, queue_length
@@ -30,8 +30,8 @@ from node.engine.core.blob cimport Blob, consume, expect_bytes, lend_buffer
 from node.engine.core.buffer cimport Buffer, append, close as close_buffer
 from node.engine.core.memory cimport resized
 from node.net.system cimport (
-    EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, EPOLLEXCLUSIVE, EPOLLIN, EPOLLOUT, EPOLLRDHUP, epoll_create1, poll_for,
-    receive_bytes, send_corked, send_parts,
+    EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, EPOLLEXCLUSIVE, EPOLLIN, EPOLLONESHOT, EPOLLOUT, EPOLLRDHUP,
+    epoll_create1, poll_for, receive_bytes, send_corked, send_parts,
 )
 from node.resp.request cimport completes_long_request, is_ending, missing_bytes
 from node.tls.openssl cimport CAPACITY_BYTES_MIN, SslHandle, receive as receive_tls, send_all as send_tls, send_encrypted
@@ -212,7 +212,7 @@ cdef class Connections(Host):
         cdef Buffer* input = &client.input
         cdef size_t missing, size, more
         cdef ssize_t got
-        if client.block != NULL or client.closing or client.deferral:  # few blocked clients send anything, so only they pay for this
+        if client.block != NULL or client.closing:  # few blocked clients send anything, so only they pay for this
             return self.watch(client, client.events & WRITABLE)
         if input.size <= READ_BYTES and not self._is_buffer_used:
             return self._read_shared(client)
@@ -392,6 +392,8 @@ cdef class Connections(Host):
 
 
 cdef inline uint32_t _polled(int events) noexcept nogil:
+    if events & MUTED:
+        return EPOLLONESHOT  # errors cannot be masked, but are then reported only once
     return (EPOLLIN if events & READABLE else EPOLLRDHUP) | (EPOLLOUT if events & WRITABLE else 0)
 
 

@@ -26,7 +26,7 @@ from posix.unistd cimport close
 from node.base.borrowed cimport count_in, is_instance, item_at, length_of, raise_pending
 from node.base.clock cimport Clock, now_ns
 from node.base.parallel cimport add_count, give_node_lock, is_parallel, lock_node, take_node_lock
-from node.client.client cimport READABLE
+from node.client.client cimport MUTED, READABLE
 from node.client.queue cimport dequeue, enqueue, has_items
 from node.dispatch.dispatcher cimport Dispatcher
 from node.dispatch.exclusion cimport BACKGROUND, COMMAND, REPLICATION, Reason, begin_exclusive, charge_to, end_exclusive
@@ -276,6 +276,10 @@ cdef class Turns(Connections):
         if is_instance(source, <PyObject*> Client):
             if (<Client> source).depth:  # its long command is serving the others
                 return 0
+            if (<Client> source).is_stopped:  # the end of its input must not overtake its requests
+                return 0
+            if (<Client> source).deferral:  # likewise, but that may take long
+                return self.watch(<Client> source, (<Client> source).events | MUTED)
             if events & EPOLLIN:
                 self.read(<Client> source)
             elif events & (EPOLLHUP | EPOLLRDHUP | EPOLLERR):
@@ -390,6 +394,7 @@ cdef class Turns(Connections):
         if client.close_reason is not None and client.is_connected:
             return self.disconnect(client, client.close_reason)
         charge_to(<Reason> reason)
+        self.watch(client, client.events & ~MUTED)
         self._resume(client)
         client.schedule()
         spent_ns = charge_to(BACKGROUND)
@@ -398,7 +403,8 @@ cdef class Turns(Connections):
         return 0
 
     cdef int _resume(self, Client client) except -1 nogil:
-        """Serves the input that waited while the client was blocked."""
+        """Serves the input that waited while the client was blocked, or its worker was stopped."""
+        client.is_stopped = False
         if client.has_overflowed:
             client.enforce_output_limit()
         if not client.closing and client.block == NULL and not client.depth and not client.deferral:

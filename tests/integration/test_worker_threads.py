@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import select
 import signal
+import socket
 from concurrent.futures import ThreadPoolExecutor
 
 import hiredis
@@ -335,3 +336,21 @@ def test_the_last_replies_are_sent(shoal_node, threaded):
     client.send(pack(*[("INCR", "n")] * 1000, ("SHUTDOWN", "NOSAVE")))
     assert client.lines(b"")[:1000] == list(range(1, 1001))
     assert node.exit_status() == 0
+
+
+@pytest.mark.parametrize("last", [("DBSIZE",), ("INCR", "held")], ids=["main thread", "slot"])
+def test_a_client_that_has_ended_its_input_is_served_however_long_it_waits(shoal_node, threaded, last):
+    node = shoal_node(*threaded)
+    slow, waiting = node.connect(), node.connect()
+    script = """
+        local function now() local time = redis.call('TIME') return time[1] + time[2] / 1e6 end
+        local begun = now()
+        redis.log(3, 'begun') while now() < begun + 1 do end
+        return redis.call('SET', KEYS[1], 0)
+    """
+    slow.send(pack(("EVALSHA", loaded(slow, script), 1, "held")))
+    node.wait_for_log("begun")
+    waiting.send(pack(last))
+    waiting.socket.shutdown(socket.SHUT_WR)
+    assert waiting.reply() == 1
+    assert waiting.socket.recv(1) == b""
