@@ -16,6 +16,7 @@ from node.config.table import CLUSTER_ENABLED, MAXCLIENTS, PIDFILE, SUPERVISED
 from node.observe.log import Log
 
 RESERVED_DESCRIPTORS = 32
+WORKER_DESCRIPTORS = 2  # its epoll and its alarm
 """Descriptors needed besides the clients': listeners, files, epolls and replication."""
 BUS_DESCRIPTORS = 4_000
 """Two links to each of 2,000 other nodes. Asked for in cluster mode, but never taken from maxclients."""
@@ -105,18 +106,19 @@ class ServiceManager:
             self._log.warning(f"systemd supervision error: {failed.strerror}")
 
 
-def fit_open_files(config: Config, log: Log) -> None:
+def fit_open_files(config: Config, log: Log, workers: int = 0) -> None:
     """Raises the limit on open files to what maxclients needs, or lowers maxclients to what it allows.
 
     CONFIG SET maxclients is checked against the same limit. Raises CannotStartError if the limit leaves no
     descriptor for a client.
     """
     bus = BUS_DESCRIPTORS if config[CLUSTER_ENABLED] else 0
-    _fit_at_start(config, log)
-    raise_open_files(config[MAXCLIENTS] + RESERVED_DESCRIPTORS + bus)
+    reserved = RESERVED_DESCRIPTORS + WORKER_DESCRIPTORS * workers
+    _fit_at_start(config, log, reserved)
+    raise_open_files(config[MAXCLIENTS] + reserved + bus)
 
     def follow(wanted: int) -> None:
-        possible = raise_open_files(wanted + RESERVED_DESCRIPTORS + bus) - RESERVED_DESCRIPTORS
+        possible = raise_open_files(wanted + reserved + bus) - reserved
         if possible < wanted:
             raise ConfigError(
                 "The operating system is not able to handle the specified number of clients, "
@@ -126,8 +128,8 @@ def fit_open_files(config: Config, log: Log) -> None:
     config.on_change(MAXCLIENTS, follow)
 
 
-def _fit_at_start(config: Config, log: Log) -> None:
-    wanted = config[MAXCLIENTS] + RESERVED_DESCRIPTORS
+def _fit_at_start(config: Config, log: Log, reserved: int) -> None:
+    wanted = config[MAXCLIENTS] + reserved
     before = _soft_limit()
     limit = raise_open_files(wanted)
     if limit >= wanted:
@@ -136,7 +138,7 @@ def _fit_at_start(config: Config, log: Log) -> None:
                 f"Increased maximum number of open files to {limit} (it was originally set to {before})."
             )
         return
-    possible = limit - RESERVED_DESCRIPTORS
+    possible = limit - reserved
     if possible < 1:
         raise CannotStartError(
             f"Your current 'ulimit -n' of {limit} is not enough for the server to start. "

@@ -76,7 +76,7 @@ class Life:
         parts = self._parts
         config, log = parts.config, parts.log
         with shutdown_signals(config, parts.lifecycle, log), short_pauses(parts.loop.before_sleep):
-            fit_open_files(config, log)
+            fit_open_files(config, log, len(parts.loop.threads.dispatchers) if parts.loop.threads else 0)
             keep_for_large_values()
             self._prepare_saving()
             self._prepare_tls()

@@ -47,12 +47,15 @@ def worker_count(startup: Startup) -> int:
 
 
 def wire_workers(parts: Parts, count: int) -> None:
-    """To be called when the main thread's dispatcher is complete."""
+    """To be called when the main thread's dispatcher is complete. Raises CannotStartError."""
     if count == 1:
         return
     from node.net.workers import Workers
 
-    workers = parts.loop.threads = Workers(parts.loop, count)
+    try:
+        workers = parts.loop.threads = Workers(parts.loop, count)
+    except OSError as failed:
+        raise CannotStartError(f"Can't create {count} worker threads: {failed.strerror}") from None
     parts.containment.dispatchers += workers.dispatchers
     parts.scripting.add_workers(workers.dispatchers)
     parts.cron.every_round += [workers.balance, partial(_follow_replicas, parts)]

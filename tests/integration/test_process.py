@@ -71,13 +71,22 @@ class TestCommand:
         assert node.exit_status() == 1
         assert "is not enough for the server to start" in node.logged()
 
-    def test_maxclients_is_lowered_to_what_the_limit_allows(self, shoal_node):
-        node = shoal_node(limit=100)
+    def test_too_few_open_files_for_the_workers(self, start_node):
+        node = start_node("--worker-threads", "64", limit=100)
+        assert node.exit_status() == 1
+        assert "Can't create 64 worker threads: Too many open files" in node.logged()
+
+    @pytest.mark.parametrize(("threads", "reserved"), [(1, 32), (10, 52)])
+    def test_maxclients_is_lowered_to_what_the_limit_allows(self, shoal_node, threads, reserved):
+        node = shoal_node("--worker-threads", str(threads), limit=100)
         if "Increased maximum number of open files" in node.logged():
             pytest.skip("this user may raise the hard limit")
-        assert "maxclients of 10000 requiring at least 10032 max file descriptors." in node.logged()
-        assert "maxclients has been reduced to 68" in node.logged()
-        assert node.connect().call("CONFIG", "GET", "maxclients") == [b"maxclients", b"68"]
+        assert (
+            f"maxclients of 10000 requiring at least {10000 + reserved} max file descriptors."
+            in node.logged()
+        )
+        assert f"maxclients has been reduced to {100 - reserved}" in node.logged()
+        assert node.connect().call("CONFIG", "GET", "maxclients") == [b"maxclients", b"%d" % (100 - reserved)]
 
     @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
     def test_a_signal_ends_it_in_good_order(self, shoal_node, number):
