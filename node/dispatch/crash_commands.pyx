@@ -35,11 +35,12 @@ def hide_arguments(bint hides) -> None:
 
 
 cdef void _write_commands() noexcept nogil:
-    """The main thread, which gets signals from outside, writes those of all. A worker's script may use its dispatcher."""
+    """A worker writes its own. The main thread, which gets the signals from outside, writes those of all threads."""
     cdef int number, own = this_thread().number
-    for number in range(own or 1, own + 1 if own else length_of(_calls)):
-        _write_calls(<list> item_at(_calls, number))
-    if not own or locks_of(own).has_token:
+    for number in range(1, length_of(_calls)):
+        if not own or number == own:
+            _write_calls(<list> item_at(_calls, number))
+    if not own or locks_of(own).has_token:  # its script uses the main thread's dispatcher
         _write_calls(<list> item_at(_calls, 0))
 
 

@@ -102,7 +102,7 @@ cdef class Dispatcher:
         try:
             return self._serve(<Call> call, data, size)
         finally:
-            if is_parallel:
+            if is_parallel:  # an exception may have skipped `_commit_batch`
                 lock_node()
                 self.claims.release()
             self.leave(<Call> call)
@@ -370,7 +370,7 @@ cdef class Dispatcher:
         cdef int64_t index
         cdef int arg, flags
         call.reply(b"+QUEUED\r\n", 9)
-        if transaction.is_broken or (not is_parallel and call.client.is_touched):
+        if transaction.is_broken or (not is_parallel and call.client.is_touched):  # a worker would need the node's lock for that
             return 0
         flags = self.checks.flags_of(call)
         if call.size_on_wire() > KEPT_BYTES and not is_in_blob(call.source, call.encoded):

@@ -88,7 +88,7 @@ cdef void _ask(int thread, int worker, char what) noexcept nogil:
 
 
 cdef void begin_exclusive(Reason reason, bint briefly) noexcept nogil:
-    """Takes the node's lock, and returns once the thread runs alone. It must not do so yet, nor hold the GIL."""
+    """Takes the node's lock, and returns once the thread runs alone. The caller is not alone yet, and does not hold the GIL."""
     global is_brief, _count, _reason, _wants_brief
     cdef int worker, rounds = 0, me = this_thread().number
     take_node_lock()
@@ -121,28 +121,28 @@ cdef bint _stop_others(int me, bint briefly) noexcept nogil:
     for worker in range(1, worker_count + 1):
         if worker != me and _asked[me][worker] == NOTHING:
             _ask(me, worker, STOP)
-    if _first_at_work(me, briefly, STOP):
+    if _has_late_worker(me, briefly):
         announce_change()  # they may be waiting for a slot
-    while _first_at_work(me, briefly, STOP):
-        if not wait_for_change(since_ns + PATIENCE_NS) and _first_at_work(me, briefly, STOP):
+    while _has_late_worker(me, briefly):
+        if not wait_for_change(since_ns + PATIENCE_NS) and _has_late_worker(me, briefly):
             return False
     _since_ns = since_ns
     return True
 
 
-cdef int _first_at_work(int me, bint briefly, char asked) noexcept nogil:
-    """Among those that were asked at least this; 0: none."""
+cdef bint _has_late_worker(int me, bint briefly) noexcept nogil:
+    """Whether any that was asked to stop is still at work."""
     cdef int worker
     for worker in range(1, worker_count + 1):
-        if _asked[me][worker] >= asked and _is_at_work(worker, me, briefly):
-            return worker
-    return 0
+        if _asked[me][worker] != NOTHING and _is_at_work(worker, me, briefly):
+            return True
+    return False
 
 
 cdef void _wait_for_long_commands(int me, bint briefly, bint is_lenient) noexcept nogil:
     """A worker may also be late because it had no processor. So a lenient round holds none up for another's command."""
     cdef int worker
-    while _first_at_work(me, briefly, STOP):
+    while _has_late_worker(me, briefly):
         for worker in range(1, worker_count + 1):
             if _asked[me][worker] == STOP and _is_at_work(worker, me, briefly):
                 _ask(me, worker, FINISH)

@@ -38,7 +38,7 @@ cdef class PropagationLog:
     cdef readonly int depth
     cdef Unwritten* unwritten  # shared with the workers' logs
     cdef Unwritten _unwritten
-    cdef PropagationLog _original
+    cdef PropagationLog _original  # of a worker's log: keeps `unwritten` alive
     cdef Spliced _pending
     cdef int _pending_db, _pending_targets
     cdef Spliced _unit

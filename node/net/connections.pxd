@@ -12,7 +12,7 @@ cdef class Connections(Host):
     cdef list sources  # by descriptor: a Client, another source, or None
     cdef Dispatcher dispatcher
     cdef list workers  # of the main thread's loop
-    cdef dict _polled_by  # the workers of sources that are not clients, by descriptor
+    cdef dict _polled_by  # by descriptor: the workers that poll it, unless this loop does
     cdef int64_t client_count, reads, writes
     cdef list removed  # clients and sources that may still be borrowed
     cdef public bint logs_connections
