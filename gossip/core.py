@@ -337,10 +337,13 @@ class Core:
     def _take_in(self, link: Link, message: Message) -> None:
         ctx, header = self._ctx, message.header
         ctx.received[type_of(message)] += 1
-        sender = self._sender(link, header)
-        if sender is not link.member and sender is not None and header is not None:
+        identity = header
+        if link.member is None:
+            identity = link.stranger = header or link.stranger
+        sender = self._sender(link, identity)
+        if sender is not link.member and sender is not None and identity is not None:
             kind = message.type if isinstance(message, Ping) else None
-            if not self._recognize(link, sender, header, kind):
+            if not self._recognize(link, sender, identity, kind):
                 return
         if sender is not None and (link.inbound or sender is link.member):
             sender.data_received_ms = ctx.now_ms

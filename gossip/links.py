@@ -90,7 +90,7 @@ class Links:
         assert link.member is None
         if member.inbound_link is not None:
             self.close(member.inbound_link)
-        link.member, member.inbound_link = member, link
+        link.member, link.stranger, member.inbound_link = member, None, link
 
     def close(self, link: Link) -> None:
         self._ctx.network.append(CloseLink(link.id))

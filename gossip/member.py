@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from gossip.messages import Dialect, Extensions, NodeFlag, NodeId, Position
+from gossip.messages import Dialect, Extensions, Header, NodeFlag, NodeId, Position
 from gossip.slots import SlotSet
 
 LinkId = int
@@ -33,6 +33,8 @@ class Link:
     `member` is None on an inbound link until the peer has identified itself. `unanswered` counts the PINGs
     and MEETs on an outbound link that still await a PONG; a link keeps order, so the count shows which PING a
     PONG answers. `run` is the peer's run id (0: it sends none), set once the peer has spoken for `member`.
+    `stranger` is the last header on a link without a member. Its sender may become a member through another
+    link, and then send light messages here, which name no sender.
     """
 
     id: LinkId
@@ -44,6 +46,7 @@ class Link:
     is_open: bool = False
     unanswered: int = 0
     run: int | None = None
+    stranger: Header | None = None
 
 
 @dataclass(eq=False, repr=False, slots=True)

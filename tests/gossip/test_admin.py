@@ -164,6 +164,15 @@ def test_a_light_message_is_attributed_to_the_peer_of_its_link(cluster: InstantC
     assert a.effects(Deliver) == [Deliver(b"news", b"hello", False)]
 
 
+def test_a_light_message_arrives_on_a_link_that_a_stranger_opened(cluster: InstantCluster) -> None:
+    """The stranger became a member through the link in the other direction, and has not pinged since."""
+    a, b = cluster.add(), cluster.add()
+    cluster.join(a, b)
+    for sender, receiver in ((a, b), (b, a)):
+        cluster.order(sender, sender.core.publish, [(b"news", b"hello", False)])
+        assert receiver.effects(Deliver) == [Deliver(b"news", b"hello", False)]
+
+
 def test_save_config_is_an_fsync(cluster: InstantCluster) -> None:
     a = cluster.add()
     a.core.save_config(cluster.now_ms)

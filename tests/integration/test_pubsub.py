@@ -105,9 +105,18 @@ def next_message(pubsub: Any, **options: Any) -> Any:
     raise AssertionError("no message came")
 
 
+def test_no_message_is_lost_in_a_cluster_that_has_just_formed(cluster: Cluster) -> None:
+    """It comes first: some links have not yet carried a heartbeat from a known node."""
+    publish_everywhere(cluster, cluster.ports)
+
+
 def test_what_is_published_at_any_node_is_received_at_every_node(cluster: Cluster, redis_node: int) -> None:
-    """Also at a redis-server, and from one; and by those who subscribed by pattern."""
-    everywhere = [*cluster.ports, redis_node]
+    """Also at a redis-server, and from one."""
+    publish_everywhere(cluster, [*cluster.ports, redis_node])
+
+
+def publish_everywhere(cluster: Cluster, everywhere: list[int]) -> None:
+    """Each node's message must reach a subscriber of each node, by name and by pattern."""
     listeners = []
     for port in everywhere:
         listener = cluster.node(port).pubsub()
