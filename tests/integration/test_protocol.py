@@ -198,7 +198,6 @@ def test_a_pause_ends_by_itself(shared_node):
 @pytest.mark.parametrize("how", ["close", "kill"])
 def test_a_client_that_leaves_during_a_pause_is_forgotten(shared_node, how):
     admin, client = shared_node.connect(), shared_node.connect()
-    before = admin.call("CLIENT", "LIST").count(b"\n")
     admin.call("CLIENT", "PAUSE", 100_000, "WRITE")
     number = client.call("CLIENT", "ID")
     client.send(b"SET lost 1\r\nSET lost 2\r\n")
@@ -207,7 +206,7 @@ def test_a_client_that_leaves_during_a_pause_is_forgotten(shared_node, how):
         client.close()
     else:
         assert admin.call("CLIENT", "KILL", "ID", number) == 1
-    wait_until(lambda: admin.call("CLIENT", "LIST").count(b"\n") == before - 1)
+    wait_until(lambda: not admin.call("CLIENT", "LIST", "ID", number))
     admin.call("CLIENT", "UNPAUSE")
     assert admin.call("EXISTS", "lost") == 0
 

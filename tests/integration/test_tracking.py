@@ -56,8 +56,9 @@ def test_redis_py_keeps_what_it_reads(shoal_node) -> None:
 
 def test_readers_of_a_replica_are_notified(shoal_node) -> None:
     """Of what its primary changes, and of another data set."""
-    primary, replica = shoal_node(), shoal_node()
+    primary, replica = shoal_node("--enable-debug-command", "yes"), shoal_node()
     writer, orders = primary.connect(), replica.connect()
+    writer.call("DEBUG", "SET-ACTIVE-EXPIRE", 0)  # two changes that arrive together are one invalidation
     writer.call("SET", "k", 1)
     orders.call("REPLICAOF", "127.0.0.1", primary.port)
     wait_until(lambda: orders.call("GET", "k") == b"1", "the replica has the data")
@@ -68,6 +69,7 @@ def test_readers_of_a_replica_are_notified(shoal_node) -> None:
     assert reader.call("GET", "k") == b"2"
     writer.call("SET", "k", 3, "PX", 1)
     assert pushed(reader) == pushed(listener) == [b"k"]
+    wait_until(lambda: writer.call("GET", "k") is None)
     assert pushed(listener) == [b"k"], "the primary says when a key is over"
     orders.call("REPLICAOF", "NO", "ONE")
     writer.call("SET", "other", 1)
