@@ -33,7 +33,7 @@ from node.net.system cimport (
     EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, EPOLLEXCLUSIVE, EPOLLIN, EPOLLONESHOT, EPOLLOUT, EPOLLRDHUP,
     epoll_create1, poll_for, receive_bytes, send_corked, send_parts,
 )
-from node.resp.request cimport completes_long_request, is_ending, missing_bytes
+from node.resp.request cimport Parser, completes_long_request, is_ending, missing_bytes
 from node.tls.openssl cimport CAPACITY_BYTES_MIN, SslHandle, receive as receive_tls, send_all as send_tls, send_encrypted
 
 cdef enum:
@@ -279,8 +279,11 @@ cdef class Connections(Host):
         """Serves what is in the client's own buffer."""
         cdef Blob* blob = lend_buffer(&client.input) if completes_long_request(&client.parser, client.input.size) else NULL
         cdef size_t at = 0
+        cdef Parser waiting = client.parser
         try:
             at = self.dispatcher.serve(client, client.input.start, client.input.size, blob)
+            if blob != NULL and not at and not client.parser.needed:  # left for later, when it must still be known as long
+                client.parser = waiting
         finally:
             consume(&client.input, client.input.size if client.closing else at, blob)
             if not client.input.size:

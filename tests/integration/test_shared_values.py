@@ -64,6 +64,16 @@ def test_a_value_is_never_copied_on_its_way_to_files_replicas_and_readers(
     assert client.call("GET", "k") == VALUE
 
 
+def test_a_value_that_a_worker_leaves_to_the_main_thread_is_not_copied(
+    shoal_node: Start, threaded: Any
+) -> None:
+    node = shoal_node(*OPTIONS, *threaded)
+    client, empty_bytes = node.connect(), peak_bytes(node)
+    client.call("CONFIG", "SET", "import-mode", "yes")  # in which all requests run alone
+    assert client.call("SET", "k", VALUE) == b"OK"
+    assert peak_bytes(node) - empty_bytes < 1.5 * len(VALUE)
+
+
 SHORT = [("INCR", "n")] * 5000  # more than one read takes
 WRITES: dict[str, list[tuple[Any, ...]]] = {
     "SET EX": [("SET", "k", VALUE, "EX", 1000)],
