@@ -215,7 +215,8 @@ class Server:
     def tend(self) -> None:
         """Closes clients that do not read, and idle ones; called by the cron every second."""
         for client in not_at_rest(self._clients):
-            client.check_output_limit()
+            with self._clients.working_for([client]):
+                client.check_output_limit()
         self._close_idle()
         now_s = time.monotonic()
         for handshake in [each for each in self._handshakes if each.deadline_s < now_s]:

@@ -355,6 +355,15 @@ def test_sending_fails(subject: Subject) -> None:
     subject.check()
 
 
+def test_the_periodic_check_of_a_slow_reader_fails(subject: Subject) -> None:
+    subject.other.call("SET", "long", LONG * 1000)
+    subject.victim.send(packed("GET long"))
+    wait_until(lambda: b" events=rw " in subject.other.call("CLIENT", "LIST"), "the socket is full")
+    subject.break_once(OUTPUT_LIMIT)
+    subject.check()
+    assert subject.victim.is_closed()
+
+
 def test_closing_after_the_last_reply_fails(shoal_node: Start) -> None:
     subject = Subject(shoal_node, "--loglevel", "verbose")
     subject.break_once("node.server.server:Server.closed")
