@@ -18,6 +18,7 @@ from node.base.collector import short_pauses
 from node.cluster.settings import bus_port
 from node.config import table as directives
 from node.net.listen import tcp_listeners
+from node.net.loop import NoThreadError
 from node.observe.memory import human, keep_for_large_values
 from node.observe.metrics_http import serve_metrics
 from node.persistence.aof.errors import AofError
@@ -91,6 +92,8 @@ class Life:
             parts.memory.started()  # memory used up to here does not count as data
             try:
                 await self._serve(bus_listeners, metrics_listeners, pid_file)
+            except* NoThreadError as refused:
+                raise CannotStartError(str(refused.exceptions[0])) from None
             except* MemoryError:
                 reserve.close()
                 self._save_without_memory()

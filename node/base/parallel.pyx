@@ -20,6 +20,9 @@ from node.base.clock cimport CLOCK_MONOTONIC, timespec
 
 cdef extern from "<pthread.h>" nogil:
     """
+    #ifdef __GLIBC__ /* saves a call for each access; musl refuses it in a library that is loaded late */
+    __attribute__((tls_model("initial-exec")))
+    #endif
     static __thread void *shoal_thread;
     """
     void* _thread "shoal_thread"  # NULL unless it is a worker

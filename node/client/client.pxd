@@ -34,7 +34,7 @@ cdef struct Load:  # of a client on its worker, in one round of balancing: see n
     int64_t round
     int64_t busy_ns, waited_ns
     int rival  # the worker that it last waited for
-    int64_t stays_until_ns
+    int64_t stays_until_ns, stay_ns
 
 
 cdef class Client

@@ -23,6 +23,10 @@ if TYPE_CHECKING:  # a node with one thread does not load it
 PARK_AFTER_S = 0.5
 
 
+class NoThreadError(Exception):
+    pass
+
+
 class Source(Protocol):
     """Anything other than a client whose descriptor the loop polls: a listener, a TLS handshake.
 
@@ -45,7 +49,7 @@ class EventLoop(Turns):
         self._parked.cancel()
 
     async def run(self) -> None:
-        """The task; runs until cancelled."""
+        """The task; runs until cancelled. Raises NoThreadError."""
         idleness = Idleness()
         await idleness.begin()
         try:
@@ -59,8 +63,13 @@ class EventLoop(Turns):
             idleness.end()
 
     async def _run_beside(self, threads: Workers, idleness: Idleness) -> None:
-        threads.start(idleness)
         try:
+            try:
+                threads.start(idleness)
+            except RuntimeError as refused:
+                raise NoThreadError(
+                    f"Can't create {len(threads.dispatchers)} worker threads: the system refuses more threads"
+                ) from refused
             await self._wait_for_trio(idleness, math.inf)
             raise RuntimeError(f"worker threads do not work with trio {trio.__version__}")
         finally:

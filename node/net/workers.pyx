@@ -35,8 +35,7 @@ cdef enum:  # in percent of the time between two rounds of balancing
     GAP_MIN = 20
     WAITED_MIN = 25
 
-cdef enum:
-    STAY_NS = 2000000000  # for a client that has joined its rival
+cdef int64_t STAY_NS_MIN = 2_000_000_000, STAY_NS_MAX = 8 * STAY_NS_MIN  # for a client that has joined its rival
 
 
 cdef class Worker(Turns):
@@ -161,6 +160,7 @@ cdef class Workers:
         self.dispatchers = [(<Worker> worker).dispatcher for worker in main.workers]
 
     def start(self, idleness):
+        """Raises RuntimeError if the system refuses a thread. `end` must follow in any case."""
         take_node_lock()
         for worker in self._main.workers:
             thread = Thread(target=worker.run, args=(idleness,), name=f"worker {worker.number}", daemon=True)
@@ -194,7 +194,7 @@ cdef class Workers:
         cdef Client client
         for client in self._main.dispatcher.clients.by_id.values():
             if client.load.round == self._round_ns and client.load.waited_ns > client.load.busy_ns // 100 * WAITED_MIN:
-                client.load.stays_until_ns = now + STAY_NS
+                _extend_stay(&client.load, now)
                 if client.load.rival < client.worker.number:
                     self._main.move(client, self._main.workers[client.load.rival - 1])
         return 0
@@ -225,3 +225,10 @@ cdef class Workers:
         cdef Turns loop
         for loop in (self._main, *self._main.workers):
             loop.reads = loop.writes = 0
+
+
+cdef void _extend_stay(Load* load, int64_t now) noexcept:
+    """Each attempt to spread the clients of a hot slot costs a round or two of waiting. So one that fails doubles the stay."""
+    if load.stays_until_ns < now:
+        load.stay_ns = min(2 * load.stay_ns, STAY_NS_MAX) if now < load.stays_until_ns + load.stay_ns else STAY_NS_MIN
+    load.stays_until_ns = now + load.stay_ns

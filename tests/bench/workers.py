@@ -2,9 +2,10 @@
 
 The client shares the cores with the servers, so it is cheap: it sends prepared pipelines, and counts the
 bytes of the replies. Two independent nodes are the ceiling. All set-ups take turns, and figures are medians.
+Rounds are many and short, because a shared machine changes its speed within seconds.
 
-    python tests/bench/workers.py [--loads get,set] [--setups 1,2] [--rounds 5] [--seconds 1]
-    python tests/bench/workers.py --others      the exclusive share, and a long command beside short ones
+    python tests/bench/workers.py [--loads get,set] [--setups 1,2] [--rounds 41] [--seconds 0.25]
+    python tests/bench/workers.py --others      the exclusive share, a long command, a replica
 """
 
 from __future__ import annotations
@@ -193,8 +194,8 @@ def compare(name: str, chosen: dict[str, list[list[str]]], rounds: int, seconds:
         print(f"| {name} | {setup} | {rate:,.0f} | {times[0]:.2f} | {cpu:.2f} | {times[1]:.2f} |", flush=True)
 
 
-def threads_info(client: Client) -> dict[str, str]:
-    lines = client.ask("INFO", "threads").decode().splitlines()
+def info_of(client: Client, section: str) -> dict[str, str]:
+    lines = client.ask("INFO", section).decode().splitlines()
     return dict(line.split(":", 1) for line in lines if ":" in line)
 
 
@@ -215,7 +216,7 @@ def exclusive_share(seconds: float) -> float:
             consumer.send(encoded(("BLMOVE", "waiting", "active", "RIGHT", "LEFT", 5)))
             producer.ask("EVAL", add, "2", "id", "waiting", "job:")
             consumer.ask("EVAL", finish, "1", "active", "job:", consumer.reply())
-        info = threads_info(scraper)
+        info = info_of(scraper, "threads")
     return int(info["exclusive_usec"]) / int(info["observed_usec"])
 
 
@@ -239,21 +240,38 @@ def beside_a_long_command(workers: int, seconds: float) -> tuple[float, float]:
     return statistics.median(took) * 1000, max(waits) * 1000
 
 
+def with_a_replica(workers: int, seconds: float) -> str:
+    """Under as many writes as the primary takes. The replica joins when they have begun."""
+    load = LOADS["set"]
+    with started([*SHOAL, "--worker-threads", str(workers)]) as primary, started(SHOAL) as replica:
+        senders, client = [Sender(primary, load, number) for number in range(CLIENTS)], Client(primary)
+        replica.ask("REPLICAOF", "127.0.0.1", str(primary.port))
+        rate, most_bytes = 0.0, 0
+        for _ in range(int(10 * seconds)):
+            rate += load.depth * drive(senders, 0.1) / seconds
+            most_bytes = max(most_bytes, int(info_of(client, "memory")["mem_total_replication_buffers"]))
+        info = info_of(client, "all")
+    slowed = int(info.get("exclusive_usec_slow_replica", 0)) / 1e6 / seconds
+    lag = f"up to {most_bytes >> 20} MB behind, full syncs: {info['sync_full']}"
+    return f"{rate:,.0f} SETs a second, slowed {slowed:.0%} of the time, {lag}"
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description="What Shoal's worker threads gain")
     parser.add_argument("--loads", default=",".join(LOADS))
     parser.add_argument("--setups", help="beginnings of their names")
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--seconds", type=float, default=1)
+    parser.add_argument("--rounds", type=int, default=41)
+    parser.add_argument("--seconds", type=float, default=0.25)
     parser.add_argument("--others", action="store_true")
     args = parser.parse_args()
     if args.others:
-        print(f"exclusive share with a scraper and a job queue: {exclusive_share(5 * args.seconds):.2%}")
+        print(f"exclusive share with a scraper and a job queue: {exclusive_share(5):.2%}")
         for workers in (1, 2):
-            took_ms, wait_ms = beside_a_long_command(workers, 3 * args.seconds)
+            took_ms, wait_ms = beside_a_long_command(workers, 3)
             print(
                 f"workers: {workers}; beside commands of {took_ms:.0f} ms, others wait up to {wait_ms:.1f} ms"
             )
+            print(f"workers: {workers}; with a replica: {with_a_replica(workers, 20)}")
         return
     wanted = tuple(args.setups.split(",")) if args.setups else ""
     chosen = {name: commands for name, commands in setups().items() if name.startswith(wanted)}

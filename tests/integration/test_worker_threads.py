@@ -7,6 +7,7 @@ import select
 import signal
 import socket
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import hiredis
 import pytest
@@ -195,6 +196,15 @@ def test_clients_of_a_hot_key_join_one_worker(shoal_node):
         return clients_by_worker(clients[0]) == [2, 0]
 
     wait_until(have_joined)
+
+
+def test_threads_that_the_system_refuses_are_reported_in_a_line(start_node, threaded, tmp_path):
+    module, any_module = tmp_path / "huge_stacks.py", Path(__file__).with_name("bugs.py")
+    module.write_text(any_module.read_text() + "import threading\nthreading.stack_size(1 << 60)\n")
+    node = start_node(*threaded, "--loadmodule", str(module))
+    assert node.exit_status() == 1
+    assert node.logged().endswith("Can't create 4 worker threads: the system refuses more threads\n")
+    assert "Traceback" not in node.logged()
 
 
 def test_a_primary_slows_down_for_a_replica_that_lags(shoal_node, threaded):
