@@ -24,7 +24,6 @@ from node.client.queue cimport enqueue
 from node.client.topics cimport Interest, add_interest
 from node.engine.core.buffer cimport append, close as close_buffer
 
-from node.engine.core.crc16 import key_slot
 from node.resp.encode import RESP2, RESP3
 from node.resp.request import MAX_BULK_BYTES
 
@@ -130,19 +129,19 @@ cdef class Client:
 
     def read(self, key):
         """The value of a key, for reading."""
-        return self.db.read(key, key_slot(key), self.now_ms)
+        return self.db.read(key, self.db.key_slot(key), self.now_ms)
 
     def inspect(self, key):
         """Like `read`, for introspection: a missing key triggers no notification."""
-        return self.db.inspect(key, key_slot(key), self.now_ms)
+        return self.db.inspect(key, self.db.key_slot(key), self.now_ms)
 
     def peek(self, key):
         """The value of a key, without counting a hit or a miss."""
-        return self.db.peek(key, key_slot(key), self.now_ms)
+        return self.db.peek(key, self.db.key_slot(key), self.now_ms)
 
     def remove(self, key):
         """Removes a key and returns its value."""
-        return self.db.remove(key, key_slot(key))
+        return self.db.remove(key, self.db.key_slot(key))
 
     # Its state
 

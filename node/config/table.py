@@ -612,6 +612,28 @@ CLUSTER_DATABASES = integer(
     low=1,
     mutable=False,
 )
+CLUSTER_UNSHARDED_DATABASES = yes_no(
+    "cluster-unsharded-databases",
+    False,
+    "Each database but 0 keeps all its keys in one slot; must be the same on every node.",
+    mutable=False,
+)
+CLUSTER_PROXY_PORT = integer(
+    "cluster-proxy-port",
+    0,
+    "TCP port on which the node serves the whole cluster as one server; 0: none.",
+    high=65535,
+    mutable=False,
+)
+CLUSTER_PROXY_TLS_PORT = integer(
+    "cluster-proxy-tls-port", 0, "Like cluster-proxy-port, with TLS.", high=65535, mutable=False
+)
+CLUSTER_PROXY_REUSE_PORT = yes_no(
+    "cluster-proxy-reuse-port",
+    False,
+    "Share the proxy ports with the cluster's other nodes on this machine.",
+    mutable=False,
+)
 CLUSTER_CONFIG_FILE = text(
     "cluster-config-file",
     "nodes.conf",

@@ -111,7 +111,8 @@ cdef class Call(Request):
         cdef int number, first, last
         if self.key_count != NOT_LOCATED:
             return 0
-        self.key_count, self._keys.size, self.slot, self.is_cross_slot = 0, 0, NO_SLOT, False
+        self.key_count, self._keys.size, self.is_cross_slot = 0, 0, False
+        self.slot = self.db.only_slot if self.command.uses_database else NO_SLOT
         if self.command.range_count < 0:
             return self._ask_for_keys()
         for number in range(self.command.range_count):

@@ -76,7 +76,7 @@ cdef class Checks:
             return REJECTED
         if asking and transaction == NULL and call.command.identity != MULTI:
             call.client.asking = False  # it applies to one command or one transaction
-        if self.is_clustered and (is_exec or call.command.has_keys) and not call.from_primary:
+        if self.is_clustered and (is_exec or call.command.has_keys or call.command.uses_database) and not call.from_primary:
             call.locate_keys()
             slot = transaction.slot if is_exec else call.slot
             if transaction.is_cross_slot if is_exec else call.is_cross_slot:

@@ -26,7 +26,7 @@ from node.client.modes cimport NO_SLOT, Transaction
 from node.client.queue cimport Queue, dequeue, enqueue, has_items
 from node.client.topics cimport Interest, unpin
 from node.dispatch.blocking cimport make_ready, next_ready
-from node.dispatch.call cimport Serve, borrow_client, borrow_command
+from node.dispatch.call cimport NOT_LOCATED, Serve, borrow_client, borrow_command
 from node.dispatch.checks cimport ADMITTED, DEFERRED, POSTPONED, REJECTED
 from node.dispatch.claims cimport GRANTED, STOPPED, add_to_claim
 from node.dispatch.exclusion cimport COMMAND, is_brief, stop_for_main
@@ -386,7 +386,7 @@ cdef class Dispatcher:
         transaction.has_script |= call.command.runs_script
         for arg in range(call.argc):
             transaction.size_bytes += call.sizes[arg]
-        if call.key_count > 0:
+        if call.key_count != NOT_LOCATED and call.slot != NO_SLOT:
             transaction.is_cross_slot |= transaction.slot != NO_SLOT and transaction.slot != call.slot
             transaction.slot = call.slot
         if call.command.identity == SELECT and parse_integer(call.argv[1], call.sizes[1], &index):

@@ -24,6 +24,7 @@ cdef tuple _RUN_ALONE = (
     b"RESTORE", b"RESTORE-ASKING",  # they may leave their work to Python
     b"OBJECT|IDLETIME",  # its first call makes the node record the use of keys
 )
+cdef tuple _OF_DATABASE = (b"DBSIZE", b"FLUSHDB", b"KEYS", b"RANDOMKEY", b"SCAN")
 cdef Request _examined = Request()
 
 
@@ -43,6 +44,7 @@ cdef class Command:
             self.is_queued, self.serves_subscribers, self.is_quiet, self.short_args,
         ) = spec.traits
         self.always_touches = self.name == b"TOUCH"  # even with CLIENT NO-TOUCH
+        self.uses_database = self.runs_script or self.name in _OF_DATABASE
         self.identity = _IDENTITIES.get(self.name.partition(b"|")[0], OTHER)
         self.subcommands = {} if spec.handler is None else None
         self.counts, self.waits_for = CallCounts(), spec.takes

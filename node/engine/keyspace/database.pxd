@@ -5,6 +5,7 @@ from libc.stdint cimport int64_t, uint64_t
 from node.engine.keyspace.changes cimport Changes
 from node.engine.keyspace.slots cimport Slots
 from node.engine.keyspace.use_clock cimport UseClock
+from node.engine.core.crc16 cimport slot_of
 from node.engine.core.limits cimport Limits
 
 
@@ -23,6 +24,7 @@ cdef class Keyspace:
     cdef public list databases  # of the node, this one included; None: there is no other
     cdef public bint is_clustered  # keys do not leave their database
     cdef public bytearray readable  # cluster: a byte per slot, non-zero if its keys may be read here; else None
+    cdef public int only_slot  # of all its keys, if it is unsharded; else -1
     cdef public Slots slots
     cdef public int64_t count
     cdef public int64_t hits, misses, expired_total, expired_fields_total
@@ -40,3 +42,6 @@ cdef class Keyspace:
     cdef bint expire(self, const char* record, int slot, uint64_t hashed) noexcept nogil
     cdef bint removes_at(self, int64_t expire_at_ms, int64_t now_ms) noexcept nogil
     cdef int64_t fields_ms(self, int64_t now_ms) noexcept nogil
+
+    cdef inline int slot_for(self, const char* key, size_t size) noexcept nogil:
+        return slot_of(key, size) if self.only_slot < 0 else self.only_slot

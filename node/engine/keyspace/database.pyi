@@ -23,6 +23,7 @@ class Keyspace:
     databases: list[Any] | None
     is_clustered: bool
     readable: bytearray | None
+    only_slot: int
     slots: Slots
     count: int
     hits: int
@@ -32,6 +33,7 @@ class Keyspace:
     field_expiries: Any
     uses: UseClock
     limits: Limits
+    def key_slot(self, key: bytes) -> int: ...
     def expire_found(self, key: bytes, slot: int) -> bool: ...
     def expire_due(self, now_ms: int, limit: int) -> int: ...
     def is_over(self, expire_at_ms: int, now_ms: int) -> bool: ...

@@ -26,6 +26,13 @@ cdef class Policy:
 cdef class Keyspace:
     """Keys by slot, counters and limits. Numbers are C fields, not Python objects."""
 
+    def __cinit__(self):
+        self.only_slot = -1
+
+    def key_slot(self, bytes key not None):
+        """The slot that the key has in this database."""
+        return self.slot_for(key, len(key))
+
     @property
     def limits(self):
         """The size limits of the compact encodings: see node.values.limits."""
