@@ -14,7 +14,8 @@ Redis and Valkey skip: one line per node for what it announces, and the slots th
     vars shoal-announced <id>,client-ipv4=203.0.113.5,client-tcp-port=7001
     vars currentEpoch 7 shoal-given 0-99,200 shoal-taken <id>:0-99,200/<id>:7 lastVoteEpoch 6
 
-The time of the last backup is there too, if one was reported: `shoal-backup 1782874800:93600`.
+The time of the last backup is there too, if one was reported: `shoal-backup 1782874800:93600`. And
+`shoal-unsharded yes` says that the node's data was written with `cluster-unsharded-databases`.
 
 CLUSTER NODES shows the same node lines without aux fields.
 
@@ -77,6 +78,7 @@ _WHOLE = "shoal-whole"
 _LEAVING = "shoal-leaving"
 _TAKEN = "shoal-taken"
 _BACKUP = "shoal-backup"
+_UNSHARDED = "shoal-unsharded"
 _ANNOUNCED = "vars shoal-announced "
 _SLOT = "shoal-slot"
 _ADDED = f"vars {_SLOT} "
@@ -149,6 +151,7 @@ class NodesConf:
     whole: str = ""
     last_backup: Backup | None = None
     changes: tuple[SlotChange, ...] = ()
+    has_unsharded: bool = False
 
     @property
     def myself(self) -> NodeRecord:
@@ -183,6 +186,8 @@ def _file(lines: list[str], conf: NodesConf) -> bytes:
         variables += f" {_WHOLE} {conf.whole}"
     if conf.last_backup:
         variables += f" {_BACKUP} {conf.last_backup.at_s}:{conf.last_backup.max_age_s}"
+    if conf.has_unsharded:
+        variables += f" {_UNSHARDED} yes"
     lines.append(f"{variables} lastVoteEpoch {conf.last_vote_epoch}\n")
     return "".join(lines).encode("utf-8", "replace")
 
@@ -269,6 +274,7 @@ def parse(data: bytes) -> NodesConf:
     taken: dict[NodeId, SlotSet] = {}
     whole = ""
     last_backup: Backup | None = None
+    has_unsharded = False
     records: dict[int, NodeRecord] = {}
     announced: dict[int, str] = {}
     changes: list[SlotChange] = []
@@ -286,6 +292,7 @@ def parse(data: bytes) -> NodesConf:
             taken |= _parse_by_node(number, variables.pop(_TAKEN, ""))
             whole = variables.pop(_WHOLE, "")
             last_backup = _parse_backup(number, variables.pop(_BACKUP, ""))
+            has_unsharded = variables.pop(_UNSHARDED, "") == "yes"
             epochs |= {name: _parse_number(number, _EPOCHS[name], text) for name, text in variables.items()}
             if number == last and "currentepoch" in epochs and "lastvoteepoch" in variables:
                 epochs["lastvoteepoch"] = epochs["currentepoch"]
@@ -308,6 +315,7 @@ def parse(data: bytes) -> NodesConf:
         whole,
         last_backup,
         tuple(changes),
+        has_unsharded,
     )
 
 
@@ -395,7 +403,7 @@ def _parse_vars(number: int, line: str) -> dict[str, str]:
     if len(names_and_values) % 2:
         raise NodesConfError(number, f"variable {names_and_values[-1]!r} has no value")
     pairs = zip(names_and_values[::2], names_and_values[1::2], strict=True)
-    known = (*_EPOCHS, _GIVEN, _LEAVING, _TAKEN, _WHOLE, _BACKUP)
+    known = (*_EPOCHS, _GIVEN, _LEAVING, _TAKEN, _WHOLE, _BACKUP, _UNSHARDED)
     return {name.lower(): value for name, value in pairs if name.lower() in known}
 
 
@@ -556,7 +564,10 @@ def dump(state: ClusterState) -> bytes:
         {peer.node_id: slots for peer, slots in by_peer.items()} for by_peer in (state.leaving, state.taken)
     )
     epochs = (state.current_epoch, state.last_vote_epoch)
-    return _file(lines, NodesConf((), *epochs, state.given, leaving, taken, state.whole, state.last_backup))
+    conf = NodesConf(
+        (), *epochs, state.given, leaving, taken, state.whole, state.last_backup, (), state.has_unsharded
+    )
+    return _file(lines, conf)
 
 
 def _update_lines(state: ClusterState, members: list[Member]) -> None:
@@ -651,7 +662,7 @@ def load(data: bytes, now_ms: int, rng: Random) -> ClusterState:
     state.taken = {members[node]: slots for node, slots in conf.taken.items()}
     for change in conf.changes:
         _apply(state, change)
-    state.last_backup = conf.last_backup
+    state.last_backup, state.has_unsharded = conf.last_backup, conf.has_unsharded
     state.last_vote_epoch = conf.last_vote_epoch
     state.current_epoch = conf.current_epoch
     # Only an edited file has a current epoch below a member's; it must not make us propose a used epoch.

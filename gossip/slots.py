@@ -4,6 +4,9 @@ A key's slot is CRC16 (XMODEM) of the key modulo 16384, or of its hash tag: the 
 and the first `}` after it, if there are any. Keys that share a tag share a slot, and so may be used
 together in one command.
 
+With `cluster-unsharded-databases`, that holds for database 0 only. Every other database keeps all its keys in
+one slot, so it lives on one shard, and is replicated, failed over and moved like any slot.
+
 Source: the Redis cluster specification, "Key distribution model" and "Hash tags".
 """
 
@@ -30,6 +33,12 @@ def key_slot(key: bytes) -> int:
         if end > start:
             key = key[start:end]
     return crc16(key, 0) & 16383
+
+
+def database_slot(index: int) -> int:
+    """The slot of all keys of the unsharded database `index`: that of the key that is its number."""
+    assert index > 0, "database 0 is always sharded"
+    return key_slot(b"%d" % index)
 
 
 @lru_cache(maxsize=64)  # clients ask for the slot map again and again

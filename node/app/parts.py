@@ -181,8 +181,10 @@ class Parts:
         self.server_state = ServerState()
         self.changes = Changes()
         self.policy = Policy()
+        are_unsharded = config[directives.CLUSTER_UNSHARDED_DATABASES]
         self.databases = [
-            Database(index, self.changes, self.policy) for index in range(config[directives.DATABASES])
+            Database(index, self.changes, self.policy, is_unsharded=are_unsharded and index > 0)
+            for index in range(config[directives.DATABASES])
         ]
         has_no_other = config[directives.CLUSTER_ENABLED] and len(self.databases) == 1
         for database in self.databases:

@@ -15,6 +15,7 @@ from node.app.process import CannotStartError, PidFile, ServiceManager, fit_open
 from node.app.signals import shutdown_signals
 from node.app.wire_aof import load_aof
 from node.base.collector import short_pauses
+from node.cluster.service import Cluster
 from node.cluster.settings import bus_port
 from node.config import table as directives
 from node.net.listen import tcp_listeners
@@ -52,6 +53,8 @@ async def load_data(parts: Parts) -> None:
             parts.replication.restart_from(position, is_replica, loader.expired)
         if loader is not None and parts.migrations is not None:
             parts.migrations.old_keys.written_s = loader.created_s()
+    if parts.cluster is not None:
+        _follow_unsharded_setting(parts, parts.cluster)
     if appends:
         parts.aof.begin()
     if parts.cluster is not None:
@@ -61,6 +64,23 @@ async def load_data(parts: Parts) -> None:
         parts.cluster.order(lambda core, now_ms: core.adopt_keys(slots, now_ms))
         if has_lost_data(parts.config, parts.databases, parts.replication.position()):
             parts.cluster.order(lambda core, now_ms: core.lost_data(now_ms))
+
+
+def _follow_unsharded_setting(parts: Parts, cluster: Cluster) -> None:
+    """Records a change of cluster-unsharded-databases. Raises LoadError if keys would change their slots."""
+    state, is_on = cluster.core.state, parts.config[directives.CLUSTER_UNSHARDED_DATABASES]
+    if state.has_unsharded == is_on:
+        return
+    if filled := next((database for database in parts.databases[1:] if database.count), None):
+        before = "no" if is_on else "yes"
+        raise LoadError(
+            f"Database {filled.index} has keys that were written with cluster-unsharded-databases {before}. "
+            "With the other setting they belong to other slots, where clients would not find them. The files "
+            f"are left as they are: start with cluster-unsharded-databases {before}, and empty all databases "
+            "but 0 before you change it."
+        )
+    state.has_unsharded = is_on
+    cluster.order(lambda core, now_ms: core.save_config(now_ms))
 
 
 class Life:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from node.app.parts import Parts
 from node.app.wire_aof import aof_fields, running_aof_fields
 from node.app.wire_workers import add_threads_info
-from node.cluster.views import backup_info, copies_info, member_links
+from node.cluster.views import backup_info, copies_info, member_links, proxy_info
 from node.cluster.views import info_lines as cluster_lines
 from node.config import table as directives
 from node.observe.info import Derived, Fields, If, Info, Of
@@ -106,6 +106,7 @@ def _add_info(parts: Parts) -> None:
     info.add("cluster_info", lambda: _cluster_info(parts).items())
     info.add("scriptingengines", lambda: _engines(parts.scripting.memory_bytes()))
     add_threads_info(info, parts)
+    info.add("cluster", lambda: proxy_info(parts.config))
     _add_cluster_info(info, parts.cluster, parts.migrations)
     add_never(info)
     if (sentinels := parts.sentinels) is not None:

@@ -12,7 +12,6 @@ from node.client.client import Client
 from node.cluster.routing import Router
 from node.cluster.service import Cluster
 from node.dispatch.blocking import Blocking
-from node.engine.core.crc16 import key_slot
 from node.registry.spec import Flag
 
 
@@ -22,6 +21,8 @@ def wire_routes(parts: Parts) -> None:
     if cluster is None:
         return
     cluster.on_routes_changed.append(partial(_follow_routes, parts, cluster))
+    if unsharded := {database.only_slot for database in parts.databases if database.is_unsharded}:
+        cluster.on_routes_changed.append(partial(_follow_unsharded, parts, cluster, unsharded, set()))
 
 
 def _follow_routes(parts: Parts, cluster: Cluster) -> None:
@@ -39,13 +40,22 @@ def _follow_routes(parts: Parts, cluster: Cluster) -> None:
         parts.timers.at(parts.clock.steady_ms, lambda: parts.tracking.leave_slots(router.keeps_channels))
 
 
+def _follow_unsharded(parts: Parts, cluster: Cluster, slots: set[int], here: set[int]) -> None:
+    """Empties clients' caches when an unsharded database leaves: tracked keys have no database."""
+    gone = {slot for slot in slots if not cluster.router.keeps_channels(slot)}
+    if here & gone:
+        parts.timers.at(parts.clock.steady_ms, parts.tracking.invalidation.all_changed)
+    here.clear()
+    here.update(slots - gone)
+
+
 def _end_lost_waits(blocking: Blocking, router: Router) -> None:
     """Redirects clients that are blocked on keys whose slots have moved away."""
 
     def verdict(client: Client, key: bytes) -> bytes | None:
         command = client.last_command
         reads = command is not None and bool(command.flags & Flag.READONLY)
-        return router.route_waiting(client, key_slot(key), reads)
+        return router.route_waiting(client, client.db.key_slot(key), reads)
 
     blocking.recheck(verdict)
 

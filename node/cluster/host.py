@@ -9,7 +9,6 @@ from gossip.settings import StreamState
 from node.base.clock import Clock
 from node.client.client import Client
 from node.client.transaction import CombinedCommand
-from node.engine.core.crc16 import key_slot
 from node.keyspace.database import Database, count_in_slots
 from node.persistence.aof.service import Aof
 from node.registry.command import Command
@@ -85,6 +84,6 @@ def count_keys(client: Client, command: Command, keys: list[bytes]) -> int:
     if isinstance(command, CombinedCommand):  # a transaction may SELECT other databases
         databases = command.databases
     return sum(
-        database.peek(key, key_slot(key), client.now_ms) is not None
+        database.peek(key, database.key_slot(key), client.now_ms) is not None
         for database, key in zip(databases, keys, strict=True)
     )

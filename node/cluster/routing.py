@@ -130,7 +130,7 @@ class Router:
         if slot in state.importing and (asking or command.flags & Flag.ASKING):
             several = len(set(keys)) > 1
             missing = several and self._count_keys(client, command, keys) < len(keys)
-            return TRYAGAIN if missing or _spans(client, command, argv) else None
+            return TRYAGAIN if missing or _spans(client, command, argv, keys) else None
         if client.readonly and command.flags & Flag.READONLY and owner is state.me.primary:
             return None
         reply = self._redirect(b"MOVED", client, slot, owner)
@@ -181,7 +181,7 @@ class Router:
         keys: list[bytes],
         target: Member,
     ) -> bytes | None:
-        if _spans(client, command, argv):
+        if _spans(client, command, argv, keys):
             return TRYAGAIN
         here = self._count_keys(client, command, keys)
         if here == len(keys):
@@ -194,8 +194,12 @@ class Router:
         return b"-%b %d %b:%d\r\n" % (kind, slot, (values.host(owner) or "").encode(), values.port(owner))
 
 
-def _spans(client: Client, command: Command, argv: list[bytes]) -> bool:
-    return len(client.databases) > 1 and spans_databases(command, argv)
+def _spans(client: Client, command: Command, argv: list[bytes], keys: list[bytes]) -> bool:
+    """Whether a request may need keys on both ends of a migration, whichever of its `keys` exist here.
+
+    One that has a slot without naming a key is for a whole unsharded database.
+    """
+    return not keys or (len(client.databases) > 1 and spans_databases(command, argv))
 
 
 def _change(served: bytearray, old: SlotSet, new: SlotSet) -> None:

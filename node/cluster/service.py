@@ -129,6 +129,7 @@ class Cluster:
         state = self._file.load(now_ms, rng)
         if state is None:
             state = ClusterState.fresh(rng)
+            state.has_unsharded = config[directives.CLUSTER_UNSHARDED_DATABASES]
             log.notice(f"No cluster configuration found, I'm {state.me.node_id}")
         else:
             log.notice(f"Node configuration loaded, I'm {state.me.node_id}")

@@ -16,6 +16,8 @@ from gossip.nodes_conf import node_line, record_of
 from gossip.slots import SLOT_COUNT
 from node.cluster.endpoints import Audience
 from node.cluster.service import Cluster
+from node.config import table as directives
+from node.config.config import Config
 
 _MESSAGE_NAMES = {
     MessageType.PING: "ping",
@@ -164,6 +166,16 @@ def copies_info(cluster: Cluster) -> Iterator[tuple[str, str]]:
             f"cluster_refused_copy{number}",
             f"id={seen.node},ip={seen.ip},port={seen.port},seconds_ago={ago_s}",
         )
+
+
+def proxy_info(config: Config) -> Iterator[tuple[str, int]]:
+    """Fields of INFO, if they are set: the proxy ports, and how many databases are unsharded."""
+    if port := config[directives.CLUSTER_PROXY_PORT]:
+        yield "cluster_proxy_port", port
+    if port := config[directives.CLUSTER_PROXY_TLS_PORT]:
+        yield "cluster_proxy_tls_port", port
+    if config[directives.CLUSTER_UNSHARDED_DATABASES]:
+        yield "cluster_unsharded_databases", config[directives.DATABASES] - 1
 
 
 def backup_info(cluster: Cluster) -> Iterator[tuple[str, int]]:

@@ -35,6 +35,8 @@ cdef int select(Call call) except -1 nogil:
         return call.reply_error(b"ERR DB index is out of range")
     if index != call.client.db.index:
         with gil:
+            if call.client.in_script and call.client.databases[index].only_slot != call.db.only_slot:
+                return call.reply_error(b"ERR A script cannot SELECT into or out of an unsharded database: it has a slot of its own")
             call.client.db = call.client.databases[index]
     return call.reply(b"+OK\r\n", 5)
 

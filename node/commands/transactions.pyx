@@ -10,14 +10,16 @@ Source: https://redis.io/docs/interact/transactions/; the cluster specification,
 from cpython.object cimport PyObject
 from libc.string cimport memmove, strlen
 
+from node.base.borrowed cimport item_at, length_of
 from node.base.parallel cimport lock_node
 from node.client.modes cimport Cursor, Transaction, free_transaction, new_transaction, queued_command, queued_count, read_queued
 from node.dispatch.call cimport Call, server_handler
 from node.dispatch.dispatcher cimport Dispatcher
 from node.engine.core.blob cimport Blob
 from node.engine.core.spliced cimport Run, spliced_bytes
+from node.engine.keyspace.database cimport Keyspace
 from node.engine.request cimport LARGE_BYTES, Request
-from node.registry.command cimport Command
+from node.registry.command cimport SELECT, Command
 
 from node.registry.keyspec import keys
 from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NOSCRIPT, RO, SKIP_SLOWLOG, STALE, compiled
@@ -26,6 +28,7 @@ cdef enum:
     MULTI_BYTES = 15
 
 cdef const char* _TOO_LARGE = b"-OOM the command was executed, but its reply is too large\r\n"
+cdef const char* _MISROUTED = b"-ERR not executed: an earlier SELECT was refused, so the keys may be in another slot\r\n"
 
 
 cdef int multi(Call call) except -1 nogil:
@@ -74,15 +77,20 @@ cdef int _run_all(Dispatcher dispatcher, Call call, const Transaction* transacti
     """Runs the queued requests in `call`, so that each reply follows the one before."""
     cdef Cursor cursor = Cursor(Run(NULL, 0, NULL), 0)
     cdef size_t index, size, start, begin = call.out_bytes, granted = LARGE_BYTES
+    cdef bint is_misrouted = False
     call.reply_length(c"*", queued_count(transaction))
     for index in range(queued_count(transaction)):
         queued = read_queued(transaction, &cursor, call)
         call.encoded, call.request_bytes, call.source = queued.start, queued.size, queued.blob
         call.prepare(<Command> queued_command(transaction, index))
         start = call.out_bytes
+        if is_misrouted:
+            call.reply(_MISROUTED, strlen(_MISROUTED))
+            continue
         if call.permissions is not None and not dispatcher.checks.is_permitted(call):
             lock_node()
             if _is_refused(dispatcher, call):
+                is_misrouted = call.command.identity == SELECT and _has_unsharded(call.client.databases)
                 continue
         dispatcher.run(call)
         if call.from_primary and call.out[start] == c"-":  # the commands after it assume data that we do not have
@@ -99,6 +107,10 @@ cdef int _run_all(Dispatcher dispatcher, Call call, const Transaction* transacti
                 call.drop_reply(start)
                 call.reply(_TOO_LARGE, strlen(_TOO_LARGE))
     return 0
+
+
+cdef inline bint _has_unsharded(list databases) noexcept nogil:
+    return (<Keyspace> item_at(databases, length_of(databases) - 1)).only_slot >= 0
 
 
 cdef bint _is_refused(Dispatcher dispatcher, Call call) except -1 with gil:

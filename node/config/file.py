@@ -26,6 +26,7 @@ from node.config.table import (
     CLUSTER_DATABASES,
     CLUSTER_ENABLED,
     CLUSTER_PORT,
+    CLUSTER_UNSHARDED_DATABASES,
     DATABASES,
     LOGFILE,
     PORT,
@@ -248,6 +249,11 @@ class _Reader:
                     "replicaof directive not allowed in cluster mode", self.at.get(REPLICAOF)
                 )
             config.store(DATABASES, config[CLUSTER_DATABASES])
+        if config[CLUSTER_UNSHARDED_DATABASES] and not (config[CLUSTER_ENABLED] and config[DATABASES] > 1):
+            raise ConfigFileError(
+                "cluster-unsharded-databases needs cluster-enabled yes, and cluster-databases above 1",
+                self.at.get(CLUSTER_UNSHARDED_DATABASES),
+            )
         if config[LOGFILE]:
             path = config.resolve(config[LOGFILE])
             try:

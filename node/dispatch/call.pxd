@@ -36,6 +36,7 @@ cdef class Call(Request):
     cdef int[PREFETCHED_MAX] _next_slots
     cdef uint64_t[PREFETCHED_MAX] _next_hashes
     cdef int _prefetched_arg, _prefetched, _next
+    cdef int _peeked_only_slot  # of the database that was selected when they were located
     cdef bint was_peeked  # this request is number `_next - 1` among them
     cdef bint has_peeked  # at them, but not prefetched their keys: a worker first locks their slots
     # The run of requests that is being timed: see observers.pyx
@@ -66,6 +67,12 @@ cdef class Call(Request):
     cdef inline bint will_peek(self, size_t size) noexcept nogil:
         """Whether `read_next` begins a batch of pipelined requests, with this much input."""
         return self._next == self._prefetched and size >= PIPELINE_BYTES and not self.client.parser.scanned
+
+    cdef inline PyObject* addressed_db(self) noexcept nogil:
+        """The database in which the client's next request will run: a queued SELECT counts."""
+        if self.client.transaction != NULL and self.client.transaction.selected != NULL:
+            return self.client.transaction.selected
+        return <PyObject*> self.client.db
 
     cdef inline const int* keys(self) noexcept nogil:
         """After `locate_keys`: the indexes of the arguments that are keys."""

@@ -15,10 +15,11 @@ from node.client.modes cimport NO_SLOT
 from node.client.output cimport iovec, share_output
 from node.engine.core.blob cimport Blob, release_blob
 from node.engine.core.buffer cimport append, clear, close, reserve
-from node.engine.core.crc16 cimport slot_of
+from node.engine.core.crc16 cimport slot_in, slot_of
 from node.engine.core.numbers cimport write_integer
 from node.engine.core.records cimport HAS_LRU
 from node.engine.core.spliced cimport Splice, add_splice, append_run, run_among, run_count
+from node.engine.keyspace.database cimport Keyspace
 from node.engine.request cimport BULK_FRAME_BYTES, borrow_db, borrow_permissions, prefetch_records
 from node.engine.core.table cimport hash_of
 from node.registry.command cimport BLOCKING, find_key_range
@@ -55,6 +56,8 @@ cdef class Call(Request):
         self.encoded, self.request_bytes = data if parser.is_canonical else NULL, parser.length
         self.was_peeked = self._next < self._prefetched
         if self.was_peeked:
+            if (<Keyspace> self.addressed_db()).only_slot != self._peeked_only_slot:
+                self._next_slots[self._next] = NO_SLOT
             if self._next_slots[self._next] != NO_SLOT:
                 self.remember_key(self._prefetched_arg, self._next_slots[self._next], self._next_hashes[self._next])
             self._next += 1
@@ -66,14 +69,14 @@ cdef class Call(Request):
         cdef PyObject* command
         cdef size_t at = 0
         cdef int count = 0, arg = 1
-        parser.is_peeking = True
+        parser.is_peeking, self._peeked_only_slot = True, (<Keyspace> self.addressed_db()).only_slot
         while count < PREFETCHED_MAX and at < size and parse(&parser, self, data + at, size - at) == COMPLETE:
             if not at and self.argc:
                 command = commands.find(self.argv[0], self.sizes[0])
                 arg = 1 if command == NULL else (<Command> command).first_key
             self._next_slots[count] = NO_SLOT
             if arg < self.argc and (self.sizes[arg] < 1024 or count):
-                self._next_slots[count] = slot_of(self.argv[arg], self.sizes[arg])
+                self._next_slots[count] = slot_in(self._peeked_only_slot, self.argv[arg], self.sizes[arg])
                 self._next_hashes[count] = hash_of(self.argv[arg], self.sizes[arg])
             at += parser.length
             count += 1
@@ -97,7 +100,7 @@ cdef class Call(Request):
     cdef void prepare(self, Command command) noexcept nogil:
         """Makes the request one of `command`, in the client's current context."""
         borrow_command(self, command)
-        borrow_db(self, self.client.db)
+        borrow_db(self, <Keyspace> self.addressed_db())
         borrow_permissions(self, self.client.permissions)
         self.now_ms, self.version = self.client.now_ms, self.client.reply_version
         self.in_unit, self.from_primary = self.client.in_unit, self.client.from_primary
@@ -134,6 +137,8 @@ cdef class Call(Request):
         return 0
 
     cdef void _add_key(self, int arg) noexcept nogil:
+        if self.db.only_slot >= 0 and not self.command.names_keys:  # a channel or a cursor belongs to no database
+            self.remember_key(arg, slot_of(self.argv[arg], self.sizes[arg]), hash_of(self.argv[arg], self.sizes[arg]))
         cdef int slot = self.locate(arg).slot
         (<int*> reserve(&self._keys, sizeof(int)))[0] = arg
         self._keys.size += sizeof(int)

@@ -23,7 +23,6 @@ from node.dispatch.exclusion cimport COMMAND, EVICTION
 from node.engine.core.buffer cimport append
 from node.engine.core.memory cimport counted_bytes
 from node.engine.core.records cimport TIMED, expiry_of
-from node.engine.keyspace.database cimport Keyspace
 from node.engine.keyspace.slots cimport SLOTS
 from node.engine.request cimport Located
 from node.engine.permissions cimport Patterns
@@ -165,16 +164,14 @@ cdef class Checks:
 
     cdef bint is_permitted(self, Call call) except -1 nogil:
         """Whether the cached permissions of a restricted user allow the request. If not, the ACL decides."""
-        cdef int number = call.command.number, db = call.db.index
+        cdef int number = call.command.number
         if not self.knows_permission(call):
             _learn_permission(call)
         cdef PyObject* allowance = item_at(call.permissions.known, number)
         if allowance == Py_True or allowance == Py_False:
             return allowance == Py_True
-        if call.client.transaction != NULL and call.client.transaction.selected != NULL:
-            db = (<Keyspace> call.client.transaction.selected).index
         call.locate_keys()
-        return (<Patterns> allowance).allow(db, call.argv, call.sizes, call.keys(), call.key_count)
+        return (<Patterns> allowance).allow(call.db.index, call.argv, call.sizes, call.keys(), call.key_count)
 
     cdef int flags_of(self, Call call) except -1 nogil:
         """The flags that apply to the request. A script may declare its own.
@@ -245,9 +242,10 @@ cdef class Checks:
         return not call.key_count
 
     cdef int _hold(self, Call call) except -1 with gil:
+        cdef bint is_exec = call.command.identity == EXEC and call.client.transaction != NULL
         command, arguments = self._as_one(call)
         for hold in self.deps.holds:
-            if (block := hold(call.client, command, arguments)) is not None:
+            if (block := hold(call.client, command, arguments, call.client.transaction.slot if is_exec else call.slot)) is not None:
                 return self._postpone(call, block)
         return ADMITTED
 
@@ -283,11 +281,11 @@ cdef inline bint _is_served(Call call, int slot, bint is_exec) noexcept nogil:
 
 
 cdef bint _has_all_keys(Call call) noexcept nogil:
-    """Whether the request's keys are all here; False if they may be in several databases."""
+    """Whether the request's keys are all here; False if they may be in several databases, or if it names none."""
     cdef const Located* key
     cdef uint64_t* entry
     cdef int number, arg
-    if call.client.transaction != NULL or call.command.identity == MOVE_OR_COPY:
+    if call.client.transaction != NULL or call.command.identity == MOVE_OR_COPY or not call.key_count:
         return False
     for number in range(call.key_count):
         arg = call.keys()[number]

@@ -21,8 +21,8 @@ from node.dispatch.checks cimport SERVED
 from node.dispatch.exclusion cimport COMMAND, MODE, SCRIPT, SLOW_REPLICA, must_stop
 from node.dispatch.propagation cimport Sink
 from node.dispatch.slot_locks cimport give_token, lock_slots, locks_of, prefetch_lock, take_token, try_slot, unlock_slots
+from node.dispatch.watches cimport watched_slot
 from node.engine.core.buffer cimport append, clear, close
-from node.engine.core.crc16 cimport slot_of
 from node.registry.command cimport ADMIN, EXEC, READONLY
 
 cdef enum:
@@ -144,7 +144,7 @@ cdef class Claims:
             append(&self._wanted, &call.client.touched_slot, sizeof(int))
         watch = call.client.watched.first
         while watch != NULL:
-            slot = slot_of(watch.topic.name, watch.topic.size)
+            slot = watched_slot(watch)
             append(&self._wanted, &slot, sizeof(slot))
             watch = watch.next_own
         return self._lock(<int*> self._wanted.start, self._wanted.size // sizeof(int))

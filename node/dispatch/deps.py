@@ -14,8 +14,8 @@ from node.registry.command import Command
 Route = Callable[[Client, Command, list[bytes], int, list[bytes], bool], bytes | None]
 """(client, command, argv, slot, keys, asking) → None if the slot is served here, else the error reply."""
 
-Hold = Callable[[Client, Command, list[bytes]], Block | None]
-"""A Block makes a request for a held slot wait and run again."""
+Hold = Callable[[Client, Command, list[bytes], int], Block | None]
+"""(client, command, argv, slot or -1) → a Block makes a request for a held slot wait and run again."""
 
 
 class Permissions(Protocol):

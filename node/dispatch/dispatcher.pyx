@@ -370,6 +370,9 @@ cdef class Dispatcher:
         cdef int64_t index
         cdef int arg, flags
         call.reply(b"+QUEUED\r\n", 9)
+        if call.command.identity == SELECT and parse_integer(call.argv[1], call.sizes[1], &index):
+            if 0 <= index < length_of(call.client.databases):
+                transaction.selected = item_at(call.client.databases, index)
         if transaction.is_broken or (not is_parallel and call.client.is_touched):  # a worker would need the node's lock for that
             return 0
         flags = self.checks.flags_of(call)
@@ -389,9 +392,6 @@ cdef class Dispatcher:
         if call.key_count != NOT_LOCATED and call.slot != NO_SLOT:
             transaction.is_cross_slot |= transaction.slot != NO_SLOT and transaction.slot != call.slot
             transaction.slot = call.slot
-        if call.command.identity == SELECT and parse_integer(call.argv[1], call.sizes[1], &index):
-            if 0 <= index < length_of(call.client.databases):
-                transaction.selected = item_at(call.client.databases, index)
         if call.client.is_connected and transaction.size_bytes > call.client.host.query_limit_bytes:
             lock_node()
             with gil:

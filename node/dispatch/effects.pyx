@@ -22,7 +22,6 @@ from node.client.topics cimport has_topics, may_have_topic
 from node.dispatch.call cimport append_bulk, append_length
 from node.dispatch.propagation cimport TO_ALL
 from node.engine.core.buffer cimport append, clear, close
-from node.engine.core.crc16 cimport slot_of
 from node.engine.core.lazyfree cimport EVICTED, EXPIRED, may_wait
 from node.engine.core.records cimport lru_of
 from node.engine.core.spliced cimport append_spliced, clear_spliced, lend_if_long
@@ -208,7 +207,7 @@ cdef class Effects:
 
     cdef void _signal(self, const Change* change, const Part* fields, int field_count, Client client) noexcept nogil:
         """`client` made the change; None: no client did."""
-        cdef bint is_held = self._state.holds != NULL and self._state.holds[slot_of(change.key, change.size)]
+        cdef bint is_held = self._state.holds != NULL and self._state.holds[_slot_of(self._databases, change)]
         if is_held or length_of(self.watchers):
             self._show(change, is_held)
         if may_have_topic(&self.watches.keys, change.hashed):
@@ -279,6 +278,10 @@ cdef inline void _touch(Call call, uint64_t* entry) noexcept nogil:
             set_lru_at(entry, after)
 
 
+cdef inline int _slot_of(list databases, const Change* change) noexcept nogil:
+    return (<Keyspace> item_at(databases, change.db)).slot_for(change.key, change.size)
+
+
 cdef inline uint64_t* _entry_of(list databases, const Change* change) noexcept nogil:
-    cdef int slot = slot_of(change.key, change.size)
+    cdef int slot = _slot_of(databases, change)
     return (<Keyspace> item_at(databases, change.db)).entry_of(change.key, change.size, slot, change.hashed)

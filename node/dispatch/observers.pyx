@@ -97,7 +97,7 @@ cdef class Observers:
 
     cdef void _count_keys(self, Call call, int64_t elapsed_ns, size_t reply_bytes) noexcept with gil:
         call.locate_keys()
-        self._costs.add(call.argv, call.sizes, call.keys(), call.key_count, elapsed_ns, call.request_bytes + reply_bytes)
+        self._costs.add(call.argv, call.sizes, call.keys(), call.key_count, call.slot, elapsed_ns, call.request_bytes + reply_bytes)
 
     cdef void _count_slot(self, Call call, int64_t elapsed_ns, size_t reply_bytes) noexcept nogil:
         """A transaction counts as one command. A blocking command counts when it is issued."""

@@ -2,7 +2,7 @@
 
 from node.base.clock cimport Clock
 from node.client.client cimport Client
-from node.client.topics cimport Topic, Topics
+from node.client.topics cimport Interest, Topic, Topics
 from node.engine.request cimport Change
 
 
@@ -16,3 +16,6 @@ cdef class Watches:
     cdef void changed(self, const Change* change) noexcept nogil
     cdef void database_replaced(self, int db) noexcept nogil
     cdef int _state_of(self, const Topic* key) noexcept nogil
+
+
+cdef int watched_slot(const Interest* watch) noexcept nogil

@@ -23,7 +23,6 @@ from node.client.topics cimport (
     unpin_all,
 )
 from node.engine.core.buffer cimport Buffer
-from node.engine.core.crc16 cimport slot_of
 from node.engine.core.records cimport TIMED, expiry_of
 from node.engine.core.table cimport record_at
 from node.engine.keyspace.database cimport Keyspace
@@ -61,9 +60,8 @@ cdef class Watches:
         return client.is_touched
 
     cdef int _state_of(self, const Topic* key) noexcept nogil:
-        cdef uint64_t* entry = (<Keyspace> item_at(self._databases, key.db)).entry_of(
-            key.name, key.size, slot_of(key.name, key.size), key.hashed
-        )
+        cdef int slot = (<Keyspace> item_at(self._databases, key.db)).slot_for(key.name, key.size)
+        cdef uint64_t* entry = (<Keyspace> item_at(self._databases, key.db)).entry_of(key.name, key.size, slot, key.hashed)
         if entry == NULL:
             return MISSING
         return EXPIRED if record_at(entry)[0] & TIMED and expiry_of(record_at(entry)) <= self._clock.now_ms else PRESENT
@@ -142,11 +140,15 @@ cdef class Watches:
         return count
 
 
+cdef int watched_slot(const Interest* watch) noexcept nogil:
+    return (<Keyspace> item_at((<Client> watch.holder).databases, watch.topic.db)).slot_for(watch.topic.name, watch.topic.size)
+
+
 cdef Interest* _touch(Interest* watch) noexcept nogil:
     """Returns the next watch of the same key, which must be pinned."""
     cdef Interest* following = watch.next
     cdef void* client = watch.holder
-    (<Client> client).touched_slot = slot_of(watch.topic.name, watch.topic.size)
+    (<Client> client).touched_slot = watched_slot(watch)
     (<Client> client).unwatch()
     (<Client> client).is_touched = True
     return following

@@ -27,7 +27,6 @@ from node.engine.keyspace.changes cimport MISSED
 from node.engine.keyspace.key_expiry cimport add_key_expiry, drop_key_expiry
 from node.engine.keyspace.slots cimport table_at
 from node.engine.core.buffer cimport append, close, reserve as reserve_in
-from node.engine.core.crc16 cimport slot_of
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, parse_bound, parse_double, write_double
 from node.engine.core.lazyfree cimport EXPIRED
 from node.engine.core.memory cimport allocate, free, prefetch, resized
@@ -154,13 +153,16 @@ cdef class Request:
 
     cdef void select(self, int index) noexcept nogil:
         """Switches to this database. `Key`s found in another database stay valid."""
+        cdef int only_slot = self.db.only_slot
         if index != self.db.index:
             borrow_db(self, <Keyspace> item_at(self.db.databases, index))
+        if self.db.only_slot != only_slot:
+            self._number += 1  # the keys must be located again
 
     cdef const Located* locate(self, int arg) noexcept nogil:
         """The slot and hash of the key in an argument; computed once for a request."""
         if self._located[arg].request != self._number:
-            self.remember_key(arg, slot_of(self.argv[arg], self.sizes[arg]), hash_of(self.argv[arg], self.sizes[arg]))
+            self.remember_key(arg, self.db.slot_for(self.argv[arg], self.sizes[arg]), hash_of(self.argv[arg], self.sizes[arg]))
         return &self._located[arg]
 
     cdef void prefetch_keys(self, int arg, int step) noexcept nogil:
@@ -184,7 +186,7 @@ cdef class Request:
         if self._located[arg].request == self._number:
             key.slot, key.hashed = self._located[arg].slot, self._located[arg].hashed
         else:
-            key.slot, key.hashed = slot_of(key.name, key.size), hash_of(key.name, key.size)
+            key.slot, key.hashed = self.db.slot_for(key.name, key.size), hash_of(key.name, key.size)
         key.entry, key.record, key.was_expired = NULL, NULL, False
         key.table = table_at(self.db.slots, key.slot)
         if key.table == NULL:

@@ -160,7 +160,7 @@ cdef bint _may_reach(Request request, Options* options, int arg) noexcept nogil:
     cdef const char* text = request.argv[arg]
     cdef size_t size = request.sizes[arg]
     options.reaching = options.reaching or arg - 1
-    if request.db.readable is None or (size == 1 and text[0] == c"#"):
+    if request.db.readable is None or request.db.only_slot >= 0 or (size == 1 and text[0] == c"#"):
         return True
     if _is_of_one_slot(text, size) and slot_of(text, size) == slot_of(request.argv[1], request.sizes[1]):
         return True

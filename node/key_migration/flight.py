@@ -16,8 +16,8 @@ from node.base.state import ServerState
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import POSTPONED, Clients
-from node.engine.core.crc16 import key_slot
 from node.keyspace.changes import Change, EventClass, Watcher
+from node.keyspace.database import Database
 from node.registry.command import Command
 from node.registry.keyspec import KeyFlag
 from node.registry.spec import Flag
@@ -43,27 +43,27 @@ class KeysInFlight:
     def __len__(self) -> int:
         return len(self._waiting)
 
-    def depart(self, db_index: int, keys: Iterable[bytes]) -> None:
+    def depart(self, db: Database, keys: Iterable[bytes]) -> None:
         """Marks the keys as in flight. The dispatcher has ensured that none of them is in flight already."""
         if not self._waiting:
             self._watchers.append(self._noticed)
         for key in keys:
-            assert (db_index, key) not in self._waiting
-            self._waiting[(db_index, key)] = []
-            self._server_state.hold_slot(key_slot(key))
+            assert (db.index, key) not in self._waiting
+            self._waiting[(db.index, key)] = []
+            self._server_state.hold_slot(db.key_slot(key))
 
-    def land(self, db_index: int, key: bytes) -> None:
+    def land(self, db: Database, key: bytes) -> None:
         """Releases the key; clients that waited for it resume at the end of the turn."""
-        waiting = self._waiting.pop((db_index, key))
-        self.changed.discard((db_index, key))
-        self._server_state.release_slot(key_slot(key))
+        waiting = self._waiting.pop((db.index, key))
+        self.changed.discard((db.index, key))
+        self._server_state.release_slot(db.key_slot(key))
         if not self._waiting:
             self._watchers.remove(self._noticed)
         for client in list(waiting):
             self._clients.end_block(client)
             client.resume()
 
-    def hindrance(self, client: Client, command: Command, argv: list[bytes]) -> Block | None:
+    def hindrance(self, client: Client, command: Command, argv: list[bytes], _slot: int) -> Block | None:
         """A Block if the request would write a key in flight: it waits, and is then run again."""
         if not self._waiting or not command.has_keys or command.flags & Flag.READONLY:
             return None

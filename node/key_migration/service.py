@@ -25,7 +25,6 @@ from node.base.timers import next_second
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import Clients
-from node.engine.core.crc16 import key_slot
 from node.engine.core.lazyfree import UNLINKED
 from node.engine.streams.object import Stream
 from node.key_migration.flight import KeysInFlight
@@ -126,14 +125,16 @@ class Moving:
         """Starts a MIGRATE and returns its Block, or NOKEY if no key exists. Raises CommandError."""
         db = client.db
         here = [
-            key for key in dict.fromkeys(order.keys) if db.read(key, key_slot(key), client.now_ms) is not None
+            key
+            for key in dict.fromkeys(order.keys)
+            if db.read(key, db.key_slot(key), client.now_ms) is not None
         ]
         if not here:
             return NO_KEY
         if not may_wait:
             raise CommandError(_NOT_HERE)
         assert self._nursery is not None, "the task has not been started"
-        self.flight.depart(db.index, here)
+        self.flight.depart(db, here)
         block = Block(BLOCKED_KIND, None, lambda: b"", lambda: None, may_time_out=False)
         self._nursery.start_soon(self._move, _Job(order, db, here), client, block)
         return block
@@ -144,7 +145,7 @@ class Moving:
                 reply = await self._attempts(job)
             finally:
                 for key in job.keys:
-                    self.flight.land(job.db.index, key)
+                    self.flight.land(job.db, key)
             if client.blocked is block:
                 self._clients.unblock(client, reply)
         self._end_turn()
@@ -222,7 +223,7 @@ class Moving:
 
     def _peek(self, db: Database, key: bytes) -> Value | None:
         """No command is running, so an expiry that this finds must be propagated here."""
-        value = db.peek(key, key_slot(key), self._clock.update())
+        value = db.peek(key, db.key_slot(key), self._clock.update())
         if self._changes:
             self._apply_removed()
         return value
@@ -322,7 +323,7 @@ class Moving:
             return
         removed: list[bytes] = []
         for key in keys:
-            if db.free(key, key_slot(key), UNLINKED):
+            if db.free(key, db.key_slot(key), UNLINKED):
                 removed.append(key)
                 changes.log.append((EventClass.GENERIC, b"del", key, db.index))
         if removed:
@@ -331,7 +332,7 @@ class Moving:
             self._apply_removed()
         for key in keys:
             del job.keys[key]
-            self.flight.land(db.index, key)
+            self.flight.land(db, key)
         self._end_turn()
 
 

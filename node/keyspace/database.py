@@ -18,8 +18,7 @@ from collections.abc import Iterable, Iterator
 from itertools import chain, islice
 from typing import Any
 
-from gossip.slots import SlotSet
-from node.engine.core.crc16 import key_slot
+from gossip.slots import SlotSet, database_slot
 from node.engine.hashes.common import expire_fields
 from node.engine.hashes.object import Hash
 from node.engine.keyspace.database import Keyspace
@@ -43,14 +42,19 @@ def count_in_slots(databases: Iterable[Database], slots: SlotSet | tuple[int, ..
 
 
 class Database(Keyspace):
-    """One numbered database. `slots[n]` is the partition of slot n, None until the slot gets a key."""
+    """One numbered database. `slots[n]` is the partition of slot n, None until the slot gets a key.
+
+    An unsharded database has all its keys in `only_slot`. Use `key_slot` for the slot of a key.
+    """
 
     __slots__ = ()
 
-    def __init__(self, index: int, changes: Changes, policy: Policy) -> None:
+    def __init__(self, index: int, changes: Changes, policy: Policy, *, is_unsharded: bool = False) -> None:
         self.index = index
+        if is_unsharded:
+            self.only_slot = database_slot(index)
         self.slots = Slots()
-        self.expiries = KeyExpiries(self.slots)
+        self.expiries = KeyExpiries(self.slots, self.only_slot)
         self.field_expiries = FieldExpiries()
         self.limits = DEFAULT  # compact-encoding thresholds; kept up to date by node.app
         self.count = 0
@@ -60,6 +64,16 @@ class Database(Keyspace):
         self.changes = changes
         self.policy = policy
         self.uses = policy.uses
+
+    @property
+    def is_unsharded(self) -> bool:
+        return self.only_slot >= 0
+
+    def empty_copy(self, changes: Changes, policy: Policy) -> Database:
+        """A database with the same number, slots and limits, for keys that no client sees yet."""
+        copy = Database(self.index, changes, policy, is_unsharded=self.is_unsharded)
+        copy.limits = self.limits
+        return copy
 
     # Reading
 
@@ -131,7 +145,7 @@ class Database(Keyspace):
         """Stores values without expiry under keys that should be new; returns how many already existed."""
         slots, expiries = self.slots, self.expiries
         there = 0
-        for key, value, slot in zip(keys, values, map(key_slot, keys), strict=False):
+        for key, value, slot in zip(keys, values, map(self.key_slot, keys), strict=False):
             partition = slots[slot]
             if partition is None:
                 partition = slots[slot] = Table()
@@ -170,7 +184,7 @@ class Database(Keyspace):
         """Call for each key that was removed directly from its partition."""
         self.count -= 1
         if was_timed:
-            self.expiries.forget_one(key_slot(key))
+            self.expiries.forget_one(self.key_slot(key))
         if self.field_expiries.at:
             self.field_expiries.discard(key)
 
@@ -209,7 +223,7 @@ class Database(Keyspace):
         """Removes all keys; returns their partitions, for `LazyFree` to free."""
         partitions = list(self.partitions())
         self.slots.clear()
-        self.expiries = KeyExpiries(self.slots)
+        self.expiries = KeyExpiries(self.slots, self.only_slot)
         self.field_expiries = FieldExpiries()
         self.count = self.longest = 0
         return partitions
@@ -281,7 +295,7 @@ class Database(Keyspace):
         total = 0
         for _, partition in self.slots.filled():
             for key, value in partition.items():
-                slot = key_slot(key)
+                slot = self.key_slot(key)
                 assert self.slots[slot] == partition
                 assert type(value) is not Hash or value.next_expiry() is None or key in self.field_expiries.at
                 total += 1
@@ -291,7 +305,7 @@ class Database(Keyspace):
         self.slots.check()
         self.expiries.check()
         for key, due_ms in self.field_expiries.at.items():
-            held = self.slots[key_slot(key)]
+            held = self.slots[self.key_slot(key)]
             assert held is not None
             value = held.get(key)
             assert type(value) is Hash

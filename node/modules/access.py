@@ -13,7 +13,6 @@ from typing import Any
 
 from node.base.integers import INT64_MAX, INT64_MIN
 from node.client.client import Client
-from node.engine.core.crc16 import key_slot
 from node.engine.hashes.common import expire_fields
 from node.keyspace.database import Database, Value
 from node.modules.collection import Collection, Home
@@ -26,6 +25,7 @@ class ModuleDatabase:
     """A database during one command. Within the command, a key always gives the same collection.
 
     A value is `bytes`, an `int` or a collection. `slot` is the key's slot, and times are Unix milliseconds.
+    In an unsharded database `slot` is ignored, so that a module works there unchanged.
     """
 
     __slots__ = ("_collections", "_db")
@@ -37,32 +37,35 @@ class ModuleDatabase:
     def __getattr__(self, name: str) -> Any:
         return getattr(self._db, name)
 
+    def _own(self, slot: int) -> int:
+        return self._db.only_slot if self._db.is_unsharded else slot
+
     # Reading
 
     def read(self, key: bytes, slot: int, now_ms: int) -> Value | None:
         """The key's value; counts a hit or a miss."""
-        return self._shown(key, slot, self._db.read(key, slot, now_ms))
+        return self._shown(key, self._db.read(key, self._own(slot), now_ms))
 
     def inspect(self, key: bytes, slot: int, now_ms: int) -> Value | None:
         """Like `read`, but a miss triggers no notification."""
-        return self._shown(key, slot, Database.read(self._db, key, slot, now_ms))
+        return self._shown(key, Database.read(self._db, key, self._own(slot), now_ms))
 
     def peek(self, key: bytes, slot: int, now_ms: int) -> Value | None:
         """Like `read`, without counting."""
-        return self._shown(key, slot, self._db.peek(key, slot, now_ms))
+        return self._shown(key, self._db.peek(key, self._own(slot), now_ms))
 
     def deadline(self, key: bytes) -> int | None:
         home = self._empty_home(key)
         return self._db.expiry(key) if home is None else home.deadline_ms
 
-    def _shown(self, key: bytes, slot: int, stored: Value | None) -> Value | None:
+    def _shown(self, key: bytes, stored: Value | None) -> Value | None:
         if isinstance(stored, bytes | int):
             return stored
         if (known := self._known(key)) is not None:
             return known if stored is not None or known.value is None else None
         if stored is None:
             return None
-        made = BY_TYPE_NAME[stored.type_name].of(stored, Home(self._db, key, slot))
+        made = BY_TYPE_NAME[stored.type_name].of(stored, Home(self._db, key, self._db.key_slot(key)))
         self._collections[key] = made
         return made
 
@@ -86,7 +89,7 @@ class ModuleDatabase:
 
     def put_all(self, keys: Sequence[bytes], values: Sequence[Value]) -> None:
         for key, value in zip(keys, values, strict=True):
-            self.put(key, key_slot(key), value)
+            self.put(key, self._db.key_slot(key), value)
 
     def update(self, key: bytes, slot: int, value: Value) -> None:
         """Stores a value and keeps the key's expiry time."""
@@ -96,7 +99,9 @@ class ModuleDatabase:
         """Stores a value with this expiry time. A collection that another key holds is copied."""
         if not isinstance(value, Collection | bytes | bytearray) and type(value) is not int:
             raise TypeError(f"{type(value).__name__} is not a value")
-        _check_slot(key, slot)
+        slot = self._own(slot)
+        if slot != self._db.key_slot(key):  # a key in another slot's table could never be found again
+            raise ValueError(f"the key is in slot {self._db.key_slot(key)}, not {slot}")
         WRITES.demand_permission()
         if (known := self._known(key)) is not None and known is not value:
             self._let_go(key, known)
@@ -120,7 +125,7 @@ class ModuleDatabase:
         known = self._known(key)
         if known is not None:
             self._let_go(key, known)
-        stored = self._db.remove(key, slot)
+        stored = self._db.remove(key, self._own(slot))
         if stored is not None:
             WRITES.mark_changed(self._db, key)
         if known is not None:
@@ -146,7 +151,7 @@ class ModuleDatabase:
 
     def _set_deadline(self, key: bytes, deadline_ms: int | None) -> None:
         WRITES.demand_permission()
-        slot = key_slot(key)
+        slot = self._db.key_slot(key)
         if (home := self._empty_home(key)) is not None:
             home.deadline_ms = deadline_ms
             return
@@ -166,13 +171,7 @@ class ModuleDatabase:
     def expire_fields(self, key: bytes, slot: int, now_ms: int, limit: int = sys.maxsize) -> bool:
         """Removes up to `limit` expired fields of a hash; returns whether the key went with the last one."""
         expire_fields(self._db, key, now_ms, limit)
-        return self._db.peek(key, slot, now_ms) is None
-
-
-def _check_slot(key: bytes, slot: int) -> None:
-    """A key in another slot's table could never be found again."""
-    if slot != key_slot(key):
-        raise ValueError(f"the key is in slot {key_slot(key)}, not {slot}")
+        return self._db.peek(key, self._own(slot), now_ms) is None
 
 
 class ModuleCall:
@@ -205,16 +204,16 @@ class ModuleCall:
 
     def read(self, key: bytes) -> Value | None:
         """The value of any key of the request; counts a hit or a miss."""
-        return self.db.read(key, key_slot(key), self.client.now_ms)
+        return self.db.read(key, self.db.key_slot(key), self.client.now_ms)
 
     def inspect(self, key: bytes) -> Value | None:
         """Like `read`, but a miss triggers no notification."""
-        return self.db.inspect(key, key_slot(key), self.client.now_ms)
+        return self.db.inspect(key, self.db.key_slot(key), self.client.now_ms)
 
     def peek(self, key: bytes) -> Value | None:
         """Like `read`, without counting."""
-        return self.db.peek(key, key_slot(key), self.client.now_ms)
+        return self.db.peek(key, self.db.key_slot(key), self.client.now_ms)
 
     def remove(self, key: bytes) -> Value | None:
         """Removes any key of the request and returns its value."""
-        return self.db.remove(key, key_slot(key))
+        return self.db.remove(key, self.db.key_slot(key))

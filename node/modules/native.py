@@ -16,7 +16,6 @@ from node.base.errors import CommandError
 from node.client.client import Client
 from node.dispatch.checks import SlotMark
 from node.dispatch.dispatcher import Dispatcher
-from node.engine.core.crc16 import key_slot
 from node.modules.access import ModuleCall
 from node.modules.writes import WRITES, MisuseError
 from node.registry.command import Command
@@ -82,5 +81,5 @@ class Commands:
 
 
 def _is_served(client: Client, key: bytes) -> bool:
-    mark = client.served[key_slot(key)]
+    mark = client.served[client.db.key_slot(key)]
     return mark == SlotMark.SERVED or (mark == SlotMark.MIGRATING and client.peek(key) is not None)

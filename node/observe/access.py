@@ -18,7 +18,6 @@ from collections.abc import Callable
 from node.base.clock import Clock
 from node.config.config import Config
 from node.config.table import LFU_DECAY_TIME, LFU_LOG_FACTOR, MAXMEMORY_POLICY
-from node.engine.core.crc16 import key_slot
 from node.engine.keyspace.use_clock import FREQUENCIES, NOTHING, TIMES, UseClock, follow_step
 from node.keyspace.database import Database
 
@@ -56,7 +55,7 @@ class Accesses:
         """Sets a new key's usage from RESTORE or a snapshot; a measure that is not recorded is ignored."""
         if self.uses.observed != NOTHING:
             usage = -1 if idle_s is None else idle_s, -1 if frequency is None else frequency
-            database.set_lru(name, key_slot(name), self.uses.made(self.now_ms, *usage))
+            database.set_lru(name, database.key_slot(name), self.uses.made(self.now_ms, *usage))
 
     # Snapshots
 

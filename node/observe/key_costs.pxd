@@ -19,7 +19,7 @@ cdef class KeyCosts:
     cdef uint64_t _chance
 
     cdef int add(
-        self, const char** argv, const size_t* sizes, const int* key_args, int count, int64_t elapsed_ns, int64_t size
+        self, const char** argv, const size_t* sizes, const int* key_args, int count, int slot, int64_t elapsed_ns, int64_t size
     ) except -1
-    cdef bint _is_sampled(self, const char* key, size_t key_bytes, int64_t elapsed_ns, int64_t size) noexcept
+    cdef bint _is_sampled(self, int slot, int64_t elapsed_ns, int64_t size) noexcept
     cdef int _add_key(self, bytes key, int64_t elapsed_ns, int64_t size) except -1

@@ -76,11 +76,11 @@ cdef class KeyCosts:
         self._sample_ratio, self._selected, self._chance = sample_ratio, selected, seed
 
     cdef int add(
-        self, const char** argv, const size_t* sizes, const int* key_args, int count, int64_t elapsed_ns, int64_t size
+        self, const char** argv, const size_t* sizes, const int* key_args, int count, int slot, int64_t elapsed_ns, int64_t size
     ) except -1:
-        """Records a call; `key_args` has the indexes of its keys."""
+        """Records a call; `key_args` has the indexes of its keys, and `slot` is that of the first."""
         cdef int at, arg
-        if count and self._is_sampled(argv[key_args[0]], sizes[key_args[0]], elapsed_ns, size):
+        if count and self._is_sampled(slot, elapsed_ns, size):
             for at in range(count):
                 arg = key_args[at]
                 self._add_key(PyBytes_FromStringAndSize(argv[arg], sizes[arg]), elapsed_ns // count, size // count)
@@ -89,15 +89,15 @@ cdef class KeyCosts:
     def record(self, keys, int64_t elapsed_ns, int64_t size):
         """Like `add`, for a call that Python ran."""
         cdef bytes first = keys[0] if keys else None
-        if first is not None and self._is_sampled(first, len(first), elapsed_ns, size):
+        if first is not None and self._is_sampled(slot_of(first, len(first)), elapsed_ns, size):
             for key in keys:
                 self._add_key(key, elapsed_ns // len(keys), size // len(keys))
 
-    cdef bint _is_sampled(self, const char* key, size_t key_bytes, int64_t elapsed_ns, int64_t size) noexcept:
+    cdef bint _is_sampled(self, int slot, int64_t elapsed_ns, int64_t size) noexcept:
         """Adds the call to the totals; True if it is to be attributed to its keys."""
         self.all_ns += elapsed_ns
         self.all_bytes += size
-        if self._selected is not None and not (<const char*> self._selected)[slot_of(key, key_bytes)]:
+        if self._selected is not None and not (<const char*> self._selected)[slot]:
             return False
         self.selected_ns += elapsed_ns
         self.selected_bytes += size

@@ -15,7 +15,6 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from node.base.plurals import plural
-from node.engine.core.crc16 import key_slot
 from node.keyspace.database import Database
 from node.observe.access import Accesses
 from node.observe.log import Log
@@ -148,9 +147,9 @@ class RdbLoader:
         self.has_skipped_modules = True
         self.left_out[f"values of {item.kind}"] += 1
 
-    def _is_half_moved(self, key: bytes) -> bool:
+    def _is_half_moved(self, db: int, key: bytes) -> bool:
         """Whether the key's slot was being imported. The source node has all keys of that slot."""
-        if key_slot(key) not in self._half_moved:
+        if self._database(db).key_slot(key) not in self._half_moved:
             return False
         self.left_out["an unfinished slot import (the slot's owner still has the data)"] += 1
         return True
@@ -166,7 +165,7 @@ class RdbLoader:
     def _store_strings(self, batch: Strings) -> None:
         if self._half_moved:
             pairs = zip(batch.keys, batch.values, strict=True)
-            kept = [pair for pair in pairs if not self._is_half_moved(pair[0])]
+            kept = [pair for pair in pairs if not self._is_half_moved(batch.db, pair[0])]
             batch = Strings([key for key, _ in kept], [value for _, value in kept], batch.db)
         if self._database(batch.db).adopt_strings(batch.keys, batch.values):
             raise RdbError(self._reader.offset, "duplicate key in the records ending")
@@ -195,13 +194,13 @@ class RdbLoader:
     def _store(self, item: Key) -> None:
         database = self._database(item.db)
         key, expire_at_ms = item.key, item.expire_at_ms
-        if self._half_moved and self._is_half_moved(key):
+        if self._half_moved and self._is_half_moved(item.db, key):
             return
         if expire_at_ms is not None and self._now_ms is not None and expire_at_ms < self._now_ms:
             self.expired.append((item.db, key))
             return
         before = database.count
-        database.adopt(key, key_slot(key), item.value, expire_at_ms)
+        database.adopt(key, database.key_slot(key), item.value, expire_at_ms)
         if database.count == before and not self._merge:
             raise RdbError(self._reader.offset, f"duplicate key {key[:64]!r}")
         self.keys_loaded += 1

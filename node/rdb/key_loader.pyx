@@ -17,7 +17,6 @@ from node.engine.files.codes cimport OP_EXPIRE_MS, OP_FREQ, OP_IDLE
 from node.engine.keyspace.slots cimport Slots, table_at
 from node.engine.keyspace.use_clock cimport UseClock
 from node.engine.core.buffer cimport Buffer, close
-from node.engine.core.crc16 cimport slot_of
 from node.engine.files.reading cimport Input, has, read_length, read_string, read_time
 from node.engine.files.value cimport Content, close_loaded, code_of, drop_content, is_known, load_value
 from node.engine.keyspace.database cimport Keyspace
@@ -111,7 +110,7 @@ def adopt_keys(
         at.at += 1
         if not is_known(code) or not read_string(&at, &name, &key) or not load_value(&at, code, &database.small, &value, &content):
             break
-        slot = slot_of(key.start, key.size)
+        slot = database.slot_for(key.start, key.size)
         table = table_at(slots, slot)
         if table == NULL:
             table = slots.create(slot)

@@ -67,6 +67,7 @@ cdef class Command:
     cdef public bint has_keys
     cdef readonly bint has_one_key, runs_script, reads_keys, touches_keys, is_quiet, is_queued, serves_subscribers, always_touches
     cdef readonly bint runs_in_parallel  # it touches no data but the keys that `ranges` find
+    cdef readonly bint names_keys  # not just arguments that are routed like keys, such as shard channels
     cdef readonly bint uses_database  # it may touch keys of the selected database without naming any
     cdef int route  # for clients of the proxy port: see node.proxy.routes
     cdef readonly bint has_fixed_keys  # their positions depend on nothing but the number of arguments

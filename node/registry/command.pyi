@@ -21,6 +21,7 @@ class Command:
     has_fixed_keys: bool
     runs_in_parallel: bool
     runs_script: bool
+    names_keys: bool
     uses_database: bool
     reads_keys: bool
     is_write: bool

@@ -44,6 +44,7 @@ cdef class Command:
             self.is_queued, self.serves_subscribers, self.is_quiet, self.short_args,
         ) = spec.traits
         self.always_touches = self.name == b"TOUCH"  # even with CLIENT NO-TOUCH
+        self.names_keys = spec.names_keys
         self.uses_database = self.runs_script or self.name in _OF_DATABASE
         self.identity = _IDENTITIES.get(self.name.partition(b"|")[0], OTHER)
         self.subcommands = {} if spec.handler is None else None

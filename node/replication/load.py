@@ -45,10 +45,7 @@ class SnapshotLoader:
         self.trust = self._loader.trust
 
     def _empty_ones(self) -> list[Database]:
-        made = [Database(database.index, self._changes, self._policy) for database in self._live]
-        for database, live in zip(made, self._live, strict=True):
-            database.limits = live.limits
-        return made
+        return [database.empty_copy(self._changes, self._policy) for database in self._live]
 
     @property
     def ended(self) -> bool:

@@ -6,7 +6,6 @@ This is the part of `node.scripting.service.Scripting` that every run passes. Co
 
 from node.base.clock cimport now_ns
 from node.base.parallel cimport is_parallel, lock_node, unlock_node
-from node.client.modes cimport NO_SLOT
 from node.dispatch.claims cimport ANY_KEYS, DECLARED_KEYS, UNKNOWN
 from node.dispatch.dispatcher cimport Dispatcher
 from node.engine.core.numbers cimport parse_integer
@@ -71,7 +70,7 @@ cdef class Evaluation:
         cdef Job job
         cdef int arg
         cdef bint is_done
-        run.caller, run.slot = call, call.locate(3).slot if key_count else NO_SLOT
+        run.caller, run.slot = call, call.locate(3).slot if key_count else call.db.only_slot
         runs.check(run, read_only)
         job.name, job.name_bytes, job.library, job.key_count = name, len(name), library, key_count
         job.count, job.argv, job.sizes, job.args_bytes = call.argc - 3, &call.argv[3], &call.sizes[3], 0

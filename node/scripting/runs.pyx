@@ -71,7 +71,7 @@ cdef class ScriptCalls(Commands):
         """Checks that `run` may start; `read_only` is set for the _RO commands. Raises CommandError."""
         cdef int state = 0 if run.client.from_primary else self._state.flags
         if run.flags != UNDECLARED:
-            if run.flags & NO_CLUSTER and self._dispatcher.checks.is_clustered:
+            if run.flags & NO_CLUSTER and self._dispatcher.checks.is_clustered and run.client.db.only_slot < 0:
                 raise CommandError(b"ERR Can not run script on cluster, 'no-cluster' flag is set.")
             if state:
                 self._check_state(run.flags)

@@ -26,7 +26,6 @@ from node.client.registry import Clients
 from node.client.table import INTERNAL_ERROR
 from node.dispatch.dispatcher import Dispatcher
 from node.dispatch.propagation import PropagationLog
-from node.engine.core.crc16 import key_slot
 from node.keyspace.changes import EventClass
 from node.net.listen import Listener
 from node.net.loop import EventLoop, Source
@@ -150,7 +149,7 @@ class Containment:
 def _recreating(client: Client, index: int, key: bytes) -> list[bytes]:
     """The command that gives `key` of database `index` its current value and expiry, or removes it."""
     database = client.databases[index]
-    value = database.peek(key, key_slot(key), client.now_ms)
+    value = database.peek(key, database.key_slot(key), client.now_ms)
     if value is None:
         return [b"DEL", key]
     return [

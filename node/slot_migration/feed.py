@@ -15,8 +15,8 @@ from typing import NamedTuple
 
 from gossip.slots import SlotSet
 from node.dispatch.propagation import Sink
-from node.engine.core.crc16 import key_slot
 from node.keyspace.changes import SinkFunction
+from node.keyspace.database import Database
 from node.keyspace.older import encoded_for_older, known_to_older
 from node.rdb.primitives import FieldExpiry
 from node.registry.command import Command
@@ -54,7 +54,10 @@ class Taker:
 class Feed:
     """`sinks` is the list from node.dispatch.propagation; `table` returns the command table."""
 
-    def __init__(self, sinks: list[Sink | SinkFunction], table: Callable[[], Table]) -> None:
+    def __init__(
+        self, sinks: list[Sink | SinkFunction], table: Callable[[], Table], databases: list[Database]
+    ) -> None:
+        self._databases = databases
         self._sinks = sinks
         self._takers: dict[int, Taker] = {}
         self._table = table
@@ -86,7 +89,9 @@ class Feed:
 
     def take(self, db_index: int, data: bytes) -> None:
         """The sink."""
-        for taker, taken in by_taker(data, self._unchecked, self._takers):
+        for taker, taken in by_taker(
+            data, self._unchecked, self._takers, self._databases[db_index].only_slot
+        ):
             if taker is None:
                 self._take_one(db_index, taken)
             else:
@@ -96,7 +101,7 @@ class Feed:
     def _take_one(self, db_index: int, args: list[bytes]) -> None:
         table = self._table()
         if args[0] in table.of_one_key and len(args) > 1:
-            slot = key_slot(args[1])
+            key = args[1]
         else:
             command = table.resolve(args, declared=True)
             if command is None or not command.has_keys:
@@ -107,8 +112,8 @@ class Feed:
                 return
             if not keys:
                 return
-            slot = key_slot(args[keys[0][0]])
-        taker = self._takers.get(slot)
+            key = args[keys[0][0]]
+        taker = self._takers.get(self._databases[db_index].key_slot(key))
         if taker is None:
             return
         sent = known_to_older(args) if taker.is_older else args

@@ -96,6 +96,11 @@ class Peers:
         """The format that a node reads. A node that does not say is sent everything, and may refuse it."""
         return field_expiry_of(await self._ask_target(node_id, b"HELLO"))
 
+    async def lacks_unsharded(self, node_id: str) -> bool:
+        """Whether a node says that it has no unsharded databases, as Redis and Valkey never have."""
+        info = await self._ask_target(node_id, b"INFO", b"cluster")
+        return isinstance(info, bytes) and b"cluster_unsharded_databases:" not in info
+
     async def known_commands(self, node_id: str) -> frozenset[bytes] | None:
         """The commands of a Redis node, in upper case; None for other nodes."""
         names = await self._ask_redis(node_id, b"COMMAND", b"LIST")

@@ -8,18 +8,19 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from libc.stdint cimport int64_t
 
 from node.engine.command cimport EngineHandler, rewritten_in, run_args
-from node.engine.core.crc16 cimport slot_of
+from node.engine.core.crc16 cimport slot_in
 from node.engine.request cimport NOT_REWRITTEN, Request
 from node.resp.request cimport parse_encoded
 
 cdef Request _command = Request()
 
 
-def by_taker(bytes encoded not None, dict of_one_key not None, dict takers not None):
+def by_taker(bytes encoded not None, dict of_one_key not None, dict takers not None, int only_slot):
     """Splits a sequence of complete commands by the taker (recipient) of their slot, keeping their order.
 
     Commands named in `of_one_key` are returned as (taker, encoded), with consecutive ones merged, and dropped
-    if their slot has no taker. Every other command is returned as (None, arguments).
+    if their slot has no taker. Every other command is returned as (None, arguments). `only_slot` is that of the
+    commands' database.
     """
     cdef const char* text = PyBytes_AS_STRING(encoded)
     cdef size_t here = 0, end = PyBytes_GET_SIZE(encoded), start, run_start = 0
@@ -34,7 +35,7 @@ def by_taker(bytes encoded not None, dict of_one_key not None, dict takers not N
         here += length
         has_one_key = _command.argc > 1 and _command.argv[0][:_command.sizes[0]] in of_one_key
         if has_one_key:
-            taker = takers.get(slot_of(_command.argv[1], _command.sizes[1]))
+            taker = takers.get(slot_in(only_slot, _command.argv[1], _command.sizes[1]))
         if taker is not running:
             if running is not None:
                 found.append((running, encoded[run_start:start]))
@@ -77,7 +78,7 @@ def run_ordinary(list requests not None, dict of_one_key not None, bytearray ser
     cdef Request request
     cdef list argv
     cdef bytes key
-    cdef int done = 0, index = client.db.index, arity = 0
+    cdef int done = 0, index = client.db.index, only_slot = client.db.only_slot, arity = 0
     cdef int64_t change_count = 0
     cdef EngineHandler handler = None
     name = None
@@ -91,7 +92,7 @@ def run_ordinary(list requests not None, dict of_one_key not None, bytearray ser
         if len(argv) != arity if arity > 0 else len(argv) < -arity:
             break
         key = argv[1]
-        if not served[slot_of(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key))]:
+        if not served[slot_in(only_slot, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key))]:
             break
         request = run_args(handler, client, argv)
         if request.error.size:

@@ -98,7 +98,7 @@ class Migrations:
         slot_pause = self._slot_pause = SlotPause(server_state, clients.end_block)
         cleanup = self._slot_cleanup = SlotCleanup(databases, propagate)
         jobs = self.jobs = Jobs(config, log, clock.update)
-        feed = Feed(propagation.sinks, table)
+        feed = Feed(propagation.sinks, table, databases)
         flushes = Flushes(effects.slot_watchers)
         peers = Peers(config, cluster, tls, faults)
         self.source = Source(
@@ -156,9 +156,9 @@ class Migrations:
         """Whether a slot is changing hands right now, so that its keys must not change."""
         return self._slot_pause.is_on
 
-    def slot_pause(self, client: Client, command: Command, argv: list[bytes]) -> Block | None:
+    def slot_pause(self, client: Client, command: Command, _argv: list[bytes], slot: int) -> Block | None:
         """Blocks requests for slots whose owner is about to change."""
-        return self._slot_pause.check(client, command, argv)
+        return self._slot_pause.check(client, command, slot)
 
     def establish(self, client: Client, args: list[bytes]) -> None:
         """A source wants to send slots. Raises CommandError, also while imports from before the last restart

@@ -17,7 +17,6 @@ from node.base.state import ServerState
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import POSTPONED
-from node.engine.core.crc16 import key_slot
 from node.registry.command import Command
 from node.registry.spec import Flag
 
@@ -74,14 +73,13 @@ class SlotPause:
             self._end_block(client)
             client.resume()
 
-    def check(self, client: Client, command: Command, argv: list[bytes]) -> Block | None:
-        """A Block if the request has to wait."""
+    def check(self, client: Client, command: Command, slot: int) -> Block | None:
+        """A Block if the request has to wait. `slot` is negative if it has none."""
         held = self._held
         if not held and not self._throttled:
             return None
         writes = bool(command.flags & _MAY_WRITE)
-        if (key := _first_key(command, argv)) is not None:
-            slot = key_slot(key)
+        if slot >= 0:
             reads = held.get(slot, False if slot in self._throttled else None)
             if reads is None or not (reads or writes):
                 return None
@@ -95,11 +93,3 @@ class SlotPause:
     def _forget(self, client: Client) -> None:
         if client in self._waiting:
             self._waiting.remove(client)
-
-
-def _first_key(command: Command, argv: list[bytes]) -> bytes | None:
-    try:
-        keys = command.keys_of(argv)
-    except ValueError:
-        return None
-    return argv[keys[0][0]] if keys else None

@@ -99,6 +99,12 @@ class Snapshotter:
     async def snapshot(self, export: Export) -> AsyncIterator[Pieces]:
         """A snapshot of the keys as of now; later changes go to `export.feed`."""
         slots = export.job.slots
+        unsharded = next((db for db in self._databases if db.is_unsharded and db.only_slot in slots), None)
+        if unsharded is not None and await self._peers.lacks_unsharded(export.job.target):
+            raise Failed(
+                f"Slot {unsharded.only_slot} holds the unsharded database {unsharded.index}, "
+                "and the target does not run with cluster-unsharded-databases"
+            )
         reader = await self._peers.reader(export.job.target)
         names = await self._peers.known_commands(export.job.target)
         async with self._one:

@@ -17,7 +17,6 @@ from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
 from node.client.client import Client
-from node.engine.core.crc16 import key_slot
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy
 from node.registry.command import Command
@@ -45,7 +44,7 @@ class Staging:
         policy.expires = policy.active_expiry = False
         policy.from_primary = True
         self.slots = slots
-        self.databases = [Database(each.index, changes, policy) for each in live]
+        self.databases = [each.empty_copy(changes, policy) for each in live]
         for database in self.databases:
             database.databases = self.databases
         self._live = live
@@ -62,13 +61,13 @@ class Staging:
     def __contains__(self, slot: int) -> bool:
         return bool(self._served[slot])
 
-    def owns(self, argv: list[bytes]) -> bool:
-        """Whether the command's keys are in our slots."""
+    def owns(self, db: Database, argv: list[bytes]) -> bool:
+        """Whether the keys of a command in `db` are in our slots."""
         command = self._fast.get(argv[0])
         if command is not None and len(argv) > 1 and command.has_one_key:
-            return bool(self._served[key_slot(argv[1])])
+            return bool(self._served[db.key_slot(argv[1])])
         keys = self._keys(self._table.resolve(argv, declared=True), argv)
-        return bool(keys) and bool(self._served[key_slot(keys[0])])
+        return bool(keys) and bool(self._served[db.key_slot(keys[0])])
 
     @property
     def count(self) -> int:
@@ -82,7 +81,7 @@ class Staging:
             command = self._resolve(client, argv)
             if command is None:
                 return
-        slot = key_slot(argv[1]) if command.has_one_key else self._slot_of(command, argv)
+        slot = client.db.key_slot(argv[1]) if command.has_one_key else self._slot_of(client.db, command, argv)
         if not self._served[slot]:
             raise StagingError(f"a key of slot {slot}, which is not being imported")
         self._run(client, command, argv, slot)
@@ -124,12 +123,12 @@ class Staging:
         except ValueError:
             return []
 
-    def _slot_of(self, command: Command, argv: list[bytes]) -> int:
+    def _slot_of(self, db: Database, command: Command, argv: list[bytes]) -> int:
         keys = self._keys(command, argv)
         if not keys:
             raise StagingError(f"a command without keys: {command.name.decode()}")
-        slot = key_slot(keys[0])
-        if any(key_slot(key) != slot for key in keys[1:]):
+        slot = db.key_slot(keys[0])
+        if any(db.key_slot(key) != slot for key in keys[1:]):
             raise StagingError(f"keys of several slots in {command.name.decode()}")
         return slot
 

@@ -82,7 +82,7 @@ class Tracking:
         """Stages a request if an import covers its key. Raises CommandError if it cannot be applied."""
         assert self._link is not None
         for tracked in self._tracked.values():
-            if tracked.staging is not None and tracked.staging.owns(args):
+            if tracked.staging is not None and tracked.staging.owns(self._link.db, args):
                 try:
                     tracked.staging.apply(self._link, args)
                 except StagingError as wrong:

@@ -149,6 +149,17 @@ cdef bint _database(Request request, int arg, const char* refusal, int* index) n
     return True
 
 
+cdef bint _keeps_slot(Request request, int arg, int to) noexcept nogil:
+    """Whether a key has the same slot in database `to`; if not, refuses the request. Another node may own that slot."""
+    cdef int slot = request.locate(arg).slot, index = request.db.index
+    request.select(to)
+    cdef bint is_kept = request.from_primary or request.locate(arg).slot == slot
+    request.select(index)
+    if not is_kept:
+        request.reply_error(b"CROSSSLOT The key would change its slot: an unsharded database has all its keys in a slot of its own")
+    return is_kept
+
+
 cdef int move(Request request) noexcept nogil:
     cdef Key source, target
     cdef int to, index = request.db.index
@@ -159,6 +170,8 @@ cdef int move(Request request) noexcept nogil:
         return 0
     if to == index:
         return request.reply_error(SAME_OBJECT)
+    if not _keeps_slot(request, 1, to):
+        return 0
     if not request.find(&source, 1):
         return request.reply_integer(0)
     request.select(to)
@@ -192,6 +205,8 @@ cdef int copy(Request request) noexcept nogil:
         arg += 1
     if to == index and request.sizes[1] == request.sizes[2] and not memcmp(request.argv[1], request.argv[2], request.sizes[1]):
         return request.reply_error(SAME_OBJECT)
+    if not _keeps_slot(request, 2, to):
+        return 0
     if not request.read(&source, 1):
         return request.reply_integer(0)
     if not request.has_memory(big_bytes(source.record)):

@@ -51,7 +51,7 @@ cdef bint _is_gone(Request request, char* record) noexcept nogil:
     """Whether the key has expired; if so, it is deleted or hidden now."""
     cdef const char* key = key_of(record)
     cdef size_t size = key_bytes(record)
-    return _is_over(request, record) and request.db.expire(record, slot_of(key, size), hash_of(key, size))
+    return _is_over(request, record) and request.db.expire(record, request.db.slot_for(key, size), hash_of(key, size))
 
 
 cdef int _next_slot(Request request, int slot, int end) noexcept nogil:
@@ -68,9 +68,11 @@ cdef int _next_slot(Request request, int slot, int end) noexcept nogil:
 # SCAN and KEYS
 
 
-cdef int _only_slot(const char* pattern, size_t size) noexcept nogil:
+cdef int _only_slot(Request request, const char* pattern, size_t size) noexcept nogil:
     """The slot of all keys that match a pattern; -1 (any) if a wildcard comes before the hash tag's end."""
     cdef size_t at, tag = size
+    if request.db.only_slot >= 0:
+        return request.db.only_slot
     for at in range(size):
         if pattern[at] in (c"*", c"?", c"[", c"\\"):
             return -1
@@ -101,7 +103,7 @@ cdef uint64_t _gather(Request request, const Scan* asked, int end, Records* foun
 
 cdef int _slot_asked(Request request, const Scan* asked) noexcept nogil:
     """The only slot whose keys can match; -1 if several can."""
-    return _only_slot(request.argv[asked.pattern], request.sizes[asked.pattern]) if asked.pattern else -1
+    return _only_slot(request, request.argv[asked.pattern], request.sizes[asked.pattern]) if asked.pattern else request.db.only_slot
 
 
 cdef int _reply_keys(Request request, const Scan* asked, Records* found) noexcept nogil:
@@ -231,7 +233,7 @@ cdef int clusterscan(Request request) noexcept nogil:
 cdef int keys(Request request) noexcept nogil:
     cdef const char* pattern = request.argv[1]
     cdef size_t size = request.sizes[1], index, offset, begin = request.out_bytes
-    cdef int only = _only_slot(pattern, size)
+    cdef int only = _only_slot(request, pattern, size)
     cdef int slot = _next_slot(request, max(only, 0), SLOTS), end = only + 1 if only >= 0 else SLOTS
     cdef bint wants_all = size == 1 and pattern[0] == c"*"
     cdef const char* record
@@ -271,6 +273,8 @@ cdef char* _random_key(Request request) noexcept nogil:
     cdef int _, slot
     if not request.db.count:
         return NULL
+    if request.db.only_slot >= 0:
+        return random_record(table_at(request.db.slots, request.db.only_slot), &request.random)
     for _ in range(DRAWS):
         drawn = next_random(&request.random)
         table = table_at(request.db.slots, <int> (drawn & (SLOTS - 1)))

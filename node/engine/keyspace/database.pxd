@@ -5,7 +5,7 @@ from libc.stdint cimport int64_t, uint64_t
 from node.engine.keyspace.changes cimport Changes
 from node.engine.keyspace.slots cimport Slots
 from node.engine.keyspace.use_clock cimport UseClock
-from node.engine.core.crc16 cimport slot_of
+from node.engine.core.crc16 cimport slot_in
 from node.engine.core.limits cimport Limits
 
 
@@ -44,4 +44,4 @@ cdef class Keyspace:
     cdef int64_t fields_ms(self, int64_t now_ms) noexcept nogil
 
     cdef inline int slot_for(self, const char* key, size_t size) noexcept nogil:
-        return slot_of(key, size) if self.only_slot < 0 else self.only_slot
+        return slot_in(self.only_slot, key, size)

@@ -2,7 +2,6 @@
 """The part of a database that every command touches. The rest is in `node.keyspace.database`."""
 
 from node.base.parallel cimport add_count
-from node.engine.core.crc16 cimport slot_of
 from node.engine.core.lazyfree cimport EXPIRED, because
 from node.engine.keyspace.field_expiry cimport take_expiry
 from node.engine.keyspace.key_expiry cimport KeyExpiries, drop_key_expiry
@@ -85,7 +84,7 @@ cdef class Keyspace:
         cdef const char* record
         cdef int removed = 0
         while removed < limit and (record := expiries._first()) != NULL and expiry_of(record) <= now_ms:
-            self.expire(record, slot_of(key_of(record), key_bytes(record)), hash_of(key_of(record), key_bytes(record)))
+            self.expire(record, self.slot_for(key_of(record), key_bytes(record)), hash_of(key_of(record), key_bytes(record)))
             removed += 1
         return removed
 

@@ -39,6 +39,7 @@ cdef struct Sample:
 
 cdef class KeyExpiries:
     cdef Slots _slots
+    cdef int _only_slot  # as in `Keyspace`
     cdef Directory* _directory  # NULL until a key gets an expiry time
     cdef Py_ssize_t count
     cdef size_t _heaps_bytes

@@ -20,7 +20,7 @@ from libc.string cimport memset
 from node.base.atomics cimport peek_pointer, peek_uint64, poke_pointer, replace_uint64
 from node.base.parallel cimport Mutex, add_count, lock, pthread_mutex_init, unlock
 from node.engine.keyspace.slots cimport PAGE_BITS, SLOTS, table_at
-from node.engine.core.crc16 cimport slot_of
+from node.engine.core.crc16 cimport slot_in
 from node.engine.core.memory cimport allocate, allocate_movable, defragmented, free, resized
 from node.engine.core.random cimport below as random_below
 from node.engine.core.records cimport TIMED, expiry_of, key_bytes, key_of
@@ -156,8 +156,8 @@ cdef class KeyExpiries:
     Code that sets or removes a record's expiry time must report it here.
     """
 
-    def __init__(self, Slots slots not None):
-        self._slots = slots
+    def __init__(self, Slots slots not None, int only_slot):
+        self._slots, self._only_slot = slots, only_slot
 
     def __dealloc__(self):
         cdef int slot
@@ -199,7 +199,7 @@ cdef class KeyExpiries:
 
     def set(self, bytes key not None, int64_t expire_at_ms):
         """Sets the expiry time of an existing key."""
-        cdef int slot = slot_of(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key))
+        cdef int slot = slot_in(self._only_slot, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key))
         if self._timed(key) != NULL:
             self.drop(slot)
         expire_at_ms = expire_at_ms or -1  # in a record, 0 means no expiry time
@@ -398,7 +398,7 @@ cdef class KeyExpiries:
         """The key's record if it has an expiry time, else NULL."""
         cdef const char* name = PyBytes_AS_STRING(key)
         cdef size_t size = PyBytes_GET_SIZE(key)
-        cdef int slot = slot_of(name, size)
+        cdef int slot = slot_in(self._only_slot, name, size)
         if self._heap_of(slot) == NULL:
             return NULL
         cdef const uint64_t* entry = find(self._table_of(slot), name, size, hash_of(name, size))

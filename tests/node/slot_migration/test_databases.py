@@ -39,7 +39,7 @@ def test_a_snapshot_and_what_follows_it_name_their_databases(
     fill(client, 0, b"{a}0")
     fill(client, 2, b"{a}0", b"{a}2", b"{b}")
     fill(client, 5, b"{b}")
-    feed = Feed(node.propagation.sinks, lambda: node.table)
+    feed = Feed(node.propagation.sinks, lambda: node.table, node.databases)
     taken = [b"".join(snapshot(node.databases, SLOTS, FieldExpiry.REDIS))]
     feed.begin(SLOTS, taken.append, FieldExpiry.REDIS)
     client.call("SET", b"{b}", "not moved")

@@ -32,7 +32,10 @@ OTHER = b"{b}1"
 def slot_pause(node: Node, monkeypatch: pytest.MonkeyPatch) -> SlotPause:
     """Is consulted for the node's requests, as in a cluster."""
     made = SlotPause(node.server_state, node.clients.end_block)
-    monkeypatch.setattr(node, "migrations", SimpleNamespace(slot_pause=made.check))
+    migrations = SimpleNamespace(
+        slot_pause=lambda client, command, _, slot: made.check(client, command, slot)
+    )
+    monkeypatch.setattr(node, "migrations", migrations)
     node.dispatcher = node.make_dispatcher()
     node.dispatcher.containment = node.containment
     node.loop.connect_to(node.dispatcher)
@@ -112,7 +115,7 @@ def test_the_primarys_commands_are_not_held(slot_pause: SlotPause, client: Any) 
 
 
 def test_changes_to_the_slots_are_fed_and_others_are_not(node: Node, client: Any) -> None:
-    feed = Feed(node.propagation.sinks, lambda: node.table)
+    feed = Feed(node.propagation.sinks, lambda: node.table, node.databases)
     taken: list[bytes] = []
     feed.begin(SLOTS, taken.append, FieldExpiry.REDIS)
     client.call("SET", KEY, "v")
@@ -135,7 +138,7 @@ def test_changes_to_the_slots_are_fed_and_others_are_not(node: Node, client: Any
 
 
 def test_without_a_migration_nothing_is_propagated(node: Node) -> None:
-    feed = Feed(node.propagation.sinks, lambda: node.table)
+    feed = Feed(node.propagation.sinks, lambda: node.table, node.databases)
     before = list(node.propagation.sinks)
     feed.begin(SLOTS, lambda _: None, FieldExpiry.REDIS)
     assert len(node.propagation.sinks) == len(before) + 1
@@ -145,7 +148,7 @@ def test_without_a_migration_nothing_is_propagated(node: Node) -> None:
 
 
 def test_a_change_that_ends_a_migration_reaches_the_other_sinks(node: Node, client: Any) -> None:
-    feed = Feed(node.propagation.sinks, lambda: node.table)
+    feed = Feed(node.propagation.sinks, lambda: node.table, node.databases)
     feed.begin(SLOTS, lambda _: feed.end(SLOTS), FieldExpiry.REDIS)
     propagated: list[list[bytes]] = []
     on_propagated(node, lambda _db, args: propagated.append(args))

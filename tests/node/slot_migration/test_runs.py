@@ -18,7 +18,7 @@ from node.slot_migration.runs import encoded_bytes
 def test_commands_in_a_row_are_fed_as_they_are_one_by_one(node: Any, reader: FieldExpiry) -> None:
     rng = random.Random(1)
     fed: dict[tuple[bool, bytes], list[bytes]] = {}
-    feeds = {encoded: Feed([], lambda: node.table) for encoded in (False, True)}
+    feeds = {encoded: Feed([], lambda: node.table, node.databases) for encoded in (False, True)}
     for encoded, feed in feeds.items():
         for tag in (b"a", b"b"):
             feed.begin(SlotSet([key_slot(tag)]), fed.setdefault((encoded, tag), []).append, reader)
