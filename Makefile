@@ -4,6 +4,8 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 NODES ?= 6
+# Where `make up` serves the whole cluster as one server; empty: nowhere.
+PROXY_PORT ?= 7379
 CLUSTER := data/shoal/cluster.json
 # How many processes run tests side by side: three for each core, since many wait for servers.
 JOBS ?= $(shell echo $$(($$(nproc) * 3)))
@@ -96,7 +98,7 @@ $(VENV)/installed-for-tests: pyproject.toml constraints.txt $(COMPILED) | $(VENV
 # A cluster that is there already is started again, with what it holds.
 up: $(VENV)/installed
 	@if [ -e $(CLUSTER) ]; then $(BIN)/ctl cluster start; \
-	else $(BIN)/ctl cluster create --nodes $(NODES) --yes; fi
+	else $(BIN)/ctl cluster create --nodes $(NODES) $(PROXY_PORT:%=--proxy-port %) --yes; fi
 	@echo "Here too:       make down; and '. $(BIN)/activate' puts ctl on the path"
 
 down: $(VENV)/installed

@@ -147,6 +147,11 @@ class NodeView:
         return LastBackup(int(at_s), int(now_us) / 1e6 - int(at_s), max_age_s)
 
     @property
+    def unsharded(self) -> range:
+        """The numbers of the node's unsharded databases."""
+        return range(1, 1 + int(self.info.get("cluster_unsharded_databases", "0")))
+
+    @property
     def current_epoch(self) -> int:
         return int(self.cluster_info.get("cluster_current_epoch", "0"))
 
@@ -301,6 +306,11 @@ class ClusterSnapshot:
         """The latest backup known to any node; a node that was down may have missed some."""
         backups = [last for view in self.views if (last := view.last_backup)]
         return min(backups, key=lambda last: last.age_s, default=None)
+
+    @cached_property
+    def unsharded(self) -> range:
+        """The numbers of the databases that are unsharded on any node; `check` reports a disagreement."""
+        return max((view.unsharded for view in self.views), key=len, default=range(0))
 
     @property
     def is_large(self) -> bool:

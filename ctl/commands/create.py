@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -45,13 +45,14 @@ from ctl.plan.create import Layout, plan_layout
 from ctl.plan.durable import durable_directives
 from ctl.plan.engines import check_compatible
 from ctl.plan.equip import differences
+from ctl.plan.proxy import proxy_directives
 from ctl.plan.steps import Note, OnEvent
 from ctl.render import created
 from ctl.render.progress import progress, progress_with_notes
 from ctl.snapshot import Address, ClusterSnapshot
 
 DIRECTIVES = "ctl.directives"
-LOCAL_ONLY = ("nodes", "base_port", "directory", "server", "host", "durable", "node_option")
+LOCAL_ONLY = ("nodes", "base_port", "directory", "server", "host", "durable", "proxy_port", "node_option")
 WILDCARDS = ("0.0.0.0", "::", "*")
 
 
@@ -80,6 +81,11 @@ def durable_option(function: Decorated) -> Decorated:
 @click.option("--server", help="Run another server: redis-server, valkey-server.")
 @click.option("--host", default="127.0.0.1", show_default=True, help="Address that local nodes listen on.")
 @durable_option
+@click.option(
+    "--proxy-port",
+    type=click.IntRange(1, 65535),
+    help="Serve the whole cluster on this port, with unsharded databases 1 to 15.",
+)
 @click.option(
     "--node-option", multiple=True, metavar="NAME=VALUE", help="Directive for every node; repeatable."
 )
@@ -186,6 +192,7 @@ def _local_spec(
     server: str | None,
     host: str,
     durable: bool,
+    proxy_port: int | None,
     node_option: tuple[str, ...],
     directives: list[str],
     credentials: Credentials,
@@ -194,6 +201,9 @@ def _local_spec(
     check_host(host, parsed)
     if durable:
         parsed = with_durable(parsed, replicas, server)
+    if proxy_port is not None:
+        _require_shoal("--proxy-port", server)
+        parsed = _with_defaults(proxy_directives(proxy_port, tls=credentials.tls is not None), parsed)
     return LocalSpec(
         directory=directory,
         host=host,
@@ -225,10 +235,18 @@ def with_durable(given: Sequence[Directive], replicas: int, server: str | None) 
     """`given` plus the other directives that durable mode needs. Raises UsageError if it is not possible."""
     if not replicas:
         raise UsageError("--durable needs replicas, which confirm writes", "Give --replicas 1.")
-    if server is not None:
-        raise UsageError(f"--durable needs Shoal nodes, and {server} is a different server")
+    _require_shoal("--durable", server)
+    return _with_defaults(durable_directives(replicas), given)
+
+
+def _require_shoal(option: str, server: str | None) -> None:
+    if server not in (None, "shoal"):
+        raise UsageError(f"{option} needs Shoal nodes, and {server} is a different server")
+
+
+def _with_defaults(defaults: Mapping[str, str], given: Sequence[Directive]) -> list[Directive]:
     names = {name for name, _ in given}
-    return [*(each for each in durable_directives(replicas).items() if each[0] not in names), *given]
+    return [*(each for each in defaults.items() if each[0] not in names), *given]
 
 
 def _reject_local_options(ctx: click.Context, directives: list[str]) -> None:

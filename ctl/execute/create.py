@@ -20,6 +20,7 @@ from ctl.execute.local import ports
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.limits import read_limits
 from ctl.execute.local.node_conf import Directive
+from ctl.execute.local.proxy_port import proxy_ports, proxy_ports_of, require_for_new
 from ctl.execute.local.versions import servers_of
 from ctl.execute.runner import run
 from ctl.plan.convergence import plan_convergence
@@ -66,6 +67,7 @@ async def create_local(
     require_unused_directory(spec.directory)
     require_room(spec.node_count, read_limits(), is_shoal=local.is_own(spec.server))
     chosen = choose_ports(spec.host, spec.base_port, spec.node_count, ports.CLUSTER, on_event)
+    require_for_new(spec.host, proxy_ports(spec.directives), chosen)
     credentials = credentials_of(spec.credentials, spec.directives)
     cluster = local.prepare(spec.directory, spec.host, chosen, spec.server, spec.directives, credentials)
     return await or_give_up(cluster, _start_and_join(cluster, spec.replicas, on_event, timeout_s))
@@ -231,10 +233,11 @@ def existing_local(spec: LocalSpec) -> LocalCluster | None:
     if cluster is None or cluster.phase != "ready":
         return None
     ports = [node.port for node in cluster.nodes]
-    if len(ports) != spec.node_count or spec.base_port not in (None, ports[0]):
+    lacking = sorted({*proxy_ports(spec.directives)} - {*proxy_ports_of(cluster)})
+    if len(ports) != spec.node_count or spec.base_port not in (None, ports[0]) or lacking:
         raise CtlError(
             f"{spec.directory} holds another cluster: {count(len(ports), 'node')}, ports {ports[0]} to "
-            f"{ports[-1]}",
+            f"{ports[-1]}{''.join(f', no proxy port {port}' for port in lacking)}",
             "`ctl cluster start` starts it, `ctl cluster destroy` removes it, --dir makes another elsewhere.",
         )
     return cluster

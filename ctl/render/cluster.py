@@ -13,9 +13,10 @@ from rich.text import Text
 from ctl.plan.check import Condition, condition, condition_by, lasting
 from ctl.plan.findings.finding import Finding
 from ctl.plan.hot_spots import CostlyKey
+from ctl.plan.proxy import proxy_urls
 from ctl.render.formatting import health, memory, plural, primary_of, state_of, urgency
 from ctl.snapshot import ClusterSnapshot, Member
-from ctl.text import name_of, one_line, shortened, span
+from ctl.text import listed, name_of, one_line, shortened, span
 from gossip.slots import SLOT_COUNT, SlotSet
 
 if TYPE_CHECKING:
@@ -70,10 +71,12 @@ def print_status(
     if show_all or not snapshot.is_large:
         console.print(summary(snapshot, known, label))
         _print_members(console, snapshot, snapshot.members)
+        _print_one_address(console, snapshot)
         return
     findings = [] if label else lasting(snapshot, known)
     console.print(summary(snapshot, label=label or condition_by(snapshot, findings)))
     console.print(Text(_totals(snapshot)))
+    _print_one_address(console, snapshot)
     if problems := Counter(finding.code for finding in findings if finding.is_problem):
         counts = ", ".join(f"{code} ({number:,})" for code, number in problems.items())
         console.print(Text(f"problems: {counts}").append(" · `ctl cluster check` explains", style="dim"))
@@ -86,6 +89,18 @@ def print_status(
     }
     hidden = [plural(number, noun) for noun, number in rest.items() if number > 0]
     console.print(Text(f"{' and '.join(hidden)} · `ctl cluster status --all` lists them", style="dim"))
+
+
+def _print_one_address(console: Console, snapshot: ClusterSnapshot) -> None:
+    """`one address: redis://127.0.0.1:7379 · /0 is sharded, /1 to /15 are unsharded`, as far as it is so."""
+    parts = []
+    if urls := proxy_urls(snapshot):
+        parts.append(f"one address: {listed(urls, limit=3)}")
+    if numbers := snapshot.unsharded:
+        others = f"/1 to /{numbers[-1]} are" if len(numbers) > 1 else "/1 is"
+        parts.append(f"/0 is sharded, {others} unsharded")
+    if parts:
+        console.print(Text(" · ".join(parts)), soft_wrap=True)
 
 
 def _totals(snapshot: ClusterSnapshot) -> str:

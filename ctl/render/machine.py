@@ -8,10 +8,11 @@ from typing import TypeAlias
 from ctl.plan.findings.finding import Finding
 from ctl.plan.hot_spots import CostlyKey
 from ctl.plan.memory import MemoryScan
+from ctl.plan.proxy import proxy_urls
 from ctl.render.formatting import health
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import json_text, name_of
-from gossip.slots import SLOT_COUNT, SlotSet
+from gossip.slots import SLOT_COUNT, SlotSet, database_slot
 
 Json: TypeAlias = "str | int | float | bool | Sequence[Json] | Mapping[str, Json] | None"
 
@@ -75,6 +76,8 @@ def cluster(snapshot: ClusterSnapshot) -> dict[str, Json]:
         "slots_uncovered": ranges(snapshot.uncovered),
         "last_backup": last_backup(snapshot),
         "current_epoch": max((view.current_epoch for view in snapshot.views), default=0),
+        "proxy_urls": proxy_urls(snapshot),
+        "unsharded_databases": [{"db": db, "slot": database_slot(db)} for db in snapshot.unsharded],
         "nodes": [member(node) for node in snapshot.members],
     }
 

@@ -18,6 +18,7 @@ from ctl.errors import CtlError, UsageError
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import JOURNALS, LocalCluster, LocalNode
 from ctl.execute.local.node_conf import relocated
+from ctl.execute.local.proxy_port import ports_for_copy
 from ctl.plan.renewal import new_id, own_id, renew
 
 NODES_CONF = "nodes.conf"
@@ -56,6 +57,7 @@ def adopt_local(cluster: LocalCluster, host: str, ports: Sequence[int]) -> tuple
     made = replace(cluster, host=host, nodes=nodes, copied_from=None)
     pairs = list(zip(cluster.nodes, nodes, strict=True))
     _check_directories(cluster, made)
+    proxy_ports = ports_for_copy(cluster, host, ports)
     files = {node: cluster.node_directory(node) / NODES_CONF for node in cluster.nodes}
     with _held(files.values()) as texts:
         ids = {node: own_id(texts[file]) for node, file in files.items()}
@@ -64,7 +66,8 @@ def adopt_local(cluster: LocalCluster, host: str, ports: Sequence[int]) -> tuple
         for old, new in pairs:
             conf = cluster.conf_path(old)
             home = made.node_directory(new)
-            written.append((conf, relocated(_read(conf), cluster.address(old), made.address(new), home)))
+            text = relocated(_read(conf), cluster.address(old), made.address(new), home, proxy_ports)
+            written.append((conf, text))
         _replace_all(written)
         _rename(cluster, made)
     shutil.rmtree(cluster.directory / JOURNALS, ignore_errors=True)  # they belong to the original

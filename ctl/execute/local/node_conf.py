@@ -7,13 +7,14 @@ CONFIG REWRITE has a file to write to; and passwords do not show in the process 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from ctl.errors import UsageError
 from ctl.execute.fleet import Credentials
 from ctl.execute.tls import TlsOptions
+from ctl.plan import proxy
 from ctl.snapshot import Address
 
 OWN_DIRECTIVES = {
@@ -239,8 +240,8 @@ def directory_of(text: str) -> Path | None:
     return Path(re.sub(r"\\(.)", r"\1", found[1])) if found else None
 
 
-def relocated(text: str, old: Address, new: Address, directory: Path) -> str:
-    """The redis.conf of a copied node, for `new` and `directory`.
+def relocated(text: str, old: Address, new: Address, directory: Path, proxy_ports: Mapping[int, int]) -> str:
+    """The redis.conf of a copied node, for `new` and `directory`. `proxy_ports` has new ones by old ones.
 
     Announced addresses point to the original, so they are removed. Paths inside or beside the node's
     directory are changed to those of the copy.
@@ -254,6 +255,8 @@ def relocated(text: str, old: Address, new: Address, directory: Path) -> str:
             continue
         if name.lower() in ("port", "tls-port") and value == str(old.port):
             value = str(new.port)
+        elif name.lower() in (proxy.PORT, proxy.TLS_PORT) and value.isdecimal():
+            value = str(proxy_ports.get(int(value), value))
         elif name.lower() == "bind":
             value = " ".join(new.host if arg == old.host else arg for arg in value.split())
         for before, after in moves:

@@ -11,6 +11,7 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather, gather_only, pause_after
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
+from ctl.execute.local.proxy_port import require_for_start
 from ctl.execute.local.versions import record_versions
 from ctl.plan.create import meet_command
 from ctl.plan.findings.nodes import moved
@@ -26,6 +27,8 @@ async def start_nodes(
 
     Raises CtlError if a node exits or on a timeout; the nodes that were started keep running.
     """
+    local.require_original(cluster)
+    require_for_start(cluster)
     missing = "they do not answer"
     try:
         with trio.fail_after(timeout_s):

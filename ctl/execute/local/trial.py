@@ -29,6 +29,7 @@ from ctl.execute.local.keep import keep
 from ctl.execute.local.node_conf import Directive, render
 from ctl.execute.local.node_files import copy_data, data_files, read_directives, translate, users_file
 from ctl.execute.site import Site
+from ctl.plan import proxy
 from ctl.plan.change import Trial
 from ctl.plan.engines import limits_databases, replica_version
 from ctl.plan.users import limited_by_database, parse_users
@@ -40,6 +41,7 @@ from node.rdb.errors import RdbError
 OF_THE_NODE = (
     *("port", "tls-port", "bind", "dir", "logfile", "pidfile", "daemonize", "unixsocket", "unixsocketperm"),
     *("cluster-enabled", "cluster-config-file", "cluster-port", "replicaof", "supervised", "save"),
+    *(proxy.PORT, proxy.TLS_PORT),
 )
 """Directives that a trial does not copy from the node. All cluster-announce-* ones are left out as well."""
 _TYPE = re.compile(r"type (?:or opcode )?(\d{1,3})\b")

@@ -126,4 +126,4 @@ def test_the_config_of_a_copied_node_refers_only_to_the_copy(home: str) -> None:
     old, new = Address("127.0.0.2", 7000), Address("127.0.0.1", 7100)
     copy = Path("/srv/copy/7100")
     expected = render("127.0.0.1", 7100, copy, [("aclfile", '"/srv/copy/users.acl"')])
-    assert relocated(text, old, new, copy) == expected
+    assert relocated(text, old, new, copy, {}) == expected
