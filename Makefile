@@ -8,7 +8,7 @@ NODES ?= 6
 PROXY_PORT ?= 7379
 CLUSTER := data/shoal/cluster.json
 # How many processes run tests side by side: three for each core, since many wait for servers.
-JOBS ?= $(shell echo $$(($$(nproc) * 3)))
+JOBS ?= $(shell echo $$(($$(nproc 2> /dev/null || getconf _NPROCESSORS_ONLN) * 3)))
 SHARE ?= 1/1
 # Which versions pip may install: those that were tested, unless said otherwise.
 VERSIONS ?= --constraint constraints.txt

@@ -63,8 +63,11 @@ SANITIZED_FLAGS = [
 ONCE = ("CYTHON_SMALL_CODE", '__attribute__((cold, optimize("O0")))')
 # The linker copies into a module only those of Cython's helpers that the module calls.
 HELPER_FLAGS = ["-ffunction-sections", "-fdata-sections", "-fvisibility=hidden"]
-LINK_FLAGS = ["-Wl,--gc-sections"]
-AT_ONCE = len(os.sched_getaffinity(0))
+IS_FOR_MACOS = sysconfig.get_platform().startswith("macosx")
+LINK_FLAGS = ["-Wl,-dead_strip" if IS_FOR_MACOS else "-Wl,--gc-sections"]
+# On macOS the linker must be told that Python's own functions are found at the import.
+ZIG_LINK_FLAGS = " -shared -undefined dynamic_lookup" if IS_FOR_MACOS else " -shared"
+AT_ONCE = len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1
 FAILED = "{} does not compile, for the reason above (on Debian: apt-get install gcc libc6-dev python3-dev)"
 
 
@@ -229,7 +232,7 @@ def choose_compiler() -> None:
             "(on Debian: apt-get install gcc libc6-dev), or ziglang from PyPI"
         )
     os.environ["CC"] = shlex.join([sys.executable, "-m", "ziglang", "cc"])
-    os.environ["LDSHARED"] = os.environ["CC"] + " -shared"
+    os.environ["LDSHARED"] = os.environ["CC"] + ZIG_LINK_FLAGS
 
 
 def headers() -> list[str]:

@@ -16,17 +16,16 @@ So the parent can record the ids first; if it exits before that, so do the nodes
 
 from __future__ import annotations
 
-import ctypes
 import gc
 import os
 import sys
 from collections.abc import Callable, Sequence
 from importlib import import_module
 
+from node.base.platform import show_command
 from node.commands import load_all, load_for_sentinels
 
 LOG = "node.log"
-_ARG_START, _ARG_END = 45, 46  # field indexes in /proc/self/stat, counted from 0 after the process name
 
 
 def run_forkserver(args: Sequence[str], start: Callable[[list[str]], int]) -> int:
@@ -81,16 +80,5 @@ def _become(arguments: list[str], start: Callable[[list[str]], int]) -> int:
     null = os.open(os.devnull, os.O_RDONLY)
     os.dup2(null, 0)
     os.close(null)
-    _show(arguments)
+    show_command([*sys.orig_argv[: sys.orig_argv.index("forkserver")], *arguments])
     return start(arguments)
-
-
-def _show(arguments: Sequence[str]) -> None:
-    """Makes `ps` show only this node's command, by overwriting the process's argument memory."""
-    with open("/proc/self/stat", "rb") as stat:
-        fields = stat.read().rpartition(b")")[2].split()
-    begin, end = int(fields[_ARG_START]), int(fields[_ARG_END])
-    args = sys.orig_argv[: sys.orig_argv.index("forkserver")] + [*arguments]
-    shown = b"".join(os.fsencode(arg) + b"\0" for arg in args)
-    if 0 < len(shown) <= end - begin:
-        ctypes.memmove(begin, shown.ljust(end - begin, b"\0"), end - begin)

@@ -5,19 +5,17 @@ Source: redis.conf on disable-thp and oom-score-adj; prctl(2); proc(5), oom_scor
 
 from __future__ import annotations
 
-import ctypes
-import os
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
 from node.app.parts import Parts
+from node.base.platform import IS_LINUX, disable_huge_pages
 from node.config.config import Config
 from node.config.directive import ConfigError
 from node.config.table import DISABLE_THP, OOM_SCORE_ADJ, OOM_SCORE_ADJ_VALUES
 from node.observe.log import Log
 
-_PR_SET_THP_DISABLE = 41
 _SCORE_FILE = Path("/proc/self/oom_score_adj")
 _SCORE_MAX = 1000
 
@@ -36,9 +34,10 @@ def configure_kernel(parts: Parts) -> None:
 
 def _disable_huge_pages(log: Log) -> None:
     """While a child saves, the first write to a huge page would copy all of it. Children inherit this."""
-    arguments = map(ctypes.c_ulong, (1, 0, 0, 0))
-    if ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_THP_DISABLE, *arguments):
-        log.warning(f"Unable to disable transparent huge pages: {os.strerror(ctypes.get_errno())}")
+    try:
+        disable_huge_pages()
+    except OSError as failed:
+        log.warning(f"Unable to disable transparent huge pages: {failed.strerror}")
 
 
 class OomScore:
@@ -70,6 +69,9 @@ class OomScore:
         mode = self._config[OOM_SCORE_ADJ]
         if mode == "no" and self._original is None:
             return
+        if not IS_LINUX:
+            self._log.warning("oom-score-adj has no effect: it needs Linux")
+            raise ConfigError("oom-score-adj needs Linux")
         try:
             original = int(_SCORE_FILE.read_text()) if self._original is None else self._original
             score = {"no": original, "yes": original + value, "absolute": value}[mode]

@@ -10,14 +10,15 @@ import resource
 import signal
 import socket
 
+from node.base.platform import IS_LINUX
 from node.config.config import Config
 from node.config.directive import ConfigError
 from node.config.table import CLUSTER_ENABLED, MAXCLIENTS, PIDFILE, SUPERVISED
 from node.observe.log import Log
 
 RESERVED_DESCRIPTORS = 32
-WORKER_DESCRIPTORS = 2  # its epoll and its alarm
 """Descriptors needed besides the clients': listeners, files, epolls and replication."""
+WORKER_DESCRIPTORS = 2 if IS_LINUX else 4  # its poller and its alarm; the portable ones are pipes
 BUS_DESCRIPTORS = 4_000
 """Two links to each of 2,000 other nodes. Asked for in cluster mode, but never taken from maxclients."""
 

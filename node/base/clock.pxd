@@ -4,11 +4,19 @@ from libc.stdint cimport INT64_MAX, int64_t
 
 
 cdef extern from "<time.h>" nogil:
+    """
+    #ifdef __APPLE__  /* its monotonic clock counts time in suspend, and is not that of Python's time.monotonic */
+    #define SHOAL_MONOTONIC CLOCK_UPTIME_RAW
+    #define CLOCK_BOOTTIME CLOCK_MONOTONIC
+    #else
+    #define SHOAL_MONOTONIC CLOCK_MONOTONIC
+    #endif
+    """
     struct timespec:
         long tv_sec
         long tv_nsec
     int clock_gettime(int clock, timespec* now)
-    int CLOCK_MONOTONIC, CLOCK_REALTIME
+    int CLOCK_MONOTONIC "SHOAL_MONOTONIC", CLOCK_REALTIME
 
 
 cdef inline int64_t now_ns() noexcept nogil:

@@ -9,16 +9,16 @@ take the dynamic linker's lock, so they come last, and an alarm ends a report th
 
 #include <dlfcn.h>
 #include <fcntl.h>
-#include <link.h>
 #include <pthread.h>
 #include <setjmp.h>
 #include <signal.h>
 #include <stdint.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
+
+#include "platform.h"
 
 enum { CRASH_SIGNALS = 5, CRASH_STACK_BYTES = 1 << 17, CRASH_FRAMES_MAX = 64, CRASH_REPORT_S = 20 };
 
@@ -36,8 +36,6 @@ typedef struct {
 static CrashSettings crash_settings;
 
 static struct sigaction crash_before[CRASH_SIGNALS];
-static int (*crash_unwind)(int (*each)(void *frame, void *given), void *given);
-static uintptr_t (*crash_address_of)(void *frame, int *is_exact);
 
 static long crash_thread;  /* the thread that reports; 0: none */
 static int crash_signal;
@@ -75,7 +73,29 @@ static void crash_open_log(void) {
     dup2(log < 0 ? STDIN_FILENO : log, STDERR_FILENO);
 }
 
-/* The C stack */
+/* Threads and the C stack */
+
+#ifndef SHOAL_PORTABLE
+
+#include <link.h>
+#include <sys/syscall.h>
+
+static int (*crash_unwind)(int (*each)(void *frame, void *given), void *given);
+static uintptr_t (*crash_address_of)(void *frame, int *is_exact);
+
+static void crash_prepare_stacks(void) {
+    /* glibc's backtrace() loads the same library; musl has no such function. */
+    void *unwinder = dlopen("libgcc_s.so.1", RTLD_NOW);
+    if (unwinder) {
+        crash_unwind = dlsym(unwinder, "_Unwind_Backtrace");
+        crash_address_of = dlsym(unwinder, "_Unwind_GetIPInfo");
+    }
+}
+
+/* That of the main thread is the process id. */
+static long crash_thread_id(void) {
+    return syscall(SYS_gettid);
+}
 
 /* The function at `address` in an ELF file that is loaded at `base`. Unlike dladdr, this finds static ones. */
 static const char *crash_function_in(const char *file, uintptr_t base, uintptr_t address) {
@@ -133,6 +153,30 @@ static void crash_write_c_stack(void) {
     else
         crash_text("  not available: libgcc_s.so.1 is not installed\n");
 }
+
+#else
+
+#include <execinfo.h>
+
+static pthread_t crash_main_thread;
+
+static void crash_prepare_stacks(void) {
+    void *address;
+    backtrace(&address, 1);
+    crash_main_thread = pthread_self();
+}
+
+static long crash_thread_id(void) {
+    return pthread_equal(pthread_self(), crash_main_thread) ? getpid() : (long) pthread_self();
+}
+
+/* It begins with the frames of this handler. */
+static void crash_write_c_stack(void) {
+    void *addresses[CRASH_FRAMES_MAX];
+    backtrace_symbols_fd(addresses, backtrace(addresses, CRASH_FRAMES_MAX), STDERR_FILENO);
+}
+
+#endif
 
 /* The report */
 
@@ -195,7 +239,7 @@ static void crash_die(int number) {
 }
 
 static void crash_handle(int number, siginfo_t *info, void *context) {
-    long thread = syscall(SYS_gettid), reporter = 0;
+    long thread = crash_thread_id(), reporter = 0;
     int which = 0;
     if (!__atomic_compare_exchange_n(&crash_thread, &reporter, thread, 0, __ATOMIC_SEQ_CST, __ATOMIC_SEQ_CST)) {
         if (reporter == thread && crash_escape)
@@ -236,13 +280,8 @@ static void crash_prepare_thread(void) {
 }
 
 static void crash_install(void) {
-    /* glibc's backtrace() loads the same library; musl has no such function. */
-    void *unwinder = dlopen("libgcc_s.so.1", RTLD_NOW);
     struct sigaction action = {.sa_sigaction = crash_handle, .sa_flags = SA_SIGINFO | SA_ONSTACK | SA_NODEFER};
-    if (unwinder) {
-        crash_unwind = dlsym(unwinder, "_Unwind_Backtrace");
-        crash_address_of = dlsym(unwinder, "_Unwind_GetIPInfo");
-    }
+    crash_prepare_stacks();
     crash_prepare_thread();
     sigemptyset(&action.sa_mask);
     for (int each = 0; each < CRASH_SIGNALS; each++)

@@ -9,6 +9,10 @@ import os
 import signal
 
 
+cdef extern from "platform.h":
+    pass
+
+
 cdef extern from "crash.h" nogil:
     ctypedef struct CrashSettings:
         bint is_enabled
@@ -36,8 +40,8 @@ def install(str path not None, str version not None) -> None:
     crash_settings.path, crash_settings.version = _path, _version
     if not is_installed:
         # Python has no public function that writes its stacks from a signal handler, but this handler does.
-        faulthandler.register(signal.SIGRTMIN, file=2, all_threads=True)
-        crash_settings.python_signal = signal.SIGRTMIN
+        faulthandler.register(signal.SIGVTALRM, file=2, all_threads=True)
+        crash_settings.python_signal = signal.SIGVTALRM
         crash_install()
 
 

@@ -16,7 +16,8 @@ from libc.errno cimport ETIMEDOUT
 from libc.string cimport memset
 
 from node.base.atomics cimport add_int64, relax
-from node.base.clock cimport CLOCK_MONOTONIC, timespec
+from node.base.clock cimport now_ns
+from node.base.platform cimport init_condition, wait_at_most
 
 cdef extern from "<pthread.h>" nogil:
     """
@@ -28,15 +29,9 @@ cdef extern from "<pthread.h>" nogil:
     void* _thread "shoal_thread"  # NULL unless it is a worker
     ctypedef struct pthread_cond_t:
         pass
-    ctypedef struct pthread_condattr_t:
-        pass
     int pthread_mutex_lock(Mutex* mutex)
     int pthread_mutex_trylock(Mutex* mutex)
-    int pthread_condattr_init(pthread_condattr_t* attributes)
-    int pthread_condattr_setclock(pthread_condattr_t* attributes, int clock)
-    int pthread_cond_init(pthread_cond_t* condition, const pthread_condattr_t* attributes)
     int pthread_cond_wait(pthread_cond_t* condition, Mutex* mutex)
-    int pthread_cond_timedwait(pthread_cond_t* condition, Mutex* mutex, const timespec* until)
     int pthread_cond_broadcast(pthread_cond_t* condition)
 
 cdef enum:
@@ -54,12 +49,9 @@ cdef struct NodeLock:
 
 cdef Thread[THREADS_MAX] _threads  # takes memory only for those that run
 cdef NodeLock _node
-cdef pthread_condattr_t _monotonic
 
 pthread_mutex_init(&_node.mutex, NULL)
-pthread_condattr_init(&_monotonic)
-pthread_condattr_setclock(&_monotonic, CLOCK_MONOTONIC)
-pthread_cond_init(&_node.changed, &_monotonic)
+init_condition(&_node.changed)
 
 
 cdef Thread* this_thread() noexcept nogil:
@@ -135,11 +127,9 @@ def without_node_lock(work):
 
 cdef bint wait_for_change(int64_t until_ns) noexcept nogil:
     """Sleeps without the node's lock until any thread calls `announce_change`; False at the deadline. 0: none."""
-    cdef timespec until
     if not until_ns:
         return pthread_cond_wait(&_node.changed, &_node.mutex) == 0
-    until.tv_sec, until.tv_nsec = until_ns // 1000000000, until_ns % 1000000000
-    return pthread_cond_timedwait(&_node.changed, &_node.mutex, &until) != ETIMEDOUT
+    return wait_at_most(&_node.changed, &_node.mutex, max(until_ns - now_ns(), 0)) != ETIMEDOUT
 
 
 cdef void announce_change() noexcept nogil:

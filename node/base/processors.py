@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import math
-import os
 from pathlib import Path
+
+from node.base.platform import processor_count
 
 _HIERARCHIES = (
     ("sys/fs/cgroup", "", ("cpu.max",)),
@@ -15,7 +16,7 @@ _HIERARCHIES = (
 
 def usable_processors(root: Path = Path("/")) -> int:
     """Those of its affinity mask, or fewer if a cgroup that contains it has a quota."""
-    count = len(os.sched_getaffinity(0))
+    count = processor_count()
     for line in _read(root / "proc/self/cgroup").splitlines():
         _, controllers, path = line.split(":", 2)
         for mount, controller, names in _HIERARCHIES:

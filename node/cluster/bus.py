@@ -1,7 +1,7 @@
 """The cluster bus on sockets: links opened and accepted, frames in and out.
 
 The bus carries out the core's effects (open, send, close) and reports what happened (`Events`); it decides
-nothing. All links share one epoll and one task, so a link costs nothing while it is quiet. A *round* reports
+nothing. All links share one poller and one task, so a link costs nothing while it is quiet. A *round* reports
 what was read from the ready links, for at most SLICE_S. Frames are gathered per link until `flush`, which
 takes one system call for each link. Bytes that the socket does not take wait until it is ready, so one slow
 peer delays nobody. A connection attempt has no time-out here: the core closes a link that stays silent.
@@ -28,6 +28,7 @@ from gossip import wire
 from gossip.errors import WireError
 from gossip.member import LinkId
 from gossip.messages import Message
+from node.base.platform import new_poller, nonblocking_socket
 from node.resp.accepting import ACCEPT_PAUSE_MS
 from node.tls.socket import TlsSocket
 
@@ -106,7 +107,7 @@ class Bus:
         self._is_accepting = False
         self._nursery: trio.Nursery | None = None
         self._links: dict[LinkId, BusLink] = {}
-        self._epoll = select.epoll()
+        self._poller = new_poller()
         self._polled: dict[int, BusLink] = {}  # by descriptor
         self._inbox: list[Report] = []  # the next one is last
         self._unsent: list[BusLink] = []  # with frames since the last `flush`
@@ -120,11 +121,12 @@ class Bus:
         try:
             async with trio.open_nursery() as self._nursery:
                 for listener in listeners:
+                    listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # connections inherit it
                     self._listeners[listener.fileno()] = listener
                 self._set_accepting(True)
                 started()
                 while True:
-                    await trio.lowlevel.wait_readable(self._epoll.fileno())
+                    await trio.lowlevel.wait_readable(self._poller.fileno())
                     self.hear()
                     while self._inbox:
                         await trio.lowlevel.checkpoint()
@@ -132,7 +134,7 @@ class Bus:
                         await trio.sleep(rest_s)
         finally:
             self._nursery = None
-            self._epoll.close()
+            self._poller.close()
             for listener in listeners:
                 listener.close()
             for link in self._links.values():
@@ -144,7 +146,7 @@ class Bus:
     def open(self, link_id: LinkId, ip: str, port: int) -> None:
         try:
             family = socket.AF_INET6 if ":" in ip else socket.AF_INET
-            peer = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+            peer = nonblocking_socket(family)
         except OSError:
             self._events.failed(link_id, refused=False)
             return
@@ -156,7 +158,7 @@ class Bus:
         except OSError as failed:
             failure = failed.errno or errno.EIO
         if failure in (0, errno.EINPROGRESS):
-            self._poll_for(link, select.EPOLLOUT)
+            self._poll_for(link, select.POLLOUT)
         else:
             self._fail(link, refused=failure == errno.ECONNREFUSED)
 
@@ -164,7 +166,7 @@ class Bus:
         """Gathers a frame for `flush`."""
         link = self._links.get(link_id)
         if link is not None:
-            if not link.out or link.events & select.EPOLLOUT:
+            if not link.out or link.events & select.POLLOUT:
                 self._unsent.append(link)
             link.out += self._frame(message)
 
@@ -172,7 +174,7 @@ class Bus:
         """Sends the gathered frames, and closes the links on which too much is left waiting."""
         unsent, self._unsent = self._unsent, []
         for link in unsent:
-            if link.events == select.EPOLLIN:
+            if link.events == select.POLLIN:
                 self._write(link)
             if link.out and 0 < self._send_limit_bytes() < len(link.out):
                 self.limit_exceeded_count += 1
@@ -243,16 +245,16 @@ class Bus:
         epochs. That keeps each link's order.
         """
         inbox: list[Report] = []
-        for descriptor, events in self._epoll.poll(0):
+        for descriptor, events in self._poller.poll(0):
             link = self._polled.get(descriptor)
             if link is None:
                 inbox.append((0, partial(self._accept, self._listeners[descriptor])))
             elif not link.is_open:
                 inbox.append((0, partial(self._connected, link)))
             else:
-                if events & select.EPOLLOUT:
+                if events & select.POLLOUT:
                     self._write(link)
-                if events != select.EPOLLOUT:
+                if events != select.POLLOUT:
                     self._read(link, inbox)
         self._inbox = sorted(inbox, key=itemgetter(0))[::-1]
 
@@ -283,19 +285,19 @@ class Bus:
             pass  # TLS may have sent a part, and must be given the same bytes again
         except OSError:
             link.out.clear()  # reading meets the same error, and reports it
-        self._poll_for(link, select.EPOLLIN | select.EPOLLOUT if link.out else select.EPOLLIN)
+        self._poll_for(link, select.POLLIN | select.POLLOUT if link.out else select.POLLIN)
 
     def _poll_for(self, link: BusLink, events: int) -> None:
         if events == link.events:
             return
         descriptor = link.socket.fileno()
         if not events:
-            self._epoll.unregister(descriptor)  # closing would not do it: a child process may hold the socket
+            self._poller.unregister(descriptor)  # closing would not do it: a child may hold the socket
             del self._polled[descriptor]
         elif link.events:
-            self._epoll.modify(descriptor, events)
+            self._poller.modify(descriptor, events)
         else:
-            self._epoll.register(descriptor, events)
+            self._poller.register(descriptor, events)
             self._polled[descriptor] = link
         link.events = events
 
@@ -311,7 +313,7 @@ class Bus:
 
     def _begin(self, link: BusLink) -> None:
         link.is_open = True
-        self._poll_for(link, select.EPOLLIN)
+        self._poll_for(link, select.POLLIN)
         if isinstance(link.socket, TlsSocket) and link.socket.holds_data:
             reports: list[Report] = []
             self._read(link, reports)
@@ -358,9 +360,9 @@ class Bus:
             self._is_accepting = wanted
             for descriptor in self._listeners:
                 if wanted:
-                    self._epoll.register(descriptor, select.EPOLLIN)
+                    self._poller.register(descriptor, select.POLLIN)
                 else:
-                    self._epoll.unregister(descriptor)
+                    self._poller.unregister(descriptor)
 
     def _accept(self, listener: socket.socket) -> None:
         while self._is_accepting:
@@ -374,7 +376,6 @@ class Bus:
                 self._start(self._accept_later)
                 return
             peer.setblocking(False)
-            peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             secured = self._secure(peer, opened=False)
             if secured is None:
                 self._accepted(peer, address[:2], peer.getsockname()[0])
@@ -429,7 +430,7 @@ async def _shaken(peer: TlsSocket) -> str:
     """Does the TLS handshake; returns why it failed, or "" on success."""
     try:
         while events := peer.handshake():
-            if events == select.EPOLLOUT:
+            if events == select.POLLOUT:
                 await trio.lowlevel.wait_writable(peer)
             else:
                 await trio.lowlevel.wait_readable(peer)

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from functools import cache
-from pathlib import Path
 
 from gossip.settings import StreamState
 from node.base.clock import Clock
+from node.base.platform import boot_id
 from node.client.client import Client
 from node.client.transaction import CombinedCommand
 from node.keyspace.database import Database, count_in_slots
@@ -21,7 +21,7 @@ ALWAYS = "always"
 def run_of_machine() -> str:
     """An id that changes with every boot of the machine; "" if the system has none."""
     try:
-        return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
+        return boot_id()
     except OSError:
         return ""
 

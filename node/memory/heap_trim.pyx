@@ -6,15 +6,12 @@ ourselves, the largest first, give back their pages, and free them when there ar
 once an allocation ends beyond the program break. With an allocator that does not use the break, there is nothing to do.
 """
 
-from libc.stdint cimport int64_t, intptr_t
+from libc.stdint cimport int64_t
 from libc.stdlib cimport free, malloc
 
 from node.base.clock cimport now_ns
+from node.base.platform cimport program_break
 from node.engine.core.memory cimport give_pages
-
-
-cdef extern from "<unistd.h>" nogil:
-    void* sbrk(intptr_t change)
 
 
 cdef enum:
@@ -23,7 +20,7 @@ cdef enum:
     EARLY_BYTES = 64 << 20  # the heap starts at most this far below the break at import
 
 
-cdef size_t _lowest = max(<size_t> sbrk(0), <size_t> EARLY_BYTES) - EARLY_BYTES
+cdef size_t _lowest = max(program_break(), <size_t> EARLY_BYTES) - EARLY_BYTES
 
 
 cdef class HeapTrim:
@@ -34,7 +31,8 @@ cdef class HeapTrim:
     cdef void** _taken  # each piece starts with the address of the one taken before it
 
     def __cinit__(self):
-        self._end, self._piece_bytes = <size_t> sbrk(0), PIECE_BYTES_MAX
+        self._end = program_break()
+        self._piece_bytes = PIECE_BYTES_MAX if self._end else 0
 
     def __dealloc__(self):
         while self._taken != NULL:

@@ -5,10 +5,11 @@ from libc.stdint cimport int64_t, uint32_t
 from node.client.client cimport Client, Host
 from node.client.output cimport iovec
 from node.dispatch.dispatcher cimport Dispatcher
+from node.net.system cimport Poller
 
 
 cdef class Connections(Host):
-    cdef int epoll
+    cdef Poller epoll
     cdef list sources  # by descriptor: a Client, another source, or None
     cdef Dispatcher dispatcher
     cdef list workers  # of the main thread's loop

@@ -30,8 +30,8 @@ from node.engine.core.blob cimport Blob, consume, expect_bytes, lend_buffer
 from node.engine.core.buffer cimport Buffer, append, close as close_buffer
 from node.engine.core.memory cimport resized
 from node.net.system cimport (
-    EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, EPOLLEXCLUSIVE, EPOLLIN, EPOLLONESHOT, EPOLLOUT, EPOLLRDHUP,
-    epoll_create1, poll_for, receive_bytes, send_corked, send_parts,
+    EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, EPOLLEXCLUSIVE, EPOLLIN, EPOLLONESHOT, EPOLLOUT, EPOLLRDHUP,
+    close_poller, open_poller, poll_for, receive_bytes, send_corked, send_parts,
 )
 from node.resp.request cimport Parser, completes_long_request, is_ending, missing_bytes
 from node.tls.openssl cimport CAPACITY_BYTES_MIN, SslHandle, receive as receive_tls, send_all as send_tls, send_encrypted
@@ -49,13 +49,12 @@ cdef class Connections(Host):
     def __cinit__(self):
         self.sources, self.removed, self.workers, self._polled_by = [], [], [], {}
         self._buffer = <char*> malloc(SHARED_BYTES + READ_BYTES)  # not counted as data
-        self.epoll = epoll_create1(EPOLL_CLOEXEC)
-        if self.epoll < 0 or self._buffer == NULL:
+        if open_poller(&self.epoll) or self._buffer == NULL:
             raise OSError(errno, strerror(errno).decode())
 
     def __dealloc__(self):
         free(self._buffer)
-        close(self.epoll)
+        close_poller(self.epoll)
 
     # What is polled
 

@@ -18,8 +18,8 @@ _waiter: trio.lowlevel.RunVar[Idleness | None] = trio.lowlevel.RunVar("waiter", 
 class Idleness(trio.abc.Instrument):
     """Observes the current trio run.
 
-    `descriptor` is trio's epoll. It is readable when a task's I/O is ready, or when another thread or a
-    signal needs attention. `runnable` has the tasks that wait for their turn.
+    `descriptor` is trio's epoll or kqueue. It is readable when a task's I/O is ready, or when another thread
+    or a signal needs attention. `runnable` has the tasks that wait for their turn.
     """
 
     def __init__(self) -> None:
@@ -41,7 +41,8 @@ class Idleness(trio.abc.Instrument):
             self._runner = trio._core._run.GLOBAL_RUN_CONTEXT.runner
             self.may_wait()
             self.seconds()
-            self.descriptor = self._runner.io_manager._epoll.fileno()
+            manager = self._runner.io_manager
+            self.descriptor = (getattr(manager, "_kqueue", None) or manager._epoll).fileno()
         except AttributeError:
             self._runner = None
 

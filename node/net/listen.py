@@ -17,6 +17,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import NamedTuple
 
+from node.base.platform import TCP_KEEPIDLE
 from node.net.accepting import accept
 from node.resp.accepting import ACCEPT_PAUSE_MS
 
@@ -203,7 +204,7 @@ class Listener:
 
     def _resume(self) -> None:
         if self.socket.fileno() >= 0:
-            self._deps.watch(self.socket.fileno(), select.EPOLLIN)
+            self._deps.watch(self.socket.fileno(), select.POLLIN)
 
     def writable(self) -> None:
         raise AssertionError("a listening socket is never writable")
@@ -231,6 +232,6 @@ def set_tcp_options(listener: socket.socket, keepalive_s: int) -> None:
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, bool(keepalive_s))
     if keepalive_s:
         idle_s = min(keepalive_s, _KEEPIDLE_MAX_S)
-        listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, idle_s)
+        listener.setsockopt(socket.IPPROTO_TCP, TCP_KEEPIDLE, idle_s)
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, max(1, idle_s // 3))
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3)

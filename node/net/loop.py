@@ -3,17 +3,21 @@
 While clients are active, the task waits for them itself, in place of trio. When they fall silent, it parks:
 it waits for its epoll in trio like any task, so that the bus and the timers of a quiet node do not pay for
 it. With worker threads it never parks, because they work only while it waits.
+
+Without epoll, parking has to hand each socket to trio. So the task then parks only if it may not wait itself.
 """
 
 from __future__ import annotations
 
 import math
 import time
+from contextlib import closing
 from typing import TYPE_CHECKING, Protocol
 
 import trio
 
 from node.base.clock import Clock
+from node.base.platform import new_poller
 from node.net.idleness import Idleness
 from node.net.turns import Turns
 
@@ -58,7 +62,7 @@ class EventLoop(Turns):
             while True:
                 await self._park()
                 if self.run_turns() and idleness.may_wait():
-                    await self._wait_for_trio(idleness, PARK_AFTER_S)
+                    await self._wait_for_trio(idleness, PARK_AFTER_S if self.fileno() >= 0 else math.inf)
         finally:
             idleness.end()
 
@@ -80,13 +84,23 @@ class EventLoop(Turns):
             await trio.lowlevel.checkpoint()
             return
         with trio.CancelScope() as self._parked:
-            await trio.lowlevel.wait_readable(self.fileno())
+            await (trio.lowlevel.wait_readable(self.fileno()) if self.fileno() >= 0 else self._wait_for_any())
         self.park(False)
         await trio.lowlevel.checkpoint_if_cancelled()  # no write may follow the final save
 
+    async def _wait_for_any(self) -> None:
+        with closing(new_poller()) as poller:
+            for fd, events in self.polled():
+                poller.register(fd, events)
+            try:
+                await trio.lowlevel.wait_readable(poller.fileno())
+            finally:
+                trio.lowlevel.notify_closing(poller.fileno())
+
     async def _wait_for_trio(self, idleness: Idleness, silence_s: float) -> None:
         """Waits in place of trio for as long as clients keep coming."""
-        trio.lowlevel.notify_closing(self.fileno())  # two epolls cannot poll each other
+        if self.fileno() >= 0:
+            trio.lowlevel.notify_closing(self.fileno())  # two epolls cannot poll each other
         self.poll_trio(idleness.descriptor)
         try:
             served_s = time.monotonic()

@@ -5,21 +5,36 @@
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <string.h>
-#include <sys/epoll.h>
-#include <sys/eventfd.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
+
+#include "../base/platform.h"
+
+#ifndef SHOAL_PORTABLE
 
 #ifndef _GNU_SOURCE
 int accept4(int, struct sockaddr *, socklen_t *, int);
 #endif
 
-#define ADDRESS_BYTES_MAX 64
+#define SEND_WITH_NEXT MSG_MORE
 
-static inline int poll_for(int epoll, int operation, int fd, uint32_t events) {
-    struct epoll_event event = {.events = events, .data = {.u64 = (uint32_t) fd}};
-    return epoll_ctl(epoll, operation, fd, &event);
+static inline int accept_nonblocking(int listener, struct sockaddr *address, socklen_t *size) {
+    return accept4(listener, address, size, SOCK_NONBLOCK | SOCK_CLOEXEC);
 }
+
+#else
+
+#define SEND_WITH_NEXT 0
+
+static inline int accept_nonblocking(int listener, struct sockaddr *address, socklen_t *size) {
+    int fd = accept(listener, address, size);
+    if (fd >= 0) prepare_descriptor(fd);
+    return fd;
+}
+
+#endif
+
+#define ADDRESS_BYTES_MAX 64
 
 static inline ssize_t receive_bytes(int fd, char *data, size_t size) {
     return recv(fd, data, size, 0);
@@ -27,7 +42,7 @@ static inline ssize_t receive_bytes(int fd, char *data, size_t size) {
 
 /* With `with_next`, the kernel may hold the data until the next send, `send_corked`, or for 0.2 s. */
 static inline ssize_t send_parts(int fd, struct iovec *parts, int count, int with_next) {
-    int flags = MSG_NOSIGNAL | (with_next ? MSG_MORE : 0);
+    int flags = MSG_NOSIGNAL | (with_next ? SEND_WITH_NEXT : 0);
     struct msghdr message = {.msg_iov = parts, .msg_iovlen = count};
     return count == 1 ? send(fd, parts->iov_base, parts->iov_len, flags) : sendmsg(fd, &message, flags);
 }
@@ -76,7 +91,7 @@ static inline void write_address(const struct sockaddr_storage *address, char *t
 static inline int accept_connection(int listener, char *peer) {
     struct sockaddr_storage address = {0};
     socklen_t size = sizeof address;
-    int fd = accept4(listener, (struct sockaddr *) &address, &size, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    int fd = accept_nonblocking(listener, (struct sockaddr *) &address, &size);
     write_address(&address, peer);
     return fd;
 }

@@ -4,6 +4,7 @@ from cpython.object cimport PyObject
 from libc.stdint cimport int64_t, uint32_t
 
 from node.base.clock cimport time_of_day, timespec
+from node.base.platform cimport Alarm
 from node.client.client cimport Client
 from node.client.held cimport Batch
 from node.client.queue cimport Queue
@@ -35,7 +36,7 @@ cdef class Turns(Connections):
     cdef public int64_t patience_ms
     cdef Queue* all_replicas  # the main thread's queue
     cdef object failure  # of a worker, or None
-    cdef int _alarm  # a descriptor by which other threads wake this one, or -1
+    cdef Alarm _alarm  # by which other threads wake this one; its descriptor is -1 until it is opened
     cdef bint is_waiting  # in its epoll, and not woken yet
     cdef bint _is_alerted
     cdef bint _is_polling, _is_stale  # a socket has left while it was polling

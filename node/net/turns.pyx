@@ -19,13 +19,13 @@ alone at all other times. If that lasts for longer than a slice, it *stands in* 
 """
 
 from libc.errno cimport EINTR, errno
-from libc.stdint cimport uint64_t
+from libc.stdlib cimport free
 from libc.string cimport strerror
-from posix.unistd cimport close
 
 from node.base.borrowed cimport count_in, is_instance, item_at, length_of, raise_pending
 from node.base.clock cimport Clock, now_ns
 from node.base.parallel cimport add_count, give_node_lock, is_parallel, lock_node, take_node_lock
+from node.base.platform cimport close_alarm, create_alarm, reset_alarm, ring_alarm
 from node.client.client cimport MUTED, READABLE
 from node.client.queue cimport dequeue, enqueue, has_items
 from node.dispatch.dispatcher cimport Dispatcher
@@ -34,8 +34,8 @@ from node.dispatch.propagation cimport Unwritten, Writer
 from node.engine.core.memory cimport is_exhausted
 from node.net.source cimport Source
 from node.net.system cimport (
-    EFD_CLOEXEC, EFD_NONBLOCK, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP, epoll_wait, eventfd,
-    eventfd_read, eventfd_write, poll_for,
+    EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP, epoll_wait, list_polled, poll_for,
+    poller_descriptor, pollfd,
 )
 from node.registry.command cimport Command
 
@@ -75,24 +75,36 @@ cdef class Turns(Connections):
     """
 
     def __init__(self, Clock clock not None):
-        self.clock, self._trio_fd, self._alarm, self.all_replicas = clock, -1, -1, &self.replicas
+        self.clock, self._trio_fd, self._alarm.fd, self.all_replicas = clock, -1, -1, &self.replicas
         self.now_and_then, self.writers, self.before_sleep = [], [], []
 
     def __dealloc__(self):
-        if self._alarm > 0:
-            close(self._alarm)
+        if self._alarm.fd > 0:
+            close_alarm(&self._alarm)
 
     def connect_to(self, Dispatcher dispatcher not None):
         self.dispatcher, self.stats = dispatcher, dispatcher.stats
 
     cdef int open_alarm(self) except -1:
-        self._alarm = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)
-        if self._alarm < 0 or poll_for(self.epoll, EPOLL_CTL_ADD, self._alarm, EPOLLIN):
+        if create_alarm(&self._alarm) or poll_for(self.epoll, EPOLL_CTL_ADD, self._alarm.fd, EPOLLIN):
             raise OSError(errno, strerror(errno).decode())
         return 0
 
     def fileno(self):
-        return self.epoll
+        """Readable while there are events; -1 on a system without epoll."""
+        return poller_descriptor(self.epoll)
+
+    def polled(self):
+        """The descriptors to wait for in place of `fileno`, with POLLIN, POLLOUT or both."""
+        cdef pollfd* polled
+        cdef int count = list_polled(self.epoll, &polled)
+        cdef uint32_t wanted = EPOLLIN | EPOLLOUT
+        if count < 0:
+            raise MemoryError
+        try:
+            return [(each.fd, each.events & wanted) for each in polled[:count] if each.events & wanted]
+        finally:
+            free(polled)
 
     def poll_trio(self, int fd):
         """Polls trio's descriptor with the sockets from now on; -1: no longer."""
@@ -116,7 +128,7 @@ cdef class Turns(Connections):
         self._is_alerted = True
         if self.is_waiting:
             self.is_waiting = False
-            eventfd_write(self._alarm, 1)
+            ring_alarm(&self._alarm)
 
     cdef void forget_events(self, int fd) noexcept:
         cdef int number
@@ -222,17 +234,16 @@ cdef class Turns(Connections):
         """Keeps the `count` events of sockets that were fetched from a loop's epoll; returns whether trio has work."""
         cdef int number, end = self._event_count + max(count, 0)
         cdef bint is_wanted = count < 0
-        cdef uint64_t alarms
         if count < 0 and errno != EINTR:
             return _raise_os_error(errno)
         for number in range(self._event_count, end):
             if self._events[number].data.fd == loop._trio_fd:
                 is_wanted = True
-            elif self._events[number].data.fd != loop._alarm:
+            elif self._events[number].data.fd != loop._alarm.fd:
                 self._events[self._event_count] = self._events[number]
                 self._event_count += 1
             elif loop is self:
-                eventfd_read(self._alarm, &alarms)
+                reset_alarm(&self._alarm)
         return is_wanted
 
     cdef int _begin_turn(self, int64_t now, bint is_first) except -1 nogil:
@@ -326,7 +337,7 @@ cdef class Turns(Connections):
             self.clock.refresh()
             for loop in (self, *self.workers):
                 for number in range(epoll_wait(loop.epoll, events, 64, 0)):
-                    if events[number].data.fd != loop._trio_fd and events[number].data.fd != loop._alarm:
+                    if events[number].data.fd != loop._trio_fd and events[number].data.fd != loop._alarm.fd:
                         self._serve(events[number].data.fd, events[number].events)
             self.end_turn()
         finally:

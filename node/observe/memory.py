@@ -19,18 +19,17 @@ write, and one script evict keys. `used_memory_rss` is everything that the kerne
 from __future__ import annotations
 
 import ctypes
-import os
 import re
 import time
 from collections.abc import Callable
 from functools import cache, lru_cache
 from typing import NamedTuple
 
+from node.base.platform import resident_bytes
 from node.engine.core import memory
 from node.engine.core.blob import MAPPED_BYTES
 from node.observe.python_heap import count_python_heap
 
-_PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 _TRIM_THRESHOLD, _MMAP_THRESHOLD = -1, -3  # of mallopt(3)
 _KEPT_BYTES = 16 << 20
 _IN_BLOCKS = re.compile(rb"# bytes in allocated blocks += +([0-9,]+)")
@@ -91,25 +90,12 @@ def _small_objects_bytes(statistics: bytes) -> int:
 
 def usage() -> Usage:
     """The process now. Of the program, `used_bytes` includes only a part: compare it with an earlier one."""
-    return _usage(_small_objects_bytes(_python_statistics()), _pages())
+    return _usage(_small_objects_bytes(_python_statistics()), resident_bytes())
 
 
 def _usage(objects_bytes: int, pages: tuple[int, int]) -> Usage:
     private, resident = pages
     return Usage(objects_bytes + memory.counted_bytes(), resident, private)
-
-
-def _pages() -> tuple[int, int]:
-    """Private and all resident memory, in bytes; 0 while there is no descriptor to read them with."""
-    try:
-        statm = os.open("/proc/self/statm", os.O_RDONLY)  # three system calls; `open` makes nine
-    except OSError:
-        return 0, 0
-    try:
-        _, resident, shared, *_ = os.read(statm, 256).split()
-    finally:
-        os.close(statm)
-    return (int(resident) - int(shared)) * _PAGE_BYTES, int(resident) * _PAGE_BYTES
 
 
 def statistics() -> str:
@@ -178,7 +164,7 @@ class MemoryWatch:
 
     def wasted_bytes(self) -> int:
         """Private resident memory that is not in use. Negative if much is allocated but not resident."""
-        return _pages()[0] - self.used_bytes() - self.beside_bytes
+        return resident_bytes()[0] - self.used_bytes() - self.beside_bytes
 
     def sample(self) -> None:
         """Called by the cron, to catch a peak between two measurements."""
@@ -199,7 +185,7 @@ class MemoryWatch:
         if now_s - self._measured_s > _MEASUREMENT_KEPT_S:
             self._measure()
         if now_s - since_s > _ESTIMATE_KEPT_S:
-            self._pages, since_s = _pages(), now_s
+            self._pages, since_s = resident_bytes(), now_s
         elif changes == before:
             return self._last
         self._estimated = changes, since_s

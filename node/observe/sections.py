@@ -13,6 +13,7 @@ from functools import cache, partial
 from typing import NamedTuple
 
 from node.base.free_memory import container_bytes, total_bytes
+from node.base.platform import IS_LINUX
 from node.base.version import REDIS_VERSION, SHOAL_VERSION, VALKEY_VERSION
 from node.client.table import ClientTable
 from node.config import table as directives
@@ -45,7 +46,7 @@ _PLATFORM = {
     "os": f"{_SYSTEM.sysname} {_SYSTEM.release} {_SYSTEM.machine}",
     "arch_bits": 64 if sys.maxsize > 2**32 else 32,
     "monotonic_clock": "POSIX clock_gettime",
-    "multiplexing_api": "epoll",
+    "multiplexing_api": "epoll" if IS_LINUX else "poll",
     "atomicvar_api": "atomic-builtin",  # node.base.atomics
     "python_version": platform.python_version(),
     **({} if _COMPILER is None else {"gcc_version": _COMPILER[1]}),

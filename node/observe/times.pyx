@@ -5,15 +5,11 @@ from cpython.unicode cimport PyUnicode_DecodeASCII
 from libc.stdint cimport int64_t
 
 from node.base.clock cimport now_ns, time_of_day, timespec
+from node.base.platform cimport thread_usage
 from node.engine.core.numbers cimport write_integer
 
 
 cdef extern from "<sys/resource.h>" nogil:
-    """
-    #ifndef RUSAGE_THREAD
-    #define RUSAGE_THREAD 1  /* hidden without _GNU_SOURCE */
-    #endif
-    """
     struct timeval:
         long tv_sec
         long tv_usec
@@ -21,7 +17,7 @@ cdef extern from "<sys/resource.h>" nogil:
         timeval ru_utime
         timeval ru_stime
     int getrusage(int who, rusage* usage)
-    int RUSAGE_SELF, RUSAGE_CHILDREN, RUSAGE_THREAD
+    int RUSAGE_SELF, RUSAGE_CHILDREN
 
 
 cdef enum:
@@ -59,7 +55,7 @@ def cpu_fields() -> list[tuple[str, str]]:
     cdef rusage own, of_children, of_thread
     getrusage(RUSAGE_SELF, &own)
     getrusage(RUSAGE_CHILDREN, &of_children)
-    getrusage(RUSAGE_THREAD, &of_thread)
+    thread_usage(&of_thread)
     return [
         ("used_cpu_sys", _text(own.ru_stime)),
         ("used_cpu_user", _text(own.ru_utime)),

@@ -27,6 +27,7 @@ from typing import NoReturn
 
 import trio
 
+from node.base.platform import nonblocking_pipe, unshared_bytes
 from node.observe.info import Of, Sources
 from node.observe.log import Log
 
@@ -60,18 +61,6 @@ class Reporter:
     def report(self) -> None:
         with suppress(BlockingIOError):  # a full pipe: the parent has enough unread reports
             os.write(self._pipe, _REPORT.pack(self.keys, unshared_bytes()))
-
-
-def unshared_bytes() -> int:
-    """Bytes of memory that this process has modified or no longer shares; 0 if the kernel does not say."""
-    try:
-        with open("/proc/self/smaps_rollup", "rb") as file:
-            for line in file:
-                if line.startswith(b"Private_Dirty:"):
-                    return int(line.split()[1]) * 1024
-    except OSError:
-        pass  # a kernel that has no such file
-    return 0
 
 
 class Child:
@@ -175,7 +164,7 @@ class Forks:
 
         Raises OSError if the process cannot be created.
         """
-        read_end, write_end = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
+        read_end, write_end = nonblocking_pipe()
         parent = os.getpid()
         self.claim(kind)
         try:

@@ -17,6 +17,8 @@ from collections.abc import Iterable
 from contextlib import suppress
 from itertools import count
 
+from node.base.platform import sync_data
+
 BUFFER_BYTES = 128 * 1024
 SYNC_BYTES = 4 << 20
 """Bytes between two syncs with `rdb-save-incremental-fsync`, so that the final sync has little left to do."""
@@ -54,7 +56,7 @@ def _write_all(descriptor: int, pieces: Iterable[bytes], sync_bytes: int) -> int
             size += held
             held = 0
             if sync_bytes and size - synced >= sync_bytes:
-                os.fdatasync(descriptor)
+                sync_data(descriptor)
                 synced = size
     _write(descriptor, b"".join(waiting))
     return size + held

@@ -20,8 +20,6 @@ Source: the RDB format as `node.rdb.file` describes it.
 
 from __future__ import annotations
 
-import contextlib
-import fcntl
 import os
 import signal
 import time
@@ -30,6 +28,7 @@ from typing import NamedTuple
 
 import trio
 
+from node.base.platform import enlarge_pipe, nonblocking_pipe
 from node.keyspace.database import Database
 from node.observe.log import Log
 from node.observe.memory import usage
@@ -162,7 +161,7 @@ class Snapshots:
 
     def fork_writer(self, pieces: Iterator[bytes]) -> SnapshotChild:
         """Like `fork`, but the child writes `pieces`, which it generates from memory as it is now."""
-        read_end, write_end = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
+        read_end, write_end = nonblocking_pipe()
         self._forks.claim(CHILD_KIND)
         try:
             pid = self._forks.fork()
@@ -214,8 +213,7 @@ class SnapshotChild:
         self._on_end = on_end
         self._reaped = False
         self._pipe = trio.lowlevel.FdStream(pipe)
-        with contextlib.suppress(OSError):  # above the user's limit: the pipe keeps its size
-            fcntl.fcntl(pipe, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
+        enlarge_pipe(pipe, PIPE_BYTES)
 
     async def read(self) -> bytes:
         """The next bytes, or b"" at the end; `finish` then reports whether the file is complete."""

@@ -16,6 +16,7 @@ from typing import Any, Protocol
 
 import hiredis
 
+from node.base.platform import nonblocking_socket
 from node.resp.client import ReplyError
 from node.resp.encode import command
 from node.tls.socket import TlsSocket
@@ -65,13 +66,13 @@ class Connection:
         self._secure = secure
         self._is_connected = False
         self._is_shaking = False
-        self._mask = select.EPOLLIN
+        self._mask = select.POLLIN
         family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
         self._socket: socket.socket | TlsSocket | None = None
         self._failure = 0
         self._is_closed = False
         try:
-            plain = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+            plain = nonblocking_socket(family)
         except OSError as failed:  # no descriptor is left, so no event will report the failure
             after(0, partial(self._end, failed.errno or errno.EIO))
             return
@@ -86,7 +87,7 @@ class Connection:
         if failure not in (0, errno.EINPROGRESS):
             self._failure = failure
         poller.add(plain.fileno(), self)
-        self._watch(select.EPOLLIN | select.EPOLLOUT)  # the next turn reports success or failure
+        self._watch(select.POLLIN | select.POLLOUT)  # the next turn reports success or failure
 
     @property
     def local_ip(self) -> str:
@@ -154,7 +155,7 @@ class Connection:
                 self._watch(wanted)
                 return
         self._is_connected = True
-        self._watch(select.EPOLLIN)
+        self._watch(select.POLLIN)
         self._on_open()
         self._send()
 
@@ -194,7 +195,7 @@ class Connection:
         if len(self._out) > UNSENT_BYTES_MAX:
             self._end(errno.ENOBUFS)
             return
-        self._watch(select.EPOLLIN | select.EPOLLOUT if self._out else select.EPOLLIN)
+        self._watch(select.POLLIN | select.POLLOUT if self._out else select.POLLIN)
 
     def _watch(self, mask: int) -> None:
         if mask != self._mask:

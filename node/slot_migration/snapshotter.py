@@ -11,9 +11,9 @@ from contextlib import asynccontextmanager
 import trio
 
 from gossip.slots import SlotSet
+from node.base.platform import unshared_bytes
 from node.keyspace.database import Database, count_in_slots
 from node.observe.log import Log
-from node.persistence.child import unshared_bytes
 from node.persistence.snapshot import SnapshotChild, SnapshotError, Snapshots
 from node.rdb.primitives import FieldExpiry
 from node.slot_migration.export import Export, Failed

@@ -53,7 +53,7 @@ class TlsSocket:
         return self._socket.fileno()
 
     def handshake(self) -> int:
-        """Advances the handshake; returns the epoll events to wait for, or 0 when it is done.
+        """Advances the handshake; returns the poll events to wait for, or 0 when it is done.
 
         Raises OSError on failure, after sending the peer the reason if the socket accepts it.
         """
@@ -72,8 +72,8 @@ class TlsSocket:
                 self._push()
             raise ConnectionAbortedError(handshake_failure(failed)) from None
         if not self._push():
-            return select.EPOLLOUT
-        return 0 if done else select.EPOLLIN
+            return select.POLLOUT
+        return 0 if done else select.POLLIN
 
     def peer(self) -> dict[str, Any]:
         """The peer's certificate in the ssl module's form; empty if none was requested."""

@@ -12,7 +12,7 @@ NODE = "import node.app.start; from node.commands import load_all; load_all()"
 CTL = "from ctl.cli import cli; cli({!r}, standalone_mode=False)"
 
 NODE_WITHOUT = """
-    asyncio click ctl difflib email http json msgpack multiprocessing prometheus_client rich unittest
+    asyncio click ctl difflib email http json msgpack multiprocessing prometheus_client psutil rich unittest
     gossip.sentinel gossip.testing node.persistence.aof.check node.rdb.check
     node.sentinel node.slot_migration.service
 """

@@ -140,6 +140,7 @@ def starts_of_ctl(fork: Callable[..., ForkedNode]) -> dict[str, Callable[..., An
     """What to put into ctl.execute.local.cluster, by name, so that it starts nodes of ours by `fork`."""
     from ctl.execute.local import processes
     from ctl.execute.local.forerunner import OWN_SERVER
+    from node.base.platform import birth_of
 
     running: list[ForkedNode] = []
 
@@ -150,7 +151,7 @@ def starts_of_ctl(fork: Callable[..., ForkedNode]) -> dict[str, Callable[..., An
         with log.open("ab") as output:
             node = fork(command[len(OWN_SERVER) :], output=output.fileno(), directory=Path.cwd())
         running.append(node)
-        return processes.Process(node.pid, processes._birth(node.pid) or "")
+        return processes.Process(node.pid, birth_of(node.pid) or "")
 
     @contextmanager
     def spawn_forks(_: None, nodes: Sequence[Sequence[str]], log: Path) -> Iterator[list[processes.Process]]:

@@ -45,8 +45,8 @@ def begin(command: Sequence[str]) -> Forking:
 
 
 def _unnamed_file() -> int:
-    """A file in memory; on disk if Python was built without `memfd_create`."""
-    if hasattr(os, "memfd_create"):
+    """A file in memory; on disk if Python has no `memfd_create`."""
+    if sys.platform == "linux" and hasattr(os, "memfd_create"):
         return os.memfd_create("complaints")
     from tempfile import TemporaryFile  # imported late, to keep start-up fast
 

@@ -1,8 +1,8 @@
 """Starts background processes that outlive ctl, and recognises them later.
 
 A process id alone is not enough: the system eventually reuses it, and a signal meant for a node would hit
-another process. So a process is identified by its id and its `birth`: the boot id and its start time in that
-boot, in clock ticks (field 22 of /proc/PID/stat). A zombie counts as gone.
+another process. So a process is identified by its id and its `birth`, which includes its start time.
+A zombie counts as gone.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from subprocess import DEVNULL, Popen
 import trio
 
 from ctl.execute.local.forerunner import Forking
+from node.base.platform import birth_of
 
 LOOK_EVERY_S = 0.02
 KILL_TIMEOUT_S = 5.0
@@ -35,7 +36,7 @@ def spawn(command: Sequence[str], log: Path) -> Process:
     with open(log, "ab", opener=partial(os.open, mode=0o640)) as output:
         process = Popen(command, stdin=DEVNULL, stdout=output, stderr=output, start_new_session=True)
     process.returncode = 0  # it outlives us, so Popen need not warn that nobody has waited for it
-    return Process(process.pid, _birth(process.pid) or "")
+    return Process(process.pid, birth_of(process.pid) or "")
 
 
 @contextmanager
@@ -55,7 +56,7 @@ def spawn_forks(forking: Forking, nodes: Sequence[Sequence[str]], log: Path) -> 
                 args = (arg for arguments in nodes for arg in arguments)
                 process.stdin.write(b"".join(os.fsencode(arg) + b"\0" for arg in args) + b"\0")
             pids = [int(process.stdout.readline() or 0) for _ in nodes]
-            yield [Process(pid, _birth(pid) or "") for pid in pids]
+            yield [Process(pid, birth_of(pid) or "") for pid in pids]
             with suppress(BrokenPipeError):  # all the nodes have already exited
                 process.stdin.write(bytes(len(nodes)))
     finally:
@@ -70,7 +71,7 @@ def spawn_forks(forking: Forking, nodes: Sequence[Sequence[str]], log: Path) -> 
 def is_running(process: Process) -> bool:
     with suppress(ChildProcessError):
         os.waitpid(process.pid, os.WNOHANG)
-    return process.birth != "" and _birth(process.pid) == process.birth
+    return process.birth != "" and birth_of(process.pid) == process.birth
 
 
 def send_signal(process: Process, number: signal.Signals) -> None:
@@ -103,14 +104,3 @@ async def _wait_gone(processes: list[Process], timeout_s: float) -> list[Process
             return processes
         await trio.sleep(LOOK_EVERY_S)
     return []
-
-
-def _birth(pid: int) -> str | None:
-    try:
-        stat = Path(f"/proc/{pid}/stat").read_text()
-        boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
-    except (FileNotFoundError, ProcessLookupError):
-        return None
-    # The name, field 2, is in parentheses and may contain anything, including spaces and parentheses.
-    state, *fields = stat.rpartition(")")[2].split()
-    return None if state in "ZX" else f"{boot}:{fields[18]}"

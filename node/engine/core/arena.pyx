@@ -11,11 +11,10 @@ segment that is not empty at the end of the cycle is reopened.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
-from posix.mman cimport (
-    MADV_DONTNEED, MAP_ANONYMOUS, MAP_FAILED, MAP_PRIVATE, PROT_READ, PROT_WRITE, madvise, mmap, munmap,
-)
+from posix.mman cimport MAP_ANONYMOUS, MAP_FAILED, MAP_PRIVATE, PROT_READ, PROT_WRITE, mmap, munmap
 
 from node.base.atomics cimport peek_pointer, peek_size, poke_pointer, poke_size
+from node.base.platform cimport discard_pages
 
 
 cdef extern from *:
@@ -236,7 +235,7 @@ cdef void _close_segment(Segment* segment) noexcept nogil:
     if _spare == NULL:
         _spare = segment
     else:
-        madvise(segment.start, SEGMENT_BYTES, MADV_DONTNEED)
+        discard_pages(segment.start, SEGMENT_BYTES)
         segment.next = _unused
         _unused = segment
 

@@ -32,6 +32,7 @@ from libc.string cimport memcpy
 
 from node.base.atomics cimport add_int64, peek_int64, peek_size, poke_size
 from node.base.parallel cimport CACHE_LINE_BYTES, THREADS_MAX, Mutex, is_parallel, lock, pthread_mutex_init, thread_number, unlock
+from node.base.platform cimport discard_pages, malloc_usable_size
 from node.engine.core.arena cimport (
     ARENA_BYTES_MAX, arena_allocate, arena_free, arena_held_bytes, arena_used_bytes, chunk_bytes, is_draining, is_in_arena,
     plan_draining,
@@ -42,13 +43,8 @@ from node.engine.core.bounds cimport bounded
 cdef extern from "<sys/mman.h>" nogil:
     void* mmap(void* address, size_t size, int protection, int flags, int fd, long offset)
     int munmap(void* address, size_t size)
-    int madvise(void* address, size_t size, int advice)
     void* MAP_FAILED
-    int PROT_READ, PROT_WRITE, MAP_PRIVATE, MAP_ANONYMOUS, MADV_DONTNEED
-
-
-cdef extern from "malloc.h" nogil:
-    size_t malloc_usable_size(void* memory)
+    int PROT_READ, PROT_WRITE, MAP_PRIVATE, MAP_ANONYMOUS
 
 
 cdef enum:
@@ -256,7 +252,7 @@ cdef void give_pages(char* start, size_t size) noexcept nogil:
     cdef size_t first = (<size_t> start + _system_page_bytes - 1) & ~(_system_page_bytes - 1)
     cdef size_t last = (<size_t> start + size) & ~(_system_page_bytes - 1)
     if last > first:
-        madvise(<void*> first, last - first, MADV_DONTNEED)
+        discard_pages(<void*> first, last - first)
 
 
 # The workers' free blocks

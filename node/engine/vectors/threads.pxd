@@ -2,6 +2,8 @@
 
 from cpython.ref cimport PyObject
 
+from node.base.platform cimport Alarm
+
 
 cdef extern from "<pthread.h>" nogil:
     ctypedef struct pthread_mutex_t:
@@ -23,6 +25,6 @@ cdef class Threads:
     cdef Work* _last
     cdef Work* _done
     cdef bint _ends
-    cdef readonly int alarm
+    cdef Alarm _alarm
 
     cdef void put(self, Work* work, object owner)

@@ -5,9 +5,11 @@ To wait for finished jobs, poll the file descriptor `alarm`. Handing a half-mill
 thread and being notified of its end took longer than the search itself.
 """
 
-import os
-
 from cpython.ref cimport Py_DECREF, Py_INCREF, PyObject
+from libc.errno cimport errno
+from libc.string cimport strerror
+
+from node.base.platform cimport close_alarm, create_alarm, reset_alarm, ring_alarm
 
 
 cdef extern from "<pthread.h>" nogil:
@@ -22,26 +24,27 @@ cdef extern from "<pthread.h>" nogil:
     int pthread_cond_destroy(pthread_cond_t* condition)
 
 
-cdef extern from "<sys/eventfd.h>" nogil:
-    int eventfd_write(int fd, unsigned long long value)
-
-
 cdef class Threads:
     """A first-in, first-out queue of jobs for worker threads."""
 
     def __cinit__(self):
         pthread_mutex_init(&self._lock, NULL)
         pthread_cond_init(&self._has_changed, NULL)
-        self.alarm = -1
+        self._alarm.fd = -1
 
     def __init__(self):
-        self.alarm = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
+        if create_alarm(&self._alarm):
+            raise OSError(errno, strerror(errno).decode())
 
     def __dealloc__(self):
-        if self.alarm >= 0:
-            os.close(self.alarm)
+        if self._alarm.fd >= 0:
+            close_alarm(&self._alarm)
         pthread_cond_destroy(&self._has_changed)
         pthread_mutex_destroy(&self._lock)
+
+    @property
+    def alarm(self):
+        return self._alarm.fd
 
     cdef void put(self, Work* work, object owner):
         """Queues a job. Keeps `owner` alive until `done` has returned it."""
@@ -73,17 +76,14 @@ cdef class Threads:
                 pthread_mutex_lock(&self._lock)
                 work.next = self._done
                 self._done = work
-                eventfd_write(self.alarm, 1)
+                ring_alarm(&self._alarm)
             pthread_mutex_unlock(&self._lock)
 
     def done(self):
         """Returns the owners of the jobs finished since the last call, and resets `alarm`."""
         cdef Work* work
         cdef list owners = []
-        try:
-            os.eventfd_read(self.alarm)
-        except BlockingIOError:
-            pass
+        reset_alarm(&self._alarm)
         pthread_mutex_lock(&self._lock)
         work = self._done
         self._done = NULL

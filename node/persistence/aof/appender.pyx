@@ -11,6 +11,8 @@ from node.client.output cimport iovec, move_output, view_output
 
 import os
 
+from node.base.platform import sync_data
+
 
 cdef extern from "<sys/uio.h>" nogil:
     ssize_t writev(int fd, const iovec* parts, int count)
@@ -47,7 +49,7 @@ cdef class Appender:
 
     def sync(self):
         """Returns once all data is on disk. May be called in a thread. Raises OSError."""
-        os.fdatasync(self.fd)
+        sync_data(self.fd)
 
     def close(self):
         os.close(self.fd)

@@ -10,9 +10,10 @@ from pathlib import Path
 import pytest
 
 from info_fields import info_fields
+from node.base.platform import unshared_bytes
 from node.observe.log import Log
 from node.persistence import child as module
-from node.persistence.child import ChildError, Forks, Reporter, unshared_bytes
+from node.persistence.child import ChildError, Forks, Reporter
 
 DEADLINE_S = 10.0
 

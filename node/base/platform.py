@@ -1,0 +1,209 @@
+"""The Python calls that differ between Linux and other systems. platform.pxd has those of C.
+
+The portable implementation is used outside Linux, or if the variable SHOAL_PORTABLE is set, as
+`make portable` does. docs/platforms.md lists what differs for users.
+"""
+
+from __future__ import annotations
+
+import os
+import select
+import socket
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Protocol
+
+IS_LINUX = sys.platform == "linux" and "SHOAL_PORTABLE" not in os.environ
+
+if sys.platform == "darwin":
+    TCP_KEEPIDLE = socket.TCP_KEEPALIVE
+else:
+    TCP_KEEPIDLE = socket.TCP_KEEPIDLE
+
+
+class Poller(Protocol):
+    """What we use of `select.epoll`. Events are POLLIN and POLLOUT; `fileno` is readable if there are any."""
+
+    def register(self, fd: int, events: int, /) -> None: ...
+    def modify(self, fd: int, events: int, /) -> None: ...
+    def unregister(self, fd: int, /) -> None: ...
+    def poll(self, timeout_s: float, /) -> list[tuple[int, int]]: ...
+    def fileno(self) -> int: ...
+    def close(self) -> None: ...
+
+
+if sys.platform == "linux" and IS_LINUX:  # the first condition is for the type checker
+    import fcntl
+
+    _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
+    _PR_SET_THP_DISABLE = 41
+    _STATE, _START_TIME, _ARG_START, _ARG_END = 0, 19, 45, 46  # in `_status_of`
+
+    def new_poller() -> Poller:
+        return select.epoll()
+
+    def nonblocking_socket(family: int) -> socket.socket:
+        return socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+
+    def nonblocking_pipe() -> tuple[int, int]:
+        return os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
+
+    def enlarge_pipe(pipe: int, size_bytes: int) -> None:
+        with suppress(OSError):  # above the user's limit: the pipe keeps its size
+            fcntl.fcntl(pipe, fcntl.F_SETPIPE_SZ, size_bytes)
+
+    def sync_data(fd: int) -> None:
+        os.fdatasync(fd)
+
+    def processor_count() -> int:
+        """How many this process may run on."""
+        return len(os.sched_getaffinity(0))
+
+    def disable_huge_pages() -> None:
+        """For this process and its children. Raises OSError."""
+        import ctypes  # ctl does without it
+
+        if ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_THP_DISABLE, *map(ctypes.c_ulong, (1, 0, 0, 0))):
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+
+    def show_command(args: Sequence[str]) -> None:
+        """Makes `ps` show `args` for this process, if they fit into the memory of its arguments."""
+        import ctypes
+
+        status = _status_of("self")
+        begin, end = int(status[_ARG_START]), int(status[_ARG_END])
+        shown = b"".join(os.fsencode(arg) + b"\0" for arg in args)
+        if 0 < len(shown) <= end - begin:
+            ctypes.memmove(begin, shown.ljust(end - begin, b"\0"), end - begin)
+
+    def resident_bytes() -> tuple[int, int]:
+        """Private and all resident memory; 0 while there is no descriptor to read them with."""
+        try:
+            statm = os.open("/proc/self/statm", os.O_RDONLY)  # three system calls; `open` makes nine
+        except OSError:
+            return 0, 0
+        try:
+            _, resident, shared, *_ = os.read(statm, 256).split()
+        finally:
+            os.close(statm)
+        return (int(resident) - int(shared)) * _PAGE_BYTES, int(resident) * _PAGE_BYTES
+
+    def unshared_bytes() -> int:
+        """The memory that this process has modified or no longer shares; 0 if the kernel does not say."""
+        with suppress(OSError), open("/proc/self/smaps_rollup", "rb") as file:
+            for line in file:
+                if line.startswith(b"Private_Dirty:"):
+                    return int(line.split()[1]) * 1024
+        return 0
+
+    def boot_id() -> str:
+        """Changes with every boot of the machine. Raises OSError."""
+        with open("/proc/sys/kernel/random/boot_id", "rb") as file:
+            return file.read().decode().strip()
+
+    def birth_of(pid: int) -> str | None:
+        """What tells a process from others that have had its id; None if it is gone or a zombie.
+
+        Cluster files record it. Unlike psutil's start time, it stays the same when the clock is set.
+        """
+        try:
+            status = _status_of(str(pid))
+            return None if status[_STATE] in b"ZX" else f"{boot_id()}:{int(status[_START_TIME])}"
+        except (FileNotFoundError, ProcessLookupError):
+            return None
+
+    def _status_of(process: str) -> list[bytes]:
+        """The fields after the name, which may contain anything, including spaces and parentheses."""
+        with open(f"/proc/{process}/stat", "rb") as stat:
+            return stat.read().rpartition(b")")[2].split()
+
+else:
+    import selectors
+
+    import psutil
+
+    _TO_SELECTOR = {
+        select.POLLIN: selectors.EVENT_READ,
+        select.POLLOUT: selectors.EVENT_WRITE,
+        select.POLLIN | select.POLLOUT: selectors.EVENT_READ | selectors.EVENT_WRITE,
+    }
+    _FROM_SELECTOR = {theirs: ours for ours, theirs in _TO_SELECTOR.items()}
+
+    class _SelectorPoller:
+        """On macOS the selector is a kqueue."""
+
+        def __init__(self) -> None:
+            self._selector = selectors.DefaultSelector()
+
+        def register(self, fd: int, events: int) -> None:
+            self._selector.register(fd, _TO_SELECTOR[events])
+
+        def modify(self, fd: int, events: int) -> None:
+            self._selector.modify(fd, _TO_SELECTOR[events])
+
+        def unregister(self, fd: int) -> None:
+            self._selector.unregister(fd)
+
+        def poll(self, timeout_s: float) -> list[tuple[int, int]]:
+            return [(key.fd, _FROM_SELECTOR[events]) for key, events in self._selector.select(timeout_s)]
+
+        def fileno(self) -> int:
+            return self._selector.fileno()
+
+        def close(self) -> None:
+            self._selector.close()
+
+    def new_poller() -> Poller:
+        return _SelectorPoller()
+
+    def nonblocking_socket(family: int) -> socket.socket:
+        made = socket.socket(family, socket.SOCK_STREAM)
+        made.setblocking(False)
+        return made
+
+    def nonblocking_pipe() -> tuple[int, int]:
+        ends = os.pipe()
+        for end in ends:
+            os.set_blocking(end, False)
+        return ends
+
+    def enlarge_pipe(pipe: int, size_bytes: int) -> None:
+        """The kernel chooses the size."""
+
+    def sync_data(fd: int) -> None:
+        os.fsync(fd)
+
+    def processor_count() -> int:
+        return os.cpu_count() or 1
+
+    def disable_huge_pages() -> None:
+        """Transparent huge pages are a feature of Linux."""
+
+    def show_command(args: Sequence[str]) -> None:
+        """`ps` goes on showing the command of the parent."""
+
+    def resident_bytes() -> tuple[int, int]:
+        """Private memory cannot be told apart at a low cost."""
+        try:
+            resident = psutil.Process().memory_info().rss
+        except (psutil.Error, OSError):
+            return 0, 0
+        return resident, resident
+
+    def unshared_bytes() -> int:
+        try:
+            return psutil.Process().memory_full_info().uss
+        except (psutil.Error, OSError):
+            return 0
+
+    def boot_id() -> str:
+        """It also changes when the clock is set."""
+        return f"booted-{psutil.boot_time():.0f}"
+
+    def birth_of(pid: int) -> str | None:
+        try:
+            process = psutil.Process(pid)
+            return None if process.status() == psutil.STATUS_ZOMBIE else f"{process.create_time():.6f}"
+        except (psutil.NoSuchProcess, psutil.AccessDenied):  # ours belong to this user
+            return None
