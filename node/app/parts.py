@@ -402,6 +402,7 @@ class Parts:
     def _services(self) -> list[object]:
         """The services that command handlers may ask for: see node.registry.spec."""
         return [
+            self.clock,
             self.cluster_access,
             self.modules,
             self.moving,

@@ -2,6 +2,8 @@
 
 from libc.stdint cimport INT64_MAX, int64_t
 
+from node.base.atomics cimport peek_int64
+
 
 cdef extern from "<time.h>" nogil:
     """
@@ -19,6 +21,9 @@ cdef extern from "<time.h>" nogil:
     int CLOCK_MONOTONIC "SHOAL_MONOTONIC", CLOCK_REALTIME
 
 
+cdef int64_t wall_offset_ns  # added to the wall clock in the whole process; see `Clock.set_offset`
+
+
 cdef inline int64_t now_ns() noexcept nogil:
     """Monotonic time, for measuring durations."""
     cdef timespec now
@@ -28,7 +33,12 @@ cdef inline int64_t now_ns() noexcept nogil:
 
 cdef inline timespec time_of_day() noexcept nogil:
     cdef timespec now
+    cdef int64_t offset_ns = peek_int64(&wall_offset_ns)
     clock_gettime(CLOCK_REALTIME, &now)
+    if offset_ns:
+        offset_ns += now.tv_nsec
+        now.tv_sec += <unsigned long long> offset_ns // 1000000000
+        now.tv_nsec = <unsigned long long> offset_ns % 1000000000
     return now
 
 

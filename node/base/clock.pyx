@@ -8,7 +8,7 @@ time, ignores steps of the wall clock, never goes backwards, and counts time in 
 The kernel keeps the wall clock at a constant offset from the boot clock, so a change in that offset is a step.
 """
 
-from node.base.atomics cimport poke_int64
+from node.base.atomics cimport peek_int64, poke_int64
 
 
 cdef extern from "<time.h>":
@@ -23,11 +23,15 @@ cdef inline int64_t _read_ns(int clock) noexcept nogil:
     return <int64_t> now.tv_sec * 1000000000 + now.tv_nsec
 
 
+cdef inline int64_t _unix_ns() noexcept nogil:
+    return _read_ns(CLOCK_REALTIME) + peek_int64(&wall_offset_ns)
+
+
 cdef class Clock:
     """`now_ms` is Unix time and `steady_ms` steady time, in milliseconds, as of the last update."""
 
     def __init__(self):
-        cdef int64_t before_ns = _read_ns(CLOCK_BOOTTIME), unix_ns = _read_ns(CLOCK_REALTIME)
+        cdef int64_t before_ns = _read_ns(CLOCK_BOOTTIME), unix_ns = _unix_ns()
         self._least_ns, self._most_ns = unix_ns - _read_ns(CLOCK_BOOTTIME), unix_ns - before_ns
         self.now_ms = self._latest_ms = unix_ns // MS
         self.on_step = []
@@ -42,7 +46,7 @@ cdef class Clock:
         return self.now_ms
 
     cdef int refresh(self) except -1 nogil:
-        cdef int64_t before_ns = _read_ns(CLOCK_BOOTTIME), unix_ns = _read_ns(CLOCK_REALTIME)
+        cdef int64_t before_ns = _read_ns(CLOCK_BOOTTIME), unix_ns = _unix_ns()
         cdef int64_t least_ns = unix_ns - _read_ns(CLOCK_BOOTTIME), most_ns = unix_ns - before_ns
         cdef int64_t now_ms = unix_ns // MS, stepped_ms = self.stepped_ms
         if self.is_stopped:
@@ -57,6 +61,11 @@ cdef class Clock:
             with gil:
                 self._stepped()
         return 0
+
+    def set_offset(self, int64_t offset_ms):
+        """Puts Unix time `offset_ms` ahead of the system's, for tests. Every clock of the process sees a step."""
+        poke_int64(&wall_offset_ns, offset_ms * MS)
+        self.refresh()
 
     def _stepped(self):
         for notify in self.on_step:

@@ -9,6 +9,7 @@ import time
 from typing import NoReturn
 
 from node.base import crash
+from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.faults import Faults
 from node.client.client import Client
@@ -29,7 +30,7 @@ from node.persistence.rdb import LoadError
 from node.persistence.reload import Reload
 from node.persistence.saving import SaveError, Saving
 from node.rdb.value import dump_payload
-from node.registry.args import NO_SUCH_KEY, SYNTAX, finite_float
+from node.registry.args import NO_SUCH_KEY, SYNTAX, finite_float, within
 from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, command
 from node.resp.encode import OK, array, error, simple
 from node.scripting.service import Scripting
@@ -44,6 +45,8 @@ _DENIED = (
 )
 _RELOAD_OPTIONS = (b"MERGE", b"NOFLUSH", b"NOSAVE")
 _DUMP_FRAME_BYTES = 11  # type, version and checksum of a DUMP payload
+_OFFSET_MS_MAX = 100 * 365 * 86_400_000  # Unix time in nanoseconds has to fit in 64 bits
+_BAD_OFFSET = b"ERR the clock can be ahead by 0 to %d milliseconds" % _OFFSET_MS_MAX
 
 SUBCOMMANDS = Subcommands(FAULT_SUBCOMMANDS, SUITE_SUBCOMMANDS)
 
@@ -52,7 +55,7 @@ SUBCOMMANDS = Subcommands(FAULT_SUBCOMMANDS, SUITE_SUBCOMMANDS)
     b"DEBUG", arity=-2, group="server", since="1.0.0", flags=ADMIN | NOSCRIPT | LOADING | STALE,
     complexity="Depends on the subcommand",
     needs=(
-        Config, Policy, Log, Saving, Reload, Aof, Faults, Scripting, Cron, ClusterAccess, Defrag,
+        Config, Policy, Log, Saving, Reload, Aof, Faults, Scripting, Cron, ClusterAccess, Defrag, Clock,
     ),
 )  # fmt: skip
 def debug(
@@ -67,14 +70,31 @@ def debug(
     cron: Cron,
     cluster: ClusterAccess,
     defrag: Defrag,
+    clock: Clock,
     client: Client,
     argv: list[bytes],
 ) -> bytes:
     """Inspects the server, or makes it misbehave for tests."""
     if not may_use(config[ENABLE_DEBUG_COMMAND], client.address):
         raise CommandError(_DENIED)
-    deps = DebugDeps(config, policy, log, saving, reload, aof, faults, scripting, cron, cluster, defrag)
+    deps = DebugDeps(
+        config, policy, log, saving, reload, aof, faults, scripting, cron, cluster, defrag, clock
+    )
     return SUBCOMMANDS.run(deps, client, argv)
+
+
+@SUBCOMMANDS.add(
+    b"CLOCK-OFFSET",
+    arity=3,
+    help=(
+        "CLOCK-OFFSET <milliseconds>",
+        "    Run this far ahead of the system's clock, for expiry times, TIME and stream IDs. Timeouts are",
+        "    not affected. 0 returns to the system's clock.",
+    ),
+)
+def _clock_offset(deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:
+    deps.clock.set_offset(within(argv[2], 0, _OFFSET_MS_MAX, _BAD_OFFSET))
+    return OK
 
 
 @SUBCOMMANDS.add(

@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple, TypeAlias
 
+from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.faults import Faults
 from node.client.client import Client
@@ -43,6 +44,7 @@ class DebugDeps(NamedTuple):
     cron: Cron
     cluster: ClusterAccess
     defrag: Defrag
+    clock: Clock
 
 
 Handler: TypeAlias = Callable[[DebugDeps, Client, list[bytes]], bytes]
