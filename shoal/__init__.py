@@ -1,3 +1,3 @@
-"""The installed commands. Shoal itself is in three packages: `node`, `gossip` and `ctl`."""
+"""The installed commands and the API for tests. Shoal itself is in `node`, `gossip` and `ctl`."""
 
 OF_SHOAL = True

@@ -27,7 +27,7 @@ def ctl() -> None:
 
 def _control(name: str) -> None:
     try:
-        _stop_at_foreign_packages()
+        stop_at_foreign_packages()
         from ctl.execute.local.forerunner import begin_for
 
         begin_for(sys.argv[1:])
@@ -46,7 +46,7 @@ def _control(name: str) -> None:
 
 def node() -> None:
     """`shoal-node`: one node."""
-    _stop_at_foreign_packages()
+    stop_at_foreign_packages()
     from node.__main__ import main
 
     main()
@@ -54,13 +54,14 @@ def node() -> None:
 
 def sentinel() -> None:
     """`shoal-sentinel`: `shoal-node --sentinel`, just as redis-sentinel is `redis-server --sentinel`."""
-    _stop_at_foreign_packages()
+    stop_at_foreign_packages()
     from node.__main__ import main
 
     main("--sentinel")
 
 
-def _stop_at_foreign_packages() -> None:
+def stop_at_foreign_packages() -> None:
+    """Exits with an explanation unless `ctl`, `node` and `gossip` are Shoal's."""
     for name in PACKAGES:
         try:
             package = import_module(name)

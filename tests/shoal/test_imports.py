@@ -18,6 +18,7 @@ NODE_WITHOUT = """
 """
 HELP_WITHOUT = "asyncio crcmod gossip hiredis node rich trio"
 STATUS_WITHOUT = "asyncio msgpack node.app node.dispatch node.net node.rdb node.values"
+TESTING_WITHOUT = "asyncio click ctl gossip node pytest trio shoal.testing.supervisor"
 
 
 def imported(code: str) -> set[str]:
@@ -37,6 +38,8 @@ def imported(code: str) -> set[str]:
             STATUS_WITHOUT,
             id="ctl-status",
         ),
+        pytest.param("import shoal.testing", "shoal.testing.link", TESTING_WITHOUT, id="testing"),
+        pytest.param("import shoal.pytest_plugin", "pytest", "ctl node shoal.testing trio", id="plugin"),
     ],
 )
 def test_a_start_imports_only_what_it_uses(code: str, needed: str, unneeded: str) -> None:

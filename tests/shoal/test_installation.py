@@ -17,6 +17,22 @@ from redis.cluster import RedisCluster
 ROOT = Path(__file__).parents[2]
 DEADLINE_S = 600.0  # a machine may be shared by many
 PIP = ("-m", "pip", "--disable-pip-version-check", "install", "--quiet")
+USERS_TEST = """
+import redis
+from shoal.testing import Node
+
+def test_api():
+    with Node() as node:
+        assert redis.Redis.from_url(node.url).ping()
+
+def test_fixtures(shoal_node, shoal_cluster, shoal_sentinel):
+    assert redis.Redis.from_url(shoal_node.url).ping()
+    assert redis.Sentinel(shoal_sentinel.addresses).master_for(shoal_sentinel.name).ping()
+    redis.RedisCluster.from_url(shoal_cluster.url).set("user:1", "Ada")
+    shoal_cluster.primary_of("user:1").kill()
+    shoal_cluster.settle()
+    assert redis.RedisCluster.from_url(shoal_cluster.url).get("user:1") == b"Ada"
+"""
 
 
 def run(*args: str | Path, cwd: Path) -> str:
@@ -67,12 +83,14 @@ def test_an_installed_shoal_serves_a_cluster(
 ) -> None:
     [package] = built.glob(kind)
     constraints = ("--constraint", str(ROOT / "constraints.txt"))
-    run(scratch / "python", *PIP, *constraints, package, cwd=tmp_path)
+    run(scratch / "python", *PIP, *constraints, package, "pytest", "redis", cwd=tmp_path)
     for foreign in ("node", "gossip", "ctl"):  # modules of the user's own, in the folder where they work
         (tmp_path / f"{foreign}.py").write_text("raise SystemExit('the wrong module')\n")
     run(scratch / "shoal-node", "--version", cwd=tmp_path)
     page = "from importlib.resources import files; print((files('ctl.render') / 'page/index.html').is_file())"
     assert run(scratch / "python", "-P", "-c", page, cwd=tmp_path).strip() == "True"
+    (tmp_path / "test_user.py").write_text(USERS_TEST)
+    assert "2 passed" in run(scratch / "pytest", "test_user.py", cwd=tmp_path)
     shape = ("--nodes", "3", "--replicas", "0", "--base-port", str(free_port()), "--yes")
     reported = run(scratch / "shoal", "cluster", "create", *shape, cwd=tmp_path)
     try:

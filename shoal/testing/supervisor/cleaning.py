@@ -1,0 +1,51 @@
+"""Empties a server, and finds out whether a test has changed more than its data."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from ctl.execute.fleet import Fleet
+from ctl.snapshot import Address, parse_info
+from node.resp.client import Reply, ReplyError
+
+_SETTINGS = (("CONFIG", "GET", "*"), ("ACL", "LIST"), ("MODULE", "LIST"), ("DEBUG", "FAULT", "STATUS"))
+_OF_ALL = (
+    ("DEBUG", "CLOCK-OFFSET", 0),
+    ("SCRIPT", "FLUSH"),
+    ("SLOWLOG", "RESET"),
+    ("ACL", "LOG", "RESET"),
+    ("CONFIG", "RESETSTAT"),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Condition:
+    """What `empty` does not restore."""
+
+    run_id: str
+    is_primary: bool
+    replicas: int
+    settings: list[Reply]
+
+
+async def condition_of(fleet: Fleet, server: Address) -> Condition:
+    """Raises LinkError, ReplyError."""
+    text, *settings = await _all(fleet, server, [("INFO", "server", "replication"), *_SETTINGS])
+    assert isinstance(text, bytes), text
+    info = parse_info(text.decode(errors="replace"))
+    return Condition(info["run_id"], info["role"] == "master", int(info["connected_slaves"]), settings)
+
+
+async def empty(fleet: Fleet, server: Address, condition: Condition) -> None:
+    """For a primary, this returns when its replicas are empty too. Raises LinkError, ReplyError."""
+    of_primary = (("FLUSHALL",), ("FUNCTION", "FLUSH"), ("WAIT", condition.replicas, 0))
+    await _all(fleet, server, [*(of_primary if condition.is_primary else ()), *_OF_ALL])
+
+
+async def _all(fleet: Fleet, server: Address, commands: Sequence[Sequence[str | int]]) -> list[Reply]:
+    replies = await fleet.pipeline(server, commands)
+    for reply in replies:
+        if isinstance(reply, ReplyError):
+            raise reply
+    return replies

@@ -1,0 +1,33 @@
+"""Reserves ports against other supervisors, which may start at the same moment.
+
+A TCP port is free between the search and the node's start, and again while a test has killed that node. So a
+supervisor binds the UDP port of the same number for as long as it lives. That needs no file, and no cleaning.
+"""
+
+from __future__ import annotations
+
+import random
+import socket
+from contextlib import ExitStack
+
+from ctl.errors import CtlError
+from ctl.execute.local.ports import taken
+from shoal.testing.setups import HOST
+
+FIRST, LAST = 20_000, 22_000  # with the bus ports, below the ephemeral ports of Linux and macOS
+
+
+def reserve(count: int, held: ExitStack) -> int:
+    """The first of `count` consecutive free ports, reserved until `held` closes. Raises CtlError."""
+    candidates = range(FIRST, LAST - count + 2, count)
+    for first in random.sample(candidates, len(candidates)):
+        with ExitStack() as markers:
+            try:
+                for port in range(first, first + count):
+                    markers.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind((HOST, port))
+            except OSError:
+                continue
+            if not taken(HOST, first, count):
+                held.push(markers.pop_all())
+                return first
+    raise CtlError(f"cannot find {count} consecutive free ports between {FIRST} and {LAST}")

@@ -1,0 +1,86 @@
+"""A primary with replicas and sentinels."""
+
+from __future__ import annotations
+
+from ctl.errors import CtlError
+from ctl.execute.fleet import Fleet
+from ctl.execute.local.forerunner import OWN_SERVER
+from ctl.execute.sentinel.convergence import wait_for_convergence
+from ctl.execute.sentinel.failover import fail_over
+from ctl.execute.sentinel.gather import Party, ask_sentinel
+from ctl.execute.sentinel.local import SentinelSpec, create_watched, watch_of
+from ctl.sentinels import SentinelSnapshot, SentinelView, primary_address
+from shoal.testing.setups import HOST, PRIMARY_NAME, TIMEOUT_S
+from shoal.testing.supervisor.rig import Rig, ignore
+
+DOWN_AFTER_MS = 2000
+FAILOVER_TIMEOUT_MS = 5000
+GLANCE_S = 1.0
+"""How long each look waits for the answers while a process is paused."""
+_SETTINGS = (
+    "ip", "port", "flags", "config-epoch", "quorum", "down-after-milliseconds", "failover-timeout",
+    "parallel-syncs", "num-slaves", "num-other-sentinels",
+)  # fmt: skip
+
+
+class SentinelRig(Rig):
+    def _port_count(self) -> int:
+        return 1 + sum(self._shape)
+
+    async def _create(self) -> None:
+        replicas, sentinels = self._shape
+        spec = SentinelSpec(
+            directory=self._directory,
+            host=HOST,
+            base_port=self._first_port,
+            sentinel_port=self._first_port + 1 + replicas,
+            replicas=replicas,
+            sentinels=sentinels,
+            name=PRIMARY_NAME,
+            quorum=sentinels // 2 + 1,
+            down_after_ms=DOWN_AFTER_MS,
+            failover_timeout_ms=FAILOVER_TIMEOUT_MS,
+            server=OWN_SERVER,
+            directives=self._directives,
+            credentials=self._credentials,
+        )
+        await create_watched(spec, ignore, timeout_s=TIMEOUT_S)
+
+    async def _topology(self, fleet: Fleet) -> object:
+        return [[view.primary.get(name) for name in _SETTINGS] for view in await self._views(fleet)]
+
+    async def settle(self, timeout_s: float) -> None:
+        async with self._party() as party:
+            await self._converged(party, timeout_s)
+
+    async def primary(self) -> int:
+        async with self._fleet() as fleet:
+            views = await self._views(fleet)
+        if not any(view.primary for view in views):
+            raise CtlError("no sentinel watches the primary")
+        return self._index(primary_address(views))
+
+    async def failover(self) -> int:
+        self._pristine = None
+        async with self._party() as party:
+            done = await fail_over(
+                party, await self._converged(party, TIMEOUT_S), ignore, timeout_s=TIMEOUT_S
+            )
+        return self._index(done.promoted)
+
+    async def _converged(self, party: Party, timeout_s: float) -> SentinelSnapshot:
+        servers, sentinels = len(self._responsive()), len(self._responsive(sentinels=True))
+        return await wait_for_convergence(
+            party, ignore, servers=servers, sentinels=sentinels, timeout_s=timeout_s
+        )
+
+    async def _views(self, fleet: Fleet) -> list[SentinelView]:
+        return [await ask_sentinel(fleet, each, PRIMARY_NAME) for each in self._responsive(sentinels=True)]
+
+    def _party(self) -> Party:
+        timeout_s = GLANCE_S if self._paused else TIMEOUT_S
+        servers, sentinels = (Fleet(self._credentials, timeout_s=timeout_s) for _ in range(2))
+        return Party(watch_of(self._record()), servers, sentinels)
+
+
+RIG = SentinelRig

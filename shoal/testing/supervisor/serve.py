@@ -1,0 +1,55 @@
+"""Answers the requests of `shoal.testing.link`, and cleans up when they end."""
+
+from __future__ import annotations
+
+import pickle
+import signal
+import socket
+from contextlib import suppress
+from importlib import import_module
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import trio
+
+from ctl.errors import CtlError
+from ctl.execute.fleet import allow_connections
+from node.resp.client import LinkError, ReplyError
+from shoal.testing.link import Error
+from shoal.testing.supervisor.rig import Rig
+
+_MODULES = {"node": "standalone", "cluster": "cluster", "sentinel": "sentinel"}
+
+
+def serve(kind: str, test: socket.socket) -> None:
+    """Returns when the test has closed the link or died, and nothing is left of the nodes."""
+    signal.signal(signal.SIGTERM, lambda *_: test.shutdown(socket.SHUT_RD))
+    allow_connections()
+    module = import_module(f"{__package__}.{_MODULES[kind]}")
+    with TemporaryDirectory(prefix="shoal-") as directory:
+        rig: Rig = module.RIG(Path(directory) / "nodes")
+        try:
+            with suppress(EOFError, ConnectionError, pickle.UnpicklingError), test.makefile("rb") as requests:
+                while True:
+                    method, args = pickle.load(requests)
+                    test.sendall(pickle.dumps(trio.run(_answer, rig, test, method, args)))
+        finally:
+            trio.run(rig.destroy)
+
+
+async def _answer(rig: Rig, test: socket.socket, method: str, args: tuple[object, ...]) -> object:
+    """The test sends nothing while it waits, so a readable socket means that it has gone."""
+    reply: object = Error("the nodes were stopped")
+
+    async def cancel_when_gone(scope: trio.CancelScope) -> None:
+        await trio.lowlevel.wait_readable(test)
+        scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(cancel_when_gone, nursery.cancel_scope)
+        try:
+            reply = await getattr(rig, method)(*args)
+        except (CtlError, LinkError, ReplyError) as error:  # without ctl's hints, which name its commands
+            reply = Error(str(error))
+        nursery.cancel_scope.cancel()
+    return reply

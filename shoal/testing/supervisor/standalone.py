@@ -1,0 +1,38 @@
+"""A single server without cluster mode."""
+
+from __future__ import annotations
+
+from ctl.execute.create import choose_ports
+from ctl.execute.fleet import Fleet
+from ctl.execute.local import cluster as local
+from ctl.execute.local import ports
+from ctl.execute.local.cluster import LocalCluster, LocalNode
+from ctl.execute.local.forerunner import OWN_SERVER
+from ctl.execute.local.node_conf import render_server
+from shoal.testing.setups import HOST
+from shoal.testing.supervisor.rig import Rig, ignore
+
+
+class StandaloneRig(Rig):
+    def _port_count(self) -> int:
+        return 1
+
+    async def _create(self) -> None:
+        [port] = choose_ports(HOST, self._first_port, 1, ports.SERVERS, ignore)
+        record = LocalCluster(self._directory, HOST, OWN_SERVER, (LocalNode(port),), "ready", True)
+        local.lay_out(
+            record,
+            lambda node: render_server(HOST, port, record.node_directory(node), self._directives, None, None),
+        )
+        await self._start_again([port])
+
+    async def _topology(self, _fleet: Fleet) -> None:
+        """A single server has none."""
+
+    async def settle(self, timeout_s: float) -> None:
+        record = self._record()
+        async with Fleet(self._credentials, timeout_s=timeout_s) as fleet:
+            await local.wait_ready(record, record.nodes, fleet, timeout_s=timeout_s)
+
+
+RIG = StandaloneRig
