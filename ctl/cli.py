@@ -10,6 +10,7 @@ import json
 import platform
 import sys
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import nullcontext
 from difflib import get_close_matches
 from importlib import import_module
 from keyword import iskeyword
@@ -20,6 +21,7 @@ from click.shell_completion import CompletionItem, get_completion_class
 
 from ctl.commands.option_names import meant_options
 from ctl.errors import EXIT_INTERRUPTED, EXIT_STATUSES
+from ctl.render.console import say
 from ctl.text import one_line, without_urls
 
 CLUSTER_VERBS = {
@@ -186,7 +188,8 @@ def _print_usage_error(error: click.UsageError, *, as_json: bool) -> None:
     if as_json:
         click.echo(json.dumps({"error": text, "hint": hint, "status": error.exit_code}))
     else:
-        click.echo(f"ctl: {one_line(text)}\n     {hint}", err=True)
+        with error.ctx.scope(cleanup=False) if error.ctx else nullcontext():
+            say(f"ctl: {one_line(text)}\n     {hint}", err=True)
 
 
 class LazyGroup(click.Group):
@@ -282,7 +285,7 @@ class Program(click.Group):
         try:
             return super().invoke(ctx)
         except KeyboardInterrupt:
-            click.echo("ctl: interrupted", err=True)
+            say("ctl: interrupted", err=True)
             ctx.exit(EXIT_INTERRUPTED)
 
 

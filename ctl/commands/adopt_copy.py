@@ -24,7 +24,7 @@ from ctl.execute.local import ports
 from ctl.execute.local.adopt import Adopted, adopt_folders, adopt_local, without_data
 from ctl.execute.local.cluster import LocalCluster
 from ctl.render import machine
-from ctl.render.console import say
+from ctl.render.console import as_typed, say
 from ctl.render.formatting import plural
 
 EMPTY = "their keys were only in memory. Run `ctl cluster call save` before you copy the files."
@@ -102,4 +102,4 @@ def _print_adopted(adopted: Sequence[Adopted], next_steps: Sequence[str], *, as_
     for each in adopted:
         say(f"{each.location}  {each.node_id}  (was {each.former_id[:8]})")
     for line in next_steps:
-        say(line)
+        say(as_typed(line))

@@ -39,7 +39,7 @@ from ctl.plan.progress import ChangeEvent, OnChangeEvent, Progress
 from ctl.render import machine, sentinel
 from ctl.render.change import outcome_line, plan_document, print_plan
 from ctl.render.change_page import change_page
-from ctl.render.console import say, stderr, stdout
+from ctl.render.console import as_typed, say, stderr, stdout
 from ctl.render.formatting import duration, plural
 from ctl.render.progress import progress_with_notes
 from ctl.sentinels import WatchedSnapshot
@@ -225,7 +225,7 @@ def _show_only(change: Change, terms: Terms) -> None:
         return
     print_plan(stdout(), change)
     if terms.out is not None:
-        say(f"written to {terms.out}; run it with `{terms.program} apply {terms.out}`")
+        say(as_typed(f"written to {terms.out}; run it with `{terms.program} apply {terms.out}`"))
 
 
 def write_plan(path: Path, change: Change) -> None:

@@ -29,7 +29,7 @@ from ctl.execute.fleet import Credentials, Fleet, allow_connections, primary_exc
 from ctl.execute.gather import gather
 from ctl.execute.local.cluster import LocalCluster, load, require_original
 from ctl.execute.tls import TlsOptions
-from ctl.render.console import say
+from ctl.render.console import as_typed, say
 from ctl.snapshot import FEW_NODES, Address, ClusterSnapshot
 from ctl.text import one_line, without_urls
 
@@ -72,6 +72,9 @@ class Verb(click.Command):
                 help="Accepted, but this command never asks.",
             )
             self.params.append(never_asks)
+
+    def get_help(self, ctx: click.Context) -> str:
+        return as_typed(super().get_help(ctx))
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Lists the verb's own options before the shared ones."""
@@ -392,7 +395,7 @@ async def _interruptible(function: Callable[[], Awaitable[Result]], ends: Sequen
                     await trio.sleep(STOPPING_NOTICE_S)
                     with suppress(OSError):  # the terminal may be gone
                         # Not click.echo, which bypasses a progress display and would write into its line.
-                        print(STOPPING, file=sys.stderr)
+                        print(as_typed(STOPPING), file=sys.stderr)
 
             nursery.start_soon(cancel_on_interrupt)
             with scope:

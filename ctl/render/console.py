@@ -5,6 +5,7 @@ All terminal control characters are escaped here, except rich's own colour codes
 
 from __future__ import annotations
 
+import re
 import sys
 from typing import TYPE_CHECKING
 
@@ -16,11 +17,19 @@ if TYPE_CHECKING:
     from rich.console import Console
 
 PIPE_WIDTH = 10_000
+PROGRAM = re.compile(r"^ctl(?=: )|(?<![\w/.-])ctl(?= (?:cluster|sentinel|drill|simulate|node|completion)\b)")
+"""The program's name before a message, or in a command that a hint suggests."""
+
+
+def as_typed(text: str) -> str:
+    """Hints are written with `ctl`; this names the command `shoal` if the user typed that."""
+    ctx = click.get_current_context(silent=True)
+    return PROGRAM.sub("shoal", text) if ctx and ctx.find_root().info_name == "shoal" else text
 
 
 def say(text: str, *, err: bool = False) -> None:
-    """Prints lines as they are, without colours."""
-    click.echo(shown(text), err=err)
+    """Prints lines without colours. Standard output may be data, so only messages go through `as_typed`."""
+    click.echo(shown(as_typed(text) if err else text), err=err)
 
 
 def stdout() -> Console:

@@ -6,20 +6,39 @@ from collections.abc import Iterable
 
 from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
-from rich.text import Text
+from rich.text import Span, Text
 
+from ctl.render.console import PROGRAM, as_typed
 from ctl.text import shown
 
 
 class CleanConsole(Console):
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
+        if isinstance(renderable, Text):
+            renderable = _as_typed(renderable)
         for segment in super().render(renderable, options):
             yield segment if segment.control else Segment(shown(segment.text), segment.style)
 
 
+def _as_typed(text: Text) -> Text:
+    """`as_typed` for text with styles, before it is wrapped."""
+    plain = as_typed(text.plain)
+    if plain == text.plain:
+        return text
+    ends = [found.end() for found in PROGRAM.finditer(text.plain)]
+    growth = (len(plain) - len(text)) // len(ends)
+
+    def moved(offset: int) -> int:
+        return offset + growth * sum(end <= offset for end in ends)
+
+    typed = text.blank_copy(plain)
+    typed.spans = [Span(moved(start), moved(end), style) for start, end, style in text.spans]
+    return typed
+
+
 def warn(console: Console, text: str) -> None:
     """Prints a warning after a `!` mark, wrapped and indented if it is long."""
-    lines = Text(text, style="yellow").wrap(console, max(console.width - 5, 10))
+    lines = Text(as_typed(text), style="yellow").wrap(console, max(console.width - 5, 10))
     for number, line in enumerate(lines):
         line.rstrip()
         console.print(Text("     " if number else "  !  ", style="yellow").append(line))

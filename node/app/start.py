@@ -21,6 +21,9 @@ from node.net.listen import ListenError
 from node.observe.internal_errors import log_internal_error
 from node.observe.log import open_log
 
+# Tools take the first number, or the third word, for Redis's version. The slash keeps the ctl of 0.5 from
+# expecting that version after an upgrade: it cannot read the line, and then upgrades without checking.
+VERSION = f"Shoal/Redis server v={REDIS_VERSION} shoal_version={SHOAL_VERSION} bits=64"
 USAGE = """\
 Usage: shoal-node [/path/to/node.conf] [options] [-]
        shoal-node - (read the configuration from standard input)
@@ -53,7 +56,7 @@ def start(argv: list[str]) -> int:
     try:
         arguments = parse_arguments(argv)
         if arguments.version:
-            print(f"Shoal server v={SHOAL_VERSION} redis_version={REDIS_VERSION} bits=64")
+            print(VERSION)
             return 0
         if arguments.help:
             print(USAGE, end="")

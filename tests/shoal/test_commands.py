@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+import trio
+
+from ctl.execute.local.versions import version_of
+from node.base.version import REDIS_VERSION, SHOAL_VERSION
 
 BIN = Path(sys.executable).parent
 
@@ -26,6 +31,32 @@ def test_both_names_do_the_same() -> None:
     assert ours.returncode == short.returncode == 0
     assert ours.stdout.startswith("Usage: shoal cluster ")
     assert ours.stdout.replace("shoal cluster", "ctl cluster") == short.stdout
+
+
+@pytest.mark.parametrize("command", ["shoal", "ctl"])
+def test_hints_name_the_command_that_was_typed(command: str, tmp_path: Path) -> None:
+    failed = run(command, "cluster", "status", "--dir", str(tmp_path)).stderr
+    assert failed.startswith(f"{command}: no cluster in {tmp_path}\n     `{command} cluster create` makes")
+    mistaken = run(command, "cluster", "failover").stderr
+    assert mistaken.startswith(f"{command}: ")
+    assert f"For example: `{command} cluster failover 7003`" in mistaken
+    assert (
+        f"Example:\n    {command} cluster failover 7003" in run(command, "cluster", "failover", "-h").stdout
+    )
+
+
+def test_tools_read_the_version_of_redis_and_ctl_reads_that_of_shoal() -> None:
+    line = run("shoal-node", "--version").stdout
+    assert re.findall(r"\d+(?:\.\d+)+", line)[0] == REDIS_VERSION  # pytest-redis
+    assert line.split()[2] == f"v={REDIS_VERSION}"
+    assert f"Redis server v={REDIS_VERSION} " in line
+    assert not re.match(r"(\w+) server v=(\S+)", line)  # the ctl of 0.5 would expect this version in INFO
+    assert trio.run(version_of, [str(BIN / "shoal-node")]) == f"shoal {SHOAL_VERSION}"
+
+
+def test_ctl_reads_the_version_of_an_earlier_release() -> None:
+    earlier = [sys.executable, "-c", "print('Shoal server v=0.5.0 redis_version=8.8.0 bits=64')"]
+    assert trio.run(version_of, earlier) == "shoal 0.5.0"
 
 
 @pytest.mark.parametrize("command", ["shoal", "ctl", "shoal-node"])

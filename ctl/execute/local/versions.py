@@ -19,7 +19,8 @@ from ctl.plan.steps import Note, OnEvent
 from ctl.snapshot import Address, ClusterSnapshot
 
 ANSWER_TIMEOUT_S = 20.0
-_VERSION = re.compile(rb"(\w+) server v=(\S+)")
+_VERSION = re.compile(rb"(\w+)(?: server v|/Redis server .* shoal_version)=(\S+)")
+"""`Valkey server v=9.1.0`, as Shoal had it up to 0.5; `Shoal/Redis server v=8.8.0 shoal_version=…`."""
 
 
 async def version_of(server: Sequence[str]) -> str | None:
