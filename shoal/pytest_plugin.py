@@ -45,7 +45,7 @@ def shoal_cluster(_shoal_setups: dict[type, Any]) -> Cluster:
     """An empty, healthy cluster of three primaries and three replicas: a `shoal.testing.Cluster`."""
     from shoal.testing import Cluster
 
-    return _fresh(_shoal_setups, Cluster())
+    return _fresh(_shoal_setups, Cluster(proxy=True))
 
 
 @pytest.fixture

@@ -146,19 +146,37 @@ class Node(Setup, Server):
 
 
 class Cluster(Setup):
-    """A cluster of `shards` primaries with `replicas` replicas each. `port` is the first of their ports."""
+    """A cluster of `shards` primaries with `replicas` replicas each. `port` is the first of their ports.
+
+    With `proxy`, the next port serves the whole cluster as one server, with unsharded databases 1 to 15.
+    """
 
     def __init__(
-        self, *, shards: int = 3, replicas: int = 1, config: Config | None = None, port: int | None = None
+        self,
+        *,
+        shards: int = 3,
+        replicas: int = 1,
+        proxy: bool = False,
+        config: Config | None = None,
+        port: int | None = None,
     ) -> None:
         if shards < 1 or replicas < 0:
             raise ValueError("a cluster needs at least 1 shard, and at least 0 replicas")
-        super().__init__("cluster", (shards, replicas), shards * (replicas + 1), config, port)
+        count = shards * (replicas + 1)
+        super().__init__("cluster", (count, replicas, proxy), count, config, port)
+        self._has_proxy = proxy
 
     @property
     def url(self) -> str:
         """The URL of a node without a fault, for a client that knows clusters."""
         return self._server("any_intact").url
+
+    @property
+    def proxy_url(self) -> str:
+        """The URL of the whole cluster, for a client that knows no clusters. It needs `proxy=True`."""
+        if not self._has_proxy:
+            raise Error("this Cluster has no proxy port: create it with proxy=True")
+        return str(self._ask("url", len(self._servers)))
 
     @property
     def nodes(self) -> tuple[Server, ...]:

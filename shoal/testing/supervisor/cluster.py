@@ -17,6 +17,7 @@ from ctl.execute.runner import run
 from ctl.plan.convergence import unmet_condition
 from ctl.plan.drill import Drill
 from ctl.plan.failover import plan_failover
+from ctl.plan.proxy import proxy_directives
 from ctl.plan.steps import Await, Plan, Stage
 from ctl.snapshot import Address, ClusterSnapshot, Member
 from gossip.slots import SLOT_COUNT, SlotSet, key_slot
@@ -28,24 +29,30 @@ PARTITION_S = (FOR_MS_MAX - faults.LONGER_MS) / 1000
 
 
 class ClusterRig(Rig):
-    DEFAULTS = Rig.DEFAULTS | {"cluster-node-timeout": "2000"}
+    """With a proxy port, that is the port after those of the nodes."""
 
     def __init__(self, directory: Path) -> None:
         super().__init__(directory)
         self._members: tuple[Member, ...] = ()  # as created: for their ids and addresses
         self._cut_off: set[Address] = set()
 
+    def _defaults(self) -> dict[str, str]:
+        node_count, _, has_proxy = self._shape
+        proxy = proxy_directives(self._first_port + node_count, tls=False) if has_proxy else {}
+        return {**super()._defaults(), "cluster-node-timeout": "2000", **proxy}
+
     def _port_count(self) -> int:
-        shards, replicas = self._shape
-        return shards * (replicas + 1)
+        node_count, _, has_proxy = self._shape
+        return node_count + has_proxy
 
     async def _create(self) -> None:
+        node_count, replicas, _ = self._shape
         spec = LocalSpec(
             directory=self._directory,
             host=HOST,
             base_port=self._first_port,
-            node_count=self._port_count(),
-            replicas=self._shape[1],
+            node_count=node_count,
+            replicas=replicas,
             server=OWN_SERVER,
             directives=self._directives,
             credentials=self._credentials,
@@ -100,7 +107,7 @@ class ClusterRig(Rig):
         return self._index(planned.replica.address)
 
     async def reshard(self, slots: Sequence[int], index: int) -> None:
-        # Imported late: they would add a tenth to the time of a start.
+        # Imported late: a start does not need them.
         from ctl.execute.change import Where, run_change
         from ctl.plan.change import Change, Roster
         from ctl.plan.reshard import plan_reshard
@@ -159,6 +166,3 @@ def _unmet_among_them(snapshot: ClusterSnapshot) -> str | None:
         for view in snapshot.views
     )
     return unmet_condition(ClusterSnapshot(views, snapshot.unreachable))
-
-
-RIG = ClusterRig

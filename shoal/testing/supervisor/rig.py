@@ -37,9 +37,7 @@ def ignore(_event: object) -> None:
 
 
 class Rig(ABC):
-    """`directory` is for ctl's record and the nodes' files. `DEFAULTS` yield to the test's directives."""
-
-    DEFAULTS = {"save": "", "shutdown-on-sigterm": "save", "enable-debug-command": "local"}
+    """`directory` is for ctl's record and the nodes' files. `_shape` has the numbers of its setup."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -53,6 +51,10 @@ class Rig(ABC):
         self._offset_ms = 0
 
     # What differs between setups
+
+    def _defaults(self) -> dict[str, str]:
+        """Directives, unless the test gives others."""
+        return {"save": "", "shutdown-on-sigterm": "save", "enable-debug-command": "local"}
 
     @abstractmethod
     def _port_count(self) -> int: ...
@@ -72,9 +74,9 @@ class Rig(ABC):
 
     async def start(self, options: Sequence[str], first_port: int | None, *shape: int) -> None:
         self._shape = shape
-        self._directives = tuple((self.DEFAULTS | dict(parse_options(options, ()))).items())
-        self._credentials = credentials_of(Credentials(), self._directives)
         self._first_port = reserve(self._port_count(), self._reserved) if first_port is None else first_port
+        self._directives = tuple((self._defaults() | dict(parse_options(options, ()))).items())
+        self._credentials = credentials_of(Credentials(), self._directives)
         await self._renew()
 
     async def reset(self) -> None:

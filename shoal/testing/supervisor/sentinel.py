@@ -81,6 +81,3 @@ class SentinelRig(Rig):
         timeout_s = GLANCE_S if self._paused else TIMEOUT_S
         servers, sentinels = (Fleet(self._credentials, timeout_s=timeout_s) for _ in range(2))
         return Party(watch_of(self._record()), servers, sentinels)
-
-
-RIG = SentinelRig

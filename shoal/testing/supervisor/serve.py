@@ -6,7 +6,6 @@ import pickle
 import signal
 import socket
 from contextlib import suppress
-from importlib import import_module
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -16,18 +15,20 @@ from ctl.errors import CtlError
 from ctl.execute.fleet import allow_connections
 from node.resp.client import LinkError, ReplyError
 from shoal.testing.link import Error
+from shoal.testing.supervisor.cluster import ClusterRig
 from shoal.testing.supervisor.rig import Rig
+from shoal.testing.supervisor.sentinel import SentinelRig
+from shoal.testing.supervisor.standalone import StandaloneRig
 
-_MODULES = {"node": "standalone", "cluster": "cluster", "sentinel": "sentinel"}
+_RIGS: dict[str, type[Rig]] = {"node": StandaloneRig, "cluster": ClusterRig, "sentinel": SentinelRig}
 
 
 def serve(kind: str, test: socket.socket) -> None:
     """Returns when the test has closed the link or died, and nothing is left of the nodes."""
     signal.signal(signal.SIGTERM, lambda *_: test.shutdown(socket.SHUT_RD))
     allow_connections()
-    module = import_module(f"{__package__}.{_MODULES[kind]}")
     with TemporaryDirectory(prefix="shoal-") as directory:
-        rig: Rig = module.RIG(Path(directory) / "nodes")
+        rig = _RIGS[kind](Path(directory) / "nodes")
         try:
             with suppress(EOFError, ConnectionError, pickle.UnpicklingError), test.makefile("rb") as requests:
                 while True:

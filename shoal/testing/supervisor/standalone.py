@@ -33,6 +33,3 @@ class StandaloneRig(Rig):
         record = self._record()
         async with Fleet(self._credentials, timeout_s=timeout_s) as fleet:
             await local.wait_ready(record, record.nodes, fleet, timeout_s=timeout_s)
-
-
-RIG = StandaloneRig

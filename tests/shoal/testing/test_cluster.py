@@ -35,7 +35,7 @@ def read(cluster: Cluster) -> object:
 @pytest.fixture(scope="module")
 def shared(free_run: Callable[[int], int]) -> Iterator[Cluster]:
     """A busy machine causes no fail-over in it."""
-    with Cluster(port=free_run(6), config={"cluster-node-timeout": 15_000}) as cluster:
+    with Cluster(port=free_run(7), proxy=True, config={"cluster-node-timeout": 15_000}) as cluster:
         yield cluster
 
 
@@ -50,6 +50,16 @@ def test_it_knows_who_has_a_key(cluster: Cluster) -> None:
     assert cluster.slot_of(KEY) == cluster.slot_of(KEY.encode()) == 10778
     assert write(cluster) is cluster.nodes[1]
     assert [ask(replica, "DBSIZE") for replica in cluster.replicas_of(KEY)] == [1]
+
+
+def test_the_proxy_port_follows_those_of_the_nodes(cluster: Cluster) -> None:
+    port = cluster.nodes[-1].port + 1
+    assert cluster.proxy_url == f"redis://127.0.0.1:{port}"
+    for node in cluster.nodes:
+        with redis.Redis.from_url(node.url) as client:
+            assert client.config_get("cluster-proxy-port") == {"cluster-proxy-port": str(port)}
+    with pytest.raises(Error, match="proxy=True"):
+        _ = Cluster().proxy_url
 
 
 def test_reset_empties_primaries_and_replicas_without_a_restart(cluster: Cluster) -> None:
