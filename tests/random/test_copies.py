@@ -11,7 +11,7 @@ import pytest
 from forked import ForkedNode
 from random_commands.clients import PATIENT, Turn, turns
 from random_commands.copies import REPLICA, CheckError, Nodes, Standalone, Start
-from random_commands.moving_slot import Cluster, turns_with_migration
+from random_commands.moving_slot import Cluster, Unsharded, turns_with_migration
 from random_commands.nodes import Node
 from random_commands.search import Search
 from random_commands.seeds import seeds
@@ -19,6 +19,11 @@ from random_commands.seeds import seeds
 COMMANDS_PER_SEED = 4000
 WORKERS = ("--worker-threads", "3")
 MAX = 2**63 - 1
+MAKE_TURNS = {
+    Standalone: turns,
+    Cluster: turns_with_migration,
+    Unsharded: partial(turns_with_migration, prefix=b""),
+}
 
 
 @pytest.fixture(scope="module")
@@ -53,10 +58,12 @@ def written(*lines: str) -> list[Turn]:
 @pytest.mark.parametrize(
     ("kind", "arguments", "commands_by_default", "share"),
     [
-        pytest.param(Standalone, (), 28_000, 0.55, id="standalone"),
+        pytest.param(Standalone, (), 28_000, 0.45, id="standalone"),
         pytest.param(Standalone, WORKERS, 8000, 0.2, id="standalone with workers"),
         pytest.param(Cluster, (), 8000, 0.2, id="moving slot"),
         pytest.param(Cluster, WORKERS, 4000, 0.05, id="moving slot with workers"),
+        pytest.param(Unsharded, (), 4000, 0.05, id="unsharded database"),
+        pytest.param(Unsharded, WORKERS, 4000, 0.05, id="unsharded database with workers"),
     ],
 )
 def test_copies_are_equal_after_random_commands(
@@ -67,7 +74,7 @@ def test_copies_are_equal_after_random_commands(
     commands_by_default: int,
     share: float,
 ) -> None:
-    make_turns = turns_with_migration if kind is Cluster else turns
+    make_turns = MAKE_TURNS[kind]
     with closing(Search(partial(kind, start, *arguments))) as search:
         for seed in seeds(commands_by_default, COMMANDS_PER_SEED, share):
             sent = make_turns(seed, COMMANDS_PER_SEED)

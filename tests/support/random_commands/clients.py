@@ -143,9 +143,10 @@ def _round(rng: random.Random, generator: Generator, steps: Iterator[Step], pref
 
 
 class Clients:
-    """Each client connects when it first sends something."""
+    """Each client connects when it first sends something, and starts in `database`."""
 
-    def __init__(self, primary: Node, replica: Node) -> None:
+    def __init__(self, primary: Node, replica: Node, database: int) -> None:
+        self._database = database
         self._primary = primary
         self._replica = replica
         self._wires: dict[str, Wire] = {}
@@ -180,6 +181,8 @@ class Clients:
     def _connect(self, actor: str, kind: str) -> None:
         node = self._replica if kind == READER else self._primary
         wire = self._wires[actor] = Wire(node.port, node.log)
+        if self._database:
+            wire.call(b"SELECT", b"%d" % self._database)
         if kind in (BLOCKED, SLOW, LEAVER, LISTENER):
             self._unheard.append(wire.call(b"CLIENT", b"ID")[1:-2])
             wire.socket.setblocking(False)

@@ -83,9 +83,12 @@ def is_synced(replica: Node) -> bool:
 class Nodes(ABC):
     """A primary with a replica, and a third node. They serve one run after the other, until one fails."""
 
+    database = 0
+    """The one in which clients start."""
+
     def __init__(self, primary: Node, replica: Node, other: Node) -> None:
         self.primary, self.replica, self.other = self.all = primary, replica, other
-        self._clients = Clients(primary, replica)
+        self._clients = Clients(primary, replica, self.database)
 
     def quick_checks(self) -> Iterator[Check]:
         """The copies that are compared at each checkpoint, and first at the end."""

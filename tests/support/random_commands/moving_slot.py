@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from functools import partial
 from itertools import combinations
 
-from gossip.slots import key_slot
+from gossip.slots import database_slot, key_slot
 from random_commands.clients import Turn, turns
 from random_commands.copies import WITH_AOF, Check, Nodes, Start, compare, compare_replayed, compare_rewritten
 from random_commands.data_set import DataSet, read_data_set
@@ -26,14 +26,13 @@ IN_CLUSTER = (
     *("--cluster-enabled", "yes", "--cluster-databases", "16", "--cluster-allow-replica-migration", "no"),
     *("--cluster-node-timeout", "3600000", "--slot-migration-max-pause", "60000"),
 )
-_SLOT = key_slot(TAG)
 _ENDS = (b"success", b"failed", b"cancelled")
 _FLUSHES = frozenset((b"FLUSHALL", b"FLUSHDB", b"SWAPDB"))
 
 
-def turns_with_migration(seed: int, request_count: int) -> list[Turn]:
+def turns_with_migration(seed: int, request_count: int, prefix: bytes = TAG) -> list[Turn]:
     """The slot starts to move at a random point. No flush follows, since that would end the migration."""
-    every = turns(seed, request_count, prefix=TAG)
+    every = turns(seed, request_count, prefix=prefix)
     start = random.Random(seed).randrange(len(every))
     rest = [turn for turn in every[start:] if not any(map(_FLUSHES.intersection, turn.requests))]
     return [*every[:start], Turn(MIGRATION, []), *rest]
@@ -41,6 +40,8 @@ def turns_with_migration(seed: int, request_count: int) -> list[Turn]:
 
 class Cluster(Nodes):
     """The seed chooses the protocol: Redis's, in which the target pulls the slot, or Valkey's."""
+
+    slot = key_slot(TAG)
 
     def __init__(self, start: Start, *arguments: str) -> None:
         arguments = (*WITH_AOF, *IN_CLUSTER, *arguments)
@@ -50,9 +51,9 @@ class Cluster(Nodes):
 
     def connect(self) -> None:
         super().connect()
-        self.primary.call(b"CLUSTER", b"ADDSLOTS", b"%d" % _SLOT)  # so it refuses keys without the tag
+        self.primary.call(b"CLUSTER", b"ADDSLOTS", b"%d" % self.slot)  # so it refuses keys without the tag
         self.other.call(
-            b"CLUSTER", b"ADDSLOTSRANGE", *(b"%d" % end for end in (0, _SLOT - 1, _SLOT + 1, 16_383))
+            b"CLUSTER", b"ADDSLOTSRANGE", *(b"%d" % end for end in (0, self.slot - 1, self.slot + 1, 16_383))
         )
         for node, met in combinations(self.all, 2):
             node.call(b"CLUSTER", b"MEET", *met.address)
@@ -92,7 +93,7 @@ class Cluster(Nodes):
 
     def _start_moving(self, source: Node, target: Node) -> None:
         source.call(b"DEBUG", b"SLOTMIGRATION", b"PREVENT-PAUSE", b"1")
-        before, slots = _last_migration(source).get(b"name"), [b"%d" % _SLOT] * 2
+        before, slots = _last_migration(source).get(b"name"), [b"%d" % self.slot] * 2
         if self._is_pulled:
             target.call(b"CLUSTER", b"MIGRATION", b"IMPORT", *slots)
         else:
@@ -111,8 +112,18 @@ class Cluster(Nodes):
         assert job[b"state"] == b"success", f"{job[b'message']!r}\n{target.log_end()}"
         self._is_moving, self._owner = False, target
         for node in self.all:
-            node.wait_until(partial(_knows_owner, node, target), "it knows the slot's new owner")
+            node.wait_until(partial(_knows_owner, node, self.slot, target), "it knows the slot's new owner")
         self.wait_for_replica()
+
+
+class Unsharded(Cluster):
+    """The slot is that of an unsharded database, so the keys need no tag."""
+
+    database = 1
+    slot = database_slot(database)
+
+    def __init__(self, start: Start, *arguments: str) -> None:
+        super().__init__(start, "--cluster-unsharded-databases", "yes", *arguments)
 
 
 def _knows_all(node: Node) -> bool:
@@ -121,9 +132,9 @@ def _knows_all(node: Node) -> bool:
     return is_ok and len(lines) == 3 and not any(b"handshake" in line for line in lines)
 
 
-def _knows_owner(node: Node, owner: Node) -> bool:
+def _knows_owner(node: Node, slot: int, owner: Node) -> bool:
     ranges = node.call(b"CLUSTER", b"SLOTS")
-    return any(first <= _SLOT <= last and primary[1] == owner.port for first, last, primary, *_ in ranges)
+    return any(first <= slot <= last and primary[1] == owner.port for first, last, primary, *_ in ranges)
 
 
 def _last_migration(node: Node) -> dict[bytes, bytes]:
