@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
 from typing import NamedTuple
 
-from gossip.slots import SLOT_COUNT, SlotSet
+from gossip.slots import SLOT_COUNT, SlotSet, slot_in
 
 FEW_NODES = 30
 """A cluster with more nodes is large: they join in waves, and are summarised instead of listed."""
@@ -237,6 +237,10 @@ class Member:
     def server(self) -> str:
         """Name and version, as `redis 7.0.15`; empty when it did not answer."""
         return server_name(self.view.info) if self.view else ""
+
+    def slot_of(self, db: int, key: bytes) -> int:
+        """The slot in which this member keeps a key of database `db`."""
+        return slot_in(db, key, has_unsharded=bool(self.view and self.view.unsharded))
 
     @property
     def link_state(self) -> str:

@@ -41,6 +41,11 @@ def database_slot(index: int) -> int:
     return key_slot(b"%d" % index)
 
 
+def slot_in(index: int, key: bytes, *, has_unsharded: bool) -> int:
+    """The slot of `key` in database `index`, on a node with or without unsharded databases."""
+    return database_slot(index) if has_unsharded and index else key_slot(key)
+
+
 @lru_cache(maxsize=64)  # clients ask for the slot map again and again
 def _ranges(bits: int) -> tuple[tuple[int, int], ...]:
     ranges = []

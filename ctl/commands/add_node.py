@@ -23,6 +23,7 @@ from ctl.plan.equip import plan_equipment
 from ctl.plan.failover import find_one
 from ctl.plan.grow import check_role, neediest, plan_add, zone_of
 from ctl.plan.steps import PlanError, SilentError
+from ctl.plan.unsharded import require_agreement
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 
 
@@ -65,6 +66,8 @@ def command(where: Address | None, replica: bool, replica_of: str | None, **opti
             {member.server for member in combined.members if member.server},
             "Add a node that runs the same server, or Shoal.",
         )
+        if view is not None and view.unsharded != snapshot.unsharded:
+            require_agreement(combined)
         looked = await inspection_of(fleet, combined, count_keys=False)
         equipment = plan_equipment(looked, view.myself.node_id if view else None)
         steps = plan_add(snapshot, at, view, primary, equipment)

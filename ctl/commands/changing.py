@@ -36,6 +36,7 @@ from ctl.plan.change import Change, Move, Roster, Step
 from ctl.plan.change_file import to_json
 from ctl.plan.moves import risks_of
 from ctl.plan.progress import ChangeEvent, OnChangeEvent, Progress
+from ctl.plan.unsharded import require_able_holders
 from ctl.render import machine, sentinel
 from ctl.render.change import outcome_line, plan_document, print_plan
 from ctl.render.change_page import change_page
@@ -193,6 +194,7 @@ async def build(
     """Builds a change from `steps`, with a cost estimate for each move. Raises CtlError, also if a node has
     no capacity for what it would get.
     """
+    require_able_holders(snapshot, steps)
     moves = [step for step in steps if isinstance(step, Move)]
     costs = await costs_of(fleet, snapshot, moves)
     priced = iter(costs.moves)

@@ -47,6 +47,7 @@ from ctl.plan.engines import check_compatible
 from ctl.plan.equip import differences
 from ctl.plan.proxy import proxy_directives
 from ctl.plan.steps import Note, OnEvent
+from ctl.plan.unsharded import require_agreement
 from ctl.render import created
 from ctl.render.progress import progress, progress_with_notes
 from ctl.snapshot import Address, ClusterSnapshot
@@ -275,6 +276,7 @@ async def _plan(addresses: tuple[Address, ...], replicas: int, credentials: Cred
         check_compatible(
             {member.server for member in combined.members}, "Name nodes that run the same server, or Shoal."
         )
+        require_agreement(combined)
         drift = differences(await inspection_of(fleet, combined, count_keys=False))
         return replace(layout, notes=(*layout.notes, *drift))
 

@@ -60,7 +60,7 @@ def command(
     async def ask(where: Target) -> Explanation:
         async with where.fleet() as fleet:
             snapshot = await gather(fleet, where.seeds)
-            subject = choose(snapshot, what, key=key, slot=slot, node=node)
+            subject = choose(snapshot, what, key=key, slot=slot, node=node, db=db)
             inspection = await inspection_of(fleet, snapshot, count_keys=False, links=True)
             return await _explain(fleet, inspection, subject, db)
 
@@ -80,4 +80,4 @@ async def _explain(fleet: Fleet, inspection: Inspection, subject: Subject, db: i
     if subject.kind == "slot":
         return explain_slot(inspection, subject.slot, counts)
     copies = await find_key(fleet, snapshot, subject.key, subject.slot, counts, db)
-    return explain_key(inspection, subject.key, counts, copies)
+    return explain_key(inspection, subject.key, counts, copies, db)

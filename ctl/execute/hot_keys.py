@@ -8,14 +8,16 @@ Source: https://redis.io/commands/hotkeys-get/
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
 import trio
 
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.plan.hot_spots import CostlyKey
-from ctl.snapshot import Address, Member
+from ctl.snapshot import Address, Member, NodeView, keys_by_database
 from node.resp.client import LinkError, Reply, ReplyError
 
 PASSING_MS = 5000
@@ -49,12 +51,25 @@ async def track(
                 if isinstance(refused, ReplyError):
                     return
                 before = await _wait_and_end(fleet, address, duration_s)
-            found[member.node_id] = _costs(member.node_id, before or {})
+            keys = _costs(member.node_id, before or {})
+            if member.view is not None and member.view.unsharded:
+                keys = await _with_databases(fleet, member.view, keys)
+            found[member.node_id] = keys
         except LinkError:
             return  # `check` reports unreachable nodes
 
     await concurrently(partial(one, member, member.address) for member in members if member.address)
     return found
+
+
+async def _with_databases(fleet: Fleet, view: NodeView, keys: Sequence[CostlyKey]) -> tuple[CostlyKey, ...]:
+    """HOTKEYS names no databases, so the keys are looked up in the unsharded ones. Raises LinkError."""
+    homes = {key.name: 0 for key in keys if key.slot is not None and key.slot in view.myself.slots}
+    for db in keys_by_database(view.info).keys() & view.unsharded if keys else ():
+        with suppress(ReplyError):  # this user may not select it
+            replies = await fleet.pipeline(view.address, [("EXISTS", key.name) for key in keys], db=db)
+            homes |= {key.name: db for key, reply in zip(keys, replies, strict=True) if reply == 1}
+    return tuple(replace(key, db=homes.get(key.name)) for key in keys)
 
 
 async def _wait_and_end(fleet: Fleet, address: Address, duration_s: int) -> dict[bytes, Reply] | None:

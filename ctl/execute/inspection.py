@@ -32,7 +32,7 @@ from ctl.inspection import (
     parse_users,
 )
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
-from gossip.slots import SlotSet, key_slot
+from gossip.slots import SlotSet, slot_in
 from node.resp.client import LinkError
 
 QUESTIONS: tuple[tuple[str, ...], ...] = (
@@ -106,7 +106,7 @@ async def _count(fleet: Fleet, view: NodeView, suspect: SlotSet) -> dict[int, in
     except CtlError:
         return None
     size = sum(filled.values())
-    if size <= FEW_KEYS and (listed := await _listed(fleet, view.address, filled)) is not None:
+    if size <= FEW_KEYS and (listed := await _listed(fleet, view, filled)) is not None:
         return listed
     counts = await count_keys_in(fleet, view.address, own | suspect)
     if counts is None:
@@ -116,13 +116,14 @@ async def _count(fleet: Fleet, view: NodeView, suspect: SlotSet) -> dict[int, in
     return {slot: count for slot, count in counts.items() if count}
 
 
-async def _listed(fleet: Fleet, address: Address, databases: Iterable[int]) -> dict[int, int] | None:
+async def _listed(fleet: Fleet, view: NodeView, databases: Iterable[int]) -> dict[int, int] | None:
     """Key counts by slot, from one SCAN per database; None if a SCAN is refused or does not finish."""
     found: Counter[int] = Counter()
     for db in databases:
-        match await fleet.pipeline(address, [("SCAN", 0, "COUNT", FEW_KEYS)], db=db):
+        match await fleet.pipeline(view.address, [("SCAN", 0, "COUNT", FEW_KEYS)], db=db):
             case [[b"0", list(names)]]:
-                found.update(key_slot(name) for name in names if isinstance(name, bytes))
+                keys = (name for name in names if isinstance(name, bytes))
+                found.update(slot_in(db, key, has_unsharded=bool(view.unsharded)) for key in keys)
             case _:
                 return None
     return found

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Any, TypeAlias
 
@@ -19,9 +19,12 @@ from ctl.errors import CtlError
 from ctl.plan.steps import PlanError, SilentError
 from ctl.snapshot import Address, ClusterSnapshot, Member
 from ctl.text import slots_named
-from gossip.slots import SLOT_COUNT, SlotSet
+from gossip.slots import SLOT_COUNT, SlotSet, slot_in
 
 FORMAT = 1
+UNSHARDED_FORMAT = 2
+"""Of a backup with keys of unsharded databases. A ctl that knows none would skip those keys as foreign."""
+UNSHARDED = "cluster-unsharded-databases"
 MANIFEST = "manifest.json"
 # Directives that control how data is stored; the others concern the host, not the data.
 KEPT_SETTINGS = (
@@ -67,6 +70,14 @@ class Shard:
     @property
     def slot_set(self) -> SlotSet:
         return slots_of(self.slots)
+
+    @property
+    def has_unsharded(self) -> bool:
+        return self.settings.get(UNSHARDED) == "yes"
+
+    @property
+    def ownership(self) -> Ownership:
+        return Ownership(self.slot_set, has_unsharded=self.has_unsharded)
 
 
 @dataclass(frozen=True, slots=True)
@@ -208,12 +219,23 @@ def slots_of(text: str) -> SlotSet:
     return SlotSet.from_ranges([(int(first), int(last or first)) for first, _, last in pairs])
 
 
-def slot_table(slots: SlotSet) -> bytes:
-    """One byte per slot: 1 for the slots in `slots`."""
-    table = bytearray(SLOT_COUNT)
-    for first, last in slots.ranges():
-        table[first : last + 1] = b"\1" * (last + 1 - first)
-    return bytes(table)
+class Ownership:
+    """Which keys of a node's snapshot are in its own `slots`."""
+
+    def __init__(self, slots: SlotSet, *, has_unsharded: bool) -> None:
+        self._has_unsharded = has_unsharded
+        self._table = bytearray(SLOT_COUNT)
+        for first, last in slots.ranges():
+            self._table[first : last + 1] = b"\1" * (last + 1 - first)
+
+    def has(self, db: int, key: bytes) -> bool:
+        return bool(self._table[slot_in(db, key, has_unsharded=self._has_unsharded)])
+
+
+def format_of(shards: Iterable[Shard]) -> int:
+    """The oldest format that can describe these shards."""
+    is_needed = any(shard.has_unsharded and shard.databases.keys() - {"0"} for shard in shards)
+    return UNSHARDED_FORMAT if is_needed else FORMAT
 
 
 def slots_text(slots: SlotSet) -> str:
@@ -250,9 +272,9 @@ def from_json(text: str) -> Manifest:
         ) from error
     except (ValueError, KeyError, TypeError) as error:
         raise BackupError(f"{MANIFEST} is not the manifest of a backup", NAME_A_BACKUP) from error
-    if number > FORMAT:
+    if number > UNSHARDED_FORMAT:
         raise BackupError(
-            f"{MANIFEST} has format {number}, this ctl reads up to {FORMAT}",
+            f"{MANIFEST} has format {number}, this ctl reads up to {UNSHARDED_FORMAT}",
             "It was made by a newer ctl: restore with that one.",
         )
     if document.get("checksum") != _checksum(document):

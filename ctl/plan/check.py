@@ -34,6 +34,7 @@ CHECKS: tuple[Check, ...] = (
     nodes.refused_addresses,
     nodes.states,
     nodes.clashing_servers,
+    nodes.unsharded_disagreement,
     slots.map_disagreement,
     nodes.membership,
     slots.epochs,

@@ -13,10 +13,11 @@ from typing import Literal
 from ctl.inspection import Inspection
 from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import count, names
+from ctl.plan.unsharded import databases_in
 from ctl.plan.watch import lag_bytes
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import name_of
-from gossip.slots import SLOT_COUNT, SlotSet, crc16, key_slot
+from gossip.slots import SLOT_COUNT, SlotSet, crc16, database_slot, key_slot, slot_in
 
 Tone = Literal["plain", "good", "bad"]
 SubjectKind = Literal["key", "slot", "node"]
@@ -69,13 +70,19 @@ class Subject:
 
 
 def choose(
-    snapshot: ClusterSnapshot, text: str | None, *, key: str | None, slot: int | None, node: str | None
+    snapshot: ClusterSnapshot,
+    text: str | None,
+    *,
+    key: str | None,
+    slot: int | None,
+    node: str | None,
+    db: int = 0,
 ) -> Subject:
     """Resolves the arguments. `text` may be a key, a slot or a node. A matching node wins, because people
     know nodes by their ports and many ports are also slot numbers. Raises ArgumentError.
     """
     if key is not None:
-        return _key_subject(key.encode())
+        return _key_subject(snapshot, key.encode(), db)
     if slot is not None:
         return Subject("slot", slot=slot)
     if node is not None:
@@ -84,20 +91,21 @@ def choose(
     if snapshot.find(text):
         return Subject("node", member=find_one(snapshot, text))
     is_slot = text.isdecimal() and int(text) < SLOT_COUNT
-    return Subject("slot", slot=int(text)) if is_slot else _key_subject(text.encode())
+    return Subject("slot", slot=int(text)) if is_slot else _key_subject(snapshot, text.encode(), db)
 
 
-def _key_subject(key: bytes) -> Subject:
-    return Subject("key", key=key, slot=key_slot(key))
+def _key_subject(snapshot: ClusterSnapshot, key: bytes, db: int) -> Subject:
+    return Subject("key", key=key, slot=slot_in(db, key, has_unsharded=bool(snapshot.unsharded)))
 
 
 def explain_key(
-    inspection: Inspection, key: bytes, counts: Mapping[str, int], copies: Sequence[KeyCopy]
+    inspection: Inspection, key: bytes, counts: Mapping[str, int], copies: Sequence[KeyCopy], db: int = 0
 ) -> Explanation:
     """`counts` has the slot's key count by node id; `copies` has each queried node's answer about the key."""
-    slot = key_slot(key)
+    slot = _key_subject(inspection.snapshot, key, db).slot
     owner = inspection.owner(slot)
-    statements = [*_hashing(key), *_ownership(inspection, slot), *_openness(inspection, slot, counts)]
+    statements = [_unsharded(db)] if db in inspection.snapshot.unsharded else _hashing(key)
+    statements += [*_ownership(inspection, slot), *_openness(inspection, slot, counts)]
     statements += _existence(inspection, owner, copies)
     at = next((copy for copy in copies if copy.exists and owner and copy.node_id == owner.node_id), None)
     found = at or next((copy for copy in copies if copy.exists), None)
@@ -118,6 +126,7 @@ def explain_slot(inspection: Inspection, slot: int, counts: Mapping[str, int]) -
     owner = inspection.owner(slot)
     statements = [
         *_ownership(inspection, slot),
+        *map(_unsharded, databases_in(inspection.snapshot, SlotSet([slot]))),
         *_openness(inspection, slot, counts),
         *_keys(inspection, counts),
     ]
@@ -132,6 +141,11 @@ def explain_slot(inspection: Inspection, slot: int, counts: Mapping[str, int]) -
 
 def shown(key: bytes) -> str:
     return name_of(key)
+
+
+def _unsharded(db: int) -> Statement:
+    text = f"Database {db} is unsharded: all its keys are in slot {database_slot(db)}, whatever their names."
+    return Statement(text, (f"cluster-unsharded-databases is on, and that is the slot of the key {db}",))
 
 
 def _hashing(key: bytes) -> list[Statement]:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from ctl.plan.doctor_facts import Examination, SlowCommand
 from ctl.snapshot import Member
-from gossip.slots import key_slot
+from gossip.slots import slot_in
 
 LISTED = 10
 SLOW_LISTED = 50
@@ -28,17 +28,19 @@ class BusySlot:
 @dataclass(frozen=True, slots=True)
 class CostlyKey:
     """A tracked key's cost: its share of a core, and the bytes of its requests and replies. A figure is None
-    if the node did not report it because other keys cost more.
+    if the node did not report it because other keys cost more. `db` is the unsharded database that has the
+    key, 0 for a sharded one, and None if that is not known.
     """
 
     node_id: str
     name: bytes
     cpu_percent: float | None
     bytes_per_s: float | None
+    db: int | None = 0
 
     @property
-    def slot(self) -> int:
-        return key_slot(self.name)
+    def slot(self) -> int | None:
+        return None if self.db is None else slot_in(self.db, self.name, has_unsharded=True)
 
 
 def costliest(

@@ -9,7 +9,7 @@ imported.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal
@@ -167,9 +167,9 @@ def written(argv: Argv, positions: Sequence[int]) -> list[bytes]:
     return [argv[at] for at in positions]
 
 
-def split(argv: Argv, positions: Sequence[int]) -> Split:
+def split(argv: Argv, positions: Sequence[int], slot_of: Callable[[bytes], int] = key_slot) -> Split:
     """Splits a command by slot; `positions` are the indexes of its keys."""
-    slots = {key_slot(argv[at]) for at in positions}
+    slots = {slot_of(argv[at]) for at in positions}
     name = argv[0].lower()
     if name == b"restore-asking":
         argv = [b"RESTORE", *argv[1:]]
@@ -177,9 +177,9 @@ def split(argv: Argv, positions: Sequence[int]) -> Split:
         return Split(((slots.pop(), argv),))
     if name in (b"mset", b"msetnx"):
         pairs = zip(argv[1::2], argv[2::2], strict=True)
-        return Split(tuple((key_slot(key), (b"SET", key, value)) for key, value in pairs))
+        return Split(tuple((slot_of(key), (b"SET", key, value)) for key, value in pairs))
     if name in (b"del", b"unlink"):
-        return Split(tuple((key_slot(key), (argv[0], key)) for key in argv[1:]))
+        return Split(tuple((slot_of(key), (argv[0], key)) for key in argv[1:]))
     return Split((), crossing=True)
 
 

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from ctl.plan.change import Move
 from ctl.plan.failover import find_one
 from ctl.plan.steps import ArgumentError, PlanError, SilentError
+from ctl.plan.unsharded import moving_databases
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import listed, slots_named
 from gossip.slots import SlotSet
@@ -101,7 +102,7 @@ def risks_of(snapshot: ClusterSnapshot, moves: Iterable[Move], *, atomic: bool) 
     moves = list(moves)
     if not moves:
         return ()
-    risks = [HAND_OVER if atomic else REDIRECTIONS]
+    risks = [HAND_OVER if atomic else REDIRECTIONS, *moving_databases(snapshot, moves)]
     targets = dict.fromkeys(move.target for move in moves)
     bare = [m.name for m in map(snapshot.member, targets) if m and not _replicated(snapshot, m)]
     if bare:

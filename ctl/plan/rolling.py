@@ -10,6 +10,7 @@ from ctl.plan.engines import check_compatible
 from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import names
 from ctl.plan.steps import ArgumentError, PlanError
+from ctl.plan.unsharded import refusal
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import count
 
@@ -106,6 +107,8 @@ def already_running(upgrade: Upgrade, program: Program) -> tuple[str, ...]:
 
 def check_mixed_versions(snapshot: ClusterSnapshot, program: Program) -> None:
     """Raises PlanError if the program cannot share a cluster with the current servers, even briefly."""
+    if snapshot.unsharded and program.name.startswith(("redis ", "valkey ")):
+        raise refusal(program.name)
     there = {member.server for member in snapshot.members if member.server}
     check_compatible(
         {*there, program.name},

@@ -168,7 +168,15 @@ def print_costly_keys(console: Console, snapshot: ClusterSnapshot, keys: Sequenc
         cpu = "" if key.cpu_percent is None else f"{key.cpu_percent:.2g} %"
         traffic = "" if key.bytes_per_s is None else f"{memory(round(key.bytes_per_s))}/s"
         name = node.name if node else key.node_id[:8]
-        rows.append([Text(name_of(key.name)), Text(str(key.slot)), Text(name), Text(cpu), Text(traffic)])
+        rows.append(
+            [
+                Text(name_of(key.name)),
+                Text("?" if key.slot is None else str(key.slot)),
+                Text(name),
+                Text(cpu),
+                Text(traffic),
+            ]
+        )
     print_fitting(console, ("Key", "Slot", "Node", "Core", "Traffic"), rows, droppable=("Slot",))
 
 

@@ -25,7 +25,6 @@ from ctl.render.memory import prefix_label
 from ctl.render.watch import document
 from ctl.snapshot import Address, Member
 from ctl.text import json_text, one_line
-from gossip.slots import key_slot
 
 CHARTED = ("ops_per_s", "p50_us", "p99_us", "memory_bytes", "hit_percent", "evicted_per_s")
 
@@ -183,7 +182,7 @@ def _key(member: Member, key: ScannedKey) -> dict[str, Json]:
     return {
         "key": key.text,
         "node": member.node_id,
-        "slot": key_slot(key.name),
+        "slot": member.slot_of(key.db, key.name),
         "bytes": key.size_bytes,
         "frequency": key.frequency,
     }

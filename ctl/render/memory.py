@@ -19,7 +19,6 @@ from ctl.render.progress import bar
 from ctl.render.terminal import warn
 from ctl.snapshot import Member
 from ctl.text import listed, name_of, one_line, span
-from gossip.slots import key_slot
 
 REDRAW_EVERY_S = 0.1
 BESIDE_NAME_COLUMNS = 48
@@ -97,7 +96,7 @@ def _key_row(member: Member, key: ScannedKey) -> list[Text]:
         memory(key.size_bytes),
         one_line(key.type or ""),
         ttl,
-        str(key_slot(key.name)),
+        str(member.slot_of(key.db, key.name)),
         member.name,
     )
     return [Text(cell) for cell in cells]
@@ -192,7 +191,7 @@ def _key(member: Member, key: ScannedKey) -> dict[str, Json]:
         "type": key.type,
         "ttl_ms": None if key.ttl_ms == -1 else key.ttl_ms,
         "db": key.db,
-        "slot": key_slot(key.name),
+        "slot": member.slot_of(key.db, key.name),
         "node": member.node_id,
         "address": str(member.address) if member.address else None,
     }

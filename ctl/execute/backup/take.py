@@ -32,7 +32,9 @@ from ctl.execute.users import shared_users
 from ctl.inspection import user_digest
 from ctl.plan.backup import (
     KEPT_SETTINGS,
+    UNSHARDED,
     Manifest,
+    Ownership,
     Shard,
     Source,
     Tally,
@@ -40,13 +42,13 @@ from ctl.plan.backup import (
     changed,
     choose_sources,
     cluster_of,
-    slot_table,
+    format_of,
     slots_text,
 )
 from ctl.plan.engines import replica_version
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count, listed
-from gossip.slots import SlotSet, key_slot
+from gossip.slots import SlotSet
 from node.rdb.errors import RdbError
 from node.resp.client import LinkError, ReplyError
 
@@ -146,6 +148,7 @@ async def _take(
             users={name: user_digest(rules) for name, rules in users.items()},
             nodes=tuple(member.node_id for member in before.members),
             number=ask.number,
+            format=format_of(shards),
         )
         await trio.to_thread.run_sync(commit, manifest)
         return manifest
@@ -191,7 +194,8 @@ class Taker:
         self._file = f"shard-{number:02d}.rdb"
         self._cutter = Cutter(payloads=False)
         self._slots: SlotSet = source.primary.line.slots
-        self._owned = slot_table(self._slots)
+        self._has_unsharded = bool(source.giver.view and source.giver.view.unsharded)
+        self._owned = Ownership(self._slots, has_unsharded=self._has_unsharded)
         self._size_bytes = 0
         self._sha256 = ""
 
@@ -233,7 +237,7 @@ class Taker:
             if type(item) is Entry:
                 count += 1
                 tally.expiring += item.expire_at_ms is not None
-                tally.foreign += not self._owned[key_slot(item.key)]
+                tally.foreign += not self._owned.has(item.db, item.key)
                 name = str(item.db)
                 tally.databases[name] = tally.databases.get(name, 0) + 1
             else:
@@ -266,7 +270,7 @@ class Taker:
             databases=tally.databases,
             functions=tally.functions,
             took_ms=round((trio.current_time() - self.cut_at) * 1000),
-            settings=settings.get(giver.node_id, {}),
+            settings=settings.get(giver.node_id, {}) | ({UNSHARDED: "yes"} if self._has_unsharded else {}),
         )
 
 

@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Iterable, Sequence
+from functools import partial
 
 import hiredis
 
@@ -136,7 +137,9 @@ class Applier:
         if goal != self._goal:
             await self._flush()
             self._goal = goal
-        parts = self._without_refused(argv, positions, split(argv, positions))
+        parts = self._without_refused(
+            argv, positions, split(argv, positions, partial(self._routes.slot_of, goal))
+        )
         if not parts.parts and not parts.crossing:
             return
         self._outcome.commands += 1

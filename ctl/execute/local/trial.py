@@ -41,7 +41,6 @@ from node.rdb.errors import RdbError
 OF_THE_NODE = (
     *("port", "tls-port", "bind", "dir", "logfile", "pidfile", "daemonize", "unixsocket", "unixsocketperm"),
     *("cluster-enabled", "cluster-config-file", "cluster-port", "replicaof", "supervised", "save"),
-    *(proxy.PORT, proxy.TLS_PORT),
 )
 """Directives that a trial does not copy from the node. All cluster-announce-* ones are left out as well."""
 _TYPE = re.compile(r"type (?:or opcode )?(\d{1,3})\b")
@@ -101,7 +100,9 @@ def _parts(cluster: LocalCluster, snapshot: ClusterSnapshot, step: Trial) -> Ite
 
 def _settings(cluster: LocalCluster, node: LocalNode) -> Iterator[Directive]:
     for name, value in read_directives(cluster.conf_path(node)):
-        if name not in (*OF_THE_NODE, "aclfile") and not name.startswith("cluster-announce-"):
+        if name in (proxy.PORT, proxy.TLS_PORT):
+            yield name, "0"  # it would get a share of the cluster's clients
+        elif name not in (*OF_THE_NODE, "aclfile") and not name.startswith("cluster-announce-"):
             yield name, value
 
 

@@ -27,9 +27,9 @@ from ctl.execute.lock import KEY
 from ctl.execute.refit import WAYS, Refits, is_unreadable, rewritten
 from ctl.execute.restore.routes import Answer, Routes
 from ctl.execute.slots.slot_move import Command
+from ctl.plan.backup import Ownership
 from ctl.plan.restore import CHOOSE_DATABASE, Databases, Existing, Outcome
 from ctl.snapshot import Address
-from gossip.slots import key_slot
 from node.rdb.primitives import FieldExpiry, Reader
 from node.resp.client import Reply, ReplyError
 
@@ -83,9 +83,9 @@ class Loader:
         for queue in self._queues.values():
             await queue.aclose()
 
-    async def add(self, entries: Iterable[Entry], owned: bytes | None = None) -> None:
+    async def add(self, entries: Iterable[Entry], owned: Ownership | None = None) -> None:
         """Queues the entries, and waits while too many are pending. Each key goes into the database that its
-        entry names. It is skipped if `owned` has a 0 for its slot.
+        entry names. It is skipped if it is not among the `owned`.
         """
         now_ms = time.time() * 1000
         outcome = self.outcome
@@ -93,12 +93,12 @@ class Loader:
             if entry.expire_at_ms is not None and entry.expire_at_ms <= now_ms:
                 outcome.expired += 1
                 continue
-            slot = key_slot(entry.key)
-            if owned is not None and not owned[slot]:
+            if owned is not None and not owned.has(entry.db, entry.key):
                 outcome.foreign += 1
                 continue
             if entry.key == KEY:
                 continue
+            slot = self.routes.slot_of(entry.db, entry.key)
             address = self.routes.owner(slot)
             batch = self._batches.get((address, entry.db))
             if batch is None:
@@ -282,13 +282,13 @@ class Reading:
         self._databases = databases
         self._keys = keys
 
-    async def feed(self, pieces: AsyncIterator[bytes], owned: bytes | None = None) -> None:
+    async def feed(self, pieces: AsyncIterator[bytes], owned: Ownership | None = None) -> None:
         """Reads the whole file. Raises RdbError if it is damaged or truncated; also CtlError."""
         async for piece in pieces:
             await self._take(list(self.cutter.feed(piece)), owned)
         await self._take(list(self.cutter.close()), owned)
 
-    async def _take(self, items: list[Item], owned: bytes | None) -> None:
+    async def _take(self, items: list[Item], owned: Ownership | None) -> None:
         entries = []
         for item in items:
             if isinstance(item, Library):

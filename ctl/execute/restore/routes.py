@@ -22,7 +22,7 @@ from ctl.execute.gather import gather, refused
 from ctl.execute.slots.capacity import EvictionWatch
 from ctl.execute.slots.slot_move import Command
 from ctl.snapshot import Address, ClusterSnapshot
-from gossip.slots import SLOT_COUNT
+from gossip.slots import SLOT_COUNT, slot_in
 from node.resp.client import LinkError, Reply, ReplyError
 
 PATIENCE_S = 30.0
@@ -58,12 +58,16 @@ class Routes:
         self._watch = None if may_evict else EvictionWatch(fleet)
         self._seeds = tuple(view.address for view in snapshot.views)
         self._owners: list[Address] = [self._seeds[0]] * SLOT_COUNT
+        self._has_unsharded = bool(snapshot.unsharded)
         self._learn(snapshot)
 
     @property
     def primaries(self) -> tuple[Address, ...]:
         """The nodes that own slots, as far as is known."""
         return tuple(sorted(set(self._owners)))
+
+    def slot_of(self, db: int, key: bytes) -> int:
+        return slot_in(db, key, has_unsharded=self._has_unsharded)
 
     def owner(self, slot: int) -> Address:
         return self._owners[slot]

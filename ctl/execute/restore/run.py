@@ -26,7 +26,7 @@ from ctl.execute.restore.load import Functions, Loader, Reading
 from ctl.execute.restore.routes import Routes
 from ctl.execute.site import primary_addresses
 from ctl.execute.users import shared_users
-from ctl.plan.backup import BackupError, Manifest, Transfer, slot_table
+from ctl.plan.backup import BackupError, Manifest, Ownership, Transfer
 from ctl.plan.restore import Databases, Existing, Outcome, Restore, absent_users, plan_restore
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count
@@ -78,7 +78,7 @@ async def restore(
                     _read,
                     directory / shard.file,
                     Reading(loader, functions, databases),
-                    slot_table(shard.slot_set),
+                    shard.ownership,
                     meter,
                 )
                 for shard in manifest.shards
@@ -126,7 +126,7 @@ async def stoppable(work: Callable[[], Awaitable[None]], outcome: Outcome, hint:
         raise
 
 
-async def _read(path: Path, reading: Reading, owned: bytes, meter: Meter) -> None:
+async def _read(path: Path, reading: Reading, owned: Ownership, meter: Meter) -> None:
     try:
         await reading.feed(pieces_of(path, meter), owned)
     except RdbError as error:

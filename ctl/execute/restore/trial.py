@@ -34,10 +34,10 @@ from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.node_conf import Directive, render
 from ctl.execute.local.ports import Use, choose_base_port
 from ctl.execute.restore.run import Into, pieces_of, restore
-from ctl.plan.backup import BackupError, Manifest, Shard, Transfer, slot_table
+from ctl.plan.backup import BackupError, Manifest, Shard, Transfer
 from ctl.snapshot import Address
 from ctl.text import count, name_of
-from gossip.slots import SLOT_COUNT, key_slot
+from gossip.slots import SLOT_COUNT
 from node.base.free_memory import free_bytes
 from node.rdb.errors import RdbError
 from node.resp.client import LinkError, Reply, ReplyError
@@ -224,13 +224,15 @@ def _bytes(reply: Reply) -> bytes:
 
 async def _compare(path: Path, shard: Shard, pair: Pair, meter: Meter) -> int:
     """Compares the shard's keys on both nodes and returns their count. Raises BackupError if one differs."""
-    owned, compared = slot_table(shard.slot_set), 0
+    owned, compared = shard.ownership, 0
     cutter = Cutter(payloads=True)
     async with Fleet(pair.credentials) as fleet, aclosing(pieces_of(path, meter)) as pieces:
         try:
             async for piece in pieces:
                 entries = [
-                    item for item in cutter.feed(piece) if type(item) is Entry and owned[key_slot(item.key)]
+                    item
+                    for item in cutter.feed(piece)
+                    if type(item) is Entry and owned.has(item.db, item.key)
                 ]
                 for at in range(0, len(entries), BATCH_KEYS):
                     batch = entries[at : at + BATCH_KEYS]

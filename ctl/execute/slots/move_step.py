@@ -16,7 +16,7 @@ from functools import partial
 
 import trio
 
-from ctl.errors import UnreachableError
+from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import concurrently
 from ctl.execute.gather import gather_only
 from ctl.execute.site import Site, addresses, primary_addresses
@@ -27,9 +27,10 @@ from ctl.execute.slots.slot_move import GROUP_SLOTS, Moved, Mover, Route, agreed
 from ctl.plan.capacity import may_evict
 from ctl.plan.change import Move
 from ctl.plan.progress import Progress
+from ctl.plan.unsharded import databases_in
 from ctl.snapshot import ClusterSnapshot
 from ctl.text import count
-from gossip.slots import SlotSet
+from gossip.slots import SlotSet, database_slot
 
 ATOMIC_GROUP_SLOTS = 1024
 ATOMIC_GROUP_KEYS = 200_000
@@ -166,7 +167,10 @@ class Movers:
             if atomic is not None:
                 await self._atomically(atomic, route, left, on_group, move.key_bytes)
             else:
-                await self._by_migrate(route, mover, left, on_group, move.key_bytes)
+                whole = SlotSet(map(database_slot, databases_in(snapshot, left)))
+                if whole:
+                    await self._move_databases(route, whole, on_group, move.key_bytes)
+                await self._by_migrate(route, mover, left - whole, on_group, move.key_bytes)
         await agreed(self._site.fleet, addresses(snapshot), dict.fromkeys(move.slots, owner), self._site.say)
 
     async def _look_at(self, move: Move) -> ClusterSnapshot:
@@ -224,6 +228,18 @@ class Movers:
                 on_group(group)
                 await mover.move(route, group, resumed=True)
         return opened
+
+    async def _move_databases(
+        self, route: Route, slots: SlotSet, on_group: OnGroup, key_bytes: float
+    ) -> None:
+        """Unsharded databases never move key by key: their scripts and transactions would fail meanwhile."""
+        atomic = await mover_class(self._site.fleet, (route.source, route.target))
+        if atomic is None:
+            raise CtlError(
+                f"{route.source} cannot move slots atomically, as the unsharded databases in {slots} need",
+                "The user needs the commands CLUSTER MIGRATESLOTS and GETSLOTMIGRATIONS on both nodes.",
+            )
+        await self._atomically(atomic, route, slots, on_group, key_bytes)
 
     async def _by_migrate(
         self, route: Route, mover: Mover, slots: SlotSet, on_group: OnGroup, key_bytes: float

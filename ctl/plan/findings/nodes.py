@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from ctl.inspection import Inspection
+from ctl.plan import unsharded
 from ctl.plan.engines import MISREAD, clash
 from ctl.plan.findings.finding import FIX, Finding, Severity, count, names, role
 from ctl.plan.findings.streams import stream_error
@@ -193,6 +194,18 @@ def clashing_servers(inspection: Inspection) -> Iterator[Finding]:
             f"{MISREAD}.",
             tuple(member.node_id for member in members if member.server in found),
             "Remove the nodes of one of the two kinds.",
+        )
+
+
+def unsharded_disagreement(inspection: Inspection) -> Iterator[Finding]:
+    if members := unsharded.lacking(inspection.snapshot):
+        yield Finding(
+            "error",
+            "unsharded-disagreement",
+            f"{names(members, 'lacks')} unsharded databases that other nodes have",
+            f"Such a node cannot serve their keys, not even after a fail-over. {unsharded.WHY}.",
+            tuple(member.node_id for member in members),
+            "Remove these nodes, or give all the same cluster-databases and cluster-unsharded-databases.",
         )
 
 

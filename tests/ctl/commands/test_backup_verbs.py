@@ -275,7 +275,7 @@ def test_a_damaged_backup_is_refused_before_anything_is_written(
 
     def newer(where: Path) -> None:
         manifest = where / "manifest.json"
-        manifest.write_text(manifest.read_text().replace('"format": 1', '"format": 2'))
+        manifest.write_text(manifest.read_text().replace('"format": 1', '"format": 3'))
 
     assert "shard-01.rdb is missing" in damaged("missing", lambda where: (where / "shard-01.rdb").unlink())
     assert "checksum does not match" in damaged("flipped", flip)

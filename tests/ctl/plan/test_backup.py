@@ -11,17 +11,18 @@ import pytest
 from ctl.plan.backup import (
     BackupError,
     Manifest,
+    Ownership,
     Shard,
     changed,
     choose_sources,
     from_json,
-    slot_table,
     slots_of,
     slots_text,
     to_json,
 )
 from ctl.plan.restore import CONFLICTS_KEPT, Databases, Outcome, plan_restore
 from ctl.plan.steps import PlanError
+from gossip.slots import key_slot
 
 
 def shard(**overrides: Any) -> Shard:
@@ -105,7 +106,9 @@ def test_a_map_that_changed_meanwhile_is_noticed(clusters: Any) -> None:
 def test_slots_as_text_and_as_a_table() -> None:
     slots = slots_of("0-3,7,100-101")
     assert slots_text(slots) == "0-3,7,100-101"
-    assert [slot for slot, there in enumerate(slot_table(slots)) if there] == [0, 1, 2, 3, 7, 100, 101]
+    keys = {key_slot(key): key for number in range(150_000) if key_slot(key := b"%d" % number) < 103}
+    owned = Ownership(slots, has_unsharded=False)
+    assert [slot for slot in range(103) if owned.has(0, keys[slot])] == [0, 1, 2, 3, 7, 100, 101]
 
 
 def test_a_manifest_is_read_back_as_it_was_written() -> None:
@@ -116,7 +119,7 @@ def test_a_manifest_is_read_back_as_it_was_written() -> None:
 @pytest.mark.parametrize(
     ("changes", "said"),
     [
-        ({"format": 2}, "format 2, this ctl reads up to 1"),
+        ({"format": 3}, "format 3, this ctl reads up to 2"),
         ({"kind": "else"}, "not the manifest of a backup"),
         ({"keys": 4}, "was changed"),
         ({"checksum": "0"}, "was changed"),
