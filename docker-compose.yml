@@ -3,6 +3,7 @@
 #
 #   SHOAL_ANNOUNCE   address or name that clients outside are sent to       (127.0.0.1: this machine alone)
 #   SHOAL_BIND       address of this machine that the ports are opened on   (127.0.0.1: this machine alone)
+#   SHOAL_PROXY_PORT port of this machine that serves the whole cluster     (7379)
 #   SHOAL_PASSWORD   password for clients and among nodes                   (none)
 #   SHOAL_NET        first three bytes of the network, if these are taken   (172.30.77)
 #   SHOAL_MEMORY     memory limit of each node; half of it is for data      (1g)
@@ -27,6 +28,13 @@ x-node: &node
     - "yes"
     - --cluster-node-timeout
     - "5000"
+    # The whole cluster as one server, with the unsharded databases 1 to 15.
+    - --cluster-proxy-port
+    - "7379"
+    - --cluster-databases
+    - "16"
+    - --cluster-unsharded-databases
+    - "yes"
     # Half of mem_limit: during a background save, changed pages are copied.
     - --maxmemory
     - 50%
@@ -71,8 +79,9 @@ services:
     <<: *node
     command: [--port, "7000"]
     environment: {<<: *environment, SHOAL_PORT: "7000"}
-    ports: ["${SHOAL_BIND:-127.0.0.1}:7000:7000"]
-    networks: {shoal: {ipv4_address: "${SHOAL_NET:-172.30.77}.131"}}
+    # A host port leads to one container. Inside the network, the name `cluster` leads to all of them.
+    ports: ["${SHOAL_BIND:-127.0.0.1}:7000:7000", "${SHOAL_BIND:-127.0.0.1}:${SHOAL_PROXY_PORT:-7379}:7379"]
+    networks: {shoal: {aliases: [cluster], ipv4_address: "${SHOAL_NET:-172.30.77}.131"}}
     volumes: ["node-1:/data"]
 
   node-2:
@@ -80,7 +89,7 @@ services:
     command: [--port, "7001"]
     environment: {<<: *environment, SHOAL_PORT: "7001"}
     ports: ["${SHOAL_BIND:-127.0.0.1}:7001:7001"]
-    networks: {shoal: {ipv4_address: "${SHOAL_NET:-172.30.77}.132"}}
+    networks: {shoal: {aliases: [cluster], ipv4_address: "${SHOAL_NET:-172.30.77}.132"}}
     volumes: ["node-2:/data"]
 
   node-3:
@@ -88,7 +97,7 @@ services:
     command: [--port, "7002"]
     environment: {<<: *environment, SHOAL_PORT: "7002"}
     ports: ["${SHOAL_BIND:-127.0.0.1}:7002:7002"]
-    networks: {shoal: {ipv4_address: "${SHOAL_NET:-172.30.77}.133"}}
+    networks: {shoal: {aliases: [cluster], ipv4_address: "${SHOAL_NET:-172.30.77}.133"}}
     volumes: ["node-3:/data"]
 
   node-4:
@@ -96,7 +105,7 @@ services:
     command: [--port, "7003"]
     environment: {<<: *environment, SHOAL_PORT: "7003"}
     ports: ["${SHOAL_BIND:-127.0.0.1}:7003:7003"]
-    networks: {shoal: {ipv4_address: "${SHOAL_NET:-172.30.77}.134"}}
+    networks: {shoal: {aliases: [cluster], ipv4_address: "${SHOAL_NET:-172.30.77}.134"}}
     volumes: ["node-4:/data"]
 
   node-5:
@@ -104,7 +113,7 @@ services:
     command: [--port, "7004"]
     environment: {<<: *environment, SHOAL_PORT: "7004"}
     ports: ["${SHOAL_BIND:-127.0.0.1}:7004:7004"]
-    networks: {shoal: {ipv4_address: "${SHOAL_NET:-172.30.77}.135"}}
+    networks: {shoal: {aliases: [cluster], ipv4_address: "${SHOAL_NET:-172.30.77}.135"}}
     volumes: ["node-5:/data"]
 
   node-6:
@@ -112,7 +121,7 @@ services:
     command: [--port, "7005"]
     environment: {<<: *environment, SHOAL_PORT: "7005"}
     ports: ["${SHOAL_BIND:-127.0.0.1}:7005:7005"]
-    networks: {shoal: {ipv4_address: "${SHOAL_NET:-172.30.77}.136"}}
+    networks: {shoal: {aliases: [cluster], ipv4_address: "${SHOAL_NET:-172.30.77}.136"}}
     volumes: ["node-6:/data"]
 
   # Joins the nodes and ends. The next time it finds the cluster there, waits until all is well with it, and ends too.

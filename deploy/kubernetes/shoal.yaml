@@ -22,7 +22,7 @@ spec:
     - {name: client, port: 6379}
     - {name: bus, port: 16379}
 ---
-# The entry point for clients: any ready node.
+# The entry point for clients: any ready node. Port 7379 serves the whole cluster as one server.
 apiVersion: v1
 kind: Service
 metadata:
@@ -32,6 +32,8 @@ spec:
   selector: {app: shoal}
   ports:
     - {name: client, port: 6379}
+    # By name, so that during an upgrade it leaves out pods that do not have this port yet.
+    - {name: proxy, port: 7379, targetPort: proxy}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -83,6 +85,12 @@ spec:
             - "yes"
             - --cluster-node-timeout
             - "5000"
+            - --cluster-proxy-port
+            - "7379"
+            - --cluster-databases
+            - "16"
+            - --cluster-unsharded-databases
+            - "yes"
             - --appendonly
             - "yes"
             # Half of the memory limit below: during a background save, changed pages are copied.
@@ -115,6 +123,7 @@ spec:
               value: "10"
           ports:
             - {name: client, containerPort: 6379}
+            - {name: proxy, containerPort: 7379}
             - {name: bus, containerPort: 16379}
           lifecycle:
             postStart:

@@ -69,10 +69,19 @@ def test_each_node_is_published_on_the_port_it_listens_on(compose: Any) -> None:
     ports = set()
     for service in compose.nodes.values():
         port = compose.config(service)[directives.PORT]
-        assert service["ports"] == [f"127.0.0.1:{port}:{port}"]
+        proxy = ["127.0.0.1:7379:7379"] if service is compose.nodes["node-1"] else []
+        assert service["ports"] == [f"127.0.0.1:{port}:{port}", *proxy]
         assert service["environment"]["SHOAL_PORT"] == str(port)
         ports.add(port)
     assert len(ports) == 6
+
+
+def test_every_node_serves_the_whole_cluster_under_one_name(compose: Any) -> None:
+    for service in compose.nodes.values():
+        config = compose.config(service)
+        assert config[directives.CLUSTER_PROXY_PORT] == 7379
+        assert config[directives.CLUSTER_UNSHARDED_DATABASES]
+        assert service["networks"]["shoal"]["aliases"] == ["cluster"]
 
 
 def test_the_bus_is_at_port_plus_10000_and_stays_inside(compose: Any) -> None:

@@ -24,7 +24,7 @@ import yaml
 
 from internal_errors import reporting
 from node.config.file import load, parse_arguments
-from node.config.table import PORT
+from node.config.table import CLUSTER_PROXY_PORT, PORT
 
 PASSWORD = "two words"
 KEYS = 200
@@ -64,7 +64,7 @@ def test_they_belong_together(manifests: Mapping[str, Any]) -> None:
     node = container(manifests["StatefulSet"])
     config = load(parse_arguments(substituted(node["args"], environment(node, "shoal-0", "10.0.0.1")))).config
     ports = [port["containerPort"] for port in node["ports"]]
-    assert ports == [config[PORT], config[PORT] + BUS_OFFSET]
+    assert ports == [config[PORT], config[CLUSTER_PROXY_PORT], config[PORT] + BUS_OFFSET]
 
 
 def environment(node: Mapping[str, Any], name: str, address: str) -> dict[str, str]:
