@@ -16,7 +16,8 @@ VERSIONS ?= --constraint constraints.txt
 .PHONY: help up down test quick threaded slow soak sanitize peers check format bench package wheel newest lowest constraints clean editable extensions
 
 help:
-	@echo "make up           install what is missing, start a six-node cluster on this machine, say how to connect"
+	@echo "make up           install what is missing, start a six-node cluster on this machine, say how to connect;"
+	@echo "                  PROXY_PORT=7380: the port that serves the whole cluster, instead of 7379"
 	@echo "make down         stop that cluster and remove its data"
 	@echo "make test         install what is missing and run the tests on all cores; JOBS=0: one after the other"
 	@echo "make threaded     run the tests of real nodes with four worker threads each; TESTS=tests: all tests"
