@@ -35,13 +35,15 @@ cdef class Logins:
             self.login_failed(client, name, command)
             return False
         self.become(client, user, True)
+        if client.proxy is not None:
+            client.secret = password
         if not user.no_password:
             client.password = matching[0]  # one object for all its clients
             user.logins[client.password] = self._now.now_ms, client
         return True
 
     cpdef become(self, Client client, user, bint logged_in):
-        client.user, client.password, client.authenticated = user.name, b"", logged_in
+        client.user, client.password, client.secret, client.authenticated = user.name, b"", None, logged_in
         client.restrict(user)
         if logged_in:
             client.trust()

@@ -88,6 +88,7 @@ from node.server.shutdown import Lifecycle
 from node.tls.contexts import Tls
 
 if TYPE_CHECKING:
+    from node.proxy.service import Proxy
     from node.sentinel.service import Sentinels
     from node.slot_migration.service import Migrations
 
@@ -391,6 +392,17 @@ class Parts:
             self.tls,
             self.timers.after,
         )
+        has_proxy = config[directives.CLUSTER_PROXY_PORT] or config[directives.CLUSTER_PROXY_TLS_PORT]
+        self.proxy = self._make_proxy(self.cluster) if has_proxy and self.cluster is not None else None
+
+    def _make_proxy(self, cluster: Cluster) -> Proxy:
+        from node.proxy.service import Proxy  # only a node with a proxy port loads it
+
+        proxy = Proxy(
+            self.config, self.loop, self.clients, self.admission, self.tls, self.faults, cluster, self.table
+        )
+        self.server.add_proxy_ports(proxy.adopt)
+        return proxy
 
     def _make_sentinels(self, lines: Sequence[Line]) -> Sentinels:
         """`lines` are the configuration lines that start with `sentinel`. Raises ConfigFileError."""

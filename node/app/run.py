@@ -181,6 +181,8 @@ class Life:
             nursery.start_soon(parts.cluster.run, bus_listeners)
         if parts.migrations is not None:
             nursery.start_soon(parts.migrations.run)
+        if parts.proxy is not None:
+            nursery.start_soon(parts.proxy.run, parts.server.accept_on_proxy_ports)
         nursery.start_soon(parts.replication.run)
         banner.say_ready(parts.log, parts.config)
         self._manager.say_ready()

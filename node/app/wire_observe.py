@@ -99,6 +99,8 @@ def _add_info(parts: Parts) -> None:
     info.add("stats", parts.defrag.info_stats())
     info.add("stats", {"migrate_cached_sockets": Of(parts.moving.targets, "count")})
     add_replication(info, parts.replication, parts.config, parts.clock)
+    if parts.proxy is not None:
+        info.add("stats", parts.proxy.info())
     info.add("modules", parts.modules.info())
     info.add("hotkeys", If(Of(parts.hot_keys, "last"), parts.hot_keys.info, ()))
     info.add("tls", parts.tls.info)

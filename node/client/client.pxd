@@ -73,6 +73,10 @@ cdef class Client:
     cdef public bint moves_slots  # another node's link for a slot migration: client limits do not apply
     cdef public bint is_loader  # replays a file: its commands are not counted, observed or propagated
     cdef public bint monitors
+    cdef readonly bint is_link  # this node forwards requests on it, and its input is replies: see node.proxy.link
+    cdef public object proxy  # its `Forwarder` (node.dispatch.checks) if it came by a proxy port; else None
+    cdef public bytes secret  # for such a client: its password, with which it logs in at other nodes; or None
+    cdef public bint watches_remotely, blocks_remotely  # at another node
     cdef public object intercept, intercept_many, on_close
     # What it has asked for
     cdef readonly int protocol
@@ -130,6 +134,7 @@ cdef class Client:
     cdef int64_t soft_limit_since_ms
 
     cdef void write(self, const char* data, size_t size) noexcept nogil
+    cdef size_t take_replies(self, const char* data, size_t size) except? 0 nogil
     cdef void schedule(self) noexcept nogil
     cdef void push_bytes(self, const char* data, size_t size) noexcept nogil
     cdef bint admits_reply(self) noexcept nogil
@@ -158,6 +163,6 @@ cdef class Client:
         return &self.held.output if self.is_holding() else &self.output
 
     cdef inline void unwatch(self) noexcept nogil:
-        self.is_touched = False
+        self.is_touched = self.watches_remotely = False
         if self.watched.count:
             drop_interests(&self.watched)

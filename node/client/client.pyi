@@ -49,6 +49,12 @@ class Client:
     moves_slots: bool
     is_loader: bool
     monitors: bool
+    is_link: bool
+    is_awaiting: bool
+    proxy: Any
+    secret: bytes | None
+    watches_remotely: bool
+    blocks_remotely: bool
     intercept: Callable[[list[bytes]], bool] | None
     intercept_many: Callable[[list[list[bytes]]], int] | None
     on_close: Callable[[], None] | None

@@ -155,6 +155,11 @@ cdef class Client:
         return None if self.block == NULL else <object> self.block
 
     @property
+    def is_awaiting(self):
+        """Whether a reply is held: see `node.client.held`."""
+        return self.is_holding()
+
+    @property
     def in_transaction(self):
         return self.transaction != NULL
 
@@ -215,6 +220,10 @@ cdef class Client:
         self.parser.is_trusted = True
         if self.moves_slots:
             self.parser.max_bulk_bytes = max(self.parser.max_bulk_bytes, _MAX_BULK_BYTES)
+
+    cdef size_t take_replies(self, const char* data, size_t size) except? 0 nogil:
+        """For a link; returns the bytes consumed."""
+        raise NotImplementedError
 
     # Output
 
@@ -364,7 +373,7 @@ cdef class Client:
     cdef int enforce_output_limit(self) except -1 nogil:
         if not self.unsent_bytes():
             self.soft_limit_since_ms = 0
-        if self.is_connected and (self.has_overflowed or (self.unsent_bytes() and self.is_over_output_limit())):
+        if self.is_connected and (self.has_overflowed or (self.unsent_bytes() and not self.is_link and self.is_over_output_limit())):
             with gil:
                 self.host.server.output_limit_exceeded(self)
                 self.close("the output buffer limit was exceeded")

@@ -7,14 +7,14 @@ from node.client.topics cimport Topic
 from node.engine.core.buffer cimport Buffer
 
 
-cdef struct Batch:  # the replies to the writes of one turn
+cdef struct Batch:  # the replies to the writes of one turn, or the reply to a forwarded request
     Topic clients  # that have any
     Batch* next  # for whoever decides when they leave, like the next two
     int64_t offset, since_ms
     size_t uses  # one for each write, and one until it is released
     int writes  # replies that are not errors
     bint is_released
-    Buffer error  # to send in place of those; empty: none
+    Buffer replacement  # to send in place of those; empty: none
 
 
 cdef struct Held:  # a client's output from its first held reply on; all zeros: none

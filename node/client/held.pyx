@@ -1,9 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Replies that wait for replicas, in the durable mode.
+"""Replies that wait for replicas, in the durable mode, or that another node has yet to give.
 
 A client's output is held from the first reply to a write on, until the `Batch` of that turn is released.
 Requests are still served meanwhile, and their replies queue behind. `node.replication.confirmation` decides
 when a batch is released, and whether an error replaces its replies.
+
+A forwarded request has a batch of its own with an empty reply, which the real one replaces (`node.proxy.order`).
 """
 
 from libc.string cimport memmove, memset
@@ -38,7 +40,7 @@ cdef void release_batch(Batch* batch) noexcept nogil:
 cdef void _let_go(Batch* batch) noexcept nogil:
     batch.uses -= 1
     if not batch.uses:
-        close(&batch.error)
+        close(&batch.replacement)
         give_block(<char*> batch, sizeof(Batch))
 
 
@@ -58,10 +60,10 @@ cdef void release_held(Held* held, Output* output) noexcept nogil:
     cdef Write* writes = <Write*> held.writes.start
     cdef size_t at = held.first, count = held.writes.size // sizeof(Write)
     while at < count and writes[at].batch.is_released:
-        if writes[at].batch.error.size and not writes[at].is_error:
+        if writes[at].batch.replacement.size and not writes[at].is_error:
             move_output(&held.output, output, writes[at].start - held.output.consumed)
             move_output(&held.output, NULL, writes[at].size)
-            append_output(output, writes[at].batch.error.start, writes[at].batch.error.size)
+            append_output(output, writes[at].batch.replacement.start, writes[at].batch.replacement.size)
         _let_go(writes[at].batch)
         at += 1
     if at == count:

@@ -79,6 +79,15 @@ cdef class ClientTable:
         client.postponed = None
         self.finish_block(client, reply, len(reply))
 
+    def redirect(self, Client client not None, bytes error not None):
+        """Ends a wait for keys that are no longer served here. A client of a proxy port repeats its request instead."""
+        if client.proxy is None:
+            self.unblock(client, error)
+            return
+        client.postponed, client.holds_reply = client.blocked.request(), False
+        self.stop_block(client)
+        client.proceed()
+
     cdef void finish_block(self, Client client, const char* reply, size_t size) noexcept nogil:
         self.stop_block(client)
         if size and reply[0] == c"-":

@@ -52,8 +52,9 @@ class Router:
         self._config = config
         self._count_keys = count_keys
         self.moved: list[bytes | None] = []
+        self.on_change: list[Callable[[], None]] = []  # called in the middle of a change, and often
         self._moved_version = core.version
-        config.on_change_of(_ENDPOINT_DIRECTIVES, self.moved.clear)
+        config.on_change_of(_ENDPOINT_DIRECTIVES, self._changed)
         self.served = bytearray(SLOT_COUNT)
         self.served_readonly = bytearray(SLOT_COUNT)
         self._own = self._readable = self._migrating_slots = SlotSet()
@@ -62,7 +63,7 @@ class Router:
     def rebuild(self) -> None:
         """Rebuilds the arrays from the core's state, in place, since clients hold references to them."""
         state = self._core.state
-        self.moved.clear()
+        self._changed()
         own = readable = migrating = SlotSet()
         if self._core.ok:
             if state.me.is_primary:
@@ -77,6 +78,11 @@ class Router:
         for slot in (*changed, *self._suspended):
             self._mark(slot)
 
+    def _changed(self) -> None:
+        self.moved.clear()
+        for callback in self.on_change:
+            callback()
+
     def _mark(self, slot: int) -> None:
         mark = SlotMark.MIGRATING if slot in self._migrating_slots else SlotMark.SERVED
         is_open = slot not in self._suspended
@@ -87,9 +93,11 @@ class Router:
         """Has `route` decide for a slot whose state is ahead of the arrays, until `resume`."""
         self._suspended.add(slot)
         self._mark(slot)
-        self.moved.clear()
+        self._changed()
 
     def resume(self) -> None:
+        if self._suspended:
+            self._changed()
         while self._suspended:
             self._mark(self._suspended.pop())
 
@@ -97,7 +105,7 @@ class Router:
         """Call whenever the core may have changed."""
         if self._moved_version != self._core.version:
             self._moved_version = self._core.version
-            self.moved.clear()
+            self._changed()
 
     def route(
         self,

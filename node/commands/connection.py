@@ -109,7 +109,9 @@ def _hello_options(argv: list[bytes]) -> tuple[tuple[bytes, bytes] | None, bytes
 
 def _greeting(identity: Identity, modules: Modules, client: Client) -> bytes:
     encoder = client.reply
-    before, behind = _around_id(encoder, identity.mode, identity.mode != "sentinel" and identity.is_replica())
+    mode = identity.mode if client.proxy is None else "standalone"
+    is_replica = client.proxy is None and mode != "sentinel" and identity.is_replica()
+    before, behind = _around_id(encoder, mode, is_replica)
     return b"%b%d%b%b" % (before, client.id, behind, modules.listing(encoder))
 
 

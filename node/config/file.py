@@ -26,12 +26,15 @@ from node.config.table import (
     CLUSTER_DATABASES,
     CLUSTER_ENABLED,
     CLUSTER_PORT,
+    CLUSTER_PROXY_PORT,
+    CLUSTER_PROXY_TLS_PORT,
     CLUSTER_UNSHARDED_DATABASES,
     DATABASES,
     LOGFILE,
     PORT,
     PROTECTED_MODE,
     REPLICAOF,
+    TLS_PORT,
 )
 
 COMMAND_LINE = "the command line"
@@ -254,6 +257,11 @@ class _Reader:
                 "cluster-unsharded-databases needs cluster-enabled yes, and cluster-databases above 1",
                 self.at.get(CLUSTER_UNSHARDED_DATABASES),
             )
+        for port in (CLUSTER_PROXY_PORT, CLUSTER_PROXY_TLS_PORT):
+            if config[port] and not config[CLUSTER_ENABLED]:
+                raise ConfigFileError(f"{port.name} needs cluster-enabled yes", self.at.get(port))
+            if config[port] and config[port] in (config[PORT], config[TLS_PORT]):
+                raise ConfigFileError(f"{port.name} must differ from port and tls-port", self.at.get(port))
         if config[LOGFILE]:
             path = config.resolve(config[LOGFILE])
             try:

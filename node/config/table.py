@@ -634,6 +634,11 @@ CLUSTER_PROXY_REUSE_PORT = yes_no(
     "Share the proxy ports with the cluster's other nodes on this machine.",
     mutable=False,
 )
+CLUSTER_PROXY_TIMEOUT = integer(
+    "cluster-proxy-timeout",
+    20000,
+    "Milliseconds that a request on a proxy port waits for its slot to be served again.",
+)
 CLUSTER_CONFIG_FILE = text(
     "cluster-config-file",
     "nodes.conf",

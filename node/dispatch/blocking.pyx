@@ -55,6 +55,13 @@ cdef class Waiter(Block):
     def timed_out(self):
         return b"*-1\r\n" if (<Client> self.client).protocol == 2 else b"_\r\n"
 
+    def request(self):
+        """The arguments of the request that blocked the client."""
+        cdef Request request = Request()
+        cdef size_t size = self.requests.size
+        parse_encoded(request, self.requests.start, &size)
+        return request.arguments()
+
     cdef void end(self) noexcept nogil:
         drop_interests(&self.keys)
         if not (<Client> self.client).depth:  # else a retry is using them
@@ -166,7 +173,7 @@ cdef class Blocking:
             if client.block == <PyObject*> client.key_block:
                 key = (<Waiter> client.key_block).keys.first.topic
                 if (reply := verdict(client, key.name[:key.size])) is not None:
-                    self._clients.unblock(client, reply)
+                    self._clients.redirect(client, reply)
 
     # INFO
 

@@ -6,9 +6,11 @@ message is encoded once, and queued for the whole audience at once.
 
 Shard channels belong to slots. When this node loses a slot, the subscribers of its shard channels are
 unsubscribed and notified (`leave_slots`).
+
+Clients of a proxy port get shard channels and keyspace events from all primaries by `node.proxy.relay`, and not from here.
 """
 
-from libc.string cimport strlen
+from libc.string cimport memcmp, strlen
 
 from node.client.modes cimport CHANNEL, PATTERN, SHARD_CHANNEL
 from node.client.topics cimport (
@@ -99,15 +101,20 @@ cdef class Channels:
         """Ends subscriptions to shard channels in slots that we do not own, and notifies the clients."""
         cdef Buffer pinned = Buffer(NULL, 0, 0)
         cdef Topic* channel
+        cdef Interest* each
+        cdef Interest* following
         cdef Client client
         is_ours = cache(is_ours)
         pin_all(&self._shard_channels, &pinned)
         try:
             for channel in (<Topic**> pinned.start)[:self._shard_channels.count]:
-                while channel.interests.count and not is_ours(slot_of(channel.name, channel.size)):
-                    client, self._encoded.size = <Client> channel.interests.first.holder, 0
-                    self._leave(client, SHARD_CHANNEL, channel.interests.first, &self._encoded)
-                    client.push_bytes(self._encoded.start, self._encoded.size)
+                following = NULL if is_ours(slot_of(channel.name, channel.size)) else channel.interests.first
+                while following != NULL:
+                    each, following = following, following.next
+                    client, self._encoded.size = <Client> each.holder, 0
+                    if client.proxy is None:
+                        self._leave(client, SHARD_CHANNEL, each, &self._encoded)
+                        client.push_bytes(self._encoded.start, self._encoded.size)
         finally:
             unpin_all(&pinned)
 
@@ -137,6 +144,7 @@ cdef class Channels:
         cdef const Interest* each
         if audience == NULL:
             return 0
+        cdef Py_ssize_t count = audience.interests.count
         out.size = 0
         append(out, _HEADS[<int> kind], strlen(_HEADS[<int> kind]))
         if kind == PATTERN:
@@ -145,11 +153,14 @@ cdef class Channels:
         append_bulk(out, message.text, message.size)
         each = audience.interests.first
         while each != NULL:
-            out.start[0] = c"*" if (<Client> each.holder).protocol == 2 else c">"
-            (<Client> each.holder).push_bytes(out.start, out.size)
+            if (<Client> each.holder).proxy is not None and (kind == SHARD_CHANNEL or _is_event(message)):
+                count -= 1
+            else:
+                out.start[0] = c"*" if (<Client> each.holder).protocol == 2 else c">"
+                (<Client> each.holder).push_bytes(out.start, out.size)
             each = each.next
         clear(out)
-        return audience.interests.count
+        return count
 
     # Introspection
 
@@ -163,6 +174,12 @@ cdef class Channels:
         while next_topic(self.topics(kind), &walk) != NULL:
             names.append(walk.topic.name[:walk.topic.size])
         return names
+
+
+cdef inline bint _is_event(const Message* message) noexcept nogil:
+    return (message.channel_size > 4 and not memcmp(message.channel, b"__key", 5)) or (
+        message.channel_size > 7 and not memcmp(message.channel, b"__subkey", 8)
+    )
 
 
 cdef void _confirm(Buffer* out, Client client, Kind kind, const char* event, const char* name, size_t size) noexcept nogil:

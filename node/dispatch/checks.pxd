@@ -10,10 +10,16 @@ cdef enum:
     REJECTED = 1  # the call has its error
     POSTPONED = 2  # the client is blocked, and the request runs again when it resumes
     DEFERRED = 3  # a worker may not run it: the call has its `deferral`
+    TAKEN = 4  # the proxy has answered it, or will
+    QUEUED = 5  # the proxy leaves its other checks to the node that will run the transaction
 
 cpdef enum SlotMark:  # in `Client.served`; 0: node.cluster.routing decides
     SERVED = 1
     MIGRATING = 2  # served if all of a request's keys are still here
+
+
+cdef class Forwarder:
+    cdef int admit(self, Call call) except -1 nogil
 
 
 cdef class Checks:

@@ -53,6 +53,14 @@ cdef bytes _SUBSCRIBED = (
 )
 
 
+cdef class Forwarder:
+    """Routes the requests of one client of a proxy port: see `node.proxy.routing`."""
+
+    cdef int admit(self, Call call) except -1 nogil:
+        """ADMITTED if this node serves the request."""
+        raise NotImplementedError
+
+
 @cython.final
 cdef class Checks:
     def __init__(self, ServerState state not None, deps):
@@ -75,7 +83,12 @@ cdef class Checks:
             return REJECTED
         if asking and transaction == NULL and call.command.identity != MULTI:
             call.client.asking = False  # it applies to one command or one transaction
-        if self.is_clustered and (is_exec or call.command.has_keys or call.command.uses_database) and not call.from_primary:
+        if call.client.proxy is not None:
+            if _is_barred_by_subscription(call):
+                return _reject_for_subscriber(call)
+            if (verdict := (<Forwarder> call.client.proxy).admit(call)) != ADMITTED:
+                return ADMITTED if verdict == QUEUED else verdict
+        elif self.is_clustered and (is_exec or call.command.has_keys or call.command.uses_database) and not call.from_primary:
             call.locate_keys()
             slot = transaction.slot if is_exec else call.slot
             if transaction.is_cross_slot if is_exec else call.is_cross_slot:
@@ -105,9 +118,8 @@ cdef class Checks:
         # Other commands may still be queued in a transaction, so that one can empty a full node.
         if state & OUT_OF_MEMORY and flags & DENYOOM:
             return _reject(call, b"OOM command not allowed when used memory > 'maxmemory'.")
-        if call.client.is_subscribed and call.client.protocol == 2 and not call.command.serves_subscribers:
-            with gil:
-                return _reject_with(call, _SUBSCRIBED % call.command.title)
+        if _is_barred_by_subscription(call):
+            return _reject_for_subscriber(call)
         if call.client.monitors and flags & (MAY_WRITE | READONLY) and not is_exec:
             return _reject(call, b"ERR Replica can't interact with the keyspace")
         if self.check_state(call, flags) == REJECTED:
@@ -269,6 +281,14 @@ cpdef int moved_index(Client client, int slot) noexcept nogil:
 cdef int _learn_permission(Call call) except -1 with gil:
     with briefly_alone(COMMAND):  # workers read the cache without a lock
         return call.permissions.learn(call.command, call.command.number)
+
+
+cdef inline bint _is_barred_by_subscription(Call call) noexcept nogil:
+    return call.client.is_subscribed and call.client.protocol == 2 and not call.command.serves_subscribers
+
+
+cdef int _reject_for_subscriber(Call call) except -1 with gil:
+    return _reject_with(call, _SUBSCRIBED % call.command.title)
 
 
 cdef inline bint _is_served(Call call, int slot, bint is_exec) noexcept nogil:

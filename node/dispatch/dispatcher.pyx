@@ -96,6 +96,8 @@ cdef class Dispatcher:
 
         `blob` has the data, or is NULL. A worker holds the node's lock before and after, and may leave requests for later.
         """
+        if client.is_link:
+            return client.take_replies(data, size)
         cdef PyObject* call = self.enter(client)
         (<Call> call).source = blob
         (<Call> call).may_share = True

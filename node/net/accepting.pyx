@@ -65,12 +65,11 @@ cdef class Admission:
         self._loop, self._databases, self._changes, self._served = loop, databases, changes, served
 
     def __call__(self, int fd, bytes address not None, bytes local_address not None):
-        """Takes over a descriptor that was just accepted."""
+        """Takes over a descriptor that was just accepted; returns its client, or None if it was refused."""
         cdef bytes refusal = self.refusal(address)
         cdef iovec part
         if refusal is None:
-            self.connect(fd, None, address, local_address)
-            return
+            return self.connect(fd, None, address, local_address)
         part = iovec(<char*> refusal, len(refusal))
         send_parts(fd, &part, 1, False)
         close(fd)

@@ -33,6 +33,7 @@ cdef class Connections(Host):
     cdef int read(self, Client client) except -1 nogil
     cdef int _read_shared(self, Client client) except -1 nogil
     cdef ssize_t _receive(self, Client client, char* data, size_t size) except -2 nogil
+    cdef int hung_up(self, Client client) except -1 nogil
     cdef int broke(self, Client client, int error) except -1 with gil
     cdef int serve_input(self, Client client) except -1 nogil
     cdef int _keep(self, Client client, const char* data, size_t size) except -1 nogil

@@ -266,10 +266,16 @@ cdef class Connections(Host):
             self.stats.received(got)
             client.last_seen_ms = self.clock.steady()
         elif got == 0:
-            client.host.disconnect(client, "the client closed the connection")
+            self.hung_up(client)
         elif errno != EAGAIN and errno != EINTR:
             self.broke(client, errno)
         return got
+
+    cdef int hung_up(self, Client client) except -1 nogil:
+        """A client that has only ended its input still gets the replies of other nodes. Its next flush unmutes it."""
+        if client.proxy is not None and client.is_holding() and not client.blocks_remotely:
+            return self.watch(client, client.events | MUTED)
+        return client.host.disconnect(client, "the client closed the connection")
 
     cdef int broke(self, Client client, int error) except -1 with gil:
         return client.host.disconnect(client, strerror(error).decode())
@@ -329,7 +335,7 @@ cdef class Connections(Host):
             if client.is_scheduled and <size_t> sent == size:  # another worker has added output meanwhile
                 return 0
         if client.output.size or client.has_encrypted:
-            self.watch(client, client.events | WRITABLE)
+            self.watch(client, client.events & ~MUTED | WRITABLE)
             client.enforce_output_limit()
         elif client.events != READABLE or client.on_sent is not None or client.soft_limit_since_ms or client.is_paced:
             self._all_sent(client)

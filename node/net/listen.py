@@ -36,7 +36,7 @@ _WARNING_PERIOD_S = 1.0
 _KEEPIDLE_MAX_S = 32767  # the maximum on Linux
 
 
-Accepted = Callable[[int, bytes, bytes], None]
+Accepted = Callable[[int, bytes, bytes], object]
 """Takes a new connection, the peer's address and our own."""
 
 
@@ -44,17 +44,21 @@ class ListenError(Exception):
     """An address cannot be listened on; the text says which and why."""
 
 
-def tcp_listeners(addresses: tuple[str, ...], port: int, backlog: int) -> list[socket.socket]:
+def tcp_listeners(
+    addresses: tuple[str, ...], port: int, backlog: int | None, *, is_shared: bool = False
+) -> list[socket.socket]:
     """Sockets listening on every address, `*` and `-::*` being all interfaces of a family.
 
-    An address with a leading `-` may be missing on this machine. Raises ListenError for any other failure.
+    An address with a leading `-` may be missing on this machine. Raises ListenError for any other failure. A
+    port that `is_shared` may have other such listeners, and the kernel gives each connection to one of them.
+    Without a `backlog` the sockets are only bound.
     """
     listeners: list[socket.socket] = []
     try:
         for written in addresses:
             optional = written.startswith("-")
             try:
-                listeners.append(_tcp_listener(written.lstrip("-"), port, backlog))
+                listeners.append(_tcp_listener(written.lstrip("-"), port, backlog, is_shared))
             except OSError as failed:
                 if not (optional and failed.errno in _NO_SUCH_ADDRESS):
                     shown = written if ":" not in written else f"[{written}]"
@@ -69,16 +73,19 @@ def tcp_listeners(addresses: tuple[str, ...], port: int, backlog: int) -> list[s
     return listeners
 
 
-def _tcp_listener(address: str, port: int, backlog: int) -> socket.socket:
+def _tcp_listener(address: str, port: int, backlog: int | None, is_shared: bool) -> socket.socket:
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     host = {"*": "", "::*": "::"}.get(address, address)
     listener = socket.socket(family, socket.SOCK_STREAM)
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if is_shared:
+            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
         if family == socket.AF_INET6:
             listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         listener.bind((host, port))
-        listener.listen(backlog)
+        if backlog is not None:
+            listener.listen(backlog)
         listener.setblocking(False)
     except OSError:
         listener.close()

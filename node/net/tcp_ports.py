@@ -31,7 +31,11 @@ class TcpPort:
         deps: ListenerDeps,
         loop: EventLoop,
         accepted: Accepted,
+        *,
+        is_shared: bool = False,
     ) -> None:
+        self._is_shared = is_shared
+        self._is_wanted = False
         self._port = port
         self._accepts_per_turn = accepts_per_turn
         self._config = config
@@ -49,9 +53,17 @@ class TcpPort:
 
     def open(self) -> None:
         """Raises ListenError."""
+        self._is_wanted = True
         self._listen(self._config[directives.BIND], self._config[self._port])
 
+    def check(self) -> None:
+        """Raises ListenError if `open` would. It does not listen, which would take others' connections."""
+        port = self._config[self._port]
+        for each in tcp_listeners(self._config[directives.BIND], port, None, is_shared=self._is_shared):
+            each.close()
+
     def close(self) -> None:
+        self._is_wanted = False
         for listener in self._listeners:
             self._loop.remove(listener.socket.fileno())
             listener.close()
@@ -60,7 +72,9 @@ class TcpPort:
     def _listen(self, addresses: tuple[str, ...], port: int) -> None:
         config, per_turn = self._config, self._accepts_per_turn
         if port:
-            for each in tcp_listeners(addresses, port, config[directives.TCP_BACKLOG]):
+            for each in tcp_listeners(
+                addresses, port, config[directives.TCP_BACKLOG], is_shared=self._is_shared
+            ):
                 set_tcp_options(each, config[directives.TCP_KEEPALIVE])
                 listener = Listener(each, self._accepted, lambda: config[per_turn], self._deps)
                 self._listeners.append(listener)
@@ -73,6 +87,8 @@ class TcpPort:
 
     def _open_again(self) -> None:
         """Reopens the sockets after CONFIG SET. On failure, restores the old ones and raises ConfigError."""
+        if not self._is_wanted:
+            return
         before = self._bound
         self.close()
         try:

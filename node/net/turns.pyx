@@ -294,7 +294,7 @@ cdef class Turns(Connections):
             if events & EPOLLIN:
                 self.read(<Client> source)
             elif events & (EPOLLHUP | EPOLLRDHUP | EPOLLERR):
-                (<Client> source).host.disconnect(<Client> source, "the client closed the connection")
+                self.hung_up(<Client> source)
             if events & EPOLLOUT:
                 (<Client> source).schedule()
         elif events & EPOLLIN and is_instance(source, <PyObject*> Source):

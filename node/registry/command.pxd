@@ -69,7 +69,7 @@ cdef class Command:
     cdef readonly bint runs_in_parallel  # it touches no data but the keys that `ranges` find
     cdef readonly bint names_keys  # not just arguments that are routed like keys, such as shard channels
     cdef readonly bint uses_database  # it may touch keys of the selected database without naming any
-    cdef int route  # for clients of the proxy port: see node.proxy.routes
+    cdef public int route  # for clients of a proxy port: a `Route` of node.proxy.routing
     cdef readonly bint has_fixed_keys  # their positions depend on nothing but the number of arguments
     cdef public object run, service
     cdef public dict subcommands

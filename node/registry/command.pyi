@@ -23,6 +23,8 @@ class Command:
     runs_script: bool
     names_keys: bool
     uses_database: bool
+    route: int
+    is_queued: bool
     reads_keys: bool
     is_write: bool
     is_propagated: bool

@@ -36,7 +36,7 @@ cdef class HeldReplies:
     def fail(self, bytes error not None):
         """Like `release`, with `error` in place of each successful write's reply; returns how many."""
         cdef int writes = self._batch.writes
-        append(&self._batch.error, <char*> error, len(error))
+        append(&self._batch.replacement, <char*> error, len(error))
         self.release()
         return writes
 

@@ -441,8 +441,9 @@ class Replication:
         """Unblocks and closes blocked clients, which would wait for ever on a replica."""
         for client in self._clients:
             if client.blocked is not None and client.blocked.kind != POSTPONED:
-                self._clients.unblock(client, UNBLOCKED)
-                client.close_after_reply()
+                self._clients.redirect(client, UNBLOCKED)
+                if client.proxy is None:
+                    client.close_after_reply()
 
     def _new_link_client(self, address: bytes) -> Client:
         client = self._make_client(next(self._clients.next_ids))

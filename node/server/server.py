@@ -11,6 +11,7 @@ import socket
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 
 from node.acl.service import Acl
 from node.acl.user import DEFAULT
@@ -76,6 +77,7 @@ class Server:
             TcpPort(directives.PORT, per_turn, config, deps, loop, admission),
             TcpPort(directives.TLS_PORT, tls_per_turn, config, deps, loop, self._accepted_tls),
         )
+        self._proxy_ports: list[TcpPort] = []
         self._handshakes: set[Handshake] = set()
         self._unix: list[Listener] = []
         self._unix_path = ""
@@ -93,11 +95,47 @@ class Server:
 
     # Listening
 
+    def add_proxy_ports(self, adopt: Callable[[Client], None]) -> None:
+        """`adopt` gets their clients. They stay closed until `accept_on_proxy_ports`."""
+
+        def accepted(descriptor: int, address: bytes, local_address: bytes) -> None:
+            if (client := self._admission(descriptor, address, local_address)) is not None:
+                adopt(client)
+
+        config, deps = self._config, self._listener_deps
+        ports = (
+            (directives.CLUSTER_PROXY_PORT, directives.MAX_NEW_CONNECTIONS_PER_CYCLE, accepted),
+            (
+                directives.CLUSTER_PROXY_TLS_PORT,
+                directives.MAX_NEW_TLS_CONNECTIONS_PER_CYCLE,
+                partial(self._accepted_tls, adopt=adopt),
+            ),
+        )
+        is_shared = config[directives.CLUSTER_PROXY_REUSE_PORT]
+        self._proxy_ports = [
+            TcpPort(port, per_turn, config, deps, self._loop, take, is_shared=is_shared)
+            for port, per_turn, take in ports
+            if config[port]
+        ]
+
+    def accept_on_proxy_ports(self, is_able: bool) -> None:
+        """A node that knows no cluster must not take connections from the others."""
+        for port in self._proxy_ports:
+            if not is_able:
+                port.close()
+            elif not port.is_open:
+                try:
+                    port.open()
+                except ListenError as failed:
+                    self._log.warning(str(failed))
+
     def listen(self) -> None:
         """Opens the listening sockets. Raises ListenError if one cannot be opened."""
         config = self._config
         for port in self._ports:
             port.open()
+        for port in self._proxy_ports:
+            port.check()
         if config[directives.UNIXSOCKET]:
             path = self._unix_path = config.resolve(config[directives.UNIXSOCKET])
             mode, group = config[directives.UNIXSOCKETPERM], config[directives.UNIXSOCKETGROUP]
@@ -119,8 +157,9 @@ class Server:
 
     def stop_listening(self) -> None:
         """Closes the listening sockets and removes the unix socket's file."""
-        for port in self._ports:
+        for port in (*self._ports, *self._proxy_ports):
             port.close()
+        self._proxy_ports = []
         for handshake in list(self._handshakes):
             handshake.end("shutting down")
         if self._unix:
@@ -134,7 +173,13 @@ class Server:
             except OSError as failed:
                 self._log.warning(f"Error removing the unix socket file: {failed.strerror}")
 
-    def _accepted_tls(self, descriptor: int, address: bytes, local_address: bytes) -> None:
+    def _accepted_tls(
+        self,
+        descriptor: int,
+        address: bytes,
+        local_address: bytes,
+        adopt: Callable[[Client], None] | None = None,
+    ) -> None:
         if len(self._clients.by_id) + len(self._handshakes) >= self._config[directives.MAXCLIENTS]:
             self._stats.connections_rejected += 1  # silently: no error can be sent before the handshake
             os.close(descriptor)
@@ -143,9 +188,12 @@ class Server:
         plain.setblocking(False)
         deadline_s = time.monotonic() + HANDSHAKE_TIMEOUT_S
         secured = self._tls.for_client(plain)
-        self._handshakes.add(Handshake(secured, address, local_address, self._loop, deadline_s, self._shaken))
+        shaken = partial(self._shaken, adopt)
+        self._handshakes.add(Handshake(secured, address, local_address, self._loop, deadline_s, shaken))
 
-    def _shaken(self, handshake: Handshake, failure: str | None) -> None:
+    def _shaken(
+        self, adopt: Callable[[Client], None] | None, handshake: Handshake, failure: str | None
+    ) -> None:
         self._handshakes.discard(handshake)
         secured, address = handshake.socket, handshake.address
         if failure is not None:
@@ -157,6 +205,8 @@ class Server:
         else:
             client = self._admission.connect(secured.fileno(), secured, address, handshake.local_address)
             client.over_tls = True
+            if adopt is not None:
+                adopt(client)
             self._acl.identify(client, self._tls.names_of(secured))
             if secured.holds_data:
                 self._loop.serve_input_of(client)
@@ -228,7 +278,7 @@ class Server:
         if not timeout_ms:
             return
         for client in self._clients:
-            waits = client.blocked is not None or client.is_subscribed
+            waits = client.blocked is not None or client.is_subscribed or client.is_awaiting
             spared = waits or client.is_replica or client.from_primary or client.moves_slots
             if not spared and self._clock.steady_ms - client.last_seen_ms > timeout_ms:
                 self._log.verbose("Closing idle client")

@@ -104,6 +104,7 @@ class Tls:
         config = self._config
         return bool(
             config[directives.TLS_PORT]
+            or config[directives.CLUSTER_PROXY_TLS_PORT]
             or config[directives.TLS_CLUSTER]
             or config[directives.TLS_REPLICATION]
         )

@@ -5,7 +5,8 @@ A SCAN cursor has a slot in its lowest bits, and above them a cursor into that s
 
 CLUSTERSCAN goes from node to node, with cursors of the form `MARK-{TAG}-CURSOR`. TAG is a key of the next
 slot, so clients and nodes can find the slot's owner. CURSOR is a SCAN cursor. It is valid only on nodes that
-hash keys like the node that issued MARK; other nodes restart the slot.
+hash keys like the node that issued MARK; other nodes restart the slot. With a `!` before the cursor, a step ends before any
+slot that is moving key by key: `node.proxy.scanning` then waits for its keys to be in one place.
 
 Source: the pages of these commands; db.c of Redis 7.2 for the order of checks; Valkey 9.1's replies to CLUSTERSCAN.
 """
@@ -38,6 +39,7 @@ cdef enum:
     SLOT_BITS = 14
     RANDOM_TRIES = 100
     DRAWS = 1000  # this many draws are faster than visiting all slots
+    SERVED = 1  # as in node.dispatch.checks
     MARK_BYTES = 6
     CURSOR_BYTES_MAX = 40  # of CLUSTERSCAN: mark, tag, and a number of 20 digits
 
@@ -171,10 +173,14 @@ cdef int _reply_cursor_in_cluster(Request request, const char* mark, size_t mark
     return request.reply_bulk(text, size)
 
 
+cdef inline bint _avoids_moves(Request request) noexcept nogil:
+    return request.sizes[1] and request.argv[1][0] == c"!"
+
+
 cdef bint _read_cluster_cursor(Request request, Scan* asked) noexcept nogil:
     """Parses the cursor into a slot and a position in it; False if the request is refused."""
-    cdef const char* text = request.argv[1]
-    cdef const char* end = text + request.sizes[1]
+    cdef const char* text = request.argv[1] + _avoids_moves(request)
+    cdef const char* end = request.argv[1] + request.sizes[1]
     cdef const char* tag = <const char*> memchr(text, c"-", end - text)
     cdef const char* number = <const char*> memchr(tag + 1, c"-", end - tag - 1) if tag != NULL else NULL
     cdef int slot = slot_of(text, end - text)
@@ -189,10 +195,11 @@ cdef bint _read_cluster_cursor(Request request, Scan* asked) noexcept nogil:
     return True
 
 
-cdef int _end_of_run(const char* readable, int slot) noexcept nogil:
+cdef int _end_of_run(Request request, int slot) noexcept nogil:
     """The end of the contiguous range of readable slots that starts at `slot`, which must be readable."""
+    cdef const char* readable = bytes_in(request.db.readable)
     slot += 1
-    while slot < SLOTS and readable[slot]:
+    while slot < SLOTS and readable[slot] and (readable[slot] == SERVED or not _avoids_moves(request)):
         slot += 1
     return slot
 
@@ -219,7 +226,7 @@ cdef int clusterscan(Request request) noexcept nogil:
     elif slot < 0 or slot < only:
         _reply_cursor_in_cluster(request, b"0", 1, max(only, asked.slot, 0), 0)
     else:
-        end = slot + 1 if max(only, asked.slot) >= 0 else _end_of_run(bytes_in(request.db.readable), slot)
+        end = slot + 1 if max(only, asked.slot) >= 0 else _end_of_run(request, slot)
         cursor = _gather(request, &asked, end, &found)
         if cursor:
             _reply_cursor_in_cluster(request, _mark, MARK_BYTES, cursor & (SLOTS - 1), cursor)

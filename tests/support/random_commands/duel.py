@@ -80,13 +80,13 @@ def first_difference(ours: Wire, theirs: Wire, turns: list[Turn]) -> Difference 
         done = 0
         for client, run in groupby(turns, lambda turn: turn.client):
             steps = [turn.step for turn in run]
-            if found := _compare(*clients[client], steps):
+            if found := compare(*clients[client], steps):
                 return found._replace(turns_run=done + found.turns_run)
             done += len(steps)
         our_events, their_events = map(_events, listeners)
         if our_events != their_events:
             return Difference([b"PSUBSCRIBE", b"*"], our_events, their_events, done)
-    found = _compare(ours, theirs, [[request] for request in _reads_of_all_data(theirs)])
+    found = compare(ours, theirs, [[request] for request in _reads_of_all_data(theirs)])
     return found and found._replace(turns_run=done)
 
 
@@ -103,7 +103,7 @@ def _reset(wire: Wire) -> None:
     assert replies == b"+OK\r\n" * len(requests), replies
 
 
-def _compare(ours: Wire, theirs: Wire, steps: list[Step]) -> Difference | None:
+def compare(ours: Wire, theirs: Wire, steps: list[Step]) -> Difference | None:
     """A PING between the steps lets `split` find their replies, which is much quicker than parsing them."""
     data = _BETWEEN.join(map(packed, steps)) + _LAST
     ours.socket.sendall(data)

@@ -1,0 +1,165 @@
+"""Gets a request to the owner of its slot, while slots move and primaries are replaced.
+
+A request is sent again only if it has certainly not run, or if it only reads. It follows redirects, and
+otherwise waits for the cluster to change, for at most `cluster-proxy-timeout`.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import trio
+
+from node.client.client import Client
+from node.config import table as directives
+from node.config.config import Config
+from node.proxy.pool import NoLinkError, Pool, PoolLink
+from node.proxy.refusals import Refusal, outcome, refusal_in
+from node.proxy.topology import Address, Topology
+from node.resp.encode import command
+
+UNKNOWN = (
+    b"-UNCONFIRMED The connection to the node that serves this request was lost. It may or may not have been "
+    b"executed, and was not repeated.\r\n"
+)
+ASKING = command([b"ASKING"])
+PAUSE_S_MIN, PAUSE_S_MAX = 0.002, 0.1
+REDIRECTS_MAX = 2  # in a row; more mean that the nodes disagree
+GIVEN_UP_S = 1.0  # for so long after a request has timed out, the client's next ones do not wait
+_LOGIN_REFUSED = (b"-WRONGPASS", b"-NOAUTH")
+
+
+class Parcel(NamedTuple):
+    """An encoded request. A transaction has several replies."""
+
+    slot: int
+    request: bytes
+    is_write: bool = False
+    reply_count: int = 1
+    follows_ask: bool = True
+
+
+class Receipt(NamedTuple):
+    """`link` has given the reply, after ASKING if `has_asked`; None if the reply is the proxy's own error."""
+
+    reply: bytes
+    link: PoolLink | None = None
+    has_asked: bool = False
+
+
+class Courier:
+    """Works for one client."""
+
+    def __init__(self, config: Config, topology: Topology, client: Client) -> None:
+        self._config = config
+        self._topology = topology
+        self._client = client
+        self._gave_up_s = -GIVEN_UP_S
+
+    async def deliver(self, pool: Pool, parcel: Parcel, refusal: Refusal | None = None) -> Receipt:
+        """`refusal` is the answer to an earlier attempt."""
+        left_s = self._config[directives.CLUSTER_PROXY_TIMEOUT] / 1000
+        if trio.current_time() < self._gave_up_s + GIVEN_UP_S:
+            left_s = 0
+        pause_s, redirects = PAUSE_S_MIN, 0
+        while True:
+            changed, began_s = self._topology.changed, trio.current_time()
+            named = self._named_by(refusal, parcel)
+            node, asks = named or self._topology.owner(parcel.slot), bool(named and refusal and refusal.asks)
+            try:
+                link = await self._link_to(pool, node)
+            except NoLinkError as failed:
+                if failed.reply is not None:
+                    return Receipt(self._refused_login(failed.reply))
+                refusal, left_s = None, left_s - (trio.current_time() - began_s)
+            else:
+                replies = await link.call(ASKING * asks + parcel.request, asks + parcel.reply_count)
+                if replies is None and parcel.is_write:
+                    return Receipt(UNKNOWN)
+                refusal = None if replies is None else refusal_in(outcome(replies), parcel.slot)
+                if replies is not None and refusal is None:
+                    return Receipt(outcome(replies), link, asks)
+            redirects = redirects + 1 if self._named_by(refusal, parcel) else 0
+            if 0 < redirects <= REDIRECTS_MAX:
+                continue
+            if left_s <= 0 or pool.is_closed:
+                self._gave_up_s = trio.current_time()
+                return Receipt(_not_served(parcel.slot, refusal))
+            began_s = trio.current_time()
+            with trio.move_on_after(min(pause_s, left_s)):
+                await changed.wait()
+            left_s -= max(trio.current_time() - began_s, PAUSE_S_MIN)
+            pause_s, refusal, redirects = min(2 * pause_s, PAUSE_S_MAX), None, 0
+
+    def _named_by(self, refusal: Refusal | None, parcel: Parcel) -> Address | None:
+        if refusal is None or refusal.node is None or (refusal.asks and not parcel.follows_ask):
+            return None
+        return self._topology.named(*refusal.node)
+
+    async def _link_to(self, pool: Pool, node: Address | None) -> PoolLink:
+        if node is None:
+            raise NoLinkError
+        return await pool.link_to(node, self._client)
+
+    def _refused_login(self, reply: bytes) -> bytes:
+        """A password that has been changed will never work again, so the client has to log in anew."""
+        if reply.startswith(_LOGIN_REFUSED):
+            self._client.close_after_reply()
+        return reply
+
+    async def deliver_all(self, pool: Pool, parcels: Sequence[Parcel]) -> list[bytes]:
+        """The replies to single requests for different slots. Each node gets its share as one pipeline."""
+        shares: dict[Address | None, list[Parcel]] = {}
+        for parcel in parcels:
+            shares.setdefault(self._topology.owner(parcel.slot), []).append(parcel)
+        replies: dict[int, bytes] = {}
+        async with trio.open_nursery() as nursery:
+            for share in shares.values():
+                nursery.start_soon(self._deliver_share, pool, share, replies)
+        return [replies[parcel.slot] for parcel in parcels]
+
+    async def _deliver_share(self, pool: Pool, share: list[Parcel], replies: dict[int, bytes]) -> None:
+        while share:
+            if (link := pool.ready_for(share[0].slot)) is None:
+                first, *share = share
+                replies[first.slot] = (await self.deliver(pool, first)).reply
+                continue
+            answers = await link.call(b"".join([parcel.request for parcel in share]), len(share))
+            for at, parcel in enumerate(share):
+                refusal = None if answers is None else refusal_in(answers[at], parcel.slot)
+                if answers is None and parcel.is_write:
+                    replies[parcel.slot] = UNKNOWN
+                elif answers is None or refusal is not None:
+                    replies[parcel.slot] = (await self.deliver(pool, parcel, refusal)).reply
+                else:
+                    replies[parcel.slot] = answers[at]
+            return
+
+    async def try_all(
+        self, pool: Pool, nodes: Sequence[Address], request: bytes, timeout_s: float = math.inf
+    ) -> list[bytes]:
+        """The replies of those nodes that answer at the first attempt."""
+        replies: list[bytes] = []
+
+        async def try_one(node: Address) -> None:
+            try:
+                replies.extend(await (await pool.link_to(node, self._client)).call(request, 1) or ())
+            except NoLinkError as failed:
+                replies.extend([] if failed.reply is None else [failed.reply])
+
+        async with trio.open_nursery() as nursery:
+            nursery.cancel_scope.deadline = trio.current_time() + timeout_s
+            for node in nodes:
+                nursery.start_soon(try_one, node)
+        return replies
+
+
+def _not_served(slot: int, refusal: Refusal | None) -> bytes:
+    why = (
+        b"no node that serves it can be reached"
+        if refusal is None
+        else b"its node says: " + refusal.reply[1:-2]
+    )
+    return b"-CLUSTERDOWN The request for slot %d was not executed; %b\r\n" % (slot, why)

@@ -1,0 +1,47 @@
+"""See link.pyx."""
+
+from libc.stdint cimport uint64_t
+
+from node.client.client cimport Client
+from node.client.held cimport Batch
+from node.client.queue cimport Queue
+from node.engine.core.buffer cimport Buffer
+from node.proxy.frames cimport Scanner
+from node.proxy.order cimport Place
+
+
+cdef struct Sent:  # a request that awaits its replies
+    Batch* place  # NULL: it came from `ask`
+    Buffer request  # kept in case it has to be repeated
+    uint64_t number  # among its client's
+    uint64_t key  # the hash of its only key; 0 if it has none or several
+    int slot
+    int reply_count  # more than one for a transaction
+    bint is_write, blocks
+
+
+cdef class Forwarded(Place):
+    cdef readonly bytes request
+    cdef readonly uint64_t number, key
+    cdef readonly int slot, reply_count
+    cdef readonly bint is_write, blocks
+    cdef readonly list replies
+
+
+cdef class Link(Client):
+    cdef Queue _sent
+    cdef object _callbacks
+    cdef Scanner _scanner
+    cdef Buffer _frames  # the replies to the oldest request so far
+    cdef size_t _frame_at  # where the last of them begins
+    cdef int _frame_count
+    cdef public object on_push
+
+    cdef void forward(self, Sent* sent) noexcept nogil
+    cdef int _take_frame(self) except -1 nogil
+    cdef int _take_push(self) except -1 with gil
+    cdef int _hand_over(self, Sent* sent, bint is_answered) except -1 with gil
+
+
+cdef Sent* new_sent() noexcept nogil
+cdef Forwarded for_python(Sent* sent)

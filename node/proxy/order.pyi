@@ -1,0 +1,7 @@
+from node.client.client import Client
+
+class ReplyOrder:
+    client: Client
+
+class Place:
+    def fill(self, reply: bytes) -> None: ...

@@ -1,0 +1,74 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""Keeps a client's replies in the order of its requests, whichever node answers first.
+
+A request that this node does not answer at once gets a *place* in the client's output: an empty held reply
+(`node.client.held`). Later requests go on, and their replies queue behind it. A request that must not overtake the
+earlier ones *stalls*: the client is blocked until all its places are filled, and the request then begins again.
+"""
+
+from cpython.object cimport PyObject
+
+from node.base.atomics cimport poke_int
+from node.base.parallel cimport is_parallel
+from node.client.blocks cimport Block
+from node.client.client cimport ON
+from node.client.held cimport hold_reply, new_batch, release_batch
+from node.client.topics cimport add_interest
+from node.dispatch.checks cimport POSTPONED
+from node.engine.core.buffer cimport append
+
+from node.client import blocks
+
+cdef Block _STALLED = Block(blocks.POSTPONED, None, None, None, retry=True, may_time_out=False)
+_STALLED.is_counted = False
+
+
+cdef class ReplyOrder(Forwarder):
+    def __init__(self, Client client not None, ClientTable clients not None):
+        self.client, self._clients = client, clients
+
+    cdef Batch* reserve(self, Call call) noexcept nogil:
+        """A place for the reply to the current request. It takes none while CLIENT REPLY suppresses replies."""
+        cdef Batch* place = new_batch()
+        hold_reply(&self.client.held, place, call.reply_end(), 0, self.client.reply_mode != ON)
+        add_interest(&place.clients, &self.client.interests, <void*> self)
+        poke_int(&self.awaited, self.awaited + 1)
+        return place
+
+    cdef int stall(self, Call call) except -1 nogil:
+        self._clients.start_block(self.client, _STALLED)
+        return POSTPONED
+
+    cdef void _answered(self) noexcept nogil:
+        self.client.schedule()
+        if self.awaited == 1:
+            self.sent_bytes, self.is_exclusive, self.is_recovering, self.client.blocks_remotely = 0, False, False, False
+            if self.client.block == <PyObject*> _STALLED:
+                self._clients.stop_block(self.client)
+                self.client.proceed()
+        poke_int(&self.awaited, self.awaited - 1)
+        if not is_parallel and self.client.host.is_parked:
+            self.client.host.wake()
+
+
+cdef class Place:
+    """A place for Python code, which must `fill` it."""
+
+    def __dealloc__(self):
+        if self.batch != NULL:  # the client has gone
+            release_batch(self.batch)
+
+    def fill(self, bytes reply not None):
+        cdef Batch* batch = self.batch
+        self.batch = NULL
+        if batch != NULL:
+            fill(batch, reply, len(reply))
+
+
+cdef void fill(Batch* place, const char* reply, size_t size) noexcept nogil:
+    """Appends to what the place has, and releases it."""
+    cdef void* order = order_of(place)
+    if order != NULL:
+        append(&place.replacement, reply, size)
+        (<ReplyOrder> order)._answered()
+    release_batch(place)

@@ -1,0 +1,49 @@
+"""The errors by which a node says that it has not run a request, so that it may be sent again.
+
+A script may reply with any error after it has written. So only the exact texts count.
+
+Source: the Redis cluster specification, "MOVED redirection" and "ASK redirection".
+"""
+
+from __future__ import annotations
+
+import re
+from typing import NamedTuple
+
+_REDIRECT = re.compile(rb"-(MOVED|ASK) (\d+) (\S*):(\d+)\r\n")
+_NOT_NOW = re.compile(
+    rb"-(EXECABORT Transaction discarded because of: )?("
+    rb"TRYAGAIN Multiple keys request during rehashing of slot"
+    rb"|CLUSTERDOWN (Hash slot not served|The cluster is down( and only accepts read commands)?)"
+    rb"|LOADING \w+ is loading the dataset in memory"
+    rb"|READONLY You can't write against a read only replica\."
+    rb"|UNBLOCKED force unblock from blocking operation.*"
+    rb")\r\n"
+)
+_ABORTED = b"-EXECABORT Transaction discarded because of previous errors"
+
+
+class Refusal(NamedTuple):
+    """`node` is the host and port that a redirect names; `asks` if it holds for one request only."""
+
+    reply: bytes
+    node: tuple[str, int] | None = None
+    asks: bool = False
+
+
+def outcome(replies: list[bytes]) -> bytes:
+    """The reply for the client. The node it is connected to has said QUEUED, so an abort names the cause."""
+    if replies[-1].startswith(_ABORTED):
+        cause = next((reply for reply in replies[:-1] if reply.startswith(b"-")), None)
+        if cause is not None:
+            is_redirect = cause.startswith((b"-MOVED ", b"-ASK "))
+            return cause if is_redirect else b"-EXECABORT Transaction discarded because of: " + cause[1:]
+    return replies[-1]
+
+
+def refusal_in(reply: bytes, slot: int) -> Refusal | None:
+    if not reply.startswith(b"-"):
+        return None
+    if (found := _REDIRECT.fullmatch(reply)) and int(found[2]) == slot:
+        return Refusal(reply, (found[3].decode(errors="replace"), int(found[4])), found[1] == b"ASK")
+    return Refusal(reply) if _NOT_NOW.fullmatch(reply) else None

@@ -1,0 +1,253 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""Decides where a request on a proxy port runs: here, at its slot's owner, or by way of `node.proxy.session`.
+
+A client's requests for one slot must run in order. They do while they use one link. So a request stalls (order.pyx) if
+the routes have changed since the earlier ones left, or if it needs another kind of link. So does one without a slot,
+which may change what links the client needs, or depend on all that came before.
+"""
+
+from cpython.object cimport PyObject
+from libc.stdint cimport uint16_t, uint64_t
+from libc.string cimport strlen
+
+from node.base.atomics cimport peek_int
+from node.base.borrowed cimport bytes_in, item_at, length_of
+from node.base.parallel cimport lock_node
+from node.client.modes cimport NO_SLOT, Transaction, queued_count
+from node.dispatch.call cimport Call
+from node.dispatch.checks cimport ADMITTED, QUEUED, REJECTED, SERVED, TAKEN
+from node.engine.core.buffer cimport append
+from node.engine.core.crc16 cimport tag_of
+from node.engine.core.spliced cimport run_at, spliced_bytes
+from node.engine.keyspace.slots cimport SLOTS
+from node.proxy.link cimport Link, Sent, for_python, new_sent
+from node.proxy.order cimport Place, ReplyOrder
+from node.registry.command cimport BLOCKING, EXEC, MAY_REPLICATE, READONLY, WRITE
+
+from node.base.errors import CommandError
+
+
+cpdef enum Route:  # of a command, for requests that have no single slot
+    HERE  # after all earlier requests
+    AT_ONCE  # here, whatever is awaited
+    ANYWHERE  # like HERE, or in a transaction at its node
+    SESSION  # `Session.serve` decides
+    ALWAYS_SESSION  # even with a single slot
+    WATCH
+
+cdef enum:
+    AWAITED_MAX = 1024  # for one client, like the next
+    SENT_BYTES_MAX = 4 << 20
+    UNSENT_BYTES_MAX = 16 << 20  # on one link; beyond that each client adds one request at a time
+
+cdef const char* _MULTI = b"*1\r\n$5\r\nMULTI\r\n"
+cdef const char* _EXEC = b"*1\r\n$4\r\nEXEC\r\n"
+cdef const char* _BROKEN = b"-EXECABORT Transaction discarded because of previous errors.\r\n"
+
+
+def slot_tag(int slot):
+    """A short key of that slot."""
+    return <bytes> tag_of(slot)
+
+
+cdef class Owners:
+    """The number of each slot's owner; 0 if it has none that can be reached. A subclass assigns them."""
+
+    cdef uint16_t[SLOTS] _numbers
+    cdef public uint64_t version  # of the routes
+    cdef public Py_ssize_t forwarded_count
+
+    def assign(self, int first, int last, uint16_t number):
+        for slot in range(first, last + 1):
+            self._numbers[slot] = number
+
+    def number_of(self, int slot):
+        return self._numbers[slot]
+
+
+cdef class NumberedLinks:
+    """Caches a pool's links by the numbers of `Owners`. A subclass has `ready_for(slot)`."""
+
+    cdef list _numbered
+    cdef uint64_t _version
+
+    def __cinit__(self):
+        self._numbered = []
+
+    cdef PyObject* link_for(self, Owners owners, int slot) except? NULL nogil:
+        """NULL if none is ready."""
+        cdef int number = owners._numbers[slot]
+        cdef PyObject* link = <PyObject*> None
+        if self._version == owners.version and number < length_of(self._numbered):
+            link = item_at(self._numbered, number)
+        return link if link != <PyObject*> None and not (<Link> link).closing else self._look_up(owners, slot)
+
+    cdef PyObject* _look_up(self, Owners owners, int slot) except? NULL with gil:
+        link = self.ready_for(slot)
+        if self._version != owners.version:
+            self._version, self._numbered = owners.version, []
+        self._numbered += [None] * (owners._numbers[slot] + 1 - len(self._numbered))
+        self._numbered[owners._numbers[slot]] = link
+        return NULL if link is None else <PyObject*> link
+
+
+cdef class Routing(ReplyOrder):
+    """The base of `Session`, which has the methods that are called with the GIL.
+
+    `shared` and `private` are the pools of links, unless `is_stale`.
+    """
+
+    cdef Owners _owners
+    cdef uint64_t _version  # of the routes by which the awaited requests left
+    cdef public NumberedLinks shared, private
+    cdef public bint is_stale
+    cdef public int watched_slot
+
+    def __init__(self, client, clients, Owners owners not None):
+        super().__init__(client, clients)
+        self._owners, self.is_stale, self.client.has_state = owners, True, True
+
+    @property
+    def is_watching(self):
+        return self._watches_here() or self.client.watches_remotely
+
+    @property
+    def is_in_watched_slot(self):
+        """Whether the open transaction keeps to it."""
+        cdef const Transaction* transaction = self.client.transaction
+        return not transaction.is_cross_slot and transaction.slot in (NO_SLOT, self.watched_slot)
+
+    cdef int admit(self, Call call) except -1 nogil:
+        cdef int slot, route = call.command.route
+        if self.client.transaction != NULL:
+            return self._admit_in_transaction(call)
+        if route == AT_ONCE:
+            return ADMITTED
+        call.locate_keys()
+        slot = _slot_of(call)
+        if slot != NO_SLOT and not call.is_cross_slot and route < ALWAYS_SESSION:
+            return self._route(call, slot)
+        lock_node()
+        if self.awaited:
+            return self.stall(call)
+        if route == WATCH and not call.is_cross_slot and self._may_watch_here(slot):
+            self.watched_slot = slot
+            return ADMITTED
+        self.is_stale = True
+        return self._serve_in_session(call) if call.is_cross_slot or route >= SESSION else ADMITTED
+
+    cdef inline bint _is_served(self, int slot) noexcept nogil:
+        return bytes_in(self.client.served)[slot] == SERVED
+
+    cdef inline bint _watches_here(self) noexcept nogil:
+        return self.client.watched.count or self.client.is_touched
+
+    cdef bint _may_watch_here(self, int slot) noexcept nogil:
+        return self._is_served(slot) and not self.client.watches_remotely and (slot == self.watched_slot or not self._watches_here())
+
+    cdef int _admit_in_transaction(self, Call call) except -1 nogil:
+        cdef const Transaction* transaction = self.client.transaction
+        cdef int route = call.command.route, slot
+        if call.command.is_queued:
+            call.locate_keys()
+            if route == AT_ONCE or route == ANYWHERE or (_slot_of(call) != NO_SLOT and not call.is_cross_slot and route <= SESSION):
+                return QUEUED
+        lock_node()
+        if not call.command.is_queued and call.command.identity != EXEC:
+            if self.awaited and route >= SESSION:
+                return self.stall(call)
+            return self._serve_in_session(call) if route == SESSION else ADMITTED
+        if call.command.is_queued:
+            return self._serve_in_session(call)
+        if transaction.is_broken:
+            call.reply(_BROKEN, strlen(_BROKEN))
+            self.client.end_transaction()
+            return TAKEN
+        cdef bint watches = self._watches_here() or self.client.watches_remotely
+        slot = transaction.slot if transaction.slot != NO_SLOT else self.watched_slot if watches else 0
+        if self._watches_here() and slot == self.watched_slot and (self.client.watches_remotely or not self._is_served(slot)):
+            call.reply_null_array()  # the slot has moved, and its keys are no longer watched
+            self.client.end_transaction()
+            return TAKEN
+        if transaction.is_cross_slot or self.client.watches_remotely or (watches and slot != self.watched_slot):
+            return self.stall(call) if self.awaited else self._serve_in_session(call)
+        return self._route(call, slot)
+
+    cdef int _route(self, Call call, int slot) except -1 nogil:
+        cdef bint is_served = self._is_served(slot), blocks = call.command.flags & BLOCKING
+        if is_served and not peek_int(&self.awaited):
+            return ADMITTED
+        lock_node()
+        if self.awaited and (self.is_exclusive or self._version != self._owners.version):
+            return self.stall(call)
+        if is_served:
+            return ADMITTED
+        if self.awaited and (blocks or self.awaited >= AWAITED_MAX or self.sent_bytes >= SENT_BYTES_MAX):
+            return self.stall(call)
+        if self.is_stale:
+            with gil:
+                self.choose_pools()
+        cdef PyObject* link
+        if blocks or self.client.tracked is not None:
+            link = self.private.link_for(self._owners, slot)
+        else:
+            link = self.shared.link_for(self._owners, slot)
+        if link != NULL and (<Link> link).output.size > UNSENT_BYTES_MAX:
+            link = NULL
+        if link == NULL and self.awaited:
+            return self.stall(call)
+        cdef Sent* sent = self._take(call, slot)
+        self._version, self.is_exclusive, self.client.blocks_remotely = self._owners.version, blocks or link == NULL, blocks
+        if link == NULL:
+            with gil:
+                self.deliver(for_python(sent))
+        else:
+            self.on_links += 1
+            (<Link> link).forward(sent)
+        return TAKEN
+
+    cdef Sent* _take(self, Call call, int slot) noexcept nogil:
+        """Encodes the request, or for EXEC the transaction, which it ends."""
+        cdef const Transaction* transaction = self.client.transaction
+        cdef Sent* sent = new_sent()
+        cdef size_t run = 0
+        cdef int flags = call.command.flags
+        cdef bint has_script = call.command.runs_script and not flags & READONLY
+        if transaction == NULL:
+            call.encode(&sent.request)
+            sent.reply_count = 1
+            sent.key = call.locate(call.keys()[0]).hashed if call.key_count == 1 and not call.command.uses_database else 0
+        else:
+            append(&sent.request, _MULTI, strlen(_MULTI))
+            while sent.request.size < strlen(_MULTI) + spliced_bytes(&transaction.encoded):
+                queued = run_at(&transaction.encoded, run)
+                if queued.size:
+                    append(&sent.request, queued.start, queued.size)
+                run += 1
+            append(&sent.request, _EXEC, strlen(_EXEC))
+            sent.reply_count, flags, has_script = queued_count(transaction) + 2, transaction.any_flags, transaction.has_script
+            self.client.end_transaction()
+        sent.place, sent.number, sent.slot = self.reserve(call), self.sent_count, slot
+        sent.is_write, sent.blocks = has_script or flags & (WRITE | MAY_REPLICATE), call.command.flags & BLOCKING
+        self.sent_count += 1
+        self.sent_bytes += sent.request.size
+        self._owners.forwarded_count += 1
+        return sent
+
+    cdef int _serve_in_session(self, Call call) except -1 with gil:
+        cdef Place place
+        try:
+            work, runs_here = self.serve(call.command, call.arguments())
+        except CommandError as refused:
+            call.fail(refused.text)
+            return REJECTED
+        if work is not None:
+            place = Place.__new__(Place)
+            place.batch, self.is_exclusive = self.reserve(call), True
+            self.start(work, place)
+        return ADMITTED if runs_here else TAKEN
+
+
+cdef inline int _slot_of(Call call) noexcept nogil:
+    """After `locate_keys`. Scripts without keys all run at one primary, as a single server has one cache of scripts."""
+    return 0 if call.slot == NO_SLOT and call.command.runs_script else call.slot

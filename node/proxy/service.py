@@ -1,0 +1,107 @@
+"""Gives each client of a proxy port its session, and keeps all links in step with the cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from weakref import WeakValueDictionary
+
+import trio
+
+from node.base.faults import Faults
+from node.client.client import Client
+from node.client.registry import Clients
+from node.cluster.service import Cluster
+from node.config.config import Config
+from node.net.accepting import Admission
+from node.net.loop import EventLoop
+from node.observe.info import Of, Size, Sources
+from node.proxy.commands import route_of
+from node.proxy.pool import Links, Login, Pool, PoolLink
+from node.proxy.session import Session, SessionDeps
+from node.proxy.topology import Topology
+from node.registry.registry import Table
+from node.tls.contexts import Tls
+
+TEND_S = 1.0
+REST_S = 0.005  # a cluster changes in bursts
+
+
+class Proxy:
+    def __init__(
+        self,
+        config: Config,
+        loop: EventLoop,
+        clients: Clients,
+        admission: Admission,
+        tls: Tls,
+        faults: Faults,
+        cluster: Cluster,
+        table: Table,
+    ) -> None:
+        self._loop = loop
+        self._table = table
+        self._topology = Topology(cluster.core, faults)
+        self._links = Links(config, loop, clients, admission, tls, self._topology)
+        self._pools: WeakValueDictionary[Login, Pool] = WeakValueDictionary()
+        self._deps = SessionDeps(config, clients, self._links, self._shared_pool, self._start, set())
+        self._nursery: trio.Nursery | None = None
+        cluster.router.on_change.append(self._topology.note_change)
+        for callbacks in (faults.on_cut, faults.on_healed):
+            callbacks.append(lambda _peers: self._topology.note_change())
+        clients.on_removed.append(self._removed)
+        table.on_change.append(self._assign_routes)
+        self._assign_routes()
+
+    def _assign_routes(self) -> None:
+        for command in self._table.walk():
+            command.route = route_of(command)
+
+    def adopt(self, client: Client) -> None:
+        """For a new client of a proxy port."""
+        client.proxy = Session(client, self._deps)
+
+    def _removed(self, client: Client) -> None:
+        if isinstance(client, PoolLink):
+            self._links.removed(client)
+        elif client.proxy is not None:
+            client.proxy.close()
+            client.proxy = None
+
+    def _shared_pool(self, login: Login) -> Pool:
+        pool = self._pools.get(login)
+        if pool is None:
+            pool = self._pools[login] = Pool(self._links, login)
+        return pool
+
+    def _start(self, task: Callable[[], Awaitable[None]]) -> None:
+        if self._nursery is not None:  # else the node is ending
+            self._nursery.start_soon(task)
+
+    async def run(self, accept: Callable[[bool], None]) -> None:
+        """The task; runs until cancelled. `accept` is told whether this node can serve new clients."""
+        try:
+            async with trio.open_nursery() as self._nursery:
+                while True:
+                    changed = self._topology.changed
+                    accept(self._topology.has_owners)
+                    self._tend()
+                    await trio.sleep(REST_S)
+                    with trio.move_on_after(TEND_S):
+                        await changed.wait()
+        finally:
+            self._nursery = None
+
+    def _tend(self) -> None:
+        if self._links.open or self._deps.listeners:
+            self._links.close_unreachable()
+            self._links.close_idle()
+            for session in self._deps.listeners:
+                session.follow()
+            self._loop.end_turn()
+
+    def info(self) -> Sources:
+        """Fields of INFO stats."""
+        return {
+            "proxy_links": Size(self._links.open),
+            "proxy_forwarded_requests": Of(self._topology, "forwarded_count"),
+        }

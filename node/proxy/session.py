@@ -1,0 +1,301 @@
+"""One client of a proxy port: its links, and those of its requests that take more than a link and a reply.
+
+Most requests travel on links that all clients with the same login share. A client has *private* links for
+what belongs to a connection: blocking commands, WATCH, and everything once it has turned on tracking.
+
+Such work runs in a task, which fills the request's place. The client's next request waits for that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from itertools import pairwise
+from operator import attrgetter
+from typing import NamedTuple
+
+import trio
+
+from node.base.errors import CommandError
+from node.client.client import Client
+from node.client.registry import Clients
+from node.client.table import INTERNAL_ERROR
+from node.config.config import Config
+from node.proxy import commands
+from node.proxy.courier import ASKING, UNKNOWN, Courier, Parcel, Receipt
+from node.proxy.gathering import ON_PRIVATE_LINKS, SPLIT, Cluster, Gather, PartFailedError
+from node.proxy.link import Forwarded
+from node.proxy.order import Place
+from node.proxy.pool import Links, Listener, Login, Pool, PoolLink
+from node.proxy.refusals import outcome, refusal_in
+from node.proxy.relay import Relay, is_relayed
+from node.proxy.routing import Route, Routing
+from node.proxy.topology import SELF
+from node.registry.command import Command
+from node.registry.spec import Flag
+from node.resp.encode import OK, command
+
+Work = Callable[[], Awaitable[bytes]]
+
+_OVERTAKEN = b"-TRYAGAIN The request was not executed, and a later one for its key already has been\r\n"
+_FORGET_ALL = b">2\r\n$10\r\ninvalidate\r\n_\r\n"
+_NEEDS_RESP3 = b"ERR On a proxy port, tracking needs RESP3 (HELLO 3) and takes no REDIRECT"
+_ONLY_EVENTS = (
+    b"ERR On a proxy port, CONFIG SET takes only notify-keyspace-events. "
+    b"Use 'ctl cluster set-config' for the rest."
+)
+
+
+class SessionDeps(NamedTuple):
+    config: Config
+    clients: Clients
+    links: Links
+    shared_pool: Callable[[Login], Pool]
+    start: Callable[[Callable[[], Awaitable[None]]], None]  # a task
+    listeners: set[Session]  # those that need links to all primaries, and so must `follow` the cluster
+
+
+class Session(Routing):
+    shared: Pool
+    private: Pool
+
+    def __init__(self, client: Client, deps: SessionDeps) -> None:
+        super().__init__(client, deps.clients, deps.links.topology)
+        self._deps = deps
+        self._courier = Courier(deps.config, deps.links.topology, client)
+        self._login: Login | None = None
+        self._returned: list[Forwarded] = []
+        self._watch = Receipt(b"")  # of the last WATCH at another node
+        self._relay: Relay | None = None
+        self._following: trio.Lock | None = None
+
+    def choose_pools(self) -> None:
+        login, self.is_stale = Login.of(self.client), False
+        if login == self._login:
+            return
+        if self._login is not None:
+            self.private.close()
+            if self._login.tracking and login.tracking:
+                self.client.push(_FORGET_ALL)
+        self._login, self.shared = login, self._deps.shared_pool(login._replace(tracking=()))
+        self.private = Pool(self._deps.links, login, Listener(self._pushed, self._lost))
+        if not self.client.is_connected:
+            self.private.close()
+
+    def _pool(self, *, is_private: bool) -> Pool:
+        if self.is_stale:
+            self.choose_pools()
+        return self.private if is_private or self.client.tracked is not None else self.shared
+
+    def close(self) -> None:
+        """A request that has begun goes on, unless it needs a private link."""
+        self._deps.listeners.discard(self)
+        if self._login is not None:
+            self.private.close()
+        if self._relay is not None:
+            self._relay.close()
+            self._relay = None
+        self._returned.clear()
+
+    def start(self, work: Work, place: Place) -> None:
+        self._deps.start(partial(self._fill, place, work))
+
+    async def _fill(self, place: Place, work: Work) -> None:
+        reply = INTERNAL_ERROR
+        with self._deps.clients.working_for([self.client]):
+            reply = await work()
+        place.fill(reply)
+
+    # Requests for one slot that were not served at the first attempt
+
+    def deliver(self, request: Forwarded) -> None:
+        """There was no link for it."""
+        self.start(partial(self._deliver, request), request)
+
+    async def _deliver(self, request: Forwarded) -> bytes:
+        refusal = request.replies and refusal_in(outcome(request.replies), request.slot)
+        parcel = Parcel(request.slot, request.request, request.is_write, request.reply_count)
+        receipt = await self._courier.deliver(self._pool(is_private=request.blocks), parcel, refusal or None)
+        return self._unknown(request) if receipt.reply is UNKNOWN else receipt.reply
+
+    def _unknown(self, request: Forwarded) -> bytes:
+        """Job queues wait in blocking commands. They survive a lost connection, but not an error."""
+        if request.blocks:
+            self.client.close("the connection to another node was lost during a blocking command")
+        return UNKNOWN
+
+    def returned(self, request: Forwarded, is_last: bool) -> None:
+        """Gets every request that comes back from its link, from the first that may not have been served."""
+        self._returned.append(request)
+        if is_last:
+            requests, self._returned = sorted(self._returned, key=attrgetter("number")), []
+            self._deps.start(partial(self._recover, requests))
+
+    async def _recover(self, requests: list[Forwarded]) -> None:
+        """Repeats requests one at a time, in their order."""
+        replies = [_final_reply(request) for request in requests]
+        for request, reply in zip(requests, _with_overtaken(requests, replies), strict=True):
+            if reply is None:
+                await self._fill(request, partial(self._deliver, request))
+            else:
+                request.fill(self._unknown(request) if reply is UNKNOWN else reply)
+
+    # Other requests
+
+    def serve(self, cmd: Command, argv: list[bytes]) -> tuple[Work | None, bool]:
+        """The work that the reply waits for, and whether the command runs here first. Raises CommandError."""
+        name, self.is_stale = cmd.name, True
+        if name == b"EXEC":
+            return self._execute(), False
+        keys = _keys_of(cmd, argv)
+        if self.client.in_transaction and cmd.is_queued:
+            is_across = len(keys) > 1 and name not in commands.SUBSCRIBING and name != b"MIGRATE"
+            raise commands.across_slots(keys) if is_across else commands.refused_in_transaction(cmd)
+        if name in commands.SUBSCRIBING or name in commands.UNSUBSCRIBING:
+            return self._change_subscriptions(name, argv[1:]), True
+        if name == b"CLIENT|TRACKING":
+            return self._change_tracking(argv), True
+        if name == b"WATCH":
+            return self._begin_watch(argv), False
+        if name == b"CONFIG|SET" and {arg.lower() for arg in argv[2::2]} != {b"notify-keyspace-events"}:
+            raise CommandError(_ONLY_EVENTS)
+        if (gather := SPLIT.get(name) or commands.GATHERED.get(name)) is not None:
+            self.client.blocks_remotely = bool(cmd.flags & Flag.BLOCKING)
+            return partial(self._gather, gather, cmd, argv), False
+        raise commands.across_slots(keys) if cmd.route == Route.HERE else commands.refused(cmd)
+
+    async def _gather(self, gather: Gather, cmd: Command, argv: list[bytes]) -> bytes:
+        pool = self._pool(is_private=cmd.name in ON_PRIVATE_LINKS)
+        try:
+            return await gather(
+                Cluster(self._courier, pool, self._deps.links.topology, self.client.reply, cmd.is_write), argv
+            )
+        except PartFailedError as failed:
+            return failed.reply
+
+    # WATCH at another node. If its link is lost or the slot moves, EXEC fails as if a key had changed.
+
+    def _begin_watch(self, argv: list[bytes]) -> Work:
+        slots = {self.client.db.key_slot(key) for key in argv[1:]}
+        if self.is_watching and slots != {self.watched_slot}:
+            raise commands.across_slots(argv[1:], self.watched_slot)
+        if len(slots) > 1:
+            raise commands.across_slots(argv[1:])
+        return partial(self._watch_remotely, slots.pop(), command(argv))
+
+    async def _watch_remotely(self, slot: int, request: bytes) -> bytes:
+        pool, is_first = self._pool(is_private=True), not self.client.watches_remotely
+        if is_first and self._watch.link is not None:  # DISCARD and UNWATCH are not forwarded
+            await self._watch.link.call(command([b"UNWATCH"]), 1)
+        receipt = await self._courier.deliver(pool, Parcel(slot, request))
+        if receipt.reply == OK:
+            if not is_first and receipt.link is not self._watch.link:
+                for link in filter(None, (receipt.link, self._watch.link)):
+                    link.close()
+            self._watch, self.watched_slot, self.client.watches_remotely = receipt, slot, True
+        return receipt.reply
+
+    def _execute(self) -> Work:
+        """For a transaction that spans slots, or whose keys are watched at another node."""
+        client, requests = self.client, self.client.queued_requests()
+        keys = [key for cmd, argv in requests for key in _keys_of(cmd, argv)]
+        if not client.watches_remotely or not self.is_in_watched_slot:
+            raise commands.across_slots(keys, self.watched_slot if self.is_watching else None)
+        client.discard_transaction()
+        return partial(self._execute_watched, [[b"MULTI"], *[argv for _, argv in requests], [b"EXEC"]])
+
+    async def _execute_watched(self, requests: list[list[bytes]]) -> bytes:
+        _, link, asks = self._watch
+        self._watch, aborted = Receipt(b""), self.client.reply.null_array
+        if link is None or link.pool is not self._pool(is_private=True) or link.closing:
+            return aborted
+        replies = await link.call(ASKING * asks + b"".join(map(command, requests)), asks + len(requests))
+        if replies is None:
+            return UNKNOWN
+        return aborted if refusal_in(outcome(replies), self.watched_slot) else outcome(replies)
+
+    # Messages from other nodes. The confirmation of a subscription waits until they have it.
+
+    def _change_subscriptions(self, name: bytes, names: list[bytes]) -> Work | None:
+        kind = commands.SUBSCRIBING.get(name)
+        if self._relay is None and kind is not None and any(is_relayed(kind, each) for each in names):
+            self._relay = Relay(self._deps.links, self.client, self.follow)
+        if self._relay is None and self.client.tracked is None:
+            return None
+        if self._relay is not None:
+            self._relay.expect_change()
+        return self._catch_up
+
+    def _change_tracking(self, argv: list[bytes]) -> Work:
+        options = [arg.upper() for before, arg in pairwise(argv) if before.upper() != b"PREFIX"]
+        if argv[2].upper() == b"ON" and (self.client.protocol == 2 or b"REDIRECT" in options):
+            raise CommandError(_NEEDS_RESP3)
+        return self._catch_up
+
+    def follow(self) -> None:
+        """Catches up with a change of the cluster, or with what failed before."""
+        if self._following is None or not self._following.statistics().tasks_waiting:
+            self.start(self._catch_up, Place())
+
+    async def _catch_up(self) -> bytes:
+        self._following = self._following or trio.Lock()
+        async with self._following:
+            if not self.client.is_connected:
+                return b""
+            pool, tracked = self._pool(is_private=True), self.client.tracked
+            broadcasts = tracked is not None and tracked.broadcasts
+            is_listener = broadcasts or (self._relay is not None and self._relay.wanted())
+            (self._deps.listeners.add if is_listener else self._deps.listeners.discard)(self)
+            if self._relay is not None:
+                await self._relay.catch_up()
+            if broadcasts:
+                await self._hear_all_writes(pool)
+        return b""
+
+    async def _hear_all_writes(self, pool: Pool) -> None:
+        """Writes at a primary were missed until it has a link."""
+        before = set(pool.links)
+        missing = [node for node in self._deps.links.topology.primaries() if node not in (SELF, *before)]
+        await self._courier.try_all(pool, missing, command([b"HELLO"]))
+        if before and set(pool.links) - before:
+            self.client.push(_FORGET_ALL)
+
+    def _pushed(self, _link: PoolLink, frame: bytes) -> None:
+        if frame.startswith(b">") and self.client.tracked is not None and self.client.protocol == 3:
+            self.client.push(frame)
+
+    def _lost(self, link: PoolLink) -> None:
+        self._pushed(link, _FORGET_ALL)
+
+
+def _keys_of(cmd: Command, argv: list[bytes]) -> list[bytes]:
+    with suppress(ValueError):  # the handler reports a malformed request
+        return [argv[position] for position, _ in cmd.keys_of(argv)]
+    return []
+
+
+def _final_reply(request: Forwarded) -> bytes | None:
+    """None if the request has to be repeated."""
+    if request.replies is None:
+        return UNKNOWN if request.is_write else None
+    reply = outcome(request.replies)
+    return None if refusal_in(reply, request.slot) else reply
+
+
+def _with_overtaken(requests: list[Forwarded], replies: list[bytes | None]) -> list[bytes | None]:
+    """A request is not repeated after a later one for its key that has run, or may have, if either writes."""
+    later: dict[int, dict[int, bool]] = {}  # by slot and key: whether one of them writes
+    final = list(replies)
+    for at in reversed(range(len(requests))):
+        request = requests[at]
+        keys = later.setdefault(request.slot, {})
+        if replies[at] is not None:
+            keys[request.key] = keys.get(request.key, False) or request.is_write
+            continue
+        rivals = (
+            [keys[key] for key in (request.key, 0) if key in keys] if request.key else list(keys.values())
+        )
+        if rivals and (request.is_write or any(rivals)):
+            final[at] = _OVERTAKEN
+    return final

@@ -1,0 +1,149 @@
+"""Clusters of real nodes in which each node has a proxy port of its own, so that a test can choose the node."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Any
+
+import hiredis
+import pytest
+
+from gossip.slots import key_slot
+from waiting import wait_until
+from wire import Wire
+
+OPTIONS = (
+    *("--cluster-enabled", "yes", "--cluster-databases", "4", "--cluster-unsharded-databases", "yes"),
+    *("--repl-diskless-sync-delay", "0", "--enable-debug-command", "yes", "--save", ""),
+)
+
+
+class Connection(Wire):
+    """`ask` decodes the reply, and gives an error as its text after a minus sign; `raw` gives the bytes."""
+
+    def raw(self, *args: Any) -> bytes:
+        self.post(args)
+        return self.receive()
+
+    def post(self, *requests: Any) -> None:
+        self.socket.sendall(b"".join(hiredis.pack_command(tuple(request)) for request in requests))
+
+    def next(self) -> Any:
+        reader = hiredis.Reader(replyError=lambda text: "-" + text)
+        reader.feed(self.receive())
+        reply = reader.gets()
+        return list(reply) if isinstance(reply, list) else reply
+
+    def ask(self, *args: Any) -> Any:
+        self.post(args)
+        return self.next()
+
+    def pipeline(self, *requests: Any) -> list[Any]:
+        self.post(*requests)
+        return [self.next() for _ in requests]
+
+    def info(self, section: str) -> dict[str, str]:
+        lines = self.ask("INFO", section).decode().splitlines()
+        return dict(line.split(":", 1) for line in lines if ":" in line)
+
+
+class Cluster:
+    """Nodes 0, 1 and 2 begin as the primaries of the tags {b}, {c} and {a}. Node 3 is a replica of node 1."""
+
+    def __init__(self, starter: Any, free_port: Callable[[], int], *options: str) -> None:
+        self.proxy_ports = [free_port() for _ in range(4)]
+        self.nodes = [
+            starter.start(*OPTIONS, "--cluster-proxy-port", str(p), *options) for p in self.proxy_ports
+        ]
+        self.connections: list[Connection] = []
+        for node in self.nodes:
+            node.wait_for_log("Ready to accept connections")
+        self.admins = [self.direct(number) for number in range(4)]
+        self.ids = [admin.ask("CLUSTER", "MYID") for admin in self.admins]
+        for number, slots in enumerate([(0, 5460), (5461, 10922), (10923, 16383)]):
+            self.admins[number].pipeline(
+                ("CLUSTER", "ADDSLOTSRANGE", *slots), ("CLUSTER", "SET-CONFIG-EPOCH", number + 1)
+            )
+        for number, admin in enumerate(self.admins):
+            admin.pipeline(*[("CLUSTER", "MEET", "127.0.0.1", node.port) for node in self.nodes[:number]])
+        wait_until(lambda: self.admins[3].ask("CLUSTER", "REPLICATE", self.ids[1]) == b"OK")
+        wait_until(lambda: self.admins[3].info("replication")["master_link_status"] == "up")
+        for admin in self.admins:
+            wait_until(partial(_knows_all, admin), "the cluster has formed")
+
+    def direct(self, number: int) -> Connection:
+        return self._connect(self.nodes[number].port, number)
+
+    def connect(self, number: int, *setup: Any) -> Connection:
+        """To a node's proxy port."""
+        connection = wait_until(
+            lambda: self._connect(self.proxy_ports[number], number), not_yet=ConnectionRefusedError
+        )
+        assert not [reply for reply in connection.pipeline(*setup) if isinstance(reply, str)]
+        return connection
+
+    def _connect(self, port: int, number: int) -> Connection:
+        self.connections.append(Connection(port, self.nodes[number].log))
+        return self.connections[-1]
+
+    def move(self, key: bytes, source: int, target: int) -> None:
+        """Moves a key's slot atomically."""
+        slot = key_slot(key)
+        request = ("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", self.ids[target])
+        wait_until(lambda: self.admins[source].ask(*request) == b"OK", "the move begins")
+        redirect = f"-MOVED {slot} 127.0.0.1:{self.nodes[target].port}"
+        for admin in self.admins[:target] + self.admins[target + 1 :]:
+            wait_until(lambda admin=admin: admin.ask("TYPE", key) == redirect, "the slot has moved")
+
+    def close_connections(self, first: int = 0) -> None:
+        while len(self.connections) > first:
+            self.connections.pop().socket.close()
+
+    def assert_no_internal_error(self) -> None:
+        for node in self.nodes:
+            assert "Traceback" not in node.logged()
+
+
+def _knows_all(admin: Connection) -> bool:
+    nodes = admin.ask("CLUSTER", "NODES")
+    is_linked = nodes.count(b" connected") == 4 and b"handshake" not in nodes and b"slave" in nodes
+    return is_linked and b"cluster_state:ok" in admin.ask("CLUSTER", "INFO")
+
+
+@pytest.fixture
+def start_cluster(starter: Any, free_port: Callable[[], int]) -> Iterator[Callable[..., Cluster]]:
+    """For tests that change their cluster."""
+    started: list[Cluster] = []
+
+    def start(*options: str) -> Cluster:
+        started.append(Cluster(starter, free_port, *options))
+        return started[-1]
+
+    yield start
+    for each in started:
+        each.close_connections()
+        each.assert_no_internal_error()
+
+
+@pytest.fixture(scope="module")
+def shared_cluster(module_starter: Any, free_port: Callable[[], int]) -> Iterator[Cluster]:
+    cluster = Cluster(module_starter, free_port)
+    yield cluster
+    cluster.close_connections()
+
+
+@pytest.fixture
+def cluster(shared_cluster: Cluster) -> Iterator[Cluster]:
+    """An empty cluster, which the test must leave in its shape."""
+    yield shared_cluster
+    shared_cluster.close_connections(len(shared_cluster.admins))
+    for admin in shared_cluster.admins[:3]:
+        assert admin.ask("FLUSHALL") == b"OK"
+    shared_cluster.assert_no_internal_error()
+
+
+@pytest.fixture(params=[0, 1, 3], ids=["another primary", "the owner", "its replica"])
+def at(request: pytest.FixtureRequest) -> int:
+    """The node that a client connects to, as seen from the tag {c}."""
+    return request.param

@@ -1,0 +1,222 @@
+"""What clients of a proxy port see while slots move and primaries are replaced."""
+
+from __future__ import annotations
+
+import signal
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import pytest
+
+from gossip.slots import key_slot
+from migrating import standing_still
+from waiting import wait_until
+
+SLOT = key_slot(b"c")
+
+
+class Counter:
+    """Increments keys of {c} in pipelines. Every reply must be the next number, or follow an unknown outcome."""
+
+    def __init__(self, client, name: str) -> None:
+        self._client, self._keys = client, [f"{{c}}{name}:{number}" for number in range(5)]
+        self._values = dict.fromkeys(self._keys, 0)
+        self._unknown = dict.fromkeys(self._keys, 0)
+        self.rounds = 0
+        self.errors: list[str] = []
+
+    def run(self, stop: threading.Event) -> None:
+        while not stop.is_set():
+            keys = self._keys * 3
+            for key, reply in zip(keys, self._client.pipeline(*[("INCR", key) for key in keys]), strict=True):
+                self._check(key, reply)
+            self.rounds += 1
+
+    def _check(self, key: str, reply: int | str) -> None:
+        if isinstance(reply, str):
+            self.errors.append(reply)
+            self._unknown[key] += 1
+        else:
+            assert self._values[key] < reply <= self._values[key] + 1 + self._unknown[key]
+            self._values[key], self._unknown[key] = reply, 0
+
+
+@contextmanager
+def counting(cluster, numbers) -> Iterator[tuple[list[Counter], object]]:
+    """Yields the counters, and a function that waits until each has gone on."""
+    counters, stop = [Counter(cluster.connect(number), str(number)) for number in numbers], threading.Event()
+    with ThreadPoolExecutor(len(counters)) as pool:
+        running = [pool.submit(counter.run, stop) for counter in counters]
+
+        def go_on() -> None:
+            goals = [(counter, counter.rounds + 3) for counter in counters]
+            wait_until(lambda: any(r.done() for r in running) or all(c.rounds >= goal for c, goal in goals))
+
+        try:
+            go_on()
+            yield counters, go_on
+            go_on()
+        finally:
+            stop.set()
+        for each in running:
+            each.result()
+
+
+def errors_of(counters: list[Counter]) -> set[str]:
+    return {error for counter in counters for error in counter.errors}
+
+
+def test_no_error_is_seen_while_a_slot_moves(start_cluster):
+    cluster = start_cluster()
+    with counting(cluster, range(4)) as (counters, go_on):
+        for source, target in ((1, 0), (0, 2), (2, 1)):
+            cluster.move(b"c", source, target)
+            go_on()
+    assert not errors_of(counters)
+
+
+def open_slot(cluster) -> None:
+    assert cluster.admins[2].ask("CLUSTER", "SETSLOT", SLOT, "IMPORTING", cluster.ids[1]) == b"OK"
+    assert cluster.admins[1].ask("CLUSTER", "SETSLOT", SLOT, "MIGRATING", cluster.ids[2]) == b"OK"
+
+
+def migrate(cluster, key) -> None:
+    assert cluster.admins[1].ask("MIGRATE", "127.0.0.1", cluster.nodes[2].port, key, 0, 60_000) == b"OK"
+
+
+def close_slot(cluster) -> None:
+    for number in (2, 1):
+        assert cluster.admins[number].ask("CLUSTER", "SETSLOT", SLOT, "NODE", cluster.ids[2]) == b"OK"
+
+
+def test_no_error_is_seen_while_a_slot_moves_key_by_key(start_cluster):
+    cluster = start_cluster()
+    with counting(cluster, range(4)) as (counters, go_on):
+        open_slot(cluster)
+        for key in cluster.admins[1].ask("CLUSTER", "GETKEYSINSLOT", SLOT, 100):
+            migrate(cluster, key)
+            go_on()
+        close_slot(cluster)
+    assert not errors_of(counters)
+
+
+def test_requests_for_keys_on_both_sides_of_a_move_wait_for_its_end(start_cluster, at):
+    cluster = start_cluster()
+    client, scanner = cluster.connect(at, ("MSET", "{c}1", 1, "{c}2", 2)), cluster.connect(at)
+    open_slot(cluster)
+    migrate(cluster, "{c}1")
+    assert client.pipeline(("WATCH", "{c}1"), ("MULTI",), ("INCR", "{c}1"), ("EXEC",))[-1] == [2]
+    client.post(("MGET", "{c}1", "{c}2"))
+    wait_until(lambda: "errorstat_TRYAGAIN" in cluster.admins[1].info("errorstats"))
+    cursor, found = scanner.ask("SCAN", 0, "COUNT", 1000)
+    while int(cursor) < SLOT:
+        cursor, found = scanner.ask("SCAN", cursor, "COUNT", 1000)
+    assert (int(cursor), found) == (SLOT, [])
+    scanner.post(("SCAN", cursor))
+    migrate(cluster, "{c}2")
+    close_slot(cluster)
+    assert client.next() == [b"2", b"2"]
+    assert sorted(scanner.next()[1]) == [b"{c}1", b"{c}2"]
+
+
+def test_a_scan_misses_no_key_of_a_slot_that_moves(start_cluster):
+    cluster = start_cluster()
+    client, keys = cluster.connect(0), {b"{c}%d" % number for number in range(20_000)}
+    client.ask("MSET", *[arg for key in keys for arg in (key, 1)])
+    found, cursor, has_moved = set(), b"0", False
+    while not has_moved or cursor != b"0":
+        cursor, more = client.ask("SCAN", cursor, "COUNT", 50)
+        found.update(more)
+        if found and not has_moved:
+            assert found != keys
+            cluster.move(b"c", 1, 0)
+            has_moved = True
+    assert found == keys
+
+
+def fail_over(cluster, number: int) -> None:
+    assert cluster.admins[number].ask("CLUSTER", "FAILOVER") == b"OK"
+    wait_until(lambda: cluster.admins[number].ask("ROLE")[0] == b"master")
+
+
+def test_no_error_is_seen_in_a_planned_fail_over(start_cluster):
+    cluster = start_cluster()
+    with counting(cluster, range(4)) as (counters, _):
+        fail_over(cluster, 3)
+    assert not errors_of(counters)
+
+
+@pytest.mark.parametrize("change", ["move", "fail-over"])
+def test_blocked_clients_keep_waiting_at_the_new_owner(start_cluster, change):
+    cluster = start_cluster()
+    waiters = [cluster.connect(number) for number in range(4)]
+    for waiter in waiters:
+        waiter.post(("BLPOP", "c", 0))
+    wait_until(lambda: cluster.admins[1].info("clients")["blocked_clients"] == "4")
+    cluster.move(b"c", 1, 2) if change == "move" else fail_over(cluster, 3)
+    assert cluster.connect(0).ask("RPUSH", "c", 1, 2, 3, 4) == 4
+    assert sorted(waiter.next()[1] for waiter in waiters) == [b"1", b"2", b"3", b"4"]
+
+
+def test_a_watch_does_not_outlive_the_move_of_its_slot(start_cluster, at):
+    cluster = start_cluster()
+    client = cluster.connect(at, ("WATCH", "c"))
+    cluster.move(b"c", 1, 2)
+    assert cluster.admins[2].ask("SET", "c", 5) == b"OK"
+    assert client.pipeline(("MULTI",), ("INCR", "c"), ("EXEC",), ("GET", "c"))[2:] == [None, b"5"]
+
+
+def test_only_writes_in_flight_fail_when_a_primary_is_killed(start_cluster):
+    """The counters also show that no write was repeated, and that none was lost after its reply."""
+    cluster = start_cluster()
+    assert cluster.admins[1].ask("CONFIG", "SET", "min-replicas-to-acknowledge", 1) == b"OK"
+    with counting(cluster, (0, 2, 3)) as (counters, _):
+        cluster.nodes[1].process.kill()
+        wait_until(lambda: cluster.admins[3].ask("ROLE")[0] == b"master")
+    assert all(error.startswith("-UNCONFIRMED The connection") for error in errors_of(counters))
+    assert all(len(counter.errors) <= 15 for counter in counters)
+
+
+def test_after_a_lost_link_a_read_is_repeated_and_a_write_is_not(start_cluster):
+    cluster = start_cluster()
+    reader, writer, waiter = (cluster.connect(0, ("SET", "c", 1)) for _ in range(3))
+    assert cluster.admins[1].ask("WAIT", 1, 0) == 1
+    waiter.post(("BLPOP", "{c}list", 0))
+    wait_until(lambda: cluster.admins[1].info("clients")["blocked_clients"] == "1")
+    before = int(cluster.admins[0].info("stats")["proxy_forwarded_requests"])
+    cluster.nodes[1].process.send_signal(signal.SIGSTOP)
+    reader.post(("GET", "c"))
+    writer.post(("INCR", "c"))
+    wait_until(lambda: int(cluster.admins[0].info("stats")["proxy_forwarded_requests"]) == before + 2)
+    cluster.nodes[1].process.kill()
+    assert reader.next() == b"1"
+    assert writer.next().startswith(
+        "-UNCONFIRMED The connection to the node that serves this request was lost"
+    )
+    assert writer.ask("GET", "c") == b"1"
+    assert waiter.socket.recv(1) == b""
+
+
+def test_requests_for_a_silent_primary_go_to_its_successor(start_cluster):
+    cluster = start_cluster()
+    client = cluster.connect(0, ("SET", "c", 1))
+    assert cluster.admins[1].ask("WAIT", 1, 0) == 1
+    with standing_still(cluster.nodes[1].process.pid):
+        client.post(("GET", "c"))
+        for number in (0, 2, 3):
+            cluster.admins[number].ask("CONFIG", "SET", "cluster-node-timeout", 2000)
+        assert client.next() == b"1"
+
+
+def test_a_request_that_no_node_serves_fails_after_the_timeout(start_cluster):
+    cluster = start_cluster("--cluster-proxy-timeout", "200", "--cluster-require-full-coverage", "no")
+    client = cluster.connect(0)
+    cluster.nodes[2].process.kill()
+    cluster.nodes[2].process.wait()
+    *failed, served = client.pipeline(*[("INCR", "a")] * 500, ("INCR", "b"))
+    assert set(failed) == {
+        "-CLUSTERDOWN The request for slot 15495 was not executed; no node that serves it can be reached"
+    }
+    assert served == 1
