@@ -110,32 +110,16 @@ class Courier:
         return reply
 
     async def deliver_all(self, pool: Pool, parcels: Sequence[Parcel]) -> list[bytes]:
-        """The replies to single requests for different slots. Each node gets its share as one pipeline."""
-        shares: dict[Address | None, list[Parcel]] = {}
-        for parcel in parcels:
-            shares.setdefault(self._topology.owner(parcel.slot), []).append(parcel)
-        replies: dict[int, bytes] = {}
-        async with trio.open_nursery() as nursery:
-            for share in shares.values():
-                nursery.start_soon(self._deliver_share, pool, share, replies)
-        return [replies[parcel.slot] for parcel in parcels]
+        """Delivers them side by side; returns their replies."""
+        replies = [b""] * len(parcels)
 
-    async def _deliver_share(self, pool: Pool, share: list[Parcel], replies: dict[int, bytes]) -> None:
-        while share:
-            if (link := pool.ready_for(share[0].slot)) is None:
-                first, *share = share
-                replies[first.slot] = (await self.deliver(pool, first)).reply
-                continue
-            answers = await link.call(b"".join([parcel.request for parcel in share]), len(share))
-            for at, parcel in enumerate(share):
-                refusal = None if answers is None else refusal_in(answers[at], parcel.slot)
-                if answers is None and parcel.is_write:
-                    replies[parcel.slot] = UNKNOWN
-                elif answers is None or refusal is not None:
-                    replies[parcel.slot] = (await self.deliver(pool, parcel, refusal)).reply
-                else:
-                    replies[parcel.slot] = answers[at]
-            return
+        async def deliver_one(at: int) -> None:
+            replies[at] = (await self.deliver(pool, parcels[at])).reply
+
+        async with trio.open_nursery() as nursery:
+            for at in range(len(parcels)):
+                nursery.start_soon(deliver_one, at)
+        return replies
 
     async def try_all(
         self, pool: Pool, nodes: Sequence[Address], request: bytes, timeout_s: float = math.inf

@@ -1,4 +1,4 @@
-"""Commands that are split by slot or sent to all shards, and whose replies are combined.
+"""Commands that are sent to all shards or nodes, and whose replies are combined.
 
 None of them is atomic. If a part fails, its error is the reply.
 """
@@ -12,7 +12,6 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import NamedTuple
 
-from node.engine.core.crc16 import key_slot
 from node.proxy.courier import Courier, Parcel
 from node.proxy.frames import elements, text
 from node.proxy.pool import Pool
@@ -72,38 +71,6 @@ def _checked(replies: list[bytes]) -> list[bytes]:
 
 def _number(reply: bytes) -> int:
     return int(reply[1:])
-
-
-# Split by slot
-
-
-def _by_slot(argv: list[bytes], step: int) -> dict[int, list[bytes]]:
-    requests: dict[int, list[bytes]] = {}
-    for at in range(1, len(argv), step):
-        requests.setdefault(key_slot(argv[at]), argv[:1]).extend(argv[at : at + step])
-    return requests
-
-
-async def _mget(cluster: Cluster, argv: list[bytes]) -> bytes:
-    requests = _by_slot(argv, 1)
-    values: dict[bytes, bytes] = {}
-    for request, reply in zip(requests.values(), await cluster.ask_slots(requests), strict=True):
-        values.update(zip(request[1:], elements(reply), strict=True))
-    return array([values[key] for key in argv[1:]])
-
-
-async def _mset(cluster: Cluster, argv: list[bytes]) -> bytes:
-    if len(argv) % 2 == 0:
-        return b"-ERR wrong number of arguments for 'mset' command\r\n"
-    await cluster.ask_slots(_by_slot(argv, 2))
-    return OK
-
-
-async def _count_keys(cluster: Cluster, argv: list[bytes]) -> bytes:
-    return integer(sum(map(_number, await cluster.ask_slots(_by_slot(argv, 1)))))
-
-
-# Sent to all shards
 
 
 async def _first(cluster: Cluster, argv: list[bytes]) -> bytes:
@@ -191,11 +158,6 @@ def _keyspace(reports: list[bytes]) -> bytes:
     return b"".join(lines)
 
 
-SPLIT: dict[bytes, Gather] = {
-    b"MGET": _mget,
-    b"MSET": _mset,
-    **dict.fromkeys((b"DEL", b"UNLINK", b"EXISTS", b"TOUCH"), _count_keys),
-}
 ON_PRIVATE_LINKS = (b"WAIT", b"WAITAOF", b"SCRIPT|KILL", b"FUNCTION|KILL")
 GATHERED: dict[bytes, Gather] = {
     b"DBSIZE": _dbsize,

@@ -44,4 +44,4 @@ cdef class Link(Client):
 
 
 cdef Sent* new_sent() noexcept nogil
-cdef Forwarded for_python(Sent* sent)
+cdef int give_back(Sent* sent, list replies) except -1

@@ -8,13 +8,12 @@ of the requests, and go to their places (order.pyx) unchanged. Python only sees 
 from libc.string cimport memcmp, memset, strlen
 
 from node.base.parallel cimport is_parallel
-from node.client.held cimport release_batch
 from node.client.queue cimport dequeue, enqueue, has_items
 from node.engine.core.buffer cimport append, clear, close
 from node.engine.core.memory cimport give_block, take_block
 from node.net.connections cimport Connections
 from node.proxy.frames cimport is_inside, scan, split
-from node.proxy.order cimport ReplyOrder, fill, order_of
+from node.proxy.order cimport ReplyOrder, abandon, fill, order_of
 
 from collections import deque
 
@@ -28,7 +27,7 @@ cdef const char** _SUSPECT = [
 
 
 cdef class Forwarded(Place):
-    """A client's request, with the fields of `Sent`. `replies` is None if it has none: the link was lost, or there was none."""
+    """A client's request, with the fields of `Sent`. `replies` is None if its link was lost, and empty if it had none."""
 
 
 cdef class Link(Client):
@@ -43,7 +42,7 @@ cdef class Link(Client):
         cdef Sent* sent
         while (sent := <Sent*> dequeue(&self._sent)) != NULL:
             if sent.place != NULL:
-                release_batch(sent.place)
+                abandon(sent.place)
             _free(sent)
         close(&self._sent.items)
         close(&self._frames)
@@ -66,7 +65,7 @@ cdef class Link(Client):
         if not is_parallel and self.host.is_parked:
             self.host.wake()
 
-    def abandon(self):
+    def report_loss(self):
         """Reports the requests of a link that has been closed."""
         while has_items(&self._sent):
             self._hand_over(<Sent*> dequeue(&self._sent), False)
@@ -121,19 +120,28 @@ cdef class Link(Client):
 
     cdef int _hand_over(self, Sent* sent, bint is_answered) except -1 with gil:
         cdef list replies = split(self._frames.start[:self._frames.size]) if is_answered else None
-        cdef ReplyOrder order
         if sent.place == NULL:
             _free(sent)
             self._callbacks.popleft()(replies)
             return 0
-        cdef void* owner = order_of(sent.place)
-        cdef Forwarded forwarded = for_python(sent)
-        if owner != NULL:
-            order, forwarded.replies = <ReplyOrder> owner, replies
-            order.on_links -= 1
-            order.is_recovering = order.is_exclusive = True
-            order.returned(forwarded, not order.on_links)
-        return 0
+        return give_back(sent, replies)
+
+
+cdef int give_back(Sent* sent, list replies) except -1:
+    """Passes a client's request to its session, and frees `sent`."""
+    cdef void* owner = order_of(sent.place)
+    cdef Forwarded forwarded = Forwarded.__new__(Forwarded)
+    cdef ReplyOrder order
+    forwarded.batch, forwarded.request, forwarded.replies = sent.place, sent.request.start[:sent.request.size], replies
+    forwarded.number, forwarded.key, forwarded.slot, forwarded.reply_count = sent.number, sent.key, sent.slot, sent.reply_count
+    forwarded.is_write, forwarded.blocks = sent.is_write, sent.blocks
+    _free(sent)
+    if owner != NULL:
+        order = <ReplyOrder> owner
+        order.on_links -= 1
+        order.is_recovering = order.is_exclusive = True
+        order.returned(forwarded, not order.on_links)
+    return 0
 
 
 cdef Sent* new_sent() noexcept nogil:
@@ -145,16 +153,6 @@ cdef Sent* new_sent() noexcept nogil:
 cdef void _free(Sent* sent) noexcept nogil:
     close(&sent.request)
     give_block(<char*> sent, sizeof(Sent))
-
-
-cdef Forwarded for_python(Sent* sent):
-    """Frees `sent`."""
-    cdef Forwarded forwarded = Forwarded.__new__(Forwarded)
-    forwarded.batch, forwarded.request = sent.place, sent.request.start[:sent.request.size]
-    forwarded.number, forwarded.key, forwarded.slot, forwarded.reply_count = sent.number, sent.key, sent.slot, sent.reply_count
-    forwarded.is_write, forwarded.blocks = sent.is_write, sent.blocks
-    _free(sent)
-    return forwarded
 
 
 cdef bint _is_suspect(const char* frame, size_t size) noexcept nogil:

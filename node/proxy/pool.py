@@ -29,6 +29,7 @@ from node.tls.socket import TlsSocket, take_over
 
 CONNECT_TIMEOUT_S = 2.0
 IDLE_MS = 60_000
+GREETING = command([b"HELLO"])  # every user may send it, and it changes nothing
 _NAME = b"shoal-proxy"
 _NO_PASSWORD = b"-NOAUTH Other nodes cannot check your certificate: on a proxy port, log in with AUTH\r\n"
 
@@ -152,7 +153,7 @@ class Links:
     def removed(self, link: PoolLink) -> None:
         self.open.discard(link)
         link.pool.forget(link)
-        link.abandon()
+        link.report_loss()
 
     def close_unreachable(self) -> None:
         """Their requests would otherwise wait for as long as the node is silent."""

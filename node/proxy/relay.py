@@ -15,7 +15,7 @@ from node.client.client import Client
 from node.client.modes import Kind
 from node.engine.core.crc16 import key_slot
 from node.proxy.frames import elements, text
-from node.proxy.pool import Links, Listener, Login, NoLinkError, Pool, PoolLink
+from node.proxy.pool import GREETING, Links, Listener, Login, NoLinkError, Pool, PoolLink
 from node.proxy.topology import Address
 from node.resp.encode import command
 
@@ -25,7 +25,6 @@ _EVENTS = (b"__key", b"__subkey")
 _LITERAL = re.compile(rb"[^*?[\\]*")
 _PREFIXES = {Kind.CHANNEL: b"", Kind.PATTERN: b"P", Kind.SHARD_CHANNEL: b"S"}
 _KINDS = {b"message": Kind.CHANNEL, b"pmessage": Kind.PATTERN, b"smessage": Kind.SHARD_CHANNEL}
-_MARKER = command([b"HELLO"])  # subscriptions are confirmed by pushes, and every user may send this
 
 
 def is_relayed(kind: Kind, name: bytes) -> bool:
@@ -85,14 +84,15 @@ class Relay:
         made, self._made[link] = self._made.get(link, set()), wanted
         requests = [command([_PREFIXES[kind] + b"UNSUBSCRIBE", name]) for kind, name in made - wanted]
         requests += [command([_PREFIXES[kind] + b"SUBSCRIBE", name]) for kind, name in wanted - made]
-        replies = await link.call(b"".join([*requests, _MARKER]), 1) if requests else None
+        # Subscriptions are confirmed by pushes, so another request has to mark their end.
+        replies = await link.call(b"".join([*requests, GREETING]), 1) if requests else None
         if replies is not None and replies[0].startswith(b"-"):
             self._made.pop(link, None)
             link.close()
 
     def _pushed(self, link: PoolLink, frame: bytes) -> None:
         if not frame.startswith(b">"):
-            return  # the marker's reply, after an error
+            return  # the reply to GREETING, after an error
         event, name, *rest = map(text, elements(frame)[:-1])
         kind = _KINDS.get(event)
         if event == b"sunsubscribe" and (Kind.SHARD_CHANNEL, name) in self._made.get(link, ()):

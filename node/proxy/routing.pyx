@@ -14,15 +14,17 @@ from node.base.atomics cimport peek_int
 from node.base.borrowed cimport bytes_in, item_at, length_of
 from node.base.parallel cimport lock_node
 from node.client.modes cimport NO_SLOT, Transaction, queued_count
-from node.dispatch.call cimport Call
+from node.dispatch.call cimport Call, append_bulk, append_length
 from node.dispatch.checks cimport ADMITTED, QUEUED, REJECTED, SERVED, TAKEN
 from node.engine.core.buffer cimport append
 from node.engine.core.crc16 cimport tag_of
 from node.engine.core.spliced cimport run_at, spliced_bytes
 from node.engine.keyspace.slots cimport SLOTS
-from node.proxy.link cimport Link, Sent, for_python, new_sent
-from node.proxy.order cimport Place, ReplyOrder
+from node.proxy.link cimport Link, Sent, give_back, new_sent
+from node.proxy.order cimport COUNTS, FIRST, VALUES, Join, Place, ReplyOrder
 from node.registry.command cimport BLOCKING, EXEC, MAY_REPLICATE, READONLY, WRITE
+
+from functools import partial
 
 from node.base.errors import CommandError
 
@@ -31,6 +33,9 @@ cpdef enum Route:  # of a command, for requests that have no single slot
     HERE  # after all earlier requests
     AT_ONCE  # here, whatever is awaited
     ANYWHERE  # like HERE, or in a transaction at its node
+    SPLIT_VALUES  # one request for each key, like the next two: MGET
+    SPLIT_COUNTS  # DEL
+    SPLIT_PAIRS  # MSET
     SESSION  # `Session.serve` decides
     ALWAYS_SESSION  # even with a single slot
     WATCH
@@ -39,6 +44,7 @@ cdef enum:
     AWAITED_MAX = 1024  # for one client, like the next
     SENT_BYTES_MAX = 4 << 20
     UNSENT_BYTES_MAX = 16 << 20  # on one link; beyond that each client adds one request at a time
+    PART_BYTES = 512  # about the memory for each key of a request that is split
 
 cdef const char* _MULTI = b"*1\r\n$5\r\nMULTI\r\n"
 cdef const char* _EXEC = b"*1\r\n$4\r\nEXEC\r\n"
@@ -101,6 +107,7 @@ cdef class Routing(ReplyOrder):
     cdef uint64_t _version  # of the routes by which the awaited requests left
     cdef public NumberedLinks shared, private
     cdef public bint is_stale
+    cdef bint _has_opened  # links for the request that is to be split
     cdef public int watched_slot
 
     def __init__(self, client, clients, Owners owners not None):
@@ -128,6 +135,8 @@ cdef class Routing(ReplyOrder):
         if slot != NO_SLOT and not call.is_cross_slot and route < ALWAYS_SESSION:
             return self._route(call, slot)
         lock_node()
+        if call.is_cross_slot and SPLIT_VALUES <= route <= SPLIT_PAIRS:
+            return self._split(call, route)
         if self.awaited:
             return self.stall(call)
         if route == WATCH and not call.is_cross_slot and self._may_watch_here(slot):
@@ -178,35 +187,91 @@ cdef class Routing(ReplyOrder):
         if is_served and not peek_int(&self.awaited):
             return ADMITTED
         lock_node()
-        if self.awaited and (self.is_exclusive or self._version != self._owners.version):
+        if self._must_wait():
             return self.stall(call)
         if is_served:
             return ADMITTED
-        if self.awaited and (blocks or self.awaited >= AWAITED_MAX or self.sent_bytes >= SENT_BYTES_MAX):
+        cdef PyObject* link = self._link_for(slot, blocks)
+        if self.awaited and (blocks or not _has_room(link) or self._is_full()):
             return self.stall(call)
+        self.is_exclusive = self.client.blocks_remotely = blocks
+        self.on_links += 1
+        return self._send(self._take(call), slot, link)
+
+    cdef inline bint _must_wait(self) noexcept nogil:
+        return self.awaited and (self.is_exclusive or self._version != self._owners.version)
+
+    cdef inline bint _is_full(self) noexcept nogil:
+        return self.awaited >= AWAITED_MAX or self.sent_bytes >= SENT_BYTES_MAX
+
+    cdef PyObject* _link_for(self, int slot, bint blocks) except? NULL nogil:
+        """NULL if none is ready."""
+        cdef PyObject* link
         if self.is_stale:
             with gil:
                 self.choose_pools()
-        cdef PyObject* link
         if blocks or self.client.tracked is not None:
             link = self.private.link_for(self._owners, slot)
         else:
             link = self.shared.link_for(self._owners, slot)
-        if link != NULL and (<Link> link).output.size > UNSENT_BYTES_MAX:
-            link = NULL
-        if link == NULL and self.awaited:
-            return self.stall(call)
-        cdef Sent* sent = self._take(call, slot)
-        self._version, self.is_exclusive, self.client.blocks_remotely = self._owners.version, blocks or link == NULL, blocks
-        if link == NULL:
-            with gil:
-                self.deliver(for_python(sent))
-        else:
-            self.on_links += 1
+        return link
+
+    cdef int _send(self, Sent* sent, int slot, PyObject* link) except -1 nogil:
+        """The caller has counted it among those `on_links`."""
+        sent.slot, sent.number, self._version = slot, self.sent_count, self._owners.version
+        self.sent_count += 1
+        self.sent_bytes += sent.request.size
+        self._owners.forwarded_count += 1
+        if link != NULL:
             (<Link> link).forward(sent)
+            return TAKEN
+        with gil:
+            give_back(sent, [])
         return TAKEN
 
-    cdef Sent* _take(self, Call call, int slot) noexcept nogil:
+    cdef int _split(self, Call call, int route) except -1 nogil:
+        """This node's own keys go by a link too, which no later request for them may overtake."""
+        cdef int number, arg, slot, step = 2 if route == SPLIT_PAIRS else 1
+        cdef Sent* sent
+        if (call.argc - 1) % step:
+            call.reply_error(b"ERR wrong number of arguments for 'mset' command")
+            return REJECTED
+        if self._must_wait() or (self.awaited and self._is_full()):
+            return self.stall(call)
+        if not call.has_memory(<size_t> call.key_count * PART_BYTES):
+            return REJECTED
+        if not self._has_opened and self._lacks_link(call):
+            return self.stall(call) if self.awaited else self._open_links(call)
+        cdef Join* join = self.reserve_join(call, VALUES if route == SPLIT_VALUES else FIRST if step == 2 else COUNTS, call.key_count)
+        self._has_opened, self.on_links = False, self.on_links + call.key_count
+        for number in range(call.key_count):
+            sent, slot = new_sent(), call.locate(call.keys()[number]).slot
+            append_length(&sent.request, c"*", 1 + step)
+            append_bulk(&sent.request, call.argv[0], call.sizes[0])
+            for arg in range(call.keys()[number], call.keys()[number] + step):
+                append_bulk(&sent.request, call.argv[arg], call.sizes[arg])
+            sent.place, sent.key = self.reserve_part(join, number), call.locate(call.keys()[number]).hashed
+            sent.reply_count, sent.is_write = 1, call.command.flags & WRITE
+            self.is_exclusive |= self._is_served(slot)
+            self._send(sent, slot, self._link_for(slot, False))
+        return TAKEN
+
+    cdef bint _lacks_link(self, Call call) except -1 nogil:
+        cdef int number
+        for number in range(call.key_count):
+            if not _has_room(self._link_for(call.locate(call.keys()[number]).slot, False)):
+                return True
+        return False
+
+    cdef int _open_links(self, Call call) except -1 with gil:
+        """Parts without a link would be sent one at a time."""
+        cdef int number
+        slots = {call.locate(call.keys()[number]).slot for number in range(call.key_count)}
+        self._has_opened = True
+        self._begin(call, partial(self.open_links, slots))
+        return self.stall(call)
+
+    cdef Sent* _take(self, Call call) noexcept nogil:
         """Encodes the request, or for EXEC the transaction, which it ends."""
         cdef const Transaction* transaction = self.client.transaction
         cdef Sent* sent = new_sent()
@@ -227,25 +292,29 @@ cdef class Routing(ReplyOrder):
             append(&sent.request, _EXEC, strlen(_EXEC))
             sent.reply_count, flags, has_script = queued_count(transaction) + 2, transaction.any_flags, transaction.has_script
             self.client.end_transaction()
-        sent.place, sent.number, sent.slot = self.reserve(call), self.sent_count, slot
+        sent.place = self.reserve(call)
         sent.is_write, sent.blocks = has_script or flags & (WRITE | MAY_REPLICATE), call.command.flags & BLOCKING
-        self.sent_count += 1
-        self.sent_bytes += sent.request.size
-        self._owners.forwarded_count += 1
         return sent
 
     cdef int _serve_in_session(self, Call call) except -1 with gil:
-        cdef Place place
         try:
             work, runs_here = self.serve(call.command, call.arguments())
         except CommandError as refused:
             call.fail(refused.text)
             return REJECTED
         if work is not None:
-            place = Place.__new__(Place)
-            place.batch, self.is_exclusive = self.reserve(call), True
-            self.start(work, place)
+            self._begin(call, work)
         return ADMITTED if runs_here else TAKEN
+
+    cdef int _begin(self, Call call, work) except -1:
+        cdef Place place = Place.__new__(Place)
+        place.batch, self.is_exclusive = self.reserve(call), True
+        self.start(work, place)
+        return 0
+
+
+cdef inline bint _has_room(PyObject* link) noexcept nogil:
+    return link != NULL and (<Link> link).output.size <= UNSENT_BYTES_MAX
 
 
 cdef inline int _slot_of(Call call) noexcept nogil:

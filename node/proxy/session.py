@@ -24,10 +24,10 @@ from node.client.table import INTERNAL_ERROR
 from node.config.config import Config
 from node.proxy import commands
 from node.proxy.courier import ASKING, UNKNOWN, Courier, Parcel, Receipt
-from node.proxy.gathering import ON_PRIVATE_LINKS, SPLIT, Cluster, Gather, PartFailedError
+from node.proxy.gathering import ON_PRIVATE_LINKS, Cluster, Gather, PartFailedError
 from node.proxy.link import Forwarded
 from node.proxy.order import Place
-from node.proxy.pool import Links, Listener, Login, Pool, PoolLink
+from node.proxy.pool import GREETING, Links, Listener, Login, Pool, PoolLink
 from node.proxy.refusals import outcome, refusal_in
 from node.proxy.relay import Relay, is_relayed
 from node.proxy.routing import Route, Routing
@@ -107,11 +107,13 @@ class Session(Routing):
             reply = await work()
         place.fill(reply)
 
-    # Requests for one slot that were not served at the first attempt
+    async def open_links(self, slots: set[int]) -> bytes:
+        """Makes one attempt to reach their owners."""
+        owners = {self._deps.links.topology.owner(slot) for slot in slots}
+        await self._courier.try_all(self._pool(is_private=False), list(filter(None, owners)), GREETING)
+        return b""
 
-    def deliver(self, request: Forwarded) -> None:
-        """There was no link for it."""
-        self.start(partial(self._deliver, request), request)
+    # Requests for one slot that were not served at the first attempt
 
     async def _deliver(self, request: Forwarded) -> bytes:
         refusal = request.replies and refusal_in(outcome(request.replies), request.slot)
@@ -160,7 +162,7 @@ class Session(Routing):
             return self._begin_watch(argv), False
         if name == b"CONFIG|SET" and {arg.lower() for arg in argv[2::2]} != {b"notify-keyspace-events"}:
             raise CommandError(_ONLY_EVENTS)
-        if (gather := SPLIT.get(name) or commands.GATHERED.get(name)) is not None:
+        if (gather := commands.GATHERED.get(name)) is not None:
             self.client.blocks_remotely = bool(cmd.flags & Flag.BLOCKING)
             return partial(self._gather, gather, cmd, argv), False
         raise commands.across_slots(keys) if cmd.route == Route.HERE else commands.refused(cmd)
@@ -257,7 +259,7 @@ class Session(Routing):
         """Writes at a primary were missed until it has a link."""
         before = set(pool.links)
         missing = [node for node in self._deps.links.topology.primaries() if node not in (SELF, *before)]
-        await self._courier.try_all(pool, missing, command([b"HELLO"]))
+        await self._courier.try_all(pool, missing, GREETING)
         if before and set(pool.links) - before:
             self.client.push(_FORGET_ALL)
 
@@ -277,6 +279,8 @@ def _keys_of(cmd: Command, argv: list[bytes]) -> list[bytes]:
 
 def _final_reply(request: Forwarded) -> bytes | None:
     """None if the request has to be repeated."""
+    if request.replies == []:
+        return None
     if request.replies is None:
         return UNKNOWN if request.is_write else None
     reply = outcome(request.replies)

@@ -10,7 +10,6 @@ from __future__ import annotations
 import argparse
 import contextlib
 import copy
-import shutil
 import socket
 import statistics
 import subprocess
@@ -20,6 +19,8 @@ from pathlib import Path
 from bench import Server, free_port, wait_for
 from peer import SHOAL
 from workers import CLIENTS, VALUE, Load, Sender, all_keys, any_key, drive
+
+from programs import find
 
 LOADS = {
     **{f"get-{n}": Load(n, lambda client: ("GET", any_key(client)), all_keys) for n in (1, 16, 100)},
@@ -57,7 +58,7 @@ def start_all(stack: contextlib.ExitStack) -> dict[str, Server]:
     other = node("--cluster-enabled", "yes", "--cluster-proxy-port", str(port := free_port()))
     other.ask("CLUSTER", "MEET", "127.0.0.1", str(owner.port))
     setups["forwarded"] = at_port(other, port)
-    if program := shutil.which("nutcracker"):
+    if program := find("nutcracker"):
         behind, port, conf = node(), free_port(), Path(directory, "nutcracker.yml")
         conf.write_text(
             f"pool:\n  listen: 127.0.0.1:{port}\n  redis: true\n  servers:\n   - 127.0.0.1:{behind.port}:1\n"

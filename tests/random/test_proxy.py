@@ -21,7 +21,7 @@ STEPS_PER_SEED = 1500
 COMMANDS_PER_SEED = 1800
 IN_CLUSTER = ("--cluster-enabled", "yes", "--cluster-databases", "2", "--cluster-unsharded-databases", "yes")
 # What leaves the database, or has another error on a proxy port
-DIFFERENT = {b"SELECT", b"SWAPDB", b"MOVE", b"COPY", b"FLUSHALL", b"RESTORE-ASKING"}
+DIFFERENT = {b"SELECT", b"SWAPDB", b"MOVE", b"COPY", b"FLUSHALL", b"CONFIG", b"RESTORE-ASKING"}
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""Clusters of real nodes in which each node has a proxy port of its own, so that a test can choose the node."""
+"""Clusters in which each node has a proxy port of its own, so that a test can choose the node."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ SLOT = key_slot(b"c")
 
 
 class Counter:
-    """Increments keys of {c} in pipelines. Every reply must be the next number, or follow an unknown outcome."""
+    """Increments keys of {c}. Every reply must be the next number, unless an outcome was unknown."""
 
     def __init__(self, client, name: str) -> None:
         self._client, self._keys = client, [f"{{c}}{name}:{number}" for number in range(5)]
@@ -30,8 +30,12 @@ class Counter:
     def run(self, stop: threading.Event) -> None:
         while not stop.is_set():
             keys = self._keys * 3
-            for key, reply in zip(keys, self._client.pipeline(*[("INCR", key) for key in keys]), strict=True):
+            *replies, values = self._client.pipeline(
+                *[("INCR", key) for key in keys], ("MGET", "b", *self._keys)
+            )
+            for key, reply in zip(keys, replies, strict=True):
                 self._check(key, reply)
+            assert self.errors or values == [None, *[b"%d" % value for value in self._values.values()]]
             self.rounds += 1
 
     def _check(self, key: str, reply: int | str) -> None:
