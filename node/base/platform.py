@@ -38,7 +38,7 @@ if sys.platform == "linux" and IS_LINUX:  # the first condition is for the type 
 
     _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
     _PR_SET_THP_DISABLE = 41
-    _STATE, _START_TIME, _ARG_START, _ARG_END = 0, 19, 45, 46  # in `_status_of`
+    _STATE, _THREADS, _START_TIME, _ARG_START, _ARG_END = 0, 17, 19, 45, 46  # in `_status_of`
 
     def new_poller() -> Poller:
         return select.epoll()
@@ -105,11 +105,13 @@ if sys.platform == "linux" and IS_LINUX:  # the first condition is for the type 
     def birth_of(pid: int) -> str | None:
         """What tells a process from others that have had its id; None if it is gone or a zombie.
 
+        A zombie's other threads may still have its sockets open, so it counts only once they have exited.
         Cluster files record it. Unlike psutil's start time, it stays the same when the clock is set.
         """
         try:
             status = _status_of(str(pid))
-            return None if status[_STATE] in b"ZX" else f"{boot_id()}:{int(status[_START_TIME])}"
+            has_exited = status[_STATE] in b"ZX" and int(status[_THREADS]) <= 1
+            return None if has_exited else f"{boot_id()}:{int(status[_START_TIME])}"
         except (FileNotFoundError, ProcessLookupError):
             return None
 
@@ -204,6 +206,7 @@ else:
     def birth_of(pid: int) -> str | None:
         try:
             process = psutil.Process(pid)
-            return None if process.status() == psutil.STATUS_ZOMBIE else f"{process.create_time():.6f}"
+            has_exited = process.status() == psutil.STATUS_ZOMBIE and process.num_threads() <= 1
+            return None if has_exited else f"{process.create_time():.6f}"
         except (psutil.NoSuchProcess, psutil.AccessDenied):  # ours belong to this user
             return None

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
+import psutil
 import pytest
 
 from ctl.execute.local.forerunner import begin
@@ -45,6 +46,16 @@ async def test_a_process_has_its_own_session_and_logs_what_it_prints(
     await printed(tmp_path / "log0", "ready")
     assert is_running(process)
     assert os.getsid(process.pid) == process.pid
+
+
+async def test_a_process_runs_for_as_long_as_any_of_its_threads(started: Callable[[str], Process]) -> None:
+    """After SIGKILL the main thread may be the first to exit, while the sockets are still open."""
+    process = started(
+        "import ctypes, signal, threading; threading.Thread(target=signal.pause).start(); "
+        "ctypes.CDLL(None).pthread_exit(None)"
+    )
+    await wait_until_async(lambda: psutil.Process(process.pid).status() == psutil.STATUS_ZOMBIE)
+    assert is_running(process)
 
 
 async def test_terminate_waits_for_the_end(started: Callable[[str], Process]) -> None:
