@@ -31,7 +31,8 @@ help:
 	@echo "make format       let ruff format the code"
 	@echo "make bench        one node beside Valkey and Redis: rates, latency, memory, the CPU of every state and command;"
 	@echo "                  then clusters of up to 120 real and 250 simulated nodes"
-	@echo "make package      build a wheel and an sdist, install each elsewhere, and use it"
+	@echo "make package      build a wheel and an sdist, install each elsewhere, and use it, also with Celery, RQ,"
+	@echo "                  BullMQ (npm) and Django"
 	@echo "make wheel        build a wheel with the compiled modules, for machines like this one without a compiler"
 	@echo "make newest       run the tests with the newest release of every dependency"
 	@echo "make lowest       run the tests with the lowest versions that pyproject.toml allows"
@@ -157,6 +158,8 @@ bench: $(VENV)/installed-for-tests
 	@$(BIN)/python tests/bench/steady.py
 	@$(BIN)/python tests/bench/workers.py
 	@$(BIN)/python tests/bench/workers.py --others
+	@$(BIN)/python tests/bench/proxy.py
+	@$(BIN)/python tests/bench/testing.py
 	@$(BIN)/python tests/bench/connecting.py --cpu 0
 	@$(BIN)/python tests/bench/commands.py --cpu 0 --table
 	@$(BIN)/python tests/bench/migration.py

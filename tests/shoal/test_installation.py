@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
 import sysconfig
@@ -14,9 +15,13 @@ from pathlib import Path
 import pytest
 from redis.cluster import RedisCluster
 
+from programs import program
+
 ROOT = Path(__file__).parents[2]
 DEADLINE_S = 600.0  # a machine may be shared by many
 PIP = ("-m", "pip", "--disable-pip-version-check", "install", "--quiet")
+PACKAGES = ("celery[redis]==5.7.0", "django==5.2.20", "rq==3.1.0")
+NODE_PACKAGES = ("bullmq@6.9.0", "ioredis@6.2.0")
 USERS_TEST = """
 import redis
 from shoal.testing import Node
@@ -103,3 +108,22 @@ def test_an_installed_shoal_serves_a_cluster(
     finally:
         run(scratch / "ctl", "cluster", "destroy", "--yes", cwd=tmp_path)
     run(scratch / "python", "-m", "pip", "uninstall", "--quiet", "--yes", "shoal", cwd=tmp_path)
+
+
+@pytest.mark.slow
+@pytest.mark.needs("node", "npm", "redis-cli")
+def test_applications_do_their_jobs_through_one_address(built: Path, scratch: Path, tmp_path: Path) -> None:
+    project = shutil.copytree(Path(__file__).with_name("applications"), tmp_path / "project")
+    constraints = ("--constraint", str(ROOT / "constraints.txt"))
+    run(scratch / "python", *PIP, *constraints, *built.glob("*.whl"), "pytest", *PACKAGES, cwd=project)
+    run(
+        program("npm"),
+        "install",
+        "--prefix",
+        project,
+        "--ignore-scripts",
+        "--no-audit",
+        *NODE_PACKAGES,
+        cwd=project,
+    )
+    assert "6 passed" in run(scratch / "pytest", "scenarios.py", cwd=project)

@@ -26,6 +26,7 @@ PEERS = Path(__file__).parents[2] / "build" / "peers"
 _PACKAGES = {
     "chromedriver": "chromium-driver",
     "ip": "iproute2",
+    "node": "nodejs",
     "promtool": "prometheus",
     "redis-benchmark": "redis-tools",
     "redis-check-rdb": "redis-tools",
