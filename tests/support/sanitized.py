@@ -50,10 +50,14 @@ code is several times faster.
 """
 
 RUNS: dict[Allocator, list[str]] = {
-    "malloc": ["tests/compat", "tests/random"],
+    "malloc": ["tests/compat", "tests/random", "tests/integration/proxy"],
     "pages": ["tests/node/engine", "tests/node/dispatch", "tests/node/net"],
 }
-THREAD_RUN = ["tests/random/test_workers.py", "tests/integration/test_worker_threads.py"]
+THREAD_RUN = [
+    "tests/random/test_workers.py",
+    "tests/integration/test_worker_threads.py",
+    "tests/integration/proxy",
+]
 
 
 class Sanitized:
