@@ -10,7 +10,7 @@ import resource
 import signal
 import socket
 
-from node.base.platform import IS_LINUX
+from node.base.platform import DESCRIPTORS_MAX, IS_LINUX
 from node.config.config import Config
 from node.config.directive import ConfigError
 from node.config.table import CLUSTER_ENABLED, MAXCLIENTS, PIDFILE, SUPERVISED
@@ -157,12 +157,12 @@ def _fit_at_start(config: Config, log: Log, reserved: int) -> None:
 
 def _soft_limit() -> int:
     soft = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
-    return 1 << 40 if soft == resource.RLIM_INFINITY else soft
+    return DESCRIPTORS_MAX if soft == resource.RLIM_INFINITY else min(soft, DESCRIPTORS_MAX)
 
 
 def raise_open_files(wanted: int) -> int:
     """Raises the soft limit towards `wanted`, and the hard limit if permitted; returns the new soft limit."""
-    before = _soft_limit()
+    before, wanted = _soft_limit(), min(wanted, DESCRIPTORS_MAX)
     if before >= wanted:
         return before
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]

@@ -36,6 +36,8 @@ class Poller(Protocol):
 if sys.platform == "linux" and IS_LINUX:  # the first condition is for the type checker
     import fcntl
 
+    DESCRIPTORS_MAX = 1 << 40
+
     _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
     _PR_SET_THP_DISABLE = 41
     _STATE, _THREADS, _START_TIME, _ARG_START, _ARG_END = 0, 17, 19, 45, 46  # in `_status_of`
@@ -124,6 +126,8 @@ else:
     import selectors
 
     import psutil
+
+    DESCRIPTORS_MAX = 10_239  # what node/net/poller.h can poll; macOS may refuse a higher limit on open files
 
     _TO_SELECTOR = {
         select.POLLIN: selectors.EVENT_READ,

@@ -86,6 +86,15 @@ def test_a_cluster_node_asks_for_its_bus_links_too(limits, log, hard, soft):
     assert config[MAXCLIENTS] == 10_000
 
 
+def test_maxclients_is_lowered_to_what_can_be_polled(limits, log, monkeypatch):
+    monkeypatch.setattr(process, "DESCRIPTORS_MAX", 5000)
+    now = limits(256, 20_000)
+    config = Config()
+    fit_open_files(config, log)
+    assert now.now == (5000, 20_000)
+    assert config[MAXCLIENTS] == 4968
+
+
 def test_too_few_for_any_client(limits, log):
     limits(process.RESERVED_DESCRIPTORS, process.RESERVED_DESCRIPTORS)
     with pytest.raises(CannotStartError, match="'ulimit -n' of 32 is not enough for the server to start"):
