@@ -12,7 +12,7 @@ import socket
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Protocol
+from typing import Any, Protocol
 
 IS_LINUX = sys.platform == "linux" and "SHOAL_PORTABLE" not in os.environ
 
@@ -47,6 +47,10 @@ if sys.platform == "linux" and IS_LINUX:  # the first condition is for the type 
 
     def nonblocking_socket(family: int) -> socket.socket:
         return socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+
+    def hides_listener(family: int, address: tuple[Any, ...]) -> bool:  # noqa: ARG001
+        """Whether somebody listens on an address that could be bound. Linux refuses such a bind."""
+        return False
 
     def nonblocking_pipe() -> tuple[int, int]:
         return os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
@@ -129,6 +133,7 @@ else:
 
     DESCRIPTORS_MAX = 10_239  # what node/net/poller.h can poll; macOS may refuse a higher limit on open files
 
+    _CONNECT_S = 0.1
     _TO_SELECTOR = {
         select.POLLIN: selectors.EVENT_READ,
         select.POLLOUT: selectors.EVENT_WRITE,
@@ -167,6 +172,12 @@ else:
         made = socket.socket(family, socket.SOCK_STREAM)
         made.setblocking(False)
         return made
+
+    def hides_listener(family: int, address: tuple[Any, ...]) -> bool:
+        """With SO_REUSEADDR, macOS binds one address of a port that another process has on all addresses."""
+        with socket.socket(family, socket.SOCK_STREAM) as probe:
+            probe.settimeout(_CONNECT_S)
+            return probe.connect_ex(address) == 0
 
     def nonblocking_pipe() -> tuple[int, int]:
         ends = os.pipe()

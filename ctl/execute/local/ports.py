@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from ctl.errors import CtlError, UsageError
 from ctl.text import listed
+from node.base.platform import hides_listener
 
 BUS_OFFSET = 10_000
 PORT_MAX = 32_767 - BUS_OFFSET
@@ -43,6 +44,7 @@ def is_free(host: str, port: int) -> bool:
         with socket.socket(family, socket.SOCK_STREAM) as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             probe.bind(where)
+        return not hides_listener(family, where)
     except socket.gaierror:
         raise UsageError(f"no such host: {host}", "--host takes an address of this machine.") from None
     except OSError as error:
@@ -51,7 +53,6 @@ def is_free(host: str, port: int) -> bool:
                 f"{host} is not an address of this machine", "Give --host a local address."
             ) from None
         return False
-    return True
 
 
 def taken(host: str, base_port: int, count: int, *, has_bus: bool = True) -> list[int]:

@@ -11,6 +11,7 @@ import pytest
 
 from ctl.errors import CtlError, UsageError
 from ctl.execute.local import ports
+from node.base.platform import IS_LINUX
 
 
 @contextmanager
@@ -30,6 +31,18 @@ def test_default_ports_shift_when_a_port_or_its_bus_port_is_taken(
         )
     assert base in in_the_way
     assert chosen > base
+
+
+@pytest.mark.skipif(IS_LINUX, reason="Linux refuses to bind such a port")
+def test_a_port_that_can_be_bound_is_taken_if_somebody_listens_on_it(
+    free_port: Callable[[], int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """As on macOS, where the listener has the port on all addresses."""
+    port = free_port()
+    with listening(port):
+        monkeypatch.setattr(socket.socket, "bind", lambda *_: None)
+        assert not ports.is_free("127.0.0.1", port)
+    assert ports.is_free("127.0.0.1", port)
 
 
 def test_a_requested_port_range_that_is_taken_is_rejected(free_port: Callable[[], int]) -> None:
