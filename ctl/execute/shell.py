@@ -43,7 +43,7 @@ async def run_shell(
 
 
 async def _end_session(shell: trio.Process) -> None:
-    with suppress(ProcessLookupError):
+    with suppress(ProcessLookupError, PermissionError):  # the latter on macOS, if only zombies are left
         os.killpg(shell.pid, signal.SIGTERM)
         with trio.move_on_after(END_S):
             await shell.wait()

@@ -152,6 +152,7 @@ class Bus:
             return
         link = self._links[link_id] = BusLink(link_id, peer, (ip, port))
         try:
+            peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # after a reset, macOS refuses it
             if source := self._source_address():
                 peer.bind((source, 0))
             failure = peer.connect_ex(link.address)
@@ -333,7 +334,6 @@ class Bus:
         if failure := plain.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             self._fail(link, refused=failure == errno.ECONNREFUSED)
             return
-        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         secured = self._secure(plain, opened=True)
         if secured is None:
             self._begin(link)

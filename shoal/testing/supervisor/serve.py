@@ -25,7 +25,7 @@ _RIGS: dict[str, type[Rig]] = {"node": StandaloneRig, "cluster": ClusterRig, "se
 
 def serve(kind: str, test: socket.socket) -> None:
     """Returns when the test has closed the link or died, and nothing is left of the nodes."""
-    signal.signal(signal.SIGTERM, lambda *_: test.shutdown(socket.SHUT_RD))
+    signal.signal(signal.SIGTERM, lambda *_: _stop_reading(test))
     allow_connections()
     with TemporaryDirectory(prefix="shoal-") as directory:
         rig = _RIGS[kind](Path(directory) / "nodes")
@@ -36,6 +36,11 @@ def serve(kind: str, test: socket.socket) -> None:
                     test.sendall(pickle.dumps(trio.run(_answer, rig, test, method, args)))
         finally:
             trio.run(rig.destroy)
+
+
+def _stop_reading(test: socket.socket) -> None:
+    with suppress(OSError):  # on macOS, if the test has gone already
+        test.shutdown(socket.SHUT_RD)
 
 
 async def _answer(rig: Rig, test: socket.socket, method: str, args: tuple[object, ...]) -> object:
