@@ -45,6 +45,10 @@ int accept4(int listener, void *address, void *size, int flags) {
     errno = atoi(number);
     return -1;
 }
+
+int accept(int listener, void *address, void *size) {
+    return accept4(listener, address, size, 0);
+}
 """
 
 Address = tuple[str, int] | str

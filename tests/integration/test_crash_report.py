@@ -12,6 +12,7 @@ from pathlib import Path
 import hiredis
 import pytest
 
+from node.base.platform import IS_LINUX
 from node.base.version import SHOAL_VERSION
 from waiting import wait_until
 
@@ -102,10 +103,17 @@ def test_the_report_has_signal_version_command_and_stacks(node_with):
     assert re.search(r"^Signal: SIGSEGV, code \d+, fault address 0x[0-9a-f]{4,}$", report, re.MULTILINE)
     assert section(report, "Commands being run") == "  DEBUG (arguments not shown: 1)"
     assert re.search(r'debug\.py", line \d+ in _segfault', report)
-    assert re.match(r"  \S*segfault\S* in \S*/crash\.\S*so\+0x", section(report, "C stack"))
+    assert "/crash." in section(report, "C stack")
     assert report.endswith(END + "\n")
 
 
+@pytest.mark.linux
+def test_the_c_stack_begins_where_the_fault_is(node_with):
+    report = crashed_by(node_with(), "DEBUG", "SEGFAULT")
+    assert re.match(r"  \S*segfault\S* in \S*/crash\.\S*so\+0x", section(report, "C stack"))
+
+
+@pytest.mark.linux
 def test_the_c_stack_names_the_function_of_the_engine(node_with):
     report = crashed_by(node_with(), "NULLRECORD")
     assert "fault address 0x0\n" in report
@@ -175,6 +183,7 @@ def test_a_transaction_shows_exec_and_its_current_command(node_with):
     assert section(node.logged(), "Commands being run") == '  EXEC\n  DEBUG "SEGFAULT"'
 
 
+@pytest.mark.linux  # it lowers a running node's limit on open files below what poll(2) needs
 def test_it_goes_to_the_log_file_after_a_rotation_and_without_a_free_descriptor(starter, tmp_path):
     log = tmp_path / "node.log"
     node = starter.start(*DEBUG, "--logfile", str(log))
@@ -211,7 +220,8 @@ def test_a_crash_in_a_worker_thread_is_reported(node_with):
     thread = wait_until(lambda: next(workers(), None), "a worker runs", not_yet=OSError)
     assert ctypes.CDLL(None).tgkill(pid, thread, signal.SIGSEGV) == 0
     assert node.exit_status() == -signal.SIGSEGV
-    assert f"Process: {pid}, thread {thread}\n" in node.logged()
+    shown = thread if IS_LINUX else r"\d+"  # only Linux has such ids
+    assert re.search(rf"Process: {pid}, thread {shown}\n", node.logged())
     assert "/net/workers." in node.logged().partition("C stack")[2]
 
 

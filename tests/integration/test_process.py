@@ -11,6 +11,7 @@ import sys
 
 import pytest
 
+from node.base.platform import IS_LINUX
 from node.base.version import REDIS_VERSION
 from programs import program
 from waiting import wait_until
@@ -76,7 +77,7 @@ class TestCommand:
         assert node.exit_status() == 1
         assert "Can't create 64 worker threads: Too many open files" in node.logged()
 
-    @pytest.mark.parametrize(("threads", "reserved"), [(1, 32), (10, 52)])
+    @pytest.mark.parametrize(("threads", "reserved"), [(1, 32), (10, 52 if IS_LINUX else 72)])
     def test_maxclients_is_lowered_to_what_the_limit_allows(self, shoal_node, threads, reserved):
         node = shoal_node("--worker-threads", str(threads), limit=100)
         if "Increased maximum number of open files" in node.logged():
