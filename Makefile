@@ -13,7 +13,7 @@ SHARE ?= 1/1
 # Which versions pip may install: those that were tested, unless said otherwise.
 VERSIONS ?= --constraint constraints.txt
 
-.PHONY: help up down test quick threaded slow soak sanitize peers check format bench package wheel newest lowest constraints clean editable extensions
+.PHONY: help up down test quick threaded slow soak sanitize portable macos peers check format bench package wheel newest lowest constraints clean editable extensions
 
 help:
 	@echo "make up           install what is missing, start a six-node cluster on this machine, say how to connect;"
@@ -26,6 +26,9 @@ help:
 	@echo "                  mixed workload between Shoal and redis-server run for an hour in each direction"
 	@echo "make sanitize     run the tests of compiled code under ASan, UBSan and ThreadSanitizer (gcc);"
 	@echo "                  TESTS=PATH: only those; SANITIZERS=address or thread: only that run"
+	@echo "make portable     run a cluster and the tests of the server on the implementation for systems other than Linux;"
+	@echo "                  TESTS=PATH: only those"
+	@echo "make macos        compile every module for macOS on ARM, and check the types for it (micromamba)"
 	@echo "make peers        install the newest Redis and Valkey into build/peers, for tests beside them (micromamba)"
 	@echo "make check        ruff, cython-lint, mypy --strict and the rules on which package may import which"
 	@echo "make format       let ruff format the code"
@@ -130,6 +133,12 @@ soak: $(VENV)/installed-for-tests
 
 sanitize: $(VENV)/installed-for-tests
 	@$(BIN)/python tests/support/sanitized.py $(TESTS)
+
+portable: $(VENV)/installed-for-tests
+	@VENV=$(VENV) JOBS=$(JOBS) .ci/portable $(TESTS)
+
+macos: $(VENV)/installed-for-tests
+	@VENV=$(VENV) .ci/macos
 
 # Tests beside these servers are skipped where they are not installed. Versions: those that were tried.
 PEERS := build/peers

@@ -28,11 +28,12 @@ from setuptools.modified import newer, newer_group
 sys.path.insert(0, str(Path(__file__).parent / ".ci"))
 from translate import HELPERS, Translator, is_of_another_cython, is_translated, used_by
 
+IS_FOR_MACOS = sysconfig.get_platform().startswith("macosx")
 # The longest first, so that no core is without work at the end.
 SOURCES = sorted(Path("node").glob("**/*.pyx"), key=lambda path: (-path.stat().st_size, path))
 # What a debugger wants to know takes a quarter of the time and most of the space; nobody reads generated C.
 # One level for all modules: gcc takes that of the precompiled header. .ci/effort.py lowers it by function.
-FLAGS = ["-O3", "-g0", "-fno-plt"]
+FLAGS = ["-O3", "-g0", *([] if IS_FOR_MACOS else ["-fno-plt"])]
 WARNINGS = [
     "-Wall",
     "-Wextra",
@@ -63,7 +64,6 @@ SANITIZED_FLAGS = [
 ONCE = ("CYTHON_SMALL_CODE", '__attribute__((cold, optimize("O0")))')
 # The linker copies into a module only those of Cython's helpers that the module calls.
 HELPER_FLAGS = ["-ffunction-sections", "-fdata-sections", "-fvisibility=hidden"]
-IS_FOR_MACOS = sysconfig.get_platform().startswith("macosx")
 LINK_FLAGS = ["-Wl,-dead_strip" if IS_FOR_MACOS else "-Wl,--gc-sections"]
 # On macOS the linker must be told that Python's own functions are found at the import.
 ZIG_LINK_FLAGS = " -shared -undefined dynamic_lookup" if IS_FOR_MACOS else " -shared"
