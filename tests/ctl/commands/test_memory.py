@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import pty
 import re
@@ -53,7 +54,10 @@ def test_an_empty_cluster(pair: Any, nodes: tuple[Redis, Redis]) -> None:
     assert pair("memory").startswith("0B in 0 keys on 2 primaries")
 
 
-def test_one_big_key_is_found_among_many(pair: Any, nodes: tuple[Redis, Redis]) -> None:
+def test_one_big_key_is_found_among_many(
+    pair: Any, nodes: tuple[Redis, Redis], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(memory, "SAMPLED_WITHIN_S", math.inf)  # a busy machine would end doctor's scan early
     fill(nodes[0], 30_000)
     nodes[0].set("big:{b}", b"x" * 30_000_000)
     found = pair.json("memory")
