@@ -177,9 +177,11 @@ cdef class Channels:
 
 
 cdef inline bint _is_event(const Message* message) noexcept nogil:
-    return (message.channel_size > 4 and not memcmp(message.channel, b"__key", 5)) or (
-        message.channel_size > 7 and not memcmp(message.channel, b"__subkey", 8)
-    )
+    return _begins_with(message, b"__keyspace@") or _begins_with(message, b"__keyevent@") or _begins_with(message, b"__subkey")
+
+
+cdef inline bint _begins_with(const Message* message, const char* start) noexcept nogil:
+    return message.channel_size >= strlen(start) and not memcmp(message.channel, start, strlen(start))
 
 
 cdef void _confirm(Buffer* out, Client client, Kind kind, const char* event, const char* name, size_t size) noexcept nogil:

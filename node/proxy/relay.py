@@ -21,7 +21,7 @@ from node.resp.encode import command
 
 Subscription = tuple[Kind, bytes]
 
-_EVENTS = (b"__key", b"__subkey")
+_EVENTS = (b"__keyspace@", b"__keyevent@", b"__subkey")
 _LITERAL = re.compile(rb"[^*?[\\]*")
 _PREFIXES = {Kind.CHANNEL: b"", Kind.PATTERN: b"P", Kind.SHARD_CHANNEL: b"S"}
 _KINDS = {b"message": Kind.CHANNEL, b"pmessage": Kind.PATTERN, b"smessage": Kind.SHARD_CHANNEL}

@@ -13,13 +13,14 @@ def until_marker(subscriber, publisher) -> list:
     return list(iter(subscriber.next, [b"message", b"marker", b"1"]))
 
 
-def test_a_published_message_arrives_once(cluster, at):
+@pytest.mark.parametrize("channel", [b"news", b"__keys"])
+def test_a_published_message_arrives_once(cluster, at, channel):
     """The pattern may match keyspace events, so the primaries send all that it matches."""
     subscriber, publisher = cluster.connect(at, ("PSUBSCRIBE", "*")), cluster.connect(2)
     for number in range(3):
-        publisher.ask("PUBLISH", "news", number)
+        publisher.ask("PUBLISH", channel, number)
     assert [subscriber.next() for _ in range(3)] == [
-        [b"pmessage", b"*", b"news", b"%d" % n] for n in range(3)
+        [b"pmessage", b"*", channel, b"%d" % n] for n in range(3)
     ]
     assert subscriber.ask("GET", "c").startswith("-ERR Can't execute 'get'")
 
