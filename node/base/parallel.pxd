@@ -42,7 +42,7 @@ cdef void give_node_lock() noexcept nogil
 cdef bint wait_for_change(int64_t until_ns) noexcept nogil
 cdef void announce_change() noexcept nogil
 
-cdef void count_later(Thread* thread, int64_t* counter, int64_t change) noexcept nogil
+cdef void count_later(int64_t* counter, int64_t change) noexcept nogil
 cdef void settle_counts(Thread* thread) noexcept nogil
 
 
@@ -75,6 +75,6 @@ cdef inline void unlock_node() noexcept nogil:
 cdef inline void add_count(void* counter, int64_t change) noexcept nogil:
     """Adds to a counter of 64 bits that is read only by a thread that runs alone."""
     if is_parallel:
-        count_later(this_thread(), <int64_t*> counter, change)
+        count_later(<int64_t*> counter, change)
     else:
         (<int64_t*> counter)[0] += change

@@ -140,7 +140,8 @@ cdef void announce_change() noexcept nogil:
 # Counters
 
 
-cdef void count_later(Thread* thread, int64_t* counter, int64_t change) noexcept nogil:
+cdef void count_later(int64_t* counter, int64_t change) noexcept nogil:
+    cdef Thread* thread = this_thread()
     cdef size_t at = <uint64_t> <size_t> counter * <uint64_t> 0x9E3779B97F4A7C15 >> (64 - COUNTS_BITS)
     while thread.counts[at].counter != counter:
         if thread.counts[at].counter == NULL:

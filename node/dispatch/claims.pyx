@@ -99,11 +99,11 @@ cdef class Claims:
         return self._lock(<int*> self._wanted.start, self._wanted.size // sizeof(int))
 
     cdef int end_batch(self) except -1 nogil:
-        """Before the next requests are looked at. A few slots are kept: that halves the appends to the log, and a hot
-        slot does not change hands all the time.
+        """Before the next requests are looked at. After writes a few slots are kept, which halves the appends to the
+        log. A single slot is always kept, so that a hot one does not change hands all the time.
         """
         self._has_batch = False
-        if self.locks.count > KEPT_SLOTS_MAX:
+        if self.locks.count > (KEPT_SLOTS_MAX if self._effects.log.has_pending() else 1):
             self.release()
         return self.let_go(False)
 

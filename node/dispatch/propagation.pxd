@@ -57,5 +57,8 @@ cdef class PropagationLog:
     cdef void drop_unit(self) noexcept nogil
     cdef int _commit(self, int targets) except -1 nogil
 
+    cdef inline bint has_pending(self) noexcept nogil:
+        return not is_empty(&self._pending)
+
     cdef inline bint has_unwritten(self) noexcept nogil:
-        return self.unwritten.is_dirty or self.unwritten.writing or not is_empty(&self._pending)
+        return self.unwritten.is_dirty or self.unwritten.writing or self.has_pending()
