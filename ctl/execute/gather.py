@@ -218,7 +218,10 @@ def refused(address: Address, what: str, error: ReplyError) -> CtlError:
 def hint_for(reason: str, program: str = "ctl cluster") -> str:
     """A hint for this failure; `program` is the command that precedes the verbs in it."""
     if NO_CLUSTER in reason:
-        return "Start it with --cluster-enabled yes. If sentinels watch it, use `ctl sentinel`."
+        return (
+            "Start it with --cluster-enabled yes. If sentinels watch it, use `ctl sentinel`. "
+            "If it is a proxy port, give a node's own port."
+        )
     if STRANGER in reason or NO_COMMAND in reason:
         return "Is it a sentinel? Then use `ctl sentinel`."
     if NO_PASSWORD in reason:
