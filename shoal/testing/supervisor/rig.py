@@ -14,6 +14,9 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import quote
 
+import psutil
+import trio
+
 from ctl.errors import CtlError
 from ctl.execute.create import credentials_of
 from ctl.execute.fleet import Credentials, Fleet, concurrently
@@ -28,6 +31,7 @@ from shoal.testing.setups import HOST, TIMEOUT_S
 from shoal.testing.supervisor.cleaning import Condition, condition_of, empty
 from shoal.testing.supervisor.ports import reserve
 
+STOPPED_EVERY_S = 0.001
 RESET_TIMEOUT_S = 5.0
 """A server that takes longer to answer is replaced: the test may have left it busy."""
 
@@ -131,11 +135,14 @@ class Rig(ABC):
 
     async def pause(self, index: int) -> None:
         node = self._record().nodes[index]
-        if not node.running:
+        if not (node.process and node.running):
             raise CtlError(f"{self._address(index)} is not running")
         self._pristine = None
         _signal(node, signal.SIGSTOP)
         self._paused.add(index)
+        with suppress(psutil.NoSuchProcess):  # its worker threads serve until the signal has taken effect
+            while node.running and psutil.Process(node.process.pid).status() != psutil.STATUS_STOPPED:
+                await trio.sleep(STOPPED_EVERY_S)
 
     async def resume(self, index: int) -> None:
         self._continue(index)
