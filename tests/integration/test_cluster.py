@@ -21,7 +21,7 @@ from redis.retry import Retry
 from forked import ForkedNode
 from gossip.slots import key_slot
 from programs import program
-from waiting import PACE_S, wait_until
+from waiting import PACE_S, freeze, wait_until
 
 NODE_TIMEOUT_MS = 1500
 
@@ -292,7 +292,7 @@ def test_a_primary_that_was_stopped_acknowledges_nothing_that_waited_in_its_sock
     with socket.create_connection(("127.0.0.1", primary)) as parked:
         parked.sendall(b"PING\r\n")
         assert parked.recv(100) == b"+PONG\r\n"
-        os.kill(process, signal.SIGSTOP)
+        freeze(process)
         try:
             with cluster.node(successor) as node:
                 wait_until(answers(lambda: node.set("parked", "kept") is True), "the successor was elected")

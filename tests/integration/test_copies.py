@@ -19,7 +19,7 @@ from redis.backoff import NoBackoff
 from redis.cluster import ClusterNode, RedisCluster
 from redis.retry import Retry
 
-from waiting import PACE_S, wait_until
+from waiting import PACE_S, freeze, wait_until
 
 NODE_TIMEOUT_MS = 1500
 CLIENT_WRITES = 10
@@ -201,7 +201,7 @@ def test_a_primary_started_from_old_files_overwrites_no_replica(
     wait_until(lambda: new_keys([replica]) == new_keys([first]), "the replica has every key")
     second = next(port for port in others if port != replica)
     replica_pid = ask(replica, "INFO", "server")["process_id"]
-    os.kill(replica_pid, signal.SIGSTOP)
+    freeze(replica_pid)
     try:
         os.kill(ask(first, "INFO", "server")["process_id"], signal.SIGKILL)
         wait_until(lambda: ask(second, "CLUSTER INFO")["cluster_state"] == "fail", "the primary has failed")

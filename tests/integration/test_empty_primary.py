@@ -12,7 +12,7 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from waiting import wait_until
+from waiting import freeze, wait_until
 
 DEADLINE_S = 30.0
 
@@ -63,7 +63,7 @@ def test_data_that_were_deleted_are_gone(shoal_node) -> None:
     ours, theirs = client_of(replica.port), client_of(primary.port)
     fill(theirs)
     wait_until(lambda: linked(ours) and ours.dbsize() == 500)
-    replica.process.send_signal(signal.SIGSTOP)
+    freeze(replica.process.pid)
     theirs.execute_command("CLIENT", "KILL", "TYPE", "replica")
     theirs.flushall()
     for _ in range(40):
@@ -111,7 +111,7 @@ class Shards:
         """The others sleep meanwhile: nobody can have it voted off. Returns the new process."""
         others = self.nodes[1:3]
         for node in others:
-            node.process.send_signal(signal.SIGSTOP)
+            freeze(node.process.pid)
         self.nodes[0].process.kill()
         self.nodes[0].process.wait()
         port = self.nodes[0].port
@@ -127,7 +127,7 @@ def test_in_a_cluster_its_replica_takes_its_place(starter, tmp_path: Path) -> No
     shards = Shards(starter, tmp_path)
     shards.fill()
     sleeper = shards.nodes[3].process
-    sleeper.send_signal(signal.SIGSTOP)
+    freeze(sleeper.pid)
     again = shards.restart_first()
     again.wait_for_log("This master was restarted without its data")  # nothing else keeps it from serving
     back = client_of(again.port)

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from waiting import wait_until
+from waiting import freeze, wait_until
 
 SLOT = 77
 OPTIONS = (
@@ -67,7 +67,7 @@ def test_the_replica_has_it_first(shard: Shard, shoal_node: Callable[..., Any]) 
     refused = replica.call("CLUSTER", "SETSLOT", SLOT, "STABLE")
     assert str(refused) == "ERR Please use SETSLOT only with masters."
 
-    node.process.send_signal(signal.SIGSTOP)
+    freeze(node.process.pid)
     try:
         refused = shard.setslot("STABLE", "TIMEOUT", 100)
         assert refused == "NOREPLICAS Not enough good replicas to write."
@@ -89,7 +89,7 @@ def test_without_a_timeout_nobody_waits(shard: Shard, shoal_node: Callable[..., 
     shard.meet(node.port)
     shard.add_replica(replica)
     assert shard.primary.call("DEBUG", "FAULT", "SLOW-SYNC", 5_000, 60_000) == b"OK"
-    node.process.send_signal(signal.SIGSTOP)
+    freeze(node.process.pid)
     try:
         started_s = time.monotonic()
         for order in (("MIGRATING", shard.other_id), ("STABLE",), ("MIGRATING", shard.other_id)):

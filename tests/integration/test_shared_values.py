@@ -12,7 +12,7 @@ from typing import Any
 import hiredis
 import pytest
 
-from waiting import wait_until
+from waiting import freeze, wait_until
 
 MB = 1 << 20
 VALUE = os.urandom(MB) * 24  # more than the buffers of a socket hold
@@ -234,7 +234,7 @@ def test_a_value_that_replicas_wait_for_is_counted_once(shoal_node: Start) -> No
     client.call("SET", "k", "short")
     assert client.call("WAIT", 2, 0) == 2
     for replica in replicas:
-        replica.process.send_signal(signal.SIGSTOP)
+        freeze(replica.process.pid)
     try:
         client.call("SET", "k", VALUE * 2)
         wait_until(lambda: field(client, "client_recent_max_output_buffer") > MB, "the replicas lag")

@@ -13,7 +13,7 @@ import hiredis
 import pytest
 
 from node.base.processors import usable_processors
-from waiting import wait_until
+from waiting import freeze, wait_until
 
 SANITIZED = pytest.param("sanitized_starter", marks=pytest.mark.slow)
 
@@ -219,7 +219,7 @@ def test_a_primary_slows_down_for_a_replica_that_lags(shoal_node, threaded):
         return reported(client, "threads", "exclusive_usec_slow_replica")
 
     assert not slowed_us()
-    os.kill(replica.process.pid, signal.SIGSTOP)
+    freeze(replica.process.pid)
     try:
         wait_until(slowed_us)
     finally:

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import redis
 
 from gossip.slots import key_slot
-from waiting import wait_until
+from waiting import freeze, wait_until
 
 SHOAL, REDIS, VALKEY = "shoal", "redis-8/redis-server", "valkey-9/valkey-server"
 SLOT = key_slot(b"{b}")
@@ -109,7 +109,7 @@ def outcome(node: Node) -> dict[str, Any]:
 
 @contextmanager
 def standing_still(pid: int) -> Iterator[None]:
-    os.kill(pid, signal.SIGSTOP)
+    freeze(pid)
     try:
         yield
     finally:

@@ -15,6 +15,7 @@ import time
 from collections.abc import Callable
 from typing import TypeVar
 
+import psutil
 import trio
 
 TIMEOUT_S = 60.0  # the machine may be shared by many
@@ -78,3 +79,10 @@ async def wait_until_async(
         in_time = trio.current_time() < end_s or time.monotonic() < thread_end_s
         assert in_time, _failure(what, timeout_s, last)
         await trio.sleep(PAUSE_S)
+
+
+def freeze(pid: int) -> None:
+    """Sends SIGSTOP and waits for its effect. Until then, the process's other threads go on serving."""
+    process = psutil.Process(pid)
+    process.suspend()
+    wait_until(lambda: process.status() == psutil.STATUS_STOPPED, "the process is stopped")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import signal
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -12,7 +11,7 @@ import pytest
 
 from gossip.slots import key_slot
 from migrating import standing_still
-from waiting import wait_until
+from waiting import freeze, wait_until
 
 SLOT = key_slot(b"c")
 
@@ -190,7 +189,7 @@ def test_after_a_lost_link_a_read_is_repeated_and_a_write_is_not(start_cluster):
     waiter.post(("BLPOP", "{c}list", 0))
     wait_until(lambda: cluster.admins[1].info("clients")["blocked_clients"] == "1")
     before = int(cluster.admins[0].info("stats")["proxy_forwarded_requests"])
-    cluster.nodes[1].process.send_signal(signal.SIGSTOP)
+    freeze(cluster.nodes[1].process.pid)
     reader.post(("GET", "c"))
     writer.post(("INCR", "c"))
     wait_until(lambda: int(cluster.admins[0].info("stats")["proxy_forwarded_requests"]) == before + 2)

@@ -8,7 +8,7 @@ import socket
 import pytest
 import redis
 
-from waiting import wait_until
+from waiting import freeze, wait_until
 
 CROSS = (
     "-CROSSSLOT 'a' and 'b' are in different slots, so nothing was done. Give the keys the same hash tag, "
@@ -272,7 +272,7 @@ def test_a_stopped_shard_delays_only_its_own_requests(start_cluster):
     """Its client's input is no longer read, so the memory stays bounded."""
     cluster = start_cluster("--cluster-node-timeout", "600000")
     stuck, other = cluster.connect(0, ("GET", "a")), cluster.connect(0)
-    cluster.nodes[2].process.send_signal(signal.SIGSTOP)
+    freeze(cluster.nodes[2].process.pid)
     try:
         stuck.socket.settimeout(1)
         with pytest.raises(TimeoutError):

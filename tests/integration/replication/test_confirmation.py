@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import redis
 
-from waiting import wait_until
+from waiting import freeze, wait_until
 
 ON = ("--min-replicas-to-acknowledge", "1", "--min-replicas-acknowledge-timeout", "60000")
 
@@ -29,7 +29,7 @@ def state(primary: Any) -> str:
 
 def stop(replica: Any, primary: Any, timeout_ms: int = 100) -> None:
     """From here on nothing is acknowledged, and writes are given up soon."""
-    replica.process.send_signal(signal.SIGSTOP)
+    freeze(replica.process.pid)
     primary.call("CONFIG", "SET", "min-replicas-acknowledge-timeout", timeout_ms)
 
 
@@ -145,7 +145,7 @@ def test_a_primary_that_was_held_up_does_not_blame_its_replica(pair: tuple[Any, 
         while primary.call("GET", "n") != written:
             pass
         primary.call("PING")  # the turn is over at whose end the replica was sent the write
-        primary.process.send_signal(signal.SIGSTOP)
+        freeze(primary.process.pid)
         replica.process.send_signal(signal.SIGCONT)
         wait_until(lambda number=written: replica.call("GET", "n") == number, "the replica has the write")
         time.sleep(2.1)  # longer than a write may wait

@@ -7,6 +7,8 @@ from typing import Any
 
 import pytest
 
+from waiting import freeze
+
 # {a} is slot 15495, of the third primary
 FILL = [arg for n in range(300) for arg in (f"{{a}}{n}", "x")]
 
@@ -35,9 +37,7 @@ def test_in_a_cluster_the_replica_takes_over(lab: Any) -> None:
     lab.in_step(owner, replica)
     digest = replica.digest()
     for other in (first, second):
-        other.process.send_signal(
-            signal.SIGSTOP
-        )  # or a refused connection is evidence enough for a fail-over
+        freeze(other.process.pid)  # or a refused connection is evidence enough for a fail-over
     owner.end()
     owner.begin()
     for other in (first, second):
