@@ -20,7 +20,7 @@ from programs import program
 ROOT = Path(__file__).parents[2]
 DEADLINE_S = 600.0  # a machine may be shared by many
 PIP = ("-m", "pip", "--disable-pip-version-check", "install", "--quiet")
-PACKAGES = ("celery[redis]==5.7.0", "django==5.2.20", "rq==3.1.0")
+PACKAGES = ("celery==5.7.0", "django==5.2.20", "redis", "rq==3.1.0")
 NODE_PACKAGES = ("bullmq@6.9.0", "ioredis@6.2.0")
 USERS_TEST = """
 import redis
