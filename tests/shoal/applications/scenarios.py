@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -17,11 +18,13 @@ from itertools import count
 from pathlib import Path
 
 import pytest
+from redis import Redis
 
 from shoal.testing import Cluster
 
 HERE = Path(__file__).parent
 TIMEOUT_S = 60
+QUIET_S = 0.3
 DURABLE = {"min-replicas-to-acknowledge": 1, "min-replicas-policy": "degrade"}  # a kill loses no job
 
 Double = Callable[[list[int]], list[int]]
@@ -59,10 +62,9 @@ def celery(url: str) -> Iterator[Double]:
 
 @contextmanager
 def rq(url: str) -> Iterator[Double]:
-    from redis import Redis
     from rq import Queue
 
-    queue = Queue(connection=Redis.from_url(url))
+    queue = Queue(connection=Redis.from_url(url, socket_timeout=TIMEOUT_S))
 
     def double(numbers: list[int]) -> list[int]:
         jobs = [queue.enqueue("operator.mul", number, 2) for number in numbers]
@@ -86,7 +88,7 @@ def bullmq(url: str) -> Iterator[Double]:
 def django(url: str) -> Iterator[Double]:
     from django.core.cache.backends.redis import RedisCache
 
-    cache = RedisCache(url, {})
+    cache = RedisCache(url, {"socket_timeout": TIMEOUT_S})
 
     def double(numbers: list[int]) -> list[int]:
         names = {f"number:{number}": number for number in numbers}
@@ -138,18 +140,32 @@ def move_slots(cluster: Cluster) -> None:
     cluster.reshard(range(slot - 500, slot + 500), to=target)
 
 
+def kill_between_jobs(cluster: Cluster, *, has_worker: bool) -> None:
+    """A worker may exit if a write of its own is under way (docs/proxy.md), also after a job's result."""
+    primary, end_s, before = cluster.primary_of("1"), time.monotonic() + TIMEOUT_S, None
+    with Redis.from_url(primary.url, socket_timeout=TIMEOUT_S) as client:
+        while has_worker:
+            info = client.info()
+            if info["blocked_clients"] and info["rdb_changes_since_last_save"] == before:
+                break
+            assert time.monotonic() < end_s, "the worker does not come to rest"
+            before = info["rdb_changes_since_last_save"]
+            time.sleep(QUIET_S)
+    primary.kill()
+
+
 @pytest.mark.parametrize(
     ("application", "database"), [(celery, 1), (rq, 1), (bullmq, 1), (django, 1), (django, 0), (redis_cli, 0)]
 )
 def test_jobs_are_done(application: Callable[..., Iterator[Double]], database: int) -> None:
     with (
-        Cluster(replicas=1, proxy=True, config=DURABLE) as cluster,
+        Cluster(replicas=1, proxy=True, config={**DURABLE, "cluster-node-timeout": 15_000}) as cluster,
         application(f"{cluster.proxy_url}/{database}") as double,
     ):
         work = Work(double)
         work.once()
         work.during(partial(move_slots, cluster))
         work.during(lambda: cluster.failover(cluster.primary_of("1")))
-        cluster.primary_of("1").kill()
+        kill_between_jobs(cluster, has_worker=application in (celery, rq, bullmq))
         work.during(cluster.heal)
         work.during(partial(move_slots, cluster))
