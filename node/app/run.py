@@ -184,6 +184,8 @@ class Life:
         if parts.proxy is not None:
             nursery.start_soon(parts.proxy.run, parts.server.accept_on_proxy_ports)
         nursery.start_soon(parts.replication.run)
+        if parts.loop.threads is not None:
+            await parts.loop.threads_started.wait()
         banner.say_ready(parts.log, parts.config)
         self._manager.say_ready()
 

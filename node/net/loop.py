@@ -47,6 +47,7 @@ class EventLoop(Turns):
         super().__init__(clock)
         self._parked = trio.CancelScope()
         self.threads: Workers | None = None
+        self.threads_started = trio.Event()
 
     def interrupt(self) -> None:
         """Ends the parked wait, because a client needs a turn."""
@@ -74,6 +75,7 @@ class EventLoop(Turns):
                 raise NoThreadError(
                     f"Can't create {len(threads.dispatchers)} worker threads: the system refuses more threads"
                 ) from refused
+            self.threads_started.set()
             await self._wait_for_trio(idleness, math.inf)
             raise RuntimeError(f"worker threads do not work with trio {trio.__version__}")
         finally:

@@ -245,7 +245,6 @@ class TestEnd:
     def test_without_memory_it_says_so_saves_and_exits(self, start_node, shoal_node):
         node = shoal_node("--save", "3600 1")
         client = node.connect()
-        client.call("PING")  # by now all worker threads have their address space
         with open(f"/proc/{node.process.pid}/statm") as statm:
             size_bytes = int(statm.read().split()[0]) * resource.getpagesize()
         resource.prlimit(node.process.pid, resource.RLIMIT_AS, (size_bytes + (64 << 20),) * 2)

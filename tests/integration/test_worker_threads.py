@@ -205,6 +205,7 @@ def test_threads_that_the_system_refuses_are_reported_in_a_line(start_node, thre
     assert node.exit_status() == 1
     assert node.logged().endswith("Can't create 4 worker threads: the system refuses more threads\n")
     assert "Traceback" not in node.logged()
+    assert "Ready to accept" not in node.logged()
 
 
 def test_a_primary_slows_down_for_a_replica_that_lags(shoal_node, threaded):
