@@ -21,12 +21,15 @@ def proxy_directives(port: int, *, tls: bool) -> Mapping[str, str]:
     }
 
 
-def proxy_urls(snapshot: ClusterSnapshot) -> list[str]:
-    """The addresses at which nodes serve the whole cluster, each once."""
-    urls = {
-        f"{scheme}://{Address(view.address.host, int(view.info[field]))}"
+def proxy_addresses(snapshot: ClusterSnapshot) -> dict[Address, str]:
+    """Where nodes serve the whole cluster, with the scheme of each address's URL."""
+    return {
+        Address(view.address.host, int(view.info[field])): scheme
         for view in snapshot.views
-        for scheme, field in (("redis", "cluster_proxy_port"), ("rediss", "cluster_proxy_tls_port"))
+        for scheme, field in (("rediss", "cluster_proxy_tls_port"), ("redis", "cluster_proxy_port"))
         if field in view.info
     }
-    return sorted(urls)
+
+
+def proxy_urls(snapshot: ClusterSnapshot) -> list[str]:
+    return sorted(f"{scheme}://{address}" for address, scheme in proxy_addresses(snapshot).items())

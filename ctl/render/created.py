@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from ctl.plan.create import Layout
+from ctl.plan.proxy import proxy_addresses
 from ctl.render import machine
 from ctl.render.cluster import print_layout, print_status
 from ctl.render.console import say, stderr, stdout
@@ -47,9 +48,11 @@ def show_local(
     print_status(stdout(), snapshot, label="ok")
     address = snapshot.primaries[0].address
     assert address is not None, "a local node has an address"
+    proxy = next(iter(proxy_addresses(snapshot)), None)
+    reach = f"-h {proxy.host} -p {proxy.port}" if proxy else f"-c -h {address.host} -p {address.port}"
     stdout().print(
         f"\nFiles and logs: {directory}\n"
-        f"Connect:        redis-cli -c -h {address.host} -p {address.port}{options and ' ' + options}\n"
+        f"Connect:        redis-cli {reach}{options and ' ' + options}\n"
         f"Remove:         ctl cluster destroy{f' --dir {shlex.quote(str(directory))}' if named else ''}",
         soft_wrap=True,
     )
