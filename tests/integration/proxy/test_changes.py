@@ -124,6 +124,16 @@ def test_requests_for_keys_on_both_sides_of_a_move_wait_for_its_end(start_cluste
     assert sorted(scanner.next()[1]) == [b"{c}1", b"{c}2"]
 
 
+def test_a_refused_request_is_not_repeated_after_a_later_write_to_its_key(start_cluster):
+    cluster = start_cluster()
+    client = cluster.connect(0, ("MSET", "{c}1", 1, "{c}2", 2))
+    open_slot(cluster)
+    migrate(cluster, "{c}1")
+    refused, written = client.pipeline(("MSET", "{c}1", "old", "{c}2", "old"), ("SET", "{c}2", "new"))
+    assert (refused.split()[0], written) == ("-TRYAGAIN", b"OK")
+    assert client.pipeline(("GET", "{c}1"), ("GET", "{c}2")) == [b"1", b"new"]
+
+
 def test_a_scan_misses_no_key_of_a_slot_that_moves(start_cluster):
     cluster = start_cluster()
     client, keys = cluster.connect(0), {b"{c}%d" % number for number in range(20_000)}

@@ -80,6 +80,12 @@ def test_a_cached_key_is_invalidated(cluster, at):
     assert reader.pipeline(("GET", "c"), ("INCR", "c"), ("GET", "c")) == [b"1", 2, b"2"]
 
 
+def test_a_read_at_another_node_is_tracked_without_opting_in(cluster):
+    reader = cluster.connect(0, ("HELLO", 3), ("CLIENT", "TRACKING", "ON", "OPTIN"), ("GET", "a"))
+    cluster.connect(2).ask("SET", "a", 1)
+    assert reader.next() == [b"invalidate", [b"a"]]
+
+
 def test_a_broadcasting_client_hears_every_shard(cluster):
     reader = cluster.connect(0, ("HELLO", 3), ("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "user"))
     writer = cluster.connect(2)
