@@ -49,7 +49,7 @@ cdef class Notifications:
         self.is_on = False
         memset(self.wanted, 0, sizeof(self.wanted))
         for letter, bit in (special.EVENT_LETTERS | special.REPLACED_LETTERS).items():
-            if flags & bit and letter != b"d":  # modules have no events of their own here
+            if flags & bit:
                 self.is_on = self.wanted[letter[0]] = True
         self._changes.records_new = flags & special.NOTIFY_NEW
         self._changes.records_replaced = flags & (special.NOTIFY_OVERWRITTEN | special.NOTIFY_TYPE_CHANGED)

@@ -18,9 +18,8 @@ class EventClass(IntEnum):
     ARRAY = ord("a")
     EXPIRED = ord("x")
     EVICTED = ord("e")
-    MODULE = ord(
-        "d"
-    )  # as in Redis, for types that are modules there (vector sets); no notifications are sent
+    MODULE = ord("d")  # of types that are modules in Redis
+    UNANNOUNCED = ord("-")  # nobody is notified: changes of vector sets, and those that modules make
     NEW = ord("n")
     OVERWRITTEN = ord("o")
     TYPE_CHANGED = ord("c")

@@ -54,7 +54,9 @@ class Writes:
             return
         own = changes.log if len(changes.log) > changes.expired_logged else ()
         recorded = {(key, index) for _, event, key, index in own if event not in _SIDE_EFFECTS}
-        changes.log += [(EventClass.MODULE, b"module", *key) for key in self._keys if key not in recorded]
+        changes.log += [
+            (EventClass.UNANNOUNCED, b"module", *key) for key in self._keys if key not in recorded
+        ]
         self._keys.clear()
 
 

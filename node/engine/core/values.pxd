@@ -65,6 +65,7 @@ cdef struct Loaded:  # a loaded value, ready for a record; initially zeros, reus
     Value* draft  # the partly built value, or NULL
     uint64_t left  # how much is left to read, in elements or a unit of the type's choice; 0: complete
     int64_t since_ms  # the base of relative expiry times
+    uint64_t identifier  # the type and version of a module value
     # Scratch space, for decompressing strings and other temporary data
     Buffer pack, name, text, more, seen
 

@@ -141,7 +141,7 @@ cdef int _add(Request request, Given* given, int name) noexcept nogil:
         set_attributes(
             set, request.argv[name], request.sizes[name], request.argv[options.attributes], request.sizes[options.attributes]
         )
-    request.changed(&key, c"d", b"vadd")
+    request.changed(&key, c"-", b"vadd")
     return reply_yes(request, is_new)
 
 
@@ -152,7 +152,7 @@ cdef int vrem(Request request) noexcept nogil:
         return 0
     if found == MISSING or not remove_vector(vector_set(key.record), request.argv[2], request.sizes[2]):
         return reply_yes(request, False)
-    request.changed(&key, c"d", b"vrem")
+    request.changed(&key, c"-", b"vrem")
     if not vector_set(key.record).table.count:
         request.drop(&key)
     return reply_yes(request, True)
@@ -167,7 +167,7 @@ cdef int vsetattr(Request request) noexcept nogil:
         vector_set(key.record), request.argv[2], request.sizes[2], request.argv[3], request.sizes[3]
     ):
         return reply_yes(request, False)
-    request.changed(&key, c"d", b"vsetattr")
+    request.changed(&key, c"-", b"vsetattr")
     return reply_yes(request, True)
 
 

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Vector sets in files, in the format of Redis 8's module: an opcode (`letter`) before each number or string.
+"""Vector sets in files, in the format of Redis 8's module (`files/module_values`).
 
     header      dimensions, member count, form and link limit, flags; the matrix, if vectors are reduced
     per member  its name; attributes, if any member has some; its vector; a count, then that many numbers:
@@ -9,7 +9,7 @@
 Redis assigns IDs as members are added. Here a node's ID is its index plus one, except that the last node gets
 the highest ID ever assigned, from which later IDs continue. Loading restores the links without searching.
 
-Source: payloads that redis-server 8.8 dumped; its module API for the opcodes.
+Source: payloads that redis-server 8.8 dumped.
 """
 
 from libc.math cimport sqrt
@@ -17,16 +17,17 @@ from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
 from node.engine.files.listpacks cimport Text
-from node.engine.files.codes cimport LENGTH_32
 from node.engine.core.buffer cimport Buffer, append, close
-from node.engine.files.reading cimport Input, big_endian, read_length, read_string, reply_error, skip_strings
-from node.engine.files.writing cimport write_length, write_string
+from node.engine.files.module_values cimport (
+    MODULE_CODE, put_end, put_identifier, put_number, put_string, register_module_type, take_end, take_number, take_string,
+)
+from node.engine.files.reading cimport Input, read_length, reply_error, skip_strings
 from node.engine.core.limits cimport Limits
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.random cimport next_random
 from node.engine.core.records cimport VALUE, key_bytes, key_of
 from node.engine.core.table cimport hash_of
-from node.engine.core.values cimport Loaded, Saving, Type, Value, register_code, release
+from node.engine.core.values cimport Loaded, Saving, Type, Value, release
 from node.engine.vectors.graph cimport make_mutual, move_node
 from node.engine.vectors.nodes cimport (
     BITS, DIMENSIONS_MAX, LEVEL_MAX, LINKS_MAX, Graph, Node, Point, attributes_of, links_in, new_node, node_at, peak_at,
@@ -35,13 +36,6 @@ from node.engine.vectors.nodes cimport (
 from node.engine.vectors.value cimport MATRIX_MAX, VectorSet, find_member, new_member, new_vector_set, vector_set, vectors_type
 
 cdef enum:
-    MODULE = 7  # the RDB type code of module values
-
-    # Opcodes
-    END = 0
-    NUMBER = 2
-    STRING_LETTER = 5
-
     HAS_MATRIX = 1
     HAS_ATTRIBUTES = 2
     VERSION_SHIFT = 24  # in a node's level number; version 1 adds each layer's farthest link
@@ -50,19 +44,12 @@ cdef enum:
     STEP_BYTES = 64 * 1024
     LEAST_NUMBERS = 5  # per node: ID, level, two for the lowest layer, and one for length and peak
     LEAST_BYTES = 16  # of a member
-    QUICK_BYTES = 6  # of a 32-bit number with its opcode
 
 cdef uint32_t NOBODY = 0xFFFFFFFF
 
 
 cdef extern from *:
     int popcount "__builtin_popcount"(unsigned int bits) noexcept nogil
-
-
-cdef uint64_t MODULE_ID = 0  # nine letters of 6 bits each, and 10 bits for a version
-for _letter in "vectorset":
-    MODULE_ID = MODULE_ID << 6 | "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_".index(_letter)
-MODULE_ID <<= 10
 
 
 cdef inline float _sign(uint32_t row, uint32_t column, float scale) noexcept nogil:
@@ -77,16 +64,6 @@ cdef inline float _scale(uint32_t given) noexcept nogil:
 # Writing
 
 
-cdef inline void _put_number(Buffer* out, uint64_t number) noexcept nogil:
-    write_length(out, NUMBER)
-    write_length(out, number)
-
-
-cdef inline void _put_string(Buffer* out, const char* text, size_t size, bint compresses) noexcept nogil:
-    write_length(out, STRING_LETTER)
-    write_string(out, text, size, compresses)
-
-
 cdef void _put_matrix(Buffer* out, const VectorSet* set, bint compresses) noexcept nogil:
     cdef uint32_t given = set.given_dimensions, left = set.graph.dimensions, row, column
     cdef size_t size = <size_t> given * left
@@ -96,8 +73,8 @@ cdef void _put_matrix(Buffer* out, const VectorSet* set, bint compresses) noexce
         for row in range(left):
             for column in range(given):
                 matrix[<size_t> row * given + column] = _sign(row, column, _scale(given))
-    _put_number(out, given)
-    _put_string(out, <const char*> matrix, size * sizeof(float), compresses)
+    put_number(out, given)
+    put_string(out, <const char*> matrix, size * sizeof(float), compresses)
     if matrix != set.matrix:
         free(matrix)
 
@@ -116,28 +93,28 @@ cdef void _put_node(Buffer* out, const Graph* graph, uint32_t position) noexcept
     for layer in range(node.level + 1):
         links_in(graph, node, layer, &count)
         numbers += 2 + count
-    _put_number(out, numbers)
-    _put_number(out, _id_of(graph, position))
-    _put_number(out, node.level)
+    put_number(out, numbers)
+    put_number(out, _id_of(graph, position))
+    put_number(out, node.level)
     for layer in range(node.level + 1):
         links = links_in(graph, node, layer, &count)
-        _put_number(out, count)
-        _put_number(out, graph.links_max if layer else 2 * graph.links_max)
+        put_number(out, count)
+        put_number(out, graph.links_max if layer else 2 * graph.links_max)
         for at in range(count):
-            _put_number(out, _id_of(graph, links[at]))
+            put_number(out, _id_of(graph, links[at]))
     memcpy(&bits, &node.length, 4)  # little-endian
     memcpy(<char*> &bits + 4, &peak, 4)
-    _put_number(out, bits)
+    put_number(out, bits)
 
 
 cdef void _put_head(Buffer* out, const VectorSet* set, bint compresses) noexcept nogil:
     """Writes the header: everything before the members."""
     cdef const Graph* graph = &set.graph
-    write_length(out, MODULE_ID)
-    _put_number(out, graph.dimensions)
-    _put_number(out, graph.count)
-    _put_number(out, graph.form | graph.links_max << 8)
-    _put_number(out, (HAS_MATRIX if set.given_dimensions else 0) | (HAS_ATTRIBUTES if set.attribute_count else 0))
+    put_identifier(out, &vectors_type, 0)
+    put_number(out, graph.dimensions)
+    put_number(out, graph.count)
+    put_number(out, graph.form | graph.links_max << 8)
+    put_number(out, (HAS_MATRIX if set.given_dimensions else 0) | (HAS_ATTRIBUTES if set.attribute_count else 0))
     if set.given_dimensions:
         _put_matrix(out, set, compresses)
 
@@ -146,11 +123,11 @@ cdef void _put_member(Buffer* out, const VectorSet* set, uint32_t position, bint
     cdef const char* member = node_at(&set.graph, position).record
     cdef const char* attributes
     cdef size_t size
-    _put_string(out, key_of(member), key_bytes(member), compresses)
+    put_string(out, key_of(member), key_bytes(member), compresses)
     if set.attribute_count:
         attributes = attributes_of(node_at(&set.graph, position), &size)
-        _put_string(out, attributes if size else <const char*> b"", size, compresses)
-    _put_string(out, vector_at(&set.graph, position), set.graph.vector_bytes, False)  # vectors do not compress
+        put_string(out, attributes if size else <const char*> b"", size, compresses)
+    put_string(out, vector_at(&set.graph, position), set.graph.vector_bytes, False)  # vectors do not compress
     _put_node(out, &set.graph, position)
 
 
@@ -164,9 +141,7 @@ cdef int _save(const char* record, Saving* to) noexcept nogil:
         _put_member(&to.out, set, <uint32_t> to.position, to.compresses)
         to.position += 1
     to.goes_on = to.position < set.graph.count
-    if not to.goes_on:
-        write_length(&to.out, END)
-    return MODULE
+    return MODULE_CODE if to.goes_on else put_end(&to.out)
 
 
 # Reading
@@ -200,60 +175,6 @@ cdef struct Draft:  # a set that is being read
 cdef Type _draft_type
 
 
-cdef inline bint _quick_number(Input* data, uint64_t* number) noexcept nogil:
-    """Fast path: reads a number of up to 32 bits, as nearly all are; False for anything else."""
-    cdef const unsigned char* at = data.at
-    if data.end - at < QUICK_BYTES or at[0] != NUMBER:
-        return False
-    if at[1] < 0x40:
-        number[0] = at[1]
-        data.at += 2
-    elif at[1] < 0x80:
-        number[0] = (at[1] & 0x3F) << 8 | at[2]
-        data.at += 3
-    elif at[1] == LENGTH_32:
-        number[0] = big_endian(at + 2, 4)
-        data.at += 6
-    else:
-        return False
-    return True
-
-
-cdef inline bint _number(Input* data, uint64_t* number) noexcept nogil:
-    cdef uint64_t letter
-    if _quick_number(data, number):
-        return True
-    if not read_length(data, &letter):
-        return False
-    return read_length(data, number) if letter == NUMBER else reply_error(data, b"a vector set with a missing number")
-
-
-cdef inline bint _string(Input* data, Buffer* capacity, Text* text) noexcept nogil:
-    cdef uint64_t letter
-    if not read_length(data, &letter):
-        return False
-    return read_string(data, capacity, text) if letter == STRING_LETTER else reply_error(data, b"a vector set with a missing string")
-
-
-cdef bint _skip(Input* data) noexcept nogil:
-    """Skips past the END opcode."""
-    cdef uint64_t letter, number
-    while True:
-        while _quick_number(data, &number):
-            pass
-        if not read_length(data, &letter):
-            return False
-        if letter == END:
-            return True
-        if letter == STRING_LETTER:
-            if not skip_strings(data, 1):
-                return False
-        elif letter != NUMBER:
-            return reply_error(data, b"a vector set with data other than numbers and strings")
-        elif not read_length(data, &number):
-            return False
-
-
 cdef bint _read_matrix(Input* data, VectorSet* set) noexcept nogil:
     """Reads the projection matrix. It is kept only if it differs from the one that current Redis uses."""
     cdef Buffer capacity
@@ -263,12 +184,12 @@ cdef bint _read_matrix(Input* data, VectorSet* set) noexcept nogil:
     cdef float* matrix
     cdef float sign
     cdef bint is_usual = True
-    if not _number(data, &given):
+    if not take_number(data, &given):
         return False
     if not left <= given <= DIMENSIONS_MAX or given * left > MATRIX_MAX:
         return reply_error(data, b"a vector set with invalid projection dimensions")
     memset(&capacity, 0, sizeof(Buffer))
-    if _string(data, &capacity, &text) and text.size != given * left * sizeof(float):
+    if take_string(data, &capacity, &text) and text.size != given * left * sizeof(float):
         reply_error(data, b"a vector set with a projection matrix of the wrong size")
     if data.wrong == NULL:
         set.given_dimensions = <uint32_t> given
@@ -289,7 +210,9 @@ cdef bint _read_matrix(Input* data, VectorSet* set) noexcept nogil:
 cdef bint _read_head(Input* data, Draft* draft, uint64_t bytes) noexcept nogil:
     """Reads the header and creates the set. `bytes` is an upper bound on the size of the members."""
     cdef uint64_t dimensions, shape, more, links
-    if not _number(data, &dimensions) or not _number(data, &draft.count) or not _number(data, &shape) or not _number(data, &more):
+    if not take_number(data, &dimensions) or not take_number(data, &draft.count):
+        return False
+    if not take_number(data, &shape) or not take_number(data, &more):
         return False
     links = shape >> 8 & 0xFFFF
     if not links:
@@ -312,16 +235,16 @@ cdef bint _read_member(Input* data, Draft* draft, uint32_t position) noexcept no
     cdef uint64_t ignored, numbers, level, _
     cdef char* member
     attributes.size = 0
-    if not _string(data, &draft.name, &name) or (draft.has_attributes and not _string(data, &draft.attributes, &attributes)):
+    if not take_string(data, &draft.name, &name) or (draft.has_attributes and not take_string(data, &draft.attributes, &attributes)):
         return False
-    if not _string(data, &draft.vector, &vector) or not _number(data, &numbers):
+    if not take_string(data, &draft.vector, &vector) or not take_number(data, &numbers):
         return False
     if vector.size != set.graph.vector_bytes or numbers < LEAST_NUMBERS:
         return reply_error(data, b"a vector set with a vector of the wrong size")
-    if not _number(data, &draft.ids[position]) or not _number(data, &level):
+    if not take_number(data, &draft.ids[position]) or not take_number(data, &level):
         return False
     for _ in range(numbers - 2):
-        if not _number(data, &ignored):
+        if not take_number(data, &ignored):
             return False
     if find_member(set, name.start, name.size) != NULL or not draft.ids[position] or level & 0xFF > LEVEL_MAX:
         return reply_error(data, b"a vector set with a duplicate or invalid member")
@@ -388,13 +311,13 @@ cdef bint _read_layer(Input* data, Draft* draft, uint32_t position, int layer, u
     cdef uint32_t none, other, capacity = graph.links_max if layer else 2 * graph.links_max
     cdef uint32_t* links = links_in(graph, node, layer, &none)
     cdef uint64_t count, id, at, mixed
-    if not _number(data, &count) or not _number(data, &id):
+    if not take_number(data, &count) or not take_number(data, &id):
         return False
     if count + 2 >= numbers[0]:
         return reply_error(data, b"a vector set with missing links")
     numbers[0] -= count + 2
     for at in range(count):
-        if not _number(data, &id):
+        if not take_number(data, &id):
             return False
         other = _position_of(draft, id)
         if other == NOBODY or other == position or (layer and node_at(graph, other).level < layer):
@@ -422,7 +345,7 @@ cdef bint _read_links(Input* data, Draft* draft, uint32_t position) noexcept nog
     for _ in range(3 if draft.has_attributes else 2):
         if not read_length(data, &letter) or not skip_strings(data, 1):
             return False
-    if not _number(data, &numbers) or not _number(data, &ignored) or not _number(data, &shape):
+    if not take_number(data, &numbers) or not take_number(data, &ignored) or not take_number(data, &shape):
         return False
     numbers -= 2
     for layer in range(node.level + 1):
@@ -430,16 +353,16 @@ cdef bint _read_links(Input* data, Draft* draft, uint32_t position) noexcept nog
             return False
         if shape >> VERSION_SHIFT & 0xFF:
             numbers -= 1
-            if not numbers or not _number(data, &ignored):
+            if not numbers or not take_number(data, &ignored):
                 return reply_error(data, b"a vector set with missing links")
-    if not _number(data, &shape):
+    if not take_number(data, &shape):
         return False
     memcpy(&node.length, &shape, 4)
     memcpy(&peak, <char*> &shape + 4, 4)
     set_peak(&draft.set.graph, position, peak)
     while numbers > 1:
         numbers -= 1
-        if not _number(data, &ignored):
+        if not take_number(data, &ignored):
             return False
     return True
 
@@ -464,12 +387,9 @@ cdef bint _pass_member(Input* data, Draft* draft, uint32_t nth) noexcept nogil:
 
 cdef bint _end_pass(Input* data, Draft* draft) noexcept nogil:
     """Finishes the current pass and starts the next; False if the data is invalid."""
-    cdef uint64_t letter
     if draft.phase == MEMBERS:
-        if not read_length(data, &letter):
+        if not take_end(data):
             return False
-        if letter != END:
-            return reply_error(data, b"a vector set with extra data after its members")
         move_node(&draft.set.graph, draft.first, 0)
         draft.ids[0], draft.ids[draft.first] = draft.ids[draft.first], draft.ids[0]
         draft.set.graph.top = node_at(&draft.set.graph, 0).level
@@ -508,29 +428,17 @@ cdef bint _free_draft(void* value, size_t* _at) noexcept nogil:
 
 cdef bint _begin(Input* data, Loaded* value) noexcept nogil:
     """Creates the draft. False means the same as it does for `Load`."""
-    cdef Input ahead = data[0]
-    cdef Draft* draft
-    cdef uint64_t module
-    if not read_length(&ahead, &module):
-        data.missing, data.wrong = ahead.missing, ahead.wrong
-        return False
-    if module != MODULE_ID:
-        return False
-    data.at = ahead.at
-    if not value.in_steps and not _skip(&ahead):
-        data.missing, data.wrong = ahead.missing, ahead.wrong
-        return False
-    draft = <Draft*> allocate(sizeof(Draft))
+    cdef Draft* draft = <Draft*> allocate(sizeof(Draft))
     memset(draft, 0, sizeof(Draft))
     draft.head.type, draft.head.owners = &_draft_type, 1
     value.draft, value.left = &draft.head, 1
-    if not _read_head(data, draft, (data.end if value.in_steps else ahead.at) - data.at):
+    if not _read_head(data, draft, data.end - data.at):
         return False
     draft.members = data[0]
     return True
 
 
-cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noexcept nogil:
+cdef bint _load(Input* data, int _version, const Limits* limits, Loaded* value) noexcept nogil:
     cdef Draft* draft
     if value.draft == NULL and not _begin(data, value):
         return False
@@ -549,4 +457,4 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
 
 _draft_type.free = _free_draft
 vectors_type.save = _save
-register_code(MODULE, _load)
+register_module_type(&vectors_type, 0, 0, _load)

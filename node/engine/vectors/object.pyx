@@ -6,14 +6,14 @@ from libc.stdint cimport uint32_t
 
 from node.engine.core.ranking cimport Position, entry_in, move_on
 from node.engine.core.records cimport key_bytes, key_of
-from node.engine.core.values cimport Held
+from node.engine.files.module_values cimport ModuleValue
 from node.engine.vectors.nodes cimport Graph, attributes_of, links_in, node_at, vector_at
 from node.engine.vectors.value cimport VectorSet, find_member, node_of, position_of_member, vector_set
 
 from node.engine.core.values import show
 
 
-cdef class Vectors(Held):
+cdef class Vectors(ModuleValue):
     """Members with a vector each."""
 
     @property

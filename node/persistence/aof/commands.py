@@ -15,10 +15,10 @@ from itertools import islice
 import hiredis
 
 from node.engine.arrays.object import Array
+from node.engine.files.module_values import ModuleValue
 from node.engine.hashes.object import Hash
 from node.engine.keyspace.key_expiry import KeyExpiries
 from node.engine.streams.object import Group, Producers, Stream, format_id
-from node.engine.vectors.object import Vectors
 from node.keyspace.database import Database, Partition, Value
 from node.keyspace.key_commands import ITEMS_PER_COMMAND, KeyCommands
 from node.keyspace.older import known_to_older
@@ -101,7 +101,7 @@ def value_commands(key: bytes, value: Value, reader: FieldExpiry = FieldExpiry.R
         args = (arg for name, text, _ in value.fields() for arg in (name, text))
         yield from _chunked(b"HMSET", key, args, 2)
         yield from field_expiry_commands(key, value)
-    elif kind is Vectors:  # no command can reproduce its graph
+    elif isinstance(value, ModuleValue):
         yield [b"RESTORE", key, b"0", dump_payload(value)]
     else:
         assert kind is Array, kind
