@@ -171,6 +171,7 @@ bench: $(VENV)/installed-for-tests
 	@$(BIN)/python tests/bench/testing.py
 	@$(BIN)/python tests/bench/connecting.py --cpu 0
 	@$(BIN)/python tests/bench/commands.py --cpu 0 --table
+	@$(BIN)/python tests/bench/module_types.py --cpu 0
 	@$(BIN)/python tests/bench/migration.py
 	@$(BIN)/python tests/bench/peaks.py
 	@$(BIN)/python tests/bench/large.py

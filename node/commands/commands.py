@@ -9,6 +9,7 @@ from node.client.blocks import Block
 from node.client.client import Client
 from node.client.long_replies import LongReplies
 from node.registry.args import SYNTAX
+from node.registry.built_in_modules import module_of
 from node.registry.command import Command
 from node.registry.docs import command_info, docs_pieces, in_category, info_pieces, key_flags
 from node.registry.help import help_reply
@@ -101,7 +102,7 @@ def list_(table: Table, _client: Client, argv: list[bytes]) -> bytes:
     kind, wanted = argv[3].upper(), argv[4]
     if kind == b"MODULE":
         module = wanted.decode("latin-1")
-        return bulks(each.title for each in table.walk() if each.spec.module == module and module)
+        return bulks(each.title for each in table.walk() if module and module_of(each.spec) == module)
     if kind == b"ACLCAT":
         return bulks(each.title for each in in_category(table, wanted.lower().decode("latin-1")))
     if kind == b"PATTERN":

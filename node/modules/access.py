@@ -16,7 +16,7 @@ from node.client.client import Client
 from node.engine.hashes.common import expire_fields
 from node.keyspace.database import Database, Value
 from node.modules.collection import Collection, Home
-from node.modules.values import BY_TYPE_NAME, Hash
+from node.modules.values import BY_TYPE_NAME, Hash, Opaque
 from node.modules.writes import WRITES
 from node.values.strings import as_bytes
 
@@ -65,7 +65,8 @@ class ModuleDatabase:
             return known if stored is not None or known.value is None else None
         if stored is None:
             return None
-        made = BY_TYPE_NAME[stored.type_name].of(stored, Home(self._db, key, self._db.key_slot(key)))
+        kind = BY_TYPE_NAME.get(stored.type_name, Opaque)
+        made = kind.of(stored, Home(self._db, key, self._db.key_slot(key)))
         self._collections[key] = made
         return made
 

@@ -11,7 +11,7 @@ from node.engine.core.crc16 import key_slot
 from node.keyspace.changes import EventClass
 from node.modules.access import ModuleCall as Call
 from node.modules.native import Commands
-from node.modules.values import Array, Hash, LexRange, List, ScoreRange, Set, Stream, Vectors, Zset
+from node.modules.values import Array, Hash, LexRange, List, Opaque, ScoreRange, Set, Stream, Vectors, Zset
 from node.modules.writes import MisuseError
 from node.registry.args import NOT_INTEGER, SYNTAX, WRONG_TYPE, integer
 from node.registry.keyspec import counted_keys, key, keys
@@ -74,6 +74,7 @@ __all__ = [
     "LexRange",
     "List",
     "MisuseError",
+    "Opaque",
     "ScoreRange",
     "Set",
     "Stream",

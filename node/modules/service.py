@@ -36,6 +36,7 @@ from node.modules.native import Commands
 from node.modules.writes import WRITES
 from node.observe.info import Fields, If, Provider, Size
 from node.observe.log import Log
+from node.registry.built_in_modules import BUILT_IN_MODULES, BuiltInModule
 from node.registry.command import Command
 from node.registry.registry import Runner, Table
 from node.registry.spec import CommandSpec, Flag
@@ -229,19 +230,17 @@ class Modules:
     # Reporting
 
     def listing(self, encoder: Encoder) -> bytes:
-        """The module list for MODULE LIST and HELLO. It includes vector sets, because they are a module in
-        Redis and clients detect them here.
-        """
+        """The module list for MODULE LIST and HELLO. It includes the built-in modules."""
         if not self.by_name:
             return _without_modules(encoder)
         modules = [
             _described(encoder, module.name, module.source.version, module.path, module.args)
             for module in self.by_name.values()
         ]
-        return array([*modules, _vector_sets(encoder)])
+        return array([*modules, *_built_in(encoder)])
 
     def info(self) -> Provider:
-        """INFO modules, including vector sets, which are a module in Redis."""
+        """INFO modules, including the built-in ones."""
         return If(Size(self.by_name), lambda: _info(self.by_name.values()), _info(()))
 
     def _config_lines(self) -> Iterator[bytes]:
@@ -261,13 +260,13 @@ def _set(source: Source, settings: Mapping[bytes, bytes]) -> None:
         source.python.SETTINGS.update(source.settings)
 
 
-def _vector_sets(encoder: Encoder) -> bytes:
-    return _described(encoder, b"vectorset", 1, b"", [])
+def _built_in(encoder: Encoder) -> list[bytes]:
+    return [_described(encoder, each.name.encode(), each.version, b"", []) for each in BUILT_IN_MODULES]
 
 
 @cache
 def _without_modules(encoder: Encoder) -> bytes:
-    return array([_vector_sets(encoder)])
+    return array(_built_in(encoder))
 
 
 def _described(encoder: Encoder, name: bytes, version: int, path: bytes, args: Sequence[bytes]) -> bytes:
@@ -282,8 +281,8 @@ def _described(encoder: Encoder, name: bytes, version: int, path: bytes, args: S
 
 
 def _info(loaded: Iterable[Module]) -> Fields:
-    sources = [(module.source.name, module.source.version) for module in loaded]
+    modules: list[BuiltInModule | Source] = [*BUILT_IN_MODULES, *(module.source for module in loaded)]
     return [
-        ("module", f"name={name},ver={version},api={_API},filters=0,usedby=[],using=[],options=[]")
-        for name, version in [("vectorset", 1), *sources]
+        ("module", f"name={each.name},ver={each.version},api={_API},filters=0,usedby=[],using=[],options=[]")
+        for each in modules
     ]

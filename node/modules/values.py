@@ -549,4 +549,19 @@ class Vectors(Collection):
         return iter(list(self.value.entries()))
 
 
+class Opaque(Collection):
+    """A value of any other type, such as a JSON document or a filter. It can be copied, stored and removed;
+    its content is reached with its commands.
+    """
+
+    __slots__ = ()
+
+    @property
+    def type_name(self) -> bytes:  # type: ignore[override]
+        return bytes(self._value.type_name)
+
+    def check(self) -> None:
+        """Its invariants are not visible from here."""
+
+
 BY_TYPE_NAME = {kind.type_name: kind for kind in (Hash, List, Set, Zset, Stream, Array, Vectors)}

@@ -20,7 +20,9 @@ MODULE = 7
 CODES = frozenset((MODULE_PRE_RELEASE, MODULE))
 
 _NAME_LETTERS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
-_PART_OF_REDIS = frozenset(("vectorset",))  # a built-in module, which users see as an ordinary type
+_PART_OF_REDIS = frozenset(
+    ["vectorset", "MBbloom--", "MBbloomCF", "CMSk-TYPE", "TopK-TYPE", "TDIS-TYPE", "ReJSON-RL", "TSDB-TYPE"]
+)  # of built-in modules, which users see as ordinary types
 _END = 0
 _UINT = 2
 _FLOAT = 3

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from itertools import chain
 
+from node.registry.built_in_modules import module_of
 from node.registry.command import Command
 from node.registry.keyspec import KeyFlag, KeySpec, legacy_range
 from node.registry.registry import Table, all_flags, describe_begin, describe_find
@@ -97,7 +98,7 @@ def _docs_fields(command: Command, encoder: Encoder) -> list[tuple[bytes, bytes]
         ("since", spec.since),
         ("group", spec.group),
         ("complexity", spec.complexity),
-        ("module", spec.module),
+        ("module", module_of(spec)),
         ("deprecated_since", spec.deprecated_since),
         ("replaced_by", spec.replaced_by),
     ]

@@ -4,7 +4,8 @@ The digest is twenty bytes, initially zero. Ordered data is *mixed* in: its SHA-
 and the digest is replaced by its own SHA-1. Unordered data is xored in, each element as a separate digest.
 
 Source: debug.c of Redis 7.0. (Later versions write scores with as few digits as are needed, so scores like
-0.1 give other digests there.)
+0.1 give other digests there.) Types that are modules in Redis, except vector sets, are digested in their RDB
+form, so their digests can be compared only between our nodes.
 """
 
 from __future__ import annotations
@@ -13,6 +14,8 @@ from collections.abc import Iterable
 from hashlib import sha1
 
 from node.engine.arrays.object import Array
+from node.engine.files.module_values import ModuleValue
+from node.engine.files.value import ValueWriter
 from node.engine.hashes.object import Hash
 from node.engine.lists.object import List
 from node.engine.sets.object import Set
@@ -72,6 +75,8 @@ def _content(value: Value) -> tuple[int, Iterable[bytes], Iterable[int]]:
         return _STREAM, _entries(value), ()
     if isinstance(value, Vectors):
         return _MODULE, (), [_sum(_vectors(value).to_bytes(20, "big"))]
+    if isinstance(value, ModuleValue):
+        return _MODULE, [ValueWriter(value, False, 0, in_steps=False).step()], ()
     if isinstance(value, Array):
         return _ARRAY, _indexed_items(value), ()
     text = b"%d" % value if isinstance(value, int) else bytes(value)  # type: ignore[arg-type]

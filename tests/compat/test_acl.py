@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from recorded import recorded_commands
+from recorded import module_commands, recorded_commands
 
 BATCH = 500
 
@@ -108,6 +108,13 @@ def test_every_command_is_allowed_and_denied_as_by_redis(pair: Any, rules: str) 
     assert not wrong, "\n".join(wrong)
 
 
+def test_the_categories_are_those_of_redis_and_of_its_modules(pair: Any) -> None:
+    ours, theirs = (wire.call(b"ACL", b"CAT").split()[2::2] for wire in (pair.ours, pair.theirs))
+    of_modules = {name[1:].encode() for command in module_commands().values() for name in command["acl"]}
+    assert ours[: len(theirs)] == theirs
+    assert set(ours[len(theirs) :]) <= of_modules
+
+
 RULES = {
     "errors of rules": """
         - ACL DELUSER u
@@ -148,7 +155,6 @@ RULES = {
         ACL DRYRUN u get
         ACL DRYRUN u get a b
         ACL DRYRUN default get k
-        ACL CAT
         * ACL CAT bitmap
         ACL CAT nosuch
         ACL CAT a b

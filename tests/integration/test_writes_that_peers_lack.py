@@ -16,6 +16,7 @@ import redis
 
 from every_type import contents
 from migrating import REDIS, SLOT, VALKEY, Node, attach, form, moving, outcome, start_move
+from recorded import module_commands
 from waiting import wait_until
 
 Start = Callable[..., Node]
@@ -112,6 +113,7 @@ def test_every_write_that_a_peer_lacks_is_listed(
         theirs = writes_of(start_peer(peer).port)
         lacking |= ours.keys() - theirs.keys()
         lacking |= {f"{name} {token}" for name in ours.keys() & theirs for token in ours[name] - theirs[name]}
+    lacking -= module_commands().keys()  # Redis with its modules has them
     assert lacking == CONVERTED.keys() | ON_WHOLE_SLOTS | OF_TYPES_THAT_VALKEY_LACKS
 
 

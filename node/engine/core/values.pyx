@@ -16,11 +16,13 @@ from node.engine.core.records cimport (
 cdef enum:
     KINDS = 256
     CODES = 256
+    NAMES_MAX = 32
     SAMPLES = 5
 
 cdef const Type* _small[KINDS]  # by kind and type of a record
 cdef Load[CODES] _loaders
 cdef dict _classes = {}
+cdef const char* _names[NAMES_MAX]  # the keys of `_classes`, for code without the GIL
 
 
 cdef int register_type(const Type* type, int small) except -1:
@@ -42,7 +44,11 @@ cdef Load loader_of(int code) noexcept nogil:
 
 def show(str name not None, shown: type):
     """Registers `shown`, a subclass of `Held`, as the Python class for values of the named type."""
-    _classes[name.encode()] = shown
+    cdef bytes key = name.encode()
+    if key not in _classes:
+        assert len(_classes) < NAMES_MAX
+        _names[len(_classes)] = key
+    _classes[key] = shown
 
 
 cdef bint is_type_name(const char* name, size_t size) noexcept nogil:
@@ -50,8 +56,8 @@ cdef bint is_type_name(const char* name, size_t size) noexcept nogil:
     cdef int at
     if size == 6 and not strncasecmp(name, b"string", size):
         return True
-    for at in range(KINDS):
-        if _small[at] != NULL and strlen(_small[at].name) == size and not strncasecmp(name, _small[at].name, size):
+    for at in range(NAMES_MAX):
+        if _names[at] != NULL and strlen(_names[at]) == size and not strncasecmp(name, _names[at], size):
             return True
     return False
 

@@ -26,7 +26,7 @@ def test_hello_says_who_answers(client):
         b"id": client.server_side.id,
         b"mode": b"standalone",
         b"role": b"master",
-        b"modules": [[b"name", b"vectorset", b"ver", 1, b"path", b"", b"args", []]],
+        b"modules": client.call("MODULE", "LIST"),
     }
 
 

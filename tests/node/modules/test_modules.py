@@ -17,10 +17,14 @@ from node.config.config import Config
 from node.config.file import ConfigFileError, Line
 from node.config.table import ENABLE_MODULE_COMMAND, MAXMEMORY_POLICY, SAVE
 from node.dispatch.checks import SlotMark
+from node.registry.built_in_modules import BUILT_IN_MODULES
 from node.registry.spec import DECLARED
 from propagated import on_propagated
 
-BUILT_IN = [[b"name", b"vectorset", b"ver", 1, b"path", b"", b"args", []]]
+BUILT_IN = [
+    [b"name", each.name.encode(), b"ver", each.version, b"path", b"", b"args", []]
+    for each in BUILT_IN_MODULES
+]
 HEAD = "from node.modules.api import *\nfrom node.modules.api import Commands, number\n"
 ECHO = (
     HEAD

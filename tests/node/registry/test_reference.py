@@ -11,7 +11,7 @@ from node.registry.command import Command
 from node.registry.keyspec import legacy_range
 from node.registry.registry import all_flags, describe_begin, describe_find
 from node.registry.spec import DECLARED, flag_names
-from recorded import recorded_commands
+from recorded import module_commands, recorded_commands
 
 _FIELDS = ("arity", "flags", "keys", "key_specs", "acl", "tips", "since", "group")
 
@@ -92,13 +92,27 @@ def _theirs(entry: dict[str, Any]) -> dict[str, Any]:
     return found
 
 
-@pytest.mark.parametrize("name", sorted(TABLE))
+@pytest.mark.parametrize("name", sorted(TABLE.keys() - module_commands().keys()))
 def test_declaration_is_the_recorded_one(name):
     assert name in RECORDED, "the reference has no such command"
     ours, theirs = _ours(TABLE[name]), _theirs(RECORDED[name])
     differing = [field for field in _FIELDS if ours[field] != theirs[field]]
     wrong = {field: (ours[field], theirs[field]) for field in differing if (name, field) not in DELIBERATE}
     assert not wrong, "\n".join(f"{f}: {a!r}, recorded {b!r}" for f, (a, b) in wrong.items())
+
+
+_WRITES_HERE = {"cf.compact"}  # Redis flags it as a read
+
+
+@pytest.mark.parametrize("name", sorted(TABLE.keys() & module_commands().keys()))
+def test_a_command_of_a_module_of_redis_has_its_category(name):
+    """Arities, keys and speeds are not compared, since modules declare them loosely."""
+    ours, theirs = _ours(TABLE[name]), module_commands()[name]
+    general = {"@read", "@write", "@fast", "@slow"}
+    assert set(ours["acl"]) - general == set(theirs["acl"]) - general
+    assert ("write" in ours["flags"]) == ("write" in theirs["flags"] or name in _WRITES_HERE)
+    assert "module" in ours["flags"]
+    assert ours["group"] == "module"
 
 
 def test_every_deliberate_difference_is_one():

@@ -13,7 +13,7 @@ from random_commands.known_differences import commands_left_out, is_known_differ
 from random_commands.preparing import prepared
 from random_commands.repairing import REPAIRS
 from random_commands.settings import THRESHOLDS
-from random_commands.table import FAMILIES, GENERIC, SERVER, Command, commands
+from random_commands.table import FAMILIES, GENERIC, SERVER, SHARED_FAMILIES, Command, commands
 from random_commands.values import BURSTS, Values, pool
 
 Request = list[bytes]
@@ -46,8 +46,9 @@ class Generator:
         self._for_redis = for_redis
         self._commands = commands(for_redis)
         rng = values.rng
-        first = list(FAMILIES)[seed % len(FAMILIES)]
-        self._families = list(dict.fromkeys([first, *rng.sample(list(FAMILIES), rng.choice((0, 1, 3)))]))
+        families = list(SHARED_FAMILIES if for_redis else FAMILIES)
+        first = families[seed % len(families)]
+        self._families = list(dict.fromkeys([first, *rng.sample(families, rng.choice((0, 1, 3)))]))
         values.families = [family.encode() for family in self._families]
         groups = {*self._families, GENERIC}
         self._left_out = left_out = commands_left_out(values) if for_redis else set()

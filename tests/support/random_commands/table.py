@@ -7,19 +7,29 @@ from functools import cache, partial
 from typing import NamedTuple
 
 from node.commands import load_all
-from node.registry.spec import BLOCKING, DECLARED
+from node.registry.spec import BLOCKING, DECLARED, CommandSpec
 from node.registry.syntax import Argument
 from node.registry.syntaxes import arguments_of
 from random_commands.grammar import Writer, compile_arguments
 from random_commands.server_commands import NOT_SENT
 from random_commands.sources import source_of
+from recorded import module_commands
 
-FAMILIES = {
+SHARED_FAMILIES = {
     "string": "set", "bitmap": "setbit", "hyperloglog": "pfadd", "list": "rpush", "set": "sadd",
     "hash": "hset", "sorted-set": "zadd", "geo": "geoadd", "stream": "xadd", "array": "armset",
     "module": "vadd",
 }  # fmt: skip
 """The groups of commands that have keys of their own, each with the command that fills a key."""
+MODULE_FAMILIES: dict[str, str] = {
+    # probabilistic types
+
+    # JSON
+
+    # time series
+}  # fmt: skip
+"""The same by ACL category, for the modules of Redis. The peers here run without them."""
+FAMILIES = SHARED_FAMILIES | MODULE_FAMILIES
 GENERIC = "generic"
 SERVER = "server"
 _MOVED = {
@@ -53,7 +63,10 @@ def _without(arguments: Sequence[Argument], names: Sequence[str]) -> Iterator[Ar
             yield argument._replace(parts=tuple(_without(argument.parts, names)))
 
 
-def _group(title: str, declared: str) -> str:
+def _group(title: str, spec: CommandSpec) -> str:
+    declared = spec.group
+    if title in module_commands():
+        return next((name for name in spec.categories if name in MODULE_FAMILIES), SERVER)
     for group, titles in _MOVED.items():
         if title in titles.split():
             return group
@@ -70,8 +83,10 @@ def commands(for_redis: bool) -> dict[str, Command]:
         left_out = ONLY_VALKEY.get(title) if for_redis else None
         if spec.handler is None or spec.module or left_out == () or title in NOT_SENT:
             continue
+        if for_redis and title in module_commands():
+            continue
         arguments = list(_without(arguments_of(title), left_out or ()))
         writer = compile_arguments(arguments, partial(source_of, title))
-        group = _group(title, spec.group)
+        group = _group(title, spec)
         found[title] = Command(title, spec.name.split(b"|"), group, bool(spec.flags & BLOCKING), writer)
     return dict(sorted(found.items()))

@@ -1,0 +1,160 @@
+"""CPU and memory of the types that are modules in Redis, beside recorded figures of Redis and Valkey.
+
+    python tests/bench/module_types.py [--only REGEX] [--rounds 3] [--cpu N]
+
+The peers here have no modules, so the figures come from different machines. Each is therefore divided by the
+mean cost of SET and GET on its own server. Requests are pipelined 100 deep.
+"""
+
+from __future__ import annotations
+
+import argparse
+import random
+import re
+import tempfile
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+from bench import Server, encode
+from peer import SHOAL
+from side_by_side import Client, pinned
+
+DEPTH = 100
+Request = Sequence[object]
+
+
+class Recorded(NamedTuple):
+    """The better peer's figures."""
+
+    us: float
+    item_bytes: float = 0  # growth of used_memory; 0: not recorded
+    unit_us: float = (2.92 + 1.65) / 2  # the mean of SET and GET on that peer
+
+
+class Case(NamedTuple):
+    name: str
+    recorded: Recorded
+    request: Callable[[int], Request]  # by its number
+    count: int = 100_000
+    before: Callable[[], Sequence[Request]] = tuple  # not timed, but its memory counts
+
+
+def _after(first: Request, fill: Callable[[int], Request] | None = None) -> Callable[[], list[Request]]:
+    return lambda: [first, *(map(fill, range(100_000)) if fill else ())]
+
+
+UNITS = (
+    Case("SET", Recorded(2.92), lambda n: ("SET", f"order:{n}", "x" * 321), 20_000),
+    Case(
+        "GET",
+        Recorded(1.65),
+        lambda n: ("GET", f"order:{n}"),
+        20_000,
+        lambda: [("SET", f"order:{n}", "x" * 321) for n in range(20_000)],
+    ),
+)
+
+# Probabilistic types
+
+_BLOOM, _CUCKOO = ("BF.RESERVE", "k", 0.01, 100_000), ("CF.RESERVE", "k", 100_000)
+_rng = random.Random(0)
+
+
+def _adding(command: str) -> Callable[[int], Request]:
+    return lambda n: (command, "k", f"item:{n}")
+
+
+def _observation(_number: int) -> Request:
+    return "TDIGEST.ADD", "k", f"{_rng.random() * 1000:.3f}"
+
+
+def _frequent() -> str:
+    return f"item:{int(_rng.paretovariate(0.5)) % 10_000}"
+
+
+CASES = [
+    Case("BF.ADD, 1%", Recorded(3.15, 1.63), _adding("BF.ADD"), before=_after(_BLOOM)),
+    Case("BF.EXISTS", Recorded(2.94), _adding("BF.EXISTS"), before=_after(_BLOOM, _adding("BF.ADD"))),
+    Case("CF.ADD", Recorded(3.05, 2.64), _adding("CF.ADD"), before=_after(_CUCKOO)),
+    Case("CF.EXISTS", Recorded(2.86), _adding("CF.EXISTS"), before=_after(_CUCKOO, _adding("CF.ADD"))),
+    Case(
+        "CMS.INCRBY",
+        Recorded(2.26),
+        lambda _: ("CMS.INCRBY", "k", _frequent(), 1),
+        before=_after(("CMS.INITBYPROB", "k", 0.001, 0.01)),
+    ),
+    Case(
+        "TOPK.ADD",
+        Recorded(1.92),
+        lambda _: ("TOPK.ADD", "k", _frequent()),
+        before=_after(("TOPK.RESERVE", "k", 50, 2000, 7, 0.9)),
+    ),
+    Case("TDIGEST.ADD", Recorded(1.76), _observation, before=_after(("TDIGEST.CREATE", "k"))),
+    Case(
+        "TDIGEST.QUANTILE",
+        Recorded(1.88),
+        lambda _: ("TDIGEST.QUANTILE", "k", 0.99),
+        before=_after(("TDIGEST.CREATE", "k"), _observation),
+    ),
+]
+
+# JSON
+
+
+# Time series
+
+
+# Measuring
+
+
+def _encoded(request: Request) -> bytes:
+    return encode([part if isinstance(part, bytes) else str(part).encode() for part in request])
+
+
+def _used_bytes(client: Client) -> int:
+    return int(client.ask("INFO", "memory").partition(b"used_memory:")[2].split()[0])
+
+
+def measure(client: Client, case: Case, rounds: int) -> tuple[float, float]:
+    """Microseconds of CPU a request in the best round, and bytes an item."""
+    before = [_encoded(request) for request in case.before()]
+    requests = [_encoded(case.request(number)) for number in range(case.count)]
+    figures = []
+    for _ in range(rounds):
+        client.ask("FLUSHALL", "SYNC")
+        empty_bytes = _used_bytes(client)
+        client.run(before, DEPTH)
+        start_s = client.server.cpu_s()
+        client.run(requests, DEPTH)
+        took_s = client.server.cpu_s() - start_s
+        figures.append((took_s * 1e6 / case.count, (_used_bytes(client) - empty_bytes) / case.count))
+    return min(us for us, _ in figures), figures[-1][1]
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
+    parser.add_argument("--only", default="", metavar="REGEX", help="cases whose names match")
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--cpu", help="pin the server to this core, and the client to another")
+    options = parser.parse_args()
+    with pinned(options.cpu), tempfile.TemporaryDirectory(prefix="shoal-bench-") as directory:
+        server = Server("shoal", SHOAL, directory, options.cpu, False)
+        try:
+            client = Client(server)
+            set_us, get_us = (measure(client, case, options.rounds)[0] for case in UNITS)
+            print(f"SET {set_us:.2f} µs, GET {get_us:.2f} µs; a unit is their mean")
+            print(f"{'':52}{'µs':>9}{'units':>9}{'recorded':>9}{'ratio':>7}{'bytes':>10}{'recorded':>10}")
+            for case in CASES:
+                if re.search(options.only, case.name):
+                    us, item_bytes = measure(client, case, options.rounds)
+                    ours, theirs = 2 * us / (set_us + get_us), case.recorded.us / case.recorded.unit_us
+                    row = f"{case.name:52}{us:9.2f}{ours:9.2f}{theirs:9.2f}{ours / theirs:7.2f}"
+                    if case.recorded.item_bytes:
+                        row += f"{item_bytes:10.2f}{case.recorded.item_bytes:10.2f}"
+                    print(row, flush=True)
+        finally:
+            server.stop()
+
+
+if __name__ == "__main__":
+    main()
