@@ -19,6 +19,7 @@ import node.engine.lists.files
 import node.engine.lists.object
 import node.engine.sets.files
 import node.engine.sets.object
+import node.engine.sketches.files
 import node.engine.streams.loading
 import node.engine.streams.object
 import node.engine.streams.saving

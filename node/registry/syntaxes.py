@@ -44,6 +44,18 @@ ARSCAN key:k start:i end:i [LIMIT limit:i]
 ARSEEK key:k index:i
 ARSET key:k index:i value...
 AUTH [username] password
+BF.ADD key:k item
+BF.CARD key:k
+BF.DEBUG key:k
+BF.EXISTS key:k item
+BF.INFO key:k [field=<CAPACITY | SIZE | FILTERS | ITEMS | EXPANSION>]
+BF.INSERT key:k [CAPACITY capacity:i] [ERROR error:d] [EXPANSION expansion:i] [NOCREATE] [NONSCALING]
+    ITEMS item...
+BF.LOADCHUNK key:k iterator:i data
+BF.MADD key:k item...
+BF.MEXISTS key:k item...
+BF.RESERVE key:k error:d capacity:i [EXPANSION expansion:i] [NONSCALING]
+BF.SCANDUMP key:k iterator:i
 BGSAVE [operation=<SCHEDULE | CANCEL>]
 BITCOUNT key:k [range=(start:i end:i [unit=<BYTE | BIT>])]
 BITFIELD key:k [operation=<GET get-block=(encoding offset:i) | write=([OVERFLOW overflow-block=<WRAP | SAT
@@ -60,6 +72,20 @@ BRPOPLPUSH source:k destination:k timeout:d
 BZMPOP timeout:d numkeys:i key:k... where=<MIN | MAX> [COUNT count:i]
 BZPOPMAX key:k... timeout:d
 BZPOPMIN key:k... timeout:d
+CF.ADD key:k item
+CF.ADDNX key:k item
+CF.COMPACT key:k
+CF.COUNT key:k item
+CF.DEBUG key:k
+CF.DEL key:k item
+CF.EXISTS key:k item
+CF.INFO key:k
+CF.INSERT key:k [CAPACITY capacity:i] [NOCREATE] ITEMS item...
+CF.INSERTNX key:k [CAPACITY capacity:i] [NOCREATE] ITEMS item...
+CF.LOADCHUNK key:k iterator:i data
+CF.MEXISTS key:k item...
+CF.RESERVE key:k capacity:i [BUCKETSIZE bucketsize:i] [MAXITERATIONS maxiterations:i] [EXPANSION expansion:i]
+CF.SCANDUMP key:k iterator:i
 CLIENT|CACHING mode=<YES | NO>
 CLIENT|KILL filter=<old-format/ip:port | new-format=<ID client-id:i... | TYPE client-type=<NORMAL | MASTER |
     PRIMARY | SLAVE | REPLICA | PUBSUB> | USER username | ADDR addr/ip:port | LADDR laddr/ip:port | SKIPME
@@ -115,6 +141,12 @@ CLUSTER|SLOT-STATS filter=<SLOTSRANGE slotsrange=(start-slot:i end-slot:i)
 CLUSTER|SYNCSLOTS subcommand=<SYNC sync=(task-id range=(start-slot:i end-slot:i)...) | RDBCHANNEL task-id
     | SNAPSHOT-EOF | STREAM-EOF | ACK ack=(state offset:i) | FAIL error | CONF conf=(option value)...>
 CLUSTERSCAN cursor [MATCH match-pattern:p] [COUNT count:i] [TYPE type] [SLOT slot:i]
+CMS.INCRBY key:k items=(item increment:i)...
+CMS.INFO key:k
+CMS.INITBYDIM key:k width:i depth:i
+CMS.INITBYPROB key:k error:d probability:d
+CMS.MERGE destination:k numkeys:i source:k... [WEIGHTS weight:i...]
+CMS.QUERY key:k item...
 COMMAND|DOCS [command-name...]
 COMMAND|GETKEYS command [arg...]
 COMMAND|GETKEYSANDFLAGS command [arg...]
@@ -334,6 +366,27 @@ SUNION key:k...
 SUNIONSTORE destination:k key:k...
 SUNSUBSCRIBE [shardchannel...]
 SWAPDB index1:i index2:i
+TDIGEST.ADD key:k value:d...
+TDIGEST.BYRANK key:k rank:i...
+TDIGEST.BYREVRANK key:k rank:i...
+TDIGEST.CDF key:k value:d...
+TDIGEST.CREATE key:k [COMPRESSION compression:i]
+TDIGEST.INFO key:k
+TDIGEST.MAX key:k
+TDIGEST.MERGE destination:k numkeys:i source:k... [COMPRESSION compression:i] [OVERRIDE]
+TDIGEST.MIN key:k
+TDIGEST.QUANTILE key:k quantile:d...
+TDIGEST.RANK key:k value:d...
+TDIGEST.RESET key:k
+TDIGEST.REVRANK key:k value:d...
+TDIGEST.TRIMMED_MEAN key:k low-quantile:d high-quantile:d
+TOPK.ADD key:k item...
+TOPK.COUNT key:k item...
+TOPK.INCRBY key:k items=(item increment:i)...
+TOPK.INFO key:k
+TOPK.LIST key:k [WITHCOUNT]
+TOPK.QUERY key:k item...
+TOPK.RESERVE key:k topk:i [shape=(width:i depth:i decay:d)]
 TOUCH key:k...
 TRIMSLOTS RANGES ranges=(numranges:i slots=(startslot:i endslot:i)...)
 TTL key:k

@@ -318,6 +318,14 @@ def test_job_queue(redis: RedisCluster) -> None:
         queue.put(b"c")
 
 
+def test_traffic_summary(redis: RedisCluster) -> None:
+    summary = recipe("traffic_summary").TrafficSummary(redis, "test")
+    assert [summary.record(visitor, "/", 10) for visitor in "aab"] == [True, False, True]
+    recipe("traffic_summary").TrafficSummary(redis, "test").record("c", "/slow", 500)
+    assert summary.popular_pages() == [("/", 3), ("/slow", 1)]
+    assert summary.latency_ms(0.5, 1) == [10, 500]
+
+
 def test_similar_items(redis: RedisCluster) -> None:
     module = recipe("similar_items")
     films = module.SimilarItems(redis, "test", parts=3)

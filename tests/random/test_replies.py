@@ -144,6 +144,8 @@ def test_every_data_command_succeeds_now_and_then(new_node: Start) -> None:
     with new_node() as wire:
         for seed in range(100):
             wire.call(b"CONFIG", b"SET", b"maxmemory-policy", b"allkeys-lfu" if seed % 2 else b"noeviction")
+            if seed % 10 == 9:  # some commands need a key that is missing
+                wire.call(b"FLUSHALL")
             generator = Generator(seed)
             filling = [*FAMILIES.values(), "xgroup|create"]
             titles = [*filling * 3, *sorted(failing)]

@@ -13,6 +13,8 @@ Source: the pages of these commands; db.c of Redis 7.2 for the order of checks; 
 
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memchr, memcmp, memcpy, strlen
+from libc.string cimport strlen
+from posix.strings cimport strncasecmp
 
 from node.base.borrowed cimport bytes_in
 from node.engine.command cimport engine_handler
@@ -108,6 +110,11 @@ cdef int _slot_asked(Request request, const Scan* asked) noexcept nogil:
     return _only_slot(request, request.argv[asked.pattern], request.sizes[asked.pattern]) if asked.pattern else request.db.only_slot
 
 
+cdef inline bint _is_named(Request request, int arg, const char* name) noexcept nogil:
+    """Unlike `arg_is`, for a name that may have capitals, as those of some types do."""
+    return strlen(name) == request.sizes[arg] and not strncasecmp(name, request.argv[arg], request.sizes[arg])
+
+
 cdef int _reply_keys(Request request, const Scan* asked, Records* found) noexcept nogil:
     """Replies with the keys that pass MATCH and TYPE, then frees the array of records."""
     cdef size_t at, begin = request.out_bytes
@@ -117,7 +124,7 @@ cdef int _reply_keys(Request request, const Scan* asked, Records* found) noexcep
         record = found.records[at]
         if not is_wanted(request, asked, key_of(record), key_bytes(record)):
             continue
-        if asked.type_name and not request.arg_is(asked.type_name, type_name(record)):
+        if asked.type_name and not _is_named(request, asked.type_name, type_name(record)):
             continue
         if not _is_gone(request, record):
             request.reply_bulk(key_of(record), key_bytes(record))

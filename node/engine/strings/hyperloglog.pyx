@@ -28,6 +28,7 @@ from libc.string cimport memcmp, memcpy, memmove, memset
 
 from node.engine.core.buffer cimport Buffer, append, close, reserve
 from node.engine.command cimport engine_handler
+from node.engine.core.murmur cimport murmur64
 from node.engine.core.random cimport next_random
 from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
 from node.engine.strings.value cimport Text, edit_string, find_string, read_string
@@ -76,7 +77,6 @@ cdef enum:
 
 cdef const char* EMPTY = b"HYLL\x01\0\0\0\0\0\0\0\0\0\0\0\x7f\xff"  # no elements, and a valid estimate of 0
 cdef const char* INVALID_OBJECT = b"INVALIDOBJ Corrupted HLL object detected"
-cdef uint64_t MULTIPLIER = 0xC6A4A7935BD1E995
 cdef double ALPHA = 0.721347520444481703680  # 0.5 / ln 2
 
 
@@ -311,26 +311,10 @@ cdef bint _encode(const unsigned char* ranks, Buffer* sparse, int64_t bytes_max)
 # Adding
 
 
-cdef inline uint64_t _mixed(uint64_t block) noexcept nogil:
-    block *= MULTIPLIER
-    return (block ^ (block >> 47)) * MULTIPLIER
-
-
 cdef int _position(const char* text, size_t size, int* rank) noexcept nogil:
     """Register and rank of an element, by its MurmurHash64A."""
-    cdef uint64_t hashed = <uint64_t> 0xADC83B19 ^ (size * MULTIPLIER), block, rest
-    while size >= 8:
-        memcpy(&block, text, 8)
-        hashed = (hashed ^ _mixed(block)) * MULTIPLIER
-        text += 8
-        size -= 8
-    if size:
-        block = 0
-        memcpy(&block, text, size)
-        hashed = (hashed ^ block) * MULTIPLIER
-    hashed = (hashed ^ (hashed >> 47)) * MULTIPLIER
-    hashed ^= hashed >> 47
-    rest = hashed >> INDEX_BITS | <uint64_t> 1 << (RANK_MAX - 1)  # a sentinel, in case all other bits are 0
+    cdef uint64_t hashed = murmur64(text, size, 0xADC83B19ULL)
+    cdef uint64_t rest = hashed >> INDEX_BITS | <uint64_t> 1 << (RANK_MAX - 1)  # a sentinel, in case all other bits are 0
     rank[0] = 1
     while not rest & 1:
         rest >>= 1

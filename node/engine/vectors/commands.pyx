@@ -13,10 +13,10 @@ from node.engine.command cimport engine_handler
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer
 from node.engine.core.records cimport VALUE
+from node.engine.replies cimport reply_simple, reply_yes
 from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
 from node.engine.vectors.common cimport (
     Given, close_given, find_vector_set, fits, make_point, read_given, read_vector_set, reject_arity, reject_dimensions,
-    reply_simple, reply_yes,
 )
 from node.engine.vectors.nodes cimport (
     BITS, BYTES, FLOATS, LINKS_MAX, Graph, Point, attributes_of, node_at, peak_at, restore, vector_at,

@@ -23,8 +23,6 @@ cdef float make_point(const VectorSet* set, Given* given, Point* point) noexcept
 cdef void close_given(Given* given) noexcept nogil
 
 cdef int reject_arity(Request request) noexcept nogil
-cdef int reply_yes(Request request, bint is_so) noexcept nogil
-cdef int reply_simple(Request request, const char* text) noexcept nogil
 
 
 cdef inline char map_head(Request request) noexcept nogil:

@@ -3,7 +3,7 @@
 
 from libc.stdint cimport int64_t, uint32_t
 from libc.stdio cimport snprintf
-from libc.string cimport memcpy, strlen
+from libc.string cimport memcpy
 
 from node.engine.core.doubles cimport parse_double
 from node.engine.core.memory cimport allocate, free
@@ -114,16 +114,3 @@ cdef void close_given(Given* given) noexcept nogil:
 
 cdef int reject_arity(Request request) noexcept nogil:
     return request.reply_error_with_arg(b"ERR wrong number of arguments for '", 0, b"' command")
-
-
-cdef int reply_yes(Request request, bint is_so) noexcept nogil:
-    """Replies with a boolean: 1 or 0 in RESP2, true or false in RESP3."""
-    if request.version == 2:
-        return request.reply_integer(is_so)
-    return request.reply(b"#t\r\n" if is_so else b"#f\r\n", 4)
-
-
-cdef int reply_simple(Request request, const char* text) noexcept nogil:
-    request.reply(b"+", 1)
-    request.reply(text, strlen(text))
-    return request.reply(b"\r\n", 2)

@@ -13,9 +13,10 @@ from node.engine.core.numbers cimport parse_integer
 from node.engine.core.random cimport below
 from node.engine.core.ranking cimport Position, entry_in, locate, move_on, rank_of
 from node.engine.core.records cimport key_bytes, key_of
+from node.engine.replies cimport reply_simple
 from node.engine.request cimport MISSING, FAILED, Key, Request
 from node.engine.vectors.commands cimport form_name
-from node.engine.vectors.common cimport map_head, read_vector_set, reject_arity, reply_simple
+from node.engine.vectors.common cimport map_head, read_vector_set, reject_arity
 from node.engine.vectors.nodes cimport Graph, Point, distance_to, links_in, node_at, point_at
 from node.engine.vectors.value cimport VectorSet, find_member, position_of_member, vector_set
 

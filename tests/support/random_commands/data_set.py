@@ -29,6 +29,14 @@ _READS = {
     b"array": [[b"ARSCAN", b"0", _LAST_INDEX], [b"ARCOUNT"], [b"ARLEN"], [b"ARNEXT"]],
     b"vectorset": [[b"VRANGE", b"-", b"+"], [b"VINFO"]],
 }
+_SKETCHES = {
+    b"MBbloom--": [[b"BF.DEBUG"], [b"BF.SCANDUMP", b"1"]],
+    b"MBbloomCF": [[b"CF.DEBUG"], [b"CF.SCANDUMP", b"1"]],
+    b"CMSk-TYPE": [[b"CMS.INFO"], [b"CMS.QUERY", b"a", b"b", b"1"]],
+    b"TopK-TYPE": [[b"TOPK.INFO"], [b"TOPK.LIST", b"WITHCOUNT"]],
+    b"TDIS-TYPE": [[b"TDIGEST.QUANTILE", b"0", b"0.1", b"0.5", b"0.9", b"1"], [b"TDIGEST.RANK", b"inf"]],
+}
+"""No command reads all of these, so their digests are compared too."""
 _LOCAL = frozenset(
     b"radix-tree-keys radix-tree-nodes seen-time active-time iids-added iids-duplicates "
     b"max-level vset-uid hnsw-max-node-uid".split()
@@ -78,6 +86,9 @@ def _ask_for_each(node: Node, groups: list[list[Request]]) -> list[list[Any]]:
 def _first_reads(name: bytes, kind: bytes) -> list[Request]:
     if kind == b"stream":
         return [[b"XINFO", b"STREAM", name, b"FULL", b"COUNT", b"0"]]
+    if kind in _SKETCHES:
+        reads = [[command, name, *arguments] for command, *arguments in _SKETCHES[kind]]
+        return [*reads, [b"DEBUG", b"DIGEST-VALUE", name]]
     return [[command, name, *arguments] for command, *arguments in _READS[kind]]
 
 

@@ -72,6 +72,18 @@ _GROUP = one_of(*"gggggh", edges=("", "G", "g" * 70))
 
 _BY_NAME: list[tuple[str, str, Source]] = [
     # Patterns for commands, names of arguments, and the source. The first line that fits is used.
+    ("bf.* cf.*", "capacity", one_of(4, 8, 20, 1000, edges=(0, 1, -1, "x", 2**30 + 1))),
+    ("bf.* cms.*", "error probability", one_of(0.01, 0.01, 0.1, 0.5, edges=(0, 1, "1e-300", "nan", "x"))),
+    ("bf.* cf.*", "expansion", one_of(0, 1, 2, 3, edges=(-1, "x", 32_769))),
+    ("bf.* cf.*", "iterator", one_of(0, 1, 3, 3, 9, edges=(-1, "x", MAX))),
+    ("bf.* cf.*", "data", one_of("ab", "ab", b"\xff" * 8, edges=("", "x" * 38, "x" * 73))),
+    ("cf.*", "bucketsize maxiterations", one_of(1, 2, 2, 4, 255, edges=(0, "x", 65_536))),
+    ("cms.* topk.*", "width", one_of(4, 4, 4, 50, edges=(0, 1, "x", 2**40, MAX))),
+    ("cms.* topk.*", "depth topk", one_of(3, 3, 3, 1, edges=(0, 40, "x", 2**20, MAX))),
+    ("cms.* topk.*", "increment weight", Values.amount),
+    ("topk.*", "decay", one_of(0.9, 0.5, 1, edges=(0, 2, "5e-324", "x"))),
+    ("tdigest.*", "compression", one_of(1, 2, 10, 100, edges=(0, "x", 100_001, MAX))),
+    ("tdigest.*", "quantile low-quantile high-quantile", one_of(0, 0.1, 0.5, 0.99, 1, edges=(-1, 2, "nan"))),
     ("sort", "destination", _key_of(b"list")),
     ("sort*", "key", either(_key_of(b"list"), _key_of(b"set"), _key_of(b"sorted-set"), Values.key)),
     ("sort*", "by-pattern get-pattern", _sort_pattern),

@@ -22,7 +22,8 @@ SHARED_FAMILIES = {
 }  # fmt: skip
 """The groups of commands that have keys of their own, each with the command that fills a key."""
 MODULE_FAMILIES: dict[str, str] = {
-    # probabilistic types
+    "bloom": "bf.madd", "cuckoo": "cf.insert", "cms": "cms.initbydim", "topk": "topk.reserve",
+    "tdigest": "tdigest.create",
 
     # JSON
 

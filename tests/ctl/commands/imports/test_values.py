@@ -17,6 +17,7 @@ from redis.cluster import RedisCluster
 
 from every_type import contents, fill
 from programs import program
+from transcripts import RECORDINGS, payloads
 from waiting import wait_until
 
 REDIS, VALKEY = "redis-8/redis-server", "valkey-9/valkey-server"
@@ -113,6 +114,25 @@ def test_a_dry_run_lists_what_cannot_be_imported(start: Any, target: Any, others
     assert document["keys"] == 5
     with RedisCluster(host="127.0.0.1", port=target.cluster.nodes[0].port) as client:
         assert sorted(client.scan_iter()) == [b"h", b"k", b"more vectors", b"my array", b"vectors"]
+
+
+def test_values_of_modules_are_imported_backed_up_and_restored(
+    target: Any, others: Any, tmp_path: Path
+) -> None:
+    def filters() -> dict[bytes, bytes]:
+        with RedisCluster(host="127.0.0.1", port=target.cluster.nodes[0].port) as client:
+            return {key: client.dump(key) for key in client.scan_iter()}
+
+    source = str(RECORDINGS / "bloom.rdb")
+    said = others(REDIS)("import", source, "--dry-run")
+    assert "Left out: 1 value of type MBbloomCF, such as 'cf'. The cluster has no such type." in said
+    assert "Left out" not in target("import", source, "--yes")
+    imported = filters()
+    assert imported.keys() == payloads("bloom").keys()
+    target("backup", str(tmp_path / "backup"))
+    target("call", "--node", "primaries", "FLUSHALL")
+    target("restore", str(tmp_path / "backup"), "--yes")
+    assert filters() == imported
 
 
 def test_a_server_that_cannot_make_a_snapshot_is_asked_why(start: Any, target: Any) -> None:

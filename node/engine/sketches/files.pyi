@@ -1,0 +1,1 @@
+"""The probabilistic types in RDB files. Importing this module registers the loaders."""
