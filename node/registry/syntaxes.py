@@ -266,6 +266,8 @@ LINDEX key:k index:i
 LINSERT key:k where=<BEFORE | AFTER> pivot element
 LLEN key:k
 LMOVE source:k destination:k wherefrom=<LEFT | RIGHT> whereto=<LEFT | RIGHT>
+LMOVEM source:k destination:k wherefrom=<LEFT | RIGHT> whereto=<LEFT | RIGHT>
+    [several=(amount=<COUNT count:i | EXACTLY count:i> ordering=<OBO | BULK>)]
 LMPOP numkeys:i key:k... where=<LEFT | RIGHT> [COUNT count:i]
 LOLWUT [VERSION version:i]
 LPOP key:k [count:i]
@@ -329,6 +331,7 @@ SCRIPT|FLUSH [flush-type=<ASYNC | SYNC>]
 SCRIPT|LOAD script
 SCRIPT|SHOW sha1
 SDIFF key:k...
+SDIFFCARD numkeys:i key:k... [LIMIT limit:i]
 SDIFFSTORE destination:k key:k...
 SELECT index:i
 SET key:k value [condition=<NX | XX | IFEQ ifeq-value | IFNE ifne-value | IFDEQ ifdeq-digest:i | IFDNE
@@ -363,6 +366,7 @@ STRLEN key:k
 SUBSCRIBE channel...
 SUBSTR key:k start:i end:i
 SUNION key:k...
+SUNIONCARD numkeys:i key:k... [APPROX] [LIMIT limit:i]
 SUNIONSTORE destination:k key:k...
 SUNSUBSCRIBE [shardchannel...]
 SWAPDB index1:i index2:i
@@ -436,7 +440,7 @@ XLEN key:k
 XNACK key:k group mode=<SILENT | FAIL | FATAL> IDS ids=(numids:i id...) [RETRYCOUNT count:i] [FORCE]
 XPENDING key:k group [filters=([IDLE min-idle-time:i] start end count:i [consumer])]
 XRANGE key:k start end [COUNT count:i]
-XREAD [COUNT count:i] [BLOCK milliseconds:i] STREAMS streams=(key:k... id...)
+XREAD [COUNT count:i] [MAXCOUNT maxcount:i] [BLOCK milliseconds:i] STREAMS streams=(key:k... id...)
 XREADGROUP GROUP group-block=(group consumer) [COUNT count:i] [BLOCK milliseconds:i] [CLAIM min-idle-time:i]
     [NOACK] STREAMS streams=(key:k... id...)
 XREVRANGE key:k end start [COUNT count:i]

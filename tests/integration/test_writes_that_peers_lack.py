@@ -50,6 +50,10 @@ CONVERTED = {
     "hsetex NX": "HSETEX @ NX FIELDS 1 f v",
     "hsetex XX": "HSET @ f v; HSETEX @ XX FIELDS 1 f w",
     "increx": "INCREX @ BYINT 5 EX 1000",
+    "lmovem": (
+        "RPUSH @ a b c d e; LMOVEM @ @to LEFT LEFT COUNT 2 OBO; EXPIRE @ 1000; "
+        "LMOVEM @ @ LEFT LEFT EXACTLY 3 OBO; LMOVEM @to @ RIGHT LEFT COUNT 9 BULK"
+    ),
     "set IFDEQ": f"SET @ ''; SET @ w IFDEQ {DIGEST}",
     "set IFDNE": f"SET @ v; SET @ w IFDNE {DIGEST} EX 1000",
     "set IFNE": "SET @ v; SET @ w IFNE x",

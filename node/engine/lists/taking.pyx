@@ -2,14 +2,17 @@
 """List commands that pop elements from an end, including the blocking ones.
 
 Popping the last element removes the key. LMPOP and the blocking commands are propagated by their effect: as
-LPOP, RPOP, LMOVE or RPOPLPUSH.
+LPOP, RPOP, LMOVE or RPOPLPUSH. LMOVEM, which servers before Redis 8.10 lack, is propagated as a pop and a push.
 
 Source: the pages of these commands; t_list.c of Redis 7.2 for the order of checks.
 """
 
-from libc.stdint cimport int64_t
+from libc.stdint cimport INT32_MAX, int64_t
 
 from node.engine.command cimport engine_handler
+from node.engine.core.buffer cimport Buffer, append, close
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.values cimport big_bytes
 from node.engine.lists.common cimport create_list, drop_if_empty, find_list
 from node.engine.lists.runs cimport Item
 from node.engine.lists.value cimport (
@@ -258,6 +261,106 @@ cdef int brpoplpush(Request request) noexcept nogil:
     return 0
 
 
+# Several elements from one list to another
+
+
+cdef struct Block:  # the elements that LMOVEM moves, in the order in which they are pushed
+    bint from_left, to_left
+    bint keeps_order  # that of the source
+    int count
+    const char** texts
+    size_t* sizes
+    Buffer content
+
+
+cdef void _copy_block(Block* block, const char* record) noexcept nogil:
+    cdef Cursor cursor
+    cdef Item item
+    cdef Py_ssize_t first = 0 if block.from_left else list_length(record) - block.count
+    cdef bint forwards = block.keeps_order != block.to_left
+    cdef int nth = 0
+    block.content = Buffer(NULL, 0, 0)
+    block.texts = <const char**> allocate(block.count * sizeof(char*))
+    block.sizes = <size_t*> allocate(block.count * sizeof(size_t))
+    open_cursor(&cursor, record, first if forwards else first + block.count, block.count)
+    while next_item(&cursor, &item) if forwards else item_before(&cursor, &item):
+        append(&block.content, item.text, item.size)
+        block.sizes[nth] = item.size
+        nth += 1
+    cdef const char* text = block.content.start
+    for nth in range(block.count):
+        block.texts[nth] = text
+        text += block.sizes[nth]
+
+
+cdef void _rewrite_push(Request request, const Key* key, const Block* block) noexcept nogil:
+    cdef int nth
+    request.rewrite(2 + block.count)
+    request.rewrite_arg(b"LPUSH" if block.to_left else b"RPUSH", 5)
+    request.rewrite_arg(key.name, key.size)
+    for nth in range(block.count):
+        request.rewrite_arg(block.texts[nth], block.sizes[nth])
+
+
+cdef void _move_block(Request request, Key* source, Key* target, Block* block) noexcept nogil:
+    """The keys are one struct if they are the same. The reply has the elements in their new order."""
+    cdef int nth, at
+    _copy_block(block, source.record)
+    if source == target and block.count == list_length(source.record):
+        _rewrite_push(request, target, block)  # first, or the pop would remove the key with its expiry time
+        _rewrite_pop(request, source, not block.to_left, block.count)
+    else:
+        _rewrite_pop(request, source, block.from_left, block.count)
+        _rewrite_push(request, target, block)
+    drop_ends(source, &request.db.small, block.count if block.from_left else 0, 0 if block.from_left else block.count)
+    push_items(target, &request.db.small, block.texts, block.sizes, block.count, block.to_left)
+    request.changed(target, c"l", b"lpush" if block.to_left else b"rpush")
+    _taken(request, source, block.from_left)
+    request.reply_length(c"*", block.count)
+    for nth in range(block.count):
+        at = block.count - 1 - nth if block.to_left else nth
+        request.reply_bulk(block.texts[at], block.sizes[at])
+    free(block.texts)
+    free(block.sizes)
+    close(&block.content)
+
+
+cdef int lmovem(Request request) noexcept nogil:
+    cdef Key source, target
+    cdef Block block
+    cdef int64_t count = 1, length
+    cdef bint is_exact = False, is_bulk = True
+    if not _read_side(request, 3, &block.from_left) or not _read_side(request, 4, &block.to_left):
+        return 0
+    if request.argc > 5:
+        if request.argc != 8:
+            return request.reply_syntax_error()
+        is_exact, is_bulk = request.arg_is(5, b"exactly"), request.arg_is(7, b"bulk")
+        if not (is_exact or request.arg_is(5, b"count")) or not (is_bulk or request.arg_is(7, b"obo")):
+            return request.reply_syntax_error()
+        if not parse_integer(request.argv[6], request.sizes[6], &count) or count < 1:
+            return request.reply_error(b"ERR count should be greater than 0")
+    cdef int found = find_list(request, &source, 1)
+    if found != FOUND:
+        return 0 if found == FAILED else request.reply_null_array()
+    if (found := find_list(request, &target, 2)) == FAILED:
+        return 0
+    length = list_length(source.record)
+    if is_exact and length < count:
+        return request.reply_null_array()
+    count = min(count, length)
+    if count > INT32_MAX - 2:
+        return request.reply_error(b"ERR count is too large for one command")
+    if count > 1 and not request.has_memory((big_bytes(source.record) // length + sizeof(Item)) * count):
+        return 0
+    block.count, block.keeps_order = <int> count, is_bulk or block.from_left != block.to_left
+    if found == MISSING:
+        create_list(request, &target)
+        request.find(&source, 1)  # its entry may have moved
+    _move_block(request, &source, &source if source.entry == target.entry else &target, &block)
+    return 0
+
+
 # Command declarations: see node.registry.spec
 
 
@@ -282,6 +385,10 @@ compiled(
     engine_handler(lmove), b"LMOVE",
     "Moves an element from either end of a list to either end of another (or the same) list, and returns it.",
     arity=5, since="6.2.0", flags=WRITE | DENYOOM, keys=MOVES, complexity="O(1)", **OF_LISTS,
+)
+compiled(
+    engine_handler(lmovem), b"LMOVEM", "Moves several elements from either end of a list to either end of another, and returns them.",
+    arity=-5, since="8.10.0", flags=WRITE | DENYOOM, keys=MOVES, complexity="O(M), M: elements moved", **OF_LISTS,
 )
 compiled(
     engine_handler(rpoplpush), b"RPOPLPUSH",

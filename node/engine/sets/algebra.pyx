@@ -24,6 +24,7 @@ from node.engine.sets.value cimport (
     DIGITS_MAX, Cursor, Draft, Member, prefetch_members, draft_member, has_ints, has_member, new_set, next_member, open_cursor,
     set_length, spell,
 )
+from node.engine.strings.hyperloglog cimport REGISTERS, estimate_all, note_element
 
 from node.registry.keyspec import counted_keys, key as key_at, keys
 from node.registry.spec import ACCESS, DENYOOM, OW, READONLY, RO, UPDATE, WRITE, compiled
@@ -148,6 +149,10 @@ cdef int _chosen(const Source* source, Member* members, int count, bint is_there
     return chosen
 
 
+cdef inline bint _wants_more(const Outcome* outcome) noexcept nogil:
+    return not outcome.limit or outcome.count < outcome.limit
+
+
 cdef bint _give(Request request, Outcome* outcome, const Member* members, int count) noexcept nogil:
     """Adds members to the outcome; False when no more are wanted."""
     cdef int nth
@@ -157,7 +162,7 @@ cdef bint _give(Request request, Outcome* outcome, const Member* members, int co
             draft_member(&outcome.draft, &request.db.small, &members[nth])
         else:
             reply_member(request, &members[nth])
-    return not outcome.limit or outcome.count < outcome.limit
+    return _wants_more(outcome)
 
 
 # Members of several sets
@@ -220,14 +225,15 @@ cdef void _unite(Request request, Sources* sources, Outcome* outcome) noexcept n
     largest = &sources.all[sources.count - 1]
     if not largest.size:
         return
-    open_cursor(&cursor, largest.record)
-    count = _next_members(&cursor, members)
-    while count:
-        _give(request, outcome, members, count)
-        count = _next_members(&cursor, members)
+    if outcome.stores or outcome.replies:
+        open_cursor(&cursor, largest.record)
+        while count := _next_members(&cursor, members):
+            _give(request, outcome, members, count)
+    else:
+        outcome.count = largest.size
     for nth in range(sources.count - 1):
         others += sources.all[nth].size
-    if others:
+    if others and _wants_more(outcome):
         _expect_questions(largest, others)
         _add_others(request, sources, outcome)
 
@@ -245,7 +251,7 @@ cdef void _add_others(Request request, Sources* sources, Outcome* outcome) noexc
             continue
         open_cursor(&cursor, sources.all[nth].record)
         count = _next_members(&cursor, members)
-        while count:
+        while count and _wants_more(outcome):
             count = _chosen(&sources.all[last], members, count, False)
             if last > 1:
                 chosen = 0
@@ -258,6 +264,23 @@ cdef void _add_others(Request request, Sources* sources, Outcome* outcome) noexc
             count = _next_members(&cursor, members)
     if last > 1:
         _close_seen(&seen)
+
+
+cdef void _estimate_union(Request _request, Sources* sources, Outcome* outcome) noexcept nogil:
+    """Counts with a HyperLogLog, which needs no memory for the members."""
+    cdef unsigned char[REGISTERS] ranks
+    cdef char[DIGITS_MAX] digits
+    cdef Cursor cursor
+    cdef Member member
+    cdef int nth
+    memset(ranks, 0, REGISTERS)
+    for nth in range(sources.count):
+        if sources.all[nth].size:
+            open_cursor(&cursor, sources.all[nth].record)
+            while next_member(&cursor, &member):
+                spell(&member, digits)
+                note_element(ranks, member.text, member.size)
+    outcome.count = estimate_all(ranks)
 
 
 cdef void _subtract(Request request, Sources* sources, Outcome* outcome) noexcept nogil:
@@ -287,7 +310,7 @@ cdef void _subtract(Request request, Sources* sources, Outcome* outcome) noexcep
             outcome.draft.big = new_set()  # Redis removes members from a copy, which stays a table
     open_cursor(&cursor, first.record)
     count = _next_members(&cursor, members)
-    while count:
+    while count and _wants_more(outcome):
         if asks_each:
             for nth in range(sources.count - 1, 0, -1):  # the largest first
                 count = _chosen(&sources.all[nth], members, count, False)
@@ -395,28 +418,45 @@ cdef int sdiffstore(Request request) noexcept nogil:
     return _store_outcome(request, _subtract, b"sdiffstore")
 
 
-cdef int sintercard(Request request) noexcept nogil:
+cdef int _reply_count(Request request, Operation operation) noexcept nogil:
     cdef Sources sources
     cdef Outcome outcome
     cdef int64_t count
-    cdef int arg
     if not parse_integer(request.argv[1], request.sizes[1], &count) or count < 1:
         return request.reply_error(b"ERR numkeys should be greater than 0")
     if count > request.argc - 2:
         return request.reply_error(b"ERR Number of keys can't be greater than number of args")
     outcome.stores, outcome.replies, outcome.count, outcome.limit = False, False, 0, 0
-    for arg in range(2 + <int> count, request.argc, 2):
+    cdef int arg = 2 + <int> count
+    while arg < request.argc:
+        if operation in (_unite, _estimate_union) and request.arg_is(arg, b"approx"):
+            operation = _estimate_union
+            arg += 1
+            continue
         if arg + 1 == request.argc or not request.arg_is(arg, b"limit"):
             return request.reply_syntax_error()
         if not parse_integer(request.argv[arg + 1], request.sizes[arg + 1], &outcome.limit) or outcome.limit < 0:
             return request.reply_error(b"ERR LIMIT can't be negative")
+        arg += 2
     if _read_sources(request, &sources, 2, <int> count):
-        _intersect(request, &sources, &outcome)
+        operation(request, &sources, &outcome)
         if outcome.limit:
             outcome.count = min(outcome.count, outcome.limit)
         request.reply_integer(outcome.count)
     _close(&sources)
     return 0
+
+
+cdef int sintercard(Request request) noexcept nogil:
+    return _reply_count(request, _intersect)
+
+
+cdef int sunioncard(Request request) noexcept nogil:
+    return _reply_count(request, _unite)
+
+
+cdef int sdiffcard(Request request) noexcept nogil:
+    return _reply_count(request, _subtract)
 
 
 # Command declarations: see node.registry.spec
@@ -458,4 +498,12 @@ compiled(
 compiled(
     engine_handler(sintercard), b"SINTERCARD", "Counts the members that several sets have in common, up to an optional limit.",
     arity=-3, since="7.0.0", flags=READONLY, keys=[counted_keys(1, RO | ACCESS)], complexity=INTERSECTION, **OF_SETS,
+)
+compiled(
+    engine_handler(sunioncard), b"SUNIONCARD", "Counts or estimates the members of a union of sets, up to an optional limit.",
+    arity=-3, since="8.10.0", flags=READONLY, keys=[counted_keys(1, RO | ACCESS)], complexity=TOTAL, **OF_SETS,
+)
+compiled(
+    engine_handler(sdiffcard), b"SDIFFCARD", "Counts the members of the first set that are in no other, up to an optional limit.",
+    arity=-3, since="8.10.0", flags=READONLY, keys=[counted_keys(1, RO | ACCESS)], complexity=TOTAL, **OF_SETS,
 )

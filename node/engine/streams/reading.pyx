@@ -46,7 +46,8 @@ cdef struct Reading:  # the parsed arguments
     int streams
     int group  # index of the group name, which the consumer name follows; 0 without GROUP
     bint waits, without_ack
-    int64_t most
+    int64_t most  # of each stream
+    int64_t total_most  # of all streams together
     int64_t claimed_ms  # CLAIM's minimum idle time; NOT_CLAIMED without CLAIM
 
 
@@ -64,6 +65,7 @@ cdef bint _read_args(Request request, Reading* asked, bint of_group) noexcept no
     """Parses the arguments; False if the request is refused."""
     cdef int arg = 1, left
     asked.first = asked.group = 0
+    asked.total_most = INT64_MAX
     asked.waits, asked.without_ack, asked.most, asked.claimed_ms = False, False, INT64_MAX, NOT_CLAIMED
     while arg < request.argc and not asked.first:
         left = request.argc - arg - 1
@@ -76,6 +78,12 @@ cdef bint _read_args(Request request, Reading* asked, bint of_group) noexcept no
             arg += 1
             if not request.integer(arg, &asked.most):
                 return False
+        elif left and not of_group and request.arg_is(arg, b"maxcount"):
+            arg += 1
+            if not request.integer(arg, &asked.total_most):
+                return False
+            if asked.total_most < 1:
+                return request.reply_error(b"ERR MAXCOUNT must be a positive integer")
         elif left and request.arg_is(arg, b"streams"):
             asked.first, asked.streams = arg + 1, left // 2
             if left & 1:
@@ -108,6 +116,8 @@ cdef bint _read_args(Request request, Reading* asked, bint of_group) noexcept no
         request.reply_syntax_error()
     elif of_group and not asked.group:
         request.reply_error(b"ERR Missing GROUP option for XREADGROUP")
+    elif asked.total_most < asked.most < INT64_MAX:
+        request.reply_error(b"ERR MAXCOUNT must be greater than or equal to COUNT")
     if asked.most <= 0:
         asked.most = INT64_MAX
     return not request.error.size
@@ -147,7 +157,7 @@ cdef void _wait(Request request, const Reading* asked) noexcept nogil:
     cdef bint is_limited = asked.most != INT64_MAX, claims = asked.claimed_ms != NOT_CLAIMED
     request.wait_with(
         4 + 2 * asked.streams + (3 if asked.group else 0) + (2 if claims else 0) + (2 if is_limited else 0)
-        + asked.without_ack
+        + (2 if asked.total_most != INT64_MAX else 0) + asked.without_ack
     )
     if asked.group:
         rewrite_text(request, b"XREADGROUP")
@@ -162,6 +172,9 @@ cdef void _wait(Request request, const Reading* asked) noexcept nogil:
     if is_limited:
         rewrite_text(request, b"COUNT")
         rewrite_integer(request, asked.most)
+    if asked.total_most != INT64_MAX:
+        rewrite_text(request, b"MAXCOUNT")
+        rewrite_integer(request, asked.total_most)
     if asked.without_ack:
         rewrite_text(request, b"NOACK")
     rewrite_text(request, b"BLOCK")
@@ -227,12 +240,20 @@ cdef int xread(Request request) noexcept nogil:
         if asked.waits:
             _wait(request, &asked)
         return request.reply_null_array()
-    _begin_streams(request, streams)
+    cdef size_t start = request.out_bytes
+    cdef int64_t left = asked.total_most
+    cdef bint may_stop = streams > 1 and left != INT64_MAX
+    if not may_stop:
+        _begin_streams(request, streams)
+    streams = 0
     for arg in range(asked.first, asked.first + asked.streams):
-        if _find_news(request, &asked, arg, &key, &position) == FOUND:
+        if left and _find_news(request, &asked, arg, &key, &position) == FOUND:
             _begin_stream(request, &key)
             open_cursor(&cursor, stream_of(key.record), position + 1)
-            reply_entries(request, &cursor, LAST_ID, asked.most)
+            left -= reply_entries(request, &cursor, LAST_ID, min(asked.most, left))
+            streams += 1
+    if may_stop:
+        request.put_head(start, c"*" if request.version == 2 else c"%", streams)
     return 0
 
 

@@ -57,7 +57,6 @@ cdef enum:
     DENSE = 0
     SPARSE = 1
 
-    REGISTERS = 16384
     DENSE_BYTES = HEADER_BYTES + REGISTERS * 6 // 8
     EMPTY_BYTES = HEADER_BYTES + 2
     INDEX_BITS = 14
@@ -322,6 +321,12 @@ cdef int _position(const char* text, size_t size, int* rank) noexcept nogil:
     return hashed & (REGISTERS - 1)
 
 
+cdef void note_element(unsigned char* ranks, const char* text, size_t size) noexcept nogil:
+    cdef int rank
+    cdef int index = _position(text, size, &rank)
+    ranks[index] = max(<int> ranks[index], rank)
+
+
 cdef bint _raise_dense(char* dense, int index, int rank) noexcept nogil:
     """Raises a register to at least `rank`; False if it already was that high."""
     cdef unsigned char* data = <unsigned char*> dense + HEADER_BYTES + index * 6 // 8
@@ -442,7 +447,7 @@ cdef int64_t _estimate_by_ranks(const int* counts) noexcept nogil:
     return _estimate(weight, counts[0])
 
 
-cdef int64_t _estimate_all(const unsigned char* ranks) noexcept nogil:
+cdef int64_t estimate_all(const unsigned char* ranks) noexcept nogil:
     """Like `_estimate`, from all registers, one byte each."""
     cdef int[64] counts
     cdef int nth, zeros
@@ -462,7 +467,7 @@ cdef bint _count(const Text* text, int64_t* count) noexcept nogil:
     cdef Runs runs
     if _is_dense(text):
         _unpack(text, ranks)
-        count[0] = _estimate_all(ranks)
+        count[0] = estimate_all(ranks)
         return True
     memset(counts, 0, sizeof(counts))
     _open_runs(&runs, text)
@@ -483,7 +488,7 @@ cdef int pfcount(Request request) noexcept nogil:
         if _unite(request, 1, &united):
             if united.is_dense:
                 shoal_unpack(<const unsigned char*> united.dense + HEADER_BYTES, united.ranks)
-            request.reply_integer(_estimate_all(united.ranks))
+            request.reply_integer(estimate_all(united.ranks))
         return 0
     found = _read(request, &key, 1, &text)
     if found == FAILED:
@@ -710,7 +715,7 @@ cdef int pfselftest(Request request) noexcept nogil:
         text.start, text.size = sparse.start, sparse.size
         if not _unpack(&text, others) or memcmp(ranks, others, REGISTERS):
             request.reply_error(b"TESTFAILED dense/sparse disagree")
-        elif fabs(<double> (_estimate_all(ranks) - nth)) > max(1.0, 0.05 * nth):  # six standard errors
+        elif fabs(<double> (estimate_all(ranks) - nth)) > max(1.0, 0.05 * nth):  # six standard errors
             request.reply_error(b"TESTFAILED Too big error")
     close(&sparse)
     return request.reply(b"+OK\r\n", 5)

@@ -31,6 +31,8 @@ DELIBERATE |= {
     (name, "key_specs"): "in Redis even who only reads must be allowed to write" for name in _VECTORS
 }
 """(command, field) → why it differs here."""
+OF_REDIS_8_10 = {"lmovem", "sdiffcard", "sunioncard"}
+"""Newer than the reference."""
 
 
 def _recorded() -> dict[str, dict[str, Any]]:
@@ -92,7 +94,7 @@ def _theirs(entry: dict[str, Any]) -> dict[str, Any]:
     return found
 
 
-@pytest.mark.parametrize("name", sorted(TABLE.keys() - module_commands().keys()))
+@pytest.mark.parametrize("name", sorted(TABLE.keys() - module_commands().keys() - OF_REDIS_8_10))
 def test_declaration_is_the_recorded_one(name):
     assert name in RECORDED, "the reference has no such command"
     ours, theirs = _ours(TABLE[name]), _theirs(RECORDED[name])

@@ -150,6 +150,7 @@ _BY_NAME: list[tuple[str, str, Source]] = [
     ("*", "unix-time-seconds", Values.unix_time_s),
     ("*", "unix-time-milliseconds", Values.unix_time_ms),
     ("b*", "timeout", Values.timeout_s),
+    ("xread", "maxcount", Values.amount),
     ("lrem", "count", Values.integer),
     ("*", "index start stop end rank", Values.index),
     (

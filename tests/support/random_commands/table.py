@@ -38,14 +38,18 @@ _MOVED = {
     SERVER: "object|help wait waitaof xgroup|help xinfo|help",
 }
 
-ONLY_VALKEY = {
+NOT_IN_REDIS = {
     "delifeq": (),
     "geosearch": ("polygon",),
     "geosearchstore": ("polygon",),
     "hsetex": ("key-condition",),
+    "lmovem": (),
+    "sdiffcard": (),
+    "sunioncard": (),
+    "xread": ("maxcount",),
     "zscan": ("noscores",),
 }
-"""Data commands that Redis lacks, or their arguments that it lacks."""
+"""Data commands that Redis 8.8 lacks, or their arguments that it lacks."""
 
 
 class Command(NamedTuple):
@@ -81,7 +85,7 @@ def commands(for_redis: bool) -> dict[str, Command]:
     found = {}
     for spec in DECLARED:
         title = spec.name.decode().lower()
-        left_out = ONLY_VALKEY.get(title) if for_redis else None
+        left_out = NOT_IN_REDIS.get(title) if for_redis else None
         if spec.handler is None or spec.module or left_out == () or title in NOT_SENT:
             continue
         if for_redis and title in module_commands():
