@@ -35,7 +35,7 @@ cdef class Logins:
             self.login_failed(client, name, command)
             return False
         self.become(client, user, True)
-        if client.proxy is not None:
+        if client.db.readable is not None:  # in a cluster, the node may have to ask others for the client
             client.secret = password
         if not user.no_password:
             client.password = matching[0]  # one object for all its clients

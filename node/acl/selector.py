@@ -109,6 +109,14 @@ class Selector:
     def _allows_channel(self, channel: bytes, use: ChannelUse) -> bool:
         return allows_channel(self.channels, channel, use.is_pattern)
 
+    def reads_key(self, name: bytes, database: int, key: bytes) -> bool:
+        """Whether command `name` may read a key that it does not name."""
+        return (
+            self.commands.allows_named(name)
+            and (self.databases is None or database in self.databases)
+            and (self.all_keys or self._allows_key(key, Access.READ.value))
+        )
+
     def reads_every_key(self, name: bytes) -> bool:
         """Whether command `name` may read every key of the selector's databases."""
         return self.commands.allows_named(name) and (

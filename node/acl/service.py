@@ -253,6 +253,10 @@ class Acl(Logins):
         what = argv[at] if at else command.title
         return Denial(reason, what, user.name, command.title)
 
+    def may_read(self, client: Client, name: bytes, key: bytes) -> bool:
+        """Whether the client's command `name` may read a key that it has found by itself."""
+        return any(each.reads_key(name, client.db.index, key) for each in self._user_of(client).selectors)
+
     def refusal(self, client: Client, command: Command, argv: list[bytes]) -> bytes | None:
         """The error text for a denied request, or None. Adds the denial to the ACL log."""
         denial = self.check_and_log(client, command, argv, _context(client))

@@ -77,6 +77,7 @@ from node.persistence.loading import Loading
 from node.persistence.reload import Reload
 from node.persistence.saving import Saving
 from node.persistence.snapshot import Snapshots, StreamPosition
+from node.proxy.spanning import SpanningQueries
 from node.replication.service import Replication
 from node.replication.stream import Stream
 from node.scripting.service import Scripting
@@ -88,6 +89,8 @@ from node.server.shutdown import Lifecycle
 from node.tls.contexts import Tls
 
 if TYPE_CHECKING:
+    import trio
+
     from node.proxy.service import Proxy
     from node.sentinel.service import Sentinels
     from node.slot_migration.service import Migrations
@@ -297,6 +300,10 @@ class Parts:
         if self.cluster is not None:
             self.migrations = self._make_migrations(self.cluster)
         self.searches = Searches(self.config, self.clients, self.loop.end_turn)
+        core = None if self.cluster is None else self.cluster.core
+        self.spanning = SpanningQueries(
+            self.config, self.clients, core, self._started_proxy, self.loop.end_turn
+        )
         self.moving = self._make_moving()
         self.cluster_access = ClusterAccess(
             self.config, self.cluster, self.migrations, host, lambda: StateFlag.LOADING in self.server_state
@@ -394,15 +401,23 @@ class Parts:
         )
         has_proxy = config[directives.CLUSTER_PROXY_PORT] or config[directives.CLUSTER_PROXY_TLS_PORT]
         self.proxy = self._make_proxy(self.cluster) if has_proxy and self.cluster is not None else None
+        if self.proxy is not None:
+            self.server.add_proxy_ports(self.proxy.adopt)
 
     def _make_proxy(self, cluster: Cluster) -> Proxy:
-        from node.proxy.service import Proxy  # only a node with a proxy port loads it
+        from node.proxy.service import Proxy  # only a node that needs links loads it
 
-        proxy = Proxy(
+        return Proxy(
             self.config, self.loop, self.clients, self.admission, self.tls, self.faults, cluster, self.table
         )
-        self.server.add_proxy_ports(proxy.adopt)
-        return proxy
+
+    def _started_proxy(self, nursery: trio.Nursery) -> Proxy:
+        """A node without a proxy port gets one for its links, at its first query of the whole cluster."""
+        if self.proxy is None:
+            assert self.cluster is not None
+            self.proxy = self._make_proxy(self.cluster)
+            nursery.start_soon(self.proxy.run, lambda _has_owners: None)
+        return self.proxy
 
     def _make_sentinels(self, lines: Sequence[Line]) -> Sentinels:
         """`lines` are the configuration lines that start with `sentinel`. Raises ConfigFileError."""
@@ -420,6 +435,7 @@ class Parts:
             self.moving,
             self.loads,
             self.searches,
+            self.spanning,
             self.replication,
             self.replication.primary,
             self.aof,

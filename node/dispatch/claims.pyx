@@ -23,6 +23,7 @@ from node.dispatch.propagation cimport Sink
 from node.dispatch.slot_locks cimport give_token, lock_slots, locks_of, prefetch_lock, take_token, try_slot, unlock_slots
 from node.dispatch.watches cimport watched_slot
 from node.engine.core.buffer cimport append, clear, close
+from node.engine.timeseries.value cimport rules_cross_slots
 from node.registry.command cimport ADMIN, EXEC, READONLY
 
 cdef enum:
@@ -89,9 +90,9 @@ cdef class Claims:
         if is_queued and not (self._is_clustered and call.key_count and bytes_in(call.client.served)[call.slot] != SERVED):
             return GRANTED  # queueing touches no key, but routing does if the slot is being moved
         if call.command.identity == EXEC and call.client.transaction != NULL:
-            return self._claim_transaction(call)
+            return self._claim_transaction(call) or (COMMAND if _has_far_rules(self) else GRANTED)
         if call.command.runs_script and not is_queued:
-            return self._claim_script(call)
+            return self._claim_script(call) or (SCRIPT if _has_far_rules(self) else GRANTED)
         if not call.key_count:
             return GRANTED if call.command.engine_handler == NULL else COMMAND
         clear(&self._wanted)
@@ -172,11 +173,12 @@ cdef class Claims:
         """False if the script must run alone from now on. Only the holder of the token waits for slots."""
         if not _runs_in_unit(call):
             return False
-        if self.try_keys(call):
-            return True
-        if self.thread.has_pushed:  # a client could react to the message before the script has locked the rest
-            return False
-        return self.locks.has_token and lock_slots(self.locks, <int*> self._wanted.start, self._wanted.size // sizeof(int))
+        if not self.try_keys(call):
+            if self.thread.has_pushed:  # a client could react to the message before the script has locked the rest
+                return False
+            if not self.locks.has_token or not lock_slots(self.locks, <int*> self._wanted.start, self._wanted.size // sizeof(int)):
+                return False
+        return not (self.locks.has_token and _has_far_rules(self))
 
     cdef int release(self) except -1 nogil:
         """Unlocks all slots."""
@@ -208,6 +210,11 @@ cdef int add_to_claim(Transaction* transaction, Call call) except -1 nogil:
     else:
         transaction.runs_alone = True
     return 0
+
+
+cdef inline bint _has_far_rules(Claims claims) noexcept nogil:
+    """Whether a command on a time series may reach another slot. Ask with the slots locked: RENAME can make it so."""
+    return rules_cross_slots() and not claims._is_clustered
 
 
 cdef inline bint _is_in_batch(Call call) noexcept nogil:

@@ -31,7 +31,7 @@ CONNECT_TIMEOUT_S = 2.0
 IDLE_MS = 60_000
 GREETING = command([b"HELLO"])  # every user may send it, and it changes nothing
 _NAME = b"shoal-proxy"
-_NO_PASSWORD = b"-NOAUTH Other nodes cannot check your certificate: on a proxy port, log in with AUTH\r\n"
+_NO_PASSWORD = b"-NOAUTH Other nodes cannot check your certificate: log in with AUTH\r\n"
 
 
 class NoLinkError(Exception):

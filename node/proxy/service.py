@@ -15,7 +15,9 @@ from node.config.config import Config
 from node.net.accepting import Admission
 from node.net.loop import EventLoop
 from node.observe.info import Of, Size, Sources
+from node.proxy import gathering
 from node.proxy.commands import route_of
+from node.proxy.courier import Courier
 from node.proxy.pool import Links, Login, Pool, PoolLink
 from node.proxy.session import Session, SessionDeps
 from node.proxy.topology import Topology
@@ -59,6 +61,12 @@ class Proxy:
     def adopt(self, client: Client) -> None:
         """For a new client of a proxy port."""
         client.proxy = Session(client, self._deps)
+
+    def seen_by(self, client: Client) -> gathering.Cluster:
+        """For reads on behalf of a client of any port."""
+        pool = self._shared_pool(Login.of(client)._replace(tracking=()))
+        courier = Courier(self._deps.config, self._topology, client)
+        return gathering.Cluster(courier, pool, self._topology, client.reply, is_write=False)
 
     def _removed(self, client: Client) -> None:
         if isinstance(client, PoolLink):

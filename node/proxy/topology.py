@@ -75,6 +75,11 @@ class Topology(Owners):
     def _addresses_of(self, members: list[Member]) -> list[Address]:
         return [address for address in map(self._address_of, members) if address is not None]
 
+    def address_of_node(self, node_id: str) -> Address | None:
+        """None if it cannot be reached."""
+        member = self._core.state.members.get(node_id)
+        return None if member is None else self._address_of(member)
+
     def named(self, host: str, port: int) -> Address | None:
         """The node that a redirect means, perhaps by its outside name; None if that is unclear."""
         found = [

@@ -18,6 +18,7 @@ from node.engine.keyspace.slots cimport Slots, table_at
 from node.engine.keyspace.use_clock cimport UseClock
 from node.engine.core.buffer cimport Buffer, close
 from node.engine.files.reading cimport Input, has, read_length, read_string, read_time
+from node.engine.timeseries.value cimport stored_as
 from node.engine.files.value cimport Content, close_loaded, code_of, drop_content, is_known, load_value
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.core.records cimport HAS_LRU, new_record, write_lru
@@ -65,6 +66,7 @@ cdef bint _store(Table* table, Text* key, uint64_t hashed, const Content* conten
     if lru:
         write_lru(record, lru)
     insert(table, record, hashed)
+    stored_as(record)
     return True
 
 

@@ -14,7 +14,7 @@ from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer
 
 from node.registry.keyspec import Index, KeyNum, Unknown
-from node.registry.spec import Flag
+from node.registry.spec import SPANNING, Flag
 
 cdef dict _IDENTITIES = {
     b"PING": PING, b"MULTI": MULTI, b"EXEC": EXEC, b"SELECT": SELECT, b"CLIENT": CLIENT, b"MOVE": MOVE_OR_COPY,
@@ -24,7 +24,7 @@ cdef tuple _RUN_ALONE = (
     b"RESTORE", b"RESTORE-ASKING",  # they may leave their work to Python
     b"OBJECT|IDLETIME",  # its first call makes the node record the use of keys
 )
-cdef tuple _OF_DATABASE = (b"DBSIZE", b"FLUSHDB", b"KEYS", b"RANDOMKEY", b"SCAN")
+cdef tuple _OF_DATABASE = (b"DBSIZE", b"FLUSHDB", b"KEYS", b"RANDOMKEY", b"SCAN", *SPANNING)
 cdef Request _examined = Request()
 
 

@@ -14,7 +14,7 @@ from node.registry.built_in_modules import module_of
 from node.registry.command import Command
 from node.registry.keyspec import KeyFlag, KeySpec, legacy_range
 from node.registry.registry import Table, all_flags, describe_begin, describe_find
-from node.registry.spec import flag_names
+from node.registry.spec import SPANNING, flag_names
 from node.registry.syntax import Argument
 from node.registry.syntaxes import arguments_of
 from node.resp.encode import Encoder, array, bulk, bulks, integer, simple
@@ -33,7 +33,8 @@ def command_info(command: Command, encoder: Encoder) -> bytes:
 
 
 def _info_pieces(command: Command, encoder: Encoder) -> Iterator[bytes]:
-    first, last, step = legacy_range(command.spec.keys)
+    # redis-py's cluster client refuses a command without keys. Given a position, it chooses a node by that.
+    first, last, step = (1, 1, 1) if command.name in SPANNING else legacy_range(command.spec.keys)
     spec = command.spec
     yield b"".join(
         [

@@ -76,6 +76,8 @@ VARIABLE_FLAGS = KeyFlag.VARIABLE_FLAGS
 Handler = Callable[..., Any]
 HandlerT = TypeVar("HandlerT", bound=Handler)
 
+SPANNING = (b"TS.QUERYINDEX", b"TS.MGET", b"TS.MRANGE", b"TS.MREVRANGE")
+"""Queries without keys that any node answers for the whole cluster: see `node.proxy.spanning`."""
 
 _AT_ONCE = frozenset((b"EXEC", b"DISCARD", b"MULTI", b"WATCH", b"QUIT", b"RESET"))
 """Not queued inside a transaction."""

@@ -393,6 +393,54 @@ TOPK.QUERY key:k item...
 TOPK.RESERVE key:k topk:i [shape=(width:i depth:i decay:d)]
 TOUCH key:k...
 TRIMSLOTS RANGES ranges=(numranges:i slots=(startslot:i endslot:i)...)
+TS.ADD key:k timestamp sample:d [RETENTION retention-period:i] [ENCODING enc=<COMPRESSED | UNCOMPRESSED>]
+    [CHUNK_SIZE chunk-size:i] [DUPLICATE_POLICY policy=<BLOCK | FIRST | LAST | MIN | MAX | SUM>]
+    [ON_DUPLICATE override=<BLOCK | FIRST | LAST | MIN | MAX | SUM>]
+    [IGNORE ignore=(max-time-diff:i max-value-diff:d)] [LABELS labels=(label label-value)...]
+TS.ALTER key:k [RETENTION retention-period:i]
+    [CHUNK_SIZE chunk-size:i] [DUPLICATE_POLICY policy=<BLOCK | FIRST | LAST | MIN | MAX | SUM>]
+    [IGNORE ignore=(max-time-diff:i max-value-diff:d)] [LABELS labels=(label label-value)...]
+TS.CREATE key:k [RETENTION retention-period:i] [ENCODING enc=<COMPRESSED | UNCOMPRESSED>]
+    [CHUNK_SIZE chunk-size:i] [DUPLICATE_POLICY policy=<BLOCK | FIRST | LAST | MIN | MAX | SUM>]
+    [IGNORE ignore=(max-time-diff:i max-value-diff:d)] [LABELS labels=(label label-value)...]
+TS.CREATERULE source:k destination:k
+    AGGREGATION aggregator=<AVG | SUM | MIN | MAX | RANGE | COUNT | FIRST | LAST
+    | 'STD.P' | 'STD.S' | 'VAR.P' | 'VAR.S' | TWA | COUNTNAN | COUNTALL> bucket-duration:i [alignment:i]
+TS.DECRBY key:k subtrahend:d [TIMESTAMP timestamp]
+    [RETENTION retention-period:i] [ENCODING enc=<COMPRESSED | UNCOMPRESSED>]
+    [CHUNK_SIZE chunk-size:i] [DUPLICATE_POLICY policy=<BLOCK | FIRST | LAST | MIN | MAX | SUM>]
+    [IGNORE ignore=(max-time-diff:i max-value-diff:d)] [LABELS labels=(label label-value)...]
+TS.DEL key:k from-timestamp to-timestamp
+TS.DELETERULE source:k destination:k
+TS.GET key:k [LATEST]
+TS.INCRBY key:k addend:d [TIMESTAMP timestamp]
+    [RETENTION retention-period:i] [ENCODING enc=<COMPRESSED | UNCOMPRESSED>]
+    [CHUNK_SIZE chunk-size:i] [DUPLICATE_POLICY policy=<BLOCK | FIRST | LAST | MIN | MAX | SUM>]
+    [IGNORE ignore=(max-time-diff:i max-value-diff:d)] [LABELS labels=(label label-value)...]
+TS.INFO key:k [DEBUG]
+TS.MADD samples=(key:k timestamp sample:d)...
+TS.MGET [LATEST] [labels=<WITHLABELS | SELECTED_LABELS label...>] FILTER label-filter...
+TS.MRANGE from-timestamp to-timestamp [LATEST] [FILTER_BY_TS timestamp:i...]
+    [FILTER_BY_VALUE values=(min-value:d max-value:d)] [COUNT count:i]
+    [aggregation=([ALIGN align] AGGREGATION aggregators bucket-duration:i
+    [BUCKETTIMESTAMP bucket-timestamp=<START | MID | END>] [EMPTY])]
+    [labels=<WITHLABELS | SELECTED_LABELS label...>] FILTER label-filter...
+    [group=(GROUPBY label REDUCE reducer)]
+TS.MREVRANGE from-timestamp to-timestamp [LATEST] [FILTER_BY_TS timestamp:i...]
+    [FILTER_BY_VALUE values=(min-value:d max-value:d)] [COUNT count:i]
+    [aggregation=([ALIGN align] AGGREGATION aggregators bucket-duration:i
+    [BUCKETTIMESTAMP bucket-timestamp=<START | MID | END>] [EMPTY])]
+    [labels=<WITHLABELS | SELECTED_LABELS label...>] FILTER label-filter...
+    [group=(GROUPBY label REDUCE reducer)]
+TS.QUERYINDEX label-filter...
+TS.RANGE key:k from-timestamp to-timestamp [LATEST] [FILTER_BY_TS timestamp:i...]
+    [FILTER_BY_VALUE values=(min-value:d max-value:d)] [COUNT count:i]
+    [aggregation=([ALIGN align] AGGREGATION aggregators bucket-duration:i
+    [BUCKETTIMESTAMP bucket-timestamp=<START | MID | END>] [EMPTY])]
+TS.REVRANGE key:k from-timestamp to-timestamp [LATEST] [FILTER_BY_TS timestamp:i...]
+    [FILTER_BY_VALUE values=(min-value:d max-value:d)] [COUNT count:i]
+    [aggregation=([ALIGN align] AGGREGATION aggregators bucket-duration:i
+    [BUCKETTIMESTAMP bucket-timestamp=<START | MID | END>] [EMPTY])]
 TTL key:k
 TYPE key:k
 UNLINK key:k...

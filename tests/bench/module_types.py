@@ -104,6 +104,44 @@ CASES = [
 # Time series
 
 
+def _gauge(number: int) -> Request:
+    """A temperature, in tenths of a degree, that changes in two seconds of five."""
+    return "TS.ADD", "k", 1_700_000_000_000 + 1000 * number, 20 + number * 2 // 5 * 7 % 23 / 10
+
+
+def _labelled(number: int) -> Request:
+    return "TS.ADD", f"sensor:{number}", 1000, 20.5, "LABELS", "room", number % 50, "kind", "temp"
+
+
+_GAUGE = _after(("TS.CREATE", "k"), _gauge)
+CASES += [
+    Case("TS.ADD, a gauge each second", Recorded(2.18, 3.6), _gauge),
+    Case("TS.GET", Recorded(2.96), lambda _: ("TS.GET", "k"), before=_GAUGE),
+    Case(
+        "TS.RANGE, 1,000 samples",
+        Recorded(1381.02),
+        lambda n: ("TS.RANGE", "k", _gauge(97 * n)[2], _gauge(97 * n + 999)[2]),
+        1000,
+        _GAUGE,
+    ),
+    Case(
+        "TS.RANGE, avg of 100,000 in 100 buckets",
+        Recorded(2342.07),
+        lambda _: ("TS.RANGE", "k", "-", "+", "AGGREGATION", "avg", 1_000_000),
+        200,
+        _GAUGE,
+    ),
+    Case("TS.ADD, a new series with 2 labels", Recorded(14.82, 5105.8), _labelled, 5000),
+    Case(
+        "TS.MGET, 100 of 5,000 series",
+        Recorded(631.48),
+        lambda n: ("TS.MGET", "FILTER", f"room={n % 50}"),
+        1000,
+        lambda: [_labelled(number) for number in range(5000)],
+    ),
+]
+
+
 # Measuring
 
 

@@ -345,3 +345,15 @@ def test_similar_items(redis: RedisCluster) -> None:
     assert films.like_item("The Terminator", count=1)[0][0] == "Terminator 2"
     assert [films.remove("Amadeus"), films.remove("Amadeus")] == [True, False]
     assert len(films.like(module.embed("x"))) == 4
+
+
+def test_sensor_readings(redis: RedisCluster) -> None:
+    module = recipe("sensor_readings")
+    sensors, hour_ms = module.Sensors(redis, "test"), module.HOUR_MS
+    for sensor, room, value in (("window", "hall", 18), ("door", "hall", 20), ("oven", "kitchen", 40)):
+        sensors.install(sensor, room)
+        sensors.record(sensor, 0, value)
+    sensors.record("window", hour_ms, 19)
+    assert sensors.warmest_hours("hall") == {0: 20, hour_ms: 19}
+    sensors.record("window", 1, 24)
+    assert sensors.warmest_hours("hall") == {0: 21, hour_ms: 19}

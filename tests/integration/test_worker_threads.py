@@ -365,3 +365,38 @@ def test_a_client_that_has_ended_its_input_is_served_however_long_it_waits(shoal
     waiting.socket.shutdown(socket.SHUT_WR)
     assert waiting.reply() == 1
     assert waiting.socket.recv(1) == b""
+
+
+def test_a_compaction_rule_reaches_a_target_in_another_slot(node):
+    """From single requests, transactions and scripts, while other clients change and rename the target."""
+    client = node.connect()
+    for key in ("source", "target"):
+        client.call("TS.CREATE", key, "CHUNK_SIZE", 48)
+    client.call("TS.CREATERULE", "source", "target", "AGGREGATION", "count", 3)
+    script = "return redis.call('TS.ADD', KEYS[1], ARGV[1], 1)"
+
+    def add(times, wrapped):
+        adder = node.connect()
+        for time in times:
+            requests = wrapped(time)
+            adder.send(pack(*requests))
+            assert [adder.reply() for _ in requests][-1] in (time, [time])
+
+    def disturb():
+        other = node.connect()
+        for time in range(200):
+            other.call("TS.ADD", "target", 10_000 + time, 0)
+            other.call("RENAME", "target", "moved")
+            other.call("TS.RANGE", "moved", "-", "+")
+            other.call("RENAME", "moved", "target")
+
+    ways = (
+        lambda time: [("TS.ADD", "source", time, 1)],
+        lambda time: [("MULTI",), ("TS.ADD", "source", time, 1), ("EXEC",)],
+        lambda time: [("EVAL", script, 1, "source", time)],
+    )
+    with ThreadPoolExecutor(4) as pool:
+        running = [pool.submit(add, range(first, 603, 3), way) for first, way in enumerate(ways)]
+        for each in (*running, pool.submit(disturb)):
+            each.result()
+    assert client.call("TS.RANGE", "target", 0, 9999) == [[time, b"3"] for time in range(0, 600, 3)]

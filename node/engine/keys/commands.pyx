@@ -14,6 +14,7 @@ from node.engine.core.lazyfree cimport DELETED, UNLINKED, because
 from node.engine.keys.value cimport adopt, encoding_of
 from node.engine.core.records cimport lru_of
 from node.engine.request cimport FAILED, Key, Request
+from node.engine.timeseries.rules cimport leaves_to_main, rename_links
 from node.engine.core.values cimport big_bytes, type_name
 
 from node.registry.keyspec import key as key_at, keys
@@ -109,10 +110,12 @@ cdef int freq(Request request) noexcept nogil:
 
 
 cdef int _rename(Request request, bint replace) noexcept nogil:
-    """Returns whether the key was renamed, or FAILED if it does not exist."""
+    """Returns whether the key was renamed, or FAILED if the handler has nothing to reply."""
     cdef Key source, target
     cdef const char* type_before
     cdef bint is_there
+    if leaves_to_main(request, 1):
+        return FAILED
     if not request.find(&source, 1):
         request.reply_error(b"ERR no such key")
         return FAILED
@@ -122,6 +125,7 @@ cdef int _rename(Request request, bint replace) noexcept nogil:
     type_before = request.type_before(&target)
     if is_there:
         request.drop(&target)  # so that notifications report the key as new
+    rename_links(request, source.record, &target)
     adopt(request, &target, source.record, False)
     request.find(&source, 1)
     request.drop(&source)

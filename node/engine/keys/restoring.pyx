@@ -35,6 +35,7 @@ from node.engine.core.records cimport (
 )
 from node.engine.request cimport Key, Request
 from node.engine.strings.big cimport new_string
+from node.engine.timeseries.value cimport stored_as
 from node.engine.core.values cimport FOR_ALL, Held, Loaded, Saving, part_due_ms
 
 from node.registry.keyspec import key as key_at
@@ -126,6 +127,7 @@ cdef bint _load(Request request, Loaded* value, Content* content) noexcept nogil
 
 cdef void _put(Request request, Key* key, const Content* content, int64_t due_ms) noexcept nogil:
     request.put(key, content.kind, content.start, content.size)
+    stored_as(key.record)
     if due_ms:
         put_expiry(request.db.field_expiries, key.name, key.size, key.hashed, due_ms)
 

@@ -19,6 +19,7 @@ from node.engine.core.records cimport (
     value_bytes, value_object, value_of,
 )
 from node.engine.strings.big cimport new_string
+from node.engine.timeseries.value cimport stored_as
 from node.engine.core.values cimport Held, held, type_of
 from node.engine.core.table cimport (
     TAG_SHIFT,
@@ -162,7 +163,10 @@ cdef class Table:
         if isinstance(value, Held):
             record = (<Held> value).record
             share_value(record)
-            return self.store(text, size, hashed, record[0] & (KIND | TYPE), value_of(record), value_bytes(record))
+            is_new = self.store(text, size, hashed, record[0] & (KIND | TYPE), value_of(record), value_bytes(record))
+            if is_big(record):
+                stored_as(record_at(find(self.data, text, size, hashed)))
+            return is_new
         if type(value) is bytes:
             string = new_string(PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value))
             return self.store(text, size, hashed, VALUE, <const char*> &string, sizeof(string))

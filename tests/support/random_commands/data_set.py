@@ -27,6 +27,7 @@ _READS = {
     b"zset": [[b"ZRANGE", b"0", b"-1", b"WITHSCORES"], [b"ZCARD"]],
     b"hash": [[b"HGETALL"]],
     b"array": [[b"ARSCAN", b"0", _LAST_INDEX], [b"ARCOUNT"], [b"ARLEN"], [b"ARNEXT"]],
+    b"TSDB-TYPE": [[b"TS.RANGE", b"-", b"+", b"LATEST"], [b"TS.INFO", b"DEBUG"]],
     b"vectorset": [[b"VRANGE", b"-", b"+"], [b"VINFO"]],
 }
 _SKETCHES = {
@@ -39,7 +40,7 @@ _SKETCHES = {
 """No command reads all of these, so their digests are compared too."""
 _LOCAL = frozenset(
     b"radix-tree-keys radix-tree-nodes seen-time active-time iids-added iids-duplicates "
-    b"max-level vset-uid hnsw-max-node-uid".split()
+    b"memoryUsage max-level vset-uid hnsw-max-node-uid".split()
 )
 _LONGEST_RUN_S = 3600
 
@@ -116,6 +117,8 @@ def _content(kind: bytes, first: list[Any], second: list[Any]) -> Any:
         return dict(zip(fields, zip(values, second[0], strict=True), strict=True))
     if kind == b"vectorset":
         return {b"members": first[0], b"vectors": second, **_shared(first[1])}
+    if kind == b"TSDB-TYPE":
+        return {b"samples": first[0], **_shared(first[1])}
     return _stream(_shared(first[0])) if kind == b"stream" else first
 
 

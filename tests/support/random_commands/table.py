@@ -28,6 +28,7 @@ MODULE_FAMILIES: dict[str, str] = {
     # JSON
 
     # time series
+    "timeseries": "ts.add",
 }  # fmt: skip
 """The same by ACL category, for the modules of Redis. The peers here run without them."""
 FAMILIES = SHARED_FAMILIES | MODULE_FAMILIES

@@ -1,0 +1,1 @@
+"""Time series: samples in order of time, with labels and compaction rules."""

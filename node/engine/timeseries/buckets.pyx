@@ -1,0 +1,127 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""Aggregating the samples of a span of time, for ranges, compaction rules and groups of series.
+
+Samples may come in either direction of time; FIRST and LAST follow that direction. NaN counts only for COUNTNAN
+and COUNTALL. TWA is the mean height of the line through the samples. The line reaches an edge of the bucket if
+there is a sample beyond that edge.
+"""
+
+from libc.float cimport DBL_MAX
+from libc.math cimport NAN, fabs, isnan, sqrt
+from libc.string cimport strlen, strncasecmp
+
+cdef (const char*)[COUNT_ALL + 1] _NAMES = [
+    b"", b"min", b"max", b"sum", b"avg", b"count", b"first", b"last", b"range", b"std.p", b"std.s", b"var.p", b"var.s", b"twa",
+    b"countnan", b"countall",
+]
+
+
+cdef int aggregator_named(const char* name, size_t size) noexcept nogil:
+    """0 if there is none."""
+    cdef int aggregator = COUNT_ALL
+    while aggregator and (strlen(_NAMES[aggregator]) != size or strncasecmp(_NAMES[aggregator], name, size)):
+        aggregator -= 1
+    return aggregator
+
+
+cdef const char* aggregator_name(int aggregator) noexcept nogil:
+    return _NAMES[aggregator]
+
+
+cdef int64_t bucket_start(Grid grid, int64_t time) noexcept nogil:
+    """Of the bucket that has this time. That of the first bucket may be negative."""
+    cdef int64_t offset = (time - grid.alignment) % grid.duration
+    return time - (offset + grid.duration if offset < 0 else offset)
+
+
+cdef int64_t bucket_last(Grid grid, int64_t time) noexcept nogil:
+    """The highest time in the same bucket."""
+    return later(bucket_start(grid, time), grid.duration - 1)
+
+
+cdef void begin_bucket(Bucket* bucket, Sample previous, int64_t edge) noexcept nogil:
+    bucket[0] = Bucket(0, 0, 0, 0, DBL_MAX, -DBL_MAX, 0, previous, 0, edge)
+
+
+cdef inline double _height_at(int64_t time, Sample one, Sample other) noexcept nogil:
+    return one.value + <double> (time - one.time) * (other.value - one.value) / <double> (other.time - one.time)
+
+
+cdef inline double _area(Sample one, Sample other) noexcept nogil:
+    return (one.value + other.value) * fabs(<double> (other.time - one.time)) / 2
+
+
+cdef void _weigh(Bucket* bucket, Sample sample) noexcept nogil:
+    if bucket.count:
+        bucket.area += _area(bucket.last, sample)
+    elif bucket.last.time == NO_TIME:
+        bucket.since = sample.time
+    else:
+        bucket.area = _area(Sample(bucket.since, _height_at(bucket.since, bucket.last, sample)), sample)
+
+
+cdef void add_samples(Bucket* bucket, const Sample* samples, size_t count, bint weighs) noexcept nogil:
+    """`weighs`: for TWA."""
+    cdef double value, total = bucket.sum, squares = bucket.squares, least = bucket.least, most = bucket.most
+    cdef size_t at
+    for at in range(count):
+        value = samples[at].value
+        if isnan(value):
+            bucket.nan_count += 1
+            continue
+        if weighs:
+            _weigh(bucket, samples[at])
+        if not bucket.count:
+            bucket.first = least = most = value
+        total, squares, least, most = total + value, squares + value * value, min(least, value), max(most, value)
+        bucket.count, bucket.last = bucket.count + 1, samples[at]
+    bucket.sum, bucket.squares, bucket.least, bucket.most = total, squares, least, most
+
+
+cdef bint has_samples(const Bucket* bucket, int aggregator) noexcept nogil:
+    """Whether it has any that count for this aggregator."""
+    return (bucket.count and aggregator != COUNT_NAN) or (bucket.nan_count and aggregator >= COUNT_NAN)
+
+
+cdef double _weighted_mean(const Bucket* bucket, Sample following, int64_t edge) noexcept nogil:
+    cdef Sample end = bucket.last
+    if following.time != NO_TIME and bucket.last.time != NO_TIME:
+        end = Sample(edge, _height_at(edge, bucket.last, following))
+        if not bucket.count:
+            return (_height_at(bucket.since, bucket.last, following) + end.value) / 2
+    if not bucket.count:
+        return NAN
+    if end.time == bucket.since:
+        return bucket.last.value
+    return (bucket.area + _area(bucket.last, end)) / fabs(<double> (end.time - bucket.since))
+
+
+cdef double _variance(const Bucket* bucket, bint of_sample) noexcept nogil:
+    cdef double count = <double> bucket.count, mean = bucket.sum / count
+    cdef double deviations = bucket.squares - 2 * mean * bucket.sum + mean * mean * count
+    return 0 if deviations < 0 or bucket.count == 1 else deviations / (count - of_sample)
+
+
+cdef double aggregate(const Bucket* bucket, int aggregator, Sample following, int64_t edge) noexcept nogil:
+    """For TWA, the bucket is left at `edge`, and `following` is the next sample; its time may be NO_TIME."""
+    if aggregator == TWA:
+        return _weighted_mean(bucket, following, edge)
+    if aggregator == SUM:
+        return bucket.sum
+    if aggregator == COUNT or aggregator >= COUNT_NAN:
+        return <double> ((0 if aggregator == COUNT_NAN else bucket.count) + (0 if aggregator == COUNT else bucket.nan_count))
+    if aggregator == LAST and bucket.last.time != NO_TIME:
+        return bucket.last.value
+    if not bucket.count:
+        return NAN
+    if aggregator == AVG:
+        return bucket.sum / <double> bucket.count
+    if aggregator == FIRST:
+        return bucket.first
+    if aggregator == RANGE:
+        return bucket.most - bucket.least
+    if aggregator == MIN or aggregator == MAX:
+        return bucket.least if aggregator == MIN else bucket.most
+    if aggregator == STD_P or aggregator == STD_S:
+        return sqrt(_variance(bucket, aggregator == STD_S))
+    return _variance(bucket, aggregator == VAR_S)

@@ -1,0 +1,1 @@
+"""Time series in RDB files. Importing this module registers the loader."""

@@ -1,0 +1,353 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""A time series: an array of chunks in order of time, with its settings, labels and compaction rules.
+
+A sample after the last is appended. Any other change decodes one chunk and encodes it again. Samples past the
+retention are hidden at once, and freed when their whole chunk is past it.
+
+A series knows the name of its key: files have it, and the index of labels and the rules need it. Whatever stores
+a value under a key calls `stored_as`.
+"""
+
+from libc.math cimport isnan
+from libc.stdint cimport INT64_MAX
+from libc.string cimport memcpy, memmove, memset
+
+from node.base.atomics cimport add_int64, peek_int64
+from node.engine.core.crc16 cimport slot_of
+from node.engine.core.memory cimport Progress, allocate, allocate_movable, defragmented, free, resized
+from node.engine.core.records cimport big_value, is_big, key_bytes, key_of
+from node.engine.timeseries.buckets cimport NO_TIME, begin_bucket
+from node.engine.timeseries.chunks cimport append_sample, chunk_memory, double_from, new_chunk, read_samples
+from node.engine.timeseries.labels cimport add_label, defragment_label, drop_label, is_same, label_bytes, label_name, label_value
+
+cdef enum:
+    FREED_CHUNKS = 1024  # in one step
+
+cdef int64_t _crossing = 0  # the series of this process with `crosses_slots`
+
+
+cdef bint is_series(const char* record) noexcept nogil:
+    return is_big(record) and big_value(record).type == &series_type
+
+
+cdef Series* series_in(const char* record) noexcept nogil:
+    return <Series*> big_value(record)
+
+
+cdef Series* new_series(Name name, Settings settings) noexcept nogil:
+    cdef Series* series = <Series*> memset(allocate(sizeof(Series)), 0, sizeof(Series))
+    series.head.type, series.head.owners, series.settings = &series_type, 1, settings
+    set_name(&series.name, name)
+    return series
+
+
+# Labels
+
+
+cdef void reset_labels(Series* series, size_t capacity) noexcept nogil:
+    """Drops all labels, and makes space for so many."""
+    while series.label_count:
+        series.label_count -= 1
+        drop_label(&series.labels[series.label_count])
+    free(series.labels)
+    series.labels = <Label*> allocate(capacity * sizeof(Label)) if capacity else NULL
+
+
+cdef void append_label(Series* series, Name name, Name value) noexcept nogil:
+    add_label(&series.labels[series.label_count], series, name, value)
+    series.label_count += 1
+
+
+cdef Name value_of_label(const Series* series, Name name) noexcept nogil:
+    cdef size_t at
+    for at in range(series.label_count):
+        if is_same(label_name(&series.labels[at]), name):
+            return label_value(&series.labels[at])
+    return Name(NULL, 0)
+
+
+# Its name, and its links to other series: see rules.pyx
+
+
+cdef void set_name(Name* name, Name text) noexcept nogil:
+    """Makes `name` a copy of `text`."""
+    free(<void*> name.start)
+    name[0] = text
+    if text.start != NULL:
+        name.start = <const char*> memcpy(allocate(text.size + 1), text.start, text.size)
+
+
+cdef Rule* add_rule(Series* series, Name target, Grid grid, int aggregator) noexcept nogil:
+    series.rules = <Rule*> resized(series.rules, (series.rule_count + 1) * sizeof(Rule))
+    cdef Rule* rule = &series.rules[series.rule_count]
+    series.rule_count += 1
+    rule.target.start, rule.grid, rule.aggregator, rule.start = NULL, grid, aggregator, NO_TIME
+    set_name(&rule.target, target)
+    begin_bucket(&rule.bucket, Sample(NO_TIME, 0), 0)
+    return rule
+
+
+cdef void drop_rule(Series* series, Rule* rule) noexcept nogil:
+    free(<void*> rule.target.start)
+    series.rule_count -= 1
+    memmove(rule, rule + 1, (series.rules + series.rule_count - rule) * sizeof(Rule))
+
+
+cdef void note_links(Series* series) noexcept nogil:
+    """To be called after a change to its name, its source or its rules."""
+    cdef int slot = slot_of(series.name.start, series.name.size)
+    cdef bint crosses = series.source.start != NULL and slot_of(series.source.start, series.source.size) != slot
+    cdef size_t at
+    for at in range(series.rule_count):
+        crosses |= slot_of(series.rules[at].target.start, series.rules[at].target.size) != slot
+    if crosses != series.crosses_slots:
+        add_int64(&_crossing, 1 if crosses else -1)
+        series.crosses_slots = crosses
+
+
+cdef bint rules_cross_slots() noexcept nogil:
+    """Whether any series is linked to one in another slot."""
+    return peek_int64(&_crossing) != 0
+
+
+cdef void _drop_links(Series* series) noexcept nogil:
+    while series.rule_count:
+        drop_rule(series, &series.rules[series.rule_count - 1])
+    set_name(&series.source, Name(NULL, 0))
+    note_links(series)
+
+
+cdef void stored_as(const char* record) noexcept nogil:
+    """For the new record of a key of any type. A series that gets another name loses its links."""
+    if is_series(record) and not is_same(series_in(record).name, Name(key_of(record), key_bytes(record))):
+        set_name(&series_in(record).name, Name(key_of(record), key_bytes(record)))
+        _drop_links(series_in(record))
+
+
+# Samples
+
+
+cdef Sample last_sample(const Series* series) noexcept nogil:
+    """Its time is NO_TIME if the series is empty."""
+    if not series.chunk_count:
+        return Sample(NO_TIME, 0)
+    cdef const Chunk* chunk = series.chunks[series.chunk_count - 1]
+    return Sample(chunk.tail.time, double_from(chunk.tail.value))
+
+
+cdef int64_t oldest_time(const Series* series) noexcept nogil:
+    """The lowest time within the retention."""
+    return max(last_sample(series).time - series.settings.retention, 0) if series.settings.retention else 0
+
+
+cdef size_t chunk_from(const Series* series, int64_t time) noexcept nogil:
+    """The index of the first chunk that does not end before `time`; `chunk_count` if there is none."""
+    cdef size_t low = 0, high = series.chunk_count, middle
+    while low < high:
+        middle = (low + high) // 2
+        if series.chunks[middle].tail.time < time:
+            low = middle + 1
+        else:
+            high = middle
+    return low
+
+
+cdef void insert_chunk(Series* series, size_t index, Chunk* chunk) noexcept nogil:
+    if not series.chunk_count & (series.chunk_count - 1):  # the capacity is the next power of two, or more
+        series.chunks = <Chunk**> resized(series.chunks, max(2 * series.chunk_count, <size_t> 1) * sizeof(Chunk*))
+    memmove(series.chunks + index + 1, series.chunks + index, (series.chunk_count - index) * sizeof(Chunk*))
+    series.chunks[index] = chunk
+    series.chunk_count += 1
+    series.count += chunk.count
+
+
+cdef void _drop_chunks(Series* series, size_t first, size_t end) noexcept nogil:
+    cdef size_t at
+    if first < end:
+        for at in range(first, end):
+            series.count -= series.chunks[at].count
+            free(series.chunks[at])
+        memmove(series.chunks + first, series.chunks + end, (series.chunk_count - end) * sizeof(Chunk*))
+        series.chunk_count -= end - first
+
+
+cdef size_t _encode(Series* series, size_t index, const Sample* samples, size_t count, size_t each) noexcept nogil:
+    """Inserts chunks of up to `each` samples at `index`; returns the index after them."""
+    cdef size_t at = 0
+    cdef Chunk* chunk
+    while at < count:
+        chunk = new_chunk(samples[at], series.settings.chunk_bytes, series.settings.is_plain)
+        at += 1
+        while at < count and chunk.count < each and append_sample(&chunk, samples[at]):
+            at += 1
+        insert_chunk(series, index, chunk)
+        index += 1
+    return index
+
+
+cdef void _replace_chunk(Series* series, size_t index, const Sample* samples, size_t count) noexcept nogil:
+    """A chunk that overflows is split in the middle, so that more late samples do not get a chunk each."""
+    _drop_chunks(series, index, index + 1)
+    if _encode(series, index, samples, count, count) == index + 2:
+        _drop_chunks(series, index, index + 2)
+        _encode(series, index, samples, count, (count + 1) // 2)
+
+
+cdef Sample* _decoded(const Chunk* chunk) noexcept nogil:
+    """Its samples, with space for one more. The caller frees them."""
+    cdef Sample* samples = <Sample*> allocate((chunk.count + 1) * sizeof(Sample))
+    read_samples(chunk, INT64_MAX, samples)
+    return samples
+
+
+cdef size_t _sample_from(const Sample* samples, size_t count, int64_t time) noexcept nogil:
+    """The index of the first that is not before `time`."""
+    while count and samples[count - 1].time >= time:
+        count -= 1
+    return count
+
+
+cdef bint _resolve(double* stored, double value, int policy) noexcept nogil:
+    """False if the policy refuses the duplicate."""
+    if policy <= BLOCK or (policy >= KEEP_MIN and (isnan(stored[0]) != 0) != (isnan(value) != 0)):
+        return False
+    if policy == KEEP_SUM:
+        stored[0] += value
+    elif policy == KEEP_LAST or (policy == KEEP_MIN and value < stored[0]) or (policy == KEEP_MAX and value > stored[0]):
+        stored[0] = value
+    return True
+
+
+cdef bint _put_late(Series* series, Sample sample, int policy) noexcept nogil:
+    cdef size_t index = chunk_from(series, sample.time), count = series.chunks[index].count
+    cdef Sample* samples = _decoded(series.chunks[index])
+    cdef size_t at = _sample_from(samples, count, sample.time)
+    cdef bint is_taken = True
+    if samples[at].time == sample.time:
+        is_taken = _resolve(&samples[at].value, sample.value, policy)
+    else:
+        memmove(samples + at + 1, samples + at, (count - at) * sizeof(Sample))
+        samples[at], count = sample, count + 1
+    if is_taken:
+        _replace_chunk(series, index, samples, count)
+    free(samples)
+    return is_taken
+
+
+cdef bint put_sample(Series* series, Sample sample, int policy) noexcept nogil:
+    """False if there is a sample with that time, and `policy` refuses another."""
+    if sample.time <= last_sample(series).time:
+        return _put_late(series, sample, policy)
+    if series.chunk_count and append_sample(&series.chunks[series.chunk_count - 1], sample):
+        series.count += 1
+    else:
+        _encode(series, series.chunk_count, &sample, 1, 1)
+    if series.settings.retention and series.chunks[0].tail.time < oldest_time(series):
+        _drop_chunks(series, 0, chunk_from(series, oldest_time(series)))
+    return True
+
+
+cdef void _remove_within(Series* series, size_t index, int64_t low, int64_t high) noexcept nogil:
+    cdef size_t count = series.chunks[index].count
+    cdef Sample* samples = _decoded(series.chunks[index])
+    cdef size_t first = _sample_from(samples, count, low), end = first
+    while end < count and samples[end].time <= high:
+        end += 1
+    if first < end:
+        memmove(samples + first, samples + end, (count - end) * sizeof(Sample))
+        _replace_chunk(series, index, samples, count - (end - first))
+    free(samples)
+
+
+cdef size_t remove_samples(Series* series, int64_t low, int64_t high) noexcept nogil:
+    """Removes those from `low` to `high`, both included; returns how many."""
+    cdef size_t before = series.count, first = chunk_from(series, low), end = chunk_from(series, high)
+    if low > high:
+        return 0
+    if end < series.chunk_count and series.chunks[end].first.time <= high:
+        _remove_within(series, end, low, high)
+    if first < end:
+        _drop_chunks(series, first + 1, end)
+        _remove_within(series, first, low, high)
+    return before - series.count
+
+
+# The type's functions
+
+
+cdef const char* _encoding(const char* _record) noexcept nogil:
+    return b"raw"
+
+
+cdef size_t _length(const char* record) noexcept nogil:
+    return series_in(record).count
+
+
+cdef size_t series_bytes(const Series* series) noexcept nogil:
+    cdef size_t at, total = sizeof(Series) + series.name.size + series.source.size
+    for at in range(series.chunk_count):
+        total += sizeof(Chunk*) + chunk_memory(series.chunks[at])
+    for at in range(series.label_count):
+        total += label_bytes(&series.labels[at])
+    for at in range(series.rule_count):
+        total += sizeof(Rule) + series.rules[at].target.size
+    return total
+
+
+cdef size_t _bytes(const Value* value, size_t _samples) noexcept nogil:
+    return series_bytes(<const Series*> value)
+
+
+cdef Value* _copy(const Value* value) noexcept nogil:
+    cdef const Series* series = <const Series*> value
+    cdef Series* other = new_series(series.name, series.settings)
+    cdef Rule* rule
+    cdef size_t at, size
+    for at in range(series.chunk_count):
+        size = chunk_memory(series.chunks[at])
+        insert_chunk(other, at, <Chunk*> memcpy(allocate_movable(size), series.chunks[at], size))
+    reset_labels(other, series.label_count)
+    for at in range(series.label_count):
+        append_label(other, label_name(&series.labels[at]), label_value(&series.labels[at]))
+    for at in range(series.rule_count):
+        rule = add_rule(other, series.rules[at].target, series.rules[at].grid, series.rules[at].aggregator)
+        rule.start, rule.bucket = series.rules[at].start, series.rules[at].bucket
+    set_name(&other.source, series.source)
+    note_links(other)
+    return &other.head
+
+
+cdef bint _free(void* value, size_t* _at) noexcept nogil:
+    cdef Series* series = <Series*> value
+    reset_labels(series, 0)
+    _drop_links(series)
+    _drop_chunks(series, series.chunk_count - min(series.chunk_count, <size_t> FREED_CHUNKS), series.chunk_count)
+    if series.chunk_count:
+        return True
+    free(series.chunks)
+    free(series.rules)
+    free(<void*> series.name.start)
+    free(series)
+    return False
+
+
+cdef bint _defragment(Value* value, Progress* progress) noexcept nogil:
+    cdef Series* series = <Series*> value
+    if progress.chunk < series.chunk_count:
+        series.chunks[progress.chunk] = <Chunk*> defragmented(series.chunks[progress.chunk])
+        progress.chunk += 1
+    elif progress.item < series.label_count:
+        defragment_label(&series.labels[progress.item])
+        progress.item += 1
+    else:
+        return False
+    return True
+
+
+series_type.name = b"TSDB-TYPE"
+series_type.encoding = _encoding
+series_type.length = _length
+series_type.bytes = _bytes
+series_type.copy = _copy
+series_type.free = _free
+series_type.defragment = _defragment
