@@ -3,7 +3,7 @@
     python tests/bench/module_types.py [--only REGEX] [--rounds 3] [--cpu N]
 
 The peers here have no modules, so the figures come from different machines. Each is therefore divided by the
-mean cost of SET and GET on its own server. Requests are pipelined 100 deep.
+mean cost of SET and GET on its own server: a *unit*. Requests are pipelined 100 deep.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from __future__ import annotations
 import argparse
 import random
 import re
+import statistics
 import tempfile
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
@@ -153,20 +154,32 @@ def _used_bytes(client: Client) -> int:
     return int(client.ask("INFO", "memory").partition(b"used_memory:")[2].split()[0])
 
 
-def measure(client: Client, case: Case, rounds: int) -> tuple[float, float]:
-    """Microseconds of CPU a request in the best round, and bytes an item."""
-    before = [_encoded(request) for request in case.before()]
-    requests = [_encoded(case.request(number)) for number in range(case.count)]
-    figures = []
-    for _ in range(rounds):
+class Prepared:
+    def __init__(self, case: Case) -> None:
+        self._before = [_encoded(request) for request in case.before()]
+        self._requests = [_encoded(case.request(number)) for number in range(case.count)]
+
+    def run(self, client: Client) -> tuple[float, float]:
+        """Microseconds of CPU a request, and bytes an item."""
         client.ask("FLUSHALL", "SYNC")
-        empty_bytes = _used_bytes(client)
-        client.run(before, DEPTH)
+        empty_bytes, count = _used_bytes(client), len(self._requests)
+        client.run(self._before, DEPTH)
         start_s = client.server.cpu_s()
-        client.run(requests, DEPTH)
-        took_s = client.server.cpu_s() - start_s
-        figures.append((took_s * 1e6 / case.count, (_used_bytes(client) - empty_bytes) / case.count))
-    return min(us for us, _ in figures), figures[-1][1]
+        client.run(self._requests, DEPTH)
+        return (client.server.cpu_s() - start_s) * 1e6 / count, (_used_bytes(client) - empty_bytes) / count
+
+
+def row_of(client: Client, case: Case, units: Sequence[Prepared], rounds: int) -> str:
+    """Medians. Each round measures its own unit, because the speed of a shared machine changes."""
+    prepared, figures = Prepared(case), []
+    for _ in range(rounds):
+        unit_us = statistics.mean(unit.run(client)[0] for unit in units)
+        us, item_bytes = prepared.run(client)
+        figures.append((us, us / unit_us, item_bytes))
+    us, ours, item_bytes = map(statistics.median, zip(*figures, strict=True))
+    theirs = case.recorded.us / case.recorded.unit_us
+    row = f"{case.name:52}{us:9.2f}{ours:9.2f}{theirs:9.2f}{ours / theirs:7.2f}"
+    return row + (f"{item_bytes:10.2f}{case.recorded.item_bytes:10.2f}" if case.recorded.item_bytes else "")
 
 
 def main() -> None:
@@ -179,17 +192,11 @@ def main() -> None:
         server = Server("shoal", SHOAL, directory, options.cpu, False)
         try:
             client = Client(server)
-            set_us, get_us = (measure(client, case, options.rounds)[0] for case in UNITS)
-            print(f"SET {set_us:.2f} µs, GET {get_us:.2f} µs; a unit is their mean")
+            units = [Prepared(case) for case in UNITS]
             print(f"{'':52}{'µs':>9}{'units':>9}{'recorded':>9}{'ratio':>7}{'bytes':>10}{'recorded':>10}")
             for case in CASES:
                 if re.search(options.only, case.name):
-                    us, item_bytes = measure(client, case, options.rounds)
-                    ours, theirs = 2 * us / (set_us + get_us), case.recorded.us / case.recorded.unit_us
-                    row = f"{case.name:52}{us:9.2f}{ours:9.2f}{theirs:9.2f}{ours / theirs:7.2f}"
-                    if case.recorded.item_bytes:
-                        row += f"{item_bytes:10.2f}{case.recorded.item_bytes:10.2f}"
-                    print(row, flush=True)
+                    print(row_of(client, case, units, options.rounds), flush=True)
         finally:
             server.stop()
 

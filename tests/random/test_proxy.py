@@ -60,7 +60,7 @@ def test_replies_equal_those_of_the_owner(start, workers: str, report_count: Cal
     """In an unsharded database, where any keys may be used together."""
     (proxied, _), (direct, _) = start("--worker-threads", workers), start()
     for seed in seeds(2 * COMMANDS_PER_SEED, COMMANDS_PER_SEED, share=0.02):
-        steps = islice(Generator(seed, for_redis=True).steps(), STEPS_PER_SEED)
+        steps = islice(Generator(seed, for_redis=True, with_modules=True).steps(), STEPS_PER_SEED)
         steps = [step for step in steps if not any(request[0].upper() in DIFFERENT for request in step)]
         for wire in (proxied, direct):
             for request in ([b"HELLO", b"%d" % (2 + seed % 2)], [b"SELECT", b"1"], [b"FLUSHALL"]):

@@ -44,40 +44,48 @@ cdef void empty_digest(Digest* digest) noexcept nogil:
 # Sorting and merging
 
 
+cdef inline size_t _precedes(const Centroid* one, const Centroid* other) noexcept nogil:
+    """1 or 0, without a branch. Equal means go by weight."""
+    return (one.mean < other.mean) | ((one.mean <= other.mean) & (one.weight < other.weight))
+
+
 cdef void _interleave(const Centroid* start, size_t middle, size_t end, Centroid* out) noexcept nogil:
-    """Sorts two sorted runs into `out`, without a branch that depends on the data. Equal means go by weight."""
-    cdef size_t left = 0, right = middle
-    cdef bint takes_right
-    while left < middle and right < end:
-        takes_right = (start[right].mean < start[left].mean) | (
-            (start[right].mean <= start[left].mean) & (start[right].weight < start[left].weight)
-        )
-        out[0] = start[left + ((right - left) & -<size_t> takes_right)]
+    """Sorts two sorted runs into `out`."""
+    cdef size_t left = 0, right = middle, takes_right, takes_left
+    cdef Centroid* back = out + end
+    for _ in range(min(middle, end - middle)):  # from both ends: the processor overlaps the two
+        takes_right = _precedes(&start[right], &start[left])
+        takes_left = _precedes(&start[end - 1], &start[middle - 1])
+        back -= 1
+        out[0] = start[left + ((right - left) & -takes_right)]
+        back[0] = start[end - 1 - ((end - middle) & -takes_left)]
         out += 1
-        right += takes_right
-        left += not takes_right
-    memcpy(out, start + left, (middle - left) * sizeof(Centroid))
-    memcpy(out + (middle - left), start + right, (end - right) * sizeof(Centroid))
+        left, right = left + 1 - takes_right, right + takes_right
+        middle, end = middle - takes_left, end - 1 + takes_left
+    while out < back:
+        takes_right = left == middle or (right < end and _precedes(&start[right], &start[left]))
+        out[0] = start[right if takes_right else left]
+        out += 1
+        left, right = left + 1 - takes_right, right + takes_right
 
 
-cdef void _sort(Centroid* start, size_t count, size_t in_order, Centroid* spare) noexcept nogil:
-    """A merge sort, which trusts the first `in_order`."""
-    cdef size_t middle = in_order if in_order else count // 2
-    if count < 2:
-        return
-    if not in_order:
-        _sort(start, middle, 0, spare)
-    _sort(start + middle, count - middle, 0, spare)
-    _interleave(start, middle, count, spare)
-    memcpy(start, spare, count * sizeof(Centroid))
+cdef void _sort(Centroid* start, Centroid* copy, size_t count) noexcept nogil:
+    """A merge sort. `copy` has the same content, and is overwritten."""
+    cdef size_t middle = count // 2
+    if count > 2:
+        _sort(copy, start, middle)
+        _sort(copy + middle, start + middle, count - middle)
+    _interleave(copy, middle, count, start)
 
 
 cdef void sort_centroids(Digest* digest) noexcept nogil:
     if digest.sorted == digest.count:
         return
-    cdef Centroid* spare = <Centroid*> allocate(digest.count * sizeof(Centroid))
-    _sort(centroids_of(digest), digest.count, digest.sorted, spare)
-    free(spare)
+    cdef size_t size = digest.count * sizeof(Centroid)
+    cdef Centroid* copy = <Centroid*> memcpy(allocate(size), centroids_of(digest), size)
+    _sort(copy + digest.sorted, centroids_of(digest) + digest.sorted, digest.count - digest.sorted)
+    _interleave(copy, digest.sorted, digest.count, centroids_of(digest))
+    free(copy)
     digest.sorted = digest.count
 
 

@@ -13,7 +13,15 @@ from random_commands.known_differences import commands_left_out, is_known_differ
 from random_commands.preparing import prepared
 from random_commands.repairing import REPAIRS
 from random_commands.settings import THRESHOLDS
-from random_commands.table import FAMILIES, GENERIC, SERVER, SHARED_FAMILIES, Command, commands
+from random_commands.table import (
+    FAMILIES,
+    GENERIC,
+    MODULE_FAMILIES,
+    SERVER,
+    SHARED_FAMILIES,
+    Command,
+    commands,
+)
 from random_commands.values import BURSTS, Values, pool
 
 Request = list[bytes]
@@ -35,18 +43,30 @@ class Generator:
 
     Every key starts with `prefix`, such as a hash tag. If `deterministic`, no effect depends on a clock or on
     a server's random choice, so two servers stay equal, but for the milliseconds of relative times. With
-    `for_redis` there are only requests that Redis 8.8 knows and runs alike. Requests include SELECT, HELLO,
-    FLUSHALL and CONFIG SET of the thresholds.
+    `for_redis` there are only requests that Redis 8.8 knows and runs alike; `with_modules` adds those of
+    its modules, for comparing two of our nodes. Requests include SELECT, HELLO, FLUSHALL and CONFIG SET of
+    the thresholds.
     """
 
     def __init__(
-        self, seed: int, *, prefix: bytes = b"", deterministic: bool = True, for_redis: bool = False
+        self,
+        seed: int,
+        *,
+        prefix: bytes = b"",
+        deterministic: bool = True,
+        for_redis: bool = False,
+        with_modules: bool = False,
     ) -> None:
         self._values = values = Values(seed, prefix, deterministic)
         self._for_redis = for_redis
         self._commands = commands(for_redis)
+        if with_modules:
+            of_modules = {
+                title: each for title, each in commands(False).items() if each.group in MODULE_FAMILIES
+            }
+            self._commands = self._commands | of_modules
         rng = values.rng
-        families = list(SHARED_FAMILIES if for_redis else FAMILIES)
+        families = list(SHARED_FAMILIES if for_redis and not with_modules else FAMILIES)
         first = families[seed % len(families)]
         self._families = list(dict.fromkeys([first, *rng.sample(families, rng.choice((0, 1, 3)))]))
         values.families = [family.encode() for family in self._families]
