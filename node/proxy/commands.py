@@ -28,7 +28,7 @@ _ROUTES = {
     **dict.fromkeys((*GATHERED, *SUBSCRIBING, *UNSUBSCRIBING, b"CLIENT|TRACKING"), Route.SESSION),
     **dict.fromkeys((b"SSUBSCRIBE", b"SUNSUBSCRIBE"), Route.ALWAYS_SESSION),
     **dict.fromkeys((b"DEL", b"UNLINK", b"EXISTS", b"TOUCH"), Route.SPLIT_COUNTS),
-    b"MGET": Route.SPLIT_VALUES,
+    **dict.fromkeys((b"MGET", b"JSON.MGET"), Route.SPLIT_VALUES),
     b"MSET": Route.SPLIT_PAIRS,
     b"WATCH": Route.WATCH,
 }

@@ -232,13 +232,14 @@ cdef class Routing(ReplyOrder):
     cdef int _split(self, Call call, int route) except -1 nogil:
         """This node's own keys go by a link too, which no later request for them may overtake."""
         cdef int number, arg, slot, step = 2 if route == SPLIT_PAIRS else 1
+        cdef int shared = 1 + step * call.key_count  # the arguments from here on go with each key: JSON.MGET's path
         cdef Sent* sent
         if (call.argc - 1) % step:
             call.reply_error(b"ERR wrong number of arguments for 'mset' command")
             return REJECTED
         if self._must_wait() or (self.awaited and self._is_full()):
             return self.stall(call)
-        if not call.has_memory(<size_t> call.key_count * PART_BYTES):
+        if not call.has_memory(<size_t> call.key_count * (PART_BYTES + (call.sizes[shared] if shared < call.argc else 0))):
             return REJECTED
         if not self._has_opened and self._lacks_link(call):
             return self.stall(call) if self.awaited else self._open_links(call)
@@ -246,9 +247,11 @@ cdef class Routing(ReplyOrder):
         self._has_opened, self.on_links = False, self.on_links + call.key_count
         for number in range(call.key_count):
             sent, slot = new_sent(), call.locate(call.keys()[number]).slot
-            append_length(&sent.request, c"*", 1 + step)
+            append_length(&sent.request, c"*", 1 + step + call.argc - shared)
             append_bulk(&sent.request, call.argv[0], call.sizes[0])
             for arg in range(call.keys()[number], call.keys()[number] + step):
+                append_bulk(&sent.request, call.argv[arg], call.sizes[arg])
+            for arg in range(shared, call.argc):
                 append_bulk(&sent.request, call.argv[arg], call.sizes[arg])
             sent.place, sent.key = self.reserve_part(join, number), call.locate(call.keys()[number]).hashed
             sent.reply_count, sent.is_write = 1, call.command.flags & WRITE

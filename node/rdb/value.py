@@ -15,6 +15,7 @@ import node.engine.arrays.files
 import node.engine.arrays.object
 import node.engine.hashes.files
 import node.engine.hashes.object
+import node.engine.json.files
 import node.engine.lists.files
 import node.engine.lists.object
 import node.engine.sets.files

@@ -256,6 +256,31 @@ INCREX key:k [increment=<BYFLOAT float:d | BYINT integer:i>] [SATURATE] [LBOUND 
     [UBOUND upperbound] [expiration=<EX seconds:i | PX milliseconds:i | EXAT unix-time-seconds:t | PXAT
     unix-time-milliseconds:t | PERSIST>] [ENX]
 INFO [section...]
+JSON.ARRAPPEND key:k [path] value...
+JSON.ARRINDEX key:k path value [range=(start:i [stop:i])]
+JSON.ARRINSERT key:k path index:i value...
+JSON.ARRLEN key:k [path]
+JSON.ARRPOP key:k [place=(path [index:i])]
+JSON.ARRTRIM key:k path start:i stop:i
+JSON.CLEAR key:k [path]
+JSON.DEBUG subcommand=<memory=(MEMORY key:k [path]) | HELP>
+JSON.DEL key:k [path]
+JSON.FORGET key:k [path]
+JSON.GET key:k [INDENT indent] [NEWLINE newline] [SPACE space] [path...]
+JSON.MERGE key:k path value
+JSON.MGET key:k... path
+JSON.MSET triplet=(key:k path value)...
+JSON.NUMINCRBY key:k path value:d
+JSON.NUMMULTBY key:k path value:d
+JSON.NUMPOWBY key:k path value:d
+JSON.OBJKEYS key:k [path]
+JSON.OBJLEN key:k [path]
+JSON.RESP key:k [path]
+JSON.SET key:k path value [condition=<NX | XX>] [FPHA fpha-type=<FP16 | BF16 | FP32 | FP64>]
+JSON.STRAPPEND key:k [path] value
+JSON.STRLEN key:k [path]
+JSON.TOGGLE key:k path
+JSON.TYPE key:k [path]
 KEYS pattern:p
 LATENCY|GRAPH event
 LATENCY|HISTOGRAM [command...]

@@ -9,6 +9,7 @@ mean cost of SET and GET on its own server: a *unit*. Requests are pipelined 100
 from __future__ import annotations
 
 import argparse
+import json
 import random
 import re
 import statistics
@@ -100,6 +101,56 @@ CASES = [
 ]
 
 # JSON
+
+_ORDER = (
+    '{"id":1048576,"customer":"Ada Lovelace","email":"ada.lov@example.com","paid":false,"total":104.75,'
+    '"ship":{"street":"12 Analytical Way","city":"London","zip":"N1 9GU"},"lines":[{"sku":"KT-1001","qty":1,'
+    '"price":19.5},{"sku":"PL-2002","qty":4,"price":4.25},{"sku":"TS-3003","qty":1,"price":68.25}],"tags":["gift","express"]}'
+)
+_FLOATS = json.dumps({"v": [_rng.uniform(-1, 1) for _ in range(768)]}, separators=(",", ":"))
+_ON_VALKEY = (2.72 + 1.65) / 2
+
+
+def _on_orders(name: str, recorded: Recorded, command: str, *arguments: object) -> Case:
+    def orders() -> list[Request]:
+        return [("JSON.SET", f"order:{n}", "$", _ORDER) for n in range(20_000)]
+
+    return Case(name, recorded, lambda n: (command, f"order:{n}", *arguments), 20_000, orders)
+
+
+def _large_document() -> list[Request]:
+    return [("JSON.SET", "k", "$", "{" + ",".join(f'"o{n}":{_ORDER}' for n in range(3200)) + "}")]
+
+
+CASES += [
+    Case(
+        "JSON.SET the order",
+        Recorded(6.69, 719.64, _ON_VALKEY),
+        lambda n: ("JSON.SET", f"order:{n}", "$", _ORDER),
+        20_000,
+    ),
+    _on_orders("JSON.GET whole", Recorded(3.54, 0, _ON_VALKEY), "JSON.GET"),
+    _on_orders("JSON.GET $.ship.city", Recorded(4.75), "JSON.GET", "$.ship.city"),
+    _on_orders("JSON.GET with a filter", Recorded(5.73, 0, _ON_VALKEY), "JSON.GET", "$.lines[?(@.price>10)].sku"),
+    _on_orders("JSON.SET $.paid", Recorded(3.28), "JSON.SET", "$.paid", "true"),
+    _on_orders("JSON.NUMINCRBY", Recorded(4.9, 0, _ON_VALKEY), "JSON.NUMINCRBY", "$.lines[0].qty", 1),
+    _on_orders("JSON.ARRAPPEND", Recorded(3.96, 0, _ON_VALKEY), "JSON.ARRAPPEND", "$.tags", '"new"'),
+    Case("JSON.SET 768 floats", Recorded(86.96, 22700.3), lambda n: ("JSON.SET", f"v:{n}", "$", _FLOATS), 2000),
+    Case(
+        "JSON.GET 768 floats",
+        Recorded(48.0, 0, _ON_VALKEY),
+        lambda n: ("JSON.GET", f"v:{n}"),
+        2000,
+        lambda: [("JSON.SET", f"v:{n}", "$", _FLOATS) for n in range(2000)],
+    ),
+    Case(
+        "JSON.SET one field of a 1 MB document",
+        Recorded(3.82, 0, _ON_VALKEY),
+        lambda n: ("JSON.SET", "k", f"$.o{n % 3200}.customer", f'"{"x" * (n % 7)}"'),
+        20_000,
+        _large_document,
+    ),
+]
 
 
 # Time series

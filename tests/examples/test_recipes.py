@@ -326,6 +326,15 @@ def test_traffic_summary(redis: RedisCluster) -> None:
     assert summary.latency_ms(0.5, 1) == [10, 500]
 
 
+def test_shopping_cart(redis: RedisCluster) -> None:
+    cart = recipe("shopping_cart").Cart(redis, "test")
+    for item, cents in (("kettle", 1950), ('"],*,["', 400), ("kettle", 1950)):
+        cart.add(item, cents)
+    assert (cart.total_cents(), cart.items_above(1000)) == (4300, ["kettle"])
+    assert cart.remove('"],*,["')
+    assert cart.total_cents() == 3900
+
+
 def test_similar_items(redis: RedisCluster) -> None:
     module = recipe("similar_items")
     films = module.SimilarItems(redis, "test", parts=3)

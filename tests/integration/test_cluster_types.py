@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import threading
 from collections.abc import Callable, Iterator
+from typing import Any
 
 import pytest
 from redis.cluster import ClusterNode, RedisCluster
@@ -85,3 +86,23 @@ def test_a_blocked_client_gets_what_another_pushes(client: RedisCluster) -> None
     waiter.join(15)
     assert got
     assert list(got[0]) == ["queue", "job"]  # type: ignore[call-overload]
+
+
+def test_json(client: RedisCluster) -> None:
+    documents: Any = client.json()
+    assert documents.set("{doc}1", "$", {"n": 1, "s": "é", "on": False, "l": [1.5], "o": {"n": 2}})
+    assert documents.mset([("{doc}1", "$.new", None), ("{doc}2", "$", {"n": 7})])
+    assert documents.merge("{doc}2", "$", {"n": None, "o": {"n": 8}})
+    assert documents.mget(["{doc}1", "{doc}2", "{doc}3"], "$..n") == [[1, 2], [8], None]
+    assert documents.numincrby("{doc}1", "$..n", 2) == [3, 4]
+    assert documents.strappend("{doc}1", "x", "$.s") == [3]
+    assert documents.toggle("{doc}1", ".on") is True
+    assert documents.arrappend("{doc}1", "$.l", "a", {}) == [3]
+    assert documents.arrindex("{doc}1", "$.l", "a") == [1]
+    assert documents.arrpop("{doc}1", ".l") == {}
+    assert documents.objkeys("{doc}1", ".o") == ["n"]
+    assert documents.type("{doc}1", "$.l[0]") == ["number"]
+    assert documents.debug("MEMORY", "{doc}1") > 0
+    assert client.execute_command("JSON.DEBUG", "HELP", target_nodes=client.RANDOM)
+    assert documents.clear("{doc}1", "$.o") == documents.delete("{doc}1", "$.new") == 1
+    assert documents.get("{doc}1") == {"n": 3, "s": "éx", "on": True, "l": [1.5, "a"], "o": {}}

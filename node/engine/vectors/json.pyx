@@ -1,32 +1,22 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Reads fields of JSON attributes in place. Nothing is copied, and deep nesting costs nothing extra.
+"""Finds fields of JSON attributes in place. The parser of JSON documents checks each value and finds its end.
 
 As in Redis, only fields of the outermost object count, and only if they are a string, a number, true (1),
-false (0), null, or an array of these. Values before the wanted field are skipped without validation.
+false (0), null, or an array of these. What follows the wanted field is not read. Strings keep their escapes,
+and are compared like those of expressions.
 
 Source: Redis 8's page on filtered search, and its replies to attributes of all kinds.
 """
 
 from libc.stdlib cimport strtod
-from libc.string cimport memchr, memcmp, strchr, strlen
+from libc.string cimport memchr, memcmp
+
+from node.engine.json.items cimport item_at
+from node.engine.json.numbers cimport double_in
+from node.engine.json.parsing cimport Parser, behind_space, close_parser, open_parser, read_value
 
 cdef enum:
     NUMBER_BYTES_MAX = 256
-
-cdef const char* NUMBER_LETTERS = b"0123456789+-.eE"
-
-
-# Characters
-
-
-cdef inline bint _is_space(char letter) noexcept nogil:
-    return letter == c" " or 9 <= letter <= 13
-
-
-cdef inline const char* _behind_space(const char* at, const char* end) noexcept nogil:
-    while at < end and _is_space(at[0]):
-        at += 1
-    return at
 
 
 cdef char next_letter(const char** text, bint is_escaped) noexcept nogil:
@@ -56,173 +46,74 @@ cdef bint read_number(const char* text, size_t size, bint is_escaped, double* nu
     return behind[0] == 0
 
 
-# Skipping values
+cdef inline void _open(Parser* parser, const char* end) noexcept nogil:
+    open_parser(parser)
+    parser.end, parser.only_checks = end, True
 
 
-cdef const char* _behind_string(const char* at, const char* end) noexcept nogil:
-    """Skips a string; `at` is after the opening quote. NULL if there is no closing quote."""
-    while at < end:
-        if at[0] == c'"':
-            return at + 1
-        at += 2 if at[0] == c"\\" else 1
-    return NULL
-
-
-cdef const char* _behind_brackets(const char* at, const char* end) noexcept nogil:
-    """Skips an array or an object; NULL if it is not closed."""
-    cdef char opens = at[0], closes = c"]" if at[0] == c"[" else c"}"
-    cdef size_t depth = 0
-    while at < end:
-        if at[0] == c'"':
-            at = _behind_string(at + 1, end)
-            if at == NULL:
-                return NULL
-            continue
-        depth += (at[0] == opens) - (at[0] == closes)
-        at += 1
-        if not depth:
-            return at
-    return NULL
-
-
-cdef const char* _behind_number(const char* at, const char* end) noexcept nogil:
-    while at < end and at[0] and strchr(NUMBER_LETTERS, at[0]) != NULL:
-        at += 1
-    return at
-
-
-cdef const char* _behind_arg(const char* at, const char* end, const char* arg) noexcept nogil:
-    """Skips the literal `arg`; NULL if the text differs."""
-    cdef size_t size = strlen(arg)
-    return at + size if <size_t> (end - at) >= size and memcmp(at, arg, size) == 0 else NULL
-
-
-cdef const char* _behind_value(const char* at, const char* end) noexcept nogil:
-    """Skips any value; NULL if there is none."""
-    cdef const char* behind
-    if at[0] == c'"':
-        return _behind_string(at + 1, end)
-    if at[0] == c"{" or at[0] == c"[":
-        return _behind_brackets(at, end)
-    if at[0] == c"t":
-        return _behind_arg(at, end, b"true")
-    if at[0] == c"f":
-        return _behind_arg(at, end, b"false")
-    if at[0] == c"n":
-        return _behind_arg(at, end, b"null")
-    behind = _behind_number(at, end)
-    return <const char*> NULL if behind == at else behind
-
-
-# Values
-
-
-cdef const char* _read_arg(const char* at, const char* end, Operand* found) noexcept nogil:
-    """Reads true, false or null."""
-    cdef const char* behind = _behind_value(at, end)
-    if behind == NULL or (behind < end and not _is_space(behind[0]) and strchr(b",]}", behind[0]) == NULL):
+cdef const char* _read_operand(Parser* parser, const char* at, Operand* found) noexcept nogil:
+    """Returns the value's end; NULL if it is invalid, or is or has an object."""
+    cdef const char* end
+    at, parser.has_object = behind_space(at, parser.end), False
+    parser.items.size = 0
+    end = read_value(parser, at)
+    if end == NULL or parser.has_object:
         return NULL
-    found.kind = NOTHING if at[0] == c"n" else NUMBER
-    found.number = at[0] == c"t"
-    return behind
-
-
-cdef const char* _read_single(const char* at, const char* end, Operand* found) noexcept nogil:
-    """Reads a value other than an array; returns its end, or NULL."""
-    cdef const char* behind
-    if at >= end:
-        return NULL
-    if at[0] == c'"':
-        behind = _behind_string(at + 1, end)
-        if behind != NULL:
-            found.text, found.size = at + 1, behind - at - 2
-            found.kind = TEXT if memchr(found.text, c"\\", found.size) == NULL else ESCAPED
-        return behind
-    if at[0] == c"t" or at[0] == c"f" or at[0] == c"n":
-        return _read_arg(at, end, found)
-    behind = _behind_number(at, end)
-    found.kind = NUMBER
-    if behind == at or at[0] == c"." or at[0] == c"e" or at[0] == c"E" or not read_number(at, behind - at, False, &found.number):
-        return NULL
-    return behind
-
-
-cdef const char* _behind_array(const char* at, const char* end) noexcept nogil:
-    """Skips a well-formed array that contains no objects; NULL for any other."""
-    cdef Operand ignored
-    cdef size_t depth = 0
-    while True:
-        at = _behind_space(at, end)  # a value starts here
-        if at < end and at[0] == c"[":
-            depth += 1
-            at = _behind_space(at + 1, end)
-            if at == end or at[0] != c"]":
-                continue
-        else:
-            at = _read_single(at, end, &ignored)
-            if at == NULL:
-                return NULL
-            at = _behind_space(at, end)
-        while at < end and at[0] == c"]":
-            depth -= 1
-            if not depth:
-                return at + 1
-            at = _behind_space(at + 1, end)
-        if at >= end or at[0] != c",":
-            return NULL
-        at += 1
-
-
-cdef const char* _read_value(const char* at, const char* end, Operand* found) noexcept nogil:
-    cdef const char* behind
-    if at < end and at[0] == c"[":
-        behind = _behind_array(at, end)
-        if behind != NULL:
-            found.kind, found.text, found.size = ITEMS, at + 1, behind - at - 2
-        return behind
-    return _read_single(at, end, found)
+    if at[0] == c'"' or at[0] == c"[":
+        found.text, found.size = at + 1, end - at - 2
+        found.kind = ITEMS if at[0] == c"[" else TEXT if memchr(found.text, c"\\", found.size) == NULL else ESCAPED
+    else:
+        found.kind = NOTHING if at[0] == c"n" else NUMBER
+        found.number = double_in(item_at(parser.items.start)) if at[0] <= c"9" else at[0] == c"t"
+    return end
 
 
 cdef bint next_item(Operand* items, Operand* item) noexcept nogil:
     """Reads the array's next item and removes it from `items`; False if there is none."""
     cdef const char* end = items.text + items.size
-    cdef const char* at = _behind_space(items.text, end)
-    if at == end:
+    cdef const char* at
+    cdef Parser parser
+    _open(&parser, end)
+    at = _read_operand(&parser, items.text, item)
+    close_parser(&parser)
+    if at == NULL:
         return False
-    at = _behind_space(_read_value(at, end, item), end)
-    items.text = at + 1 if at < end else end  # after the comma
+    at = behind_space(at, end)
+    items.text = at + (at < end)  # after the comma
     items.size = end - items.text
     return True
 
 
-cdef bint find_field(const char* json, size_t size, const char* name, size_t name_size, Operand* found) noexcept nogil:
-    """Reads a field's value; False if it is missing or unreadable. Names are compared without unescaping."""
-    cdef const char* end = json + size
-    cdef const char* at = _behind_space(json, end)
+cdef inline const char* _behind(char mark, const char* at, const char* end) noexcept nogil:
+    """Skips a punctuation mark and the blanks around it; NULL if it is not there, or if `at` is."""
+    if at == NULL:
+        return NULL
+    at = behind_space(at, end)
+    return behind_space(at + 1, end) if at < end and at[0] == mark else <const char*> NULL
+
+
+cdef const char* _find_value(Parser* parser, const char* at, const char* name, size_t name_size) noexcept nogil:
     cdef const char* field
     cdef bint is_it
-    if at == end or at[0] != c"{":
-        return False
-    while True:
-        at = _behind_space(at + 1, end)
-        if at == end or at[0] != c'"':
-            return False
-        field = at + 1
-        at = _behind_string(field, end)
-        if at == NULL:
-            return False
-        is_it = <size_t> (at - 1 - field) == name_size and memcmp(field, name, name_size) == 0
-        at = _behind_space(at, end)
-        if at == end or at[0] != c":":
-            return False
-        at = _behind_space(at + 1, end)
-        if at == end:
-            return False
-        if is_it:
-            return _read_value(at, end, found) != NULL
-        at = _behind_value(at, end)
-        if at == NULL:
-            return False
-        at = _behind_space(at, end)
-        if at == end or at[0] != c",":
-            return False
+    at = _behind(c"{", at, parser.end)
+    while at != NULL and at < parser.end and at[0] == c'"':
+        parser.items.size = 0
+        field, at = at + 1, read_value(parser, at)
+        is_it = at != NULL and <size_t> (at - 1 - field) == name_size and memcmp(field, name, name_size) == 0
+        at = _behind(c":", at, parser.end)
+        if is_it or at == NULL:
+            return at
+        at = _behind(c",", read_value(parser, at), parser.end)
+    return NULL
+
+
+cdef bint find_field(const char* json, size_t size, const char* name, size_t name_size, Operand* found) noexcept nogil:
+    """Reads a field's value; False if it is missing or unreadable. Names are compared without unescaping."""
+    cdef const char* at
+    cdef Parser parser
+    _open(&parser, json + size)
+    at = _find_value(&parser, json, name, name_size)
+    if at != NULL:
+        at = _read_operand(&parser, at, found)
+    close_parser(&parser)
+    return at != NULL

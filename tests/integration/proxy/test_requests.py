@@ -126,6 +126,13 @@ def test_commands_on_many_keys_are_split(cluster, at):
     assert client.ask("MSET", "a", 1, "b") == "-ERR wrong number of arguments for 'mset' command"
 
 
+def test_json_mget_is_split(cluster, at):
+    client = cluster.connect(at)
+    client.pipeline(*(("JSON.SET", key, "$", f'{{"name":"{key}"}}') for key in "abc"))
+    assert client.ask("JSON.MGET", "c", "none", "a", "b", "$.name") == [b'["c"]', None, b'["a"]', b'["b"]']
+    assert client.ask("JSON.MGET", "a", "b", "$[").startswith("-Error occurred on position 2")
+
+
 @pytest.mark.parametrize(
     "request_", ["RENAME a b", "MSETNX a 1 b 2", "SUNION a b", "BLPOP a b 0", "WATCH a b"]
 )

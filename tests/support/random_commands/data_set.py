@@ -26,6 +26,7 @@ _READS = {
     b"set": [[b"SMEMBERS"], [b"SCARD"]],
     b"zset": [[b"ZRANGE", b"0", b"-1", b"WITHSCORES"], [b"ZCARD"]],
     b"hash": [[b"HGETALL"]],
+    b"ReJSON-RL": [[b"JSON.GET"]],
     b"array": [[b"ARSCAN", b"0", _LAST_INDEX], [b"ARCOUNT"], [b"ARLEN"], [b"ARNEXT"]],
     b"TSDB-TYPE": [[b"TS.RANGE", b"-", b"+", b"LATEST"], [b"TS.INFO", b"DEBUG"]],
     b"vectorset": [[b"VRANGE", b"-", b"+"], [b"VINFO"]],

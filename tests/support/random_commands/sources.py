@@ -5,7 +5,7 @@ from __future__ import annotations
 from fnmatch import fnmatchcase
 
 from node.registry.syntax import Argument
-from random_commands import series_commands, server_commands
+from random_commands import documents, series_commands, server_commands
 from random_commands.values import FUTURE_ID_MS, MAX, NOT_INTEGERS, Source, Values, either, one_of
 
 
@@ -144,6 +144,7 @@ _BY_NAME: list[tuple[str, str, Source]] = [
     ("vadd", "dim", one_of(2, edges=(0, 1, 100, *NOT_INTEGERS))),
     ("vadd", "numlinks", one_of(16, 16, 4, edges=(0, 3, 4097, "x"))),
     ("v*", "build-exploration-factor search-exploration-factor", one_of(1, 10, 200, edges=(0, -1, "x", MAX))),
+    *documents.SOURCES,
     *server_commands.SOURCES,
     ("*", "ifdeq-digest ifdne-digest", _DIGEST),
     ("*", "seconds", Values.ttl_s),

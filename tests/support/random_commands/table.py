@@ -26,6 +26,7 @@ MODULE_FAMILIES: dict[str, str] = {
     "tdigest": "tdigest.create",
 
     # JSON
+    "json": "json.set",
 
     # time series
     "timeseries": "ts.add",

@@ -1,0 +1,1 @@
+"""JSON documents in RDB files. Importing this module registers the loader and the writer."""
