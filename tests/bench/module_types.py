@@ -131,11 +131,15 @@ CASES += [
     ),
     _on_orders("JSON.GET whole", Recorded(3.54, 0, _ON_VALKEY), "JSON.GET"),
     _on_orders("JSON.GET $.ship.city", Recorded(4.75), "JSON.GET", "$.ship.city"),
-    _on_orders("JSON.GET with a filter", Recorded(5.73, 0, _ON_VALKEY), "JSON.GET", "$.lines[?(@.price>10)].sku"),
+    _on_orders(
+        "JSON.GET with a filter", Recorded(5.73, 0, _ON_VALKEY), "JSON.GET", "$.lines[?(@.price>10)].sku"
+    ),
     _on_orders("JSON.SET $.paid", Recorded(3.28), "JSON.SET", "$.paid", "true"),
     _on_orders("JSON.NUMINCRBY", Recorded(4.9, 0, _ON_VALKEY), "JSON.NUMINCRBY", "$.lines[0].qty", 1),
     _on_orders("JSON.ARRAPPEND", Recorded(3.96, 0, _ON_VALKEY), "JSON.ARRAPPEND", "$.tags", '"new"'),
-    Case("JSON.SET 768 floats", Recorded(86.96, 22700.3), lambda n: ("JSON.SET", f"v:{n}", "$", _FLOATS), 2000),
+    Case(
+        "JSON.SET 768 floats", Recorded(86.96, 22700.3), lambda n: ("JSON.SET", f"v:{n}", "$", _FLOATS), 2000
+    ),
     Case(
         "JSON.GET 768 floats",
         Recorded(48.0, 0, _ON_VALKEY),

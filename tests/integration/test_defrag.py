@@ -94,6 +94,17 @@ def test_memory_between_the_parts_of_a_value_is_returned(node: Node, write: Call
 
 
 @measures_pages
+def test_memory_between_the_parts_of_a_json_document_is_returned(node: Node) -> None:
+    """The strings lie deeper than the levels that the walk can resume in."""
+    keys, text = [f"key:{key}" for key in range(5)], f'"{"x" * 10_000}"'
+    node.run(("JSON.SET", key, "$", "[" * 7 + "[],[]" + "]" * 7) for key in keys)
+    node.run(("JSON.ARRAPPEND", key, f"${'[0]' * 6}[{n % 2}]", text) for n in range(600) for key in keys)
+    node.call("DEL", *keys[1:])
+    wait_until(lambda: node.field("lazyfree_pending_objects") == 0, "the values are freed")
+    check_shrinks(node)
+
+
+@measures_pages
 def test_memory_purge_defragments_though_activedefrag_is_off(node: Node) -> None:
     node.thin_out(100_000, 300)
     assert node.field("active_defrag_hits") == 0

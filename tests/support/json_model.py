@@ -16,7 +16,24 @@ Values = Callable[[Any, Any], list[Any]]
 Condition = Callable[[Any, Any], bool]
 
 NAMES = ("a", "b", "c", "é", "a b", "", 'q"', "n" * 140)
-_NUMBERS = (0, 1, 2, -1, 127, 128, -70000, 2**53 + 1, 2**63 - 1, -(2**63), 2**64 - 1, 1.0, 0.5, -0.0, 1e-7, 1e16)
+_NUMBERS = (
+    0,
+    1,
+    2,
+    -1,
+    127,
+    128,
+    -70000,
+    2**53 + 1,
+    2**63 - 1,
+    -(2**63),
+    2**64 - 1,
+    1.0,
+    0.5,
+    -0.0,
+    1e-7,
+    1e16,
+)
 _STRINGS = ("", "a", "ab", "b", "é", "\n\x00\\", "😀", "x" * 127, "y" * 128, "z" * 1100)
 
 
@@ -44,7 +61,10 @@ def random_value(rng: random.Random, depth: int = 3) -> Any:
         return {f"k{number}": random_value(rng, int(number % 16 == 0)) for number in range(count)}
     if draw < 0.6:
         return [random_value(rng, depth - 1) for _ in range(rng.randrange(5))]
-    return {name: random_value(rng, depth - 1) for name in rng.sample(NAMES[: rng.choice((4, 8))], rng.randrange(5))}
+    return {
+        name: random_value(rng, depth - 1)
+        for name in rng.sample(NAMES[: rng.choice((4, 8))], rng.randrange(5))
+    }
 
 
 def text_of(value: Any) -> str:
@@ -100,7 +120,9 @@ _RELATIONS: dict[str, Callable[[Any, Any], bool]] = {
 def _inner_query(rng: random.Random, nesting: int) -> tuple[str, Values]:
     text, query = _segments(rng, rng.choice((0, 1, 1, 2)), nesting)
     start = rng.choice("@@@@$") if ".." not in text else "@"
-    return start + text, lambda root, at: [value for _, value in query(root, ((), at if start == "@" else root))]
+    return start + text, lambda root, at: [
+        value for _, value in query(root, ((), at if start == "@" else root))
+    ]
 
 
 def _operand(rng: random.Random, nesting: int) -> tuple[str, Values]:
@@ -137,7 +159,9 @@ def _condition(rng: random.Random, nesting: int) -> tuple[str, Condition]:
 
     def compares(root: Any, at: Any) -> bool:
         seconds = others(root, at)
-        return any(_RELATIONS[sign](one, other) for one in ones(root, at) for other in seconds) != (sign == "!=")
+        return any(_RELATIONS[sign](one, other) for one in ones(root, at) for other in seconds) != (
+            sign == "!="
+        )
 
     return left + rng.choice((sign, f" {sign} ")) + right, compares
 
@@ -166,7 +190,9 @@ def _segments(rng: random.Random, count: int, nesting: int) -> tuple[str, Query]
     text, segments = "", []
     for _ in range(count):
         descends = rng.random() < 0.2 and ".." not in text
-        texts, selectors = zip(*(_selector(rng, nesting) for _ in range(rng.choice((1, 1, 1, 2)))), strict=True)
+        texts, selectors = zip(
+            *(_selector(rng, nesting) for _ in range(rng.choice((1, 1, 1, 2)))), strict=True
+        )
         inner = ", ".join(texts)
         if inner == "*" or (inner[0] == "'" and inner[1:-1].isalnum()):
             text += "." * (1 + descends) + inner.strip("'")

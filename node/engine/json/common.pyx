@@ -73,7 +73,9 @@ cdef const char* _path_prefix(Request request, const Job* job) noexcept nogil:
     """What turns an old path into one of the new kind."""
     if not job.path.is_old:
         return b""
-    return <const char*> b"$" if job.path_arg == ROOT or (request.sizes[job.path_arg] and request.argv[job.path_arg][0] == c".") else <const char*> b"$."
+    if job.path_arg == ROOT or (request.sizes[job.path_arg] and request.argv[job.path_arg][0] == c"."):
+        return b"$"
+    return b"$."
 
 
 cdef int refuse(Request request, const Job* job, const char* wording, const char* found) noexcept nogil:

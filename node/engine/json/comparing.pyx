@@ -98,8 +98,10 @@ cdef const char* _translate_set(Pile* out, const char* at, const char* end) noex
             add(out, at, 1)
         else:
             at += 1
-            if at[0] in (c"d", c"w", c"s"):
-                _add_text(out, <const char*> b"0-9" if at[0] == c"d" else <const char*> b"[:alnum:]_" if at[0] == c"w" else <const char*> b"[:space:]")
+            if at[0] == c"d":
+                _add_text(out, b"0-9")
+            elif at[0] in (c"w", c"s"):
+                _add_text(out, <const char*> b"[:alnum:]_" if at[0] == c"w" else <const char*> b"[:space:]")
             elif at[0] in (c"n", c"r", c"t"):
                 _add_text(out, <const char*> b"\n" if at[0] == c"n" else <const char*> b"\r" if at[0] == c"r" else <const char*> b"\t")
             elif at[0] == c"]":

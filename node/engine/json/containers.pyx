@@ -36,7 +36,7 @@ cdef int _pack(const char* items, size_t* size, size_t count, char* packed) noex
     family = items[0] & FAMILY
     if family != INTEGER and family != DECIMAL and items[0] != DOUBLE:
         return MIXED
-    for nth in range(count):
+    while at < items + size[0]:
         if at[0] & FAMILY != family or not at[0] & WIDTH:
             return MIXED
         tag = max(tag, <int> at[0])

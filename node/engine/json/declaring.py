@@ -25,6 +25,6 @@ def declare(
     """`since` is a version of Redis's module. Without `keys`, the first argument is the key."""
     first = key(1, RO | ACCESS if flags == READONLY else RW | ACCESS | UPDATE)
     compiled(
-        handler, b"JSON." + name, summary, arity=arity, group="module", since=since, flags=flags | Flag.MODULE,
-        complexity=complexity, keys=keys or [first], categories=["json"],
+        handler, b"JSON." + name, summary, arity=arity, group="module", since=since,
+        flags=flags | Flag.MODULE, complexity=complexity, keys=keys or [first], categories=["json"],
     )  # fmt: skip

@@ -29,6 +29,7 @@ cdef enum:
 cdef const char* ESCAPES = b'"\\/bfnrt'
 cdef const char* ESCAPED_LETTERS = b'"\\/\b\f\n\r\t'
 cdef const char* END_IN_STRING = b"EOF while parsing a string"
+cdef const char* END_IN_OBJECT = b"EOF while parsing an object"
 cdef const char* END_IN_VALUE = b"EOF while parsing a value"
 
 
@@ -237,14 +238,14 @@ cdef inline const char* _read_name(Parser* parser, const char* start, Opened* op
     marks[mark >> 6] |= <uint64_t> 1 << (mark & 63)
     at = behind_space(at, parser.end)
     if at == parser.end:
-        return _refuse(parser, at, b"EOF while parsing an object")
+        return _refuse(parser, at, END_IN_OBJECT)
     return at + 1 if at[0] == c":" else _refuse(parser, at, b"expected `:`")
 
 
 cdef const char* _refuse_between(Parser* parser, const char* at, bint is_object) noexcept nogil:
-    if is_object:
-        return _refuse(parser, at, <const char*> b"EOF while parsing an object" if at == parser.end else <const char*> b"expected `,` or `}`")
-    return _refuse(parser, at, <const char*> b"EOF while parsing a list" if at == parser.end else <const char*> b"expected `,` or `]`")
+    if at < parser.end:
+        return _refuse(parser, at, <const char*> b"expected `,` or `}`" if is_object else <const char*> b"expected `,` or `]`")
+    return _refuse(parser, at, END_IN_OBJECT if is_object else <const char*> b"EOF while parsing a list")
 
 
 cdef const char* _read_children(Parser* parser, const char* at, Opened* opened) noexcept nogil:

@@ -34,6 +34,9 @@ cdef const char* NO_KEY = b"ERR could not perform this operation on a key that d
 cdef const char* NO_PATH = b"ERR Path '&' does not exist"
 cdef const char* NO_PATH_AS_GIVEN = b"ERR Path '%' does not exist"
 cdef const char* NO_OBJECT = b"ERR Path '&' does not exist or not an object"
+cdef const char* EXPECTED_STRING = b"WRONGTYPE wrong type of path value - expected string but found #"
+cdef const char* EXPECTED_OBJECT = b"WRONGTYPE wrong type of path value - expected object but found #"
+cdef const char* EXPECTED_ARRAY = b"WRONGTYPE wrong type of path value - expected array but found #"
 cdef const char* HELP = b"*2\r\n+MEMORY <key> [<path>]: the memory in bytes of the values at a path\r\n+HELP: this text\r\n"
 
 ctypedef int (*Answer)(Request request, Job* job, Item item) noexcept nogil
@@ -235,7 +238,7 @@ cdef int _reply_position(Request request, Job* job, Item array) noexcept nogil:
 
 
 cdef int _strlen(Request request, Job* job) noexcept nogil:
-    return _ask(request, IS_STRING, _reply_size, job, NO_KEY, NO_PATH, b"WRONGTYPE wrong type of path value - expected string but found #")
+    return _ask(request, IS_STRING, _reply_size, job, NO_KEY, NO_PATH, EXPECTED_STRING)
 
 
 cdef int _arrlen(Request request, Job* job) noexcept nogil:
@@ -243,7 +246,7 @@ cdef int _arrlen(Request request, Job* job) noexcept nogil:
 
 
 cdef int _objlen(Request request, Job* job) noexcept nogil:
-    return _ask(request, IS_OBJECT, _reply_size, job, NO_OBJECT, NULL, b"WRONGTYPE wrong type of path value - expected object but found #")
+    return _ask(request, IS_OBJECT, _reply_size, job, NO_OBJECT, NULL, EXPECTED_OBJECT)
 
 
 cdef int _objkeys(Request request, Job* job) noexcept nogil:
@@ -281,14 +284,14 @@ cdef int _arrindex(Request request, Job* job) noexcept nogil:
         return request.reply_syntax_error()
     if not read_path(request, job, 2) or not read_argument(request, job, 3, b""):
         return 0
-    if (request.argc > 4 and not read_integer(request, 4, &job.first)) or (request.argc > 5 and not read_integer(request, 5, &job.second)):
+    if request.argc > 4 and not read_integer(request, 4, &job.first):
+        return 0
+    if request.argc > 5 and not read_integer(request, 5, &job.second):
         return 0
     found = find_document(request, job, 1, True)
     if found == MISSING:
         return refuse(request, job, NO_PATH, NULL)
-    return found == FOUND and _answer_matches(
-        request, job, IS_ARRAY, _reply_position, NO_PATH, b"WRONGTYPE wrong type of path value - expected array but found #"
-    )
+    return found == FOUND and _answer_matches(request, job, IS_ARRAY, _reply_position, NO_PATH, EXPECTED_ARRAY)
 
 
 # Handlers, and their declarations: see node.registry.spec

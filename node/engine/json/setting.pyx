@@ -312,7 +312,10 @@ cdef int _clear(Request request, Job* job) noexcept nogil:
         return found == MISSING and refuse_missing_key(request)
     for nth in range(job.match_count):
         item = match_at(job, nth).item
-        match_at(job, nth).changes = double_in(item) != 0 if kind_of(item) & IS_NUMBER else kind_of(item) & IS_CONTAINER and count_in(item)
+        if kind_of(item) & IS_NUMBER:
+            match_at(job, nth).changes = double_in(item) != 0
+        elif kind_of(item) & IS_CONTAINER:
+            match_at(job, nth).changes = count_in(item) != 0
     if order_changes(job, True):
         apply_changes(job, _empty)
         request.changed(&job.key, c"d", b"json.clear")
@@ -344,7 +347,10 @@ cdef int json_clear(Request request) noexcept nogil:
 
 OF_VALUE = "O(M + N), M: values that the path visits, N: size of the new values"
 
-declare(engine_handler(json_set), b"SET", -4, GROWS, "Sets the values at a path of a JSON document, or creates the document.", complexity=OF_VALUE)
+declare(
+    engine_handler(json_set), b"SET", -4, GROWS, "Sets the values at a path of a JSON document, or creates the document.",
+    complexity=OF_VALUE,
+)
 declare(
     engine_handler(json_mset), b"MSET", -4, GROWS, "Sets values in several JSON documents at once.",
     complexity=OF_VALUE, keys=[keys_from(1, RW | ACCESS | UPDATE, -1, 3)], since="2.6.0",
@@ -356,6 +362,6 @@ declare(
 declare(engine_handler(json_del), b"DEL", -2, WRITE, "Removes the values at a path; returns how many.")
 declare(engine_handler(json_del), b"FORGET", -2, WRITE, "The same as JSON.DEL.")
 declare(
-    engine_handler(json_clear), b"CLEAR", -2, WRITE, "Empties the arrays and objects at a path, and sets numbers to 0; returns how many.",
+    engine_handler(json_clear), b"CLEAR", -2, WRITE, "Empties arrays and objects at a path, and zeroes numbers; returns how many.",
     since="2.0.0",
 )

@@ -47,6 +47,7 @@ cdef enum:
     OVERFLOWS
     NO_NUMBER
 
+cdef const char* NO_BOOLEAN = b"ERR Path '&' does not exist or not a bool"
 cdef const char* NO_ARRAY = b"ERR Path '&' does not exist or not an array"
 cdef const char* NO_ARRAY_AS_GIVEN = b"ERR Path '%' does not exist or not an array"
 
@@ -226,7 +227,7 @@ cdef void _put_opposite(Job* job, Item item, Route route) noexcept nogil:
 
 
 cdef int _toggle(Request request, Job* job) noexcept nogil:
-    return _update(request, job, 2, IS_BOOLEAN, _plan_toggle, _put_opposite, b"json.toggle", b"ERR Path '&' does not exist or not a bool")
+    return _update(request, job, 2, IS_BOOLEAN, _plan_toggle, _put_opposite, b"json.toggle", NO_BOOLEAN)
 
 
 cdef bint _plan_longer(Request request, Job* job, Item item, int _depth) noexcept nogil:
@@ -417,5 +418,5 @@ declare(engine_handler(json_toggle), b"TOGGLE", 3, GROWS, "Negates the booleans 
 declare(engine_handler(json_strappend), b"STRAPPEND", -3, GROWS, "Appends to the strings at a path; returns their lengths.")
 declare(engine_handler(json_arrappend), b"ARRAPPEND", -3, GROWS, "Appends values to the arrays at a path; returns their lengths.")
 declare(engine_handler(json_arrinsert), b"ARRINSERT", -5, GROWS, "Inserts values into the arrays at a path; returns their lengths.")
-declare(engine_handler(json_arrpop), b"ARRPOP", -2, WRITE, "Removes and returns an element of the arrays at a path, by default the last.")
+declare(engine_handler(json_arrpop), b"ARRPOP", -2, WRITE, "Removes and returns one element of each array at a path.")
 declare(engine_handler(json_arrtrim), b"ARRTRIM", 5, WRITE, "Keeps a range of the arrays at a path; returns their lengths.")

@@ -112,8 +112,9 @@ cdef inline char* _put_short(char* to, Item item, const char* readable_end) noex
         return _put_short_string(to, item, readable_end)
     if item.tag & WIDTH:
         return write_number(to, item)
-    memcpy(to, <const char*> b"false" if item.tag == FALSE_TAG else <const char*> b"true" if item.tag == TRUE_TAG else <const char*> b"null", 5)
-    return to + 4 + (item.tag == FALSE_TAG)
+    if item.tag == FALSE_TAG:
+        return <char*> memcpy(to, b"false", 5) + 5
+    return <char*> memcpy(to, <const char*> b"true" if item.tag == TRUE_TAG else <const char*> b"null", 4) + 4
 
 
 cdef inline void _write_rest_of_run(Writer* writer, Children* packed) noexcept nogil:

@@ -19,7 +19,9 @@ def _document(values: Values) -> bytes:
 
 
 def _path_to(*names: str) -> Source:
-    usual = one_of(*(start + name for name in names for start in ("$.", "$..", ".", "$.a.")), edges=_BAD_PATHS)
+    usual = one_of(
+        *(start + name for name in names for start in ("$.", "$..", ".", "$.a.")), edges=_BAD_PATHS
+    )
     return either(usual, usual, usual, lambda values: random_path(values.rng, None)[0].encode())
 
 

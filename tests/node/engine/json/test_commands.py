@@ -83,7 +83,9 @@ def test_integers(client: Any) -> None:
 
 def test_mset_sets_in_order_and_skips_what_has_lost_its_place(client: Any, replica: Any) -> None:
     client.call("JSON.SET", "d", "$", '{"a":{"b":1}}')
-    client.call("JSON.MSET", "d", "$.a", "[]", "d", "$.a.b", 2, "d", "$.c", "{}", "d", "$.c.x", 3, "e", "$", 4)
+    client.call(
+        "JSON.MSET", "d", "$.a", "[]", "d", "$.a.b", 2, "d", "$.c", "{}", "d", "$.c.x", 3, "e", "$", 4
+    )
     for each in (client, replica):
         assert each.call("JSON.MGET", "d", "e", ".") == [b'{"a":[],"c":{"x":3}}', b"4"]
 
@@ -113,7 +115,12 @@ def test_the_acl_category(client: Any) -> None:
 
 
 def test_documents_take_no_more_memory_than_about_their_text(client: Any) -> None:
-    record = {"id": 123456, "name": "Ada Lovelace", "paid": True, "lines": [{"sku": "A-1", "price": 19.5}] * 6}
+    record = {
+        "id": 123456,
+        "name": "Ada Lovelace",
+        "paid": True,
+        "lines": [{"sku": "A-1", "price": 19.5}] * 6,
+    }
     for value, share in ((record, 1.2), ([record] * 500, 1), ([n / 777 for n in range(768)], 0.5)):
         text = json.dumps(value, separators=(",", ":"))
         client.call("JSON.SET", "d", "$", text)
@@ -159,7 +166,9 @@ def test_a_large_document_is_freed_in_slices(client: Any) -> None:
     ],
     ids=lambda value: f"{value!s:.40}",
 )
-def test_bad_input_gets_an_error_and_changes_nothing(client: Any, request_: tuple[Any, ...], error: str) -> None:
+def test_bad_input_gets_an_error_and_changes_nothing(
+    client: Any, request_: tuple[Any, ...], error: str
+) -> None:
     text = f'{{"n":[1,{2**62}],"deep":{_nested(126)},"s":"{"ab" * 50_000}"}}'
     client.call("JSON.SET", "d", "$", text)
     assert error in client.error(f"JSON.{request_[0]}", "d", *request_[1:])

@@ -19,7 +19,9 @@ IDENTIFIER = bytes.fromhex("078145e25238df912c")  # without the version's byte
 
 def _damaged(rng: random.Random, data: bytes, letters: bytes) -> bytes:
     at = rng.randrange(len(data))
-    return data[:at] + bytes(rng.choices(letters, k=rng.randrange(3))) + data[at + rng.choice((0, 1, 2, 99)) :]
+    return (
+        data[:at] + bytes(rng.choices(letters, k=rng.randrange(3))) + data[at + rng.choice((0, 1, 2, 99)) :]
+    )
 
 
 def _finite(text: str) -> float:
@@ -176,7 +178,14 @@ def test_bfloat16(client: Any) -> None:
 
 @pytest.mark.parametrize(
     "data",
-    [b"\x81" * 10**6, b"\x9b" + b"\xff" * 8, b"\x7b" + b"\xff" * 8, b"\xf9\x7c\x00", b"\x61\xff", b"\xa1\x01\x01"],
+    [
+        b"\x81" * 10**6,
+        b"\x9b" + b"\xff" * 8,
+        b"\x7b" + b"\xff" * 8,
+        b"\xf9\x7c\x00",
+        b"\x61\xff",
+        b"\xa1\x01\x01",
+    ],
     ids=["deep", "long array", "long string", "infinity", "not UTF-8", "number as name"],
 )
 def test_cbor_that_is_no_json(client: Any, data: bytes) -> None:

@@ -64,9 +64,16 @@ def _spliced(change: Callable[[list[Any]], list[Any]]) -> Callable[[Any], Any]:
     return lambda value: change(value) if isinstance(value, list) else value
 
 
+def _nearest(index: int, array: list[Any]) -> int:
+    return max(len(array) + index, 0) if index < 0 else min(index, len(array) - 1)
+
+
 def _random_change(rng: random.Random) -> tuple[list[Any], Callable[[Any], Any]]:
     """A command without its key and path, and what it makes of a match."""
-    new, more = random_value(rng, 2), [random_value(rng, rng.randrange(2)) for _ in range(rng.choice((1, 1, 3)))]
+    new, more = (
+        random_value(rng, 2),
+        [random_value(rng, rng.randrange(2)) for _ in range(rng.choice((1, 1, 3)))],
+    )
     start, stop, index = rng.choice((0, 0, 1, 40)), rng.choice((-1, -2, 70)), rng.choice((0, 0, 1, 63, -1))
     more = rng.choice((more, [7], [0.5] * 70))
     return rng.choice([
@@ -78,8 +85,8 @@ def _random_change(rng: random.Random) -> tuple[list[Any], Callable[[Any], Any]]
         (["STRAPPEND", '"é\\t"'], lambda value: value + "é\t" if isinstance(value, str) else value),
         (["ARRAPPEND", *map(text_of, more)], _spliced(lambda old: old + deepcopy(more))),
         (["ARRINSERT", 0, *map(text_of, more)], _spliced(lambda old: deepcopy(more) + old)),
-        (["ARRTRIM", start, stop], _spliced(lambda old: old[start : max(stop % len(old) if old and stop < 0 and len(old) > 1 else stop, 0) + 1])),
-        (["ARRPOP", index], _spliced(lambda old: [v for n, v in enumerate(old) if n != min(index, len(old) - 1) % len(old)])),
+        (["ARRTRIM", start, stop], _spliced(lambda old: old[start : _nearest(stop, old) + 1])),
+        (["ARRPOP", index], _spliced(lambda old: old[: (at := _nearest(index, old))] + old[at + 1 :])),
     ])  # fmt: skip
 
 
