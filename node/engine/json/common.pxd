@@ -33,6 +33,7 @@ cdef struct Job:  # the state of one command
     Writer writer  # its `bytes_max` limits the whole reply; 0 for a primary's command, which has no limits
     bint is_last  # no later change needs the values, so they need not be copied
     int64_t first, second  # the command's numeric arguments
+    size_t value_bytes  # the memory of the values that go into each array
     size_t needed_bytes  # for the changes
 
 
@@ -56,6 +57,7 @@ cdef bint read_integer(Request request, int arg, int64_t* number) noexcept nogil
 cdef bint select(Request request, Job* job, int until, bint wants_all) noexcept nogil
 cdef bint fits_depth(Request request, Job* job, int depth) noexcept nogil
 
+cdef int in_document_order(const void* one, const void* other) noexcept nogil
 cdef size_t order_changes(Job* job, bint covers) noexcept nogil
 cdef void apply_changes(Job* job, Change change) noexcept nogil
 cdef void add_values(Job* job) noexcept nogil

@@ -256,7 +256,8 @@ cdef bint select(Request request, Job* job, int until, bint wants_all) noexcept 
     return True
 
 
-cdef int _in_document_order(const void* one, const void* other) noexcept nogil:
+cdef int in_document_order(const void* one, const void* other) noexcept nogil:
+    """Compares two matches, for `qsort`."""
     cdef Route first = (<const Match*> one).route, second = (<const Match*> other).route
     cdef int level
     for level in range(min(first.depth, second.depth)):
@@ -273,8 +274,8 @@ cdef size_t order_changes(Job* job, bint covers) noexcept nogil:
     cdef size_t nth, count = 0
     cdef Route route, last = Route(NULL, 0)
     for nth in range(1, job.match_count):
-        if _in_document_order(match_at(job, nth - 1), match_at(job, nth)) > 0:
-            qsort(job.matches.start, job.match_count, sizeof(Match), _in_document_order)
+        if in_document_order(match_at(job, nth - 1), match_at(job, nth)) > 0:
+            qsort(job.matches.start, job.match_count, sizeof(Match), in_document_order)
             break
     for nth in range(job.match_count):
         route = match_at(job, nth).route

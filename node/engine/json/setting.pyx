@@ -2,25 +2,26 @@
 """The JSON commands that put and remove whole values: SET, MSET, MERGE, DEL and CLEAR."""
 
 from libc.stdint cimport int64_t, uint32_t
-from libc.string cimport memcpy
+from libc.stdlib cimport qsort
+from libc.string cimport memcmp, memcpy
 
 from node.engine.command cimport engine_handler
 from node.engine.core.records cimport VALUE
 from node.engine.json.common cimport (
-    Change, Job, add_values, apply_changes, find_document, fits_depth, last_arg_or_root, match_at, order_changes, put_made,
-    read_argument, read_path, refuse_missing_key, run, select,
+    Change, Job, Match, add_values, apply_changes, find_document, fits_depth, in_document_order, last_arg_or_root, match_at,
+    order_changes, put_made, read_argument, read_path, refuse_missing_key, run, select,
 )
-from node.engine.json.containers cimport Splice, bytes_below, copy_below, seal
+from node.engine.json.containers cimport Splice, bytes_below, copy_below, free_below, seal
 from node.engine.json.items cimport (
     CONTAINER_HEAD_BYTES, DEPTH_MAX, IS_ARRAY, IS_CONTAINER, IS_NULL, IS_NUMBER, IS_OBJECT, NOWHERE, Children, Item, count_in,
-    item_at, kind_of, next_child, open_children, payload_bytes, text_in,
+    is_big_tag, item_at, item_bytes, kind_of, next_child, open_children, payload_bytes, text_in,
 )
 from node.engine.json.matching cimport BASE_STEPS
-from node.engine.json.members cimport find_member
+from node.engine.json.members cimport find_member, open_children_at
 from node.engine.json.numbers cimport Precision, add_integer, double_in
 from node.engine.json.paths cimport INDEX, NONE, literal_of, node_at
 from node.engine.json.piles cimport Pile, add, close_pile, open_pile, room
-from node.engine.json.value cimport SMALL_DOCUMENT, Document, Route, document_for, item_on, remove_on, root_of, splice_on
+from node.engine.json.value cimport SMALL_DOCUMENT, Document, Route, document_for, item_on, remove_member_on, root_of, splice_on
 from node.engine.request cimport FAILED, FOUND, MISSING, Request
 
 from node.engine.json.declaring import GROWS, declare
@@ -38,6 +39,8 @@ cdef enum:
     ONLY_NEW = 1
     ONLY_EXISTING = 2
 
+    NEAR_BYTES = 65536  # elements within about this much of an array are removed together
+
 
 cdef struct Triplet:  # of JSON.MSET
     size_t value_end
@@ -51,7 +54,9 @@ cdef Precision[3] PRECISIONS = [Precision(11, -13, 16), Precision(8, -125, 128),
 
 
 cdef inline void _add_item(Pile* out, Item item) noexcept nogil:
-    add(out, item.at - 1, 1 + payload_bytes(item.tag, item.at))
+    cdef char tag = <char> item.tag
+    add(out, &tag, 1)
+    add(out, item.at, payload_bytes(item.tag, item.at))
 
 
 cdef void _add_empty(Pile* out, bint is_object) noexcept nogil:
@@ -240,7 +245,7 @@ cdef void _merge_into(Job* job, Item target, Route route, Item patch) noexcept n
         position = find_member(target, text_in(name), &old)
         route.positions[route.depth] = <uint32_t> (count_in(target) if position == NOWHERE else position)
         if position != NOWHERE and kind_of(value) == IS_NULL:
-            remove_on(&job.key, deeper)
+            remove_member_on(&job.key, deeper)
         elif position != NOWHERE:
             _merge_into(job, old, deeper, value)
         elif kind_of(value) != IS_NULL:
@@ -275,8 +280,66 @@ cdef int _select_all(Request request, Job* job) noexcept nogil:
     return FAILED if found == FOUND and not select(request, job, NONE, True) else found
 
 
-cdef void _remove(Job* job, Item _item, Route route) noexcept nogil:
-    remove_on(&job.key, route)
+cdef int _by_depth(const void* one, const void* other) noexcept nogil:
+    cdef int difference = (<const Match*> one).route.depth - (<const Match*> other).route.depth
+    return difference if difference else in_document_order(one, other)
+
+
+cdef inline size_t _position_of(const Job* job, size_t nth) noexcept nogil:
+    return match_at(job, nth).route.positions[match_at(job, nth).route.depth - 1]
+
+
+cdef size_t _first_neighbour(const Job* job, size_t last, Item array) noexcept nogil:
+    """The first of the matches that are in the same array as match `last`, and near it."""
+    cdef size_t first = last, near = NEAR_BYTES * count_in(array) // item_bytes(array)
+    cdef Route route = match_at(job, last).route, other
+    while first:
+        other = match_at(job, first - 1).route
+        if other.depth != route.depth or memcmp(other.positions, route.positions, (route.depth - 1) * sizeof(uint32_t)):
+            break
+        if _position_of(job, last) - _position_of(job, first - 1) > near:
+            break
+        first -= 1
+    return first
+
+
+cdef void _remove_elements(Job* job, Item array, Route route, size_t nth, size_t last) noexcept nogil:
+    """Removes the matches from `nth` to `last` in one change, which puts the elements between them back."""
+    cdef size_t start = _position_of(job, nth), position = start, count = last + 1 - nth
+    cdef Children children
+    cdef Item name, child
+    cdef Pile removed
+    cdef Pile* out
+    open_pile(&removed)
+    open_children_at(&children, array, start)
+    job.made.size = 0
+    while nth <= last and next_child(&children, &name, &child):
+        out = &removed if position == _position_of(job, nth) else &job.made
+        if out == &job.made or is_big_tag(child.tag):
+            _add_item(out, child)
+        nth += out == &removed
+        position += 1
+    splice_on(&job.key, route, Splice(start, position - start, position - start - count, job.made.start, job.made.size, False, True))
+    free_below(removed.start, removed.size)
+    close_pile(&removed)
+
+
+cdef void _remove_matches(Job* job) noexcept nogil:
+    """The deepest go first, so that those of one array follow each other. One at a time would take quadratic time."""
+    cdef size_t left = job.match_count, first
+    cdef Item parent
+    cdef Route route
+    qsort(job.matches.start, job.match_count, sizeof(Match), _by_depth)
+    while left:
+        route = Route(match_at(job, left - 1).route.positions, match_at(job, left - 1).route.depth - 1)
+        parent = item_on(job.key.record, route)
+        if kind_of(parent) == IS_OBJECT:
+            left -= 1
+            remove_member_on(&job.key, match_at(job, left).route)
+        else:
+            first = _first_neighbour(job, left - 1, parent)
+            _remove_elements(job, parent, route, first, left - 1)
+            left = first
 
 
 cdef int _del(Request request, Job* job) noexcept nogil:
@@ -290,7 +353,7 @@ cdef int _del(Request request, Job* job) noexcept nogil:
     request.reply_integer(order_changes(job, True))
     request.changed(&job.key, c"d", b"json.del")
     if job.path.first != NONE:
-        apply_changes(job, _remove)
+        _remove_matches(job)
     if job.path.first == NONE or not count_in(root_of(job.key.record)):
         request.drop(&job.key)
     return 0

@@ -279,7 +279,7 @@ cdef bint _plan_append(Request request, Job* job, Item array, int depth) noexcep
     """`job.second` is the number of values."""
     if count_in(array) + job.second > CHILDREN_MAX:
         return request.reply_error(b"ERR too many elements")
-    job.needed_bytes += job.value_end + (bytes_below(job.values.items.start, job.value_end) if job.values.big_count else 0)
+    job.needed_bytes += job.value_bytes
     request.reply_integer(count_in(array) + job.second)
     return fits_depth(request, job, depth + 1)
 
@@ -309,6 +309,7 @@ cdef bint _read_elements(Request request, Job* job, int first) noexcept nogil:
     for arg in range(first, request.argc):
         if not read_argument(request, job, arg, b""):
             return False
+    job.value_bytes = job.value_end + bytes_below(job.values.items.start, job.value_end)
     return True
 
 

@@ -39,4 +39,4 @@ cdef Item item_on(const char* record, Route route) noexcept nogil
 cdef bint overwrite(Item old, const char* item, size_t size) noexcept nogil
 cdef void replace_on(Key* key, Route route, const char* item, size_t size) noexcept nogil
 cdef void splice_on(Key* key, Route route, Splice splice) noexcept nogil
-cdef void remove_on(Key* key, Route route) noexcept nogil
+cdef void remove_member_on(Key* key, Route route) noexcept nogil

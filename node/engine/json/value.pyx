@@ -16,8 +16,8 @@ from node.engine.core.table cimport put_back, replace
 from node.engine.core.values cimport register_type
 from node.engine.json.containers cimport add_spliced, bytes_below, copy_below, defragment_below, free_some, splice_big
 from node.engine.json.items cimport (
-    CONTAINER_HEAD_BYTES, DECIMAL, DEPTH_MAX, DOUBLE, FAMILY, INTEGER, IS_CONTAINER, IS_OBJECT, RUN_BYTES_MAX, WIDTH, Big, Children,
-    behind, big_in, count_in, is_big_tag, kind_of, payload_bytes, word_at,
+    CONTAINER_HEAD_BYTES, DECIMAL, DEPTH_MAX, DOUBLE, FAMILY, INTEGER, IS_CONTAINER, RUN_BYTES_MAX, WIDTH, Big, Children, behind,
+    big_in, count_in, is_big_tag, kind_of, payload_bytes, word_at,
 )
 from node.engine.json.members cimport child_at, open_children_at
 from node.engine.json.piles cimport Pile, add, close_pile, open_pile
@@ -120,8 +120,8 @@ cdef void replace_on(Key* key, Route route, const char* item, size_t size) noexc
         _replace_root(key, item, size)
 
 
-cdef void remove_on(Key* key, Route route) noexcept nogil:
-    """Removes any value but the root. As in Redis, an object's last member takes its place."""
+cdef void remove_member_on(Key* key, Route route) noexcept nogil:
+    """As in Redis, the object's last member takes its place."""
     cdef size_t position = route.positions[route.depth - 1], last
     cdef Children children
     cdef Item container
@@ -129,7 +129,7 @@ cdef void remove_on(Key* key, Route route) noexcept nogil:
     route.depth -= 1
     container = item_on(key.record, route)
     last = count_in(container) - 1
-    if kind_of(container) != IS_OBJECT or position == last:
+    if position == last:
         splice_on(key, route, Splice(position, 1, 0, NULL, 0, False, False))
         return
     open_children_at(&children, container, last)

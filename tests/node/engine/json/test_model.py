@@ -162,3 +162,11 @@ def test_a_long_array_changes_anywhere(client: Any) -> None:
     assert _stored(client) == text_of(model)
     client.call("JSON.ARRTRIM", "d", ".", 1, 0)
     assert client.call("JSON.DEBUG", "MEMORY", "d") < 200  # all that it had has been counted out again
+
+
+def test_many_elements_are_removed_at_once(client: Any) -> None:
+    model = [[number, -1] * 40 if number % 1000 < 2 else number % 3 - 1 for number in range(150_000)]
+    client.call("JSON.SET", "d", "$", text_of(model))
+    client.call("JSON.DEL", "d", "$..[?@ < 0 || @[0] == 5000]")
+    kept = [each[::2] if isinstance(each, list) else each for each in model if each not in (-1, model[5000])]
+    assert json.loads(client.call("JSON.GET", "d")) == kept
