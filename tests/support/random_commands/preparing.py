@@ -19,6 +19,10 @@ def prepared(values: Values, title: str, request: list[bytes]) -> list[list[byte
     elif title == "bitfield" and b"FAIL" in map(bytes.upper, request):
         # If every write fails, Redis extends the string but neither propagates that nor notifies clients.
         request += [b"OVERFLOW", b"WRAP", b"INCRBY", b"u1", b"0", b"1"]
+    elif title in ("ts.add", "ts.madd", "ts.incrby", "ts.decrby"):  # their default time is the clock's
+        request[:] = [b"100" if argument == b"*" else argument for argument in request]
+        if title.endswith("by") and b"TIMESTAMP" not in map(bytes.upper, request):
+            request[3:3] = b"TIMESTAMP", b"100"
     elif title == "xadd" and b"*" in request:
         if values.ids_in_future:
             return [[b"XADD", request[1], values.future_id(), b"a", b"1"], request]

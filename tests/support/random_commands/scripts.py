@@ -29,7 +29,10 @@ _CALLS = (
 CALLERS = frozenset(name for name, _ in _CALLS)
 _HEAD = 4
 _KEY = re.compile(rb"[\w{}-]+:\d")
-_REPLY_WITH_MAPS = frozenset(b"ARINFO LCS VINFO XINFO XREAD XREADGROUP".split())
+_REPLY_WITH_MAPS = frozenset(
+    b"ARINFO LCS VINFO XINFO XREAD XREADGROUP BF.INFO CF.INFO CMS.INFO TOPK.INFO TDIGEST.INFO "
+    b"TS.INFO TS.MGET TS.MRANGE TS.MREVRANGE".split()
+)
 """These are not called in RESP3, because Lua's tables have no defined order."""
 
 LOADING = [[b"FUNCTION", b"LOAD", b"REPLACE", LIBRARY], *([b"SCRIPT", b"LOAD", each] for each in SCRIPTS)]
