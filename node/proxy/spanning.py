@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 import trio
 
-from gossip.core import Core
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
 from node.client.blocks import Block
@@ -30,6 +29,7 @@ from node.config.config import Config
 from node.resp.encode import bulk, command, error
 
 if TYPE_CHECKING:
+    from gossip.core import Core
     from node.proxy.gathering import Cluster
     from node.proxy.service import Proxy
     from node.proxy.topology import Address

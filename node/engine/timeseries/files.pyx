@@ -36,8 +36,8 @@ from node.engine.timeseries.buckets cimport (
 from node.engine.timeseries.chunks cimport SAMPLE_BITS, Chunk, Sample, Tail, bits_of, checked_chunk, double_from, stream_of
 from node.engine.timeseries.labels cimport Name, label_name, label_value
 from node.engine.timeseries.value cimport (
-    CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, KEEP_SUM, Rule, Series, Settings, add_rule, append_label, insert_chunk, last_sample,
-    new_series, note_links, reset_labels, series_in, series_type, set_name,
+    CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, KEEP_SUM, LABELS_MAX, Rule, Series, Settings, add_rule, append_label, insert_chunk,
+    last_sample, new_series, note_links, reset_labels, series_in, series_type, set_name,
 )
 
 from node.engine.core.values import show
@@ -48,7 +48,6 @@ cdef enum:
     PLAIN = 1
     COMPRESSED = 2
     STREAM_BYTES_MAX = 2 * CHUNK_BYTES_MAX  # Redis lets a chunk outgrow its size for late samples
-    LABEL_BYTES_MIN = 4  # in a file
 
 cdef int64_t COUNT_MAX = <int64_t> 1 << 53  # of a bucket's samples; a double holds it exactly
 cdef const char* BAD_NUMBER = b"a time series with a number out of range"
@@ -63,6 +62,7 @@ cdef class TimeSeries(ModuleValue):
 
 
 cdef void put_number(Buffer* out, uint64_t number) noexcept nogil:
+    """Not inline: it has dozens of callers."""
     put_inline(out, number)
 
 
@@ -336,7 +336,7 @@ cdef bint _load(Input* data, int version, const Limits* _limits, Loaded* value) 
     cdef Text name_text, text
     cdef Name name
     cdef Series* series = _load_head(data, value)
-    cdef uint64_t count = _number(data, (data.end - data.at) // LABEL_BYTES_MIN)
+    cdef uint64_t count = _number(data, LABELS_MAX)
     reset_labels(series, count)
     while series.label_count < count and _is_fine(data):
         name = _name(data, &value.name, &name_text)

@@ -11,6 +11,7 @@ cdef enum:
     CHUNK_BYTES = 4096
     CHUNK_BYTES_MIN = 48
     CHUNK_BYTES_MAX = 1048576
+    LABELS_MAX = 1024  # they are searched one by one
 
 cdef enum:  # what becomes of a second sample with the same time, numbered as in files
     NO_POLICY

@@ -13,15 +13,15 @@ from node.engine.request cimport Key, Request
 from node.engine.timeseries.buckets cimport Grid, aggregator_named
 from node.engine.timeseries.chunks cimport Sample
 from node.engine.timeseries.common cimport existing_series, is_time, name_in, parse_span, reply_text
-from node.engine.timeseries.labels cimport Label, Name, is_same
+from node.engine.timeseries.labels cimport Name, is_same
 from node.engine.timeseries.ranges cimport Range
 from node.engine.timeseries.rules cimport (
     compact_added, compact_removed, leaves_to_main, prune_links, rule_for, source_of, stays_in_buckets, target_of,
 )
 from node.engine.timeseries.value cimport (
-    BLOCK, CHUNK_BYTES, CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, KEEP_LAST, KEEP_SUM, NO_POLICY, Rule, Series, Settings, add_rule,
-    append_label, drop_rule, is_series, last_sample, new_series, note_links, oldest_time, put_sample, remove_samples, reset_labels,
-    series_in, set_name,
+    BLOCK, CHUNK_BYTES, CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, KEEP_LAST, KEEP_SUM, LABELS_MAX, NO_POLICY, Rule, Series, Settings,
+    add_rule, append_label, drop_rule, is_series, last_sample, new_series, note_links, oldest_time, put_sample, remove_samples,
+    reset_labels, series_in, set_name,
 )
 
 from node.registry.keyspec import key as key_at, keys
@@ -31,9 +31,6 @@ cdef enum:  # the options that only some commands have
     ENCODING = 1
     ON_DUPLICATE = 2
     TIMESTAMP = 4
-
-cdef enum:
-    LABEL_BYTES = 96  # about what a new label takes beside its `Label` and its text
 
 
 cdef struct Options:
@@ -85,11 +82,13 @@ cdef bint _parse_labels(Request request, int first, Options* options) noexcept n
     if (end - first) % 2 and end - first >= 3 and request.arg_is(end - 3, b"ignore"):
         end -= 3
     options.labels, options.labels_end = first, end
+    if end - first > 2 * LABELS_MAX:
+        return request.reply_error(b"ERR TSDB: a series has at most 1024 labels")
     for arg in range(first, end):
-        size += request.sizes[arg] + (sizeof(Label) + LABEL_BYTES) // 2
+        size += request.sizes[arg]
         if (end - first) % 2 or not request.sizes[arg] or ((arg - first) % 2 and _has_list_syntax(name_in(request, arg))):
             return request.reply_error(b"ERR TSDB: Couldn't parse LABELS")
-    return request.has_memory(size)
+    return request.has_memory(3 * size)  # the index builds its keys in a buffer
 
 
 cdef bint _has_list_syntax(Name value) noexcept nogil:

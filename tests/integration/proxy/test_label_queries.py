@@ -123,6 +123,11 @@ def test_a_missing_shard_is_an_error_until_its_replica_takes_over(start_cluster)
     client.ask("CONFIG", "SET", "cluster-proxy-timeout", 1)
     assert client.ask(*QUERIES[0]).startswith("-CLUSTERDOWN")
     client.ask("CONFIG", "SET", "cluster-proxy-timeout", 60_000)
+    leaving = cluster.direct(0)
+    leaving.post(QUERIES[0])
+    wait_until(lambda: client.info("clients")["blocked_clients"] == "1")
+    leaving.socket.close()
+    wait_until(lambda: client.info("clients")["blocked_clients"] == "0")
     client.post(QUERIES[0])
     assert cluster.admins[3].ask("CLUSTER", "FAILOVER", "TAKEOVER") == b"OK"
     assert client.next() == KEYS

@@ -245,6 +245,7 @@ REFUSED = {
     "TS.ADD new 1 1 CHUNK_SIZE 1048584": "CHUNK_SIZE",
     "TS.ADD new 1 1 WHAT 1": "syntax",
     "TS.ADD new 9223372036854775808 1": "invalid timestamp",
+    "TS.CREATE new LABELS" + " a 1" * 1025: "at most 1024",
     "TS.INCRBY new 1 LABELS a": "LABELS",
     "TS.ALTER k RETENTION 5 ENCODING COMPRESSED": "syntax",
     "TS.ALTER k LABELS b (1)": "LABELS",
