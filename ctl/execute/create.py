@@ -157,7 +157,10 @@ async def _start_and_join(
             with trio.fail_after(start_s):
                 await local.wait_ready(cluster, cluster.nodes, fleet)
         except trio.TooSlowError:
-            raise CtlError(f"the nodes do not answer after {start_s:g} s") from None
+            raise CtlError(
+                f"timed out at: {title} (they do not answer after {start_s:g} s)",
+                "Allow more time with --timeout.",
+            ) from None
         on_event(StageDone(title, round((trio.current_time() - started) * 1000)))
         layout = plan_layout(await ask_empty(fleet, cluster.addresses), replicas)
     for note in layout.notes:

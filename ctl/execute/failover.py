@@ -145,7 +145,7 @@ async def run_failover(
     Raises CtlError if the node refuses or on a timeout.
     """
     probe = Probe(fleet, (failover.primary, failover.replica))
-    last_step = ""
+    last_step = "not all nodes have answered"
 
     def progress(step: str) -> None:
         nonlocal last_step

@@ -159,7 +159,8 @@ class Scenario:
         """Check the trace since `watch` against `expected`. Raises AssertionError with the actual trace."""
         lines = [line.split(maxsplit=1)[1] for line in list(self.cluster.trace)[self._watched_from :]]
         happened = [line for line in lines if " logs: " not in line]
-        assert happened == expected, "the trace is\n" + "\n".join(happened)
+        if happened != expected:  # pytest may rewrite an assert, and would indent the trace
+            raise AssertionError("the trace is\n" + "\n".join(happened))
 
     # --- preparations --------------------------------------------------------------------------------------
 

@@ -527,7 +527,7 @@ async def agreed(
     wanted: dict[str, SlotSet] = {}
     for slot, owner in owners.items():
         wanted[owner] = wanted.get(owner, SlotSet()) | SlotSet([slot])
-    missing: str | None = ""
+    missing: str | None = "not all nodes have answered"
     try:
         with trio.fail_after(timeout_s):
             while missing := unheard(snapshot := await gather_only(fleet, nodes, "server"), wanted):

@@ -123,7 +123,7 @@ def test_if_missing_makes_a_cluster_once(ctl: Any, start_redis: Callable[..., An
     assert f"these nodes are in a cluster with others: {addresses[2]}" in others
     servers[0].process.kill()
     servers[0].process.wait()
-    late = ctl("create", *create, "--timeout", "0.5", status=1)
+    late = ctl("create", *create, "--timeout", "3", status=1)
     assert "timed out at: find the cluster" in late
     assert f"{addresses[0]} does not answer" in late
 

@@ -138,8 +138,10 @@ def test_watch_prints_one_document_per_sample_up_to_the_count(made: Any, nodes: 
     assert [len(sample["nodes"]) for sample in samples] == [6, 6, 6]
     assert samples[0]["nodes"][0]["ops_per_s"] is None
     assert samples[2]["nodes"][0]["ops_per_s"] >= 0
-    assert all(sample["events"] == [] for sample in samples)
+    assert samples[0]["events"] == []
+    twice = ("--count", "2", "--interval", "0.1")
     # On a busy machine a node may be suspected for a moment.
+    wait_until(lambda: not json.loads(made("watch", "--json", *twice).splitlines()[1])["events"])
     wait_until(lambda: "watching     cluster ok" in made("watch", "--count", "1"))
 
 

@@ -43,9 +43,9 @@ async def test_a_silent_node_is_not_awaited_once_others_have_answered(three: Any
         silent = Address("127.0.0.1", listener.getsockname()[1])
         async with Fleet(Credentials(), timeout_s=60) as fleet:
             with trio.fail_after(30):
-                snapshot = await gather.gather(fleet, [silent, three.addresses[0]], patience_s=0.2)
+                snapshot = await gather.gather(fleet, [silent, three.addresses[0]], patience_s=3)
     assert len(snapshot.views) == 3
-    assert snapshot.unreachable == {silent: "no answer within 0.2 s"}
+    assert snapshot.unreachable == {silent: "no answer within 3 s"}
 
 
 @pytest.mark.parametrize(

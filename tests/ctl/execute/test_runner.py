@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 import trio
+from trio.testing import MockClock
 
 from ctl.errors import UnreachableError
 from ctl.execute.fleet import Credentials, Fleet
@@ -62,13 +63,20 @@ async def test_a_refusal_stops_the_plan_and_names_node_and_command(node: Address
     assert caught.value.stage == "try"
 
 
-async def test_a_retryable_error_is_retried_until_the_timeout(node: Address) -> None:
+async def test_a_retryable_error_is_retried_until_the_timeout(node: Address, mock_clock: MockClock) -> None:
+    mock_clock.rate = 1
     command = Send(node, ("CLUSTER", "REPLICATE", "0" * 40), retry_on="ERR Unknown node")
-    events: list[Event] = []
+    refusals: list[Event] = []
+
+    def let_time_pass(event: Event) -> None:
+        if isinstance(event, Waiting):
+            refusals.append(event)
+            mock_clock.jump(100)
+
     async with Fleet(Credentials()) as fleet:
         with pytest.raises(PlanStoppedError, match=r"timed out at: try .*Unknown node"):
-            await run(plan_of(command), fleet, events.append, timeout_s=0.2)
-    assert sum(isinstance(event, Waiting) for event in events) > 1
+            await run(plan_of(command), fleet, let_time_pass, timeout_s=250)
+    assert len(refusals) == 3
 
 
 class Answering:

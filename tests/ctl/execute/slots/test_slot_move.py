@@ -144,11 +144,14 @@ async def test_the_lock_is_checked_before_any_change(three: Any) -> None:
         assert b"[" not in nodes_text
 
 
-async def test_a_slot_map_that_does_not_converge_is_reported(three: Any) -> None:
+async def test_a_slot_map_that_does_not_converge_is_reported(three: Any, mock_clock: Any) -> None:
+    mock_clock.rate = 1
     _, nodes = await ends(three)
     async with Fleet(Credentials()) as fleet:
-        with pytest.raises(CtlError, match="does not know the new owner of slot 100 yet"):
-            await agreed(fleet, nodes, {100: "f" * 40}, timeout_s=0.1)
+        with pytest.raises(CtlError, match=r"after 60 s .* does not know the new owner of slot 100 yet"):
+            await agreed(fleet, nodes, {100: "f" * 40}, lambda _: mock_clock.jump(61), timeout_s=60)
+        with pytest.raises(CtlError, match="after 0 s not all nodes have answered"):
+            await agreed(fleet, nodes, {100: "f" * 40}, timeout_s=0)
 
 
 class Recorder(Fleet):
