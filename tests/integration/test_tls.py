@@ -269,6 +269,7 @@ class TestTheWrongPort:
         """maxclients holds for handshakes too; they end when the client does."""
         node = tls_node("--maxclients", "3")
         plain = node.connect()
+        assert plain.call("PING") == b"PONG"
         silent = [socket.create_connection(("127.0.0.1", node.tls_port), DEADLINE_S) for _ in range(2)]
         with socket.create_connection(("127.0.0.1", node.tls_port), DEADLINE_S) as third:
             assert third.recv(1) == b""

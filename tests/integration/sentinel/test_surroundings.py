@@ -158,7 +158,9 @@ class TestScripts:
         count = site.directory / "count"
         count.touch()
         path = site.directory / "fail"
-        path.write_text(f"#!/bin/sh\necho x >> {count}\nexit $(wc -l < {count})\n")  # 1, then 2
+        path.write_text(
+            f'#!/bin/sh\n[ "$1" = +set ] || exit 0\necho x >> {count}\nexit $(wc -l < {count})\n'  # 1, then 2
+        )
         path.chmod(0o755)
         site.server("shoal")
         sentinel = site.sentinel("shoal", f"sentinel notification-script {NAME} {path}")
