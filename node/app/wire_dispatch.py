@@ -32,7 +32,7 @@ def wire_serving(parts: Parts) -> None:
     parts.loop.before_sleep.append(parts.cron.stir)
     parts.loop.now_and_then.append(parts.cron.keep_up)
     parts.replication.on_role_change.append(parts.cron.stir)
-    parts.cron.every_second.append(parts.server.tend)
+    parts.cron.every_second += [parts.server.tend, parts.replication.every_second]
     parts.cron.every_round.append(parts.saving.tick)
     parts.cron.due_in_s.append(parts.saving.due_in_s)
     _connect_scripts(parts)

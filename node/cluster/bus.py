@@ -1,7 +1,7 @@
 """The cluster bus on sockets: links opened and accepted, frames in and out.
 
 The bus carries out the core's effects (open, send, close) and reports what happened (`Events`); it decides
-nothing. All links share one poller and one task, so a link costs nothing while it is quiet. A *round* reports
+nothing. All links share one poller, so a link costs nothing while it is quiet. A *round* reports
 what was read from the ready links, for at most SLICE_S. Frames are gathered per link until `flush`, which
 takes one system call for each link. Bytes that the socket does not take wait until it is ready, so one slow
 peer delays nobody. A connection attempt has no time-out here: the core closes a link that stays silent.
@@ -80,7 +80,7 @@ class BusLink:
 class Bus:
     """All links of this node. `limit_exceeded_count` counts links closed for exceeding the send buffer limit.
     `warn` is called for failed handshakes, once per peer and reason. `rest_s` is how long to leave the links
-    unread after a round.
+    unread after a round. `poll` gets the descriptor to watch, or -1; `readable` must be called when it is.
     """
 
     def __init__(
@@ -93,7 +93,9 @@ class Bus:
         source_address: Callable[[], str | None],
         secure: Secure,
         warn: Callable[[str], None],
+        poll: Callable[[int], None],
     ) -> None:
+        self._have_polled = poll
         self._events = events
         self._timeout_s = timeout_s
         self._rest_s = rest_s
@@ -124,16 +126,12 @@ class Bus:
                     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # connections inherit it
                     self._listeners[listener.fileno()] = listener
                 self._set_accepting(True)
+                self._have_polled(self._poller.fileno())
                 started()
-                while True:
-                    await trio.lowlevel.wait_readable(self._poller.fileno())
-                    self.hear()
-                    while self._inbox:
-                        await trio.lowlevel.checkpoint()
-                    if rest_s := self._rest_s():
-                        await trio.sleep(rest_s)
+                await trio.sleep_forever()
         finally:
             self._nursery = None
+            self._have_polled(-1)
             self._poller.close()
             for listener in listeners:
                 listener.close()
@@ -210,6 +208,18 @@ class Bus:
         return self._encoded[1]
 
     # A round
+
+    def readable(self) -> None:
+        self.hear()
+        if self._inbox or self._rest_s():
+            self._have_polled(-1)
+            self._start(self._rest)
+
+    async def _rest(self) -> None:
+        while self._inbox:
+            await trio.lowlevel.checkpoint()
+        await trio.sleep(self._rest_s())
+        self._have_polled(self._poller.fileno())
 
     def hear(self) -> None:
         """Serves one round now; also for a caller that is blocking the event loop."""

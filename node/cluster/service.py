@@ -110,8 +110,8 @@ class Cluster:
         self.on_routes_changed: list[Callable[[], None]] = []
         self.on_slots_lost: list[Callable[[SlotSet], None]] = []
         self.on_old_keys: list[Callable[[SlotSet], None]] = []
-        self._sleep: trio.CancelScope | None = None
-        self._due_ms = 0  # until when the timekeeper sleeps
+        self._loop = loop
+        self._due_ms = 0  # when the loop calls `due`; 0: not set
         self._busy = False
         self._running = False
         self._put_off: list[Effect] = []
@@ -145,6 +145,7 @@ class Cluster:
             source_address=lambda: config[directives.BIND_SOURCE_ADDR],
             secure=tls.for_bus,
             warn=log.warning,
+            poll=loop.poll_guest,
         )
         self.cut: frozenset[str] = frozenset()  # fault injection: the ids of nodes we are cut off from
         self.dropped_type = -1  # fault injection: the message type to drop; -1: none
@@ -163,14 +164,13 @@ class Cluster:
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self.bus.run, listeners, self._started)
-                nursery.start_soon(self._keep_time)
                 nursery.start_soon(self._sync_behind)
         finally:
-            self._running = False
+            self._running, self._loop.guest = False, None
             self._file.close(self._state, unsaved=self.core.unsaved)
 
     def _started(self) -> None:
-        self._running = True
+        self._running, self._loop.guest = True, self
         self.carry_out()
 
     def now_ms(self) -> int:
@@ -285,19 +285,19 @@ class Cluster:
         if me.replicas or me.primary or not sharded:
             self._published.append((channel, message, sharded))
 
-    async def _keep_time(self) -> None:
-        """Ticks the core at each of its deadlines."""
-        while True:
-            self._due_ms = self.core.next_deadline_ms()
-            with trio.move_on_after(self._wait_s()) as self._sleep:
-                await trio.sleep_forever()
-            self._sleep = None
-            if self._clock.update_steady() - self._due_ms > LATE_MS:
-                self.bus.hear()  # we are short of CPU: the answers that we wait for may have come
-            self._tick()
+    # As the loop's guest
 
-    def _wait_s(self) -> float:
-        return max(0, self._due_ms - self._clock.update_steady()) / 1000
+    def readable(self) -> None:
+        self.bus.readable()
+
+    def due(self) -> None:
+        if self._clock.update_steady() - self._due_ms > LATE_MS:
+            self.bus.hear()  # we are short of CPU: the answers that we wait for may have come
+        self._due_ms = 0
+        self._tick()
+        self._arm()
+
+    # Files and settings
 
     async def _sync_behind(self) -> None:
         """Syncs what was written without a sync, and closes old versions."""
@@ -478,10 +478,11 @@ class Cluster:
         return self.core.peer_of(link) in self.cut or (header is not None and header.sender in self.cut)
 
     def _arm(self) -> None:
-        """Wakes the timekeeper earlier if the next deadline has moved forward."""
-        if self._sleep is not None and self.core.next_deadline_ms() < self._due_ms:
-            self._due_ms = self.core.next_deadline_ms()
-            self._sleep.deadline = trio.current_time() + self._wait_s()
+        """Tells the loop the core's next deadline, unless it will call us before."""
+        next_ms = self.core.next_deadline_ms()
+        if next_ms < self._due_ms or not self._due_ms:
+            self._due_ms = next_ms
+            self._loop.call_guest_in((next_ms - self._clock.update_steady()) / 1000)
 
     # Replies
 

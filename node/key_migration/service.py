@@ -118,6 +118,7 @@ class Moving:
         """The task; runs until cancelled."""
         async with trio.open_nursery() as self._nursery:
             while True:
+                await self.targets.some_idle()
                 await trio.sleep_until(next_second())
                 await self.targets.drop_idle()
 

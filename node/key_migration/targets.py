@@ -129,6 +129,7 @@ class Targets:
         self._tls = tls
         self._idle: list[Target] = []  # most recently used last
         self._used: set[Target] = set()
+        self._given_back = trio.Event()
 
     @property
     def count(self) -> int:
@@ -157,6 +158,7 @@ class Targets:
         target.idle_since_s = self._now_s()
         self._used.discard(target)
         self._idle.append(target)
+        self._given_back.set()
 
     async def drop(self, target: Target) -> None:
         """Closes a connection that is in use, or was removed from the idle list."""
@@ -168,6 +170,12 @@ class Targets:
         for target in (*self._idle, *self._used):
             if not self.may_reach(*target.address):
                 target.cut()
+
+    async def some_idle(self) -> None:
+        """Returns once there is an idle connection."""
+        if not self._idle:
+            self._given_back = trio.Event()
+            await self._given_back.wait()
 
     async def drop_idle(self, older_than_s: float = IDLE_MAX_S) -> None:
         """Closes the connections that have been idle for `older_than_s`."""

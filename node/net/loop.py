@@ -1,8 +1,11 @@
 """The event loop: one trio task that serves every client socket. `node.net.turns` has what it does.
 
-While clients are active, the task waits for them itself, in place of trio. When they fall silent, it parks:
-it waits for its epoll in trio like any task, so that the bus and the timers of a quiet node do not pay for
-it. With worker threads it never parks, because they work only while it waits.
+Between turns the task also serves a *guest*, the cluster bus. To wake a task costs more than to handle most
+of its messages.
+
+While clients or the guest are active, the task waits for them itself, in place of trio. When they fall
+silent, it parks: it waits for its epoll in trio like any task, so that the timers of a quiet node do not pay
+for it. With worker threads it never parks, because they work only while it waits.
 
 Without epoll, parking has to hand each socket to trio. So the task then parks only if it may not wait itself.
 """
@@ -42,15 +45,23 @@ class Source(Protocol):
     def hung_up(self) -> None: ...
 
 
+class Guest(Protocol):
+    """Has a descriptor (`poll_guest`) and a deadline (`call_guest_in`). It runs alone, between turns."""
+
+    def readable(self) -> None: ...
+    def due(self) -> None: ...
+
+
 class EventLoop(Turns):
     def __init__(self, clock: Clock) -> None:
         super().__init__(clock)
         self._parked = trio.CancelScope()
+        self.guest: Guest | None = None
         self.threads: Workers | None = None
         self.threads_started = trio.Event()
 
     def interrupt(self) -> None:
-        """Ends the parked wait, because a client needs a turn."""
+        """Ends the parked wait, because a client or the guest needs attention."""
         self._parked.cancel()
 
     async def run(self) -> None:
@@ -62,7 +73,7 @@ class EventLoop(Turns):
                 await self._run_beside(self.threads, idleness)
             while True:
                 await self._park()
-                if self.run_turns() and idleness.may_wait():
+                if self._step(None) and idleness.may_wait():
                     await self._wait_for_trio(idleness, PARK_AFTER_S if self.fileno() >= 0 else math.inf)
         finally:
             idleness.end()
@@ -81,14 +92,37 @@ class EventLoop(Turns):
         finally:
             threads.end()
 
+    def _step(self, idleness: Idleness | None) -> bool:
+        """Serves the guest if the last turns ended for it, else runs turns; False if nobody was served."""
+        is_ready, is_due = self.is_guest_ready, self.is_guest_due
+        self.is_guest_ready = self.is_guest_due = False
+        if self.guest is None or not (is_ready or is_due):
+            return bool(self.run_turns(idleness))
+        if is_ready:
+            self.guest.readable()
+        if is_due:
+            self.guest.due()
+        return True
+
+    def _steps(self, idleness: Idleness) -> bool:
+        """Goes on until trio has work; returns whether anybody was served."""
+        self.is_trio_wanted = False
+        has_served = self._step(idleness)
+        while not (self.is_trio_wanted or idleness.runnable):
+            has_served |= self._step(idleness)
+        return has_served
+
     async def _park(self) -> None:
         if not self.park(True):
             await trio.lowlevel.checkpoint()
             return
-        with trio.CancelScope() as self._parked:
+        with trio.move_on_after(self._guest_wait_s()) as self._parked:
             await (trio.lowlevel.wait_readable(self.fileno()) if self.fileno() >= 0 else self._wait_for_any())
         self.park(False)
         await trio.lowlevel.checkpoint_if_cancelled()  # no write may follow the final save
+
+    def _guest_wait_s(self) -> float:
+        return math.inf if self.guest is None else self.guest_wait_s()
 
     async def _wait_for_any(self) -> None:
         with closing(new_poller()) as poller:
@@ -108,7 +142,7 @@ class EventLoop(Turns):
             served_s = time.monotonic()
             while idleness.may_wait() and time.monotonic() - served_s < silence_s:
                 await trio.lowlevel.checkpoint()
-                if self.run_turns(idleness):
+                if self._steps(idleness):
                     served_s = time.monotonic()
         finally:
             self.poll_trio(-1)

@@ -31,6 +31,12 @@ cdef class Turns(Connections):
     cdef int _event_count, _next_event
     cdef int _trio_fd  # -1 unless it is polled here
     cdef int64_t _turn_ms, _hooks_ms, _due_ns, _slice_end_ns
+    cdef public bint is_trio_wanted  # as of the end of `run_turns`
+
+    # For the guest (node.net.loop)
+    cdef int _guest_fd
+    cdef int64_t _guest_due_ns
+    cdef public bint is_guest_ready, is_guest_due  # as of the end of `run_turns`
 
     # With worker threads
     cdef public int64_t patience_ms

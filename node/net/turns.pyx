@@ -19,6 +19,7 @@ alone at all other times. If that lasts for longer than a slice, it *stands in* 
 """
 
 from libc.errno cimport EINTR, errno
+from libc.stdint cimport INT64_MAX
 from libc.stdlib cimport free
 from libc.string cimport strerror
 
@@ -76,6 +77,7 @@ cdef class Turns(Connections):
 
     def __init__(self, Clock clock not None):
         self.clock, self._trio_fd, self._alarm.fd, self.all_replicas = clock, -1, -1, &self.replicas
+        self._guest_fd, self._guest_due_ns = -1, INT64_MAX
         self.now_and_then, self.writers, self.before_sleep = [], [], []
 
     def __dealloc__(self):
@@ -108,15 +110,26 @@ cdef class Turns(Connections):
 
     def poll_trio(self, int fd):
         """Polls trio's descriptor with the sockets from now on; -1: no longer."""
-        if self._trio_fd >= 0:
-            poll_for(self.epoll, EPOLL_CTL_DEL, self._trio_fd, 0)
-        self._trio_fd = fd
-        if fd >= 0 and poll_for(self.epoll, EPOLL_CTL_ADD, fd, EPOLLIN):
-            raise OSError(errno, strerror(errno).decode())
+        _poll_instead(self, &self._trio_fd, fd)
+
+    def poll_guest(self, int fd):
+        """Polls the guest's descriptor with the sockets from now on; -1: no longer."""
+        _poll_instead(self, &self._guest_fd, fd)
+        if self.is_parked:
+            self.wake()
+
+    def call_guest_in(self, double wait_s):
+        """Sets the guest's deadline, in place of the one before."""
+        self._guest_due_ns, self.is_guest_due = now_ns() + _nanoseconds(wait_s), False
+        if self.is_parked:
+            self.wake()
+
+    def guest_wait_s(self):
+        return max(0, self._guest_due_ns - now_ns()) / 1e9
 
     def park(self, bint is_parked):
         """Call with True before waiting for `fileno` in trio; returns False if there is work without an event."""
-        self.is_parked = is_parked and not self._has_work()
+        self.is_parked = is_parked and not (self._has_work() or self.is_guest_ready)
         return self.is_parked
 
     cdef void wake(self) noexcept nogil:
@@ -140,14 +153,21 @@ cdef class Turns(Connections):
     # Turns
 
     def run_turns(self, idleness=None):
-        """Runs turns until trio has work; returns how many. Without `idleness` (node.net.idleness) it never waits."""
+        """Runs turns until trio or the guest has work; returns how many. Without `idleness` (node.net.idleness) it
+        never waits.
+        """
         cdef set runnable = set() if idleness is None else idleness.runnable
+        cdef int64_t now
+        self.is_trio_wanted = False
         with nogil:
             turns = self._run_turns(idleness, runnable)
+        now = now_ns()
+        self.is_guest_due = now >= self._guest_due_ns
+        self.is_trio_wanted |= now >= self._due_ns or not (self.is_guest_ready or self.is_guest_due)
         return turns
 
     cdef int _run_turns(self, object idleness, set runnable) except -1 nogil:
-        cdef int64_t began, now = now_ns()
+        cdef int64_t began, due_ns, now = now_ns()
         cdef bint is_wanted = idleness is None, is_due_known = is_wanted
         cdef int timeout_ms, turns = 0
         cdef Py_ssize_t at
@@ -155,12 +175,13 @@ cdef class Turns(Connections):
         while True:
             if not is_due_known:
                 with gil:
-                    self._due_ns = now + <int64_t> (min(<double> idleness.seconds(), 1e6) * 1e9)
-            is_wanted = is_wanted or count_in(runnable) or now >= self._due_ns
+                    self._due_ns = now + _nanoseconds(idleness.seconds())
+            due_ns = min(self._due_ns, self._guest_due_ns)
+            is_wanted = is_wanted or count_in(runnable) or now >= due_ns
             if is_wanted and now > self._slice_end_ns:
                 return turns
             if self._next_event == self._event_count:
-                timeout_ms = 0 if is_wanted or self._has_work() else min((self._due_ns - now) // MS + 1, WAIT_MS_MAX)
+                timeout_ms = 0 if is_wanted or self._has_work() else min((due_ns - now) // MS + 1, WAIT_MS_MAX)
                 is_wanted |= self._poll(timeout_ms)
                 if not self._event_count and not self._has_work():
                     return turns
@@ -187,7 +208,7 @@ cdef class Turns(Connections):
         )
 
     cdef int _poll(self, int timeout_ms) except -1 nogil:
-        """Fetches the ready sockets; returns whether trio has work."""
+        """Fetches the ready sockets; returns whether trio or the guest has work."""
         cdef Py_ssize_t at
         cdef int count, is_wanted
         if timeout_ms and length_of(self.workers):
@@ -231,14 +252,16 @@ cdef class Turns(Connections):
         return count
 
     cdef int take_events(self, Turns loop, int count) except -1 nogil:
-        """Keeps the `count` events of sockets that were fetched from a loop's epoll; returns whether trio has work."""
+        """Keeps the `count` events of sockets that were fetched from a loop's epoll; returns what `_poll` does."""
         cdef int number, end = self._event_count + max(count, 0)
         cdef bint is_wanted = count < 0
         if count < 0 and errno != EINTR:
             return _raise_os_error(errno)
         for number in range(self._event_count, end):
             if self._events[number].data.fd == loop._trio_fd:
-                is_wanted = True
+                is_wanted = loop.is_trio_wanted = True
+            elif self._events[number].data.fd == loop._guest_fd:
+                is_wanted = loop.is_guest_ready = True
             elif self._events[number].data.fd != loop._alarm.fd:
                 self._events[self._event_count] = self._events[number]
                 self._event_count += 1
@@ -337,7 +360,7 @@ cdef class Turns(Connections):
             self.clock.refresh()
             for loop in (self, *self.workers):
                 for number in range(epoll_wait(loop.epoll, events, 64, 0)):
-                    if events[number].data.fd != loop._trio_fd and events[number].data.fd != loop._alarm.fd:
+                    if events[number].data.fd not in (loop._trio_fd, loop._guest_fd, loop._alarm.fd):
                         self._serve(events[number].data.fd, events[number].events)
             self.end_turn()
         finally:
@@ -487,6 +510,19 @@ cdef bint _call_source(source, uint32_t events) except -1 with gil:
         return source.readable() is not True
     (source.writable if events == EPOLLOUT else source.hung_up)()
     return True
+
+
+cdef inline int64_t _nanoseconds(double seconds) noexcept nogil:
+    return <int64_t> (min(seconds, 1e6) * 1e9)
+
+
+cdef int _poll_instead(Turns loop, int* polled, int fd) except -1:
+    if polled[0] >= 0:
+        poll_for(loop.epoll, EPOLL_CTL_DEL, polled[0], 0)
+    polled[0] = fd
+    if fd >= 0 and poll_for(loop.epoll, EPOLL_CTL_ADD, fd, EPOLLIN):
+        _raise_os_error(errno)
+    return 0
 
 
 cdef int _raise_os_error(int error) except -1 with gil:

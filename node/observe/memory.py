@@ -34,7 +34,9 @@ _TRIM_THRESHOLD, _MMAP_THRESHOLD = -1, -3  # of mallopt(3)
 _KEPT_BYTES = 16 << 20
 _IN_BLOCKS = re.compile(rb"# bytes in allocated blocks += +([0-9,]+)")
 _ESTIMATE_KEPT_S = 0.1
-_MEASUREMENT_KEPT_S = 2.0  # the cron measures every second
+_MEASUREMENT_KEPT_S = 10.0  # the cron measures more often
+_IDLE_SAMPLE_S = 8.0
+_NOTICED_BYTES = 256 * 1024
 
 
 class Usage(NamedTuple):
@@ -139,6 +141,7 @@ class MemoryWatch:
         self._scripts_bytes = scripts_bytes
         self._changes = changes
         self._estimated = (0, -1.0)  # the number of changes at the last estimate, and its time
+        self._sampled = (0, 0)  # what `sample` saw last
         self._program = Usage(0, 0)  # the process without data
         self.cost_s = 0.0  # of the last measurement; CPU time, so a busy machine does not inflate it
         self._measured_s = 0.0
@@ -167,8 +170,11 @@ class MemoryWatch:
         return resident_bytes()[0] - self.used_bytes() - self.beside_bytes
 
     def sample(self) -> None:
-        """Called by the cron, to catch a peak between two measurements."""
-        self.measure(self.SAMPLE_SHARE)
+        """Called by the cron, to catch a peak between two measurements. An idle node measures seldom."""
+        activity = self._changes(), memory.counted_bytes() // _NOTICED_BYTES
+        if activity != self._sampled or time.monotonic() - self._measured_s > _IDLE_SAMPLE_S:
+            self._sampled = activity
+            self.measure(self.SAMPLE_SHARE)
 
     def measure(self, share: float = 1.0) -> Usage:
         """The usage now, or the previous answer if measuring would take more than `share` of the time."""

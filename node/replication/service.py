@@ -18,7 +18,7 @@ from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.faults import Faults
 from node.base.state import ServerState, StateFlag
-from node.base.timers import Timers, next_second
+from node.base.timers import Timers
 from node.client.client import Client
 from node.client.registry import POSTPONED, Clients
 from node.config import table as directives
@@ -385,11 +385,11 @@ class Replication:
         if configured is not None:
             self.follow(*configured)
         async with trio.open_nursery() as self._nursery:
-            self._nursery.start_soon(self.follower.run)
-            while True:
-                await trio.sleep_until(next_second())
-                self._clock.update()
-                self.primary.every_second()
+            await self.follower.run()
+
+    def every_second(self) -> None:
+        self._clock.update()
+        self.primary.every_second()
 
     def _spawn(self, task: Task) -> bool:
         if self._nursery is None:

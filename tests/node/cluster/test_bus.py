@@ -16,8 +16,10 @@ import trio.testing
 from gossip import wire
 from gossip.messages import AuthRequest, Header, Publish
 from gossip.slots import SlotSet
+from node.base.clock import Clock
 from node.cluster import bus
 from node.cluster.bus import Bus
+from node.net.loop import EventLoop
 from waiting import wait_until_async
 
 NEWS = Publish(None, b"news", b"hello")
@@ -26,6 +28,7 @@ NEWS = Publish(None, b"news", b"hello")
 async def running(
     nursery: trio.Nursery, events: Any, listeners: list[socket.socket], secure: Callable[..., Any]
 ) -> Bus:
+    loop = EventLoop(Clock())
     made = Bus(
         events,
         timeout_s=lambda: 60,
@@ -34,7 +37,10 @@ async def running(
         source_address=str,
         secure=secure,
         warn=events.warn,
+        poll=loop.poll_guest,
     )
+    loop.guest = Mock(readable=made.readable)
+    nursery.start_soon(loop.run)
     events.round = lambda serve: serve()
     events.accepted.side_effect = count(1)
     for listener in listeners:
