@@ -14,6 +14,7 @@ import trio.testing
 from node.app.node import Node
 from node.client.client import Client
 from node.net.loop import EventLoop
+from waiting import wait_until_async
 
 SLICE_S = 0.002  # as in turns.pyx
 
@@ -142,3 +143,41 @@ def test_a_message_made_in_a_turn_leaves_with_it(node: Node, loop: EventLoop, st
     loop.add(source.ours.fileno(), source)
     assert loop.run_turns() == 1
     assert sent == [b"message"]
+
+
+class Visitor:
+    """A guest that notes its calls."""
+
+    def __init__(self, loop: EventLoop, stack: ExitStack) -> None:
+        self.ours, self.theirs = (stack.enter_context(end) for end in socket.socketpair())
+        self.calls: list[str] = []
+        self._loop, loop.guest = loop, self
+        loop.poll_guest(self.ours.fileno())
+
+    def readable(self) -> None:
+        self.calls.append(self.ours.recv(100).decode())
+
+    def due(self) -> None:
+        self.calls.append("due")
+        self._loop.call_guest_in(3600)
+
+
+@pytest.mark.parametrize("is_busy", [False, True], ids=["parked", "busy"])
+async def test_the_guest_is_served_when_readable_and_when_due(
+    loop: EventLoop, stack: ExitStack, nursery: trio.Nursery, is_busy: bool
+) -> None:
+    guest = Visitor(loop, stack)
+    if is_busy:
+        source = Ready(0, [], stack)
+        loop.add(source.ours.fileno(), source)
+    nursery.start_soon(loop.run)
+    loop.call_guest_in(0.01)
+    await wait_until_async(lambda: guest.calls == ["due"], "its deadline has passed")
+    guest.theirs.send(b"first")
+    await wait_until_async(lambda: guest.calls == ["due", "first"], "it has read")
+    loop.poll_guest(-1)
+    guest.theirs.send(b"second")
+    loop.call_guest_in(0.01)
+    await wait_until_async(lambda: guest.calls == ["due", "first", "due"], "only its deadline counts")
+    loop.poll_guest(guest.ours.fileno())
+    await wait_until_async(lambda: guest.calls[-1] == "second", "it is polled again")
