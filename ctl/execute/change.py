@@ -173,7 +173,8 @@ async def _site(where: Where, change: Change, on_event: OnChangeEvent) -> AsyncI
     async with where.deployment() as deployment:
         snapshot = await deployment.look(where.seeds)
         seeds = tuple(addresses(snapshot))
-        async with locked(where.credentials, deployment.lockable(snapshot), change.verb, say) as lock:
+        lockable = deployment.lockable(snapshot)
+        async with locked(where.credentials, lockable, change.verb, say, node_count=len(seeds)) as lock:
             yield Site(
                 deployment,
                 seeds,

@@ -120,5 +120,5 @@ async def _lock_if_possible(
         )
         yield lambda: None
         return
-    async with locked(credentials, seeds, "fix", say) as lock:
+    async with locked(credentials, seeds, "fix", say, node_count=len(snapshot.views)) as lock:
         yield lock.check

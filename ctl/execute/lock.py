@@ -40,6 +40,8 @@ from node.resp.client import LinkError, Reply, ReplyError
 
 KEY = b"{shoal-ctl}:lock"
 LEASE_S = 6.0
+LEASE_NODES = 50
+"""With more nodes the lease grows in proportion, because ctl renews nothing while it reads their replies."""
 LOOK_EVERY_S = 0.1
 REDIRECTIONS_MAX = 8
 MARK = "shoal-ctl-lock"
@@ -120,10 +122,10 @@ class Lock:
 
     async def keep(self) -> None:
         """Renews the lease until the task is cancelled. Retries after a broken link."""
+        is_renewed = True
         while True:
-            await trio.sleep(self._lease_s / 3)
-            if not self._lost_to:
-                await self._prolong()
+            await trio.sleep(self._lease_s / 3 if is_renewed else LOOK_EVERY_S)
+            is_renewed = self.lost or await self._prolong()
 
     async def regain(self) -> None:
         """Takes the lock again if the lease expired while the holder started processes or restarted the key's
@@ -245,14 +247,14 @@ async def locked(
     verb: str,
     on_wait: Callable[[str], None] = lambda _: None,
     *,
-    lease_s: float | None = None,
+    node_count: int,
 ) -> AsyncIterator[Lock]:
     """Holds the lock. Raises LockedError if another ctl is running, CtlError if it cannot be taken.
 
     A shielded task renews the lock until the block ends, so work that finishes under a shield after a
     cancellation still holds the lock.
     """
-    lease_s = LEASE_S if lease_s is None else lease_s
+    lease_s = LEASE_S * max(1, node_count / LEASE_NODES)
     async with Fleet(credentials) as fleet, trio.open_nursery() as nursery:
         lock = await _acquire(LockKey(fleet, seeds, lease_s), Owner.me(verb), on_wait, lease_s)
         keeping = trio.CancelScope(shield=True)

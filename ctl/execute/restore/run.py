@@ -107,7 +107,8 @@ async def target_of(into: Into, verb: str) -> AsyncIterator[tuple[Routes, Cluste
     """Takes ctl's lock on the target cluster and yields its routes and snapshot."""
     async with Fleet(into.credentials) as fleet:
         first = await gather(fleet, into.seeds)
-        async with locked(into.credentials, tuple(primary_addresses(first)), verb) as lock:
+        primaries = tuple(primary_addresses(first))
+        async with locked(into.credentials, primaries, verb, node_count=len(first.views)) as lock:
             snapshot = await gather(fleet, into.seeds)
             yield Routes(fleet, snapshot, lock.check, may_evict=into.ignore_maxmemory), snapshot
 

@@ -14,7 +14,7 @@ from ctl.execute.lock import KEY, LockedError, LockLostError, Owner, locked
 from gossip.slots import key_slot
 from waiting import wait_until_async
 
-LEASE_S = 1.5  # calls have a third of it, on a busy machine too
+LEASE_S = 2.0  # calls have a third of it, on a busy machine too
 
 
 async def holder_of(three: Any) -> Any:
@@ -25,8 +25,23 @@ async def holder_of(three: Any) -> Any:
     raise AssertionError("the slot of the lock has no owner")
 
 
-def taking(three: Any, verb: str = "reshard", **options: Any) -> Any:
-    return locked(Credentials(), tuple(three.addresses), verb, lease_s=LEASE_S, **options)
+@pytest.fixture(autouse=True)
+def short_lease(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ctl.execute.lock.LEASE_S", LEASE_S)
+
+
+def taking(three: Any, verb: str = "reshard", node_count: int = 3, **options: Any) -> Any:
+    return locked(Credentials(), tuple(three.addresses), verb, node_count=node_count, **options)
+
+
+async def test_a_large_cluster_has_a_longer_lease(three: Any, mock_clock: Any) -> None:
+    mock_clock.rate = 1
+    async with taking(three, node_count=1000) as lock:
+        mock_clock.jump(10 * LEASE_S)
+        lock.check()
+        mock_clock.jump(10 * LEASE_S)
+        with pytest.raises(LockLostError, match="could not renew"):
+            lock.check()
 
 
 async def test_the_lock_is_held_only_during_the_block(three: Any) -> None:
@@ -58,10 +73,10 @@ async def test_the_lease_is_prolonged_for_as_long_as_the_work_takes(three: Any) 
 async def test_the_lock_of_a_ctl_that_was_killed_ends_by_itself(three: Any) -> None:
     value = Owner.me("dead").value()
     node = next(m.address for m in (await three.look()).primaries if key_slot(KEY) in m.line.slots)
-    await three.call(node, "SET", KEY, value, "PX", 400)
+    await three.call(node, "SET", KEY, value, "PX", 1500)
     waited: list[str] = []
     started = trio.current_time()
-    async with locked(Credentials(), tuple(three.addresses), "resume", waited.append, lease_s=2.0):
+    async with locked(Credentials(), tuple(three.addresses), "resume", waited.append, node_count=3):
         assert trio.current_time() - started > 0.2
     assert "is not being renewed" in waited[0]
 
