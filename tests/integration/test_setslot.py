@@ -26,6 +26,9 @@ class Shard:
         self.primary, self.other = primary.connect(), other.connect()
         self.id, self.other_id = (c.call("CLUSTER", "MYID").decode() for c in (self.primary, self.other))
         self.primary.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+        # Equal epochs would be resolved at some later time, with a write to disk.
+        assert self.primary.call("CLUSTER", "SET-CONFIG-EPOCH", 2) == b"OK"
+        assert self.other.call("CLUSTER", "SET-CONFIG-EPOCH", 1) == b"OK"
         self.meet(other.port)
         wait_until(lambda: self.other_id in self.map(), "they have met")
 
@@ -46,6 +49,7 @@ class Shard:
         wait_until(lambda: b"master_link_status:up" in replica.call("INFO", "replication"), "it is in step")
         ready = b"state=online"
         wait_until(lambda: ready in self.primary.call("INFO", "replication"), "its primary knows")
+        wait_until(lambda: f"slave {self.id}" in self.map(), "it has heard so on the bus")
 
 
 @pytest.fixture
