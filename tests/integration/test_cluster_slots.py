@@ -192,3 +192,12 @@ def test_a_replica_of_no_one_is_an_empty_primary(shoal_node: Callable[..., Any])
     assert (replica.role()[0], replica.dbsize(), node.dbsize()) == ("master", 0, 1)
     assert call(replica, "CLUSTER MYSHARDID") != call(node, "CLUSTER MYSHARDID")
     wait_until(lambda: not call(node, "CLUSTER REPLICAS", name), "its primary of before knows")
+
+
+def test_clusterscan_knows_types_that_have_no_small_encoding(shoal_node: Callable[..., Any]) -> None:
+    node = connect(shoal_node(*CLUSTER))
+    join([node])
+    node.xadd("stream", {"field": "value"})
+    call(node, "BF.ADD", "filter", "item")
+    assert walk([node], "TYPE", "stream", "COUNT", 100_000) == ["stream"]
+    assert walk([node], "TYPE", "mbbloom--", "COUNT", 100_000) == ["filter"]
