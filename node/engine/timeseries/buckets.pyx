@@ -51,31 +51,44 @@ cdef inline double _area(Sample one, Sample other) noexcept nogil:
     return (one.value + other.value) * fabs(<double> (other.time - one.time)) / 2
 
 
-cdef void _weigh(Bucket* bucket, Sample sample) noexcept nogil:
-    if bucket.count:
-        bucket.area += _area(bucket.last, sample)
-    elif bucket.last.time == NO_TIME:
-        bucket.since = sample.time
-    else:
-        bucket.area = _area(Sample(bucket.since, _height_at(bucket.since, bucket.last, sample)), sample)
+cdef void _weigh(Bucket* bucket, const Sample* samples, size_t count) noexcept nogil:
+    cdef Sample last = bucket.last
+    cdef bint is_first = not bucket.count
+    cdef size_t at
+    for at in range(count):
+        if isnan(samples[at].value):
+            continue
+        if not is_first:
+            bucket.area += _area(last, samples[at])
+        elif last.time == NO_TIME:
+            bucket.since = samples[at].time
+        else:
+            bucket.area = _area(Sample(bucket.since, _height_at(bucket.since, last, samples[at])), samples[at])
+        last, is_first = samples[at], False
 
 
 cdef void add_samples(Bucket* bucket, const Sample* samples, size_t count, bint weighs) noexcept nogil:
     """`weighs`: for TWA."""
-    cdef double value, total = bucket.sum, squares = bucket.squares, least = bucket.least, most = bucket.most
-    cdef size_t at
-    for at in range(count):
-        value = samples[at].value
-        if isnan(value):
-            bucket.nan_count += 1
-            continue
-        if weighs:
-            _weigh(bucket, samples[at])
+    cdef size_t at, first = 0, end = count, numbers = 0
+    while first < end and isnan(samples[first].value):
+        first += 1
+    while first < end and isnan(samples[end - 1].value):
+        end -= 1
+    if weighs:
+        _weigh(bucket, samples, count)
+    if first < end:
+        bucket.last = samples[end - 1]
         if not bucket.count:
-            bucket.first = least = most = value
-        total, squares, least, most = total + value, squares + value * value, min(least, value), max(most, value)
-        bucket.count, bucket.last = bucket.count + 1, samples[at]
+            bucket.first = bucket.least = bucket.most = samples[first].value
+    cdef double value, total = bucket.sum, squares = bucket.squares, least = bucket.least, most = bucket.most
+    for at in range(first, end):
+        value = samples[at].value
+        if not isnan(value):
+            total, squares, least, most = total + value, squares + value * value, min(least, value), max(most, value)
+            numbers += 1
     bucket.sum, bucket.squares, bucket.least, bucket.most = total, squares, least, most
+    bucket.count += numbers
+    bucket.nan_count += count - numbers
 
 
 cdef bint has_samples(const Bucket* bucket, int aggregator) noexcept nogil:

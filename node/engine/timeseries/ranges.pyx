@@ -17,6 +17,9 @@ from node.engine.timeseries.buckets cimport (
 from node.engine.timeseries.chunks cimport Chunk, read_samples
 from node.engine.timeseries.value cimport chunk_from, last_sample
 
+cdef enum:
+    STRIDE = 16  # samples that the search for the end of a bucket skips at a time
+
 
 cdef void whole_range(Range* wanted) noexcept nogil:
     memset(wanted, 0, sizeof(Range))
@@ -147,6 +150,15 @@ cdef void close_rows(Rows* rows) noexcept nogil:
         close_reader(&rows.ahead)
 
 
+cdef Sample* _end_of_run(Sample* at, Sample* end, int64_t low, int64_t high) noexcept nogil:
+    """The first sample from `at` on whose time is not from `low` to `high`, or `end`."""
+    while end - at > STRIDE and low <= at[STRIDE].time <= high:
+        at += STRIDE
+    while at < end and low <= at.time <= high:
+        at += 1
+    return at
+
+
 cdef bint _read_bucket(Rows* rows, int64_t time) noexcept nogil:
     """Makes the bucket that has `time` the current row; returns whether it has samples that count."""
     cdef const Range* wanted = rows.range
@@ -159,9 +171,7 @@ cdef bint _read_bucket(Rows* rows, int64_t time) noexcept nogil:
     cdef int at
     begin_bucket(&rows.bucket, rows.bucket.last, later(high, 1) if wanted.is_reverse else low)
     while has_next(reader) and low <= reader.at.time <= high:
-        end = reader.at
-        while end < reader.end and low <= end.time <= high:
-            end += 1
+        end = _end_of_run(reader.at, reader.end, low, high)
         add_samples(&rows.bucket, reader.at, end - reader.at, rows.weighs)
         reader.at = end
     if rows.weighs:
