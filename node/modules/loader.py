@@ -135,7 +135,7 @@ def check(specs: Sequence[CommandSpec], table: Table, categories: Sequence[str])
     for spec in specs:
         try:
             _check_form(spec, categories)
-            if b"|" not in spec.name and (spec.name in table.declared or table.lookup(spec.name)):
+            if b"|" not in spec.name and table.is_taken(spec.name):
                 raise ModuleError("a command of this name already exists")
             if spec.name in new:
                 raise ModuleError("it is declared twice")

@@ -42,6 +42,7 @@ class Table:
     def __init__(self, commands: dict[bytes, Command]) -> None:
         self.commands = commands
         self.declared: dict[bytes, Command] = {}
+        self._replaced: dict[bytes, Command] = {}  # by modules
         self.of_one_key: dict[bytes, Command] = {}
         self.on_change: list[Callable[[], None]] = []
         # Cached replies of COMMAND and COMMAND DOCS, by kind and protocol version.
@@ -64,15 +65,26 @@ class Table:
         for follow in self.on_change:
             follow()
 
+    def is_taken(self, name: bytes) -> bool:
+        """Whether a module may not use the name. It may replace a command of a built-in module."""
+        found = self.commands.get(name)
+        if found is not self.declared.get(name):  # it was renamed
+            return True
+        return found is not None and bool(found.spec.module or not found.spec.flags & Flag.MODULE)
+
     def add(self, commands: Mapping[bytes, Command]) -> None:
         """Adds a module's commands; none of the names may be taken."""
+        self._replaced |= {name: self.commands[name] for name in commands if name in self.commands}
         self.commands.update(commands)
         self.declared.update(commands)
         self.prepare()
 
     def remove(self, names: Iterable[bytes]) -> None:
         for name in names:
-            del self.commands[name], self.declared[name]
+            if name in self._replaced:
+                self.commands[name] = self.declared[name] = self._replaced.pop(name)
+            else:
+                del self.commands[name], self.declared[name]
         self.prepare()
 
     def lookup(self, name: bytes) -> Command | None:

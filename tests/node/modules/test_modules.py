@@ -92,6 +92,17 @@ def test_a_module_comes_and_goes(client: Any, write: Callable[..., str]) -> None
     )
 
 
+def test_it_may_replace_a_command_of_a_built_in_module(client: Any, write: Callable[..., str]) -> None:
+    """Modules that supplied such commands before the server had them still load."""
+    own = HEAD + spec("b'JSON.GET'", "return bulk(b'own')")
+    client.call("JSON.SET", "document", "$", "1")
+    assert client.call("MODULE", "LOAD", write(own)) == b"OK"
+    assert client.call("JSON.GET", "document") == b"own"
+    assert client.error("MODULE", "LOAD", write(own, "other.py")) == NOT_LOADED
+    assert client.call("MODULE", "UNLOAD", "some") == b"OK"
+    assert client.call("JSON.GET", "document") == b"1"
+
+
 def test_its_commands_are_listed_everywhere(client: Any, write: Callable[..., str]) -> None:
     client.call("MODULE", "LOAD", write(ECHO))
     (info,) = client.call("COMMAND", "INFO", "echoes.one")
