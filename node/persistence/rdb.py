@@ -71,6 +71,7 @@ class RdbLoader:
         )
         self.expect = self._reader.expect
         self.trust = self._reader.trust
+        self.skipped_aux = self._reader.skipped_aux
         self.aux: dict[bytes, bytes] = {}
         self.functions: list[bytes] = []
         self.expired: list[tuple[int, bytes]] = []
@@ -268,6 +269,8 @@ def log_left_out(loader: RdbLoader, path: str, log: Log) -> None:
     """Logs the keys that were skipped, and keeps the file if it holds their only copy."""
     for what, count in loader.left_out.items():
         log.warning(f"Not loaded from {path}: {plural(count, 'key')} with {what}.")
+    for kind in dict.fromkeys(loader.skipped_aux):
+        log.warning(f"Not loaded from {path}: data of {kind} that belongs to no key, such as search indexes.")
     if loader.has_skipped_modules:
         try:
             log.warning(f"The file that holds them is kept as {keep_aside(path)}.")

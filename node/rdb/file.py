@@ -327,6 +327,7 @@ class RdbReader:
         "_tries",
         "_wanted_bytes",
         "ended",
+        "skipped_aux",
         "version",
     )
 
@@ -342,6 +343,7 @@ class RdbReader:
     ) -> None:
         self.version = 0
         self.ended = False
+        self.skipped_aux: list[str] = []  # the kinds of modules' data that belongs to no key
         self._batches = batches
         self._check = check
         self._store_keys = store_keys
@@ -555,7 +557,7 @@ class RdbReader:
         if code == OP_FUNCTION:
             return Function(reader.read_string())
         if code == OP_MODULE_AUX:
-            foreign.pass_over_module_aux(reader)
+            self.skipped_aux.append(foreign.pass_over_module_aux(reader))
             return None
         if code == OP_END:
             return self._read_end()

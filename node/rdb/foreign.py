@@ -62,13 +62,14 @@ def pass_over_module_data(reader: Reader) -> None:
             raise reader.error(f"unknown opcode {code} in module data")
 
 
-def pass_over_module_aux(reader: Reader) -> None:
-    """Skips a module's auxiliary data, which belongs to no key."""
-    reader.read_length()
+def pass_over_module_aux(reader: Reader) -> str:
+    """Skips a module's auxiliary data, which belongs to no key, and returns its kind."""
+    kind = kind_of(reader)
     if reader.read_length() != _UINT:
         raise reader.error("module auxiliary data without a valid 'when' field")
     reader.read_length()
     pass_over_module_data(reader)
+    return kind
 
 
 def pass_over_metadata(reader: Reader) -> None:
