@@ -34,7 +34,7 @@ def info(client):
                 fields = sections[line[2:]] = {}
             elif line:
                 name, _, value = line.partition(":")
-                assert name not in fields, f"{name} is told twice"
+                assert name not in fields or name == "module", f"{name} is told twice"  # a line for each
                 fields[name] = value
         return sections
 
