@@ -12,7 +12,7 @@ cdef extern from * nogil:
     #include <stdint.h>
 
     /* Of eight characters, marks the first quote, backslash or control character, and perhaps some after it. */
-    static inline uint64_t shoal_json_specials(uint64_t text, int with_others) {
+    __attribute__((unused)) static inline uint64_t shoal_json_specials(uint64_t text, int with_others) {
         const uint64_t ones = 0x0101010101010101;
         uint64_t marks = ((text - 0x20 * ones) | ((text ^ '"' * ones) - ones) | ((text ^ 92 * ones) - ones)) & ~text;
         return (with_others ? marks | text : marks) & 0x80 * ones;
