@@ -80,7 +80,7 @@ class BusLink:
 class Bus:
     """All links of this node. `limit_exceeded_count` counts links closed for exceeding the send buffer limit.
     `warn` is called for failed handshakes, once per peer and reason. `rest_s` is how long to leave the links
-    unread after a round. `poll` gets the descriptor to watch, or -1; `readable` must be called when it is.
+    unread after a round. `poll` gets a descriptor (-1: none) whose input must lead to a call of `readable`.
     """
 
     def __init__(
@@ -95,7 +95,7 @@ class Bus:
         warn: Callable[[str], None],
         poll: Callable[[int], None],
     ) -> None:
-        self._have_polled = poll
+        self._watch = poll
         self._events = events
         self._timeout_s = timeout_s
         self._rest_s = rest_s
@@ -126,12 +126,12 @@ class Bus:
                     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # connections inherit it
                     self._listeners[listener.fileno()] = listener
                 self._set_accepting(True)
-                self._have_polled(self._poller.fileno())
+                self._watch(self._poller.fileno())
                 started()
                 await trio.sleep_forever()
         finally:
             self._nursery = None
-            self._have_polled(-1)
+            self._watch(-1)
             self._poller.close()
             for listener in listeners:
                 listener.close()
@@ -212,14 +212,14 @@ class Bus:
     def readable(self) -> None:
         self.hear()
         if self._inbox or self._rest_s():
-            self._have_polled(-1)
+            self._watch(-1)
             self._start(self._rest)
 
     async def _rest(self) -> None:
         while self._inbox:
             await trio.lowlevel.checkpoint()
         await trio.sleep(self._rest_s())
-        self._have_polled(self._poller.fileno())
+        self._watch(self._poller.fileno())
 
     def hear(self) -> None:
         """Serves one round now; also for a caller that is blocking the event loop."""
