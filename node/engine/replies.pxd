@@ -16,3 +16,12 @@ cdef inline int reply_simple(Request request, const char* text) noexcept nogil:
     request.reply(b"+", 1)
     request.reply(text, strlen(text))
     return request.reply(b"\r\n", 2)
+
+
+cdef inline int reply_map(Request request, size_t count, int resp2_items) noexcept nogil:
+    """The head of a map. In RESP2 it is an array with so many items for each entry."""
+    if request.version == 2:
+        request.reply_length(c"*", count * resp2_items)
+    else:
+        request.reply_length(c"%", count)
+    return 0

@@ -15,12 +15,12 @@ from libc.string cimport memcpy
 from node.engine.core.doubles cimport parse_double
 from node.engine.core.murmur cimport murmur64
 from node.engine.core.records cimport VALUE
-from node.engine.replies cimport reply_simple, reply_yes
+from node.engine.replies cimport reply_map, reply_simple, reply_yes
 from node.engine.request cimport Key, Request
 from node.engine.sketches.common cimport (
     ADDED, FULL, INSERTS, NO_MEMORY, PRESENT, READS, SLOW, UPDATES, are_quick, create, declare, demand, fraction, growth_outcome,
     integer_in, is_free, load_chunk, may_create, propagate_before, reject_arity, reply_chunk, reply_failure,
-    reply_fields, sketch_at,
+    sketch_at,
 )
 from node.engine.sketches.value cimport (
     CAPACITY_BITS, FIRST_BITS, FIXED, GROWTH_MAX, USUAL_OPTIONS, Bloom, Layer, add_layer, bloom_type, is_valid_bloom,
@@ -342,7 +342,7 @@ cdef int bf_info(Request request) noexcept nogil:
         end = first + 1
     cdef bint has_names = request.argc == 2 or request.version > 2
     if has_names:
-        reply_fields(request, end - first)
+        reply_map(request, end - first, 2)
     else:
         request.reply_length(c"*", 1)
     for at in range(first, end):

@@ -39,7 +39,6 @@ cdef bint are_quick(Request request, int first, uint64_t item_steps, uint64_t by
 
 cdef int reject_arity(Request request, const char* name) noexcept nogil
 cdef void reply_failure(Request request, const char* why) noexcept nogil
-cdef void reply_fields(Request request, int count) noexcept nogil
 cdef void reply_field(Request request, const char* name, int64_t value) noexcept nogil
 
 cdef int reply_chunk(Request request, const Sketch* filter, size_t first_part, uint64_t cursor) noexcept nogil

@@ -142,14 +142,6 @@ cdef void reply_failure(Request request, const char* why) noexcept nogil:
     request.reply(b"\r\n", 2)
 
 
-cdef void reply_fields(Request request, int count) noexcept nogil:
-    """The header of a map."""
-    if request.version == 2:
-        request.reply_length(c"*", 2 * count)
-    else:
-        request.reply_length(c"%", count)
-
-
 cdef void reply_field(Request request, const char* name, int64_t value) noexcept nogil:
     reply_simple(request, name)
     request.reply_integer(value)

@@ -14,10 +14,11 @@ from libc.string cimport memcpy
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.murmur cimport murmur32
 from node.engine.core.numbers cimport parse_integer
+from node.engine.replies cimport reply_map
 from node.engine.request cimport Key, Request
 from node.engine.sketches.common cimport (
     INSERTS, MERGES, READS, SLOW, UPDATES, are_quick, create, declare, demand, fraction, integer_in, is_free, is_quick, may_create,
-    reject_arity, reply_changed, reply_failure, reply_field, reply_fields,
+    reject_arity, reply_changed, reply_failure, reply_field,
 )
 from node.engine.sketches.value cimport DEPTH_MAX, CountMin, add_part, count_min_type, new_sketch
 
@@ -138,7 +139,7 @@ cdef int cms_info(Request request) noexcept nogil:
     request.read(&key, 1)
     cdef const CountMin* sketch = _demand(request, &key)
     if sketch != NULL:
-        reply_fields(request, 3)
+        reply_map(request, 3, 2)
         reply_field(request, b"width", sketch.width)
         reply_field(request, b"depth", sketch.depth)
         reply_field(request, b"count", sketch.total)

@@ -14,12 +14,12 @@ from libc.string cimport memcpy, memset
 
 from node.engine.core.murmur cimport murmur64
 from node.engine.core.records cimport VALUE
-from node.engine.replies cimport reply_yes
+from node.engine.replies cimport reply_map, reply_yes
 from node.engine.request cimport Key, Request
 from node.engine.sketches.common cimport (
     ADDED, DELETES, FULL, INSERTS, NO_MEMORY, PRESENT, READS, SLOW, UPDATES, are_quick, create, declare, demand, growth_outcome,
     integer_in, is_free, is_quick, load_chunk, may_create, propagate_before, reject_arity, reply_changed, reply_chunk, reply_field,
-    reply_fields, sketch_at,
+    sketch_at,
 )
 from node.engine.sketches.value cimport (
     BUCKET_SLOTS_MAX, EVICTIONS_MAX, GROWTH_MAX, Cuckoo, add_part, cuckoo_type, drop_last_part, is_valid_cuckoo, new_cuckoo,
@@ -407,7 +407,7 @@ cdef const Cuckoo* _read(Request request) noexcept nogil:
 cdef int cf_info(Request request) noexcept nogil:
     cdef const Cuckoo* cuckoo = _read(request)
     if cuckoo != NULL:
-        reply_fields(request, 8)
+        reply_map(request, 8, 2)
         reply_field(request, b"Size", sketch_bytes(&cuckoo.base.head, 0))
         reply_field(request, b"Number of buckets", cuckoo.buckets)
         reply_field(request, b"Number of filters", cuckoo.base.count)

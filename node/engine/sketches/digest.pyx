@@ -6,11 +6,12 @@ from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 
 from node.engine.core.doubles cimport parse_double
 from node.engine.core.values cimport release
+from node.engine.replies cimport reply_map
 from node.engine.request cimport Key, Request
 from node.engine.sketches.centroids cimport add_centroid, add_digest, empty_digest, mean_between, new_digest, rank_of, value_at
 from node.engine.sketches.common cimport (
     DELETES, INSERTS, MERGES, READS, SLOW, create, declare, demand, integer_in, is_free, is_quick, reject_arity, reply_changed,
-    reply_field, reply_fields, sketch_at,
+    reply_field, sketch_at,
 )
 from node.engine.sketches.value cimport COMPRESSION_MAX, COUNT_BITS, Digest, centroids_of, digest_capacity, digest_type, sketch_bytes
 
@@ -283,7 +284,7 @@ cdef int tdigest_info(Request request) noexcept nogil:
         return 0
     for at in range(digest.sorted, digest.count):
         unmerged_weight += centroids_of(digest)[at].weight
-    reply_fields(request, 9)
+    reply_map(request, 9, 2)
     reply_field(request, b"Compression", digest.compression)
     reply_field(request, b"Capacity", digest_capacity(digest.compression))
     reply_field(request, b"Merged nodes", digest.sorted)

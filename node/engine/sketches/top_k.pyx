@@ -18,11 +18,11 @@ from node.engine.core.memory cimport allocate, free
 from node.engine.core.murmur cimport murmur32
 from node.engine.core.numbers cimport parse_integer
 from node.engine.core.random cimport next_random
-from node.engine.replies cimport reply_simple, reply_yes
+from node.engine.replies cimport reply_map, reply_simple, reply_yes
 from node.engine.request cimport Key, Request
 from node.engine.sketches.common cimport (
     INSERTS, READS, SLOW, UPDATES, are_quick, create, declare, demand, integer_in, is_free, is_quick, may_create, reject_arity,
-    reply_failure, reply_field, reply_fields,
+    reply_failure, reply_field,
 )
 from node.engine.sketches.value cimport (
     CELLS, DEPTH_MAX, TOP_MAX, Cell, Leader, Part, TopK, heap_of, new_top_k, resize_part, top_k_type,
@@ -317,7 +317,7 @@ cdef int topk_info(Request request) noexcept nogil:
     cdef const TopK* top = _read(request)
     if top == NULL:
         return 0
-    reply_fields(request, 4)
+    reply_map(request, 4, 2)
     reply_field(request, b"k", top.k)
     reply_field(request, b"width", top.width)
     reply_field(request, b"depth", top.depth)

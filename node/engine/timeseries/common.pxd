@@ -23,7 +23,6 @@ cdef bint has_too_many_empty(Request request, const Range* wanted) noexcept nogi
 
 cdef void reply_text(Request request, const char* text) noexcept nogil
 cdef void reply_name(Request request, Name name) noexcept nogil
-cdef void reply_map(Request request, size_t count, int resp2_items) noexcept nogil
 cdef void reply_label(Request request, Name name, Name value) noexcept nogil
 cdef void reply_labels(Request request, const Series* series) noexcept nogil
 cdef void reply_row(Request request, int64_t time, const double* values, int count) noexcept nogil

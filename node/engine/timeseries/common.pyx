@@ -6,6 +6,7 @@ from libc.string cimport memchr, memcpy, strlen
 
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, parse_double, write_double
 from node.engine.core.numbers cimport is_integral, parse_integer, write_integer
+from node.engine.replies cimport reply_map
 from node.engine.timeseries.buckets cimport NO_TIME, aggregator_named
 from node.engine.timeseries.labels cimport label_name, label_value
 from node.engine.timeseries.ranges cimport AGGREGATORS_MAX, TIMES_MAX, Rows, close_rows, next_row, open_rows, whole_range
@@ -169,11 +170,6 @@ cdef void reply_name(Request request, Name name) noexcept nogil:
         request.reply_null()
     else:
         request.reply_bulk(name.start, name.size)
-
-
-cdef void reply_map(Request request, size_t count, int resp2_items) noexcept nogil:
-    """The head of a map. In RESP2 it is an array with so many items for each entry."""
-    request.reply_length(c"*" if request.version == 2 else c"%", count * resp2_items if request.version == 2 else count)
 
 
 cdef void reply_label(Request request, Name name, Name value) noexcept nogil:

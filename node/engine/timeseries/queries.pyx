@@ -17,13 +17,14 @@ from node.engine.command cimport engine_handler, run_args
 from node.engine.core.buffer cimport Buffer, append, close
 from node.engine.core.index cimport Index, add_new, close_index, is_indexed, open_index
 from node.engine.core.memory cimport allocate, free
+from node.engine.replies cimport reply_map
 from node.engine.request cimport Key, Request
 from node.engine.timeseries.buckets cimport (
     NO_TIME, SUM, TWA, Bucket, add_samples, aggregate, aggregator_name, aggregator_named, begin_bucket,
 )
 from node.engine.timeseries.chunks cimport Sample
 from node.engine.timeseries.common cimport (
-    has_too_many_empty, name_in, parse_range, reply_label, reply_labels, reply_last, reply_map, reply_name, reply_row, reply_rows,
+    has_too_many_empty, name_in, parse_range, reply_label, reply_labels, reply_last, reply_name, reply_row, reply_rows,
     reply_text,
 )
 from node.engine.timeseries.labels cimport Label, Name, Pair, find_pair, is_same, label_name

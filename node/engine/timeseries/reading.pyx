@@ -4,11 +4,12 @@
 from libc.stdint cimport INT64_MAX, int64_t
 
 from node.engine.command cimport engine_handler
+from node.engine.replies cimport reply_map
 from node.engine.request cimport Key, Request
 from node.engine.timeseries.buckets cimport aggregator_name
 from node.engine.timeseries.chunks cimport Chunk
 from node.engine.timeseries.common cimport (
-    existing_series, parse_range, reply_labels, reply_last, reply_map, reply_name, reply_rows, reply_text,
+    existing_series, parse_range, reply_labels, reply_last, reply_name, reply_rows, reply_text,
 )
 from node.engine.timeseries.labels cimport Name
 from node.engine.timeseries.ranges cimport Range, Reader, close_reader, has_next, open_reader
