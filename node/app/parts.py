@@ -81,6 +81,7 @@ from node.proxy.spanning import SpanningQueries
 from node.replication.service import Replication
 from node.replication.stream import Stream
 from node.scripting.service import Scripting
+from node.search.service import Search
 from node.server.containment import Containment
 from node.server.cron import Cron
 from node.server.importing import follow_import_mode
@@ -222,6 +223,9 @@ class Parts:
         )
         self.long_replies = LongReplies(self.clock, self.clients, self.timers)
         self.key_sizes = KeySizes(self.databases, self.clock, self.clients, self.timers)
+        self.search = Search(
+            config, self.clock, self.server_state, self.timers, self.acl, self.databases[0], self.effects
+        )
 
     def _make_observers(self) -> None:
         config = self.config
@@ -259,7 +263,7 @@ class Parts:
         self.defrag = Defrag(
             config, self.stats, self.server_state, self.databases, self.memory, self.timers, self.forks
         )
-        self.cron.every_round.append(self.defrag.tick)
+        self.cron.every_round += [self.defrag.tick, self.search.tick]
 
     def _make_storage(self) -> None:
         """Persistence and replication, both of which also carry the function libraries."""
@@ -434,6 +438,7 @@ class Parts:
             self.modules,
             self.moving,
             self.loads,
+            self.search,
             self.searches,
             self.spanning,
             self.replication,

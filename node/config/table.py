@@ -398,6 +398,19 @@ METRICS_BIND = special(
 VSET_FORCE_SINGLE_THREADED_EXECUTION = yes_no(
     "vset-force-single-threaded-execution", False, "Run long VSIM searches in the main thread."
 )
+SEARCH_DEFAULT_DIALECT = integer(
+    "search-default-dialect", 1, "Dialect of a query that names none.", low=1, high=4
+)
+SEARCH_TIMEOUT = integer("search-timeout", 10000, "Milliseconds that a query may take; 0 for no limit.")
+SEARCH_ON_TIMEOUT = choice(
+    "search-on-timeout",
+    ("fail", "return"),
+    "fail",
+    "Whether a late or missing shard fails a query or is left out.",
+)
+SEARCH_MAX_SEARCH_RESULTS = integer(
+    "search-max-search-results", 1000000, "Highest offset plus count in the LIMIT of FT.SEARCH."
+)
 BUSY_REPLY_THRESHOLD = integer(
     "busy-reply-threshold",
     5000,

@@ -26,7 +26,7 @@ cdef class Effects:
     cdef ServerState _state
     cdef UseClock _uses
     cdef list _databases
-    cdef readonly list watchers, slot_watchers
+    cdef readonly list watchers, slot_watchers, indexers
     cdef public object on_failure
     cdef list _seen, _seen_in_slots
     cdef Buffer _fields
@@ -42,6 +42,8 @@ cdef class Effects:
     cdef void _signal_removals(self, const Buffer* removals) noexcept nogil
     cdef void _signal_logged(self, Client client) noexcept with gil
     cdef void _signal(self, const Change* change, const Part* fields, int field_count, Client client) noexcept nogil
+    cdef void _reindex(self, const Change* change, Client client) noexcept nogil
+    cdef void _call_indexer(self, Py_ssize_t number, const Change* change, Client client) noexcept with gil
     cdef void _show(self, const Change* change, bint is_held) noexcept with gil
     cdef void _call_watchers(self, Client client) noexcept with gil
     cdef void _record_modification(self, const Change* change, Client client) noexcept nogil

@@ -13,6 +13,7 @@ from node.keyspace.database import Database
 class Effects:
     watchers: list[Watcher]
     slot_watchers: list[Watcher]
+    indexers: list[tuple[bytes, Callable[[bytes], None]]]
     on_failure: Callable[[Exception, Client | None], None]
     def __init__(
         self,

@@ -8,15 +8,16 @@ becomes an absolute one, and a random choice becomes its outcome. An expired key
 own, before the command that found it.
 
 Each change is signalled at once, also inside a transaction: to WATCH, to blocked clients, to client-side
-caches, as a keyspace notification, and to any `watchers`.
+caches, as a keyspace notification, to search indexes, and to any `watchers`.
 """
 
 cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
+from cpython.object cimport PyObject
 from libc.stdint cimport uint32_t, uint64_t
-from libc.string cimport strcmp
+from libc.string cimport memcmp, strcmp
 
-from node.base.borrowed cimport count_in, item_at, length_of
+from node.base.borrowed cimport count_in, item_at, length_of, member_of, size_of, text_of
 from node.base.parallel cimport add_count, lock_node
 from node.client.topics cimport has_topics, may_have_topic
 from node.dispatch.call cimport append_bulk, append_length
@@ -42,7 +43,8 @@ cdef dict _CLASSES = {kind.value: kind for kind in EventClass}
 @cython.final
 cdef class Effects:
     """The `watchers` get a list of all changes (`node.keyspace.changes.Change`); the `slot_watchers` get those
-    in held slots and those of whole databases. `on_failure` gets an exception of a watcher, and the client.
+    in held slots and those of whole databases. `indexers` are pairs of a prefix and a function, which gets
+    each changed key of database 0 that has the prefix. `on_failure` gets their exceptions, and the client.
     """
 
     def __init__(
@@ -52,7 +54,7 @@ cdef class Effects:
         self._databases, self.changes, self._state, self.log = databases, changes, state, log
         self.watches, self.blocking, self.invalidation, self._notifications = watches, blocking, invalidation, notifications
         self._uses = (<Keyspace> databases[0]).uses
-        self.watchers, self.slot_watchers, self._seen, self._seen_in_slots = [], [], [], []
+        self.watchers, self.slot_watchers, self.indexers, self._seen, self._seen_in_slots = [], [], [], [], []
 
     def __dealloc__(self):
         close(&self._fields)
@@ -65,6 +67,7 @@ cdef class Effects:
             self._notifications,
         )
         effects.watchers, effects.slot_watchers, effects.on_failure = self.watchers, self.slot_watchers, self.on_failure
+        effects.indexers = self.indexers
         return effects
 
     cdef int apply(self, Call call, Client client) except -1 nogil:
@@ -88,7 +91,7 @@ cdef class Effects:
     cdef bint _has_audience(self) noexcept nogil:
         return (
             has_topics(&self.watches.keys) or has_topics(&self.blocking.keys) or count_in(self.invalidation.clients)
-            or length_of(self.watchers) or length_of(self.slot_watchers) or self._uses.counts_only_writes
+            or length_of(self.watchers) or length_of(self.slot_watchers) or length_of(self.indexers) or self._uses.counts_only_writes
             or (self._notifications.is_on and self._notifications.channels.has_listeners())
         )
 
@@ -210,6 +213,8 @@ cdef class Effects:
         cdef bint is_held = self._state.holds != NULL and self._state.holds[_slot_of(self._databases, change)]
         if is_held or length_of(self.watchers):
             self._show(change, is_held)
+        if length_of(self.indexers) and change.db == 0:
+            self._reindex(change, client)
         if may_have_topic(&self.watches.keys, change.hashed):
             lock_node()
             self.watches.changed(change)
@@ -224,6 +229,23 @@ cdef class Effects:
             self.invalidation.changed(change, 0 if client is None else client.id)
         if self._uses.counts_only_writes and client is not None:
             self._record_modification(change, client)
+
+    cdef void _reindex(self, const Change* change, Client client) noexcept nogil:
+        cdef Py_ssize_t number
+        cdef PyObject* prefix
+        cdef size_t size
+        for number in range(length_of(self.indexers)):
+            prefix = member_of(<tuple> item_at(self.indexers, number), 0)
+            size = size_of(<bytes> prefix)
+            if size <= change.size and memcmp(text_of(<bytes> prefix), change.key, size) == 0:
+                lock_node()
+                self._call_indexer(number, change, client)
+
+    cdef void _call_indexer(self, Py_ssize_t number, const Change* change, Client client) noexcept with gil:
+        try:
+            self.indexers[number][1](change.key[:change.size])
+        except Exception as failed:  # the command has run, and is propagated
+            self.on_failure(failed, client)
 
     cdef void _show(self, const Change* change, bint is_held) noexcept with gil:
         """Keeps a change for the watchers."""

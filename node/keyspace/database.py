@@ -14,7 +14,7 @@ removed.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, islice
 from typing import Any
 
@@ -45,9 +45,11 @@ class Database(Keyspace):
     """One numbered database. `slots[n]` is the partition of slot n, None until the slot gets a key.
 
     An unsharded database has all its keys in `only_slot`. Use `key_slot` for the slot of a key.
+
+    `on_slots_replaced` gets the slots whose keys came or went at once, without a change each; None: all.
     """
 
-    __slots__ = ()
+    __slots__ = ("on_slots_replaced",)
 
     def __init__(self, index: int, changes: Changes, policy: Policy, *, is_unsharded: bool = False) -> None:
         self.index = index
@@ -64,6 +66,7 @@ class Database(Keyspace):
         self.changes = changes
         self.policy = policy
         self.uses = policy.uses
+        self.on_slots_replaced: list[Callable[[list[int] | None], None]] = []
 
     @property
     def is_unsharded(self) -> bool:
@@ -226,6 +229,7 @@ class Database(Keyspace):
         self.expiries = KeyExpiries(self.slots, self.only_slot)
         self.field_expiries = FieldExpiries()
         self.count = self.longest = 0
+        self.slots_replaced(None)
         return partitions
 
     def lift_slot(self, slot: int) -> Partition | None:
@@ -239,6 +243,7 @@ class Database(Keyspace):
         if self.field_expiries.at:
             for key in partition:
                 self.field_expiries.discard(key)
+        self.slots_replaced([slot])
         return partition
 
     def absorb(self, other: Database) -> None:
@@ -251,6 +256,7 @@ class Database(Keyspace):
         self.longest = max(self.longest, other.longest)
         self.expiries.absorb(other.expiries)
         self.field_expiries.absorb(other.field_expiries)
+        self.slots_replaced([slot for slot, _ in other.slots.filled()])
         other.slots.clear()
         other.count = 0
 
@@ -261,6 +267,12 @@ class Database(Keyspace):
         self.field_expiries, other.field_expiries = other.field_expiries, self.field_expiries
         self.count, other.count = other.count, self.count
         self.longest, other.longest = other.longest, self.longest
+        self.slots_replaced(None)
+        other.slots_replaced(None)
+
+    def slots_replaced(self, slots: list[int] | None) -> None:
+        for hear in self.on_slots_replaced:
+            hear(slots)
 
     # Iteration
 

@@ -18,6 +18,7 @@ BUILT_IN_MODULES = (
     BuiltInModule("bf", 80800, (b"BF.", b"CF.", b"CMS.", b"TOPK.", b"TDIGEST.")),
     BuiltInModule("ReJSON", 80800, (b"JSON.",)),
     BuiltInModule("timeseries", 80800, (b"TS.",)),
+    BuiltInModule("search", 80800, (b"FT.",)),
 )
 
 

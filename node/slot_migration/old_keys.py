@@ -136,6 +136,7 @@ class OldKeys:
             if batch and slot in self.slots:  # nothing has happened to the data meanwhile
                 for key in batch:
                     database.remove(key, slot)
+                database.slots_replaced([slot])
                 self._propagate(database.index, [b"DEL", *batch])
                 self._end_turn()
                 await trio.sleep(0)

@@ -15,22 +15,25 @@ typedef shoal_eight shoal_unaligned_eight __attribute__((aligned(1), may_alias))
 /* Not a function: how a function returns a vector depends on the instructions that it is compiled for. */
 #define shoal_load(from) (*(const shoal_unaligned_eight *) (from))
 
+/* With `subtracts`, the difference of the two is multiplied with itself. */
+#define shoal_term(one, other) (subtracts ? ((one) - (other)) * ((one) - (other)) : (one) * (other))
+
 /* Of floats. */
-SHOAL_INLINE float shoal_floats_body(const float *one, const float *other, size_t count) {
+SHOAL_INLINE float shoal_floats_body(const float *one, const float *other, size_t count, int subtracts) {
     shoal_eight first = {0}, second = {0}, third = {0}, fourth = {0};
     float total = 0;
     size_t at = 0;
     for (; at + 32 <= count; at += 32) {
-        first += shoal_load(one + at) * shoal_load(other + at);
-        second += shoal_load(one + at + 8) * shoal_load(other + at + 8);
-        third += shoal_load(one + at + 16) * shoal_load(other + at + 16);
-        fourth += shoal_load(one + at + 24) * shoal_load(other + at + 24);
+        first += shoal_term(shoal_load(one + at), shoal_load(other + at));
+        second += shoal_term(shoal_load(one + at + 8), shoal_load(other + at + 8));
+        third += shoal_term(shoal_load(one + at + 16), shoal_load(other + at + 16));
+        fourth += shoal_term(shoal_load(one + at + 24), shoal_load(other + at + 24));
     }
     for (; at + 8 <= count; at += 8)
-        first += shoal_load(one + at) * shoal_load(other + at);
+        first += shoal_term(shoal_load(one + at), shoal_load(other + at));
     first += second + (third + fourth);
     for (; at < count; at++)
-        total += one[at] * other[at];
+        total += shoal_term(one[at], other[at]);
     return total + ((first[0] + first[4]) + (first[1] + first[5])) + ((first[2] + first[6]) + (first[3] + first[7]));
 }
 
@@ -51,7 +54,11 @@ SHOAL_INLINE uint32_t shoal_bits_body(const uint64_t *one, const uint64_t *other
 }
 
 static float shoal_floats_plain(const float *one, const float *other, size_t count) {
-    return shoal_floats_body(one, other, count);
+    return shoal_floats_body(one, other, count, 0);
+}
+
+static float shoal_differences_plain(const float *one, const float *other, size_t count) {
+    return shoal_floats_body(one, other, count, 1);
 }
 
 static int32_t shoal_bytes_plain(const int8_t *one, const int8_t *other, size_t count) {
@@ -63,13 +70,18 @@ static uint32_t shoal_bits_plain(const uint64_t *one, const uint64_t *other, siz
 }
 
 static float (*shoal_floats)(const float *, const float *, size_t) = shoal_floats_plain;
+static float (*shoal_differences)(const float *, const float *, size_t) = shoal_differences_plain;
 static int32_t (*shoal_bytes)(const int8_t *, const int8_t *, size_t) = shoal_bytes_plain;
 static uint32_t (*shoal_bits)(const uint64_t *, const uint64_t *, size_t) = shoal_bits_plain;
 
 #ifdef SHOAL_HAS_X86
 
 SHOAL_AVX2 static float shoal_floats_avx2(const float *one, const float *other, size_t count) {
-    return shoal_floats_body(one, other, count);
+    return shoal_floats_body(one, other, count, 0);
+}
+
+SHOAL_AVX2 static float shoal_differences_avx2(const float *one, const float *other, size_t count) {
+    return shoal_floats_body(one, other, count, 1);
 }
 
 SHOAL_AVX2 static uint32_t shoal_bits_avx2(const uint64_t *one, const uint64_t *other, size_t words) {
@@ -106,6 +118,7 @@ SHOAL_AVX2 static int32_t shoal_bytes_avx2(const int8_t *one, const int8_t *othe
 __attribute__((constructor)) static void shoal_choose(void) {
     if (shoal_has_avx2()) {
         shoal_floats = shoal_floats_avx2;
+        shoal_differences = shoal_differences_avx2;
         shoal_bytes = shoal_bytes_avx2;
         shoal_bits = shoal_bits_avx2;
     }

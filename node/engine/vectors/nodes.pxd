@@ -5,6 +5,7 @@ from libc.stdint cimport int8_t, int32_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 cdef struct Products:  # product of two vectors, per form: the loops from distances.h for this processor
     float (*of_floats)(const float* one, const float* other, size_t count) noexcept nogil
+    float (*of_differences)(const float* one, const float* other, size_t count) noexcept nogil  # with itself
     int32_t (*of_bytes)(const int8_t* one, const int8_t* other, size_t count) noexcept nogil
     uint32_t (*of_bits)(const uint64_t* one, const uint64_t* other, size_t argv) noexcept nogil
 
@@ -16,6 +17,7 @@ cdef enum:
     FLOATS = 0
     BYTES = 1
     BITS = 2
+    COORDINATES = 3  # floats whose distance is the square of the Euclidean one; only in search indexes
 
     LEVEL_MAX = 16
     LINKS_MAX = 4096  # per node and layer; twice as many in the lowest layer
@@ -113,7 +115,7 @@ cdef inline uint32_t* links_in(const Graph* graph, Node* node, int layer, uint32
 
 
 cdef inline float distance_to(const Graph* graph, const Point* point, uint32_t position) noexcept nogil:
-    """The distance, from 0 for the same direction to 2 for the opposite one."""
+    """Between normalised vectors it is from 0 for the same direction to 2 for the opposite one."""
     cdef const char* vector = vector_at(graph, position)
     cdef float peak
     if graph.form == BYTES:
@@ -126,6 +128,8 @@ cdef inline float distance_to(const Graph* graph, const Point* point, uint32_t p
         return 0 if peak < 0 else 2 if peak > 2 else peak
     if graph.form == FLOATS:
         return 1 - products.of_floats(<const float*> point.vector, <const float*> vector, graph.dimensions)
+    if graph.form == COORDINATES:
+        return products.of_differences(<const float*> point.vector, <const float*> vector, graph.dimensions)
     return <float> products.of_bits(
         <const uint64_t*> point.vector, <const uint64_t*> vector, graph.vector_bytes >> 3
     ) * 2 / <float> graph.dimensions

@@ -28,10 +28,12 @@ cdef extern from "../core/processor.h":
 
 cdef extern from "distances.h" nogil:
     float (*shoal_floats)(const float* one, const float* other, size_t count) noexcept nogil
+    float (*shoal_differences)(const float* one, const float* other, size_t count) noexcept nogil
     int32_t (*shoal_bytes)(const int8_t* one, const int8_t* other, size_t count) noexcept nogil
     uint32_t (*shoal_bits)(const uint64_t* one, const uint64_t* other, size_t argv) noexcept nogil
 
 products.of_floats, products.of_bytes, products.of_bits = shoal_floats, shoal_bytes, shoal_bits
+products.of_differences = shoal_differences
 
 cdef enum:
     CHUNK_BYTES = 1 << 18
@@ -42,7 +44,7 @@ cdef enum:
 
 cdef size_t form_bytes(int form, uint32_t dimensions) noexcept nogil:
     """The size of a vector in this form."""
-    return 4 * <size_t> dimensions if form == FLOATS else dimensions if form == BYTES else (dimensions + 63) // 64 * 8
+    return dimensions if form == BYTES else (dimensions + 63) // 64 * 8 if form == BITS else 4 * <size_t> dimensions
 
 
 cdef void _lay_out(Graph* graph, uint32_t capacity) noexcept nogil:

@@ -1,0 +1,28 @@
+"""FT.SEARCH. `node.search` does the work, and is imported with the first request."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from node.client.blocks import Block
+from node.client.client import Client
+from node.proxy.spanning import SpanningQueries
+from node.registry.spec import READONLY, Flag, HandlerT, command
+from node.search.service import Search
+
+
+def query_command(name: bytes, *, arity: int, since: str, complexity: str) -> Callable[[HandlerT], HandlerT]:
+    """Declares a command that reads the documents of the whole cluster."""
+    return command(
+        name, arity=arity, group="module", since=since, flags=READONLY | Flag.MODULE, complexity=complexity,
+        categories=["search"], needs=(SpanningQueries, Search), waits=True,
+    )  # fmt: skip
+
+
+@query_command(b"FT.SEARCH", arity=-3, since="1.0.0", complexity="O(N), N: documents that match a clause")
+def ft_search(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
+    """Returns the documents of an index that match a query."""
+    from node.search.searching import SearchQuery
+
+    return queries.answer(client, argv, partial(SearchQuery, search, client))

@@ -1,0 +1,1 @@
+"""Indexes of hashes and JSON documents, and the FT commands: see README.md."""

@@ -1,0 +1,123 @@
+"""The indexes of a node, and their upkeep. A node without indexes imports nothing else of this package."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from node.acl.service import Acl
+from node.base.clock import Clock
+from node.base.errors import CommandError
+from node.base.state import ServerState, StateFlag
+from node.base.timers import Timer, Timers
+from node.client.client import Client
+from node.config.config import Config
+from node.dispatch.effects import Effects
+from node.keyspace.database import Database
+
+if TYPE_CHECKING:
+    from node.search.index import Index
+    from node.search.schema import Schema
+
+_NOT_READABLE = b"NOPERM User does not have the required permissions to query the index"
+_ANY_ENDING = b"\0*?[" * 8  # only a pattern that ends with * matches it
+
+
+class Search:
+    """One per node. Indexes cover database 0. `dictionaries` are for FT.SPELLCHECK."""
+
+    def __init__(
+        self,
+        config: Config,
+        clock: Clock,
+        state: ServerState,
+        timers: Timers,
+        acl: Acl,
+        database: Database,
+        effects: Effects,
+    ) -> None:
+        self.config = config
+        self.indexes: dict[bytes, Index] = {}
+        self.dictionaries: dict[bytes, set[bytes]] = {}
+        self._by_name: dict[bytes, Index] = {}  # also by alias
+        self._dropped: list[Index] = []
+        self._clock = clock
+        self._state = state
+        self._timers = timers
+        self._acl = acl
+        self._database = database
+        self._effects = effects
+        self._timer: Timer | None = None
+        database.on_slots_replaced.append(self._rescan)
+
+    def named(self, name: bytes) -> Index | None:
+        """By its name or an alias."""
+        return self._by_name.get(name)
+
+    def find(self, client: Client, command: bytes, name: bytes) -> Index:
+        """For a command that reads documents, all of which the client must be allowed to read."""
+        index = self._by_name.get(name)
+        if index is None or client.db is not self._database:
+            raise CommandError(b"No such index %b" % name[:128])
+        if client.permissions is not None:
+            may_read = partial(self._acl.may_read, client, command)
+            if not all(may_read(each) and may_read(each + _ANY_ENDING) for each in index.schema.prefixes):
+                raise CommandError(_NOT_READABLE)
+        index.uses += 1
+        index.used_ms = client.now_ms
+        return index
+
+    def put(self, schema: Schema, *, scans: bool = True) -> Index:
+        """Creates or replaces an index. One of the same identity keeps its content, if fields were only added.
+
+        Without `scans`, a new index ignores the keys that exist.
+        """
+        from node.search.index import Index
+
+        index = self.indexes.get(schema.name)
+        if index is None or not index.extend(schema):
+            new = Index(schema, self._database, self._clock)
+            if index is not None:
+                self._dropped.append(index)
+            index = self.indexes[schema.name] = new
+            if scans:
+                index.rescan(None)
+        self._follow()
+        return index
+
+    def drop(self, name: bytes) -> None:
+        self._dropped.append(self.indexes.pop(name))
+        self._follow()
+
+    def tick(self) -> None:
+        """Starts background work if there is any."""
+        if self._timer is None and (self.indexes or self._dropped) and self._next_to_work() is not None:
+            self._timer = self._timers.after(1, self._work)
+
+    def _follow(self) -> None:
+        indexes = self.indexes.values()
+        self._by_name = {alias: index for index in indexes for alias in index.schema.aliases} | self.indexes
+        self._effects.indexers[:] = [
+            (prefix, index.indexer.update) for index in indexes for prefix in index.indexer.prefixes
+        ]
+        for index in self._dropped:
+            index.is_dropped = True
+        self.tick()
+
+    def _rescan(self, slots: list[int] | None) -> None:
+        for index in self.indexes.values():
+            index.rescan(slots)
+
+    def _next_to_work(self) -> Index | None:
+        """While a file is loaded, keys arrive without a signal. So a scan waits for its end."""
+        if StateFlag.LOADING in self._state:
+            return None
+        return next((each for each in (*self._dropped, *self.indexes.values()) if each.has_work()), None)
+
+    def _work(self) -> None:
+        self._timer = None
+        if (index := self._next_to_work()) is not None:
+            index.work()
+            if index.is_closed:
+                self._dropped.remove(index)
+        self.tick()

@@ -1,0 +1,142 @@
+"""A parsed query. `parser.py` builds it, with parameters in place, and `matching.py` evaluates it.
+
+Text is unescaped, and folded (`tokens.fold`) unless it is for a case-sensitive tag. `fields` names the TEXT
+fields that a term may be in; None: all.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from node.search.schema import Field
+
+if TYPE_CHECKING:
+    from node.search.shapes import Geometry
+
+DEPTH_MAX = 64
+
+
+@dataclass(slots=True)
+class Node:
+    weight: float = field(default=1.0, kw_only=True)
+
+
+@dataclass(slots=True)
+class Everything(Node):
+    pass
+
+
+@dataclass(slots=True)
+class Nothing(Node):
+    """A query of stop words, or of an unknown field in dialect 1."""
+
+
+@dataclass(slots=True)
+class Word(Node):
+    text: bytes
+    fields: frozenset[bytes] | None = None
+    is_verbatim: bool = False  # neither its other forms nor its synonyms match
+
+
+@dataclass(slots=True)
+class Pattern(Node):
+    """The terms that start with `prefix` and match `glob`, a pattern as in KEYS."""
+
+    prefix: bytes
+    glob: bytes
+    fields: frozenset[bytes] | None = None
+
+
+@dataclass(slots=True)
+class Fuzzy(Node):
+    text: bytes
+    distance: int
+    fields: frozenset[bytes] | None = None
+
+
+@dataclass(slots=True)
+class Tags(Node):
+    """Any of the values."""
+
+    field: Field
+    values: list[bytes | Pattern]
+
+
+@dataclass(slots=True)
+class Range(Node):
+    field: Field
+    low: float
+    high: float
+    excludes_low: bool = False
+    excludes_high: bool = False
+
+
+@dataclass(slots=True)
+class Circle(Node):
+    field: Field
+    longitude: float
+    latitude: float
+    radius_m: float
+
+
+@dataclass(slots=True)
+class Shape(Node):
+    field: Field
+    relation: bytes  # WITHIN, CONTAINS, INTERSECTS or DISJOINT
+    geometry: Geometry
+
+
+@dataclass(slots=True)
+class Missing(Node):
+    field: Field
+
+
+@dataclass(slots=True)
+class VectorRange(Node):
+    """`vector` is as the client sent it; its size is checked when the query runs."""
+
+    field: Field
+    vector: bytes
+    radius: float
+    epsilon: float | None = None
+    distance_name: bytes | None = None
+
+
+@dataclass(slots=True)
+class Nearest(Node):
+    """KNN among the matches of `among`. Only the root of a tree can be one."""
+
+    among: Node
+    field: Field
+    vector: bytes
+    count: int
+    distance_name: bytes
+    ef_runtime: int | None = None
+    is_exact: bool = False  # HYBRID_POLICY ADHOC_BF
+
+
+@dataclass(slots=True)
+class And(Node):
+    """An exact phrase has verbatim words, in order and without slop. None: as the query's options say."""
+
+    children: list[Node]
+    slop: int | None = None
+    in_order: bool | None = None
+
+
+@dataclass(slots=True)
+class Or(Node):
+    children: list[Node]
+
+
+@dataclass(slots=True)
+class Not(Node):
+    child: Node
+
+
+@dataclass(slots=True)
+class Optional(Node):
+    """Matches everything, and adds the score of its child."""
+
+    child: Node
