@@ -6,13 +6,16 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from functools import partial
+from operator import itemgetter
 
 from node.acl.service import Acl
 from node.base.errors import CommandError
+from node.base.steps import Steps
 from node.client.blocks import Block
 from node.client.client import Client
 from node.engine.timeseries.queries import Shape, find_series, reduced
-from node.proxy.spanning import Row, SpanningQueries
+from node.proxy.query import REPORTED, Scope
+from node.proxy.spanning import SpanningQueries
 from node.registry.spec import READONLY, Flag, command
 from node.resp.encode import Encoder, array, bulk, bulks
 
@@ -25,6 +28,9 @@ _KEYWORDS = frozenset(
 _NAMES_AFTER = {b"GROUPBY": 3, b"AGGREGATION": 1, b"SELECTED_LABELS": 1}
 """So many arguments are no keywords: a label, a reducer and an aggregator may be named `count`."""
 _NOT_READABLE = b"NOPERM The filter matches a time series that the user has no permission to read"
+
+Row = tuple[bytes, int, bytes, bytes]
+"""A key, its slot, its group and its content."""
 
 
 @dataclass
@@ -40,12 +46,23 @@ class LabelQuery:
     selected_labels: list[bytes] = field(default_factory=list)
     group_label: bytes = b""
     reducer: bytes = b""
+    timeout_ms = 0
+    allows_partial = False
 
     @property
     def is_reverse(self) -> bool:
         return self.name == b"TS.MREVRANGE"
 
-    def find(self, client: Client) -> list[Row]:
+    def part(self, client: Client, scope: Scope) -> Steps[list[Row]]:
+        yield from ()
+        rows = self._find(client)
+        if scope.slots is not None:
+            excluded = set(scope.excluded)
+            rows = [row for row in rows if scope.slots[row[1]] and row[0] not in excluded]
+            scope.reported += [row[0] for row in rows if scope.slots[row[1]] == REPORTED]
+        return rows
+
+    def _find(self, client: Client) -> list[Row]:
         """Only a list of names leaves out those that the user may not read."""
         rows = find_series(client, self, self.shape)
         if client.permissions is None:
@@ -55,7 +72,10 @@ class LabelQuery:
             raise CommandError(_NOT_READABLE)
         return readable
 
-    def reply(self, client: Client, rows: list[Row]) -> bytes:
+    def reply(self, client: Client, parts: list[list[Row]], is_partial: bool) -> Steps[bytes]:
+        assert not is_partial
+        yield from ()
+        rows = sorted([row for part in parts for row in part], key=itemgetter(0))
         if self.shape == Shape.NAME:
             return client.reply.set_of_bulks([row[0] for row in rows])
         if self.shape == Shape.SAMPLES:

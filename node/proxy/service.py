@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
 from weakref import WeakValueDictionary
 
 import trio
@@ -15,15 +16,14 @@ from node.config.config import Config
 from node.net.accepting import Admission
 from node.net.loop import EventLoop
 from node.observe.info import Of, Size, Sources
-from node.proxy import gathering
 from node.proxy.commands import route_of
-from node.proxy.courier import Courier
 from node.proxy.pool import Links, Login, Pool, PoolLink
 from node.proxy.session import Session, SessionDeps
 from node.proxy.topology import Topology
 from node.registry.registry import Table
 from node.tls.contexts import Tls
 
+LENT_POOLS_MAX = 64
 TEND_S = 1.0
 REST_S = 0.005  # a cluster changes in bursts
 
@@ -42,14 +42,16 @@ class Proxy:
     ) -> None:
         self._loop = loop
         self._table = table
-        self._topology = Topology(cluster.core, faults)
-        self._links = Links(config, loop, clients, admission, tls, self._topology)
+        self.topology = Topology(cluster.core, faults)
+        self._links = Links(config, loop, clients, admission, tls, self.topology)
         self._pools: WeakValueDictionary[Login, Pool] = WeakValueDictionary()
+        self._spare_pools: list[Pool] = []
+        self._lending = trio.Semaphore(LENT_POOLS_MAX)
         self._deps = SessionDeps(config, clients, self._links, self._shared_pool, self._start, set())
         self._nursery: trio.Nursery | None = None
-        cluster.router.on_change.append(self._topology.note_change)
+        cluster.router.on_change.append(self.topology.note_change)
         for callbacks in (faults.on_cut, faults.on_healed):
-            callbacks.append(lambda _peers: self._topology.note_change())
+            callbacks.append(lambda _peers: self.topology.note_change())
         clients.on_removed.append(self._removed)
         table.on_change.append(self._assign_routes)
         self._assign_routes()
@@ -62,11 +64,24 @@ class Proxy:
         """For a new client of a proxy port."""
         client.proxy = Session(client, self._deps)
 
-    def seen_by(self, client: Client) -> gathering.Cluster:
-        """For reads on behalf of a client of any port."""
-        pool = self._shared_pool(Login.of(client)._replace(tracking=()))
-        courier = Courier(self._deps.config, self._topology, client)
-        return gathering.Cluster(courier, pool, self._topology, client.reply, is_write=False)
+    @asynccontextmanager
+    async def lend_pool(self, client: Client) -> AsyncIterator[Pool]:
+        """Links that nobody else uses meanwhile, so that a slow request delays no other."""
+        login, spare = Login.of(client)._replace(tracking=()), self._spare_pools
+        async with self._lending:
+            pool = next((each for each in reversed(spare) if each.login == login), None)
+            if pool is None:
+                pool = Pool(self._links, login)
+            else:
+                spare.remove(pool)
+            try:
+                yield pool
+            finally:
+                for link in [link for link in pool.links.values() if not link.is_idle]:
+                    link.close()  # which ends the other node's work
+                spare.append(pool)
+                if len(spare) > LENT_POOLS_MAX:
+                    spare.pop(0).close()
 
     def _removed(self, client: Client) -> None:
         if isinstance(client, PoolLink):
@@ -90,8 +105,8 @@ class Proxy:
         try:
             async with trio.open_nursery() as self._nursery:
                 while True:
-                    changed = self._topology.changed
-                    accept(self._topology.has_owners)
+                    changed = self.topology.changed
+                    accept(self.topology.has_owners)
                     self._tend()
                     await trio.sleep(REST_S)
                     with trio.move_on_after(TEND_S):
@@ -100,6 +115,7 @@ class Proxy:
             self._nursery = None
 
     def _tend(self) -> None:
+        self._spare_pools[:] = [pool for pool in self._spare_pools if pool.links]
         if self._links.open or self._deps.listeners:
             self._links.close_unreachable()
             self._links.close_idle()
@@ -111,5 +127,5 @@ class Proxy:
         """Fields of INFO stats."""
         return {
             "proxy_links": Size(self._links.open),
-            "proxy_forwarded_requests": Of(self._topology, "forwarded_count"),
+            "proxy_forwarded_requests": Of(self.topology, "forwarded_count"),
         }

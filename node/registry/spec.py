@@ -77,7 +77,8 @@ Handler = Callable[..., Any]
 HandlerT = TypeVar("HandlerT", bound=Handler)
 
 SPANNING = (b"TS.QUERYINDEX", b"TS.MGET", b"TS.MRANGE", b"TS.MREVRANGE")
-"""Queries without keys that any node answers for the whole cluster: see `node.proxy.spanning`."""
+"""The queries by label (`node.proxy.spanning`). Those of search are not here: they use only database 0, and
+clients route them by name."""
 
 _AT_ONCE = frozenset((b"EXEC", b"DISCARD", b"MULTI", b"WATCH", b"QUIT", b"RESET"))
 """Not queued inside a transaction."""

@@ -1,4 +1,3 @@
-from collections.abc import Sequence
 from enum import IntEnum
 from typing import Any
 
@@ -8,5 +7,5 @@ class Shape(IntEnum):
     ROWS = 2
     SAMPLES = 3
 
-def find_series(client: Any, query: Any, shape: Shape) -> list[Sequence[Any]]: ...
+def find_series(client: Any, query: Any, shape: Shape) -> list[tuple[bytes, int, bytes, bytes]]: ...
 def reduced(client: Any, query: Any, samples: bytes) -> bytes: ...
