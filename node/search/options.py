@@ -91,6 +91,7 @@ class Options:
     """The class attributes are the defaults."""
 
     params: dict[bytes, bytes] = {}
+    names_dialect = False
     is_verbatim = False
     has_stop_words = True
     language: str | None = None
@@ -110,6 +111,7 @@ class Options:
         match keyword:
             case b"DIALECT":
                 self.dialect = parse_integer(args.text(keyword)) or 0
+                self.names_dialect = True
                 if not 1 <= self.dialect <= 4:
                     raise CommandError(b"DIALECT requires a non negative integer >=1 and <= 4")
             case b"PARAMS":
