@@ -22,6 +22,7 @@ TYPES = {
     "CMSk-TYPE": b"cms.query",
     "TopK-TYPE": b"topk.query",
     "TDIS-TYPE": b"tdigest.info",
+    "trietype0": b"ft.sugget",
 }
 """Maps a reply of TYPE to a command that exists on servers that support the type."""
 

@@ -21,7 +21,8 @@ CODES = frozenset((MODULE_PRE_RELEASE, MODULE))
 
 _NAME_LETTERS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 _PART_OF_REDIS = frozenset(
-    ["vectorset", "MBbloom--", "MBbloomCF", "CMSk-TYPE", "TopK-TYPE", "TDIS-TYPE", "ReJSON-RL", "TSDB-TYPE"]
+    {"vectorset", "MBbloom--", "MBbloomCF", "CMSk-TYPE", "TopK-TYPE", "TDIS-TYPE"}
+    | {"ReJSON-RL", "TSDB-TYPE", "trietype0"}
 )  # of built-in modules, which users see as ordinary types
 _END = 0
 _UINT = 2

@@ -24,6 +24,7 @@ import node.engine.sketches.files
 import node.engine.streams.loading
 import node.engine.streams.object
 import node.engine.streams.saving
+import node.engine.suggestions.value
 import node.engine.timeseries.files
 import node.engine.vectors.files
 import node.engine.vectors.object

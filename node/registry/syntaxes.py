@@ -179,6 +179,10 @@ FCALL function numkeys:i [key:k...] [arg...]
 FCALL_RO function numkeys:i [key:k...] [arg...]
 FLUSHALL [flush-type=<ASYNC | SYNC>]
 FLUSHDB [flush-type=<ASYNC | SYNC>]
+FT.SUGADD key:k string score:d [INCR] [PAYLOAD payload]
+FT.SUGDEL key:k string
+FT.SUGGET key:k prefix [FUZZY] [WITHSCORES] [WITHPAYLOADS] [MAX max:i]
+FT.SUGLEN key:k
 FUNCTION|DELETE library-name
 FUNCTION|FLUSH [flush-type=<ASYNC | SYNC>]
 FUNCTION|LIST [LIBRARYNAME library-name-pattern] [WITHCODE]

@@ -1,0 +1,1 @@
+"""Dictionaries of suggestions for completing what a user types: FT.SUGADD and its like."""

@@ -1,0 +1,1 @@
+"""Dictionaries of suggestions. Importing this module registers the type and its loader."""
