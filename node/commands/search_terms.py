@@ -1,0 +1,52 @@
+"""FT.EXPLAIN, FT.EXPLAINCLI, FT.SPELLCHECK and FT.TAGVALS."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from node.base.steps import Steps
+from node.client.blocks import Block
+from node.client.client import Client
+from node.commands.search import query_command
+from node.proxy.spanning import SpanningQueries
+from node.resp.encode import bulk, bulks
+from node.search.service import Search
+
+
+@query_command(b"FT.EXPLAIN", arity=-3, since="1.0.0", complexity="O(N), N: clauses of the query")
+def ft_explain(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
+    """Returns how a query is parsed, as text."""
+    return queries.answer_here(client, _explanation(search, client, argv, in_lines=False))
+
+
+@query_command(b"FT.EXPLAINCLI", arity=-3, since="1.0.0", complexity="O(N), N: clauses of the query")
+def ft_explaincli(
+    queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]
+) -> bytes | Block:
+    """Returns how a query is parsed, as an array of lines."""
+    return queries.answer_here(client, _explanation(search, client, argv, in_lines=True))
+
+
+def _explanation(search: Search, client: Client, argv: list[bytes], *, in_lines: bool) -> Steps[bytes]:
+    from node.search.explain import explain
+
+    text = yield from explain(search.find(client, argv[0], argv[1]).schema, search.config, argv)
+    return bulks(text.split(b"\n")) if in_lines else bulk(text)
+
+
+@query_command(b"FT.SPELLCHECK", arity=-3, since="1.4.0", complexity="O(N) a word, N: terms of the index")
+def ft_spellcheck(
+    queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]
+) -> bytes | Block:
+    """Suggests corrections for the words of a query that no document has."""
+    from node.search.spelling import SpellCheckQuery
+
+    return queries.answer(client, argv, partial(SpellCheckQuery, search, client))
+
+
+@query_command(b"FT.TAGVALS", arity=-3, since="1.0.0", complexity="O(N), N: values of the field")
+def ft_tagvals(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
+    """Returns the distinct values of a TAG field."""
+    from node.search.spelling import TagValuesQuery
+
+    return queries.answer(client, argv, partial(TagValuesQuery, search, client))
