@@ -76,7 +76,14 @@ class SpanningQueries:
     def answer(self, client: Client, argv: list[bytes], parse: Parse) -> bytes | Block:
         """The reply to a request, or the client's block. Raises CommandError."""
         if self._core is None or client.db.only_slot >= 0:
-            return self.answer_here(client, _alone(parse(argv), client))
+            query = parse(argv)
+            steps = _alone(query, client)
+            try:
+                next(steps)  # most are done before the clock is read
+            except StopIteration as done:
+                whole: bytes = done.value
+                return whole
+            return self.answer_here(client, _in_time(query, client, steps))
         from node.proxy import parts  # only a node that gets such queries loads msgpack
 
         shard = parts.Shard(self._core, self._config)
@@ -102,7 +109,6 @@ class SpanningQueries:
     def answer_here(self, client: Client, steps: Steps[bytes]) -> bytes | Block:
         """Like `answer`, for steps that need no other node."""
         try:
-            next(steps)  # most are done before the clock is read
             _run_slice(steps)
         except StopIteration as done:
             reply: bytes = done.value
@@ -156,14 +162,14 @@ def _deadline_s(query: Query) -> float:
 
 
 def _alone(query: Query, client: Client) -> Steps[bytes]:
-    if not query.timeout_ms:
-        return (yield from query.reply(client, [(yield from query.part(client, Scope()))], False))
-    deadline_s = _deadline_s(query)
+    part = yield from query.part(client, Scope())
+    return (yield from query.reply(client, [part], False))
+
+
+def _in_time(query: Query, client: Client, steps: Steps[bytes]) -> Steps[bytes]:
     try:
-        found = [(yield from until(query.part(client, Scope()), deadline_s))]
+        return (yield from until(steps, _deadline_s(query)))
     except LateError:
         if not query.allows_partial:
             raise
-        found = []
-    steps = query.reply(client, found, not found)
-    return (yield from steps if query.allows_partial else until(steps, deadline_s))
+    return (yield from query.reply(client, [], True))
