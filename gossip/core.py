@@ -39,7 +39,7 @@ from gossip.context import SMALL_MEMBERS_MAX, Context, Duty
 from gossip.copies import Copies, is_refusal
 from gossip.data_loss import DataLoss
 from gossip.detector import Detector
-from gossip.effects import Deliver, Effect, LogLevel
+from gossip.effects import Deliver, DeliverNote, Effect, LogLevel
 from gossip.election import Candidate, Voter
 from gossip.enrolment import Enrolment
 from gossip.epochs import Epochs
@@ -54,6 +54,7 @@ from gossip.links import Links
 from gossip.lost_claims import LostClaims
 from gossip.member import Link, LinkId, Member
 from gossip.messages import (
+    NOTES,
     AuthAck,
     AuthRequest,
     Fail,
@@ -493,6 +494,8 @@ class Core:
                 self._manual.requested(link, sender)
             case Publish(channel=channel, payload=payload, sharded=sharded):
                 self._ctx.local.append(Deliver(channel, payload, sharded))
+            case Module(module_id=module_id, payload=payload) if module_id == NOTES:
+                self._ctx.local.append(DeliverNote(sender.node_id, payload))
             case Module() | Ping():
                 pass
 
@@ -676,6 +679,13 @@ class Core:
             for channel, payload, sharded in messages:
                 members = self.state.shard() if sharded else self.state.others()
                 self._pass_on(members, channel, payload, sharded=sharded)
+
+    def send_note(self, members: Iterable[Member], payload: bytes, now_ms: int) -> None:
+        """Send bytes to the adapters of members that are Shoal nodes. A note may be lost."""
+        with self._input(now_ms):
+            note = Module(None, NOTES, 0, payload)
+            for member in members:
+                self._speaker.send(member.link if member.run else member.inbound_link, note)
 
     def _pass_on(self, members: Iterable[Member], channel: bytes, payload: bytes, *, sharded: bool) -> None:
         light = full = None

@@ -3,7 +3,7 @@
 A batch is ordered so that its parts are safe to interrupt anywhere:
 
     1. local     Log, FollowPrimary, BecomePrimary, SlotsLost, OldKeysFound, PauseWrites, ResumeWrites,
-                 FlushAll, Deliver
+                 FlushAll, Deliver, DeliverNote
     2. routing   RoutesChanged (at most one)
     3. disk      Persist or PersistSlots (at most one)
     4. network   OpenLink, CloseLink, Send
@@ -130,6 +130,13 @@ class Deliver(NamedTuple):
     sharded: bool
 
 
+class DeliverNote(NamedTuple):
+    """What another node has sent with `Core.send_note`."""
+
+    sender: NodeId
+    payload: bytes
+
+
 class Log(NamedTuple):
     level: LogLevel
     text: str
@@ -145,6 +152,7 @@ Local = (
     | ResumeWrites
     | FlushAll
     | Deliver
+    | DeliverNote
 )
 Network = OpenLink | CloseLink | Send
 Effect = Local | RoutesChanged | Persist | PersistSlots | Network

@@ -222,8 +222,12 @@ class Publish(NamedTuple):
     sharded: bool = False
 
 
+NOTES = int.from_bytes(b"ShoalCat")
+"""The module ID of `Core.send_note`."""
+
+
 class Module(NamedTuple):
-    """A module's message; carried but not interpreted."""
+    """A module's message. Only those with the ID NOTES are delivered."""
 
     header: Header | None
     module_id: int

@@ -10,6 +10,7 @@ from __future__ import annotations
 import random
 import secrets
 from collections.abc import Mapping, Sequence
+from functools import cache, partial
 from typing import TYPE_CHECKING
 
 from gossip.slots import SLOT_COUNT
@@ -93,6 +94,7 @@ if TYPE_CHECKING:
     import trio
 
     from node.proxy.service import Proxy
+    from node.search.exchange import Exchange
     from node.sentinel.service import Sentinels
     from node.slot_migration.service import Migrations
 
@@ -224,8 +226,9 @@ class Parts:
         self.long_replies = LongReplies(self.clock, self.clients, self.timers)
         self.key_sizes = KeySizes(self.databases, self.clock, self.clients, self.timers)
         self.search = Search(
-            config, self.clock, self.server_state, self.timers, self.acl, self.databases[0], self.effects
-        )
+            config, self.clock, self.server_state, self.timers, self.acl, self.databases[0], self.effects,
+            self.propagation,
+        )  # fmt: skip
 
     def _make_observers(self) -> None:
         config = self.config
@@ -264,6 +267,7 @@ class Parts:
             config, self.stats, self.server_state, self.databases, self.memory, self.timers, self.forks
         )
         self.cron.every_round += [self.defrag.tick, self.search.tick]
+        self.cron.every_second.append(self.search.every_second)
 
     def _make_storage(self) -> None:
         """Persistence and replication, both of which also carry the function libraries."""
@@ -303,10 +307,12 @@ class Parts:
         self.cluster = self._make_cluster(host) if self.config[directives.CLUSTER_ENABLED] else None
         if self.cluster is not None:
             self.migrations = self._make_migrations(self.cluster)
+            self.search.exchange = exchange = cache(partial(self._make_exchange, self.cluster))
+            self.cluster.on_note.append(lambda sender, payload: exchange().received(sender, payload))
         self.searches = Searches(self.config, self.clients, self.loop.end_turn)
         core = None if self.cluster is None else self.cluster.core
         self.spanning = SpanningQueries(
-            self.config, self.clients, core, self._started_proxy, self.loop.end_turn
+            self.config, self.clients, core, self._started_proxy, self.loop.end_turn, self.search
         )
         self.moving = self._make_moving()
         self.cluster_access = ClusterAccess(
@@ -334,6 +340,13 @@ class Parts:
         )  # fmt: skip
         self.cron.every_second.append(migrations.every_second)
         return migrations
+
+    def _make_exchange(self, cluster: Cluster) -> Exchange:
+        from node.search.exchange import Exchange  # only a cluster that uses search loads it
+
+        return Exchange(
+            self.search, cluster, self.server_state, self.timers, self.propagation, self.changes, self.log
+        )
 
     def _make_eviction(self) -> None:
         self.eviction = Eviction(

@@ -23,6 +23,7 @@ from gossip.core import Core
 from gossip.effects import (
     BecomePrimary,
     Deliver,
+    DeliverNote,
     Effect,
     FlushAll,
     FollowPrimary,
@@ -75,7 +76,7 @@ class Cluster:
     """One per node in cluster mode. Raises NodesFileError at construction when nodes.conf cannot be used.
 
     `fatal` shuts the node down with a reason. The services above register callbacks in `on_routes_changed`,
-    `on_slots_lost` and `on_old_keys`.
+    `on_slots_lost`, `on_old_keys` and `on_note`.
     """
 
     def __init__(
@@ -110,6 +111,7 @@ class Cluster:
         self.on_routes_changed: list[Callable[[], None]] = []
         self.on_slots_lost: list[Callable[[SlotSet], None]] = []
         self.on_old_keys: list[Callable[[SlotSet], None]] = []
+        self.on_note: list[Callable[[str, bytes], None]] = []
         self._loop = loop
         self._due_ms = 0  # when the loop calls `due`; 0: not set
         self._busy = False
@@ -389,6 +391,9 @@ class Cluster:
         match effect:
             case Deliver(channel=channel, payload=payload, sharded=sharded):
                 self._pubsub.receive(channel, payload, sharded)
+            case DeliverNote(sender=sender, payload=payload):
+                for hear in self.on_note:
+                    hear(sender, payload)
             case Persist(fsync=fsync):
                 self._save = effect if fsync else self._save or effect
             case PersistSlots(slots=slots):

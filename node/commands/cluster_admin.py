@@ -17,6 +17,7 @@ from node.observe.log import Log
 from node.registry.args import SYNTAX, integer
 from node.registry.spec import ADMIN, NO_ASYNC_LOADING, NOSCRIPT, STALE, command
 from node.resp.encode import OK, simple
+from node.search.service import Search
 
 ADMINISTRATION = ADMIN | STALE | NO_ASYNC_LOADING
 BUS_PORT_OFFSET = 10_000
@@ -137,9 +138,9 @@ def failover(access: ClusterAccess, log: Log, client: Client, argv: list[bytes])
 @command(
     b"CLUSTER|RESET", arity=-2, group="cluster", since="3.0.0", flags=ADMIN | STALE | NOSCRIPT,
     complexity="O(N), N: nodes",
-    needs=ClusterAccess,
+    needs=(ClusterAccess, Search),
 )  # fmt: skip
-def reset(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
+def reset(access: ClusterAccess, search: Search, _client: Client, argv: list[bytes]) -> bytes:
     """Makes this node forget its cluster, and with HARD its ID and epochs."""
     cluster = access.cluster
     wanted = argv[2].upper() if len(argv) > 2 else b"SOFT"
@@ -147,6 +148,8 @@ def reset(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
         raise CommandError(SYNTAX)
     cluster.order(lambda core, now_ms: core.reset(now_ms, hard=wanted == b"HARD"))
     access.config.store(CLUSTER_LAST_BACKUP, ())
+    if search.catalog and search.exchange is not None:
+        search.exchange().forget()
     return OK
 
 

@@ -29,6 +29,7 @@ from node.registry.spec import (
 )
 from node.resp.encode import OK, error
 from node.scripting.service import Scripting
+from node.search.service import Search
 from node.server.shutdown import Lifecycle, ShutdownOptions
 from node.values.shoal_art import draw
 
@@ -41,21 +42,23 @@ SHUTDOWN_FAILED = b"ERR Errors trying to SHUTDOWN. Check logs."
 
 @command(
     b"FLUSHDB", arity=-1, group="server", since="1.0.0", flags=WRITE, categories=_DESTRUCTIVE, tips=_SHARDS,
-    complexity="O(N), N: keys", needs=(LazyFree, Config),
+    complexity="O(N), N: keys", needs=(LazyFree, Config, Search),
 )  # fmt: skip
-def flushdb(lazyfree: LazyFree, config: Config, client: Client, argv: list[bytes]) -> bytes:
+def flushdb(lazyfree: LazyFree, config: Config, search: Search, client: Client, argv: list[bytes]) -> bytes:
     """Removes all keys from the selected database."""
-    _flush(client, [client.db], argv, lazyfree, config)
+    _flush(client, [client.db], argv, lazyfree, config, search)
     return OK
 
 
 @command(
     b"FLUSHALL", arity=-1, group="server", since="1.0.0", flags=WRITE, categories=_DESTRUCTIVE, tips=_SHARDS,
-    complexity="O(N), N: keys", needs=(LazyFree, Config, Saving),
+    complexity="O(N), N: keys", needs=(LazyFree, Config, Search, Saving),
 )  # fmt: skip
-def flushall(lazyfree: LazyFree, config: Config, saving: Saving, client: Client, argv: list[bytes]) -> bytes:
+def flushall(
+    lazyfree: LazyFree, config: Config, search: Search, saving: Saving, client: Client, argv: list[bytes]
+) -> bytes:
     """Empties every database."""
-    _flush(client, client.databases, argv, lazyfree, config)
+    _flush(client, client.databases, argv, lazyfree, config, search)
     saving.flushed()
     return OK
 
@@ -69,12 +72,19 @@ def flushes_later(config: Config, args: list[bytes]) -> bool:
 
 
 def _flush(
-    client: Client, databases: list[Database], argv: list[bytes], lazyfree: LazyFree, config: Config
+    client: Client,
+    databases: list[Database],
+    argv: list[bytes],
+    lazyfree: LazyFree,
+    config: Config,
+    search: Search,
 ) -> None:
     """Empties databases. The flush is propagated even if they were already empty."""
     later = flushes_later(config, argv[1:])
     for expect in client.changes.on_flush:
         expect()
+    if databases[0].index == 0:
+        search.flushed(client)
     for database in databases:
         if database.count:  # most of 16 databases have never held a key
             held = database.clear()

@@ -288,6 +288,13 @@ HASH_SEED = text(
     mutable=False,
     ignored="each node has its own SCAN order",
 )
+SEARCH_MAX_PREFIX_EXPANSIONS = integer(
+    "search-max-prefix-expansions",
+    200,
+    "Most terms that a prefix stands for.",
+    low=1,
+    ignored="a prefix matches all terms that start with it",
+)
 TABLE: tuple[Directive[Any], ...] = tuple(
     value for value in globals().values() if isinstance(value, Directive)
 )

@@ -158,7 +158,12 @@ def _keyspace(reports: list[bytes]) -> bytes:
     return b"".join(lines)
 
 
-ON_PRIVATE_LINKS = (b"WAIT", b"WAITAOF", b"SCRIPT|KILL", b"FUNCTION|KILL")
+_DEFINING = (
+    b"FT.CREATE", b"FT.ALTER", b"FT.DROPINDEX", b"FT.DROP", b"FT.ALIASADD", b"FT.ALIASUPDATE", b"FT.ALIASDEL",
+    b"FT.SYNUPDATE", b"FT.DICTADD", b"FT.DICTDEL",
+)  # fmt: skip
+"""Any primary passes these on to the others, but this node may be a replica."""
+ON_PRIVATE_LINKS = (b"WAIT", b"WAITAOF", b"SCRIPT|KILL", b"FUNCTION|KILL", *_DEFINING)
 GATHERED: dict[bytes, Gather] = {
     b"DBSIZE": _dbsize,
     b"KEYS": partial(_union, Cluster.ask_shards),
@@ -171,8 +176,10 @@ GATHERED: dict[bytes, Gather] = {
     **dict.fromkeys((b"WAIT", b"WAITAOF", b"SCRIPT|EXISTS"), _least),
     **dict.fromkeys((b"SCRIPT|KILL", b"FUNCTION|KILL"), _kill),
     **dict.fromkeys((b"SCRIPT|SHOW", b"FUNCTION|LIST", b"FUNCTION|DUMP"), _of_one_shard),
+    **dict.fromkeys(_DEFINING, _of_one_shard),
     **dict.fromkeys(
-        (b"SCRIPT|LOAD", b"SCRIPT|FLUSH", b"CONFIG|SET"), partial(_everywhere, with_replicas=True)
+        (b"SCRIPT|LOAD", b"SCRIPT|FLUSH", b"CONFIG|SET", b"FT.CONFIG"),
+        partial(_everywhere, with_replicas=True),
     ),
     **dict.fromkeys(
         (b"FUNCTION|LOAD", b"FUNCTION|DELETE", b"FUNCTION|FLUSH", b"FUNCTION|RESTORE"),

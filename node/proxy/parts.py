@@ -18,6 +18,8 @@ from node.base.steps import LATE, LateError, Steps, at_once, until
 from node.client.client import Client
 from node.config import table as directives
 from node.config.config import Config
+from node.engine.core.crc16 import key_slot
+from node.proxy.courier import Courier, Parcel
 from node.proxy.frames import text
 from node.proxy.pool import NoLinkError, Pool
 from node.proxy.query import COUNTED, REPORTED, Query, Scope
@@ -31,7 +33,8 @@ INCOMPLETE = b"CLUSTERDOWN The query needs every slot, and not all of them were 
 WAIT_S_MIN = 1.0
 PARTIAL_WAIT_S = 0.1  # enough for the nodes to agree on a slot that has just moved
 PAUSE_S_MIN, PAUSE_S_MAX = 0.002, 0.25
-_NOT_READY = (b"LOADING", b"MASTERDOWN", b"No such index")  # the definition may be on its way
+DELETED_AT_ONCE = 128
+_NOT_READY = (b"LOADING", b"MASTERDOWN")
 _NO_SLOTS = SlotSet()
 
 
@@ -234,3 +237,15 @@ class Gathering:
             raise CommandError(replies[0][1:-2])
         bitmap, migrating, reported, content = msgpack.unpackb(text(replies[0]), strict_map_key=False)
         return Part(SlotSet.from_bitmap(bitmap), migrating, reported, content)
+
+
+async def delete_keys(proxy: Proxy, config: Config, client: Client, keys: list[bytes]) -> None:
+    """By ordinary commands, which follow the keys while slots move. Raises CommandError."""
+    courier = Courier(config, proxy.topology, client)
+    async with proxy.lend_pool(client) as pool:
+        for start in range(0, len(keys), DELETED_AT_ONCE):
+            batch = keys[start : start + DELETED_AT_ONCE]
+            parcels = [Parcel(key_slot(key), command([b"DEL", key])) for key in batch]
+            for reply in await courier.deliver_all(pool, parcels):
+                if reply.startswith(b"-"):
+                    raise CommandError(reply[1:-2])

@@ -42,3 +42,13 @@ class Query(Protocol):
 
     def reply(self, client: Client, parts: list[Any], is_partial: bool) -> Steps[bytes]:
         """From the parts of all nodes. One node may have several, and a partial answer may have none."""
+
+
+class Definitions(Protocol):
+    """What each node has a copy of, and queries depend on: the definitions of search indexes."""
+
+    def version_for(self, argv: list[bytes]) -> bytes | None:
+        """Of those that a request uses; None if it uses none."""
+
+    async def catch_up(self) -> None:
+        """Makes the copies equal."""

@@ -30,7 +30,7 @@ from node.client.client import Client
 from node.client.registry import Clients
 from node.config import table as directives
 from node.config.config import Config
-from node.proxy.query import Query, Scope
+from node.proxy.query import Definitions, Query, Scope
 from node.resp.encode import error
 
 if TYPE_CHECKING:
@@ -43,6 +43,8 @@ Parse = Callable[[list[bytes]], Query]
 PART = b"SHOAL-PART"
 BLOCKED_KIND = b"query"
 SLICE_S = 0.001
+CATCH_UPS_MAX, CATCH_UP_PAUSE_S = 8, 0.02
+_OTHER_DEFINITION = b"TRYAGAIN The nodes have different definitions of the index"
 _IN_UNIT = b"ERR '%b' asks every shard of the cluster, so it cannot run in a transaction or a script"
 
 
@@ -56,12 +58,14 @@ class SpanningQueries:
         core: Core | None,
         proxy: Callable[[trio.Nursery], Proxy],
         end_turn: Callable[[], None],
+        definitions: Definitions,
     ) -> None:
         self._config = config
         self._clients = clients
         self._core = core
         self._proxy = proxy
         self._end_turn = end_turn
+        self._definitions = definitions
         self._nursery: trio.Nursery | None = None
         self._next_slice = trio.Lock()
 
@@ -86,25 +90,63 @@ class SpanningQueries:
             return self.answer_here(client, _in_time(query, client, steps))
         from node.proxy import parts  # only a node that gets such queries loads msgpack
 
-        shard = parts.Shard(self._core, self._config)
-        if argv[1] == PART and len(argv) > 3:
-            query = parse([argv[0], *argv[3:]])
-            return self.answer_here(client, shard.encoded_part(query, client, argv[2], _deadline_s(query)))
-        query = parse(argv)
+        if argv[1] == PART and len(argv) > 4:
+            wanted, version, argv = argv[2], argv[3], [argv[0], *argv[4:]]
+            if version != (self._definitions.version_for(argv) or b""):
+                raise CommandError(_OTHER_DEFINITION)
+            query, shard = parse(argv), parts.Shard(self._core, self._config)
+            return self.answer_here(client, shard.encoded_part(query, client, wanted, _deadline_s(query)))
         if not client.may_block:
+            parse(argv)
             raise CommandError(_IN_UNIT % argv[0].lower())
+        return self.block(client, partial(self.gather, client, argv, parse))
+
+    async def gather(self, client: Client, argv: list[bytes], parse: Parse) -> bytes:
+        """The reply for the whole cluster. Raises CommandError.
+
+        An error may be due to a definition that some node lacks, so it counts only after they have caught up.
+        """
+        for attempt in range(CATCH_UPS_MAX if self._definitions.version_for(argv) is not None else 0):
+            query = None
+            try:
+                return await self._gather(client, argv, query := parse(argv))
+            except CommandError as refused:
+                if refused.text != _OTHER_DEFINITION and (query is not None or attempt):
+                    raise
+            await self._definitions.catch_up()
+            await trio.sleep(attempt * CATCH_UP_PAUSE_S)
+        return await self._gather(client, argv, parse(argv))
+
+    async def _gather(self, client: Client, argv: list[bytes], query: Query) -> bytes:
+        from node.proxy import parts
+
+        assert self._core is not None
         if self._nursery is None or not self._core.state.voters():
             raise CommandError(parts.INCOMPLETE)
         deadline_s, proxy = _deadline_s(query), self._proxy(self._nursery)
-        gathering = parts.Gathering(proxy, shard, self._finish, client, query, [argv[0], PART, *argv[1:]])
+        request = [argv[0], PART, self._definitions.version_for(argv) or b"", *argv[1:]]
+        shard = parts.Shard(self._core, self._config)
+        gathering = parts.Gathering(proxy, shard, self._finish, client, query, request)
+        wait_s = self._config[directives.CLUSTER_PROXY_TIMEOUT] / 1000
+        found, is_partial = await gathering.gather(wait_s, deadline_s)
+        steps = query.reply(client, found, is_partial)
+        return await self._finish(steps if query.allows_partial else until(steps, deadline_s))
 
-        async def reply() -> bytes:
-            wait_s = self._config[directives.CLUSTER_PROXY_TIMEOUT] / 1000
-            found, is_partial = await gathering.gather(wait_s, deadline_s)
-            steps = query.reply(client, found, is_partial)
-            return await self._finish(steps if query.allows_partial else until(steps, deadline_s))
+    def when_current(self, client: Client, reply: Callable[[], bytes]) -> bytes | Block:
+        """For a command that reads only definitions."""
 
-        return self._block(client, reply)
+        async def later() -> bytes:
+            await self._definitions.catch_up()
+            return reply()
+
+        return self.block(client, later) if self._core is not None and client.may_block else reply()
+
+    async def delete(self, client: Client, keys: list[bytes]) -> None:
+        """Deletes keys of the whole cluster in the client's name. Raises CommandError."""
+        from node.proxy.parts import delete_keys
+
+        assert self._nursery is not None
+        await delete_keys(self._proxy(self._nursery), self._config, client, keys)
 
     def answer_here(self, client: Client, steps: Steps[bytes]) -> bytes | Block:
         """Like `answer`, for steps that need no other node."""
@@ -115,7 +157,7 @@ class SpanningQueries:
             return reply
         if self._nursery is None or not client.may_block:
             return at_once(steps)
-        return self._block(client, partial(self._finish, steps, has_begun=True))
+        return self.block(client, partial(self._finish, steps, has_begun=True))
 
     async def _finish(self, steps: Steps[T], *, has_begun: bool = False) -> T:
         with closing(steps):
@@ -130,7 +172,8 @@ class SpanningQueries:
                     result: T = done.value
                     return result
 
-    def _block(self, client: Client, work: Callable[[], Awaitable[bytes]]) -> Block:
+    def block(self, client: Client, work: Callable[[], Awaitable[bytes]]) -> Block:
+        """`work` gives the reply, or raises CommandError."""
         scope = trio.CancelScope()
         block = Block(BLOCKED_KIND, None, lambda: b"", scope.cancel, may_time_out=False)
 

@@ -179,10 +179,29 @@ FCALL function numkeys:i [key:k...] [arg...]
 FCALL_RO function numkeys:i [key:k...] [arg...]
 FLUSHALL [flush-type=<ASYNC | SYNC>]
 FLUSHDB [flush-type=<ASYNC | SYNC>]
+FT.ALIASADD alias index
+FT.ALIASDEL alias
+FT.ALIASUPDATE alias index
+FT.ALTER index [SKIPINITIALSCAN] SCHEMA ADD field option...
+FT.CONFIG action=<GET option | set=(SET option value)>
+FT.CREATE index [type=(ON type=<HASH | JSON>)] [prefixes=(PREFIX count:i prefix...)] [FILTER filter]
+    [LANGUAGE language] [LANGUAGE_FIELD language-field] [SCORE score:d] [SCORE_FIELD score-field]
+    [PAYLOAD_FIELD payload-field] [MAXTEXTFIELDS] [TEMPORARY seconds:i] [NOOFFSETS] [NOHL] [NOFIELDS]
+    [NOFREQS] [stopwords=(STOPWORDS count:i [word...])] [SKIPINITIALSCAN] SCHEMA
+    fields=(field [AS name] kind=<TEXT | TAG | NUMERIC | GEO | GEOSHAPE | VECTOR> [option...])...
+FT.DICTADD dictionary word...
+FT.DICTDEL dictionary word...
+FT.DICTDUMP dictionary
+FT.DROP index [KEEPDOCS]
+FT.DROPINDEX index [DD]
+FT.INFO index [shards=<ALLSHARDS | SOMESHARDS>]
 FT.SUGADD key:k string score:d [INCR] [PAYLOAD payload]
 FT.SUGDEL key:k string
 FT.SUGGET key:k prefix [FUZZY] [WITHSCORES] [WITHPAYLOADS] [MAX max:i]
 FT.SUGLEN key:k
+FT.SYNDUMP index
+FT.SYNUPDATE index group [SKIPINITIALSCAN] term...
+FT._MERGE definitions
 FUNCTION|DELETE library-name
 FUNCTION|FLUSH [flush-type=<ASYNC | SYNC>]
 FUNCTION|LIST [LIBRARYNAME library-name-pattern] [WITHCODE]

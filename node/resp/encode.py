@@ -54,6 +54,11 @@ def simple(text: bytes) -> bytes:
     return b"+" + text + b"\r\n"
 
 
+def status(text: bytes) -> bytes:
+    """A simple string, or a bulk string for a client's text that has line breaks."""
+    return bulk(text) if b"\r" in text or b"\n" in text else simple(text)
+
+
 def error(text: bytes) -> bytes:
     """`text` starts with its code. Line breaks would end the reply early, so they become spaces."""
     return b"-" + text.replace(b"\r", b" ").replace(b"\n", b" ") + b"\r\n"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -13,18 +14,24 @@ from node.base.timers import Timer, Timers
 from node.client.client import Client
 from node.config.config import Config
 from node.dispatch.effects import Effects
+from node.dispatch.propagation import PropagationLog
 from node.keyspace.database import Database
 
 if TYPE_CHECKING:
+    from node.search.catalog import Catalog
+    from node.search.exchange import Exchange
     from node.search.index import Index
     from node.search.schema import Schema
 
 _NOT_READABLE = b"NOPERM User does not have the required permissions to query the index"
-_ANY_ENDING = b"\0*?[" * 8  # only a pattern that ends with * matches it
+ANY_ENDING = b"\0*?[" * 8  # only a pattern that ends with * matches it
 
 
 class Search:
-    """One per node. Indexes cover database 0. `dictionaries` are for FT.SPELLCHECK."""
+    """One per node. Indexes cover database 0. `dictionaries` are for FT.SPELLCHECK.
+
+    `catalog` decides which indexes and dictionaries exist. `exchange` is None outside a cluster.
+    """
 
     def __init__(
         self,
@@ -35,10 +42,13 @@ class Search:
         acl: Acl,
         database: Database,
         effects: Effects,
+        propagation: PropagationLog,
     ) -> None:
         self.config = config
         self.indexes: dict[bytes, Index] = {}
         self.dictionaries: dict[bytes, set[bytes]] = {}
+        self.catalog: Catalog | None = None
+        self.exchange: Callable[[], Exchange] | None = None
         self._by_name: dict[bytes, Index] = {}  # also by alias
         self._dropped: list[Index] = []
         self._clock = clock
@@ -47,8 +57,38 @@ class Search:
         self._acl = acl
         self._database = database
         self._effects = effects
+        self._propagation = propagation
         self._timer: Timer | None = None
         database.on_slots_replaced.append(self._rescan)
+
+    def open_catalog(self) -> Catalog:
+        if self.catalog is None:
+            from node.search.catalog import Catalog
+
+            self.catalog = Catalog(self, remembers_removals=self.exchange is not None)
+        return self.catalog
+
+    def now_ms(self) -> int:
+        return self._clock.update()
+
+    def version_for(self, argv: list[bytes]) -> bytes | None:
+        """For `node.proxy.query.Definitions`, like `catch_up`."""
+        if argv[0][:3].upper() != b"FT.":
+            return None
+        return b"" if self.catalog is None else self.catalog.version_of(argv[1])
+
+    async def catch_up(self) -> None:
+        assert self.exchange is not None
+        await self.exchange().round()
+
+    def flushed(self, client: Client) -> None:
+        """Database 0 is emptied. In a cluster only an owner of slots speaks for all, and only once."""
+        if self.catalog is None:
+            return
+        if self.exchange is None:
+            self.catalog.merge([self.catalog.removed(each, 0) for each in self.catalog.present()])
+        elif not client.from_primary:
+            self.exchange().remove_all()
 
     def named(self, name: bytes) -> Index | None:
         """By its name or an alias."""
@@ -61,14 +101,14 @@ class Search:
             raise CommandError(b"No such index %b" % name[:128])
         if client.permissions is not None:
             may_read = partial(self._acl.may_read, client, command)
-            if not all(may_read(each) and may_read(each + _ANY_ENDING) for each in index.schema.prefixes):
+            if not all(may_read(each) and may_read(each + ANY_ENDING) for each in index.schema.prefixes):
                 raise CommandError(_NOT_READABLE)
         index.uses += 1
         index.used_ms = client.now_ms
         return index
 
     def put(self, schema: Schema, *, scans: bool = True) -> Index:
-        """Creates or replaces an index. One of the same identity keeps its content, if fields were only added.
+        """Creates or replaces an index. One of the same identity keeps its content if fields were only added.
 
         Without `scans`, a new index ignores the keys that exist.
         """
@@ -93,6 +133,24 @@ class Search:
         """Starts background work if there is any."""
         if self._timer is None and (self.indexes or self._dropped) and self._next_to_work() is not None:
             self._timer = self._timers.after(1, self._work)
+
+    def every_second(self) -> None:
+        if not self.catalog or StateFlag.LOADING in self._state:
+            return
+        if self.exchange is not None:
+            self.exchange().compare_with_one()
+        elif not self._database.policy.is_replica and StateFlag.PAUSED not in self._state:
+            self._drop_idle(self.catalog)
+
+    def _drop_idle(self, catalog: Catalog) -> None:
+        """TEMPORARY indexes. A replica waits for its primary."""
+        now_ms = self.now_ms()
+        for index in list(self.indexes.values()):
+            schema = index.schema
+            if schema.idle_s is not None and now_ms - index.used_ms > 1000 * schema.idle_s:
+                catalog.merge([catalog.removed(entry, 0) for entry in catalog.parts_of(schema)])
+                self._database.changes.total += 1
+                self._propagation.propagate(0, [b"FT.DROPINDEX", schema.name])
 
     def _follow(self) -> None:
         indexes = self.indexes.values()

@@ -33,6 +33,7 @@ DELIBERATE |= {
 """(command, field) → why it differs here."""
 OF_REDIS_8_10 = {"lmovem", "sdiffcard", "sunioncard"}
 """Newer than the reference."""
+OUR_OWN = {"ft._merge"}
 
 
 def _recorded() -> dict[str, dict[str, Any]]:
@@ -94,7 +95,7 @@ def _theirs(entry: dict[str, Any]) -> dict[str, Any]:
     return found
 
 
-@pytest.mark.parametrize("name", sorted(TABLE.keys() - module_commands().keys() - OF_REDIS_8_10))
+@pytest.mark.parametrize("name", sorted(TABLE.keys() - module_commands().keys() - OF_REDIS_8_10 - OUR_OWN))
 def test_declaration_is_the_recorded_one(name):
     assert name in RECORDED, "the reference has no such command"
     ours, theirs = _ours(TABLE[name]), _theirs(RECORDED[name])

@@ -1,0 +1,128 @@
+"""The commands that define indexes, aliases, synonyms and dictionaries, and FT.INFO and FT.CONFIG."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
+
+from node.acl.service import Acl
+from node.base.errors import CommandError
+from node.client.blocks import Block
+from node.client.client import Client
+from node.commands.search import query_command
+from node.config import table as directives
+from node.config import without_effect
+from node.config.config import Config
+from node.config.directive import Directive
+from node.proxy.spanning import SpanningQueries
+from node.registry.spec import ADMIN, DENYOOM, READONLY, WRITE, Flag, HandlerT, command
+from node.resp.encode import OK, array, bulk, bulks, simple, status
+from node.search.service import Search
+
+_SETTINGS: dict[bytes, Directive[Any]] = {
+    b"DEFAULT_DIALECT": directives.SEARCH_DEFAULT_DIALECT,
+    b"TIMEOUT": directives.SEARCH_TIMEOUT,
+    b"ON_TIMEOUT": directives.SEARCH_ON_TIMEOUT,
+    b"MAXSEARCHRESULTS": directives.SEARCH_MAX_SEARCH_RESULTS,
+    b"MAXEXPANSIONS": without_effect.SEARCH_MAX_PREFIX_EXPANSIONS,
+    b"MAXPREFIXEXPANSIONS": without_effect.SEARCH_MAX_PREFIX_EXPANSIONS,
+}
+
+
+def _declare_change(
+    name: bytes, arity: int, since: str, summary: str, flags: int = DENYOOM, categories: Sequence[str] = ()
+) -> None:
+    def change(
+        queries: SpanningQueries, search: Search, acl: Acl, client: Client, argv: list[bytes]
+    ) -> bytes | Block:
+        from node.search.changing import Change
+
+        return Change(name, queries, search, acl, client, argv).run()
+
+    change.__doc__ = summary
+    command(
+        name, arity=arity, group="module", since=since, flags=WRITE | Flag.MODULE | flags, waits=True,
+        categories=["search", *categories], needs=(SpanningQueries, Search, Acl),
+        complexity="O(N), N: size of the definition, and any documents that are deleted",
+    )(change)  # fmt: skip
+
+
+_declare_change(b"FT.CREATE", -5, "1.0.0", "Creates an index of hashes or JSON documents.")
+_declare_change(b"FT.ALTER", -6, "1.0.0", "Adds fields to an index.")
+_declare_change(
+    b"FT.DROPINDEX", -2, "2.0.0", "Removes an index, and with DD its documents.", 0, ["dangerous"]
+)
+_declare_change(
+    b"FT.DROP", -2, "1.0.0", "Removes an index, and without KEEPDOCS its documents.", 0, ["dangerous"]
+)
+_declare_change(b"FT.ALIASADD", 3, "1.0.0", "Gives an index another name.")
+_declare_change(b"FT.ALIASUPDATE", 3, "1.0.0", "Adds an alias, or moves it to another index.")
+_declare_change(b"FT.ALIASDEL", 2, "1.0.0", "Removes an alias.", 0)
+_declare_change(b"FT.SYNUPDATE", -4, "1.2.0", "Adds terms to a group of synonyms.")
+_declare_change(b"FT.DICTADD", -3, "1.4.0", "Adds words to a dictionary; returns how many were new.")
+_declare_change(b"FT.DICTDEL", -3, "1.4.0", "Removes words from a dictionary; returns how many it had.", 0)
+_declare_change(b"FT._MERGE", 2, "8.8.0", "Internal: merges definitions as a cluster's AOF has them.", ADMIN)
+
+
+def _listing(name: bytes, arity: int, since: str, *categories: str) -> Callable[[HandlerT], HandlerT]:
+    return command(
+        name, arity=arity, group="module", since=since, flags=READONLY | Flag.MODULE, waits=True,
+        categories=["search", *categories], needs=(SpanningQueries, Search), complexity="O(N), N: items",
+    )  # fmt: skip
+
+
+@_listing(b"FT._LIST", 1, "2.0.0", "admin")
+def ft_list(queries: SpanningQueries, search: Search, client: Client, _argv: list[bytes]) -> bytes | Block:
+    """Returns the names of all indexes."""
+    return queries.when_current(client, lambda: client.reply.set([*map(status, sorted(search.indexes))]))
+
+
+@_listing(b"FT.SYNDUMP", 2, "1.2.0")
+def ft_syndump(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
+    """Returns the terms that have synonyms, each with its groups."""
+
+    def reply() -> bytes:
+        synonyms = search.find(client, b"FT.SYNDUMP", argv[1]).schema.synonyms
+        return client.reply.map([(bulk(term), bulks(groups)) for term, groups in synonyms.items()])
+
+    return queries.when_current(client, reply)
+
+
+@_listing(b"FT.DICTDUMP", 2, "1.4.0")
+def ft_dictdump(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
+    """Returns the words of a dictionary."""
+    return queries.when_current(
+        client, lambda: client.reply.set_of_bulks(sorted(search.dictionaries.get(argv[1], ())))
+    )
+
+
+@query_command(b"FT.INFO", arity=-2, since="1.0.0", complexity="O(N), N: fields")
+def ft_info(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
+    """Returns the definition of an index, and its statistics."""
+    from node.search.info import InfoQuery
+
+    return queries.answer(client, argv, partial(InfoQuery, search, client))
+
+
+@command(
+    b"FT.CONFIG", arity=-3, group="module", since="1.0.0", flags=READONLY | Flag.MODULE | Flag.NOSCRIPT,
+    categories=["search", "admin"], needs=Config, complexity="O(1)",
+)  # fmt: skip
+def ft_config(config: Config, client: Client, argv: list[bytes]) -> bytes:
+    """Reads or changes a search directive of this node by its older name."""
+    action, option = argv[1].upper(), argv[2].upper()
+    if (action, len(argv)) == (b"SET", 4):
+        if option not in _SETTINGS:
+            raise CommandError(b"Invalid option")
+        config.set_many([(_SETTINGS[option].name.encode(), argv[3])], allow_protected=False, is_loading=False)
+        return OK
+    if (action, len(argv)) != (b"GET", 3):
+        raise CommandError(b"ERR FT.CONFIG takes GET option, or SET option value")
+    pairs = [
+        (simple(name), bulk(value))
+        for name, directive in _SETTINGS.items()
+        if option in (name, b"*")
+        for _, value in config.get([directive.name.encode()])
+    ]
+    return client.reply.map(pairs) if client.protocol == 3 else array([*map(array, pairs)])

@@ -1,0 +1,180 @@
+"""Runs the commands that change definitions. They raise CommandError.
+
+In a cluster a node first catches up with the others, so that it judges the command by the current
+definitions. It replies when they have the change. A transaction or a script cannot wait, and only sends it.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+from node.acl.service import Acl
+from node.base.errors import CommandError
+from node.base.steps import Steps
+from node.client.blocks import Block
+from node.client.client import Client
+from node.keyspace.changes import EventClass
+from node.proxy.query import Scope
+from node.proxy.spanning import PART, SpanningQueries
+from node.resp.encode import OK
+from node.search.catalog import INDEX, Entry
+from node.search.edits import Edit, Editor, schema_named
+from node.search.options import Options
+from node.search.service import ANY_ENDING, Search
+from node.search.tree import Everything
+
+ATTEMPTS_MAX = 8
+_DROPPING = (b"FT.DROPINDEX", b"FT.DROP")
+_INDEX_AT = dict.fromkeys((*_DROPPING, b"FT.ALTER", b"FT.SYNUPDATE", b"FT.ALIASDEL"), 1)
+_INDEX_AT |= dict.fromkeys((b"FT.ALIASADD", b"FT.ALIASUPDATE"), 2)
+_OF_ANY_DATABASE = (b"FT.DICTADD", b"FT.DICTDEL")
+
+
+class Change:
+    """One request. `name` is the command's declared one."""
+
+    def __init__(
+        self,
+        name: bytes,
+        queries: SpanningQueries,
+        search: Search,
+        acl: Acl,
+        client: Client,
+        argv: list[bytes],
+    ) -> None:
+        self._name = name
+        self._queries = queries
+        self._search = search
+        self._acl = acl
+        self._client = client
+        self._argv = argv
+
+    def run(self) -> bytes | Block:
+        search, client = self._search, self._client
+        if client.db.index and self._name not in _OF_ANY_DATABASE:
+            raise CommandError(b"Cannot create index on db != 0")
+        if client.is_loader and self._argv == [b"FT._MERGE", b""]:  # see `Exchange.forget`
+            search.open_catalog().clear()
+            return OK
+        if search.exchange is None:
+            return self._run_alone()
+        if self._name in _DROPPING and self._argv[1] == PART and len(self._argv) > 4:
+            return self._queries.answer(client, self._argv, partial(_Documents, search, client))
+        if client.from_primary:
+            return self._replay()
+        if client.may_block:
+            return self._queries.block(client, self._run_everywhere)
+        if self._deletes():
+            raise CommandError(
+                b"ERR A transaction or a script cannot delete the documents of the whole cluster"
+            )
+        edit = self._edit(client.now_ms)
+        search.exchange().announce(edit.entries, scans=edit.scans)
+        return edit.reply
+
+    def _deletes(self) -> bool:
+        """redis-py sends an empty argument for no option."""
+        if self._name not in _DROPPING:
+            return False
+        is_old, options = self._name == b"FT.DROP", [each.upper() for each in self._argv[2:] if each]
+        if options not in ([], [b"KEEPDOCS" if is_old else b"DD"]):
+            raise CommandError(b"Unknown argument")
+        return bool(options) != is_old
+
+    def _edit(self, now_ms: int) -> Edit:
+        at = _INDEX_AT.get(self._name)
+        if at is not None and self._search.named(self._argv[at]) is not None:
+            self._search.find(self._client, self._name, self._argv[at])
+        return Editor(self._search, now_ms).edit(self._name, self._argv)
+
+    def _check_deleting(self) -> None:
+        prefixes = schema_named(self._search, self._argv[1]).prefixes
+        delete = self._acl.catalog.find(b"DEL")
+        assert delete is not None
+        if self._acl.denial(
+            self._client, delete, [b"DEL", *prefixes, *(each + ANY_ENDING for each in prefixes)]
+        ):
+            raise CommandError(b"NOPERM User does not have the required permissions to delete the documents")
+
+    def _run_alone(self) -> bytes:
+        client, deletes, edit = self._client, self._deletes(), self._edit(0)
+        keys = []
+        if deletes:
+            self._check_deleting()
+            keys = self._search.find(client, self._name, self._argv[1]).keys()
+        self._search.open_catalog().merge(edit.entries, scans=edit.scans or client.is_loader)
+        if edit.entries:
+            client.changed(EventClass.GENERIC, b"", b"")
+        if self._name in _DROPPING:
+            keys = [key for key in keys if client.remove(key) is not None]
+            for key in keys:
+                client.changed(EventClass.GENERIC, b"del", key)
+            client.rewrite([b"FT.DROPINDEX", self._argv[1]], *([b"DEL", key] for key in keys))
+        return edit.reply
+
+    def _replay(self) -> bytes:
+        """For the AOF, or a primary that is Redis. The change may have come over the bus already."""
+        try:
+            edit = self._edit(0)
+        except CommandError:
+            if self._name == b"FT._MERGE":
+                raise
+            return OK
+        self._search.open_catalog().merge(edit.entries)
+        return edit.reply
+
+    async def _run_everywhere(self) -> bytes:
+        assert self._search.exchange is not None
+        exchange, deletes = self._search.exchange(), self._deletes()
+        await exchange.round()
+        if deletes:
+            self._check_deleting()
+            keys: list[bytes] = []
+            parse = partial(_Documents, self._search, self._client, found=keys)
+            await self._queries.gather(self._client, self._argv, parse)
+            await self._queries.delete(self._client, keys)
+        for _ in range(ATTEMPTS_MAX):
+            edit = self._edit(self._search.now_ms())
+            exchange.apply(edit.entries, scans=edit.scans)
+            await exchange.round(edit.entries, scans=edit.scans)
+            if self._name == b"FT._MERGE" or not any(map(self._has_lost, edit.entries)):
+                return edit.reply
+        raise CommandError(b"TRYAGAIN Other clients keep changing this definition")
+
+    def _has_lost(self, entry: Entry) -> bool:
+        """Whether a change that another node made at the same time has replaced this one."""
+        kept = self._search.open_catalog().get(*entry.key)
+        if kept is None or entry.is_removed:
+            return False
+        if entry.key[0] != INDEX:
+            return kept.value != entry.value
+        return kept.identity != entry.identity or kept.value[: len(entry.value)] != entry.value
+
+
+class _Documents:
+    """The query that adds the keys of all documents of an index to `found`."""
+
+    timeout_ms = 0
+    allows_partial = False
+
+    def __init__(
+        self, search: Search, client: Client, argv: list[bytes], found: list[bytes] | None = None
+    ) -> None:
+        self._index = search.find(client, argv[0].upper(), argv[1])
+        self._options = Options(search.config)
+        self._found = [] if found is None else found
+
+    def part(self, _client: Client, scope: Scope) -> Steps[list[bytes]]:
+        selection = yield from self._index.select(Everything(), self._options, scope, scores=False)
+        keys = []
+        for docs in selection.batches():
+            keys += selection.keys(docs)
+            yield
+        return keys
+
+    def reply(self, _client: Client, parts: list[Any], _is_partial: bool) -> Steps[bytes]:
+        for keys in parts:
+            self._found += keys
+            yield
+        return OK
