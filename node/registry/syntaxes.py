@@ -179,6 +179,7 @@ FCALL function numkeys:i [key:k...] [arg...]
 FCALL_RO function numkeys:i [key:k...] [arg...]
 FLUSHALL [flush-type=<ASYNC | SYNC>]
 FLUSHDB [flush-type=<ASYNC | SYNC>]
+FT.AGGREGATE index query [argument...]
 FT.ALIASADD alias index
 FT.ALIASDEL alias
 FT.ALIASUPDATE alias index
@@ -189,12 +190,15 @@ FT.CREATE index [type=(ON type=<HASH | JSON>)] [prefixes=(PREFIX count:i prefix.
     [PAYLOAD_FIELD payload-field] [MAXTEXTFIELDS] [TEMPORARY seconds:i] [NOOFFSETS] [NOHL] [NOFIELDS]
     [NOFREQS] [stopwords=(STOPWORDS count:i [word...])] [SKIPINITIALSCAN] SCHEMA
     fields=(field [AS name] kind=<TEXT | TAG | NUMERIC | GEO | GEOSHAPE | VECTOR> [option...])...
+FT.CURSOR action=<READ | DEL> index cursor-id:i [COUNT count:i] [MAXIDLE milliseconds:i]
 FT.DICTADD dictionary word...
 FT.DICTDEL dictionary word...
 FT.DICTDUMP dictionary
 FT.DROP index [KEEPDOCS]
 FT.DROPINDEX index [DD]
+FT.HYBRID index SEARCH query VSIM field vector [argument...]
 FT.INFO index [shards=<ALLSHARDS | SOMESHARDS>]
+FT.PROFILE index kind=<SEARCH | AGGREGATE | HYBRID> [LIMITED] QUERY query
 FT.SUGADD key:k string score:d [INCR] [PAYLOAD payload]
 FT.SUGDEL key:k string
 FT.SUGGET key:k prefix [FUZZY] [WITHSCORES] [WITHPAYLOADS] [MAX max:i]

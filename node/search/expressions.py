@@ -11,7 +11,17 @@ from typing import NamedTuple
 
 from node.base.errors import CommandError
 from node.base.steps import Steps, at_once
-from node.search.functions import FUNCTIONS, NEGATIVE, NOT, OPERATORS, Column, Function, Value
+from node.search.functions import (
+    FUNCTIONS,
+    NEGATIVE,
+    NOT,
+    OPERATORS,
+    Column,
+    Function,
+    Value,
+    bytes_of,
+    checked,
+)
 from node.search.options import shown
 
 DEPTH_MAX = 64
@@ -55,6 +65,7 @@ class Expression:
     def evaluate(self, columns: Mapping[bytes, Column], rows: int) -> Steps[Column]:
         """Raises CommandError for a result beyond the limits."""
         stack: list[Column] = []
+        sizes_bytes: dict[int, int] = {}  # of the results on the stack, by their places
         for instruction in self._program:
             if isinstance(instruction, bytes):
                 stack.append(columns[instruction])
@@ -63,6 +74,9 @@ class Expression:
             else:
                 start = len(stack) - instruction.arguments
                 stack[start:] = [instruction.function(stack[start:])]
+                sizes_bytes = {at: size for at, size in sizes_bytes.items() if at < start}
+                sizes_bytes[start] = bytes_of(stack[start])
+                checked(sum(sizes_bytes.values()))
                 yield
         return stack[0]
 
@@ -150,6 +164,8 @@ class _Parser:
             case "parameter":
                 if text[1:] not in self._params:
                     raise CommandError(b"No such parameter `%b`" % shown(text[1:]))
+                if len(self._params[text[1:]]) > EXPRESSION_BYTES_MAX:
+                    raise CommandError(b"Parameter `%b` is too long for an expression" % shown(text[1:]))
                 self._program.append(_Constant(self._params[text[1:]]))
             case "word" if self._skips(b"("):
                 self._call(text.lower(), depth)

@@ -11,21 +11,26 @@ import operator
 import re
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from datetime import UTC, datetime
+from types import NoneType
 from typing import Any, NamedTuple
 
 from node.base.errors import CommandError
 from node.search.options import parse_number
 
-Value = bytes | float | tuple["Value", ...] | None
+Value = bytes | float | list["Value"] | dict[bytes, "Value"] | None
 Column = list[Any]
 """Of values. Code that has checked the types of a whole column does not check each value again."""
 
 ARGUMENTS_MAX = 32
+MEMORY_BYTES_MAX = 256 << 20
+VALUE_BYTES = 48  # about what Python needs for a value besides its text
 TEXT_BYTES_MAX = 64 * 1024
 PIECES_MAX = 1024
 TIME_BYTES_MAX = 128
 EARTH_RADIUS_M = 6372797.560856
+_FAILURES = (ArithmeticError, ValueError, OSError, re.error)
 _DAY_S = 86400
 _PLACEHOLDER = re.compile(rb"%(.?)", re.DOTALL)
 
@@ -41,6 +46,30 @@ def number_of(value: Value) -> float | None:
     if isinstance(value, bytes):
         return parse_number(value)
     return value if isinstance(value, float) else None
+
+
+def checked(size_bytes: int) -> int:
+    """Raises CommandError."""
+    if size_bytes > MEMORY_BYTES_MAX:
+        raise CommandError(b"The aggregation needs more than %d MB of memory" % (MEMORY_BYTES_MAX >> 20))
+    return size_bytes
+
+
+def bytes_of(value: Any) -> int:
+    """An estimate of the memory of a value or a column. Raises CommandError."""
+    if isinstance(value, dict):
+        value = [*value, *value.values()]
+    if not isinstance(value, list | tuple):
+        return VALUE_BYTES + len(value) if isinstance(value, bytes) else VALUE_BYTES
+    kinds = set(map(type, value)) - {NoneType}
+    if kinds <= {float, int}:
+        return VALUE_BYTES * (len(value) + 1)
+    if kinds == {bytes}:
+        return VALUE_BYTES * (len(value) + 1) + sum(map(len, filter(None, value)))
+    total = VALUE_BYTES
+    for each in value:
+        total = checked(total + bytes_of(each))
+    return total
 
 
 def is_all(kind: type, column: Column) -> bool:
@@ -71,11 +100,14 @@ class Function(NamedTuple):
             for kind, column in zip(self.kinds, arguments, strict=False)
         ]
         accepts_null = self.kinds[-1] == "*"
+        if accepts_null or not any(None in column for column in columns):
+            with suppress(*_FAILURES):
+                return [result if result == result else None for result in map(self.compute, *columns)]
         results: Column = []
         for row in zip(*columns, strict=True):
             try:
                 result = self.compute(*row) if accepts_null or None not in row else None
-            except (ArithmeticError, ValueError, OSError, re.error):
+            except _FAILURES:
                 result = None
             results.append(result if result == result else None)
         return results
@@ -85,7 +117,7 @@ def _comparison(test: Callable[[Any, Any], bool]) -> Function:
     def compare(left: Value, right: Value) -> float | None:
         if type(left) is not type(right):
             left, right = number_of(left), number_of(right)
-        if test not in (operator.eq, operator.ne) and (left is None or right is None or type(left) is tuple):
+        if test not in (operator.eq, operator.ne) and (right is None or not isinstance(left, bytes | float)):
             return None
         return 1.0 if test(left, right) else 0.0
 
@@ -139,7 +171,7 @@ def _split(text: bytes, separators: bytes = b",", blanks: bytes = b" ") -> Value
     pieces = text.split(first, PIECES_MAX) if first else [text]
     if len(pieces) > PIECES_MAX:
         raise CommandError(b"The result of split() has more than %d pieces" % PIECES_MAX)
-    return tuple([stripped for piece in pieces if (stripped := piece.strip(blanks))])
+    return [stripped for piece in pieces if (stripped := piece.strip(blanks))]
 
 
 def _time_text(text: bytes) -> str:
@@ -170,11 +202,13 @@ def _start_of_month(seconds: float) -> float:
     return (seconds // _DAY_S - time.gmtime(seconds).tm_mday + 1) * _DAY_S
 
 
-def _distance_m(*places: bytes | float) -> float:
+def _distance_m(*places: Value) -> float:
     """Each of the two points is two numbers, or the text `longitude,latitude`."""
     degrees: list[Any] = []
     for place in places:
         degrees += place.replace(b",", b" ", 1).split(None, 2) if isinstance(place, bytes) else [place]
+    if not all(isinstance(each, bytes | float) for each in degrees):
+        raise ValueError("a list is no place")
     east, north, other_east, other_north = (math.radians(float(each)) for each in degrees)
     across = math.cos(north) * math.cos(other_north) * math.sin((other_east - east) / 2) ** 2
     half_chord = math.sqrt(math.sin((other_north - north) / 2) ** 2 + across)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
 from node.acl.service import Acl
@@ -18,6 +18,7 @@ from node.dispatch.propagation import PropagationLog
 from node.keyspace.database import Database
 
 if TYPE_CHECKING:
+    from node.search.aggregation.cursors import Cursors
     from node.search.catalog import Catalog
     from node.search.exchange import Exchange
     from node.search.index import Index
@@ -89,6 +90,11 @@ class Search:
             self.catalog.merge([self.catalog.removed(each, 0) for each in self.catalog.present()])
         elif not client.from_primary:
             self.exchange().remove_all()
+    @cached_property
+    def cursors(self) -> Cursors:
+        from node.search.aggregation.cursors import Cursors
+
+        return Cursors(self._timers)
 
     def named(self, name: bytes) -> Index | None:
         """By its name or an alias."""

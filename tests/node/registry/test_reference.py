@@ -31,7 +31,7 @@ DELIBERATE |= {
     (name, "key_specs"): "in Redis even who only reads must be allowed to write" for name in _VECTORS
 }
 """(command, field) → why it differs here."""
-OF_REDIS_8_10 = {"lmovem", "sdiffcard", "sunioncard"}
+NOT_RECORDED = {"ft.hybrid", "lmovem", "sdiffcard", "sunioncard"}
 """Newer than the reference."""
 OUR_OWN = {"ft._merge"}
 
@@ -95,7 +95,7 @@ def _theirs(entry: dict[str, Any]) -> dict[str, Any]:
     return found
 
 
-@pytest.mark.parametrize("name", sorted(TABLE.keys() - module_commands().keys() - OF_REDIS_8_10 - OUR_OWN))
+@pytest.mark.parametrize("name", sorted(TABLE.keys() - module_commands().keys() - NOT_RECORDED - OUR_OWN))
 def test_declaration_is_the_recorded_one(name):
     assert name in RECORDED, "the reference has no such command"
     ours, theirs = _ours(TABLE[name]), _theirs(RECORDED[name])

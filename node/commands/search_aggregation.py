@@ -1,0 +1,62 @@
+"""FT.AGGREGATE, FT.CURSOR and FT.HYBRID. `node.search.aggregation` is imported with the first request."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from node.base.errors import CommandError
+from node.base.integers import parse_integer
+from node.client.blocks import Block
+from node.client.client import Client
+from node.commands.search import query_command
+from node.proxy.spanning import SpanningQueries
+from node.registry.spec import READONLY, Flag, command
+from node.resp.encode import OK
+from node.search.service import Search
+
+
+@query_command(b"FT.AGGREGATE", arity=-3, since="1.1.0", complexity="O(N log N), N: documents that match")
+def ft_aggregate(
+    queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]
+) -> bytes | Block:
+    """Groups, sorts and transforms the documents that match a query."""
+    from node.search.aggregation.aggregating import AggregateQuery
+
+    return queries.answer(client, argv, partial(AggregateQuery, search, client))
+
+
+@query_command(b"FT.HYBRID", arity=-7, since="8.4.4", complexity="O(N), N: documents that match a clause")
+def ft_hybrid(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
+    """Combines the results of a text query and a vector query into one ranking."""
+    from node.search.aggregation.hybrid import HybridQuery
+
+    return queries.answer(client, argv, partial(HybridQuery, search, client))
+
+
+@command(
+    b"FT.CURSOR", arity=-4, group="module", since="1.1.0", flags=READONLY | Flag.MODULE,
+    complexity="O(N), N: rows returned", categories=["search"], needs=Search,
+)  # fmt: skip
+def ft_cursor(search: Search, client: Client, argv: list[bytes]) -> bytes:
+    """Reads the next rows of an aggregation, or discards them."""
+    from node.search.options import Arguments
+
+    action, cursor_id = argv[1].upper(), parse_integer(argv[3])
+    if action != b"READ" and (action != b"DEL" or len(argv) > 4):
+        raise CommandError(b"Unknown subcommand or wrong number of arguments for FT.CURSOR")
+    if cursor_id is None:
+        raise CommandError(b"Bad cursor ID")
+    schema = search.find(client, argv[0], argv[2]).schema
+    if action == b"READ":
+        return search.cursors.read(client, schema, cursor_id, Arguments(argv, 4))
+    search.cursors.delete(client, schema, cursor_id)
+    return OK
+
+
+@command(
+    b"FT.PROFILE", arity=-5, group="module", since="2.2.0", flags=READONLY | Flag.MODULE, complexity="O(1)",
+    categories=["search"],
+)  # fmt: skip
+def ft_profile(_client: Client, _argv: list[bytes]) -> bytes:
+    """Is not supported."""
+    raise CommandError(b"FT.PROFILE is not supported: use FT.EXPLAIN and the slow log")

@@ -1,0 +1,249 @@
+"""FT.HYBRID: a text query and a vector query, whose best documents are combined into one ranking.
+
+Each node sends its best of both queries. The node that answers cuts them to the best overall, combines the
+two lists, and runs the whole pipeline on the result.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from functools import partial
+from typing import Any
+
+from node.base.errors import CommandError
+from node.base.integers import parse_integer
+from node.base.steps import Steps
+from node.client.client import Client
+from node.proxy.query import Scope
+from node.resp.encode import array, bulk, integer
+from node.search import tree
+from node.search.aggregation.aggregating import PipelineQuery, Totals
+from node.search.aggregation.plan import Plan, Section
+from node.search.aggregation.replies import encoded_rows, warnings
+from node.search.aggregation.stages import Limit, Sort
+from node.search.aggregation.tables import RANK, Table
+from node.search.options import Arguments, shown
+from node.search.parser import parse_query
+from node.search.selection import KEY, SCORE
+from node.search.service import Search
+
+WINDOW_MAX = 100_000
+_STEP_ROWS = 256
+_DISTANCE = b"__hybrid_distance"
+_ALIAS = b"YIELD_SCORE_AS"
+_CLAUSES = {
+    b"KNN": (b"K", b"EF_RUNTIME", b"SHARD_K_RATIO", _ALIAS),
+    b"RANGE": (b"RADIUS", b"EPSILON", _ALIAS),
+    b"RRF": (b"CONSTANT", b"WINDOW", _ALIAS),
+    b"LINEAR": (b"ALPHA", b"BETA", b"WINDOW", _ALIAS),
+    b"FILTER": (b"POLICY", b"BATCH_SIZE"),
+}
+
+
+class _Clause:
+    """Pairs of a keyword and its value. The methods raise CommandError."""
+
+    def __init__(self, name: bytes, words: list[bytes]) -> None:
+        self.name = name
+        self.values: dict[bytes, bytes] = {}
+        args = Arguments(words, 0)
+        while args:
+            if (keyword := args.keyword()) not in _CLAUSES[name]:
+                raise CommandError(b"Unknown argument `%b` in %b" % (shown(keyword), name))
+            self.values[keyword] = args.text(keyword)
+
+    @classmethod
+    def take(cls, args: Arguments, *names: bytes) -> _Clause | None:
+        name = next((name for name in names if args.skips(name)), None)
+        if name is None:
+            return None
+        has_count = bool(args) and parse_integer(args.argv[args.at]) is not None
+        return cls(name, args.counted(name) if has_count else [])
+
+    def integer(self, keyword: bytes, high: int = WINDOW_MAX) -> int | None:
+        return (
+            Arguments([self.values[keyword]], 0).integer(keyword, 1, high) if keyword in self.values else None
+        )
+
+    def number(self, keyword: bytes, default: float | None = None) -> float:
+        if keyword not in self.values:
+            if default is None:
+                raise CommandError(b"Missing required argument %b in %b" % (keyword, self.name))
+            return default
+        number = Arguments([self.values[keyword]], 0).number(keyword)
+        if not 0 <= number < math.inf:
+            raise CommandError(b"Bad arguments for %b: Value is outside acceptable bounds" % keyword)
+        return number
+
+
+def _expect(args: Arguments, keyword: bytes) -> bytes:
+    if not args.skips(keyword):
+        raise CommandError(b"Syntax error: FT.HYBRID expects %b at position %d" % (keyword, args.at))
+    return args.text(keyword)
+
+
+class HybridQuery(PipelineQuery):
+    """Raises CommandError. Pairs of things are for the text query and the vector query, in this order."""
+
+    def __init__(self, search: Search, client: Client, argv: list[bytes]) -> None:
+        super().__init__(search, client, argv)
+        self._started_s = time.monotonic()
+        self._options.dialect = max(self._options.dialect, 2)
+        self._aliases: list[bytes | None] = [None, None, None]  # the third is for the combined score
+        self._method, self._combine = _Clause(b"KNN", []), _Clause(b"RRF", [])
+        self._filter, self._policy = b"*", _Clause(b"FILTER", [])
+        self._sorts = True
+        args = Arguments(argv, 2)
+        text = self._take_text_query(args)
+        field, vector = _expect(args, b"VSIM").removeprefix(b"@"), args.text(b"VSIM")
+        self._take_vector_options(args)
+        self._take_options(args)
+        self._window = self._combine.integer(b"WINDOW") or min(
+            max(20, self._request.limit_end or 0), WINDOW_MAX
+        )
+        self._constant = self._combine.number(b"CONSTANT", 60)
+        self._weights = self._combine.number(b"ALPHA", 0.3), self._combine.number(b"BETA", 0.7)
+        self._trees = self._parsed(text), self._vector_query(field, vector)
+        self._make_plan()
+
+    def _take_text_query(self, args: Arguments) -> bytes:
+        text = _expect(args, b"SEARCH")
+        while True:
+            if args.skips(b"SCORER"):
+                self._options.take(b"SCORER", args)
+            elif args.skips(_ALIAS):
+                self._aliases[0] = args.text(_ALIAS)
+            else:
+                return text
+
+    def _take_vector_options(self, args: Arguments) -> None:
+        self._method = _Clause.take(args, b"KNN", b"RANGE") or self._method
+        self._aliases[1] = args.text(_ALIAS) if args.skips(_ALIAS) else self._method.values.get(_ALIAS)
+        if args.skips(b"FILTER"):
+            has_count = bool(args) and (parse_integer(args.argv[args.at]) or 0) > 0
+            self._filter, *words = args.counted(b"FILTER") if has_count else [args.text(b"FILTER")]
+            self._policy = _Clause(b"FILTER", words)
+        if args.skips(_ALIAS):
+            self._aliases[1] = args.text(_ALIAS)
+
+    def _take_options(self, args: Arguments) -> None:
+        while args:
+            match keyword := args.keyword():
+                case b"COMBINE":
+                    if (combine := _Clause.take(args, b"RRF", b"LINEAR")) is None:
+                        raise CommandError(b"Bad arguments for COMBINE: Expected RRF or LINEAR")
+                    self._combine = combine
+                    self._aliases[2] = args.text(_ALIAS) if args.skips(_ALIAS) else combine.values.get(_ALIAS)
+                case b"NOSORT":
+                    self._sorts = False
+                case b"WITHCURSOR" | b"EXPLAINSCORE":
+                    raise CommandError(b"%b is not supported in FT.HYBRID" % keyword)
+                case _ if not (self._request.take(keyword, args) or self._options.take(keyword, args)):
+                    raise args.unknown()
+
+    def _parsed(self, text: bytes) -> tree.Node:
+        node = parse_query(text, self._schema, self._options)
+        if isinstance(node, tree.Nearest):
+            raise CommandError(b"KNN is not allowed in the SEARCH or FILTER of FT.HYBRID")
+        return node
+
+    def _vector_query(self, name: bytes, vector: bytes) -> tree.Node:
+        field, method = self._schema.by_name.get(name), self._method
+        if field is None or field.vector is None:
+            raise CommandError(b"Expected a VECTOR field in VSIM, not `%b`" % shown(name))
+        self._metric = field.vector.metric
+        if vector.startswith(b"$") and vector[1:] in self._options.params:
+            vector = self._options.params[vector[1:]]
+        elif vector.startswith(b"$") and vector[1:].replace(b"_", b"").isalnum():
+            raise CommandError(b"No such parameter `%b`" % shown(vector[1:]))
+        policy = self._policy.values.get(b"POLICY", b"BATCHES").upper()
+        if policy not in (b"ADHOC", b"BATCHES"):
+            raise CommandError(b"Bad arguments for POLICY: Expected ADHOC or BATCHES")
+        among, self._nearest = self._parsed(self._filter), self._window
+        if method.name == b"RANGE":
+            epsilon = method.number(b"EPSILON", field.vector.epsilon)
+            return tree.And(
+                [among, tree.VectorRange(field, vector, method.number(b"RADIUS"), epsilon, _DISTANCE)]
+            )
+        self._nearest = min(method.integer(b"K") or 10, self._window)
+        effort = method.integer(b"EF_RUNTIME")
+        return tree.Nearest(among, field, vector, self._nearest, _DISTANCE, effort, policy == b"ADHOC")
+
+    def _make_plan(self) -> None:
+        plan = self._plan = Plan(self._schema, self._options.params)
+        request = self._request
+        has_defaults = not request.loads and not request.loads_all
+        self._key = plan.define(KEY, plan.read(KEY), is_shown=has_defaults)
+        self._scores = plan.read(SCORE), plan.read(_DISTANCE), plan.define(SCORE, is_shown=has_defaults)
+        self._sides = [
+            Section([Sort([(number, is_descending)])], partial(Limit, 0, count), is_grouping=False)
+            for number, is_descending, count in zip(
+                self._scores, (True, False), (self._window, self._nearest), strict=False
+            )
+        ]
+        for alias, number in zip(self._aliases, self._scores, strict=True):
+            if alias is not None:
+                plan.define(alias, number)
+        if self._sorts:
+            plan.sort([(SCORE, True)])
+        if request.limit_end is None:
+            request.steps.append(lambda plan: plan.limit(0, 10))
+        plan.follow(request)
+
+    def part(self, _client: Client, scope: Scope) -> Steps[Any]:
+        lists = []
+        for side, section in enumerate(self._sides):
+            selection = yield from self._index.select(self._trees[side], self._options, scope, side == 0)
+            collector, _ = yield from section.run(self._plan.tables(selection))
+            lists.append((yield from collector.export(self._plan.sources.keys() - self._scores)))
+        return self._signed(lists)
+
+    def reply(self, client: Client, parts: list[Any], is_partial: bool) -> Steps[bytes]:
+        rows = yield from self._combined(self._verified(parts))
+        totals, numbers = Totals(len(rows)), {*self._plan.sources, *self._scores}
+        tables = []
+        for start in range(0, len(rows), _STEP_ROWS):
+            batch = rows[start : start + _STEP_ROWS]
+            tables.append(Table(len(batch), [(each, [row.get(each) for row in batch]) for each in numbers]))
+            yield
+        tables = yield from totals.run(self._plan.sections, tables)
+        results = yield from encoded_rows(client.reply, self._plan.layout(), tables)
+        elapsed_ms = round((time.monotonic() - self._started_s) * 1000, 3)
+        return client.reply.map(
+            [
+                (bulk(b"total_results"), integer(totals.found)),
+                (bulk(b"results"), array(results)),
+                (bulk(b"warnings"), warnings(is_partial)),
+                (bulk(b"execution_time"), client.reply.double(elapsed_ms)),
+            ]
+        )
+
+    def _combined(self, parts: list[Any]) -> Steps[list[dict[int, Any]]]:
+        """The documents of both lists, each with its values by column."""
+        rows: dict[bytes, dict[int, Any]] = {}
+        for side, section in enumerate(self._sides):
+            tables = yield from section.merged([part[side] for part in parts])
+            own, combined = self._scores[side], self._scores[2]
+            found = (
+                dict(zip(table, values, strict=True))
+                for table in tables
+                for values in zip(*table.values(), strict=True)
+            )
+            for place, new in enumerate(found, 1):
+                key = new[RANK] = new[self._key]
+                row = rows.setdefault(key, new)
+                score = row[own] = self._similarity(new[own]) if side else new[own]
+                share = (
+                    1 / (self._constant + place)
+                    if self._combine.name == b"RRF"
+                    else self._weights[side] * score
+                )
+                total = row.get(combined, 0.0) + share
+                row[combined] = 0.0 if math.isnan(total) else total
+                if place % _STEP_ROWS == 0:
+                    yield
+        return list(rows.values())
+
+    def _similarity(self, distance: float) -> float:
+        return 1 / (1 + distance) if self._metric == b"L2" else (2 - distance) / 2

@@ -1,0 +1,328 @@
+"""From the steps of a request to a pipeline.
+
+Rows flow through the pipeline in tables. It is cut into sections, each of which ends with a collector: a
+GROUPBY or a LIMIT. Every node runs the first section on its documents and exports what its collector holds.
+The node that answers merges these parts and runs the other sections. A single node does so with one part.
+
+Names are resolved here, once: the stages know columns only by their numbers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from node.base.errors import CommandError
+from node.base.integers import INT64_MAX
+from node.base.steps import Steps
+from node.search.aggregation.groups import Groups
+from node.search.aggregation.reducers import STATISTICS, Count, Distinct, First, Quantile, Reducer, Statistic
+from node.search.aggregation.stages import Apply, Collector, Layout, Limit, Pack, Sort, Stage
+from node.search.aggregation.tables import DOCUMENT, RANK, Table
+from node.search.expressions import parse_expression
+from node.search.functions import Column
+from node.search.options import Arguments, shown
+from node.search.reading import Source
+from node.search.schema import Kind, Schema
+from node.search.selection import KEY, SCORE, Selection
+
+STEPS_MAX = 128
+COLUMNS_MAX = 4096
+PROPERTIES_MAX = 32  # of a GROUPBY or a SORTBY
+GROUPINGS_MAX = 16
+EXPRESSIONS_BYTES_MAX = 64 * 1024
+SAMPLE_MAX = 1000
+
+Order = list[tuple[bytes, bool]]  # properties, each with whether it is descending
+Reduction = tuple[bytes, list[bytes], bytes | None]  # function, arguments, alias
+
+
+@dataclass
+class Section:
+    stages: list[Stage]
+    collector: Callable[[], Collector]
+    is_grouping: bool
+
+    def run(self, tables: Iterable[Table]) -> Steps[tuple[Collector, int]]:
+        """Uses the tables up. Also returns how many rows the collector got."""
+        collector, rows = self.collector(), 0
+        for given in tables:
+            table = given
+            for stage in self.stages:
+                table = yield from stage.run(table)
+            rows += table.rows
+            yield from collector.add(table)
+            given.clear()
+            yield
+        return collector, rows
+
+    def merged(self, parts: Iterable[Any]) -> Steps[list[Table]]:
+        """The results, from what the collectors of all nodes exported."""
+        collector = self.collector()
+        for part in parts:
+            yield from collector.merge(part)
+        return (yield from collector.finish())
+
+
+class Request:
+    """The steps as they were given. They are planned later, since the parameters may follow them."""
+
+    def __init__(self) -> None:
+        self.loads: list[tuple[bytes, bytes]] = []  # what to read, and its name
+        self.loads_all = False
+        self.steps: list[Callable[[Plan], None]] = []
+        self.limit_end: int | None = None
+        self._limit_at: int | None = None
+        self._groupings = self._expressions_bytes = 0
+
+    def take(self, keyword: bytes, args: Arguments) -> bool:
+        """Reads the step that starts with `keyword`; False if there is no such step. Raises CommandError."""
+        match keyword:
+            case b"LOAD":
+                self._take_load(args)
+            case b"APPLY" | b"FILTER":
+                text = args.text(keyword)
+                self._expressions_bytes += len(text)
+                _at_most(EXPRESSIONS_BYTES_MAX, self._expressions_bytes, b"bytes of expressions")
+                name = None if keyword == b"FILTER" else _alias(args) or text
+                self.steps.append(lambda plan: plan.apply(text, name))
+            case b"GROUPBY":
+                self._take_grouping(args)
+            case b"SORTBY":
+                self._take_sort(args)
+            case b"LIMIT":
+                start = args.integer(keyword)
+                end = self.limit_end = start + args.integer(keyword)
+                self._limit_at = len(self.steps)
+                self.steps.append(lambda plan: plan.limit(start, end))
+            case b"FORMAT":
+                if args.text(keyword).upper() != b"STRING":
+                    raise CommandError(b"Only FORMAT STRING is supported")
+            case _:
+                return False
+        _at_most(STEPS_MAX, len(self.steps), b"steps")
+        return True
+
+    def _take_load(self, args: Arguments) -> None:
+        if self._groupings:
+            raise CommandError(b"LOAD cannot be applied after GROUPBY")
+        if args.skips(b"*"):
+            self.loads_all = True
+            return
+        names = Arguments(args.counted(b"LOAD"), 0)
+        while names:
+            source = names.text(b"LOAD").removeprefix(b"@")
+            if source == b"*":
+                self.loads_all = True
+            else:
+                self.loads.append((source, _alias(names) or source))
+            _at_most(COLUMNS_MAX, len(self.loads), b"properties")
+
+    def _take_sort(self, args: Arguments) -> None:
+        """A LIMIT right before it applies after it: clients send the two in either order."""
+        order = _order(args.counted(b"SORTBY"))
+        steps: list[Callable[[Plan], None]] = [lambda plan: plan.sort(order)]
+        if args.skips(b"MAX") and (end := args.integer(b"MAX")):
+            steps.append(lambda plan: plan.limit(0, end))
+        at = len(self.steps) - (self._limit_at == len(self.steps) - 1)
+        self.steps[at:at] = steps
+
+    def _take_grouping(self, args: Arguments) -> None:
+        names = args.counted(b"GROUPBY")
+        self._groupings += 1
+        _at_most(GROUPINGS_MAX, self._groupings, b"GROUPBY steps")
+        _at_most(PROPERTIES_MAX, len(names), b"properties in a GROUPBY")
+        reductions: list[Reduction] = []
+        while args.skips(b"REDUCE"):
+            reductions.append((args.text(b"REDUCE"), args.counted(b"REDUCE"), _alias(args)))
+            _at_most(STEPS_MAX, len(reductions), b"reducers in a GROUPBY")
+        self.steps.append(lambda plan: plan.group([name.removeprefix(b"@") for name in names], reductions))
+
+
+def _at_most(limit: int, count: int, what: bytes) -> None:
+    if count > limit:
+        raise CommandError(b"An aggregation may have at most %d %b" % (limit, what))
+
+
+def _alias(args: Arguments) -> bytes | None:
+    return args.text(b"AS") if args.skips(b"AS") else None
+
+
+def _order(words: list[bytes]) -> Order:
+    args, order = Arguments(words, 0), []
+    while args or not order:
+        name = args.text(b"SORTBY").removeprefix(b"@")
+        order.append((name, not args.skips(b"ASC") and args.skips(b"DESC")))
+        _at_most(PROPERTIES_MAX, len(order), b"properties in a SORTBY")
+    return order
+
+
+class Plan:
+    """The methods add to the pipeline, and raise CommandError. `sources` read the columns of documents."""
+
+    def __init__(self, schema: Schema, params: Mapping[bytes, bytes]) -> None:
+        self.sections: list[Section] = []
+        self.sources: dict[int, Callable[[Selection, list[int]], Column]] = {RANK: Selection.keys}
+        self.columns = DOCUMENT + 1
+        self.needs_scores = self.is_arranged = False
+        self._schema, self._params = schema, params
+        self._stages: list[Stage] = []
+        self._known: dict[bytes, int] = {}
+        self._shown: dict[bytes, int] = {}
+        self._optional: set[int] = set()
+        self._contents: int | None = None
+        self._has_documents = True
+
+    def tables(self, selection: Selection) -> Iterable[Table]:
+        def read(number: int, docs: list[int]) -> Column:
+            return self.sources[number](selection, docs)
+
+        return (Table(len(docs), [(DOCUMENT, docs)], read) for docs in selection.batches())
+
+    def layout(self) -> Layout:
+        return Layout(dict(self._shown), frozenset(self._optional), self._contents)
+
+    def follow(self, request: Request) -> None:
+        """Adds all steps, and a last section that puts the rows in order."""
+        if request.loads_all:
+            self._contents = self._new_source(Selection.contents)
+        loaded = [(name, self._load(source)) for source, name in request.loads]
+        for name, (for_steps, for_reply) in loaded:
+            self._known[name], self._shown[name] = for_steps, for_reply
+        for step in request.steps:
+            step(self)
+        if self._stages or not self.sections or self.sections[-1].is_grouping:
+            self.limit(0, INT64_MAX)
+
+    def define(self, name: bytes, number: int | None = None, *, is_shown: bool = True) -> int:
+        """Names a column, by default a new one that the caller fills in."""
+        if number is None:
+            number = self._new_column()
+            self._optional.add(number)
+        self._known[name] = number
+        if is_shown:
+            self._shown[name] = number
+        return number
+
+    def read(self, name: bytes) -> int:
+        """A new column with what `Selection.values` gives."""
+        self.needs_scores |= name == SCORE
+        return self._new_source(lambda selection, docs: selection.values(docs, name))
+
+    def apply(self, text: bytes, name: bytes | None) -> None:
+        """Without a name, it filters."""
+        expression = parse_expression(text, self._params)
+        inputs = {each: self._column(each) for each in expression.names}
+        target = None if name is None else self.define(name, self._new_column())
+        self._stages.append(Apply(expression, inputs, target))
+
+    def sort(self, order: Order) -> None:
+        self.is_arranged = True
+        self._rank(order, RANK)
+
+    def limit(self, start: int, end: int) -> None:
+        self._end_section(partial(Limit, start, end), is_grouping=False)
+
+    def group(self, names: list[bytes], reductions: list[Reduction]) -> None:
+        keys = [(self._column(name), self._new_column()) for name in names]
+        results = {name: number for name, (_, number) in zip(names, keys, strict=True)}
+        reducers = {}
+        for function, words, alias in reductions:
+            bare = b",".join(word.removeprefix(b"@") for word in words)
+            name = alias or (b"__generated_alias" + function + bare).lower()
+            if name in results:
+                raise CommandError(b"Property `%b` specified more than once" % shown(name))
+            args, results[name] = Arguments(words, 0), self._new_column()
+            reducers[results[name]] = self._reducer(function.upper(), args)
+            if args:
+                raise CommandError(b"Bad arguments for %b: Unknown argument" % function.upper())
+        self._end_section(partial(Groups, keys, reducers), is_grouping=True)
+        self._known, self._shown, self._contents = results, dict(results), None
+        self._has_documents, self.is_arranged = False, True
+
+    def _end_section(self, collector: Callable[[], Collector], *, is_grouping: bool) -> None:
+        self.sections.append(Section(self._stages, collector, is_grouping))
+        self._stages = []
+
+    def _new_column(self) -> int:
+        self.columns += 1
+        _at_most(COLUMNS_MAX, self.columns, b"properties")
+        return self.columns - 1
+
+    def _new_source(self, read: Callable[[Selection, list[int]], Column]) -> int:
+        number = self._new_column()
+        self.sources[number] = read
+        self._optional.add(number)
+        return number
+
+    def _load(self, source: bytes) -> tuple[int, int]:
+        """The columns for the steps and for the reply. A number is shown as it is stored, with all digits."""
+        if source in self._known or source in (KEY, SCORE):
+            number = self._known.get(source) or self.read(source)
+            return number, number
+        field = self._schema.by_name.get(source)
+        if field is None and source.startswith(b"$"):
+            Source(source, self._schema.is_json)  # a bad path is an error even if nothing matches
+        text = self._new_source(lambda selection, docs: selection.texts(docs, source))
+        return self.read(source) if field is not None and field.kind is Kind.NUMERIC else text, text
+
+    def _column(self, name: bytes) -> int:
+        """A field of the schema is loaded by its first use."""
+        name = name.removeprefix(b"@")
+        if name not in self._known:
+            is_special = name in (KEY, SCORE)
+            is_in_contents = self._contents is not None and not self._schema.is_json and not is_special
+            if not self._has_documents or not (is_special or is_in_contents or name in self._schema.by_name):
+                raise CommandError(b"Property `%b` not loaded nor in schema" % shown(name))
+            self.define(name, self.read(name), is_shown=not is_in_contents)
+        return self._known[name]
+
+    def _rank(self, order: Order, target: int) -> int:
+        self._stages.append(
+            Sort([(self._column(name), is_descending) for name, is_descending in order], target)
+        )
+        return target
+
+    def _reducer(self, function: bytes, args: Arguments) -> Reducer:
+        if function in STATISTICS:
+            return Statistic((self._column(args.text(function)),), *STATISTICS[function])
+        match function:
+            case b"COUNT":
+                return Count()
+            case b"COUNT_DISTINCT" | b"COUNT_DISTINCTISH" | b"TOLIST":
+                return Distinct((self._column(args.text(function)),), only_counts=function != b"TOLIST")
+            case b"QUANTILE":
+                column, fraction = self._column(args.text(function)), args.number(function)
+                if not 0 <= fraction <= 1:
+                    raise CommandError(b"Percentage must be between 0.0 and 1.0")
+                return Quantile((column,), fraction)
+            case b"RANDOM_SAMPLE":
+                return First((self._column(args.text(function)),), 0, args.integer(function, 0, SAMPLE_MAX))
+            case b"FIRST_VALUE":
+                column, ranks = self._column(args.text(function)), RANK
+                if args.skips(b"BY"):
+                    ranks = self._rank(_order(args.argv[args.at :]), self._new_column())
+                    args.at = len(args.argv)
+                return First((column, ranks), 0, 1, is_list=False)
+            case b"COLLECT":
+                return self._collecting(args)
+        raise CommandError(b"No such reducer: %b" % shown(function))
+
+    def _collecting(self, args: Arguments) -> Reducer:
+        if not args.skips(b"FIELDS"):
+            raise CommandError(b"Bad arguments for COLLECT: Expected FIELDS")
+        layout = self.layout()
+        if not args.skips(b"*"):
+            columns = {name.removeprefix(b"@"): self._column(name) for name in args.counted(b"FIELDS")}
+            layout = Layout(columns, frozenset(columns.values()), None)
+        if args.skips(b"DISTINCT"):
+            raise CommandError(b"DISTINCT is not supported in COLLECT")
+        records, ranks, start, count = self._new_column(), RANK, 0, INT64_MAX
+        self._stages.append(Pack(layout, records))
+        if args.skips(b"SORTBY"):
+            ranks = self._rank(_order(args.counted(b"SORTBY")), self._new_column())
+        if args.skips(b"LIMIT"):
+            start, count = args.integer(b"LIMIT"), args.integer(b"LIMIT")
+        return First((records, ranks), start, start + count)

@@ -1,0 +1,69 @@
+"""Rows as RESP."""
+
+from __future__ import annotations
+
+from node.base.steps import Steps
+from node.resp.encode import EMPTY_ARRAY, Encoder, array, integer, simple
+from node.search.aggregation.stages import Layout
+from node.search.aggregation.tables import Table
+from node.search.functions import Value, checked, text_of
+
+_STEP_VALUES = 1024
+_PARTIAL = b"Some shards did not answer in time, so the results are partial"
+
+
+class _Writer:
+    def __init__(self, encoder: Encoder) -> None:
+        self._encoder = encoder
+        self._values = self._size_bytes = 0
+
+    def encoded(self, values: list[Value] | dict[bytes, Value]) -> Steps[bytes]:
+        items: list[Value]
+        if isinstance(values, dict):
+            pieces, items = [self._encoder.map_head(len(values))], [*values, *values]
+            items[::2], items[1::2] = values, values.values()
+        else:
+            pieces, items = [b"*%d\r\n" % len(values)], values
+        for item in items:
+            if isinstance(item, list | dict):
+                pieces.append((yield from self.encoded(item)))
+                continue
+            piece = self._encoder.optional(text_of(item))
+            pieces.append(piece)
+            self._size_bytes = checked(self._size_bytes + len(piece))
+            self._values += 1
+            if self._values % _STEP_VALUES == 0:
+                yield
+        return b"".join(pieces)
+
+
+def encoded_rows(encoder: Encoder, layout: Layout, tables: list[Table]) -> Steps[list[bytes]]:
+    """A map for each row. Raises CommandError."""
+    writer, rows = _Writer(encoder), []
+    for table in tables:
+        for record in layout.records(table):
+            rows.append((yield from writer.encoded(record)))  # noqa: PERF401
+        table.clear()
+        yield
+    return rows
+
+
+def warnings(is_partial: bool) -> bytes:
+    return array([simple(_PARTIAL)] if is_partial else [])
+
+
+def page(encoder: Encoder, rows: list[bytes], total: int, is_partial: bool) -> bytes:
+    """The reply of FT.AGGREGATE, from encoded rows."""
+    if encoder.version == 2:
+        return array([integer(total), *rows])
+    head, tail = b"%2\r\n+extra_attributes\r\n", b"+values\r\n*0\r\n"
+    results = b"*%d\r\n%b%b%b" % (len(rows), head, (tail + head).join(rows), tail) if rows else EMPTY_ARRAY
+    return encoder.map(
+        [
+            (simple(b"attributes"), EMPTY_ARRAY),
+            (simple(b"format"), simple(b"STRING")),
+            (simple(b"results"), results),
+            (simple(b"total_results"), integer(total)),
+            (simple(b"warning"), warnings(is_partial)),
+        ]
+    )
