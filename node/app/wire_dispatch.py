@@ -28,6 +28,7 @@ def wire_serving(parts: Parts) -> None:
         parts.watches.all_replaced,
         parts.tracking.invalidation.all_changed,
     ]
+    parts.loading.on_end.append(partial(parts.databases[0].slots_replaced, None))
     parts.clients.on_pause.append(parts.replication.choose_expiry)
     parts.loop.before_sleep.append(parts.cron.stir)
     parts.loop.now_and_then.append(parts.cron.keep_up)

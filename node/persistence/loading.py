@@ -51,6 +51,7 @@ class Loading:
         self._starting = False
         self.beside = False  # whether the old data is still served while the new data loads
         self.on_progress: list[Callable[[], None]] = []
+        self.on_end: list[Callable[[], None]] = []
 
     @property
     def active(self) -> bool:
@@ -90,6 +91,8 @@ class Loading:
         self.beside = False
         self._server_state.set(StateFlag.ASYNC_LOADING, False)
         self._server_state.set(StateFlag.LOADING, self._starting)
+        for callback in self.on_end:
+            callback()
 
     @property
     def elapsed_s(self) -> float:

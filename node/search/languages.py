@@ -9,7 +9,9 @@ import Stemmer
 
 from node.base.errors import CommandError
 
-LANGUAGES = frozenset(Stemmer.algorithms())
+LANGUAGES = {name: number for number, name in enumerate(Stemmer.algorithms(), 1)}
+_WORD_BYTES_MAX = 128
+_NAMES = ["", *LANGUAGES]
 
 
 def language_named(name: bytes) -> str:
@@ -24,10 +26,12 @@ def language_named(name: bytes) -> str:
 
 @cache
 def stemmer_of(language: str) -> Callable[[bytes], bytes]:
-    """Takes a folded word. One that is not UTF-8 is its own stem."""
+    """Takes a folded word. One that is very long or not UTF-8 is its own stem."""
     stem_word = Stemmer.Stemmer(language, 0).stemWord
 
     def stem(word: bytes) -> bytes:
+        if len(word) > _WORD_BYTES_MAX:
+            return word
         try:
             stemmed: str = stem_word(word.decode())
         except UnicodeDecodeError:
@@ -35,3 +39,23 @@ def stemmer_of(language: str) -> Callable[[bytes], bytes]:
         return stemmed.encode()
 
     return stem
+
+
+class Stems:
+    """The indexed words of each stem, except the stem itself. Languages are numbers: see LANGUAGES."""
+
+    def __init__(self) -> None:
+        self.forms: dict[bytes, tuple[bytes, ...]] = {}
+        self._languages: set[str] = set()
+
+    def add(self, word: bytes, language: int) -> None:
+        self._languages.add(_NAMES[language])
+        stem = stemmer_of(_NAMES[language])(word)
+        if stem != word and word not in (forms := self.forms.get(stem, ())):
+            self.forms[stem] = (*forms, word)
+
+    def remove(self, word: bytes) -> None:
+        for language in self._languages:
+            stem = stemmer_of(language)(word)
+            if others := tuple(form for form in self.forms.pop(stem, ()) if form != word):
+                self.forms[stem] = others

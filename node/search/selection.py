@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from node.base.steps import Steps
 from node.search.documents import View
 from node.search.hits import Hits
+from node.search.ordering import first_hits
 from node.search.reading import Source, contents
 from node.search.schema import Kind
 from node.search.tokens import fold
@@ -45,6 +47,10 @@ class Selection:
     def batches(self, size: int = BATCH) -> Iterator[list[int]]:
         """All documents. A batch is about a step's work."""
         return (self.hits.part(start, size).docs() for start in range(0, len(self.hits), size))
+
+    def best(self, count: int) -> Steps[list[int]]:
+        """Those with the highest scores, in order; equal ones by key."""
+        return [row[-1] for row in (yield from first_hits(self.view, self.hits, count, -1))]
 
     def keys(self, docs: list[int]) -> list[bytes]:
         return self.view.keys(docs)

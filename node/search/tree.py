@@ -6,6 +6,7 @@ fields that a term may be in; None: all.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
@@ -140,3 +141,29 @@ class Optional(Node):
     """Matches everything, and adds the score of its child."""
 
     child: Node
+
+
+def walk(node: Node) -> Iterator[Node]:
+    yield node
+    if isinstance(node, And | Or):
+        for child in node.children:
+            yield from walk(child)
+    elif isinstance(node, Not | Optional | Nearest):
+        yield from walk(node.among if isinstance(node, Nearest) else node.child)
+
+
+def distances_of(root: Node) -> list[bytes]:
+    """The names under which its vector clauses yield distances."""
+    clauses = [node for node in walk(root) if isinstance(node, Nearest | VectorRange)]
+    return [clause.distance_name for clause in clauses if clause.distance_name is not None]
+
+
+def fields_of(root: Node, text_fields: list[bytes]) -> set[bytes]:
+    """The names of the fields that it reads."""
+    names: set[bytes] = set()
+    for node in walk(root):
+        if isinstance(node, Word | Pattern | Fuzzy):
+            names.update(text_fields if node.fields is None else node.fields)
+        elif isinstance(node, Tags | Range | Circle | Shape | Missing | VectorRange | Nearest):
+            names.add(node.field.name)
+    return names

@@ -1,0 +1,70 @@
+"""See documents.pyx."""
+
+from libc.stdint cimport INT64_MAX, int64_t, uint16_t, uint32_t, uint64_t
+
+from node.base.borrowed cimport text_of
+from node.engine.core.buffer cimport Buffer
+from node.engine.core.table cimport Table
+from node.engine.keyspace.database cimport Keyspace
+
+cdef extern from "<stdint.h>":
+    const uint32_t NO_DOC "UINT32_MAX"
+
+
+cdef struct Document:
+    int64_t born, died  # versions of the index; `died` is INT64_MAX while it is current
+    char* record  # has its key, and its number as the value. NULL: the number is free
+    uint64_t fingerprint  # of all that was indexed
+    int64_t expire_at_ms  # of its key; INT64_MAX: never
+    float length, top_frequency  # of its words, by the weights of their fields
+    float score
+    uint16_t slot
+
+
+cdef class Documents:
+    cdef Keyspace db
+    cdef Table table
+    cdef Document* all
+    cdef uint32_t end, capacity  # of `all`
+    cdef Buffer dead, unused  # numbers; `dead` is in the order of their death
+    cdef size_t _closed_at, _key_bytes
+    cdef bint _has_table
+    cdef list _readers  # the version of each view
+    cdef int64_t version, horizon
+    cdef double total_length
+    cdef readonly size_t count, made
+
+    cdef uint32_t find(self, const char* key, size_t size, uint64_t hashed) noexcept
+    cdef uint32_t add(self, const char* key, size_t size, uint64_t hashed) noexcept
+    cdef void remove(self, uint32_t doc, uint64_t hashed) noexcept
+    cdef uint32_t current(self, uint32_t doc) noexcept
+
+
+cdef class View:
+    cdef Documents documents
+    cdef int64_t version, now_ms
+    cdef bytes slots
+    cdef bint sees_all  # no document was dead when it was made
+    cdef double count, mean_length
+
+    cdef const char* stored(self, uint32_t doc) noexcept
+
+
+cdef inline bint is_in_view(View view, uint32_t doc) noexcept:
+    if view.sees_all and view.version == view.documents.version:
+        return True
+    return view.documents.all[doc].born <= view.version < view.documents.all[doc].died
+
+
+cdef inline bint is_in_scope(View view, uint32_t doc) noexcept nogil:
+    cdef const Document* document = &view.documents.all[doc]
+    return document.expire_at_ms > view.now_ms and (view.slots is None or text_of(view.slots)[document.slot])
+
+
+cdef inline bint is_purged(Documents documents, uint32_t doc) noexcept:
+    """Whether the running purge removes it."""
+    return documents.all[doc].died <= documents.horizon
+
+
+cdef inline bint is_current(const Document* document) noexcept:
+    return document.died == INT64_MAX

@@ -1,0 +1,233 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""The matches of a clause: documents with a score each, sorted by their numbers.
+
+A clause is evaluated as a whole, and operators merge these lists. The score may also be a frequency, a
+position, a distance or a field's value. Methods that change the list return it.
+"""
+
+cimport cython
+from libc.math cimport INFINITY, NAN
+from libc.stdlib cimport qsort
+from libc.string cimport memset
+
+from node.engine.core.memory cimport allocate, free
+
+cdef enum:
+    DIGIT_BITS = 8
+    DIGITS = 256
+
+
+cdef struct Run:  # the positions of one word in one document
+    Hit* at
+    Hit* end
+
+
+@cython.final
+cdef class Hits:
+    def __dealloc__(self):
+        free(self.items)
+
+    def __len__(self):
+        return self.count
+
+    def docs(self):
+        cdef size_t at
+        return [self.items[at].doc for at in range(self.count)]
+
+    def scores(self, list docs not None):
+        """None for a document that is not in the list."""
+        cdef size_t at = 0
+        cdef uint32_t doc, last = 0
+        cdef list scores = []
+        for doc in docs:
+            at, last = seek_hit(self, at if doc >= last else 0, doc), doc
+            scores.append(self.items[at].score if at < self.count and self.items[at].doc == doc else None)
+        return scores
+
+    def highest(self):
+        cdef size_t at
+        cdef double highest = -INFINITY
+        for at in range(self.count):
+            highest = max(highest, self.items[at].score)
+        return highest
+
+    def part(self, size_t start, size_t count):
+        cdef size_t at
+        cdef Hits part = Hits()
+        for at in range(start, min(start + count, self.count)):
+            add_hit(part, self.items[at].doc, self.items[at].score)
+        return part
+
+    def extend(self, Hits other not None):
+        """The list is unsorted until `settle` is called."""
+        cdef size_t at
+        for at in range(other.count):
+            add_hit(self, other.items[at].doc, other.items[at].score)
+        return self
+
+    cpdef Hits settle(self, Merging merging):
+        cdef size_t at, kept = 0
+        cdef Hit* last
+        for at in range(1, self.count):
+            if self.items[at].doc < self.items[at - 1].doc:
+                _sort(self)
+                break
+        if merging == KEEP or not self.count:
+            return self
+        for at in range(1, self.count):
+            last = &self.items[kept]
+            if self.items[at].doc != last.doc:
+                kept += 1
+                self.items[kept] = self.items[at]
+            elif merging == SUM:
+                last.score += self.items[at].score
+            elif (self.items[at].score > last.score) == (merging == MAX):
+                last.score = self.items[at].score
+        self.count = kept + 1
+        return self
+
+    def scale(self, double factor):
+        """With 0, even an infinite score becomes 0."""
+        cdef size_t at
+        for at in range(self.count):
+            self.items[at].score = self.items[at].score * factor if factor else 0
+        return self
+
+    def up_to(self, double highest):
+        cdef size_t at
+        cdef size_t kept = 0
+        for at in range(self.count):
+            self.items[kept] = self.items[at]
+            kept += self.items[at].score <= highest
+        self.count = kept
+        return self
+
+    def join(self, Hits other not None, bint keeps_shared, bint keeps_own, bint adds):
+        """Keeps the documents that `other` has too, or those that it lacks, or both. It `adds` its scores."""
+        cdef size_t at, found = 0, kept = 0
+        cdef bint is_shared
+        for at in range(self.count):
+            found = seek_hit(other, found, self.items[at].doc)
+            is_shared = found < other.count and other.items[found].doc == self.items[at].doc
+            self.items[kept] = self.items[at]
+            if is_shared and adds:
+                self.items[kept].score += other.items[found].score
+            kept += keeps_shared if is_shared else keeps_own
+        self.count = kept
+        return self
+
+    def valued(self, Hits values not None):
+        """A copy with the scores of `values`; NaN where that lacks the document."""
+        cdef size_t at
+        cdef Hits hits = Hits()
+        cdef size_t found = 0
+        cdef bint is_shared
+        for at in range(self.count):
+            found = seek_hit(values, found, self.items[at].doc)
+            is_shared = found < values.count and values.items[found].doc == self.items[at].doc
+            add_hit(hits, self.items[at].doc, values.items[found].score if is_shared else NAN)
+        return hits
+
+    def near(self, list words not None, double slop, bint in_order):
+        """Keeps the documents in which at most `slop` other words are between these, given by their positions."""
+        cdef size_t count = len(words), at, word, kept = 0
+        cdef Run* runs = <Run*> allocate(count * sizeof(Run))
+        cdef Hits positions
+        for word in range(count):
+            runs[word].end = (<Hits> words[word]).items
+        for at in range(self.count):
+            for word in range(count):
+                positions = <Hits> words[word]
+                if not _find_run(&runs[word], positions, self.items[at].doc):
+                    break
+            else:
+                self.items[kept] = self.items[at]
+                kept += _are_in_order(runs, count, slop) if in_order else _are_near(runs, count, slop)
+        self.count = kept
+        free(runs)
+        return self
+
+
+def hits_of(list docs not None, double score):
+    cdef Hits hits = Hits()
+    for doc in docs:
+        add_hit(hits, doc, score)
+    return hits.settle(MAX)
+
+
+cdef void _sort(Hits hits) noexcept:
+    """A stable radix sort."""
+    cdef size_t[DIGITS] starts
+    cdef size_t at, total, count = hits.count
+    cdef Hit* items = hits.items
+    cdef Hit* other = <Hit*> allocate(count * sizeof(Hit))
+    cdef uint32_t bits = 0
+    cdef int shift = 0
+    for at in range(count):
+        bits |= items[at].doc
+    while shift < 32 and bits >> shift:
+        memset(starts, 0, sizeof(starts))
+        for at in range(count):
+            starts[items[at].doc >> shift & (DIGITS - 1)] += 1
+        total = 0
+        for at in range(<size_t> DIGITS):
+            starts[at], total = total, total + starts[at]
+        for at in range(count):
+            total = items[at].doc >> shift & (DIGITS - 1)
+            other[starts[total]] = items[at]
+            starts[total] += 1
+        items, other, shift = other, items, shift + DIGIT_BITS
+    free(other)
+    hits.items, hits.capacity = items, count
+
+
+# Positions
+
+
+cdef int _compare_scores(const void* one, const void* other) noexcept nogil:
+    cdef double first = (<const Hit*> one).score, second = (<const Hit*> other).score
+    return (first > second) - (first < second)
+
+
+cdef bint _find_run(Run* run, Hits positions, uint32_t doc) noexcept:
+    """Continues after the previous run, and sorts the new one."""
+    cdef bint is_sorted = True
+    if not positions.count:
+        return False
+    run.at = run.end = positions.items + seek_hit(positions, run.end - positions.items, doc)
+    while run.end < positions.items + positions.count and run.end.doc == doc:
+        is_sorted &= run.end == run.at or (run.end - 1).score <= run.end.score
+        run.end += 1
+    if not is_sorted:
+        qsort(run.at, run.end - run.at, sizeof(Hit), _compare_scores)
+    return run.at < run.end
+
+
+cdef bint _are_in_order(Run* runs, size_t count, double slop) noexcept:
+    cdef size_t word
+    while runs[0].at < runs[0].end:
+        for word in range(1, count):
+            while runs[word].at.score <= runs[word - 1].at.score:
+                runs[word].at += 1
+                if runs[word].at == runs[word].end:
+                    return False
+        if runs[count - 1].at.score - runs[0].at.score - (count - 1) <= slop:
+            return True
+        runs[0].at += 1
+    return False
+
+
+cdef bint _are_near(Run* runs, size_t count, double slop) noexcept:
+    cdef size_t word
+    cdef Run* first
+    cdef double last
+    while True:
+        first, last = runs, runs.at.score
+        for word in range(1, count):
+            first = &runs[word] if runs[word].at.score < first.at.score else first
+            last = max(last, runs[word].at.score)
+        if last - first.at.score - (count - 1) <= slop:
+            return True
+        first.at += 1
+        if first.at == first.end:
+            return False

@@ -1,0 +1,151 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""Reading values from hashes and JSON documents, to index them and to return them. Indexes keep no copies."""
+
+cimport cython
+from libc.stdint cimport uint32_t
+
+from node.engine.core.buffer cimport append, clear, close, reserve
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.numbers cimport write_integer
+from node.engine.hashes.value cimport Cursor, Field, find_field, is_hash, next_field, open_cursor
+from node.engine.json.items cimport IS_BOOLEAN, IS_NULL, IS_STRING, TRUE_TAG, kind_of, text_in
+from node.engine.json.matching cimport BASE_STEPS, match, steps_for
+from node.engine.json.paths cimport NONE, close_path, open_path
+from node.engine.json.piles cimport close_pile
+from node.engine.json.value cimport Route, is_document, root_of
+from node.engine.json.writing cimport Writer, open_writer, write_closing, write_item, write_opening, write_separator
+from node.search.documents cimport View
+
+from node.base.errors import CommandError
+
+cdef enum:
+    TEXT_BYTES_MAX = 1 << 29
+    HEAD_BYTES_MAX = 32
+
+_TOO_COSTLY = b"The JSON path matches too much of a document"
+
+
+cdef Found found_in(Item item) noexcept nogil:
+    cdef Found found = Found(kind_of(item), Span(NULL, 0), item)
+    if found.kind == IS_STRING:
+        found.text = text_in(item)
+    return found
+
+
+cdef bint _keep(void* context, Item item, Route route) noexcept nogil:
+    cdef Found found = found_in(item)
+    append(<Buffer*> context, &found, sizeof(found))
+    return True
+
+
+cdef bytes _json_text(const Found* found, Py_ssize_t count, bint as_array):
+    cdef Py_ssize_t at
+    cdef Writer writer
+    open_writer(&writer, TEXT_BYTES_MAX)
+    if as_array:
+        write_opening(&writer, c"[")
+    for at in range(count):
+        if as_array:
+            write_separator(&writer, at == 0)
+        write_item(&writer, found[at].item)
+    if as_array:
+        write_closing(&writer, c"]", False)
+    try:
+        if writer.has_failed:
+            raise CommandError(_TOO_COSTLY)
+        return writer.text.start[:writer.text.size]
+    finally:
+        close_pile(&writer.text)
+
+
+@cython.final
+cdef class Source:
+    """A field of hashes, or a path in JSON documents. Raises CommandError."""
+
+    def __cinit__(self, bytes identifier not None, bint is_json):
+        self._name = identifier
+        if is_json:
+            self._path = <Path*> allocate(sizeof(Path))
+            if not open_path(self._path, identifier, len(identifier)):
+                raise CommandError(b"Invalid JSONPath '%b'" % identifier[:128])
+
+    def __dealloc__(self):
+        if self._path != NULL:
+            close_path(self._path)
+            free(self._path)
+        close(&self._found)
+
+    cdef Py_ssize_t find(self, const char* record, int64_t now_ms, const Found** found) noexcept:
+        """Returns how many values there are, which are valid until the next call; -1: the path is too costly."""
+        cdef Field field
+        cdef Found value
+        cdef int64_t steps_left
+        clear(&self._found)
+        if self._path != NULL and is_document(record):
+            steps_left = BASE_STEPS + steps_for(root_of(record))
+            if not match(self._path, root_of(record), NONE, &steps_left, _keep, &self._found):
+                return -1
+        elif self._path == NULL and is_hash(record) and find_field(record, self._name, len(self._name), &field):
+            if not 0 < field.expire_at_ms <= now_ms:
+                value = Found(IS_STRING, Span(field.text, field.size), Item(NULL, 0, False))
+                append(&self._found, &value, sizeof(value))
+        found[0] = <const Found*> self._found.start
+        return self._found.size // sizeof(Found)
+
+    cdef bytes text(self, const char* record, int64_t now_ms, bint lists_matches):
+        cdef const Found* found = NULL
+        cdef Py_ssize_t count = 0 if record == NULL else self.find(record, now_ms, &found)
+        if count < 0:
+            raise CommandError(_TOO_COSTLY)
+        if not count or (found.kind == IS_NULL and not lists_matches):
+            return None
+        if lists_matches:
+            return _json_text(found, count, True)
+        if found.kind == IS_STRING:
+            return found.text.start[:found.text.size]
+        if found.kind == IS_BOOLEAN:
+            return b"1" if found.item.tag == TRUE_TAG else b"0"
+        return _json_text(found, 1, False)
+
+    def texts(self, View view not None, list docs not None, bint lists_matches):
+        """Of each document its first value, or None."""
+        return [self.text(view.stored(doc), view.now_ms, lists_matches) for doc in docs]
+
+
+def contents(View view not None, list docs not None, bint lists_matches):
+    cdef list all = [], pairs
+    cdef const char* record
+    cdef Cursor cursor
+    cdef Field field
+    cdef Found root
+    cdef uint32_t doc
+    for doc in docs:
+        record, pairs = view.stored(doc), None
+        if record != NULL and is_hash(record):
+            pairs = []
+            open_cursor(&cursor, record, view.now_ms)
+            while next_field(&cursor, &field):
+                pairs.append(field.name[:field.name_size])
+                pairs.append(field.text[:field.size])
+        elif record != NULL and is_document(record):
+            root = found_in(root_of(record))
+            pairs = [b"$", _json_text(&root, 1, lists_matches)]
+        all.append(pairs)
+    return all
+
+
+def encode_strings(list strings not None):
+    """Consecutive bulk strings, five times as fast as in Python."""
+    cdef Buffer out = Buffer(NULL, 0, 0)
+    cdef bytes string
+    try:
+        reserve(&out, 1024)
+        for string in strings:
+            reserve(&out, HEAD_BYTES_MAX + len(string))[0] = c"$"
+            out.size += 1 + write_integer(out.start + out.size + 1, len(string))
+            append(&out, b"\r\n", 2)
+            append(&out, <const char*> string, len(string))
+            append(&out, b"\r\n", 2)
+        return out.start[:out.size]
+    finally:
+        close(&out)
