@@ -102,6 +102,7 @@ def _add_info(parts: Parts) -> None:
     if parts.proxy is not None:
         info.add("stats", parts.proxy.info())
     info.add("modules", parts.modules.info())
+    info.add("search", If(Of(parts.search, "indexes"), parts.search.info, ()))
     info.add("hotkeys", If(Of(parts.hot_keys, "last"), parts.hot_keys.info, ()))
     info.add("tls", parts.tls.info)
     info.add("keysizes", parts.key_sizes.fields)

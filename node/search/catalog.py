@@ -28,7 +28,7 @@ INDEX, ALIAS, SYNONYM, WORD = b"index", b"alias", b"synonym", b"word"
 _SHAPES = {INDEX: (2, None), ALIAS: (2, 2), SYNONYM: (4, 1), WORD: (3, 0)}  # lengths of key and value
 FORMAT = 1
 BUCKETS = 64
-ENTRIES_MAX = 200_000
+ENTRIES_MAX = 100_000
 DAY_MS = 86_400_000
 REMEMBERED_MS = 30 * DAY_MS
 
@@ -36,11 +36,12 @@ Key = tuple[bytes, ...]
 
 
 class Entry(NamedTuple):
-    """| key                              | value                            |
-    | INDEX, name                      | the arguments of FT.CREATE       |
-    | ALIAS, alias                     | the index's name and identity    |
-    | SYNONYM, identity, term, group   | the index's name                 |
-    | WORD, dictionary, word           |                                  |
+    """One of these keys and values:
+
+    (INDEX, name): the arguments of FT.CREATE
+    (ALIAS, alias): the index's name and identity
+    (SYNONYM, the index's identity, term, group): the index's name
+    (WORD, dictionary, word): nothing
     """
 
     key: Key
@@ -107,6 +108,7 @@ class Catalog:
         self._aliases: dict[bytes, set[bytes]] = {}  # this and the next two by identity
         self._synonyms: dict[bytes, dict[bytes, tuple[bytes, ...]]] = {}
         self._synonym_digests: dict[bytes, int] = {}
+        self._present_count = 0
         self._clock_ms = 0  # no entry has a later time
         self.digests = [0] * BUCKETS
 
@@ -158,8 +160,8 @@ class Catalog:
 
     def check_room(self, entries: Sequence[Entry]) -> None:
         """Raises CommandError."""
-        added = sum(entry.key not in self._entries for entry in entries)
-        if added and len(self._entries) + added > ENTRIES_MAX:
+        added = sum(not entry.is_removed and self.get(*entry.key) is None for entry in entries)
+        if added and self._present_count + added > ENTRIES_MAX:
             raise CommandError(
                 b"Indexes, aliases, synonyms and dictionary words are limited to %d together" % ENTRIES_MAX
             )
@@ -195,11 +197,12 @@ class Catalog:
 
     def clear(self) -> None:
         """Forgets everything, also the removals. Other nodes keep their definitions."""
-        for held in (self._entries, self._hashes, self._aliases, self._synonyms, self._search.dictionaries):
-            held.clear()
-        self.digests, self._synonym_digests, self._clock_ms = [0] * BUCKETS, {}, 0
-        for name in list(self._search.indexes):
-            self._search.drop(name)
+        names: dict[bytes, None] = {}
+        for entry in list(self._entries.values()):
+            self._account(entry, names, is_added=False)
+        for name in names:
+            self._show(name, scans=False)
+        self._clock_ms = 0
 
     # Merging
 
@@ -240,6 +243,7 @@ class Catalog:
         self.digests[hashed % BUCKETS] ^= hashed
         if entry.is_removed:
             return
+        self._present_count += 1 if is_added else -1
         if key[0] == WORD:
             _toggle(self._search.dictionaries, key[1], key[2])
             return

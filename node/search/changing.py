@@ -63,6 +63,8 @@ class Change:
             return self._queries.answer(client, self._argv, partial(_Documents, search, client))
         if client.from_primary:
             return self._replay()
+        if search.exchange().is_in_minority:
+            raise CommandError(b"CLUSTERDOWN Most primaries cannot be reached, so definitions cannot change")
         if client.may_block:
             return self._queries.block(client, self._run_everywhere)
         if self._deletes():
@@ -122,6 +124,7 @@ class Change:
                 raise
             return OK
         self._search.open_catalog().merge(edit.entries)
+        self._client.changed(EventClass.GENERIC, b"", b"")
         return edit.reply
 
     async def _run_everywhere(self) -> bytes:

@@ -70,6 +70,11 @@ class Exchange:
         self._log = log
         self._rounds: dict[int, _Round] = {}
 
+    @property
+    def is_in_minority(self) -> bool:
+        voters = self._cluster.core.state.voters()
+        return 2 * sum(each.unreachable for each in voters) > len(voters)
+
     def apply(self, entries: Sequence[Entry], *, scans: bool = True) -> None:
         """Merges entries here."""
         if entries and (news := self._search.open_catalog().merge(entries, scans=scans)):
@@ -95,13 +100,19 @@ class Exchange:
         self._propagation.propagate(0, [b"FT._MERGE", b""], TO_FILES)
 
     async def round(self, entries: Sequence[Entry] = (), *, scans: bool = True) -> None:
-        """Afterwards this node and each one that has answered in time have what the other had."""
-        peers, number = self._peers(), random.getrandbits(63) + 1
-        awaited, ended = self._rounds[number] = _Round({each.node_id for each in peers}, trio.Event())
+        """Afterwards this node and each one that has answered in time have what the other had.
+
+        Without new entries it asks only primaries. It also waits for first contacts, since a node that has
+        just started or joined needs the answers most.
+        """
+        members = [each for each in self._cluster.core.state.others() if entries or each.is_primary]
+        number, ended = random.getrandbits(63) + 1, trio.Event()
+        awaited = {each.node_id for each in members if _may_answer(each)}
+        self._rounds[number] = _Round(awaited, ended)
         try:
             with trio.move_on_after(WAIT_S_MAX):
-                while peers := [each for each in self._peers() if each.node_id in awaited]:
-                    self._send(peers, 0, number, entries, scans=scans)
+                while members := [each for each in members if each.node_id in awaited and _may_answer(each)]:
+                    self._send([each for each in members if each.run], 0, number, entries, scans=scans)
                     entries = ()
                     with trio.move_on_after(RESEND_S):
                         await ended.wait()
@@ -152,3 +163,7 @@ class Exchange:
     ) -> None:
         payload = _HEAD.pack(step, number, scans, *self._digests()) + (encode(entries) if entries else b"")
         self._cluster.order(lambda core, now_ms: core.send_note(members, payload, now_ms))
+
+
+def _may_answer(member: Member) -> bool:
+    return not member.unreachable and bool(member.run or not member.reached)

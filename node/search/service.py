@@ -16,6 +16,7 @@ from node.config.config import Config
 from node.dispatch.effects import Effects
 from node.dispatch.propagation import PropagationLog
 from node.keyspace.database import Database
+from node.observe.info import Fields
 
 if TYPE_CHECKING:
     from node.search.aggregation.cursors import Cursors
@@ -145,18 +146,33 @@ class Search:
             return
         if self.exchange is not None:
             self.exchange().compare_with_one()
-        elif not self._database.policy.is_replica and StateFlag.PAUSED not in self._state:
+        elif StateFlag.PAUSED not in self._state:
             self._drop_idle(self.catalog)
 
     def _drop_idle(self, catalog: Catalog) -> None:
-        """TEMPORARY indexes. A replica waits for its primary."""
+        """TEMPORARY indexes. A replica cannot tell whether its primary uses them."""
         now_ms = self.now_ms()
         for index in list(self.indexes.values()):
             schema = index.schema
-            if schema.idle_s is not None and now_ms - index.used_ms > 1000 * schema.idle_s:
+            if self._database.policy.is_replica:
+                index.used_ms = now_ms
+            elif schema.idle_s is not None and now_ms - index.used_ms > 1000 * schema.idle_s:
                 catalog.merge([catalog.removed(entry, 0) for entry in catalog.parts_of(schema)])
                 self._database.changes.total += 1
                 self._propagation.propagate(0, [b"FT.DROPINDEX", schema.name])
+
+    def info(self) -> Fields:
+        figures = [index.statistics() for index in self.indexes.values()]
+        sizes = [size for each in figures for name, size in each.items() if name.endswith("_bytes")]
+        return [
+            ("search_number_of_indexes", len(figures)),
+            (
+                "search_number_of_active_indexes_indexing",
+                sum(each["unscanned_slots"] > 0 for each in figures),
+            ),
+            ("search_total_num_docs_in_indexes", sum(each["documents"] for each in figures)),
+            ("search_used_memory_indexes", sum(sizes)),
+        ]
 
     def _follow(self) -> None:
         indexes = self.indexes.values()

@@ -1,0 +1,219 @@
+"""Definitions of indexes reach every node of a cluster."""
+
+from __future__ import annotations
+
+import pytest
+from redis.cluster import RedisCluster
+from redis.commands.search.field import TextField
+
+from migrating import REDIS, VALKEY, attach, form
+from waiting import wait_until
+
+CREATE = ("FT.CREATE", "i", "PREFIX", 1, "{", "SCHEMA", "t", "TEXT")
+KEYS = [b"{a}", b"{b}", b"{c}"]
+MODULE_MESSAGES = 9
+
+
+def fill(client) -> None:
+    assert client.pipeline(*[("HSET", key, "t", "kettle", "n", 1) for key in KEYS]) == [2, 2, 2]
+
+
+def found(client, query="kettle", index="i"):
+    reply = client.ask("FT.SEARCH", index, query, "NOCONTENT", "DIALECT", 2)
+    return sorted(reply[1:]) if isinstance(reply, list) else reply
+
+
+def at_once(client, *request):
+    """In a transaction a node does not ask the others."""
+    return client.pipeline(("MULTI",), request, ("EXEC",))[-1][0]
+
+
+def info(client, name="i") -> dict:
+    reply = client.ask("FT.INFO", name)
+    return dict(zip(reply[::2], reply[1::2], strict=True))
+
+
+def restart(starter, cluster, number: int, *options: str) -> None:
+    old = cluster.nodes[number]
+    options = ("--cluster-enabled", "yes", "--cluster-databases", "4", *options, "--dir", str(old.directory))
+    cluster.nodes[number] = starter.start_ready(
+        *options, "--cluster-unsharded-databases", "yes", port=old.port
+    )
+    cluster.nodes[number].directory = old.directory
+    cluster.admins[number] = cluster.direct(number)
+
+
+def kill(cluster, number: int) -> None:
+    cluster.nodes[number].process.kill()
+    cluster.nodes[number].process.wait()
+
+
+@pytest.mark.parametrize("port", ["direct 0", "connect 2", "connect 3"])
+def test_every_node_has_a_change_when_it_is_confirmed(cluster, port):
+    way, number = port.split()
+    client = getattr(cluster, way)(int(number))
+    fill(cluster.connect(0))
+    changes = [CREATE, ("FT.ALTER", "i", "SCHEMA", "ADD", "n", "NUMERIC"), ("FT.ALIASADD", "other", "i")]
+    changes += [("FT.SYNUPDATE", "i", "g", "kettle", "boiler"), ("FT.DICTADD", "d", "x", "y")]
+    assert client.pipeline(*changes) == [b"OK"] * 4 + [2]
+    for admin in cluster.admins:
+        assert at_once(admin, "FT._LIST") == [b"i"]
+        assert at_once(admin, "FT.DICTDUMP", "d") == [b"x", b"y"]
+        assert found(admin, "boiler @n:[1 1]", "other") == KEYS
+        assert info(admin)[b"num_docs"] == 3
+    assert cluster.admins[1].ask(*CREATE) == "-Index already exists"
+    assert client.ask("FT.DROPINDEX", "other") == b"OK"
+    assert [at_once(admin, "FT._LIST") for admin in cluster.admins] == [[]] * 4
+    assert cluster.connect(0).ask("DBSIZE") == 3
+
+
+def test_the_cluster_client_of_redis_py(cluster):
+    with RedisCluster(host="127.0.0.1", port=cluster.nodes[0].port) as client:
+        for _ in range(2):
+            client.ft("i").create_index([TextField("t")])
+            client.hset("k", "t", "kettle")
+            assert client.ft("i").dict_add("d", "x") == 1
+            client.flushall()
+        assert cluster.admins[3].ask("FT._LIST") == []
+
+
+@pytest.mark.parametrize("number", [0, 3])
+def test_dd_deletes_the_documents_of_all_shards(cluster, number):
+    client = cluster.connect(number)
+    fill(client)
+    assert client.pipeline(("HSET", "other", "t", "x"), CREATE, ("FT.DROPINDEX", "i", "DD")) == [
+        1,
+        b"OK",
+        b"OK",
+    ]
+    assert client.ask("KEYS", "*") == [b"other"]
+    wait_until(
+        lambda: cluster.admins[3].ask("CLUSTER", "COUNTKEYSINSLOT", 7365) == 0, "the replica deletes {c}"
+    )
+
+
+def test_a_transaction_defines_but_does_not_delete(cluster):
+    client = cluster.direct(0)
+    fill(cluster.connect(0))
+    assert at_once(client, *CREATE) == b"OK"
+    assert found(cluster.admins[2]) == KEYS
+    assert "cannot delete" in at_once(client, "FT.DROPINDEX", "i", "DD")
+    assert "not supported in a cluster" in client.ask("FT.CREATE", "j", "TEMPORARY", 9, "SCHEMA", "t", "TEXT")
+
+
+def test_one_of_concurrent_creations_succeeds_and_all_added_fields_stay(cluster):
+    clients = [cluster.direct(number) for number in range(3)]
+    for name in map(str, range(10)):
+        for number, client in enumerate(clients):
+            client.post(("FT.CREATE", name, "SCHEMA", f"first{number}", "TAG"))
+        replies = [client.next() for client in clients]
+        assert sorted(map(str, replies)) == ["-Index already exists"] * 2 + ["b'OK'"]
+        for number, client in enumerate(clients):
+            client.post(("FT.ALTER", name, "SCHEMA", "ADD", f"added{number}", "TAG"))
+        assert [client.next() for client in clients] == [b"OK"] * 3
+        first, *added = [field[1] for field in info(cluster.admins[3], name)[b"attributes"]]
+        assert first == b"first%d" % replies.index(b"OK")
+        assert sorted(added) == [b"added0", b"added1", b"added2"]
+
+
+def test_a_node_that_is_behind_catches_up_for_a_query(start_cluster):
+    cluster = start_cluster()
+    fill(cluster.connect(0))
+    first, behind = cluster.admins[0], cluster.admins[2]
+    changes = (CREATE, "kettle"), (("FT.ALTER", "i", "SCHEMA", "ADD", "n", "NUMERIC"), "@n:[1 1]")
+    for asked in (first, behind):
+        for change, query in (*changes, (("FT.SYNUPDATE", "i", "g", "kettle", "boiler"), "boiler")):
+            assert behind.ask("DEBUG", "DROP-CLUSTER-PACKET-FILTER", MODULE_MESSAGES) == b"OK"
+            assert at_once(first, *change) == b"OK"
+            assert behind.ask("DEBUG", "DROP-CLUSTER-PACKET-FILTER", -1) == b"OK"
+            assert found(asked, query) == KEYS
+        assert first.ask("FT.DROPINDEX", "i") == b"OK"
+
+
+def test_a_node_that_was_down_learns_of_a_creation_and_of_a_drop(start_cluster, starter):
+    cluster = start_cluster("--appendonly", "yes")
+    first = cluster.admins[0]
+    fill(cluster.connect(0))
+    assert first.ask("FT.CREATE", "old", "SCHEMA", "t", "TEXT") == b"OK"
+    kill(cluster, 2)
+    assert first.pipeline(("FT.DROPINDEX", "old"), CREATE) == [b"OK"] * 2
+    restart(starter, cluster, 2, "--appendonly", "yes")
+    wait_until(lambda: at_once(cluster.admins[2], "FT._LIST") == [b"i"], "it learns without being asked")
+    assert first.ask("FT._LIST") == [b"i"]
+    wait_until(lambda: found(first) == KEYS, "the cluster is up")
+
+    wait_until(
+        lambda: cluster.admins[3].info("persistence")["aof_rewrite_in_progress"] == "0", "it has an AOF"
+    )
+    for number in range(4):
+        kill(cluster, number)
+    for number in (2, 3):  # neither has taken the commands
+        restart(starter, cluster, number, "--appendonly", "yes")
+        assert at_once(cluster.admins[number], "FT._LIST") == [b"i"]
+        kill(cluster, number)
+
+
+def test_a_promoted_replica_has_the_index(start_cluster):
+    cluster = start_cluster()
+    fill(cluster.connect(0))
+    assert cluster.admins[1].pipeline(CREATE, ("HSET", "{c}", "n", 2), ("WAIT", 1, 0)) == [b"OK", 0, 1]
+    kill(cluster, 1)
+    assert cluster.admins[3].ask("CLUSTER", "FAILOVER", "TAKEOVER") == b"OK"
+    wait_until(lambda: found(cluster.admins[0]) == KEYS, "the replica serves the slots")
+    assert cluster.admins[3].ask("FT.DROPINDEX", "i") == b"OK"
+    assert at_once(cluster.admins[2], "FT._LIST") == []
+
+
+def test_a_node_without_slots_neither_drops_nor_brings_back_an_index(cluster_node):
+    first, second, spare = (cluster_node() for _ in range(3))
+    form(first, second)
+    assert first.order(*CREATE) == "OK"
+
+    def listed(node) -> list[str]:
+        return node.client.pipeline().execute_command("FT._LIST").execute()[0]
+
+    spare.order("CLUSTER MEET", "127.0.0.1", first.server.port)
+    wait_until(lambda: listed(spare) == ["i"], "a new node learns without being asked")
+    spare.order("FLUSHALL")
+    assert spare.order("FT._LIST") == first.order("FT._LIST") == ["i"]
+    spare.order("CLUSTER RESET", "SOFT")
+    assert listed(spare) == []
+    spare.order("FLUSHALL")
+    spare.order("CLUSTER MEET", "127.0.0.1", first.server.port)
+    wait_until(lambda: listed(spare) == ["i"], "it learns again")
+    assert second.order("FT._LIST") == ["i"]
+
+
+def test_permissions(start_cluster):
+    cluster = start_cluster()
+    fill(cluster.connect(0))
+    for admin in cluster.admins:
+        admin.ask("ACL", "SETUSER", "reader", "on", ">p", "+@search", "+del", "%R~*")
+        admin.ask("ACL", "SETUSER", "narrow", "on", ">p", "+@search", "~{a}*")
+        admin.ask("ACL", "SETUSER", "owner", "on", ">p", "+@search", "+del", "+dbsize", "~{*")
+        assert admin.ask("CONFIG", "SET", "requirepass", "unknown to the other nodes") == b"OK"
+    reader, narrow, owner = (
+        cluster.connect(0, ("AUTH", user, "p")) for user in ("reader", "narrow", "owner")
+    )
+    assert reader.ask(*CREATE) == b"OK"
+    assert found(reader) == KEYS
+    for request in (("FT.INFO", "i"), ("FT.DROPINDEX", "i"), ("FT.ALIASADD", "a", "i")):
+        assert narrow.ask(*request).startswith("-NOPERM")
+    assert reader.ask("FT.DROPINDEX", "i", "DD").startswith("-NOPERM")
+    assert owner.pipeline(("DBSIZE",), ("FT.DROPINDEX", "i", "DD"), ("DBSIZE",)) == [3, b"OK", 0]
+
+
+@pytest.mark.parametrize("peer", [REDIS, VALKEY])
+def test_a_replica_of_another_server_is_sent_nothing_that_it_lacks(cluster_node, peer):
+    first, second = cluster_node("--repl-diskless-sync-delay", "0"), cluster_node()
+    form(first, second)
+    assert first.order(*CREATE) == "OK"
+    replica = cluster_node(server=peer)
+    attach(replica, first)
+    first.client.hset("{b}", "t", "kettle")
+    assert first.order("FT.DROPINDEX", "i", "DD") == "OK"
+    first.client.set("{b}last", "v")
+    assert first.client.wait(1, 60_000) == 1
+    assert replica.client.dbsize() == 1
+    assert replica.client.info("stats")["unexpected_error_replies"] == 0
+    assert "cluster_stats_messages_module_received" not in replica.client.cluster("INFO")
