@@ -21,6 +21,8 @@ from node.client.blocks import Block
 from node.client.client import Client
 from node.client.table import ClientTable
 
+QUERYING = b"query"
+"""The kind of block of a client that waits for a query, which any node can finish."""
 Report = Callable[[BaseException, Client | None], None]
 """Logs and counts an internal error: see node.observe.internal_errors."""
 

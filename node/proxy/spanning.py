@@ -27,7 +27,7 @@ from node.base.errors import CommandError
 from node.base.steps import LateError, Steps, at_once, until
 from node.client.blocks import Block
 from node.client.client import Client
-from node.client.registry import Clients
+from node.client.registry import QUERYING, Clients
 from node.config import table as directives
 from node.config.config import Config
 from node.proxy.query import Definitions, Query, Scope
@@ -41,7 +41,6 @@ T = TypeVar("T")
 Parse = Callable[[list[bytes]], Query]
 
 PART = b"SHOAL-PART"
-BLOCKED_KIND = b"query"
 SLICE_S = 0.001
 CATCH_UPS_MAX, CATCH_UP_PAUSE_S = 8, 0.02
 _OTHER_DEFINITION = b"TRYAGAIN The nodes have different definitions of the index"
@@ -175,7 +174,7 @@ class SpanningQueries:
     def block(self, client: Client, work: Callable[[], Awaitable[bytes]]) -> Block:
         """`work` gives the reply, or raises CommandError."""
         scope = trio.CancelScope()
-        block = Block(BLOCKED_KIND, None, lambda: b"", scope.cancel, may_time_out=False)
+        block = Block(QUERYING, None, lambda: b"", scope.cancel, may_time_out=False)
 
         async def serve() -> None:
             with scope, self._clients.working_for([client]):

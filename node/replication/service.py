@@ -20,7 +20,7 @@ from node.base.faults import Faults
 from node.base.state import ServerState, StateFlag
 from node.base.timers import Timers
 from node.client.client import Client
-from node.client.registry import POSTPONED, Clients
+from node.client.registry import POSTPONED, QUERYING, Clients
 from node.config import table as directives
 from node.config.config import Config
 from node.dispatch.dispatcher import Dispatcher
@@ -440,7 +440,7 @@ class Replication:
     def _end_blocks(self) -> None:
         """Unblocks and closes blocked clients, which would wait for ever on a replica."""
         for client in self._clients:
-            if client.blocked is not None and client.blocked.kind != POSTPONED:
+            if client.blocked is not None and client.blocked.kind not in (POSTPONED, QUERYING):
                 self._clients.redirect(client, UNBLOCKED)
                 if client.proxy is None:
                     client.close_after_reply()
