@@ -4,29 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any
 
 from node.acl.service import Acl
 from node.base.errors import CommandError
 from node.client.blocks import Block
 from node.client.client import Client
 from node.commands.search import query_command
-from node.config import table as directives
-from node.config import without_effect
 from node.config.config import Config
-from node.config.directive import Directive
 from node.proxy.spanning import SpanningQueries
 from node.registry.spec import ADMIN, DENYOOM, READONLY, WRITE, Flag, HandlerT, command
 from node.resp.encode import OK, array, bulk, bulks, simple, status
 from node.search.service import Search
 
-_SETTINGS: dict[bytes, Directive[Any]] = {
-    b"DEFAULT_DIALECT": directives.SEARCH_DEFAULT_DIALECT,
-    b"TIMEOUT": directives.SEARCH_TIMEOUT,
-    b"ON_TIMEOUT": directives.SEARCH_ON_TIMEOUT,
-    b"MAXSEARCHRESULTS": directives.SEARCH_MAX_SEARCH_RESULTS,
-    b"MAXEXPANSIONS": without_effect.SEARCH_MAX_PREFIX_EXPANSIONS,
-    b"MAXPREFIXEXPANSIONS": without_effect.SEARCH_MAX_PREFIX_EXPANSIONS,
+_SETTINGS = {
+    b"DEFAULT_DIALECT": b"search-default-dialect",
+    b"TIMEOUT": b"search-timeout",
+    b"ON_TIMEOUT": b"search-on-timeout",
+    b"MAXSEARCHRESULTS": b"search-max-search-results",
+    b"MAXEXPANSIONS": b"search-max-prefix-expansions",
+    b"MAXPREFIXEXPANSIONS": b"search-max-prefix-expansions",
 }
 
 
@@ -115,7 +111,7 @@ def ft_config(config: Config, client: Client, argv: list[bytes]) -> bytes:
     if (action, len(argv)) == (b"SET", 4):
         if option not in _SETTINGS:
             raise CommandError(b"Invalid option")
-        config.set_many([(_SETTINGS[option].name.encode(), argv[3])], allow_protected=False, is_loading=False)
+        config.set_many([(_SETTINGS[option], argv[3])], allow_protected=False, is_loading=False)
         return OK
     if (action, len(argv)) != (b"GET", 3):
         raise CommandError(b"ERR FT.CONFIG takes GET option, or SET option value")
@@ -123,6 +119,6 @@ def ft_config(config: Config, client: Client, argv: list[bytes]) -> bytes:
         (simple(name), bulk(value))
         for name, directive in _SETTINGS.items()
         if option in (name, b"*")
-        for _, value in config.get([directive.name.encode()])
+        for _, value in config.get([directive])
     ]
     return client.reply.map(pairs) if client.protocol == 3 else array([*map(array, pairs)])

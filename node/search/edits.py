@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from node.base.errors import CommandError
 from node.resp.encode import OK, integer
-from node.search.catalog import ALIAS, INDEX, SYNONYM, WORD, Entry, decode
+from node.search.catalog import ALIAS, INDEX, SYNONYM, WORD, Entry, Key, decode
 from node.search.definitions import arguments_of, parse_definition, with_fields
 from node.search.options import Arguments, shown
 from node.search.schema import Schema
@@ -93,7 +93,7 @@ class Editor:
         return Edit(self._missing(keys, (schema.name,)))
 
     def add_words(self, argv: list[bytes]) -> Edit:
-        dictionary, *words = _names(argv[1:])
+        [dictionary], words = _names(argv[1:2]), _names(argv[2:])
         entries = self._missing([(WORD, dictionary, word) for word in words], ())
         return Edit(entries, integer(len(entries)))
 
@@ -108,7 +108,7 @@ class Editor:
         except ValueError as wrong:
             raise CommandError(b"ERR %b" % str(wrong).encode()) from None
 
-    def _missing(self, keys: list[tuple[bytes, ...]], value: tuple[bytes, ...]) -> list[Entry]:
+    def _missing(self, keys: Sequence[Key], value: tuple[bytes, ...]) -> list[Entry]:
         missing = [key for key in dict.fromkeys(keys) if self._catalog.get(*key) is None]
         return [self._catalog.made(key, value, self._now_ms) for key in missing]
 

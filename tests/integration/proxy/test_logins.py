@@ -65,6 +65,10 @@ def test_clients_and_links_use_tls(starter, free_port, tls_arguments, certificat
         value = b"x" * 3_000_000
         assert wait_until(lambda: client.mset({"a": value, "b": 2}), not_yet=redis.ConnectionError)
         assert [client.get("a"), client.get("b")] == [value, b"2"]
+        assert client.execute_command("FT.CREATE", "i", "SCHEMA", "t", "TEXT") == b"OK"
+        assert [client.hset(key, "t", "x") for key in ("{a}", "{b}")] == [1, 1]
+        assert client.execute_command("FT.DROPINDEX", "i", "DD") == b"OK"
+        assert client.exists("{a}", "{b}") == 0
     links = [line for line in admin.call("CLIENT", "LIST").splitlines() if b"name=shoal-proxy" in line]
     assert links
     assert all(b"laddr=127.0.0.1:%d " % ports[1][0] in line for line in links)
