@@ -34,7 +34,7 @@ cdef class Documents:
     cdef double total_length
     cdef readonly size_t count, made
 
-    cdef uint32_t find(self, const char* key, size_t size, uint64_t hashed) noexcept
+    cdef uint32_t of_key(self, const char* key, size_t size, uint64_t hashed) noexcept
     cdef uint32_t add(self, const char* key, size_t size, uint64_t hashed) noexcept
     cdef void remove(self, uint32_t doc, uint64_t hashed) noexcept
     cdef uint32_t current(self, uint32_t doc) noexcept

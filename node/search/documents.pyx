@@ -42,7 +42,7 @@ cdef class Documents:
         while _close_some(self):
             pass
 
-    cdef uint32_t find(self, const char* key, size_t size, uint64_t hashed) noexcept:
+    cdef uint32_t of_key(self, const char* key, size_t size, uint64_t hashed) noexcept:
         cdef uint64_t* entry = find(&self.table, key, size, hashed)
         cdef uint32_t doc = NO_DOC
         if entry != NULL:
@@ -85,7 +85,7 @@ cdef class Documents:
         cdef const char* record = self.all[doc].record
         if is_current(&self.all[doc]):
             return doc
-        return self.find(key_of(record), key_bytes(record), hash_of(key_of(record), key_bytes(record)))
+        return self.of_key(key_of(record), key_bytes(record), hash_of(key_of(record), key_bytes(record)))
 
     def keys_in(self, bytes slots not None, uint32_t start, uint32_t count):
         """Those of `count` numbers, in the slots whose byte is not 0; None after the last number."""
@@ -192,7 +192,7 @@ cdef class View:
         cdef bytes key
         cdef uint32_t doc
         for key in keys:
-            doc = self.documents.find(key, len(key), hash_of(key, len(key)))
+            doc = self.documents.of_key(key, len(key), hash_of(key, len(key)))
             if doc != NO_DOC:
                 add_hit(hits, doc, 0)
         return hits.settle(MAX)

@@ -1,7 +1,7 @@
 """An index on one node: its structures, and the background work on them.
 
-A *scan* indexes the keys of slots that came or went without a signal for each: at first all of them, later those
-of a file or a migration. A query waits for the scan by doing its steps, so it never sees a part of the keys.
+A *scan* indexes the keys of slots that came or went without a signal for each: at first all of them, later
+those of a file or a migration. A query waits for the scan by doing its steps, so it misses no key.
 """
 
 from __future__ import annotations

@@ -123,7 +123,8 @@ cdef class Column:
         cdef size_t at = 0
         if found.kind == IS_STRING:
             if found.text.size != vectors.blob_bytes:
-                raise CommandError(b"Could not add vector with blob size %d (expected size %d)" % (found.text.size, vectors.blob_bytes))
+                sizes = found.text.size, vectors.blob_bytes
+                raise CommandError(b"Could not add vector with blob size %d (expected size %d)" % sizes)
             vectors.read_blob(found.text.start, vector)
         elif count_in(found.item) != vectors.graph.dimensions:
             raise CommandError(b"Invalid vector length. Expected %d, got %d" % (vectors.graph.dimensions, count_in(found.item)))
@@ -198,7 +199,7 @@ cdef class Indexer:
         cdef uint64_t hashed = hash_of(key, size), fingerprint
         cdef uint64_t* entry = documents.db.entry_of(key, size, documents.db.slot_for(key, size), hashed)
         cdef const char* record = NULL if entry == NULL else record_at(entry)
-        cdef uint32_t old = documents.find(key, size, hashed), doc = old
+        cdef uint32_t old = documents.of_key(key, size, hashed), doc = old
         cdef float score = self._score
         cdef int language = self._language
         cdef Column column

@@ -55,7 +55,7 @@ def similar_terms(terms: Terms, word: bytes, distance: int) -> Steps[list[bytes]
 
 
 class Matcher:
-    """For one query. A method may leave out the matches that are not `among` some hits, which it must not change."""
+    """A method may leave out matches that are not `among` some hits. It must not change those."""
 
     def __init__(self, index: Index, view: View, options: Options, scores: bool) -> None:
         self._index = index
@@ -70,10 +70,10 @@ class Matcher:
         view, options = self._view, self._options
         excluded = view.with_keys(scope.excluded) if scope.excluded else None
         allowed = None if options.in_keys is None else view.with_keys(options.in_keys)
-        filter = root.among if type(root) is tree.Nearest else root
+        clause = root.among if type(root) is tree.Nearest else root
         hits = None
-        if filter is root or type(filter) is not tree.Everything or excluded or allowed is not None:
-            hits = view.restrict((yield from self._match(filter, allowed)))
+        if clause is root or type(clause) is not tree.Everything or excluded or allowed is not None:
+            hits = view.restrict((yield from self._match(clause, allowed)))
             if allowed is not None:
                 hits.join(allowed, True, False, False)
             if excluded:
@@ -155,9 +155,9 @@ class Matcher:
         in_order = self._options.in_order if node.in_order is None else node.in_order
         if hits and (slop is not None or in_order):
             words = []
-            for child in node.children:
-                if leaves := list(_text_leaves(child)):
-                    words.append((yield from self._positions(leaves, hits)))
+            for leaves in filter(None, [list(_text_leaves(child)) for child in node.children]):
+                positions = yield from self._positions(leaves, hits)
+                words.append(positions)
             if len(words) > 1:
                 hits.near(words, math.inf if slop is None else slop, in_order)
         return hits

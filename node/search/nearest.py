@@ -1,7 +1,7 @@
 """KNN and vector ranges on one node. Both return documents with their distances.
 
-An HNSW graph is used only where that should be cheaper than comparing all candidates, which is exact. So a filter
-that few documents pass never loses results.
+An HNSW graph is used only where that should be cheaper than comparing all candidates, which is exact. So a
+filter that few documents pass never loses results.
 """
 
 from __future__ import annotations

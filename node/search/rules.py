@@ -11,7 +11,7 @@ from node.search.selection import KEY
 
 
 class Rules:
-    """No prefix starts with another. `inputs` are the values that `decide` needs; without any it is not asked."""
+    """No prefix starts with another. `decide` takes the values of `inputs`, and is not asked without any."""
 
     def __init__(self, schema: Schema) -> None:
         prefixes: list[bytes] = []

@@ -113,7 +113,7 @@ class SearchQuery:
     # On each node
 
     def part(self, _client: Client, scope: Scope) -> Steps[tuple[int, list[_Row]]]:
-        """The count, and the sorted rows. After KNN all are sent, since any may be among the nearest overall."""
+        """The count, and the sorted rows. After KNN all are sent: any may be among the nearest overall."""
         if self._sort_name is not None:
             yield from self._index.wait_for([self._sort_name])
         scores = b"WITHSCORES" in self._flags or (self._sort_name is None and self._count > 0)

@@ -91,6 +91,7 @@ class Search:
             self.catalog.merge([self.catalog.removed(each, 0) for each in self.catalog.present()])
         elif not client.from_primary:
             self.exchange().remove_all()
+
     @cached_property
     def cursors(self) -> Cursors:
         from node.search.aggregation.cursors import Cursors

@@ -241,7 +241,8 @@ cdef class Terms:
             if number == STEP_TERMS:
                 return found, _name(record)
             if len(wanted) - distance <= <Py_ssize_t> key_bytes(record) <= len(word) + 4 * distance:
-                if distance_within(wanted, key_of(record)[:key_bytes(record)].decode("utf-8", "surrogateescape"), distance) <= distance:
+                term = key_of(record)[:key_bytes(record)].decode("utf-8", "surrogateescape")
+                if distance_within(wanted, term, distance) <= distance:
                     found.append(_name(record))
             move_on(&self._order, &position)
         return found, None

@@ -87,7 +87,8 @@ cdef class Vectors:
     def __cinit__(self, Documents documents not None, options):
         self._documents, self._unclaimed = documents, {}
         self._element, width = _ELEMENTS[options.element]
-        self.blob_bytes, self._is_cosine, self._effort = width * options.dimensions, options.metric == b"COSINE", options.ef_construction
+        self.blob_bytes, self._effort = width * options.dimensions, options.ef_construction
+        self._is_cosine = options.metric == b"COSINE"
         links = options.links if options.algorithm == b"HNSW" else 0
         open_graph(&self.graph, COORDINATES if options.metric == b"L2" else FLOATS, options.dimensions, links)
         self._draft = self.graph

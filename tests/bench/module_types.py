@@ -13,8 +13,10 @@ import json
 import random
 import re
 import statistics
+import struct
 import tempfile
 from collections.abc import Callable, Sequence
+from itertools import accumulate
 from typing import NamedTuple
 
 from bench import Server, encode
@@ -195,6 +197,83 @@ CASES += [
         1000,
         lambda: [_labelled(number) for number in range(5000)],
     ),
+]
+
+
+# Search. The recording does not say how words and vectors were distributed: here by Zipf's law, and normally.
+
+_WORDS = [f"w{rank}x" for rank in range(5000)]
+_ZIPF = list(accumulate(1 / (rank + 1) for rank in range(5000)))
+_TEXT_INDEX = "FT.CREATE i PREFIX 1 d: SCHEMA body TEXT tag TAG n NUMERIC SORTABLE".split()
+
+
+def _text(number: int) -> Request:
+    body = " ".join(_rng.choices(_WORDS, cum_weights=_ZIPF, k=30))
+    return "HSET", f"d:{number}", "body", body, "tag", f"t{number % 100}", "n", _rng.randrange(1000)
+
+
+def _on_texts(name: str, us: float, request: Callable[[int], Request], count: int = 2000) -> Case:
+    return Case(name, Recorded(us), request, count, lambda: [_TEXT_INDEX, *map(_text, range(20_000))])
+
+
+def _blob() -> bytes:
+    return struct.pack("128f", *[_rng.gauss() for _ in range(128)])
+
+
+def _vector(number: int) -> Request:
+    return "HSET", f"d:{number}", "v", _blob(), "tag", f"t{number % 10}"
+
+
+def _vector_cases(algorithm: str, write: Recorded, all_us: float, tenth_us: float) -> list[Case]:
+    create = (
+        f"FT.CREATE i SCHEMA tag TAG v VECTOR {algorithm} 6 TYPE FLOAT32 DIM 128 DISTANCE_METRIC L2".split()
+    )
+    effort = " EF_RUNTIME 50" if algorithm == "HNSW" else ""
+
+    def nearest(suffix: str, us: float, among: str) -> Case:
+        query = "FT.SEARCH", "i", f"{among}=>[KNN 10 @v $q{effort} AS d]", "NOCONTENT", "SORTBY", "d"
+        return Case(
+            f"KNN 10 of 10,000, {algorithm}{effort}{suffix}",
+            Recorded(us),
+            lambda _: (*query, "PARAMS", 2, "q", _blob(), "DIALECT", 2),
+            1000,
+            lambda: [create, *map(_vector, range(10_000))],
+        )
+
+    return [
+        Case(f"HSET 128 floats, {algorithm}", write, _vector, 10_000, _after(create)),
+        nearest("", all_us, "*"),
+        nearest(", a tenth pass", tenth_us, "@tag:{t3}"),
+    ]
+
+
+CASES += [
+    Case("HSET 30 words, tag, number; indexed", Recorded(46.5, 906.18), _text, 20_000, _after(_TEXT_INDEX)),
+    _on_texts("FT.SEARCH a rare word", 97.46, lambda n: ("FT.SEARCH", "i", _WORDS[3000 + n])),
+    _on_texts(
+        "FT.SEARCH two common words",
+        887.63,
+        lambda n: ("FT.SEARCH", "i", f"w{5 + n % 7}x w{12 + n % 9}x"),
+        500,
+    ),
+    _on_texts(
+        "FT.SEARCH a tag (200 hits), sorted",
+        145.43,
+        lambda n: ("FT.SEARCH", "i", f"@tag:{{t{n % 100}}}", "SORTBY", "n"),
+    ),
+    _on_texts(
+        "FT.SEARCH a tag and half the numbers",
+        421.04,
+        lambda n: ("FT.SEARCH", "i", f"@tag:{{t{n % 100}}} @n:[0 499]"),
+    ),
+    _on_texts(
+        "FT.AGGREGATE 20,000 into 100 groups",
+        20551.5,
+        lambda _: "FT.AGGREGATE i * GROUPBY 1 @tag REDUCE COUNT 0 REDUCE AVG 1 @n".split(),
+        100,
+    ),
+    *_vector_cases("FLAT", Recorded(12.78, 1656.31), 377.18, 197.56),
+    *_vector_cases("HNSW", Recorded(277.13, 2002.42), 132.19, 287.04),
 ]
 
 
