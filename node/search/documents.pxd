@@ -10,6 +10,9 @@ from node.engine.keyspace.database cimport Keyspace
 cdef extern from "<stdint.h>":
     const uint32_t NO_DOC "UINT32_MAX"
 
+cdef enum:
+    LOOKED_UP = 16
+
 
 cdef struct Document:
     int64_t born, died  # versions of the index; `died` is INT64_MAX while it is current
@@ -47,7 +50,7 @@ cdef class View:
     cdef bint sees_all  # no document was dead when it was made
     cdef double count, mean_length
 
-    cdef const char* stored(self, uint32_t doc) noexcept
+    cdef int look_up(self, list docs, Py_ssize_t start, const char** records) except -1
 
 
 cdef inline bint is_in_view(View view, uint32_t doc) noexcept:

@@ -11,9 +11,10 @@ from libc.math cimport isnan, log, logb, tanh
 from libc.string cimport memcmp, memcpy, memmove, memset
 
 from node.engine.core.buffer cimport append, close
-from node.engine.core.memory cimport allocate, free, resized
-from node.engine.core.records cimport STRING, free_record, key_bytes, key_of, new_record, record_bytes, value_of
+from node.engine.core.memory cimport allocate, free, prefetch, resized
+from node.engine.core.records cimport STRING, big_value, free_record, is_big, key_bytes, key_of, new_record, record_bytes, value_of
 from node.engine.core.table cimport close_some, find, hash_of, insert, open_table, record_at, table_bytes, take
+from node.engine.request cimport prefetch_records
 from node.search.hits cimport MAX, Hit, Hits, add_hit
 
 cdef enum:
@@ -169,13 +170,29 @@ cdef class View:
         if self.documents is not None:
             self.documents._readers.remove(self.version)
 
-    cdef const char* stored(self, uint32_t doc) noexcept:
-        """The record that its key has in the database now, of any type; NULL if there is none."""
-        cdef const Document* document = &self.documents.all[doc]
-        cdef const char* key = key_of(document.record)
-        cdef size_t size = key_bytes(document.record)
-        cdef uint64_t* entry = self.documents.db.entry_of(key, size, document.slot, hash_of(key, size))
-        return NULL if entry == NULL else record_at(entry)
+    cdef int look_up(self, list docs, Py_ssize_t start, const char** records) except -1:
+        """The records that up to LOOKED_UP keys have now, of any type or NULL; returns how many.
+
+        Together they wait less for memory.
+        """
+        cdef int at, count = min(len(docs) - start, <Py_ssize_t> LOOKED_UP)
+        cdef uint64_t[LOOKED_UP] hashes
+        cdef int[LOOKED_UP] slots
+        cdef uint64_t* entry
+        cdef const Document* document
+        for at in range(count):
+            document = &self.documents.all[<uint32_t> docs[start + at]]
+            records[at], slots[at] = document.record, document.slot
+            prefetch(document.record)
+        for at in range(count):
+            hashes[at] = hash_of(key_of(records[at]), key_bytes(records[at]))
+        prefetch_records(self.documents.db.slots, slots, hashes, count)
+        for at in range(count):
+            entry = self.documents.db.entry_of(key_of(records[at]), key_bytes(records[at]), slots[at], hashes[at])
+            records[at] = NULL if entry == NULL else record_at(entry)
+            if entry != NULL and is_big(records[at]):
+                prefetch(big_value(records[at]))
+        return count
 
     def everything(self):
         """With scores of 1."""
@@ -230,8 +247,9 @@ cdef class View:
         cdef size_t at
         cdef size_t kept = 0
         for at in range(hits.count):
-            hits.items[kept] = hits.items[at]
-            kept += is_in_scope(self, hits.items[at].doc)
+            if is_in_scope(self, hits.items[at].doc):
+                hits.items[kept] = hits.items[at]
+                kept += 1
         hits.count = kept
         return hits
 

@@ -8,13 +8,14 @@ position, a distance or a field's value. Methods that change the list return it.
 cimport cython
 from libc.math cimport INFINITY, NAN
 from libc.stdlib cimport qsort
-from libc.string cimport memset
+from libc.string cimport memmove, memset
 
 from node.engine.core.memory cimport allocate, free
 
 cdef enum:
     DIGIT_BITS = 8
     DIGITS = 256
+    SKIPPED_MIN = 8  # a list that is so many times longer is searched instead of read
 
 
 cdef struct Run:  # the positions of one word in one document
@@ -97,22 +98,34 @@ cdef class Hits:
         cdef size_t at
         cdef size_t kept = 0
         for at in range(self.count):
-            self.items[kept] = self.items[at]
-            kept += self.items[at].score <= highest
+            if self.items[at].score <= highest:
+                self.items[kept] = self.items[at]
+                kept += 1
         self.count = kept
         return self
 
     def join(self, Hits other not None, bint keeps_shared, bint keeps_own, bint adds):
         """Keeps the documents that `other` has too, or those that it lacks, or both. It `adds` its scores."""
-        cdef size_t at, found = 0, kept = 0
-        cdef bint is_shared
-        for at in range(self.count):
-            found = seek_hit(other, found, self.items[at].doc)
-            is_shared = found < other.count and other.items[found].doc == self.items[at].doc
-            self.items[kept] = self.items[at]
-            if is_shared and adds:
-                self.items[kept].score += other.items[found].score
-            kept += keeps_shared if is_shared else keeps_own
+        cdef size_t at = 0, found = 0, kept = 0, count = self.count, others = other.count
+        cdef bint skips = others > SKIPPED_MIN * count, is_shared
+        cdef Hit* items = self.items
+        cdef Hit own, theirs
+        while at < count:  # with few branches on the data, which the processor could not predict
+            if skips:
+                found = seek_hit(other, found, items[at].doc)
+            if found == others:
+                break
+            own, theirs = items[at], other.items[found]
+            is_shared = own.doc == theirs.doc
+            items[kept] = own
+            if is_shared & adds:
+                items[kept].score += theirs.score
+            kept += (is_shared & keeps_shared) | ((own.doc < theirs.doc) & keeps_own)
+            at += own.doc <= theirs.doc
+            found += own.doc >= theirs.doc
+        if keeps_own and at < count:
+            memmove(items + kept, items + at, (count - at) * sizeof(Hit))
+            kept += count - at
         self.count = kept
         return self
 

@@ -106,7 +106,7 @@ class Matcher:
         index, view = self._index, self._view
         match node:
             case tree.Word() | tree.Pattern() | tree.Fuzzy():
-                return (yield from self._text(node))
+                return (yield from self._text(node, among))
             case tree.And():
                 hits = yield from self._all(node, among)
             case tree.Tags():
@@ -220,7 +220,7 @@ class Matcher:
             groups.append((sorted(synonyms), False, node.weight))
         return groups
 
-    def _text(self, node: tree.Word | tree.Pattern | tree.Fuzzy) -> Steps[Hits]:
+    def _text(self, node: tree.Word | tree.Pattern | tree.Fuzzy, among: Hits | None) -> Steps[Hits]:
         """A word's frequency and rarity are those in all fields, even if it must be in some."""
         index, view, work = self._index, self._view, 0
         hits = None
@@ -229,6 +229,8 @@ class Matcher:
             having = len(found)
             if having:
                 self._words += names
+                if among is not None:
+                    found.join(among, True, False, False)
                 if node.fields is not None:
                     placed = index.words.frequencies(view, names, index.weights(node.fields, are_forms))
                     found.join(placed, True, False, False)

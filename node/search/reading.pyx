@@ -2,7 +2,6 @@
 """Reading values from hashes and JSON documents, to index them and to return them. Indexes keep no copies."""
 
 cimport cython
-from libc.stdint cimport uint32_t
 
 from node.engine.core.buffer cimport append, clear, close, reserve
 from node.engine.core.memory cimport allocate, free
@@ -14,7 +13,7 @@ from node.engine.json.paths cimport NONE, close_path, open_path
 from node.engine.json.piles cimport close_pile
 from node.engine.json.value cimport Route, is_document, root_of
 from node.engine.json.writing cimport Writer, open_writer, write_closing, write_item, write_opening, write_separator
-from node.search.documents cimport View
+from node.search.documents cimport LOOKED_UP, View
 
 from node.base.errors import CommandError
 
@@ -109,29 +108,40 @@ cdef class Source:
 
     def texts(self, View view not None, list docs not None, bint lists_matches):
         """Of each document its first value, or None."""
-        return [self.text(view.stored(doc), view.now_ms, lists_matches) for doc in docs]
+        cdef (const char*)[LOOKED_UP] records
+        cdef list texts = []
+        cdef int at
+        while len(texts) < len(docs):
+            for at in range(view.look_up(docs, len(texts), records)):
+                texts.append(self.text(records[at], view.now_ms, lists_matches))
+        return texts
 
 
 def contents(View view not None, list docs not None, bint lists_matches):
-    cdef list all = [], pairs
-    cdef const char* record
+    cdef (const char*)[LOOKED_UP] records
+    cdef list all = []
+    cdef int at
+    while len(all) < len(docs):
+        for at in range(view.look_up(docs, len(all), records)):
+            all.append(None if records[at] == NULL else _content(records[at], view.now_ms, lists_matches))
+    return all
+
+
+cdef list _content(const char* record, int64_t now_ms, bint lists_matches):
+    cdef list pairs = []
     cdef Cursor cursor
     cdef Field field
     cdef Found root
-    cdef uint32_t doc
-    for doc in docs:
-        record, pairs = view.stored(doc), None
-        if record != NULL and is_hash(record):
-            pairs = []
-            open_cursor(&cursor, record, view.now_ms)
-            while next_field(&cursor, &field):
-                pairs.append(field.name[:field.name_size])
-                pairs.append(field.text[:field.size])
-        elif record != NULL and is_document(record):
-            root = found_in(root_of(record))
-            pairs = [b"$", _json_text(&root, 1, lists_matches)]
-        all.append(pairs)
-    return all
+    if is_document(record):
+        root = found_in(root_of(record))
+        return [b"$", _json_text(&root, 1, lists_matches)]
+    if not is_hash(record):
+        return None
+    open_cursor(&cursor, record, now_ms)
+    while next_field(&cursor, &field):
+        pairs.append(field.name[:field.name_size])
+        pairs.append(field.text[:field.size])
+    return pairs
 
 
 def encode_strings(list strings not None):

@@ -197,8 +197,9 @@ cdef class Vectors:
         cdef Hits hits = Hits()
         cdef const char* record
         cdef float distance, least
+        cdef bint is_sparse = 2 * among.count < self.graph.count  # else the processor prefetches better by itself
         for at in range(start, end):
-            if at + AHEAD < end and (record := _first_of(self, among.items[at + AHEAD].doc)) != NULL:
+            if is_sparse and at + AHEAD < end and (record := _first_of(self, among.items[at + AHEAD].doc)) != NULL:
                 _prefetch(&self.graph, _owner(record).position)
             record, least = _first_of(self, among.items[at].doc), INFINITY
             if record == NULL and (record := _first_of(self, self._documents.current(among.items[at].doc))) == NULL:
@@ -217,11 +218,19 @@ cdef class Vectors:
         cdef Hits hits = Hits()
         cdef uint64_t key
         cdef size_t at
-        search_layer(&self.graph, &self._search, &point, descend(&self.graph, &point, 0, self.graph.top, 0), 0, count, &condition)
-        for at in range(self._search.found.count):
-            key = self._search.found.keys[at]
-            if not isnan(distance_in(key)):
-                add_hit(hits, _owner(node_at(&self.graph, position_in(key)).record).doc, distance_in(key))
+        cdef uint32_t start = descend(&self.graph, &point, 0, self.graph.top, 0)
+        cdef const Node* node
+        cdef int attempt
+        for attempt in range(among is not None, 2):  # mostly all documents are in scope, and checking fewer is faster
+            search_layer(&self.graph, &self._search, &point, start, 0, count, &condition if attempt else NULL)
+            hits.count = 0
+            for at in range(self._search.found.count):
+                key = self._search.found.keys[at]
+                node = node_at(&self.graph, position_in(key))
+                if not isnan(distance_in(key)) and _accepts(&filter, node):
+                    add_hit(hits, _owner(node.record).doc, distance_in(key))
+            if hits.count == self._search.found.count:
+                break
         close_search(&self._search)
         return hits.settle(MIN)
 
