@@ -196,15 +196,21 @@ FT.DICTDEL dictionary word...
 FT.DICTDUMP dictionary
 FT.DROP index [KEEPDOCS]
 FT.DROPINDEX index [DD]
+FT.EXPLAIN index query [DIALECT dialect:i]
+FT.EXPLAINCLI index query [DIALECT dialect:i]
 FT.HYBRID index SEARCH query VSIM field vector [argument...]
 FT.INFO index [shards=<ALLSHARDS | SOMESHARDS>]
 FT.PROFILE index kind=<SEARCH | AGGREGATE | HYBRID> [LIMITED] QUERY query
+FT.SEARCH index query [argument...]
+FT.SPELLCHECK index query [DISTANCE distance:i] [terms=(TERMS use=<INCLUDE | EXCLUDE> dictionary)]
+    [DIALECT dialect:i]
 FT.SUGADD key:k string score:d [INCR] [PAYLOAD payload]
 FT.SUGDEL key:k string
 FT.SUGGET key:k prefix [FUZZY] [WITHSCORES] [WITHPAYLOADS] [MAX max:i]
 FT.SUGLEN key:k
 FT.SYNDUMP index
 FT.SYNUPDATE index group [SKIPINITIALSCAN] term...
+FT.TAGVALS index field
 FT._MERGE definitions
 FUNCTION|DELETE library-name
 FUNCTION|FLUSH [flush-type=<ASYNC | SYNC>]
