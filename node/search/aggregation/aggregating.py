@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Any
 
 from node.base.errors import CommandError
@@ -81,7 +80,7 @@ class AggregateQuery(PipelineQuery):
         self._take_options(Arguments(argv, 3))
         self._tree = parse_query(argv[2], self._schema, self._options)
         plan = self._plan = Plan(self._schema, self._options.params)
-        for name in _distance_names(self._tree):
+        for name in tree.distances_of(self._tree):
             plan.define(name, plan.read(name))
         if self._adds_scores:
             plan.define(SCORE, plan.read(SCORE))
@@ -107,7 +106,8 @@ class AggregateQuery(PipelineQuery):
 
     def part(self, _client: Client, scope: Scope) -> Steps[Any]:
         plan = self._plan
-        selection = yield from self._index.select(self._tree, self._options, scope, plan.needs_scores)
+        yield from self._index.wait_for(plan.read_names)
+        selection = yield from self._index.select(self._tree, self._options, scope, SCORE in plan.read_names)
         collector, rows = yield from plan.sections[0].run(plan.tables(selection))
         return self._signed([len(selection), rows, (yield from collector.export(plan.sources))])
 
@@ -131,14 +131,3 @@ class AggregateQuery(PipelineQuery):
             client.user, self._schema.identity, self._paging, client.reply, rows, total, is_partial
         )
         return self._search.cursors.open(cursor)
-
-
-def _distance_names(node: tree.Node) -> Iterator[bytes]:
-    if isinstance(node, tree.Nearest | tree.VectorRange) and node.distance_name is not None:
-        yield node.distance_name
-    match node:
-        case tree.Nearest(among=child) | tree.Optional(child=child):
-            yield from _distance_names(child)
-        case tree.And(children=children) | tree.Or(children=children):
-            for child in children:
-                yield from _distance_names(child)

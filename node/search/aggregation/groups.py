@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import math
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Iterable
-from itertools import product
+from itertools import count, product
 from typing import Any
 
 from node.base.errors import CommandError
@@ -14,9 +14,11 @@ from node.search.aggregation.reducers import Reducer, scalars
 from node.search.aggregation.tables import BATCH, RANK, Table, rank_of
 from node.search.functions import VALUE_BYTES, bytes_of, checked
 
-WAITING_MAX = 8 * BATCH
+WAITING_MAX = 32 * BATCH
+_WAITING_BYTES_MAX = 16 << 20
 GROUPS_OF_ROW_MAX = 1024
 _STEP_GROUPS = 128
+_STEP_WORK, _GROUP_WORK = 2048, 16  # in rows
 
 
 class Groups:
@@ -30,55 +32,70 @@ class Groups:
         self._inputs = {number for reducer in reducers.values() for number in reducer.inputs}
         self._waiting = Table(0)
         self._members: defaultdict[Any, list[int]] = defaultdict(list)  # rows of `_waiting`
-        self._summaries: dict[Any, list[list[Any]]] = {}  # each time, one of each reducer
-        self._size_bytes = 0
+        self._states: dict[Any, list[Any]] = {}  # one for each reducer
+        self._size_bytes = self._waiting_bytes = 0
 
     def add(self, table: Table) -> Steps[None]:
-        for number in (*self._inputs, *(number for number, _ in self._keys)):
-            table[number]
+        columns = []
+        for number, _ in self._keys:
+            columns.append(table[number])
             yield
-        columns = [table[number] for number, _ in self._keys]
+        for number in self._inputs:
+            if table[number] and type(table[number][0]) is not float:  # numbers are small
+                self._waiting_bytes += bytes_of(table[number])
+            yield
         first = self._waiting.rows
         self._waiting.extend(Table(table.rows, [(number, table[number]) for number in self._inputs]))
         keys = (
             columns[0] if len(columns) == 1 else zip(*columns, strict=True) if columns else [()] * table.rows
         )
-        members, row = self._members, first
+        members, rows = self._members, count(first)
         try:
-            for row, key in enumerate(keys, first):
-                members[key].append(row)
+            deque(map(list.append, map(members.__getitem__, keys), rows), maxlen=0)  # a loop that runs in C
         except TypeError:  # a list cannot be a key
-            for at in range(row - first, table.rows):
+            for at in range(next(rows) - first, table.rows):
                 self._add_to_several(first + at, [scalars([column[at]]) or [None] for column in columns])
                 if len(members) > WAITING_MAX:
                     yield from self._summarize()
                 yield
-        if self._waiting.rows >= WAITING_MAX:
+        if self._waiting.rows >= WAITING_MAX or self._waiting_bytes > _WAITING_BYTES_MAX:
             yield from self._summarize()
-            self._waiting = Table(0)
+            self._waiting, self._waiting_bytes = Table(0), 0
 
     def export(self, _unread: Iterable[int]) -> Steps[Any]:
         yield from self._summarize()
-        return [list(self._summaries), list(self._summaries.values())]
+        part = []
+        while self._states:
+            key, states = self._states.popitem()
+            part.append((key, list(map(list, states))))
+            if len(part) % _STEP_GROUPS == 0:
+                yield
+        return part
 
     def merge(self, part: Any) -> Steps[None]:
-        for count, (key, summaries) in enumerate(zip(*part, strict=True), 1):
-            self._store(key if len(self._keys) == 1 else tuple(key), summaries)
-            if count % _STEP_GROUPS == 0:
+        for done, (key, summaries) in enumerate(part, 1):
+            states = self._states_of(key if len(self._keys) == 1 else tuple(key))
+            for reducer, state, summary in zip(self._reducers.values(), states, summaries, strict=True):
+                self._size_bytes = checked(self._size_bytes + reducer.add(state, summary))
+                if len(summary) > _GROUP_WORK:
+                    yield
+            if done % _STEP_GROUPS == 0:
                 yield
 
     def finish(self) -> Steps[list[Table]]:
         yield from self._summarize()
         numbers = [RANK, *(number for _, number in self._keys), *self._reducers]
         tables: list[Table] = []
-        while self._summaries:
+        while self._states:
             rows = []
-            for _ in range(min(len(self._summaries), _STEP_GROUPS)):
-                key, summaries = self._summaries.popitem()
+            for _ in range(min(len(self._states), _STEP_GROUPS)):
+                key, states = self._states.popitem()
                 values = [key] if len(self._keys) == 1 else list(key)
                 row: list[Any] = [rank_of(values), *values]
-                for reducer, own in zip(self._reducers.values(), zip(*summaries, strict=True), strict=True):
-                    row.append((yield from reducer.result(list(own))))
+                for reducer, state in zip(self._reducers.values(), states, strict=True):
+                    row.append((yield from reducer.result(state)))
+                    if len(state) > _GROUP_WORK:
+                        yield
                 rows.append(row)
             tables.append(Table(len(rows), zip(numbers, map(list, zip(*rows, strict=True)), strict=True)))
             yield
@@ -91,24 +108,26 @@ class Groups:
             self._members[key].append(row)
 
     def _summarize(self) -> Steps[None]:
-        work = 0
+        waiting, work = self._waiting, 0
         while self._members:
-            key, rows = self._members.popitem()
-            summaries = []
-            for reducer in self._reducers.values():
-                summaries.append(reducer.summarize(self._waiting, rows))
-                work += len(rows) + 16
-                if work > 2 * BATCH:
-                    work = 0
-                    yield
-            self._store(key, [summaries])
-            work += 16
-            if work > 2 * BATCH:
-                work = 0
+            key, members = self._members.popitem()
+            states = self._states_of(key)
+            for start in range(0, len(members), BATCH):
+                rows = members[start : start + BATCH]
+                for reducer, state in zip(self._reducers.values(), states, strict=True):
+                    self._size_bytes += reducer.add(state, reducer.summarize(waiting, rows))
+                    work += len(rows) + _GROUP_WORK
+                    if work > _STEP_WORK:
+                        checked(self._size_bytes)
+                        work = 0
+                        yield
+            if len(self._members) % _STEP_GROUPS == 0:
+                checked(self._size_bytes)
                 yield
 
-    def _store(self, key: Any, summaries: list[list[Any]]) -> None:
-        stored = self._summaries.setdefault(key, [])
-        added_bytes = bytes_of(summaries) + (0 if stored else bytes_of(key) + VALUE_BYTES)
-        self._size_bytes = checked(self._size_bytes + added_bytes)
-        stored += summaries
+    def _states_of(self, key: Any) -> list[Any]:
+        states = self._states.get(key)
+        if states is None:
+            states = self._states[key] = [reducer.start() for reducer in self._reducers.values()]
+            self._size_bytes += bytes_of(key) + 2 * VALUE_BYTES * (len(states) + 1)
+        return states

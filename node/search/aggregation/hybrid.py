@@ -193,6 +193,7 @@ class HybridQuery(PipelineQuery):
 
     def part(self, _client: Client, scope: Scope) -> Steps[Any]:
         lists = []
+        yield from self._index.wait_for(self._plan.read_names)
         for side, section in enumerate(self._sides):
             selection = yield from self._index.select(self._trees[side], self._options, scope, side == 0)
             collector, _ = yield from section.run(self._plan.tables(selection))

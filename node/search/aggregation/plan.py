@@ -18,7 +18,7 @@ from node.base.errors import CommandError
 from node.base.integers import INT64_MAX
 from node.base.steps import Steps
 from node.search.aggregation.groups import Groups
-from node.search.aggregation.reducers import STATISTICS, Count, Distinct, First, Quantile, Reducer, Statistic
+from node.search.aggregation.reducers import STATISTICS, Count, Distinct, First, Quantile, Reducer
 from node.search.aggregation.stages import Apply, Collector, Layout, Limit, Pack, Sort, Stage
 from node.search.aggregation.tables import DOCUMENT, RANK, Table
 from node.search.expressions import parse_expression
@@ -166,7 +166,8 @@ class Plan:
         self.sections: list[Section] = []
         self.sources: dict[int, Callable[[Selection, list[int]], Column]] = {RANK: Selection.keys}
         self.columns = DOCUMENT + 1
-        self.needs_scores = self.is_arranged = False
+        self.read_names: list[bytes] = []
+        self.is_arranged = False
         self._schema, self._params = schema, params
         self._stages: list[Stage] = []
         self._known: dict[bytes, int] = {}
@@ -176,10 +177,15 @@ class Plan:
         self._has_documents = True
 
     def tables(self, selection: Selection) -> Iterable[Table]:
+        """Without the documents that were removed since they matched."""
+
         def read(number: int, docs: list[int]) -> Column:
             return self.sources[number](selection, docs)
 
-        return (Table(len(docs), [(DOCUMENT, docs)], read) for docs in selection.batches())
+        for docs in selection.batches():
+            if removed := set(selection.view.removed(docs)):
+                docs = [doc for doc in docs if doc not in removed]
+            yield Table(len(docs), [(DOCUMENT, docs)], read)
 
     def layout(self) -> Layout:
         return Layout(dict(self._shown), frozenset(self._optional), self._contents)
@@ -208,7 +214,7 @@ class Plan:
 
     def read(self, name: bytes) -> int:
         """A new column with what `Selection.values` gives."""
-        self.needs_scores |= name == SCORE
+        self.read_names.append(name)
         return self._new_source(lambda selection, docs: selection.values(docs, name))
 
     def apply(self, text: bytes, name: bytes | None) -> None:
@@ -287,7 +293,7 @@ class Plan:
 
     def _reducer(self, function: bytes, args: Arguments) -> Reducer:
         if function in STATISTICS:
-            return Statistic((self._column(args.text(function)),), *STATISTICS[function])
+            return STATISTICS[function]((self._column(args.text(function)),))
         match function:
             case b"COUNT":
                 return Count()

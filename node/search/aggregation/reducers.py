@@ -1,7 +1,7 @@
-"""The reducers of GROUPBY. Each summarizes some rows of a group, and computes its result from all summaries.
+"""The reducers of GROUPBY. Each summarizes some rows of a group, and adds summaries to the group's state.
 
-The result does not depend on how the rows were divided: sums are exact until the end, and lists are sorted.
-Summaries survive msgpack.
+A state, as a list, is a summary too, and survives msgpack. The result does not depend on how the rows were
+divided: sums are exact until the end, and lists are sorted.
 """
 
 from __future__ import annotations
@@ -12,15 +12,14 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from fractions import Fraction
 from itertools import chain
-from operator import itemgetter
 from typing import Any, Protocol
 
 from node.base.steps import Steps
-from node.search.aggregation.tables import Table, ordered, rank_of
-from node.search.functions import Column, Value, is_all, number_of
+from node.search.aggregation.tables import Table, ordered
+from node.search.functions import VALUE_BYTES, Column, Value, bytes_of, number_of
 
 _SPLITTER = 2.0**27 + 1  # Dekker's: the halves of a double have exact products
-_FEW = 4
+_TERMS_MAX = 256
 
 
 class Reducer(Protocol):
@@ -28,9 +27,14 @@ class Reducer(Protocol):
     def inputs(self) -> Sequence[int]:
         """The numbers of the columns that it reads."""
 
-    def summarize(self, table: Table, rows: list[int], /) -> Any: ...
+    def start(self) -> Any: ...
 
-    def result(self, summaries: list[Any]) -> Steps[Value]: ...
+    def summarize(self, table: Table, rows: list[int], /) -> list[Any]: ...
+
+    def add(self, state: Any, summary: list[Any]) -> int:
+        """Returns by about how many bytes the state has grown."""
+
+    def result(self, state: Any) -> Steps[Value]: ...
 
 
 def scalars(values: Iterable[Value]) -> Column:
@@ -46,9 +50,11 @@ def scalars(values: Iterable[Value]) -> Column:
 
 def _numbers(column: Column, rows: list[int]) -> list[float]:
     values = [column[row] for row in rows]
-    if is_all(float, values):
-        return values
-    return [number for number in map(number_of, values) if number is not None]
+    try:
+        sum(values)  # the quickest test that all are numbers
+    except TypeError:
+        return [number for number in map(number_of, values) if number is not None]
+    return values
 
 
 def _total(terms: Iterable[float]) -> float:
@@ -61,8 +67,6 @@ def _total(terms: Iterable[float]) -> float:
 
 def _exact_sum(values: list[float]) -> list[float]:
     """A few numbers that have exactly the same sum."""
-    if len(values) <= _FEW:
-        return values
     negated: list[float] = []
     while rest := _total(chain(values, negated)):
         if not math.isfinite(rest):
@@ -71,68 +75,82 @@ def _exact_sum(values: list[float]) -> list[float]:
     return [-term for term in negated]
 
 
-def _moments(values: list[float]) -> Any:
+def _moments(values: list[float]) -> list[list[float]]:
     squares: list[float] = []
     for value in values:
         high = value * _SPLITTER - (value * _SPLITTER - value)
         low = value - high
         squares += (high * high, 2 * high * low, low * low)
-    return len(values), _exact_sum(values), _exact_sum(squares)
+    return [[len(values)], values, squares]
 
 
-def _average(summaries: list[Any]) -> float:
-    count = sum(count for count, _ in summaries)
-    return _total(term for _, terms in summaries for term in terms) / count if count else math.nan
+def _deviation(*moments: list[float]) -> float:
+    count, total, squares = (sum(map(Fraction, _exact_sum(terms)), Fraction()) for terms in moments)
+    return math.sqrt(max(squares - total * total / count, 0) / (count - 1)) if count > 1 else 0.0
 
 
-def _deviation(summaries: list[Any]) -> float:
-    counts, sums, squares = zip(*summaries, strict=True)
-    if (count := sum(counts)) < 2:
-        return 0.0
-    try:
-        total, of_squares = (sum(map(Fraction, chain(*terms)), Fraction()) for terms in (sums, squares))
-        return math.sqrt(max(of_squares - total * total / count, 0) / (count - 1))
-    except (OverflowError, ValueError):
-        return math.nan
+@dataclass
+class Statistic:
+    """The state is a few lists of numbers: `terms_of` gives them, and `shortened` keeps each one short."""
+
+    inputs: tuple[int]
+    terms_of: Callable[[list[float]], list[list[float]]]
+    shortened: Callable[[list[float]], list[float]]
+    of_terms: Callable[..., float]
+
+    def start(self) -> Any:
+        return self.terms_of([])
+
+    def summarize(self, table: Table, rows: list[int]) -> list[Any]:
+        return self.terms_of(_numbers(table[self.inputs[0]], rows))
+
+    def add(self, state: Any, summary: list[Any]) -> int:
+        before = sum(map(len, state))
+        for terms, more in zip(state, summary, strict=True):
+            terms += more
+            if len(terms) > _TERMS_MAX:
+                terms[:] = self.shortened(terms)
+        return VALUE_BYTES * (sum(map(len, state)) - before)
+
+    def result(self, state: Any) -> Steps[Value]:
+        yield from ()
+        try:
+            number = self.of_terms(*state)
+        except (ArithmeticError, ValueError):  # there were no numbers, or infinite ones
+            return None
+        return None if math.isnan(number) else number
 
 
-def _extreme(best: Callable[..., float]) -> tuple[Callable[..., Any], Callable[..., float]]:
-    return lambda values: values and [best(values)], lambda lists: best(chain(*lists), default=math.nan)
-
-
-STATISTICS: dict[bytes, tuple[Callable[[list[float]], Any], Callable[[list[Any]], float]]] = {
-    b"SUM": (_exact_sum, lambda summaries: _total(chain(*summaries))),
-    b"AVG": (lambda values: (len(values), _exact_sum(values)), _average),
-    b"STDDEV": (_moments, _deviation),
-    b"MIN": _extreme(min),
-    b"MAX": _extreme(max),
+STATISTICS: dict[bytes, Callable[[tuple[int]], Statistic]] = {
+    b"SUM": lambda inputs: Statistic(inputs, lambda values: [values], _exact_sum, _total),
+    b"MIN": lambda inputs: Statistic(inputs, lambda values: [values], lambda terms: [min(terms)], min),
+    b"MAX": lambda inputs: Statistic(inputs, lambda values: [values], lambda terms: [max(terms)], max),
+    b"STDDEV": lambda inputs: Statistic(inputs, _moments, _exact_sum, _deviation),
+    b"AVG": lambda inputs: Statistic(
+        inputs,
+        lambda values: [[len(values)], values],
+        _exact_sum,
+        lambda count, terms: _total(terms) / sum(count),
+    ),
 }
 
 
 class Count:
     inputs = ()
 
-    def summarize(self, _table: Table, rows: list[int]) -> Any:
-        return len(rows)
+    def start(self) -> Any:
+        return [0]
 
-    def result(self, summaries: list[Any]) -> Steps[Value]:
+    def summarize(self, _table: Table, rows: list[int]) -> list[Any]:
+        return [len(rows)]
+
+    def add(self, state: Any, summary: list[Any]) -> int:
+        state[0] += summary[0]
+        return 0
+
+    def result(self, state: Any) -> Steps[Value]:
         yield from ()
-        return float(sum(summaries))
-
-
-@dataclass
-class Statistic:
-    inputs: tuple[int]
-    of_numbers: Callable[[list[float]], Any]
-    of_summaries: Callable[[list[Any]], float]
-
-    def summarize(self, table: Table, rows: list[int]) -> Any:
-        return self.of_numbers(_numbers(table[self.inputs[0]], rows))
-
-    def result(self, summaries: list[Any]) -> Steps[Value]:
-        yield from ()
-        number = self.of_summaries(summaries)
-        return None if math.isnan(number) else number
+        return float(state[0])
 
 
 @dataclass
@@ -142,12 +160,20 @@ class Quantile:
     inputs: tuple[int]
     fraction: float
 
-    def summarize(self, table: Table, rows: list[int]) -> Any:
+    def start(self) -> Any:
+        return []
+
+    def summarize(self, table: Table, rows: list[int]) -> list[Any]:
         return _numbers(table[self.inputs[0]], rows)
 
-    def result(self, summaries: list[Any]) -> Steps[Value]:
-        values: list[float] = yield from ordered(list(chain(*summaries)))
-        return values[max(math.ceil(round(self.fraction * len(values), 6)) - 1, 0)] if values else None
+    def add(self, state: Any, summary: list[Any]) -> int:
+        state += summary
+        return VALUE_BYTES * len(summary)
+
+    def result(self, state: Any) -> Steps[Value]:
+        count = max(math.ceil(round(self.fraction * len(state), 6)), 1)
+        values: list[float] = yield from ordered(state, count)
+        return values[-1] if values else None
 
 
 @dataclass
@@ -155,36 +181,56 @@ class Distinct:
     inputs: tuple[int]
     only_counts: bool
 
-    def summarize(self, table: Table, rows: list[int]) -> Any:
-        return list(set(scalars(map(table[self.inputs[0]].__getitem__, rows))))
+    def start(self) -> Any:
+        return set()
 
-    def result(self, summaries: list[Any]) -> Steps[Value]:
-        distinct: set[Any] = set()
-        for summary in summaries:
-            distinct.update(summary)
-            yield
-        return float(len(distinct)) if self.only_counts else (yield from ordered(list(distinct), rank_of))
+    def summarize(self, table: Table, rows: list[int]) -> list[Any]:
+        return scalars(map(table[self.inputs[0]].__getitem__, rows))
+
+    def add(self, state: Any, summary: list[Any]) -> int:
+        new = set(summary) - state
+        state |= new
+        return bytes_of(list(new)) if new else 0
+
+    def result(self, state: Any) -> Steps[Value]:
+        if self.only_counts:
+            return float(len(state))
+        values: list[Value] = []
+        for kind in (float, bytes):
+            values += yield from ordered([value for value in state if type(value) is kind], len(state))
+        return values
 
 
 @dataclass
 class First:
-    """The values of the first input from `start` to `end`, ranked by the second input, or else at random."""
+    """The values of the first input from `offset` to `end`, ranked by the second input, or else at random."""
 
     inputs: tuple[int, ...]
-    start: int
+    offset: int
     end: int
     is_list: bool = True
 
-    def summarize(self, table: Table, rows: list[int]) -> Any:
+    def start(self) -> Any:
+        return []
+
+    def summarize(self, table: Table, rows: list[int]) -> list[Any]:
         values = table[self.inputs[0]]
         if len(self.inputs) == 1:
-            entries = [(os.urandom(8), values[row]) for row in rows if values[row] is not None]
+            entries = [[os.urandom(16), values[row]] for row in rows if values[row] is not None]
         else:
             ranks = table[self.inputs[1]]
-            entries = [(ranks[row], values[row]) for row in rows]
-        return sorted(entries, key=itemgetter(0))[: self.end]
+            entries = [[ranks[row], values[row]] for row in rows]
+        return sorted(entries)[: self.end]
 
-    def result(self, summaries: list[Any]) -> Steps[Value]:
-        entries = yield from ordered(list(chain(*summaries)), itemgetter(0))
-        values: list[Value] = [value for _, value in entries[self.start : self.end]]
+    def add(self, state: Any, summary: list[Any]) -> int:
+        state += summary
+        grown_bytes = sum(map(bytes_of, summary))
+        if len(state) > 2 * self.end:
+            state.sort()
+            grown_bytes -= sum(map(bytes_of, state[self.end :]))
+            del state[self.end :]
+        return grown_bytes
+
+    def result(self, state: Any) -> Steps[Value]:
+        values: list[Value] = [value for _, value in (yield from ordered(state, self.end))[self.offset :]]
         return values if self.is_list else values[0]

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from itertools import chain
+
 from node.base.steps import Steps
 from node.resp.encode import EMPTY_ARRAY, Encoder, array, integer, simple
 from node.search.aggregation.stages import Layout
 from node.search.aggregation.tables import Table
-from node.search.functions import Value, checked, text_of
+from node.search.functions import Column, Value, checked, text_of
+from node.search.reading import encode_strings
+from node.search.searching import PARTIAL
 
-_STEP_VALUES = 1024
-_PARTIAL = b"Some shards did not answer in time, so the results are partial"
+_STEP_VALUES = 2048
 
 
 class _Writer:
@@ -18,23 +21,31 @@ class _Writer:
         self._values = self._size_bytes = 0
 
     def encoded(self, values: list[Value] | dict[bytes, Value]) -> Steps[bytes]:
-        items: list[Value]
+        items: Column
         if isinstance(values, dict):
-            pieces, items = [self._encoder.map_head(len(values))], [*values, *values]
-            items[::2], items[1::2] = values, values.values()
+            pieces, items = [self._encoder.map_head(len(values))], list(chain(*values.items()))
         else:
             pieces, items = [b"*%d\r\n" % len(values)], values
-        for item in items:
-            if isinstance(item, list | dict):
-                pieces.append((yield from self.encoded(item)))
-                continue
-            piece = self._encoder.optional(text_of(item))
-            pieces.append(piece)
-            self._size_bytes = checked(self._size_bytes + len(piece))
-            self._values += 1
-            if self._values % _STEP_VALUES == 0:
+        for start in range(0, len(items), _STEP_VALUES):
+            some = items[start : start + _STEP_VALUES]
+            texts: Column = [item if type(item) is bytes else text_of(item) for item in some]
+            if None not in texts:
+                pieces.append(self._counted(encode_strings(texts)))
+            else:
+                for item, text in zip(some, texts, strict=True):
+                    if isinstance(item, list | dict):
+                        pieces.append((yield from self.encoded(item)))
+                    else:
+                        pieces.append(self._counted(self._encoder.optional(text)))
+            self._values += len(some) + 8
+            if self._values >= _STEP_VALUES:
+                self._values = 0
                 yield
         return b"".join(pieces)
+
+    def _counted(self, piece: bytes) -> bytes:
+        self._size_bytes = checked(self._size_bytes + len(piece))
+        return piece
 
 
 def encoded_rows(encoder: Encoder, layout: Layout, tables: list[Table]) -> Steps[list[bytes]]:
@@ -49,7 +60,7 @@ def encoded_rows(encoder: Encoder, layout: Layout, tables: list[Table]) -> Steps
 
 
 def warnings(is_partial: bool) -> bytes:
-    return array([simple(_PARTIAL)] if is_partial else [])
+    return array([simple(PARTIAL)] if is_partial else [])
 
 
 def page(encoder: Encoder, rows: list[bytes], total: int, is_partial: bool) -> bytes:

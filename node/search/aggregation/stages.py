@@ -127,7 +127,7 @@ class Limit:
 
     def export(self, unread: Iterable[int]) -> Steps[Any]:
         part, size_bytes = [], 0
-        for table in (yield from self._cut(0)):
+        for table in (yield from self._cut(0, sorts=False)):
             columns = []
             for number in {*table, *unread} - {DOCUMENT}:
                 columns.append((number, table[number]))
@@ -149,12 +149,15 @@ class Limit:
             yield
         self._kept.extend(table)
 
-    def _cut(self, start: int) -> Steps[list[Table]]:
-        """Takes all rows away, and returns the best."""
+    def _cut(self, start: int, *, sorts: bool = True) -> Steps[list[Table]]:
+        """Takes all rows away, and returns the best. Without `sorts`, they may be in any order."""
         kept, self._kept, self._kept_bytes = self._kept, Table(0), 0
         if not kept.rows:
             return []
-        rows = (yield from ordered(range(kept.rows), kept[RANK].__getitem__))[start : self._end]
+        rows = list(range(kept.rows))
+        if sorts or kept.rows > self._end:
+            best = yield from ordered(list(zip(kept[RANK], rows, strict=True)), self._end)
+            rows = [row for _, row in best[start:]]
         tables = []
         for at in range(0, len(rows), BATCH):
             tables.append((yield from kept.picked(rows[at : at + BATCH])))  # noqa: PERF401

@@ -6,18 +6,18 @@ puts the encoded values in front of it. So the order is total, and is the same w
 
 from __future__ import annotations
 
-import heapq
 import struct
 from collections.abc import Callable, Iterable, Sequence
-from itertools import islice
 from typing import Any
 
 from node.base.steps import Steps
 from node.search.functions import Column, Value, bytes_of, checked
+from node.search.ordering import merged
 
 BATCH = 1024
 RANK, DOCUMENT = 0, 1
 
+_UNCOUNTED_COLUMNS = 8  # so few copies of stored values are not worth the time to measure them
 _INVERTED = bytes(reversed(range(256)))
 _pack_double = struct.Struct(">d").pack
 
@@ -38,8 +38,10 @@ class Table(dict[int, Column]):
 
     def __missing__(self, number: int) -> Column:
         assert self.read is not None
-        self.put(number, self.read(number, self[DOCUMENT]))
-        return self[number]
+        column = self[number] = self.read(number, self[DOCUMENT])
+        if len(self) > _UNCOUNTED_COLUMNS:
+            self.put(number, column)
+        return column
 
     def put(self, number: int, column: Column) -> None:
         """Raises CommandError."""
@@ -81,18 +83,10 @@ def ranks_of(column: Column, is_descending: bool) -> list[bytes]:
     return list(map(rank_of, column))
 
 
-def ordered(items: Sequence[Any], key: Callable[[Any], Any] | None = None) -> Steps[list[Any]]:
-    """As `sorted`."""
-    runs = []
-    for start in range(0, len(items), 4 * BATCH):
-        if runs:
-            yield
-        runs.append(sorted(items[start : start + 4 * BATCH], key=key))
-    if len(runs) == 1:
-        return runs[0]
-    result: list[Any] = []
-    merged = heapq.merge(*runs, key=key)
-    while len(result) < len(items):
-        result += islice(merged, BATCH)
+def ordered(items: list[Any], count: int) -> Steps[list[Any]]:
+    """The smallest, sorted."""
+    runs = [sorted(items[: 2 * BATCH])[:count]]
+    for start in range(2 * BATCH, len(items), 2 * BATCH):
         yield
-    return result
+        runs.append(sorted(items[start : start + 2 * BATCH])[:count])
+    return (yield from merged(runs, min(count, len(items))))

@@ -5,9 +5,11 @@ from __future__ import annotations
 import random
 import struct
 
+import pytest
 from redis import Redis
 from redis.cluster import RedisCluster
 from redis.commands.search.aggregation import AggregateRequest
+from redis.commands.search.hybrid_query import HybridQuery, HybridSearchQuery, HybridVsimQuery
 
 SCHEMA = "SCHEMA g TAG n NUMERIC t TEXT v VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC COSINE"
 REDUCERS = (
@@ -69,3 +71,15 @@ def test_the_cluster_client_reads_a_cursor(cluster):
             result = client.ft("j").aggregate(result.cursor)
             rows += result.rows
     assert [key for _, key in rows] == sorted(b"j%d" % number for number in range(200))
+
+
+@pytest.mark.filterwarnings("ignore:.*experimental")
+@pytest.mark.parametrize("protocol", [2, 3])
+def test_the_client_reads_a_hybrid_reply(cluster, protocol):
+    query = HybridQuery(HybridSearchQuery("wine"), HybridVsimQuery("@v", "$q", yield_score_as="near"))
+    with Redis(port=cluster.proxy_ports[0], protocol=protocol) as client:
+        fill(client, f"h{protocol}")
+        reply = client.ft(f"h{protocol}").hybrid_search(query, params_substitution={"q": PARAMS[-1]})
+    rows = reply["results"] if isinstance(reply, dict) else reply.results
+    assert len(rows) == 10
+    assert {name for row in rows for name in row} == {"__key", "__score", "near"}

@@ -18,7 +18,8 @@ SCHEMA = "FT.CREATE i PREFIX 1 d: SCHEMA g TAG h TAG n NUMERIC x NUMERIC t TEXT 
 def small_batches(monkeypatch):
     monkeypatch.setattr(Selection, "batches", partialmethod(Selection.batches, 7))
     monkeypatch.setattr("node.search.aggregation.groups.WAITING_MAX", 40)
-    for module in ("tables", "stages"):
+    monkeypatch.setattr("node.search.aggregation.reducers._TERMS_MAX", 6)
+    for module in ("tables", "stages", "groups"):
         monkeypatch.setattr(f"node.search.aggregation.{module}.BATCH", 5)
 
 
@@ -218,3 +219,17 @@ def test_random_arguments_get_a_reply(client):
         if rng.random() < 0.3:
             words[rng.randrange(len(words))] = rng.choice([*words, "", "-1", "9" * 30])
         assert not client.raw("FT.AGGREGATE", "i", "*", *words).startswith(b"-ERR"), words
+
+
+def test_json_paths_and_vector_distances(client):
+    schema = "$.n AS n NUMERIC $.v AS v VECTOR FLAT 6 TYPE INT8 DIM 1 DISTANCE_METRIC L2"
+    client.call("FT.CREATE", "i", "ON", "JSON", "SCHEMA", *schema.split())
+    for n in range(4):
+        client.call("JSON.SET", f"k{n}", "$", f'{{"n":{n},"v":[{n}],"o":{{"p":"x{n}"}}}}')
+    steps = "LOAD 3 $.o.p AS p FILTER @n!=2 PARAMS 2 q \3 DIALECT 2"
+    assert rows_of(client, steps, "*=>[KNN 3 @v $q AS d]") == [
+        {"d": b"0", "p": b"x3", "n": b"3"},
+        {"d": b"4", "p": b"x1", "n": b"1"},
+    ]
+    assert rows_of(client, "LOAD * LIMIT 0 1") == [{"$": b'{"n":0,"v":[0],"o":{"p":"x0"}}'}]
+    assert "JSONPath" in client.error("FT.AGGREGATE", "i", "@n:[9 9]", "LOAD", 1, "$.[")
