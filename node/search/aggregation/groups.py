@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections import defaultdict, deque
 from collections.abc import Iterable
-from itertools import count, product
+from itertools import count, islice, product
 from typing import Any
 
 from node.base.errors import CommandError
@@ -49,7 +49,7 @@ class Groups:
         keys = (
             columns[0] if len(columns) == 1 else zip(*columns, strict=True) if columns else [()] * table.rows
         )
-        members, rows = self._members, count(first)
+        members, rows, known = self._members, count(first), len(self._members)
         try:
             deque(map(list.append, map(members.__getitem__, keys), rows), maxlen=0)  # a loop that runs in C
         except TypeError:  # a list cannot be a key
@@ -58,6 +58,8 @@ class Groups:
                 if len(members) > WAITING_MAX:
                     yield from self._summarize()
                 yield
+        if len(members) > known:
+            self._waiting_bytes += bytes_of(list(islice(reversed(members), len(members) - known)))
         if self._waiting.rows >= WAITING_MAX or self._waiting_bytes > _WAITING_BYTES_MAX:
             yield from self._summarize()
             self._waiting, self._waiting_bytes = Table(0), 0

@@ -151,7 +151,8 @@ def _alias(args: Arguments) -> bytes | None:
 
 
 def _order(words: list[bytes]) -> Order:
-    args, order = Arguments(words, 0), []
+    args = Arguments(words, 0)
+    order: Order = []
     while args or not order:
         name = args.text(b"SORTBY").removeprefix(b"@")
         order.append((name, not args.skips(b"ASC") and args.skips(b"DESC")))

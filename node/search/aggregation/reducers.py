@@ -86,7 +86,8 @@ def _moments(values: list[float]) -> list[list[float]]:
 
 def _deviation(*moments: list[float]) -> float:
     count, total, squares = (sum(map(Fraction, _exact_sum(terms)), Fraction()) for terms in moments)
-    return math.sqrt(max(squares - total * total / count, 0) / (count - 1)) if count > 1 else 0.0
+    variance = float((squares - total * total / count) / (count - 1)) if count > 1 else 0.0
+    return math.sqrt(max(variance, 0.0))  # the squares of tiny numbers are not exact
 
 
 @dataclass
