@@ -356,10 +356,10 @@ class _Parser:
         while found := _TAG.match(self.text, at):
             word, quoted, wildcards, other, has_more = found.groups()
             if word or quoted:
-                values.append(folded(word or unescaped(quoted[1:-1])))
+                values.append(folded(word or unescaped(quoted[1:-1]).strip()))
             elif other:
                 text, is_pattern = self._tag(other, at)
-                values.append(pattern_of(folded(text), b"*") if is_pattern else folded(text))
+                values.append(pattern_of(folded(text), b"*") if is_pattern else folded(text.strip()))
             else:
                 values.append(pattern_of(folded(self._wildcards(wildcards)), b"*?"))
             at = found.end()
