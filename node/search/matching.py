@@ -14,7 +14,7 @@ from node.search.hits import Hits, Merging, hits_of
 from node.search.languages import stemmer_of
 from node.search.options import Options
 from node.search.selection import Selection
-from node.search.shapes import is_related, parse_geometry
+from node.search.shapes import geometries_in, is_related
 from node.search.terms import Terms
 
 if TYPE_CHECKING:
@@ -189,10 +189,14 @@ class Matcher:
     def _shapes(self, node: tree.Shape, among: Hits | None) -> Steps[Hits]:
         """Shapes have no index."""
         source, found = self._index.sources[node.field.name], []
+        is_json = self._index.schema.is_json
         for doc in self._copy(among).docs():
-            [text] = source.texts(self._view, [doc], False)
-            if text is not None and is_related(parse_geometry(text), node.relation, node.geometry):
-                found.append(doc)
+            [text] = source.texts(self._view, [doc], is_json)
+            for stored in geometries_in(text, is_json) if text else ():
+                yield
+                if (yield from is_related(stored, node.relation, node.geometry)):
+                    found.append(doc)
+                    break
             yield
         return hits_of(found, 0)
 

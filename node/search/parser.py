@@ -39,7 +39,7 @@ from node.search.tree import (
     Word,
 )
 
-QUERY_BYTES_MAX = 1 << 20  # with the parameters that stand for anything but a vector
+QUERY_BYTES_MAX = 1 << 18  # with the parameters that stand for anything but a vector
 CLAUSES_MAX = 16384
 AFFIX_MIN = 2
 

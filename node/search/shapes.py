@@ -6,12 +6,15 @@ boundary. Each piece then lies wholly inside, outside or on the other, so its mi
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import pairwise
 
 from node.base.errors import CommandError
+from node.base.steps import Steps
 from node.search.options import parse_number
 
 RELATIONS = (b"WITHIN", b"CONTAINS", b"INTERSECTS", b"DISJOINT")
@@ -59,13 +62,23 @@ def parse_geometry(wkt: bytes) -> Geometry:
     return Geometry(tuple(edges), (min(xs), min(ys), max(xs), max(ys)))
 
 
-def is_related(stored: Geometry, relation: bytes, given: Geometry) -> bool:
-    """Whether `stored` is WITHIN `given`, CONTAINS it, and so on."""
+def geometries_in(text: bytes, is_json: bool) -> Iterator[Geometry]:
+    """Of a stored value: WKT, or a JSON array of a path's matches. A write may have made it invalid."""
+    matches = json.loads(text.decode("latin-1")) if is_json else [text.decode("latin-1")]
+    for match in matches:
+        for wkt in match if isinstance(match, list) else [match]:
+            if isinstance(wkt, str):
+                with suppress(CommandError):
+                    yield parse_geometry(wkt.encode(errors="replace"))
+
+
+def is_related(stored: Geometry, relation: bytes, given: Geometry) -> Steps[bool]:
+    """Whether `stored` is WITHIN `given`, CONTAINS it, and so on. An edge is a step."""
     if relation == b"WITHIN":
-        return _is_within(stored, given)
+        return (yield from _is_within(stored, given))
     if relation == b"CONTAINS":
-        return _is_within(given, stored)
-    return _intersects(stored, given) == (relation == b"INTERSECTS")
+        return (yield from _is_within(given, stored))
+    return (yield from _intersects(stored, given)) == (relation == b"INTERSECTS")
 
 
 def _invalid(why: bytes) -> CommandError:
@@ -120,36 +133,37 @@ def _straddles(line: Edge, edge: Edge) -> int:
     return 0 if start == 0 or end == 0 else 1 if (start > 0) == (end > 0) else -1
 
 
-def _intersects(one: Geometry, other: Geometry) -> bool:
+def _intersects(one: Geometry, other: Geometry) -> Steps[bool]:
     if any(one.box[axis] > other.box[axis + 2] or other.box[axis] > one.box[axis + 2] for axis in (0, 1)):
         return False
-    return (
-        _place(*one.edges[0][:2], other) != _OUTSIDE
-        or _place(*other.edges[0][:2], one) != _OUTSIDE
-        or any(
-            _meets(edge, near) for edge in _edges_near(one, other.box) for near in _edges_near(other, edge)
-        )
-    )
+    for edge in _edges_near(one, other.box):
+        if any(_meets(edge, near) for near in _edges_near(other, edge)):
+            return True
+        yield
+    return _place(*one.edges[0][:2], other) != _OUTSIDE or _place(*other.edges[0][:2], one) != _OUTSIDE
 
 
-def _is_within(inner: Geometry, outer: Geometry) -> bool:
+def _is_within(inner: Geometry, outer: Geometry) -> Steps[bool]:
     if any(inner.box[axis] < outer.box[axis] or inner.box[axis + 2] > outer.box[axis + 2] for axis in (0, 1)):
         return False
     if len(inner.edges) == 1:
         return _place(*inner.box[:2], outer) != _OUTSIDE
-    return _OUTSIDE not in _places(inner, outer) and _INSIDE not in _places(outer, inner)
+    for places, excluded in ((_places(inner, outer), _OUTSIDE), (_places(outer, inner), _INSIDE)):
+        for place in places:
+            if place == excluded:
+                return False
+            yield
+    return True
 
 
 def _places(shape: Geometry, other: Geometry) -> Iterator[int]:
     """Where the pieces of a polygon's boundary lie. A crossing gives both _INSIDE and _OUTSIDE."""
-    free_end = None  # of the last edge, if that did not touch `other`
     for edge in shape.edges:
         met = [near for near in _edges_near(other, edge) if _meets(edge, near)]
         if any(_straddles(edge, near) and _straddles(near, edge) for near in met):
             yield from (_INSIDE, _OUTSIDE)
-        elif met or edge[:2] != free_end:
+        else:
             yield from _places_of_pieces(edge, met, other)
-        free_end = None if met else edge[2:]
 
 
 def _places_of_pieces(edge: Edge, met: list[Edge], other: Geometry) -> Iterator[int]:
@@ -162,5 +176,7 @@ def _places_of_pieces(edge: Edge, met: list[Edge], other: Geometry) -> Iterator[
         ]
         if not shared:
             yield _place((start[0] + end[0]) / 2, (start[1] + end[1]) / 2, other)
-        elif (shared[0][:2] < shared[0][2:]) != (edge[:2] < edge[2:]):
+        elif (shared[0][:2] < shared[0][2:]) == (edge[:2] < edge[2:]):
+            yield _ON
+        else:
             yield _OUTSIDE  # the interiors are on opposite sides, as when a polygon fills a hole

@@ -46,10 +46,10 @@ class TagValuesQuery(_TermsQuery):
         if field is None or field.kind is not Kind.TAG:
             raise CommandError(b"No such field" if field is None else b"Not a tag field")
 
-    def part(self, client: Client, scope: Scope) -> Steps[list[bytes]]:  # noqa: ARG002
+    def part(self, _client: Client, scope: Scope) -> Steps[list[bytes]]:
         return sorted((yield from self._index.tag_values(self._name, scope)))
 
-    def reply(self, client: Client, parts: list[list[bytes]], is_partial: bool) -> Steps[bytes]:  # noqa: ARG002
+    def reply(self, client: Client, parts: list[list[bytes]], _is_partial: bool) -> Steps[bytes]:
         distinct = (value for value, _ in groupby(merge(*parts)))
         values: list[bytes] = []
         while batch := list(islice(distinct, _TERMS_PER_STEP)):
@@ -81,7 +81,7 @@ class SpellCheckQuery(_TermsQuery):
                 raise args.unknown()
         self._words = list(dict.fromkeys(_words(parse_query(argv[2], self._index.schema, self._options))))
 
-    def part(self, client: Client, scope: Scope) -> Steps[Any]:  # noqa: ARG002
+    def part(self, _client: Client, scope: Scope) -> Steps[Any]:
         documents = len((yield from self._index.select(tree.Everything(), self._options, scope, False)))
         similar = []
         for word in self._words:
@@ -93,7 +93,7 @@ class SpellCheckQuery(_TermsQuery):
             yield
         return documents, similar
 
-    def reply(self, client: Client, parts: list[Any], is_partial: bool) -> Steps[bytes]:  # noqa: ARG002
+    def reply(self, client: Client, parts: list[Any], _is_partial: bool) -> Steps[bytes]:
         documents = max(1, sum(count for count, _ in parts))
         enc, entries = client.reply, []
         for at, word in enumerate(self._words):

@@ -40,7 +40,9 @@ def test_summaries(options: str, text: str, expected: str) -> None:
     assert applied(options, text) == expected
 
 
-@pytest.mark.parametrize("options", ["HIGHLIGHT TAGS [", "SUMMARIZE LEN 0", "SUMMARIZE SEPARATOR " + "x" * 257])
+@pytest.mark.parametrize(
+    "options", ["HIGHLIGHT TAGS [", "SUMMARIZE LEN 0", "SUMMARIZE SEPARATOR " + "x" * 257]
+)
 def test_bad_arguments(options: str) -> None:
     with pytest.raises(CommandError, match="Bad arguments"):
         applied(options, "")

@@ -61,7 +61,10 @@ def parsed(text: str | bytes, options: str = "DIALECT 2") -> tree.Node:
         (r"w'X\?[?*'", Pattern(b"x?[", rb"x\?\[?*")),
         ("%%xy%%", tree.Fuzzy(b"xy", 2)),
         ("(x y) => { $weight: 0.5; $slop: $k; $inorder: true; }", And([X, Y], 3, True, weight=0.5)),
-        (r"@g:{ A b |the| x\@y\.z\-1\  | 'q|r' | -1.5}", Tags(TAG, [b"a b", b"the", b"x@y.z-1", b"q|r", b"-1.5"])),
+        (
+            r"@g:{ A b |the| x\@y\.z\-1\  | 'q|r' | -1.5}",
+            Tags(TAG, [b"a b", b"the", b"x@y.z-1", b"q|r", b"-1.5"]),
+        ),
         (r'@e:{Ab|""|a\*|*B?}', Tags(EXACT, [b"Ab", b"", b"a*", Pattern(b"", rb"*B\?")])),
         ("@n:[(1e-3, +inf]", Range(NUMBER, 0.001, math.inf, True)),
         ("@n:[$m (-$m]", Range(NUMBER, -2, 2, False, True)),
@@ -69,9 +72,12 @@ def parsed(text: str | bytes, options: str = "DIALECT 2") -> tree.Node:
         ("@n!=$k", Not(Range(NUMBER, 3, 3))),
         (r"@\$\.a:[1]", Range(DOTTED, 1, 1)),
         ("-ismissing(@e)", Not(tree.Missing(EXACT))),
-        ("@v:[VECTOR_RANGE $k $q]=>{$EPSILON: 0.5; $YIELD_DISTANCE_AS: d}", tree.VectorRange(GRAPH, b"1234", 3, 0.5, b"d")),
+        (
+            "@v:[VECTOR_RANGE $k $q]=>{$EPSILON: 0.5; $YIELD_DISTANCE_AS: d}",
+            tree.VectorRange(GRAPH, b"1234", 3, 0.5, b"d"),
+        ),
     ],
-)  # fmt: skip
+)
 def test_clauses(text: str, expected: tree.Node) -> None:
     assert parsed(text) == expected
 
@@ -113,7 +119,7 @@ def test_a_parameter_is_never_syntax() -> None:
     [
         "x=>[KNN 3 @v $q EF_RUNTIME 3 HYBRID_POLICY ADHOC_BF AS d]",
         "(x) => [knn $k @v $q as d hybrid_policy adhoc_bf batch_size 5 ef_runtime $k]",
-        "x=>[KNN 3 @v $q]=>{$EF_RUNTIME: $k; $HYBRID_POLICY: ADHOC_BF; $SHARD_K_RATIO: 0.5; $YIELD_DISTANCE_AS: d}",
+        "x=>[KNN 3 @v $q]=>{$EF_RUNTIME:$k;$HYBRID_POLICY:ADHOC_BF;$SHARD_K_RATIO:1;$YIELD_DISTANCE_AS:d}",
     ],
 )
 def test_spellings_of_knn(text: str) -> None:
@@ -122,7 +128,9 @@ def test_spellings_of_knn(text: str) -> None:
 
 def test_queries_of_valkeys_clients_need_no_dialect() -> None:
     among = And([Tags(TAG, [b"a-1"]), Tags(TAG, [b"b-c"])])
-    assert parsed("@g:{a-1} @g:{b-c} =>[KNN 3 @v $q]", "") == tree.Nearest(among, GRAPH, b"1234", 3, b"__v_score")
+    assert parsed("@g:{a-1} @g:{b-c} =>[KNN 3 @v $q]", "") == tree.Nearest(
+        among, GRAPH, b"1234", 3, b"__v_score"
+    )
 
 
 @pytest.mark.parametrize(
@@ -148,7 +156,7 @@ def test_queries_of_valkeys_clients_need_no_dialect() -> None:
         ('@g:{""}', "INDEXEMPTY"),
         ('@u:""', "INDEXEMPTY"),
         pytest.param("(" * 10**5, "nested too deeply", id="parentheses"),
-        pytest.param("-~@t:" * 10**5, "nested too deeply", id="operators"),
+        pytest.param("-~@t:" * 10**4, "nested too deeply", id="operators"),
         pytest.param("x " * (CLAUSES_MAX + 1), "too many clauses", id="words"),
         pytest.param("@g:{" + "x|" * CLAUSES_MAX + "x}", "too many clauses", id="tags"),
         pytest.param("x" * (QUERY_BYTES_MAX + 1), "too long", id="text"),
@@ -161,9 +169,11 @@ def test_errors(text: str, error: str) -> None:
 
 
 PIECES = [
-    *b"""x the y* *yz %x% w'x?' "x 'x ( ) | - ~ * @t: @t|u: @g:{ @e:{ @n:[ @at:[ @v:[ @s:[ @n>= @nope: { } [ ] => =>[
-    =>{ KNN VECTOR_RANGE WITHIN AS @v $q $k $p $s $nope $weight: $slop: ; 1 -1 1e999 inf km ismissing(@e) \\ \\\\ " '
-    $ @ % , @g:{x} @n:[1,2] =>[KNN,1,@v,$q] =>{$weight:2} @s:[WITHIN,$s] @at:[1,2,3,m] @v:[VECTOR_RANGE,1,$q]
+    *b"""
+    x the y* *yz %x% w'x?' "x 'x ( ) | - ~ * @t: @t|u: @g:{ @e:{ @n:[ @at:[ @v:[ @s:[ @n>= @nope: { } [ ] =>
+    =>[ =>{ KNN VECTOR_RANGE WITHIN AS @v $q $k $p $s $nope $weight: $slop: ; 1 -1 1e999 inf km
+    ismissing(@e) \\ \\\\ " ' $ @ % , @g:{x} @n:[1,2] =>[KNN,1,@v,$q] =>{$weight:2} @s:[WITHIN,$s]
+    @at:[1,2,3,m] @v:[VECTOR_RANGE,1,$q]
     """.split(),
     *(b" ", b" ", b"\0", b"\xff", b"\xc3", b"\n"),
 ]

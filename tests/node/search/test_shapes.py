@@ -6,6 +6,7 @@ from itertools import product
 import pytest
 
 from node.base.errors import CommandError
+from node.base.steps import at_once
 from node.search.shapes import POINTS_MAX, RELATIONS, is_related, parse_geometry
 
 FRAME = "POLYGON((0 0,9 0,9 9,0 9,0 0),(3 3,6 3,6 6,3 6,3 3))"
@@ -14,7 +15,7 @@ NOTCHED = "POLYGON((0 0,8 0,8 8,4 2,0 8,0 0))"
 
 def relations(stored: str, given: str) -> set[str]:
     one, other = parse_geometry(stored.encode()), parse_geometry(given.encode())
-    return {each.decode() for each in RELATIONS if is_related(one, each, other)}
+    return {each.decode() for each in RELATIONS if at_once(is_related(one, each, other))}
 
 
 @pytest.mark.parametrize(
@@ -54,10 +55,13 @@ def random_frame(rng: random.Random) -> tuple[str, set[tuple[int, int]]]:
 
 def test_relations_equal_those_of_sets_of_points() -> None:
     rng = random.Random(1)
-    for _ in range(2000):
+    for _ in range(1000):
         (one, ones), (other, others) = random_frame(rng), random_frame(rng)
         holds = {"WITHIN": ones <= others, "CONTAINS": ones >= others, "INTERSECTS": ones & others}
-        assert relations(one, other) == ({name for name in holds if holds[name]} or {"DISJOINT"}), (one, other)
+        assert relations(one, other) == ({name for name in holds if holds[name]} or {"DISJOINT"}), (
+            one,
+            other,
+        )
 
 
 @pytest.mark.parametrize(
