@@ -12,11 +12,13 @@ from node.registry.spec import READONLY, Flag, HandlerT, command
 from node.search.service import Search
 
 
-def query_command(name: bytes, *, arity: int, since: str, complexity: str) -> Callable[[HandlerT], HandlerT]:
+def query_command(
+    name: bytes, *categories: str, arity: int, since: str, complexity: str
+) -> Callable[[HandlerT], HandlerT]:
     """Declares a command that reads the documents of the whole cluster."""
     return command(
         name, arity=arity, group="module", since=since, flags=READONLY | Flag.MODULE, complexity=complexity,
-        categories=["search"], needs=(SpanningQueries, Search), waits=True,
+        categories=["search", *categories], needs=(SpanningQueries, Search), waits=True,
     )  # fmt: skip
 
 

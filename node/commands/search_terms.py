@@ -44,7 +44,7 @@ def ft_spellcheck(
     return queries.answer(client, argv, partial(SpellCheckQuery, search, client))
 
 
-@query_command(b"FT.TAGVALS", arity=-3, since="1.0.0", complexity="O(N), N: values of the field")
+@query_command(b"FT.TAGVALS", "dangerous", arity=-3, since="1.0.0", complexity="O(N), N: values")
 def ft_tagvals(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the distinct values of a TAG field."""
     from node.search.spelling import TagValuesQuery

@@ -210,7 +210,7 @@ FT.SUGGET key:k prefix [FUZZY] [WITHSCORES] [WITHPAYLOADS] [MAX max:i]
 FT.SUGLEN key:k
 FT.SYNDUMP index
 FT.SYNUPDATE index group [SKIPINITIALSCAN] term...
-FT.TAGVALS index field
+FT.TAGVALS index field [TIMEOUT timeout:i]
 FT._MERGE definitions
 FUNCTION|DELETE library-name
 FUNCTION|FLUSH [flush-type=<ASYNC | SYNC>]

@@ -41,7 +41,11 @@ class _TermsQuery:
 class TagValuesQuery(_TermsQuery):
     def __init__(self, search: Search, client: Client, argv: list[bytes]) -> None:
         super().__init__(search, client, argv)
-        self._name = argv[2]
+        self._name, args = argv[2], Arguments(argv, 3)
+        while args:
+            if args.keyword() != b"TIMEOUT":
+                raise args.unknown()
+            self._options.take(b"TIMEOUT", args)
         field = self._index.schema.by_name.get(self._name)
         if field is None or field.kind is not Kind.TAG:
             raise CommandError(b"No such field" if field is None else b"Not a tag field")
