@@ -59,6 +59,7 @@ class Shard(NamedTuple):
 
     core: Core
     config: Config
+    indexed: Callable[[], Steps[None]]
 
     def encoded_part(self, query: Query, client: Client, wanted: bytes, deadline_s: float) -> Steps[bytes]:
         part = yield from self.part(query, client, _decoded(wanted), deadline_s)
@@ -80,6 +81,7 @@ class Shard(NamedTuple):
                         part: Part = done.value
                         return part
                     yield
+        yield from until(self.indexed(), deadline_s)
         return at_once(until(self._part(query, client, wanted), deadline_s))
 
     def _owned(self) -> SlotSet | None:

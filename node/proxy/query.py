@@ -50,5 +50,8 @@ class Definitions(Protocol):
     def version_for(self, argv: list[bytes]) -> bytes | None:
         """Of those that a request uses; None if it uses none."""
 
+    def indexed(self, argv: list[bytes]) -> Steps[None]:
+        """Until the request need not wait for keys to be indexed."""
+
     async def catch_up(self) -> None:
         """Makes the copies equal."""

@@ -93,7 +93,10 @@ class SpanningQueries:
             wanted, version, argv = argv[2], argv[3], [argv[0], *argv[4:]]
             if version != (self._definitions.version_for(argv) or b""):
                 raise CommandError(_OTHER_DEFINITION)
-            query, shard = parse(argv), parts.Shard(self._core, self._config)
+            query, shard = (
+                parse(argv),
+                parts.Shard(self._core, self._config, partial(self._definitions.indexed, argv)),
+            )
             return self.answer_here(client, shard.encoded_part(query, client, wanted, _deadline_s(query)))
         if not client.may_block:
             parse(argv)
@@ -124,7 +127,7 @@ class SpanningQueries:
             raise CommandError(parts.INCOMPLETE)
         deadline_s, proxy = _deadline_s(query), self._proxy(self._nursery)
         request = [argv[0], PART, self._definitions.version_for(argv) or b"", *argv[1:]]
-        shard = parts.Shard(self._core, self._config)
+        shard = parts.Shard(self._core, self._config, partial(self._definitions.indexed, argv))
         gathering = parts.Gathering(proxy, shard, self._finish, client, query, request)
         wait_s = self._config[directives.CLUSTER_PROXY_TIMEOUT] / 1000
         found, is_partial = await gathering.gather(wait_s, deadline_s)

@@ -114,7 +114,7 @@ class Index:
             yield
 
     def tag_values(self, name: bytes, scope: Scope) -> Steps[list[bytes]]:
-        yield from self._scanned()
+        yield from self.scanned()
         view, tags, used = self._view(scope), self.tags[name], []
         for number, tag in enumerate((yield from matching_terms(tags, b"", b"*")), 1):
             if tags.is_used(view, tag):
@@ -125,7 +125,7 @@ class Index:
 
     def similar_terms(self, word: bytes, distance: int, scope: Scope) -> Steps[dict[bytes, int]]:
         """The words within an edit distance, each with the number of documents that have it."""
-        yield from self._scanned()
+        yield from self.scanned()
         view, counts = self._view(scope), {}
         excluded = view.with_keys(scope.excluded)
         for term in (yield from similar_terms(self.words, word, distance)) if distance else [word]:
@@ -136,7 +136,7 @@ class Index:
         return counts
 
     def keys(self) -> list[bytes]:
-        at_once(self._scanned())
+        at_once(self.scanned())
         return self.documents.keys_in(_ALL_SLOTS, 0, 1 << 31) or []
 
     def weights(self, names: frozenset[bytes] | None, for_stems: bool) -> bytes:
@@ -145,12 +145,12 @@ class Index:
         if weights is None:
             if len(self._weights) == _WEIGHTS_MAX:
                 self._weights.clear()
-            numbers = [
+            numbers: list[float] = [
                 -1 if (names is not None and field.name not in names) or (for_stems and not field.is_stemmed)
                 else 1 if for_stems else field.weight
                 for field in self._text_fields
             ]  # fmt: skip
-            padding = [-1] * (TEXT_FIELDS_MAX - len(numbers))  # for fields that are added during a query
+            padding = [-1.0] * (TEXT_FIELDS_MAX - len(numbers))  # for fields that are added during a query
             weights = self._weights[names, for_stems] = array("d", numbers + padding).tobytes()
         return weights
 
@@ -210,7 +210,8 @@ class Index:
         """One step."""
         if self.is_dropped:
             self._scan = self._upkeep = None
-            stores = (*self._terms(), *self.numbers.values(), *self.vectors.values(), self.documents)
+            stores: list[Terms | Numbers | Vectors | Documents] = [*self._terms(), *self.numbers.values()]
+            stores += [*self.vectors.values(), self.documents]
             self.is_closed = not any(store.close_some() for store in stores)
         elif self._unscanned or self._scan:
             self._scan_some()
@@ -222,7 +223,7 @@ class Index:
     def _terms(self) -> list[Terms]:
         return [self.words, self.missing, *self.tags.values()]
 
-    def _scanned(self) -> Steps[None]:
+    def scanned(self) -> Steps[None]:
         while self._lacks_keys or self._added:
             self._scan_some()
             yield

@@ -11,6 +11,7 @@ cimport cython
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.string cimport memchr
 
+from node.base.atomics cimport peek_int64
 from node.base.clock cimport Clock, now_ns
 from node.engine.core.buffer cimport Buffer, append, clear, close, reserve
 from node.engine.core.doubles cimport parse_double
@@ -225,7 +226,7 @@ cdef class Indexer:
     cdef bint _read(self, bytes key, const char* record, float* score, int* language) except -1:
         """False if the key is not to be indexed."""
         cdef Column column = None
-        cdef int64_t now_ms = self._clock.now_ms
+        cdef int64_t now_ms = peek_int64(&self._clock.now_ms)
         try:
             if self._inputs:
                 decided = self._rules.decide(key, [(<Source> source).text(record, now_ms, False) for source in self._inputs])
@@ -242,12 +243,12 @@ cdef class Indexer:
 
     cdef int _watch_fields(self, bytes key, const char* record) except -1:
         """A replica keeps expired fields until its primary removes them, so the next one may not be the first."""
-        cdef int64_t due_ms = next_expiry(record)
+        cdef int64_t due_ms = next_expiry(record), now_ms = peek_int64(&self._clock.now_ms)
         cdef Cursor cursor
         cdef Field field
-        if due_ms <= self._clock.now_ms:
+        if due_ms <= now_ms:
             due_ms = INT64_MAX
-            open_cursor(&cursor, record, self._clock.now_ms)
+            open_cursor(&cursor, record, now_ms)
             while next_field(&cursor, &field):
                 due_ms = min(due_ms, field.expire_at_ms or INT64_MAX)
         if due_ms < INT64_MAX:

@@ -116,9 +116,7 @@ class Matcher:
             case tree.Everything():
                 hits = self._scored(view.everything(), 1, 0)
             case tree.Or():
-                hits = Hits()
-                for child in node.children:
-                    hits.extend((yield from self._match(child, among))).settle(self._union)
+                hits = yield from self._any(node, among)
             case tree.Not() | tree.Optional():
                 hits = self._copy(among)
                 found = yield from self._match(node.child, hits)
@@ -144,11 +142,20 @@ class Matcher:
     def _copy(self, among: Hits | None) -> Hits:
         return (self._view.everything() if among is None else among.part(0, len(among))).scale(0)
 
+    def _any(self, node: tree.Or, among: Hits | None) -> Steps[Hits]:
+        hits, settled = Hits(), 0
+        for child in node.children:
+            hits.extend((yield from self._match(child, among)))
+            if len(hits) > 2 * settled:
+                settled = len(hits.settle(self._union))
+        return hits.settle(self._union)
+
     def _all(self, node: tree.And, among: Hits | None) -> Steps[Hits]:
         first, *others = sorted(node.children, key=lambda child: type(child) in _FILTERS)
         hits = yield from self._match(first, among)
         for child in others:
             if not hits:
+                self._distances = {name: Hits() for name in tree.distances_of(node)} | self._distances
                 return hits
             hits.join((yield from self._match(child, hits)), True, False, True)
         slop = self._options.slop if node.slop is None else node.slop

@@ -144,7 +144,7 @@ class SearchQuery:
         for docs in selection.batches():
             texts: list[Any] = selection.values(docs, name)
             if self._is_descending:
-                texts = [None if text is None else text.translate(_INVERTED) + b"\xff" for text in texts]
+                texts = [None if text is None else _inverted(text) for text in texts]
             rows = zip(texts, selection.keys(docs), docs, strict=True)
             runs.append(sorted([(text is None, text or b"", key, doc) for text, key, doc in rows])[:count])
             yield
@@ -253,6 +253,11 @@ class SearchQuery:
                 entries.append(b"+extra_attributes\r\n%%%d\r\n%b" % (len(pairs) // 2, encode_strings(pairs)))
             maps.append(b"%%%d\r\n%b+values\r\n*0\r\n" % (len(entries) + 1, b"".join(entries)))
         return maps
+
+
+def _inverted(text: bytes) -> bytes:
+    """Sorts in the opposite order. Two zeros end the text, so that it comes after those that it starts."""
+    return (text.replace(b"\0", b"\0\1") + b"\0\0").translate(_INVERTED)
 
 
 def _without(pairs: list[bytes], name: bytes | None) -> list[bytes]:

@@ -10,6 +10,7 @@ from node.acl.service import Acl
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.state import ServerState, StateFlag
+from node.base.steps import Steps
 from node.base.timers import Timer, Timers
 from node.client.client import Client
 from node.config.config import Config
@@ -61,6 +62,7 @@ class Search:
         self._effects = effects
         self._propagation = propagation
         self._timer: Timer | None = None
+        self._turn = 0
         database.on_slots_replaced.append(self._rescan)
 
     def open_catalog(self) -> Catalog:
@@ -74,10 +76,19 @@ class Search:
         return self._clock.update()
 
     def version_for(self, argv: list[bytes]) -> bytes | None:
-        """For `node.proxy.query.Definitions`, like `catch_up`."""
+        """For `node.proxy.query.Definitions`, like the next two."""
         if argv[0][:3].upper() != b"FT.":
             return None
         return b"" if self.catalog is None else self.catalog.version_of(argv[1])
+
+    def indexed(self, argv: list[bytes]) -> Steps[None]:
+        name = argv[0].upper()
+        if (
+            name.startswith(b"FT.")
+            and name != b"FT.INFO"
+            and (index := self._by_name.get(argv[1])) is not None
+        ):
+            yield from index.scanned()
 
     async def catch_up(self) -> None:
         assert self.exchange is not None
@@ -139,7 +150,7 @@ class Search:
 
     def tick(self) -> None:
         """Starts background work if there is any."""
-        if self._timer is None and (self.indexes or self._dropped) and self._next_to_work() is not None:
+        if self._timer is None and (self.indexes or self._dropped) and self._busy():
             self._timer = self._timers.after(1, self._work)
 
     def every_second(self) -> None:
@@ -189,15 +200,17 @@ class Search:
         for index in self.indexes.values():
             index.rescan(slots)
 
-    def _next_to_work(self) -> Index | None:
+    def _busy(self) -> list[Index]:
         """While a file is loaded, keys arrive without a signal. So a scan waits for its end."""
         if StateFlag.LOADING in self._state:
-            return None
-        return next((each for each in (*self._dropped, *self.indexes.values()) if each.has_work()), None)
+            return []
+        return [each for each in (*self._dropped, *self.indexes.values()) if each.has_work()]
 
     def _work(self) -> None:
         self._timer = None
-        if (index := self._next_to_work()) is not None:
+        if busy := self._busy():
+            self._turn += 1
+            index = busy[self._turn % len(busy)]
             index.work()
             if index.is_closed:
                 self._dropped.remove(index)

@@ -7,6 +7,7 @@ import select
 import signal
 import socket
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import hiredis
@@ -400,3 +401,29 @@ def test_a_compaction_rule_reaches_a_target_in_another_slot(node):
         for each in (*running, pool.submit(disturb)):
             each.result()
     assert client.call("TS.RANGE", "target", 0, 9999) == [[time, b"3"] for time in range(0, 600, 3)]
+
+
+def test_an_index_follows_writes_of_several_workers(node):
+    client = node.connect()
+    vector = "v VECTOR HNSW 6 TYPE INT8 DIM 4 DISTANCE_METRIC L2"
+    assert client.call("FT.CREATE", "i", "SCHEMA", *f"w TEXT n NUMERIC {vector}".split()) == b"OK"
+
+    def write(first):
+        writer = node.connect()
+        for round_ in range(6):
+            keys = range(first, 120, 3)
+            writer.send(
+                pack(
+                    *[
+                        ("HSET", key, "w", f"kettle r{round_}", "n", key, "v", f"{key + round_:4}")
+                        for key in keys
+                    ]
+                )
+            )
+            assert all(type(writer.reply()) is int for _ in keys)
+
+    writers = [partial(write, first) for first in range(3)]
+    at_once(*writers)
+    count = ("FT.SEARCH", "i", "kettle @n:[0 +inf]", "LIMIT", 0, 0)
+    assert at_once(repeating(node.connect(), count, 100), *writers)[0] == [[120]] * 100
+    assert client.call("FT.SEARCH", "i", "r5", "LIMIT", 0, 0) == [120]

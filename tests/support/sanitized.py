@@ -49,8 +49,13 @@ soon. With `pages` the engine's own allocator runs, records are aligned as they 
 code is several times faster.
 """
 
+SEARCH = [
+    "tests/node/search/test_index.py",
+    "tests/integration/test_search.py",
+    "tests/integration/test_search_model.py",
+]
 RUNS: dict[Allocator, list[str]] = {
-    "malloc": ["tests/compat", "tests/random", "tests/integration/proxy"],
+    "malloc": ["tests/compat", "tests/random", "tests/integration/proxy", *SEARCH],
     "pages": ["tests/node/engine", "tests/node/dispatch", "tests/node/net"],
 }
 THREAD_RUN = [
