@@ -34,17 +34,20 @@ def replay(
     *,
     deliberate: Mapping[str, bytes] = {},
     steady: Callable[[list[bytes], Any], object] = lambda _request, reply: reply,
+    pause: Callable[[int], object] = lambda _ms: None,
 ) -> list[str]:
     """Sends a transcript to an empty node, and returns a line for each reply that differs.
 
     `deliberate` maps a request (its arguments joined by spaces) to the start of our own reply. A reply that
-    varies is parsed, and only what `steady` returns for the request and the reply is compared.
+    varies is parsed, and only what `steady` returns for the request and the reply is compared. `pause` gets
+    the milliseconds for which the recording waited.
     """
     ask(b"HELLO", b"%d" % protocol)
     differences = []
     for line in (RECORDINGS / f"transcript-{name}.jsonl").read_text().splitlines():
         entry = json.loads(line)
         if "command" not in entry:  # a pause for Redis's background work
+            pause(round(entry["pause"] * 1000))
             continue
         text, request = " ".join(entry["command"]), _request(entry["command"])
         ours, theirs = ask(*request), entry.get(f"resp{protocol}", entry["resp2"]).encode("latin-1")
