@@ -335,6 +335,20 @@ def test_shopping_cart(redis: RedisCluster) -> None:
     assert cart.total_cents() == 3900
 
 
+def test_product_search(redis: RedisCluster) -> None:
+    node = redis.get_default_node()
+    with RedisCluster(host=node.host, port=node.port, decode_responses=True) as decoding:
+        products = recipe("product_search").Products(decoding, "test")
+        products.put("1", "Steel kettle", "acme", 1950)
+        products.put("2", "Whistling kettle", "zenith", 900)
+        recipe("product_search").Products(decoding, "test").put("3", "Running shoes", "acme", 8000)
+        assert products.find("kettles") == ["Whistling kettle", "Steel kettle"]
+        assert products.find("") == ["Whistling kettle", "Steel kettle", "Running shoes"]
+        assert products.find("-kettle) | *", most_cents=1000) == ["Whistling kettle"]
+        assert products.count_by_brand() == {"acme": 2, "zenith": 1}
+        assert products.complete("runing") == ["Running shoes"]
+
+
 def test_similar_items(redis: RedisCluster) -> None:
     module = recipe("similar_items")
     films = module.SimilarItems(redis, "test", parts=3)
