@@ -35,7 +35,7 @@ help:
 	@echo "make bench        one node beside Valkey and Redis: rates, latency, memory, the CPU of every state and command;"
 	@echo "                  then clusters of up to 120 real and 250 simulated nodes"
 	@echo "make package      build a wheel and an sdist, install each elsewhere, and use it, also with Celery, RQ,"
-	@echo "                  BullMQ (npm) and Django"
+	@echo "                  BullMQ (npm), Django, RedisVL, LangGraph, LangChain, LlamaIndex and Redis OM"
 	@echo "make wheel        build a wheel with the compiled modules, for machines like this one without a compiler"
 	@echo "make newest       run the tests with the newest release of every dependency"
 	@echo "make lowest       run the tests with the lowest versions that pyproject.toml allows"

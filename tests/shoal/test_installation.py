@@ -22,6 +22,17 @@ DEADLINE_S = 600.0  # a machine may be shared by many
 PIP = ("-m", "pip", "--disable-pip-version-check", "install", "--quiet")
 PACKAGES = ("celery==5.7.0", "django==5.2.20", "redis", "rq==3.1.0")
 NODE_PACKAGES = ("bullmq@6.9.0", "ioredis@6.2.0")
+SEARCH_PACKAGES = {  # by file of scenarios; they need different releases of RedisVL
+    "search_scenarios.py": (
+        "redisvl==0.30.0", "redis==8.2.1", "redis-om==1.2.0", "langchain-core==1.9.6",
+        "langchain-redis==0.2.6", "langgraph==1.3.6", "langgraph-checkpoint==4.4.2",
+        "langgraph-checkpoint-redis==0.5.2",
+    ),
+    "llama_index_scenarios.py": (
+        "redisvl==0.4.1", "redis==5.3.1", "llama-index-core==0.14.26",
+        "llama-index-vector-stores-redis==0.9.0",
+    ),
+}  # fmt: skip
 USERS_TEST = """
 import redis
 from shoal.testing import Node
@@ -127,3 +138,13 @@ def test_applications_do_their_jobs_through_one_address(built: Path, scratch: Pa
         cwd=project,
     )
     assert "6 passed" in run(scratch / "pytest", "scenarios.py", cwd=project)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("scenarios", SEARCH_PACKAGES)
+def test_search_libraries_do_their_jobs(scenarios: str, built: Path, tmp_path: Path) -> None:
+    project = shutil.copytree(Path(__file__).with_name("applications"), tmp_path / "project")
+    venv.create(tmp_path / "venv", symlinks=True)
+    python, packages = tmp_path / "venv/bin/python", ("pytest", *SEARCH_PACKAGES[scenarios])
+    run(python, ROOT / ".ci/install", "--no-compile", *built.glob("*.whl"), *packages, cwd=project)
+    assert "skipped" not in run(python, "-m", "pytest", scenarios, cwd=project)
