@@ -15,6 +15,7 @@ from random_commands.moving_slot import Cluster, Unsharded, turns_with_migration
 from random_commands.nodes import Node
 from random_commands.search import Search
 from random_commands.seeds import seeds
+from random_commands.table import FAMILIES
 
 COMMANDS_PER_SEED = 4000
 WORKERS = ("--worker-threads", "3")
@@ -81,6 +82,14 @@ def test_copies_are_equal_after_random_commands(
             if failure := search.failure(seed, sent):
                 pytest.fail(search.report(seed, sent, failure), pytrace=False)
             report_count(sum(len(turn.requests) for turn in sent))
+
+
+def test_copies_of_search_indexes_are_equal(standalone: Search) -> None:
+    """The first seeds have other families."""
+    seed = list(FAMILIES).index("search")
+    sent = turns(seed, COMMANDS_PER_SEED)
+    if failure := standalone.failure(seed, sent):
+        pytest.fail(standalone.report(seed, sent, failure), pytrace=False)
 
 
 PENDING = ("XADD s 1 a 1", "XADD s 2 a 2", "XGROUP CREATE s g 0", "XREADGROUP GROUP g alice STREAMS s >")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
-from itertools import islice
+from itertools import chain, islice
 from pathlib import Path
 
 import pytest
@@ -22,6 +22,7 @@ COMMANDS_PER_SEED = 1800
 IN_CLUSTER = ("--cluster-enabled", "yes", "--cluster-databases", "2", "--cluster-unsharded-databases", "yes")
 # What leaves the database, or has another error on a proxy port
 DIFFERENT = {b"SELECT", b"SWAPDB", b"MOVE", b"COPY", b"FLUSHALL", b"CONFIG", b"RESTORE-ASKING"}
+OF_INDEXES = re.compile(rb"FT\.(?!SUG)")  # they exist only in database 0
 
 
 @pytest.fixture
@@ -62,6 +63,7 @@ def test_replies_equal_those_of_the_owner(start, workers: str, report_count: Cal
     for seed in seeds(2 * COMMANDS_PER_SEED, COMMANDS_PER_SEED, share=0.02):
         steps = islice(Generator(seed, for_redis=True, with_modules=True).steps(), STEPS_PER_SEED)
         steps = [step for step in steps if not any(request[0].upper() in DIFFERENT for request in step)]
+        steps = [step for step in steps if not any(map(OF_INDEXES.match, chain(*step)))]
         for wire in (proxied, direct):
             for request in ([b"HELLO", b"%d" % (2 + seed % 2)], [b"SELECT", b"1"], [b"FLUSHALL"]):
                 wire.call(*request)

@@ -147,7 +147,7 @@ def test_every_data_command_succeeds_now_and_then(new_node: Start) -> None:
             if seed % 10 == 9:  # some commands need a key that is missing
                 wire.call(b"FLUSHALL")
             generator = Generator(seed)
-            filling = [*FAMILIES.values(), "xgroup|create"]
+            filling = [*FAMILIES.values(), "xgroup|create", "ft.aliasupdate", "ts.createrule"]
             titles = [*filling * 3, *sorted(failing)]
             wire.send(map(generator.request, titles))
             for title in titles:

@@ -10,13 +10,14 @@ from __future__ import annotations
 import time
 import traceback
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 from itertools import groupby, islice
+from typing import Any
 
 from random_commands.clients import CHECKPOINT, MEMORY, RESYNC, SAME_EVERYWHERE, Clients, Turn
-from random_commands.data_set import NEVER, DataSet, alive_at, differences, read_data_set
+from random_commands.data_set import NEVER, DataSet, alive_at, differences, read_data_set, read_indexes
 from random_commands.generator import Request
 from random_commands.nodes import Node
 from random_commands.settings import defragmentation, directives
@@ -40,7 +41,7 @@ class CheckError(Exception):
         self.check = check
 
 
-def compare(original: DataSet, copy: DataSet) -> None:
+def compare(original: Mapping[Any, Any], copy: Mapping[Any, Any]) -> None:
     assert original == copy, "\n".join(
         ["it differs", *islice(differences(original, copy), _SHOWN_DIFFERENCES)]
     )
@@ -191,6 +192,7 @@ class Standalone(Nodes):
     def __init__(self, start: Start, *arguments: str) -> None:
         primary, replica = (start(name, *WITH_AOF, *arguments) for name in ("primary", "replica"))
         super().__init__(primary, replica, start("other", *arguments))
+        self._indexes: dict[bytes, Any] = {}
 
     def connect(self) -> None:
         super().connect()
@@ -202,16 +204,28 @@ class Standalone(Nodes):
 
     def quick_checks(self) -> Iterator[Check]:
         yield from super().quick_checks()
+        yield "the replica's indexes", self._read_and_compare_indexes
         yield "DUMP and RESTORE", self._compare_restored
 
     def checks(self) -> Iterator[Check]:
         yield "a new replica", self._compare_synced
+        yield "a new replica's indexes", partial(self._compare_indexes, self.other)
         yield "the replayed AOF", self._save_and_compare_replayed
+        yield "the indexes of the replayed AOF", partial(self._compare_indexes, self.primary)
         yield "the replica's replayed AOF", partial(compare_replayed, self.replica)
         yield "the AOF rewritten as commands", partial(compare_rewritten, self.primary, b"no")
+        yield "the indexes of the AOF rewritten as commands", partial(self._compare_indexes, self.primary)
         yield "the replica's AOF rewritten as an RDB", partial(compare_rewritten, self.replica, b"yes")
+        yield "the indexes of the AOF rewritten as an RDB", partial(self._compare_indexes, self.replica)
         yield "the reloaded RDB", self._compare_reloaded
         yield "MIGRATE", self._compare_migrated
+
+    def _read_and_compare_indexes(self, original: DataSet) -> None:
+        self._indexes = read_indexes(self.primary)
+        self._compare_indexes(self.replica, original)
+
+    def _compare_indexes(self, node: Node, _original: DataSet) -> None:
+        compare(self._indexes, read_indexes(node))
 
     def _compare_synced(self, original: DataSet) -> None:
         other = self.other

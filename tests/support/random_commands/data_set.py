@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from random_commands.generator import Request
+from random_commands.indexes import PARAMETERS, QUERIES
 from random_commands.nodes import Node
 
 NEVER = -1
@@ -29,6 +30,7 @@ _READS = {
     b"ReJSON-RL": [[b"JSON.GET"]],
     b"array": [[b"ARSCAN", b"0", _LAST_INDEX], [b"ARCOUNT"], [b"ARLEN"], [b"ARNEXT"]],
     b"TSDB-TYPE": [[b"TS.RANGE", b"-", b"+", b"LATEST"], [b"TS.INFO", b"DEBUG"]],
+    b"trietype0": [[b"FT.SUGGET", b"", b"MAX", b"1000000", b"WITHSCORES", b"WITHPAYLOADS"], [b"FT.SUGLEN"]],
     b"vectorset": [[b"VRANGE", b"-", b"+"], [b"VINFO"]],
 }
 _SKETCHES = {
@@ -68,6 +70,24 @@ def read_data_set(node: Node) -> DataSet:
         contents = _contents(node, list(zip(names, kinds, strict=True)))
         for name, *key in zip(names, kinds, times, contents, strict=True):
             found[database, name] = Key(*key)
+    return found
+
+
+def read_indexes(node: Node) -> dict[bytes, Any]:
+    """The definition of each search index, and the results of a few queries. The node must be frozen."""
+    found = {}
+    for name in node.ask([[b"SELECT", b"0"], [b"FT._LIST"]])[1]:
+        options = [b"NOCONTENT", b"LIMIT", b"0", b"1000", b"TIMEOUT", b"0", *PARAMETERS]
+        queries = [[b"FT.SEARCH", name, query, *options] for query in QUERIES]
+        *results, info, synonyms = node.ask_unchecked([*queries, [b"FT.INFO", name], [b"FT.SYNDUMP", name]])
+        found[name] = {
+            b"definition": info[:8],
+            b"synonyms": _shared(synonyms),
+            **{
+                query: sorted(keys[1:]) if isinstance(keys, list) else str(keys)
+                for query, keys in zip(QUERIES, results, strict=True)
+            },
+        }
     return found
 
 

@@ -33,7 +33,8 @@ with its preparation. After a step the client is in no transaction.
 _WEIGHTS = {
     "flushall": 0.02, "flushdb": 0.02, "swapdb": 0.1, "select": 0.1, "move": 0.3, "pfdebug": 0.2,
     "xcfgset": 0.3, "xreadgroup": 4, "xgroup|destroy": 0.2, "object|encoding": 5, "arset": 3, "sort": 5,
-    "sort_ro": 3, "object|idletime": 0.1,
+    "sort_ro": 3, "object|idletime": 0.1, "ft.drop": 0.05, "ft.dropindex": 0.1, "ft.search": 4,
+    "ft.aggregate": 4, "ft.sugadd": 3,
 }  # fmt: skip
 _JUNK = pool("junk", "", b"\x00", "-", "1x")
 
@@ -69,6 +70,8 @@ class Generator:
         families = list(SHARED_FAMILIES if for_redis and not with_modules else FAMILIES)
         first = families[seed % len(families)]
         self._families = list(dict.fromkeys([first, *rng.sample(families, rng.choice((0, 1, 3)))]))
+        if "search" in self._families:  # its documents are keys of other families
+            self._families = list(dict.fromkeys([*self._families, "hash", "json"]))
         values.families = [family.encode() for family in self._families]
         groups = {*self._families, GENERIC}
         self._left_out = left_out = commands_left_out(values) if for_redis else set()
@@ -183,6 +186,8 @@ class Generator:
         title = FAMILIES[family]
         if title in self._left_out:
             return []
+        if family == "search":
+            return [self.request("ft.sugadd") for _ in range(size // 4)]
         if family in ("string", "bitmap", "stream", "module"):  # their commands add one element
             return [each for _ in range(size // 4) for each in self._step(title, self.request(title))]
         values.start_burst(size)

@@ -15,9 +15,14 @@ _ANNOUNCING = frozenset(("numkeys", "numfields", "numids", "num-vertices", "numr
 """These say how often the next repeatable argument is repeated."""
 
 
-def compile_arguments(arguments: Sequence[Argument], source_of: Callable[[Argument], Source]) -> Writer:
-    """`source_of` chooses the values of an argument that is neither a token nor made of others."""
-    return _Compiler(source_of).sequence(arguments)
+def compile_arguments(
+    arguments: Sequence[Argument], source_of: Callable[[Argument], Source], *, has_counts: bool
+) -> Writer:
+    """`source_of` chooses the values of an argument that is neither a token nor made of others. With
+    `has_counts`, an argument named `count` announces a repeatable one too.
+    """
+    announcing = _ANNOUNCING | {"count"} if has_counts else _ANNOUNCING
+    return _Compiler(source_of, announcing).sequence(arguments)
 
 
 def _repeats(values: Values) -> int:
@@ -43,8 +48,9 @@ def _is_option(argument: Argument) -> bool:
 
 
 class _Compiler:
-    def __init__(self, source_of: Callable[[Argument], Source]) -> None:
+    def __init__(self, source_of: Callable[[Argument], Source], announcing: frozenset[str]) -> None:
         self._source_of = source_of
+        self._announcing = announcing
         self._is_counted = False
 
     def sequence(self, arguments: Sequence[Argument]) -> Writer:
@@ -88,7 +94,7 @@ class _Compiler:
         if argument.kind == "oneof":
             branches = [self.sequence([part]) for part in argument.parts]
             return lambda values, request: values.pick(branches)(values, request)
-        if argument.name in _ANNOUNCING:
+        if argument.name in self._announcing:
             self._is_counted = True
             return _announce
         if argument.name.startswith("vector"):

@@ -50,13 +50,17 @@ class Node:
 
     def ask(self, requests: Iterable[Request]) -> list[Any]:
         """The replies to a pipeline."""
-        assert self._wire is not None
         requests = list(requests)
-        self._wire.send(requests)
-        replies = [self._next_reply(self._wire) for _ in requests]
+        replies = self.ask_unchecked(requests)
         for request, reply in zip(requests, replies, strict=True):
             assert not isinstance(reply, hiredis.ReplyError), f"{self.name}: {request!r:.200} gets {reply}"
         return replies
+
+    def ask_unchecked(self, requests: list[Request]) -> list[Any]:
+        """Like `ask`, but a reply may be an error."""
+        assert self._wire is not None
+        self._wire.send(requests)
+        return [self._next_reply(self._wire) for _ in requests]
 
     def _next_reply(self, wire: Wire) -> Any:
         while (reply := self._reader.gets()) is False:

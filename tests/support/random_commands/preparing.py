@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from random_commands.indexes import writing_of_document
 from random_commands.values import Values
 
 _LONGEST_FOR_LCS = 70
@@ -12,6 +13,8 @@ def prepared(values: Values, title: str, request: list[bytes]) -> list[list[byte
     if title == "lcs" and len(request) > 2:  # its time is the product of the lengths
         one, other = values.element()[:_LONGEST_FOR_LCS], values.element()[:_LONGEST_FOR_LCS]
         return [[b"MSET", request[1], one, request[2], other], request]
+    if title.startswith("ft.") and values.random() < 0.5:
+        return [writing_of_document(values), request]
     if not values.deterministic:
         return [request]
     if title == "spop" and len(request) == 2:

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from random_commands import indexes
 from random_commands.values import Values
 
 
@@ -53,6 +54,11 @@ def _vadd(values: Values, request: list[bytes]) -> None:
 
 
 REPAIRS: dict[str, Callable[[Values, list[bytes]], None]] = {
+    "ft.aggregate": indexes.repair_aggregation,
+    "ft.alter": indexes.repair_alteration,
+    "ft.create": indexes.repair_definition,
+    "ft.hybrid": indexes.repair_hybrid,
+    "ft.search": indexes.repair_search,
     "vadd": _vadd,
     "xadd": _xadd,
     "xtrim": _trimming,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from fnmatch import fnmatchcase
 
 from node.registry.syntax import Argument
-from random_commands import documents, series_commands, server_commands
+from random_commands import documents, indexes, series_commands, server_commands
 from random_commands.values import FUTURE_ID_MS, MAX, NOT_INTEGERS, Source, Values, either, one_of
 
 
@@ -85,6 +85,7 @@ _BY_NAME: list[tuple[str, str, Source]] = [
     ("tdigest.*", "compression", one_of(1, 2, 10, 100, edges=(0, "x", 100_001, MAX))),
     ("tdigest.*", "quantile low-quantile high-quantile", one_of(0, 0.1, 0.5, 0.99, 1, edges=(-1, 2, "nan"))),
     *series_commands.SOURCES,
+    *indexes.SOURCES,
     ("sort", "destination", _key_of(b"list")),
     ("sort*", "key", either(_key_of(b"list"), _key_of(b"set"), _key_of(b"sorted-set"), Values.key)),
     ("sort*", "by-pattern get-pattern", _sort_pattern),

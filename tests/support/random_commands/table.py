@@ -30,6 +30,9 @@ MODULE_FAMILIES: dict[str, str] = {
 
     # time series
     "timeseries": "ts.add",
+
+    # indexes and suggestions
+    "search": "ft.create",
 }  # fmt: skip
 """The same by ACL category, for the modules of Redis. The peers here run without them."""
 FAMILIES = SHARED_FAMILIES | MODULE_FAMILIES
@@ -37,7 +40,7 @@ GENERIC = "generic"
 SERVER = "server"
 _MOVED = {
     GENERIC: "dbsize echo flushall flushdb memory|usage ping restore-asking select swapdb unwatch watch",
-    SERVER: "object|help wait waitaof xgroup|help xinfo|help",
+    SERVER: "ft._merge ft.config ft.cursor ft.profile object|help wait waitaof xgroup|help xinfo|help",
 }
 
 NOT_IN_REDIS = {
@@ -70,13 +73,17 @@ def _without(arguments: Sequence[Argument], names: Sequence[str]) -> Iterator[Ar
             yield argument._replace(parts=tuple(_without(argument.parts, names)))
 
 
+def _is_of_module(title: str) -> bool:
+    return title in module_commands() or title.startswith("ft.")  # some are newer than the recording
+
+
 def _group(title: str, spec: CommandSpec) -> str:
     declared = spec.group
-    if title in module_commands():
-        return next((name for name in spec.categories if name in MODULE_FAMILIES), SERVER)
     for group, titles in _MOVED.items():
         if title in titles.split():
             return group
+    if _is_of_module(title):
+        return next((name for name in spec.categories if name in MODULE_FAMILIES), SERVER)
     return declared if declared in FAMILIES or declared == GENERIC else SERVER
 
 
@@ -90,10 +97,10 @@ def commands(for_redis: bool) -> dict[str, Command]:
         left_out = NOT_IN_REDIS.get(title) if for_redis else None
         if spec.handler is None or spec.module or left_out == () or title in NOT_SENT:
             continue
-        if for_redis and title in module_commands():
+        if for_redis and _is_of_module(title):
             continue
         arguments = list(_without(arguments_of(title), left_out or ()))
-        writer = compile_arguments(arguments, partial(source_of, title))
+        writer = compile_arguments(arguments, partial(source_of, title), has_counts=title == "ft.create")
         group = _group(title, spec)
         found[title] = Command(title, spec.name.split(b"|"), group, bool(spec.flags & BLOCKING), writer)
     return dict(sorted(found.items()))
