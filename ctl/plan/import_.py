@@ -9,6 +9,7 @@ imported.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -26,6 +27,10 @@ Mode = Literal["copy", "scan", "live", "cutover"]
 # MULTI and EXEC are ignored: a transaction's commands run one by one, since their keys may be on any node.
 IGNORED = frozenset({b"ping", b"multi", b"exec", b"publish", b"spublish", b"replconf", b"select"})
 FOR_ALL = frozenset({b"function", b"script"})
+DEFINING = re.compile(
+    rb"_?ft\._?(create|alter|dropindex|drop|alias(?:add|update|del)|synupdate|dict(?:add|del)|merge)(?:ifn?x)?"
+).fullmatch
+"""Matches the commands that change definitions of search, also in the forms that servers propagate."""
 FORBIDDEN = frozenset({b"flushall", b"flushdb", b"swapdb", b"move", b"debug", b"migrate"})
 _NUMBERED = frozenset({b"zunionstore", b"zinterstore", b"zdiffstore"})
 

@@ -63,6 +63,7 @@ class Outcome:
 
     `conflicts` holds the first keys that exist on both sides. `refused` says why the cluster rejected other
     keys (`refused_in` lists them with their databases), and `libraries` why it rejected function libraries.
+    `definitions` says the same of search indexes, aliases and dictionaries.
     `others` counts each "key" and "command" in databases that were not requested. `torn` says where a file
     was truncated. `closed` are the sources that refuse writes after a cut-over.
     """
@@ -73,6 +74,7 @@ class Outcome:
     expired: int = 0
     foreign: int = 0
     functions: int = 0
+    indexes: int = 0
     commands: int = 0
     others: Counter[tuple[int, str]] = field(default_factory=Counter)
     torn: str = ""
@@ -81,6 +83,7 @@ class Outcome:
     refused: dict[bytes, str] = field(default_factory=dict)
     refused_in: set[tuple[int, bytes]] = field(default_factory=set)
     libraries: dict[str, str] = field(default_factory=dict)
+    definitions: dict[str, str] = field(default_factory=dict)
     keys_in_cluster: int = 0
     verified: bool = False
     took_ms: int = 0
@@ -90,7 +93,7 @@ class Outcome:
     @property
     def is_complete(self) -> bool:
         """Whether everything requested is in the cluster."""
-        return not (self.conflict_count or self.refused or self.libraries or self.torn)
+        return not (self.conflict_count or self.refused or self.libraries or self.definitions or self.torn)
 
     def record_refusal(self, db: int, key: bytes, why: str) -> None:
         self.refused[key] = why

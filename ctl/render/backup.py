@@ -213,10 +213,12 @@ def outcome_document(outcome: Outcome) -> dict[str, Json]:
         "refused": {key.decode(errors="backslashreplace"): why for key, why in _first(outcome.refused)},
         "refused_count": len(outcome.refused),
         "refused_libraries": dict(outcome.libraries),
+        "refused_definitions": dict(outcome.definitions),
         "torn": outcome.torn or None,
         "expired": outcome.expired,
         "foreign": outcome.foreign,
         "functions": outcome.functions,
+        "indexes": outcome.indexes,
         "keys_in_cluster": outcome.keys_in_cluster,
         "verified": outcome.verified,
         "commands": outcome.commands,
@@ -233,6 +235,8 @@ def print_outcome(console: Console, outcome: Outcome) -> None:
         phrases.append(f"{memory(outcome.size_bytes)} ({rate(outcome.size_bytes, took_s)})")
     if outcome.functions:
         phrases.append(f"{plural(outcome.functions, 'function library')} loaded")
+    if outcome.indexes:
+        phrases.append(f"{outcome.indexes:,} search {'index' if outcome.indexes == 1 else 'indexes'} created")
     if outcome.commands:
         phrases.append(f"{plural(outcome.commands, 'command')} followed")
     console.print(f"{', '.join(phrases)} in {duration(outcome.took_ms)}")
@@ -257,6 +261,7 @@ def left_out_lines(outcome: Outcome) -> list[str]:
         ([name_of(key) for key in outcome.conflicts], outcome.conflict_count),
         ([f"{name_of(key)}: {why}" for key, why in _first(outcome.refused)], len(outcome.refused)),
         ([f"library {name}: {why}" for name, why in outcome.libraries.items()], len(outcome.libraries)),
+        ([f"{what}: {why}" for what, why in outcome.definitions.items()], len(outcome.definitions)),
     ):
         lines += [f"  {one_line(name)}" for name in names[:SHOWN_CONFLICTS]]
         if total > SHOWN_CONFLICTS:
@@ -274,6 +279,8 @@ def left_out(outcome: Outcome) -> tuple[str, str]:
         hints.append("The cluster may be older than the source, or lack a module.")
     if count := len(outcome.libraries):
         parts.append(f"{plural(count, 'function library')} {'was' if count == 1 else 'were'} left out")
+    if count := len(outcome.definitions):
+        parts.append(f"{plural(count, 'search definition')} {'was' if count == 1 else 'were'} left out")
     if outcome.torn:
         parts.append(outcome.torn)
     if outcome.conflict_count or outcome.libraries:

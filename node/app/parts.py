@@ -75,6 +75,7 @@ from node.persistence.aof.service import Aof
 from node.persistence.aof.writer import AofWriter
 from node.persistence.child import Forks
 from node.persistence.loading import Loading
+from node.persistence.rdb import RdbLoader
 from node.persistence.reload import Reload
 from node.persistence.saving import Saving
 from node.persistence.snapshot import Snapshots, StreamPosition
@@ -270,7 +271,7 @@ class Parts:
         self.cron.every_second.append(self.search.every_second)
 
     def _make_storage(self) -> None:
-        """Persistence and replication, both of which also carry the function libraries."""
+        """Persistence and replication, both of which also carry the function libraries and the indexes."""
         config, log = self.config, self.log
         self.loading = Loading(self.server_state)
         self.accesses = Accesses(config, self.clock, self.policy.uses)
@@ -278,6 +279,7 @@ class Parts:
         self.snapshots = Snapshots(
             self.databases, self.log, self.forks, self.scripting.texts, self.accesses.usage
         )
+        self.snapshots.keyless.append(self.search)
         stream = Stream()
         writer = AofWriter(
             config, log, self.clock, self.server_state, self.forks, self.propagation, self.loop, self.faults,
@@ -297,9 +299,14 @@ class Parts:
         self.replication = Replication(
             config, log, self.clock, self.stats, self.server_state, self.clients, self.timers, self.databases,
             self.changes, self.policy, self.lazyfree, self.propagation.sinks, self.accesses, self.faults,
-            self.tls, self.loop, self.loading, self.snapshots, self.aof, self.loads, self.scripting, stream,
-            self.new_client, lambda: self.dispatcher, self.is_importing,
+            self.tls, self.loop, self.loading, self.snapshots, self.aof, self.loads, self.take_keyless,
+            stream, self.new_client, lambda: self.dispatcher, self.is_importing,
         )  # fmt: skip
+
+    def take_keyless(self, file: RdbLoader) -> None:
+        """Replaces the functions and the indexes with those of a file whose keys have been loaded."""
+        self.scripting.take(file.functions)
+        self.search.take_records(file.search, self.log)
 
     def _make_cluster_side(self) -> None:
         """The cluster, and key and slot migration; MIGRATE also works outside a cluster."""
@@ -383,7 +390,7 @@ class Parts:
             self.databases,
             self.accesses,
             self.saving,
-            self.scripting.take,
+            self.take_keyless,
             self.is_replica,
         )
         self.lifecycle = Lifecycle(

@@ -22,7 +22,7 @@ def new_replay(node: Parts, *, at_once: bool = False) -> Replay:
         node.log,
         node.stats,
         (lambda _read_bytes: None) if at_once else node.loading.progress,
-        node.scripting.take,
+        node.take_keyless,
         node.accesses,
         at_once=at_once,
         skip_modules=node.config[directives.RDB_SKIP_MODULE_VALUES],
@@ -53,6 +53,7 @@ def reload_aof(node: Parts) -> None:
         for database in node.databases:
             database.clear()
         node.scripting.take([])
+        node.search.take_records([], log)
         cut = node.config[directives.AOF_LOAD_TRUNCATED]
         load_directory_now(aof.directory, new_replay(node, at_once=True), cut_torn_tail=cut)
     except AofError as wrong:

@@ -1,8 +1,8 @@
 """A snapshot's bytes → databases.
 
 `RdbLoader` takes pieces of any size and stores their keys. It keeps the file's metadata (the replication
-position, function libraries) for the caller. `RdbFile` reads a file with it. A damaged file is refused, with
-its name and the offset, and left unchanged.
+position, function libraries, search) for the caller. `RdbFile` reads a file with it. A damaged file is
+refused, with its name and the offset, and left unchanged.
 
 Source: https://redis.io/commands/bgsave/; the RDB format as `node.rdb.file` describes it.
 """
@@ -23,6 +23,7 @@ from node.persistence.loading import Loading, Pace
 from node.persistence.snapshot import StreamPosition
 from node.rdb.errors import RdbError
 from node.rdb.file import Aux, ForeignKey, Function, Item, Key, RdbReader, SlotImport, Stored, Strings
+from node.rdb.foreign import SEARCH_RECORDS, ModuleAux
 from node.rdb.key_loader import adopt_keys
 
 PIECE_BYTES = 128 * 1024
@@ -71,9 +72,10 @@ class RdbLoader:
         )
         self.expect = self._reader.expect
         self.trust = self._reader.trust
-        self.skipped_aux = self._reader.skipped_aux
         self.aux: dict[bytes, bytes] = {}
         self.functions: list[bytes] = []
+        self.search: list[Aux | ModuleAux] = []
+        self.skipped_aux: list[bytes] = []  # the types of other modules' data that belongs to no key
         self.expired: list[tuple[int, bytes]] = []
         self.keys_loaded = 0
         self.left_out: Counter[str] = Counter()
@@ -129,6 +131,10 @@ class RdbLoader:
                 self._store(item)
                 if number % _KEYS_IN_STEP == 0:
                     yield
+            elif isinstance(item, Aux | ModuleAux) and item.name in SEARCH_RECORDS:
+                self.search.append(item)
+            elif type(item) is ModuleAux:
+                self.skipped_aux.append(item.name)
             elif type(item) is Aux:
                 self.aux[item.name] = item.value
             elif type(item) is Function:
@@ -269,8 +275,10 @@ def log_left_out(loader: RdbLoader, path: str, log: Log) -> None:
     """Logs the keys that were skipped, and keeps the file if it holds their only copy."""
     for what, count in loader.left_out.items():
         log.warning(f"Not loaded from {path}: {plural(count, 'key')} with {what}.")
-    for kind in dict.fromkeys(loader.skipped_aux):
-        log.warning(f"Not loaded from {path}: data of {kind} that belongs to no key, such as search indexes.")
+    for name in dict.fromkeys(loader.skipped_aux):
+        log.warning(
+            f"Not loaded from {path}: data of the module type {name.decode()} that belongs to no key."
+        )
     if loader.has_skipped_modules:
         try:
             log.warning(f"The file that holds them is kept as {keep_aside(path)}.")

@@ -27,7 +27,7 @@ class Reload:
         databases: list[Database],
         accesses: Accesses,
         saving: Saving,
-        take_functions: Callable[[list[bytes]], None],
+        take_keyless: Callable[[RdbLoader], None],
         is_replica: Callable[[], bool],
     ) -> None:
         self._config = config
@@ -37,7 +37,7 @@ class Reload:
         self._accesses = accesses
         self._saving = saving
         self._is_replica = is_replica
-        self._take_functions = take_functions
+        self._take_keyless = take_keyless
         self.keys_loaded = 0
         self.keys_expired = 0
 
@@ -74,7 +74,7 @@ class Reload:
         )
 
     def _loaded(self, loader: RdbLoader) -> None:
-        self._take_functions(loader.functions)
+        self._take_keyless(loader)
         self.keys_loaded = loader.keys_loaded
         self.keys_expired = len(loader.expired)
         self._saving.loaded()

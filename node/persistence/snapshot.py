@@ -24,7 +24,7 @@ import os
 import signal
 import time
 from collections.abc import Callable, Iterator, Sequence
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 import trio
 
@@ -34,6 +34,7 @@ from node.observe.log import Log
 from node.observe.memory import usage
 from node.persistence.child import Forks, run_child
 from node.rdb.file import RdbWriter, Usage
+from node.rdb.foreign import AFTER_KEYS, BEFORE_KEYS
 from node.rdb.primitives import FieldExpiry
 
 INLINE_KEYS_MAX = 10_000
@@ -57,6 +58,16 @@ class SnapshotError(Exception):
     """The child failed; the message says how it ended."""
 
 
+class Keyless(Protocol):
+    """Has data that belongs to no key."""
+
+    def saved_records(self, writer: RdbWriter, when: int, reader: FieldExpiry) -> Iterator[bytes]:
+        """`when` is BEFORE_KEYS or AFTER_KEYS."""
+
+    def saved_commands(self) -> list[list[bytes]]:
+        """For an AOF without a snapshot."""
+
+
 class Snapshots:
     """Makes snapshots of a node's databases. `functions` returns the source code of all libraries. `usage`
     returns the reader of the keys' access statistics.
@@ -78,6 +89,7 @@ class Snapshots:
         self.inline_keys_max = INLINE_KEYS_MAX
         self.functions = functions
         self.usage = usage
+        self.keyless: list[Keyless] = []
 
     @property
     def key_count(self) -> int:
@@ -125,10 +137,20 @@ class Snapshots:
         )
         for code in self.functions() if with_functions else ():
             yield writer.function(code)
-        for database in self._databases if with_keys else ():
-            if database.count:
-                yield from _keys(database, writer, self.usage(), wrote)
+        if with_keys:
+            for each in self.keyless:
+                yield from each.saved_records(writer, BEFORE_KEYS, field_expiry)
+            for database in self._databases:
+                if database.count:
+                    yield from _keys(database, writer, self.usage(), wrote)
+            for each in self.keyless:
+                yield from each.saved_records(writer, AFTER_KEYS, field_expiry)
         yield writer.end()
+
+    def keyless_commands(self) -> list[list[bytes]]:
+        """The commands that recreate all but the keys."""
+        libraries = [[b"FUNCTION", b"LOAD", code] for code in self.functions()]
+        return libraries + [argv for each in self.keyless for argv in each.saved_commands()]
 
     def in_line(
         self, position: StreamPosition | None = None, field_expiry: FieldExpiry = FieldExpiry.REDIS

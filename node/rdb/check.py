@@ -30,6 +30,7 @@ from node.rdb.file import (
     SlotInfo,
     Strings,
 )
+from node.rdb.foreign import ModuleAux
 from node.values.kinds import Value, type_name
 
 _PIECE_BYTES = 1 << 20
@@ -101,6 +102,8 @@ class _Check:
                 self._record_key(item)
             case Aux(name=name, value=value):
                 self._say(f"[offset {offset}] AUX FIELD {_shown(name)} = '{_shown(value)}'")
+            case ModuleAux(name=name, version=version):
+                self._say(f"[offset {offset}] Data of the module type {_shown(name)}, version {version}")
             case SelectDb(db=db):
                 self._db = db
                 self._say(f"[offset {offset}] Selecting DB ID {db}")

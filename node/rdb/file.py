@@ -9,7 +9,7 @@ socket slot by slot, and be loaded while it arrives.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from io import SEEK_END, BytesIO
 from typing import NamedTuple, TypeAlias
 
@@ -20,6 +20,7 @@ from node.engine.keyspace.slots import Slots
 from node.rdb import foreign
 from node.rdb.crc64 import crc64
 from node.rdb.errors import RdbEmptyError, RdbError, RdbTruncatedError, RdbUnsupportedError
+from node.rdb.foreign import ModuleAux
 from node.rdb.key_writer import TableWriter
 from node.rdb.long_string import LongString
 from node.rdb.primitives import INT8, LZF, STRING_BYTES_MAX, FieldExpiry, Reader, Writer
@@ -155,7 +156,18 @@ class End(NamedTuple):
 
 
 Item: TypeAlias = (
-    Aux | SelectDb | ResizeDb | SlotInfo | SlotImport | Function | Key | ForeignKey | Strings | Stored | End
+    Aux
+    | SelectDb
+    | ResizeDb
+    | SlotInfo
+    | SlotImport
+    | Function
+    | Key
+    | ForeignKey
+    | Strings
+    | Stored
+    | End
+    | ModuleAux
 )
 Usage: TypeAlias = Callable[[int], tuple[int | None, int | None]]
 """Decodes a key's access statistics into (idle_s, freq)."""
@@ -250,6 +262,16 @@ class RdbWriter:
         self._writer.write_string(code)
         return self._take()
 
+    def aux(self, name: bytes, value: bytes) -> bytes:
+        self._put_aux(name, value)
+        return self._take()
+
+    def module_aux(self, name: bytes, version: int, when: int, items: Iterable[int | float | bytes]) -> bytes:
+        """A server without that module refuses the file."""
+        self._writer.out.append(OP_MODULE_AUX)
+        foreign.write_module_aux(self._writer, name, version, when, items)
+        return self._take()
+
     def select(self, db: int, *, key_count: int, expire_count: int) -> bytes:
         """Selects database `db` for the keys that follow, with its counts of all and of expiring keys."""
         writer = self._writer
@@ -327,7 +349,6 @@ class RdbReader:
         "_tries",
         "_wanted_bytes",
         "ended",
-        "skipped_aux",
         "version",
     )
 
@@ -343,7 +364,6 @@ class RdbReader:
     ) -> None:
         self.version = 0
         self.ended = False
-        self.skipped_aux: list[str] = []  # the kinds of modules' data that belongs to no key
         self._batches = batches
         self._check = check
         self._store_keys = store_keys
@@ -557,8 +577,7 @@ class RdbReader:
         if code == OP_FUNCTION:
             return Function(reader.read_string())
         if code == OP_MODULE_AUX:
-            self.skipped_aux.append(foreign.pass_over_module_aux(reader))
-            return None
+            return foreign.read_module_aux(reader)
         if code == OP_END:
             return self._read_end()
         assert code == OP_FUNCTION_PRE_RELEASE, code

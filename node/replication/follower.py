@@ -43,6 +43,7 @@ from node.observe.log import Log
 from node.observe.stats import Stats
 from node.persistence.aof.service import Aof
 from node.persistence.loading import Loading
+from node.persistence.rdb import RdbLoader
 from node.persistence.snapshot import PIECE_BYTES
 from node.rdb.errors import RdbError
 from node.replication.apply import Applier, Membership
@@ -61,7 +62,6 @@ from node.resp.stream import (
     TimedOut,
     connect,
 )
-from node.scripting.service import Scripting
 from node.tls.contexts import Tls
 
 CONNECT_TIMEOUT_S = 5.0
@@ -119,7 +119,7 @@ class Follower:
         loop: EventLoop,
         aof: Aof,
         loads: Loads,
-        scripting: Scripting,
+        take_keyless: Callable[[RdbLoader], None],
         dispatcher: Callable[[], Dispatcher],
     ) -> None:
         self.cluster: Membership | None = None
@@ -129,7 +129,7 @@ class Follower:
         self._loop = loop
         self._aof = aof
         self._loads = loads
-        self._scripting = scripting
+        self._take_keyless = take_keyless
         self._dispatcher = dispatcher
         self._loading = loading
         self._config = config
@@ -411,7 +411,7 @@ class Follower:
         self._stream.adopt(answer.replid, answer.offset, self._config[directives.REPL_BACKLOG_SIZE])
         self.stuck = ""
         self._db_index = loader.stream_db
-        self._scripting.take(loader.functions)
+        self._take_keyless(loader.file)
         self._on_replaced()
         self._log.notice(f"MASTER <-> REPLICA sync: Finished with success, {loader.keys_loaded} keys loaded")
         for database in old:

@@ -64,9 +64,9 @@ class SnapshotLoader:
         return int(text) if text.isdigit() else 0
 
     @property
-    def functions(self) -> list[bytes]:
-        """The sources of the libraries in the file."""
-        return self._loader.functions
+    def file(self) -> RdbLoader:
+        """Has what the file holds besides keys."""
+        return self._loader
 
     @property
     def keys_loaded(self) -> int:

@@ -35,6 +35,7 @@ from node.observe.log import Log
 from node.observe.stats import Stats
 from node.persistence.aof.service import Aof
 from node.persistence.loading import Loading
+from node.persistence.rdb import RdbLoader
 from node.persistence.snapshot import Snapshots, StreamPosition
 from node.replication.failover import Failover
 from node.replication.follower import Follower
@@ -42,7 +43,6 @@ from node.replication.primary import Primary
 from node.replication.replicas import Replica, State
 from node.replication.stream import Stream
 from node.resp.encode import command, error
-from node.scripting.service import Scripting
 from node.tls.contexts import Tls
 
 UNBLOCKED = error(
@@ -82,7 +82,7 @@ class Replication:
         snapshots: Snapshots,
         aof: Aof,
         loads: Loads,
-        scripting: Scripting,
+        take_keyless: Callable[[RdbLoader], None],
         stream: Stream,
         new_client: Callable[[int], Client],
         dispatcher: Callable[[], Dispatcher],
@@ -116,7 +116,7 @@ class Replication:
             self._new_link_client,
             clients.remove, self.primary.flush, loading,
             self._update_server_state, self._data_replaced, self.primary.drop_replicas,
-            accesses, faults, tls, loop, aof, loads, scripting, dispatcher,
+            accesses, faults, tls, loop, aof, loads, take_keyless, dispatcher,
         )  # fmt: skip
         self.failover = Failover(config, log, clock, clients, timers, self.stream, self.primary, self)
         self.follower.failover = self.failover

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
@@ -18,6 +18,10 @@ from node.dispatch.effects import Effects
 from node.dispatch.propagation import PropagationLog
 from node.keyspace.database import Database
 from node.observe.info import Fields
+from node.observe.log import Log
+from node.rdb.file import Aux, RdbWriter
+from node.rdb.foreign import ModuleAux
+from node.rdb.primitives import FieldExpiry
 
 if TYPE_CHECKING:
     from node.search.aggregation.cursors import Cursors
@@ -93,6 +97,23 @@ class Search:
     async def catch_up(self) -> None:
         assert self.exchange is not None
         await self.exchange().round()
+
+    def saved_records(self, writer: RdbWriter, when: int, reader: FieldExpiry) -> Iterator[bytes]:
+        """For `node.persistence.snapshot.Keyless`, like `saved_commands`."""
+        if self.catalog is not None:
+            from node.search.files import saved_records
+
+            yield from saved_records(self, writer, when, reader)
+
+    def saved_commands(self) -> list[list[bytes]]:
+        return [[b"FT._MERGE", self.catalog.dump()]] if self.catalog else []
+
+    def take_records(self, records: Sequence[Aux | ModuleAux], log: Log) -> None:
+        """Replaces all definitions with those of a file."""
+        if records or self.catalog is not None:
+            from node.search.files import take_records
+
+            take_records(self, records, log)
 
     def flushed(self, client: Client) -> None:
         """Database 0 is emptied. In a cluster only an owner of slots speaks for all, and only once."""

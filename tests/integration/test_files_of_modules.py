@@ -15,11 +15,11 @@ from waiting import wait_until
 from wire import Wire
 
 
-def test_skipped_index_definitions_are_logged(shoal_node: Callable[..., Any], tmp_path: Path) -> None:
-    definitions = bytes.fromhex("f7 81 7edfe29dd7b1d018 0201 0200 00")
+def test_skipped_data_of_a_module_is_logged(shoal_node: Callable[..., Any], tmp_path: Path) -> None:
+    definitions = bytes.fromhex("f7 81 7edfe29dd7b1d418 0201 0200 00")
     (tmp_path / "dump.rdb").write_bytes(b"REDIS0011" + definitions + b"\x00\x01k\x01v\xff" + bytes(8))
     node = shoal_node("--dir", str(tmp_path))
-    node.wait_for_log("data of the module type ft_index0 that belongs to no key")
+    node.wait_for_log("data of the module type ft_index1 that belongs to no key")
     wait_until(lambda: node.connect().call("GET", "k") == b"v", "the keys are loaded")
 
 

@@ -27,6 +27,7 @@ from node.rdb import foreign
 from node.rdb.crc64 import crc64
 from node.rdb.errors import RdbError, RdbTruncatedError
 from node.rdb.file import DATABASE_MAX, HEADER_BYTES
+from node.rdb.foreign import ModuleAux
 from node.rdb.primitives import INT8, INT16, INT32, LENGTH_32, LENGTH_64, LZF, Reader
 from node.rdb.value import REDIS, STRING, VALKEY, dialect_of
 
@@ -67,7 +68,13 @@ class Library(NamedTuple):
     record: bytes
 
 
-Item: TypeAlias = Entry | Library
+class Catalog(NamedTuple):
+    """Shoal's definitions of search indexes."""
+
+    data: bytes
+
+
+Item: TypeAlias = Entry | Library | Catalog | ModuleAux
 Skipper: TypeAlias = Callable[[bytes, int], int]
 
 # --- skippers: each takes the data and the offset of a body, and returns the offset of its end. The end may
@@ -258,7 +265,6 @@ _SKIPPERS: dict[int, Skipper] = {
     _ARRAY_CODE: _array,
 }
 _metadata = _passed(foreign.pass_over_metadata)
-_module_aux = _passed(foreign.pass_over_module_aux)
 _RARE = foreign.CODES | {22, 23, 24, 25, _ARRAY_CODE}
 _FOOTERS = {
     code: next(version for last, version in _VERSIONS if code <= last).to_bytes(2, "little")
@@ -385,7 +391,9 @@ class Cutter:
         if records.OP_IDLE <= code <= records.OP_FREQ or code in (records.OP_EXPIRE_MS, records.OP_EXPIRE_S):
             return self._attributed(data, start)
         if code == records.OP_AUX:
-            return _NOTHING, _string(data, _string(data, pos))
+            end, reader = _string(data, _string(data, pos)), Reader(data, pos)
+            is_catalog = end <= len(data) and reader.read_string() == foreign.CATALOG
+            return Catalog(reader.read_string()) if is_catalog else _NOTHING, end
         if code == records.OP_SELECT_DB:
             db, pos = _length(data, pos)
             if db >= DATABASE_MAX:
@@ -400,7 +408,8 @@ class Cutter:
             end = _string(data, pos)
             return Library(data[start:end]), end
         if code == records.OP_MODULE_AUX:
-            return _NOTHING, _module_aux(data, pos)
+            reader = Reader(data, pos)
+            return foreign.read_module_aux(reader), reader.pos
         if code == records.OP_END:
             return self._end(data, pos)
         raise RdbError(start, f"unknown opcode {code}")

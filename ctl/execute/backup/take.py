@@ -24,7 +24,7 @@ import trio
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.backup.files import READ_BYTES, Growing, new_directory
 from ctl.execute.backup.link import Link, open_link
-from ctl.execute.backup.rdb import Cutter, Entry
+from ctl.execute.backup.rdb import Cutter, Entry, Library
 from ctl.execute.fleet import Credentials, Fleet, concurrently, primary_exception
 from ctl.execute.gather import gather, refused
 from ctl.execute.settings import current_settings
@@ -240,7 +240,7 @@ class Taker:
                 tally.foreign += not self._owned.has(item.db, item.key)
                 name = str(item.db)
                 tally.databases[name] = tally.databases.get(name, 0) + 1
-            else:
+            elif type(item) is Library:
                 tally.functions += 1
                 self.libraries.add(item[0])
         tally.keys += count

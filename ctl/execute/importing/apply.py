@@ -24,8 +24,10 @@ from ctl.errors import CtlError
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import refused
+from ctl.execute.restore.indexes import Indexes
 from ctl.execute.restore.routes import Routes
 from ctl.plan.import_ import (
+    DEFINING,
     FOR_ALL,
     FORBIDDEN,
     IGNORED,
@@ -78,12 +80,18 @@ class Applier:
     """
 
     def __init__(
-        self, routes: Routes, table: dict[bytes, Keys], outcome: Outcome, databases: Databases
+        self,
+        routes: Routes,
+        table: dict[bytes, Keys],
+        outcome: Outcome,
+        databases: Databases,
+        indexes: Indexes,
     ) -> None:
         self._routes = routes
         self._table = table
         self._outcome = outcome
         self._databases = databases
+        self._indexes = indexes
         self._selected = 0
         self._goal = 0  # the target database of the queued commands
         self._reader = hiredis.Reader()
@@ -113,6 +121,11 @@ class Applier:
         if name == b"select":
             self._selected = database(argv[1])
         if name in IGNORED:
+            return
+        if DEFINING(name):
+            if self._databases.goal(0) == 0:
+                await self._flush()
+                await self._indexes.follow([*argv])
             return
         touched = databases(argv, self._selected)
         is_wanted = any(self._databases.goal(db) is not None for db in touched)

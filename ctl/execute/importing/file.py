@@ -27,7 +27,7 @@ from ctl.execute.restore.load import Functions, Loader, Reading
 from ctl.execute.restore.run import databases_of, pieces_of, stoppable, target_of, unreadable
 from ctl.plan.backup import MANIFEST, Transfer
 from ctl.plan.findings.finding import count
-from ctl.plan.import_ import FOR_ALL, IGNORED, Argv, Contents, Origin, Part, database, databases
+from ctl.plan.import_ import DEFINING, FOR_ALL, IGNORED, Argv, Contents, Origin, Part, database, databases
 from ctl.plan.import_rare import Rare
 from ctl.plan.restore import Outcome
 from node.aof.manifest import Manifest, ManifestError, parse
@@ -249,7 +249,7 @@ class _Survey:
                 self.keys[self._selected] = self.written[self._selected] = 0
                 self._commands.pop(self._selected, None)
                 self._rare.pop(self._selected, None)
-            elif name not in IGNORED | FOR_ALL:
+            elif name not in IGNORED | FOR_ALL and not DEFINING(name):
                 touched = databases(argv, self._selected)
                 for db in touched:
                     self._commands[db][name] += 1
@@ -304,7 +304,7 @@ async def import_files(order: Order, origin: Origin, on_progress: Callable[[Tran
                     await loader.run(
                         partial(reading.feed, pieces_of(part.path, meter, 0, part.snapshot_bytes))
                     )
-                applier = Applier(routes, table, outcome, databases)
+                applier = Applier(routes, table, outcome, databases, functions.indexes)
                 await _carry(part, applier, contents.flushed, meter)
             outcome.torn = contents.torn
             if order.db is None:

@@ -158,7 +158,7 @@ async def _follow(
                 link = await open_link(
                     fleet, node, timeout_s=order.timeout_s, snapshot_only=False, version=SHOAL_AS_REPLICA
                 )
-            applier = Applier(routes, table, outcome, databases)
+            applier = Applier(routes, table, outcome, databases, functions.indexes)
             reading = Reading(loader, functions, databases)
             followers.append(Follower(link, node, applier, reading, meter))
 

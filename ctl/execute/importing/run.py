@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -42,6 +42,7 @@ from node.resp.client import Client, LinkError, Reply, ReplyError
 
 SCAN_KEYS = 500
 SENTINEL_CHANNEL = "__sentinel__:hello"
+NO_INDEXES = "--scan does not copy search indexes: create them again with FT.CREATE."
 GO_ON = "To continue, import again with --skip-existing or --replace."
 SOURCE_HINTS = {
     "NOAUTH": "Give --source-password (and --source-user), or set SHOAL_SOURCE_PASSWORD.",
@@ -246,6 +247,9 @@ async def _scan(
                 await _scan_database(await fleet.client(node, db=db), loader, order, goal, meter)
         for library in await _libraries(await fleet.client(node)):
             await functions.load(library)
+        with suppress(ReplyError):  # it has no search
+            if await fleet.call(node, "FT._LIST") and NO_INDEXES not in loader.outcome.notes:
+                loader.outcome.notes.append(NO_INDEXES)
 
 
 async def _scan_database(client: Client, loader: Loader, order: Order, goal: int, meter: Meter) -> None:

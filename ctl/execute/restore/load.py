@@ -20,16 +20,18 @@ from dataclasses import dataclass, field
 import trio
 
 from ctl.errors import CtlError
-from ctl.execute.backup.rdb import Cutter, Entry, Item, Library, functions_payload
+from ctl.execute.backup.rdb import Catalog, Cutter, Entry, Item, Library, functions_payload
 from ctl.execute.call import call_each
 from ctl.execute.fleet import primary_exception
 from ctl.execute.lock import KEY
 from ctl.execute.refit import WAYS, Refits, is_unreadable, rewritten
+from ctl.execute.restore.indexes import Indexes
 from ctl.execute.restore.routes import Answer, Routes
 from ctl.execute.slots.slot_move import Command
 from ctl.plan.backup import Ownership
 from ctl.plan.restore import CHOOSE_DATABASE, Databases, Existing, Outcome
 from ctl.snapshot import Address
+from node.rdb.foreign import ModuleAux
 from node.rdb.primitives import FieldExpiry, Reader
 from node.resp.client import Reply, ReplyError
 
@@ -206,12 +208,13 @@ def refused_key(key: bytes, reply: ReplyError) -> CtlError:
 
 
 class Functions:
-    """Loads function libraries, each once, on every primary."""
+    """Loads function libraries, each once, on every primary. `indexes` loads what else belongs to no key."""
 
     def __init__(self, routes: Routes, existing: Existing, outcome: Outcome) -> None:
         self._routes = routes
         self._existing = existing
         self._outcome = outcome
+        self.indexes = Indexes(routes, existing, outcome)
         self._known: set[bytes] = set()
         self._lock = trio.Lock()
 
@@ -281,6 +284,7 @@ class Reading:
         self._functions = functions
         self._databases = databases
         self._keys = keys
+        self._has_catalog = False
 
     async def feed(self, pieces: AsyncIterator[bytes], owned: Ownership | None = None) -> None:
         """Reads the whole file. Raises RdbError if it is damaged or truncated; also CtlError."""
@@ -295,6 +299,10 @@ class Reading:
                 await self._functions.load(item)
             elif not self._keys:
                 continue
+            elif isinstance(item, Catalog | ModuleAux):
+                if self._databases.goal(0) == 0 and not self._has_catalog:  # which has all, and comes first
+                    await self._functions.indexes.load(item)
+                self._has_catalog |= isinstance(item, Catalog)
             elif (goal := self._databases.goal(item.db)) is not None:
                 entries.append(item._replace(db=goal))
             elif self._databases.one is None:

@@ -102,6 +102,8 @@ async def _restore(
         raise BackupError(f"{shard.file} cannot be restored: key {name_of(refused[0])!r}: {refused[1]}")
     if library := next(iter(outcome.libraries.items()), None):
         raise BackupError(f"{shard.file} cannot be restored: functions {library[0]}: {library[1]}")
+    if definition := next(iter(outcome.definitions.items()), None):
+        raise BackupError(f"{shard.file} cannot be restored: {definition[0]}: {definition[1]}")
 
 
 def _titled(on_progress: Callable[[Transfer], None], title: str) -> Callable[[Transfer], None]:

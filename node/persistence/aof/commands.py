@@ -33,20 +33,20 @@ _encode: Callable[[tuple[bytes, ...]], bytes] = hiredis.pack_command  # type: ig
 
 def data_set_commands(
     databases: Sequence[Database],
-    functions: Iterable[bytes] = (),
+    keyless: Iterable[Argv] = (),
     stamp_s: int | None = None,
     wrote: Callable[[int], None] = lambda _keys: None,
     reader: FieldExpiry = FieldExpiry.REDIS,
 ) -> Iterator[bytes]:
     """Yields the bytes of an AOF in pieces; with `stamp_s` (Unix time), the first piece is an annotation.
 
-    `functions` holds the source code of libraries. `wrote` is called with the number of newly written keys.
+    The commands in `keyless` come first. `wrote` is called with the number of newly written keys.
     `reader` is the kind of server that will read them. The data must not change until the last piece is read.
     """
     if stamp_s is not None:
         yield b"#TS:%d\r\n" % stamp_s
-    for code in functions:
-        yield _encode((b"FUNCTION", b"LOAD", code))
+    for argv in keyless:
+        yield _encode(tuple(argv))
     for database in databases:
         if not database.count:
             continue

@@ -74,7 +74,7 @@ class Replay:
         log: Log,
         stats: Stats,
         progress: Callable[[int], None],
-        take_functions: Callable[[list[bytes]], None],
+        take_keyless: Callable[[RdbLoader], None],
         accesses: Accesses | None = None,
         *,
         at_once: bool = False,
@@ -90,7 +90,7 @@ class Replay:
         self._log = log
         self._stats = stats
         self._progress = progress
-        self.take_functions = take_functions
+        self.take_keyless = take_keyless
         self._accesses = accesses
         self._skip_modules = skip_modules
         self._panics = panics
@@ -320,7 +320,7 @@ class _FileReading:
     def _end_rdb(self, rdb: RdbLoader) -> None:
         self._rdb = None
         self._replay.log_left_out(rdb, self._path)
-        self._replay.take_functions(rdb.functions)
+        self._replay.take_keyless(rdb)
 
 
 async def load_directory(

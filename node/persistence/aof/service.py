@@ -95,7 +95,8 @@ class Aof:
         if as_rdb:
             return self._snapshots.pieces(aof_base=True, field_expiry=field_expiry, wrote=wrote)
         stamp_s = self._clock.now_ms // 1000 if self._config[directives.AOF_TIMESTAMP_ENABLED] else None
-        return data_set_commands(self._databases, self._snapshots.functions(), stamp_s, wrote, field_expiry)
+        keyless = self._snapshots.keyless_commands()
+        return data_set_commands(self._databases, keyless, stamp_s, wrote, field_expiry)
 
     # Queries
 

@@ -126,6 +126,20 @@ def start_cluster(starter: Any, free_port: Callable[[], int]) -> Iterator[Callab
         each.assert_no_internal_error()
 
 
+@pytest.fixture
+def start_single(shoal_node: Callable[..., Any]) -> Iterator[Callable[[], Callable[[], Connection]]]:
+    """Starts a node outside a cluster, and gives a function that connects to it."""
+    connections: list[Connection] = []
+
+    def connect(node: Any) -> Connection:
+        connections.append(Connection(node.port, node.log))
+        return connections[-1]
+
+    yield lambda: partial(connect, shoal_node())
+    for each in connections:
+        each.socket.close()
+
+
 @pytest.fixture(scope="module")
 def shared_cluster(module_starter: Any, free_port: Callable[[], int]) -> Iterator[Cluster]:
     cluster = Cluster(module_starter, free_port)

@@ -32,6 +32,7 @@ from node.rdb.file import (
     Strings,
     is_rdb,
 )
+from node.rdb.foreign import ModuleAux
 from rdb_files import FileWriter
 
 _KEYS = [
@@ -190,7 +191,8 @@ def test_old_and_new_records_are_understood() -> None:
         b"\xf7" + b"\x81" + bytes(8) + b"\x02\x01" + b"\x01\x07\x02\x08\x03abcd\x04abcdefgh\x05\x03xyz\x00"
     )
     items = _read([_sealed(body + b"\xff")])
-    assert items == [Key(b"k", b"v", 1_000_000), SlotInfo(1337, 2, 1), End(checked=True)]
+    aux = ModuleAux(b"AAAAAAAAA", 0, body[body.index(b"\x01\x07") :])
+    assert items == [Key(b"k", b"v", 1_000_000), SlotInfo(1337, 2, 1), aux, End(checked=True)]
     assert _read([b"REDIS0003\x00\x01k\x01v\xff"]) == [Key(b"k", b"v"), End(checked=False)]
 
 
