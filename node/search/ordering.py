@@ -1,7 +1,11 @@
-"""Sorting in steps: short runs are sorted at once, and then merged."""
+"""Sorting in steps: short runs are sorted at once, and then merged.
+
+A *rank* is bytes that sort as a value does.
+"""
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Sequence
 from heapq import merge
 from itertools import islice
@@ -15,6 +19,8 @@ RowT = TypeVar("RowT", bound=Sequence[Any])
 
 _STEP_ROWS = 2048
 _STEP_HITS = 32768
+_INVERTED = bytes(reversed(range(256)))
+_pack_double = struct.Struct(">d").pack
 
 
 def merged(runs: list[list[RowT]], count: int) -> Steps[list[RowT]]:
@@ -41,3 +47,23 @@ def first_hits(
         runs.append(view.first(hits, start, size, count, sign))
         yield
     return (yield from merged(runs, count))
+
+
+def rank_of(value: Any) -> bytes:
+    """Numbers, then text, then lists, then null. No rank is the start of another."""
+    if isinstance(value, float):
+        if value < 0:
+            return b"\1" + _pack_double(-value).translate(_INVERTED)
+        return b"\2" + _pack_double(value + 0.0)  # -0 becomes 0
+    if isinstance(value, bytes):
+        return b"\3%b\0\0" % value.replace(b"\0", b"\0\1")
+    if value is None:
+        return b"\xff"
+    return b"\4%b\0" % b"".join(map(rank_of, value.values() if isinstance(value, dict) else value))
+
+
+def ranks_of(column: list[Any], is_descending: bool) -> list[bytes]:
+    """Null is last in both directions."""
+    if is_descending:
+        return [b"\xff" if value is None else rank_of(value).translate(_INVERTED) for value in column]
+    return list(map(rank_of, column))

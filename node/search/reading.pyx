@@ -123,7 +123,7 @@ def contents(View view not None, list docs not None, bint lists_matches):
     cdef int at
     while len(all) < len(docs):
         for at in range(view.look_up(docs, len(all), records)):
-            all.append(None if records[at] == NULL else _content(records[at], view.now_ms, lists_matches))
+            all.append([] if records[at] == NULL else _content(records[at], view.now_ms, lists_matches))
     return all
 
 
@@ -136,7 +136,7 @@ cdef list _content(const char* record, int64_t now_ms, bint lists_matches):
         root = found_in(root_of(record))
         return [b"$", _json_text(&root, 1, lists_matches)]
     if not is_hash(record):
-        return None
+        return pairs
     open_cursor(&cursor, record, now_ms)
     while next_field(&cursor, &field):
         pairs.append(field.name[:field.name_size])
@@ -145,17 +145,32 @@ cdef list _content(const char* record, int64_t now_ms, bint lists_matches):
 
 
 def encode_strings(list strings not None):
-    """Consecutive bulk strings, five times as fast as in Python."""
+    """Consecutive bulk strings."""
+    return _encoded(strings, 0)
+
+
+def encode_pairs(lists, bint as_maps):
+    """Each list of names and values as an array or a map."""
+    return [_encoded(<list?> pairs, c"%" if as_maps else c"*") for pairs in lists]
+
+
+cdef bytes _encoded(list strings, char kind):
     cdef Buffer out = Buffer(NULL, 0, 0)
     cdef bytes string
     try:
-        reserve(&out, 1024)
+        reserve(&out, 512)
+        if kind:
+            _append_head(&out, kind, len(strings) >> (kind == c"%"))
         for string in strings:
-            reserve(&out, HEAD_BYTES_MAX + len(string))[0] = c"$"
-            out.size += 1 + write_integer(out.start + out.size + 1, len(string))
-            append(&out, b"\r\n", 2)
+            _append_head(&out, c"$", len(string))
             append(&out, <const char*> string, len(string))
             append(&out, b"\r\n", 2)
         return out.start[:out.size]
     finally:
         close(&out)
+
+
+cdef inline void _append_head(Buffer* out, char kind, Py_ssize_t length) noexcept:
+    reserve(out, HEAD_BYTES_MAX)[0] = kind
+    out.size += 1 + write_integer(out.start + out.size + 1, length)
+    append(out, b"\r\n", 2)

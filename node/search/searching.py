@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from itertools import chain
+from collections.abc import Sequence
+from itertools import chain, repeat
+from operator import add, itemgetter
 from typing import Any
 
 from node.base.errors import CommandError
@@ -15,24 +17,23 @@ from node.search import tree
 from node.search.clauses import circle_of, range_of
 from node.search.highlight import Highlighter
 from node.search.options import Arguments, Options, shown
-from node.search.ordering import first_hits, merged
+from node.search.ordering import first_hits, merged, ranks_of
 from node.search.parser import parse_query
-from node.search.reading import encode_strings
-from node.search.schema import Kind
+from node.search.reading import encode_pairs
+from node.search.schema import FIELDS_MAX, Kind
 from node.search.selection import KEY, Selection
 from node.search.service import Search
 
 PARTIAL = b"Not every shard has answered in time, so the results are incomplete"
 
 _STEP_ROWS = 128
-_INVERTED = bytes(range(255, -1, -1))
 _FLAGS = (b"NOCONTENT", b"WITHSCORES", b"WITHPAYLOADS", b"WITHSORTKEYS")
 
 _Ranked = tuple[bool, Any, bytes, int]
 """Whether the value to sort by is missing; that value, made to ascend; the key; the document."""
-_Row = list[Any]
-"""The same without the document, and then the columns below."""
-_KEY, _DISTANCE, _SCORE, _PAYLOAD, _SORT_KEY, _PAIRS = range(2, 8)
+_Row = Sequence[Any]
+"""The same, and then the other columns below."""
+_KEY, _DOCUMENT, _DISTANCE, _SCORE, _PAYLOAD, _SORT_KEY, _PAIRS = map(itemgetter, range(2, 9))
 
 
 class SearchQuery:
@@ -106,6 +107,8 @@ class SearchQuery:
         while names:
             name = names.text(b"RETURN")
             returned[names.text(b"RETURN") if names.skips(b"AS") else name] = name.removeprefix(b"@")
+        if len(returned) > FIELDS_MAX:
+            raise CommandError(b"RETURN is limited to %d fields" % FIELDS_MAX)
         self._returned = [(name, label) for label, name in returned.items()]
         if not returned:
             self._flags.add(b"NOCONTENT")
@@ -142,31 +145,25 @@ class SearchQuery:
     def _ranked_by_text(self, selection: Selection, name: bytes, count: int) -> Steps[list[_Ranked]]:
         runs = []
         for docs in selection.batches():
-            texts: list[Any] = selection.values(docs, name)
-            if self._is_descending:
-                texts = [None if text is None else _inverted(text) for text in texts]
-            rows = zip(texts, selection.keys(docs), docs, strict=True)
-            runs.append(sorted([(text is None, text or b"", key, doc) for text, key, doc in rows])[:count])
+            ranks = ranks_of(selection.values(docs, name), self._is_descending)
+            runs.append(sorted(zip(repeat(False), ranks, selection.keys(docs), docs))[:count])
             yield
         return (yield from merged(runs, count))
 
     def _rows(self, selection: Selection, ranked: list[_Ranked]) -> list[_Row]:
-        docs, flags = [row[3] for row in ranked], self._flags
+        docs, flags = list(map(_DOCUMENT, ranked)), self._flags
         if removed := selection.view.removed(docs):
-            return self._rows(selection, [row for row in ranked if row[3] not in removed])
-        nothing, payload = [None] * len(docs), self._index.schema.payload_field
-        columns = zip(
-            ranked,
-            nothing
-            if self._nearest is None
-            else selection.distances[self._nearest.distance_name].scores(docs),
+            return self._rows(selection, [row for row in ranked if _DOCUMENT(row) not in removed])
+        nothing, payload, nearest = [None] * len(docs), self._index.schema.payload_field, self._nearest
+        others = zip(
+            nothing if nearest is None else selection.distances[nearest.distance_name].scores(docs),
             selection.hits.scores(docs) if b"WITHSCORES" in flags else nothing,
             selection.texts(docs, payload) if b"WITHPAYLOADS" in flags and payload is not None else nothing,
             self._sort_keys(selection, docs) if b"WITHSORTKEYS" in flags else nothing,
             nothing if b"NOCONTENT" in flags else self._pairs(selection, docs),
             strict=True,
         )
-        return [[row[0], row[1], row[2], *others] for row, *others in columns]
+        return list(map(add, ranked, others))
 
     def _sort_keys(self, selection: Selection, docs: list[int]) -> list[bytes | None]:
         values = [None] * len(docs) if self._sort_name is None else selection.values(docs, self._sort_name)
@@ -186,14 +183,13 @@ class SearchQuery:
             returned = [(name, name) for name in selection.distances]
             if schema.is_json and self._sort_name in schema.by_name:
                 returned.append((self._sort_name, self._sort_name))
-        lists: list[list[bytes]] = [[] for _ in docs]
-        for name, label in returned:
+        lists = selection.contents(docs) if self._returned is None else [[] for _ in docs]
+        if schema.payload_field is not None:
+            lists = [_without(pairs, schema.payload_field) for pairs in lists]
+        for name, label in reversed(returned):
             for pairs, text in zip(lists, self._texts(selection, docs, name), strict=True):
                 if text is not None:
-                    pairs += label, text
-        if self._returned is None:
-            for pairs, content in zip(lists, selection.contents(docs), strict=True):
-                pairs += _without(content or [], schema.payload_field)
+                    pairs[:0] = label, text
         if self._highlighter is not None:
             terms = frozenset(selection.terms)
             return [self._highlighter.apply(schema, terms, pairs) for pairs in lists]
@@ -208,17 +204,21 @@ class SearchQuery:
     # On the node that was asked
 
     def reply(self, client: Client, parts: list[Any], is_partial: bool) -> Steps[bytes]:
-        total, runs = sum([part[0] for part in parts]), [part[1] for part in parts]
+        total, runs = 0, []
+        for count, run in parts:
+            total += count
+            runs.append(run if len(parts) == 1 else list(map(tuple, run)))  # msgpack has made lists of some
         if self._nearest is not None and total > self._nearest.count:
             total = self._nearest.count
-            if nearest := sorted([(row[_DISTANCE], row[_KEY]) for row in chain(*runs)])[:total]:
-                runs = [[row for row in run if (row[_DISTANCE], row[_KEY]) <= nearest[-1]] for run in runs]
+            if nearest := sorted([(_DISTANCE(row), _KEY(row)) for row in chain(*runs)])[:total]:
+                runs = [[row for row in run if (_DISTANCE(row), _KEY(row)) <= nearest[-1]] for run in runs]
         rows = (yield from merged(runs, self._offset + self._count))[self._offset :]
         encode = self._flat if client.reply.version == 2 else self._mapped
         pieces = []
         for start in range(0, len(rows), 4 * _STEP_ROWS):
+            if start:
+                yield
             pieces += encode(client, rows[start : start + 4 * _STEP_ROWS])
-            yield
         if client.reply.version == 2:
             return b"*%d\r\n:%d\r\n%b" % (1 + len(pieces), total, b"".join(pieces))
         return (
@@ -228,40 +228,35 @@ class SearchQuery:
 
     def _flat(self, client: Client, rows: list[_Row]) -> list[bytes]:
         flags, encoder = self._flags, client.reply
-        columns = [[bulk(row[_KEY]) for row in rows]]
+        columns = [list(map(bulk, map(_KEY, rows)))]
         if b"WITHSCORES" in flags:
-            columns.append([encoder.double(row[_SCORE]) for row in rows])
+            columns.append([encoder.double(_SCORE(row)) for row in rows])
         if b"WITHPAYLOADS" in flags:
-            columns.append([encoder.optional(row[_PAYLOAD]) for row in rows])
+            columns.append([encoder.optional(_PAYLOAD(row)) for row in rows])
         if b"WITHSORTKEYS" in flags:
-            columns.append([encoder.optional(row[_SORT_KEY]) for row in rows])
+            columns.append([encoder.optional(_SORT_KEY(row)) for row in rows])
         if b"NOCONTENT" not in flags:
-            columns.append([b"*%d\r\n%b" % (len(row[_PAIRS]), encode_strings(row[_PAIRS])) for row in rows])
+            columns.append(encode_pairs(map(_PAIRS, rows), False))
         return list(chain.from_iterable(zip(*columns, strict=True)))
 
     def _mapped(self, client: Client, rows: list[_Row]) -> list[bytes]:
         flags, encoder, maps = self._flags, client.reply, []
         for row in rows:
-            entries = [b"+id\r\n" + bulk(row[_KEY])]
+            entries = [b"+id\r\n" + bulk(_KEY(row))]
             if b"WITHSCORES" in flags:
-                entries.append(b"+score\r\n" + encoder.double(row[_SCORE]))
+                entries.append(b"+score\r\n" + encoder.double(_SCORE(row)))
             if b"WITHPAYLOADS" in flags:
-                entries.append(b"+payload\r\n" + encoder.optional(row[_PAYLOAD]))
+                entries.append(b"+payload\r\n" + encoder.optional(_PAYLOAD(row)))
             if b"WITHSORTKEYS" in flags:
-                entries.append(b"+sortkey\r\n" + encoder.optional(row[_SORT_KEY]))
-            if (pairs := row[_PAIRS]) is not None:
-                entries.append(b"+extra_attributes\r\n%%%d\r\n%b" % (len(pairs) // 2, encode_strings(pairs)))
+                entries.append(b"+sortkey\r\n" + encoder.optional(_SORT_KEY(row)))
+            if (pairs := _PAIRS(row)) is not None:
+                entries.append(b"+extra_attributes\r\n" + encode_pairs([pairs], True)[0])
             maps.append(b"%%%d\r\n%b+values\r\n*0\r\n" % (len(entries) + 1, b"".join(entries)))
         return maps
 
 
-def _inverted(text: bytes) -> bytes:
-    """Sorts in the opposite order. Two zeros end the text, so that it comes after those that it starts."""
-    return (text.replace(b"\0", b"\0\1") + b"\0\0").translate(_INVERTED)
-
-
-def _without(pairs: list[bytes], name: bytes | None) -> list[bytes]:
-    if name is not None and name in (names := pairs[::2]):
+def _without(pairs: list[bytes], name: bytes) -> list[bytes]:
+    if name in (names := pairs[::2]):
         at = 2 * names.index(name)
         del pairs[at : at + 2]
     return pairs

@@ -25,7 +25,7 @@ Value = bytes | float | None
 class Selection:
     """Matches are those of one instant. A document is a number, which only its selection understands.
 
-    Text is read from the keys when it is asked for. It is None for a key that was removed meanwhile.
+    Text is read from the keys when it is asked for. It is missing for a key that was removed meanwhile.
     `distances` has those of vector clauses by their names, and `terms` the indexed words that were looked up.
     """
 
@@ -84,6 +84,6 @@ class Selection:
             return [text and fold(text) for text in texts]
         return [*texts]
 
-    def contents(self, docs: list[int]) -> list[list[bytes] | None]:
+    def contents(self, docs: list[int]) -> list[list[bytes]]:
         """Names and values in turn: a hash's fields, or `$` and the JSON text."""
         return contents(self.view, docs, self._lists_matches)

@@ -11,8 +11,9 @@ from typing import Any
 from node.base.errors import CommandError
 from node.base.steps import Steps
 from node.search.aggregation.reducers import Reducer, scalars
-from node.search.aggregation.tables import BATCH, RANK, Table, rank_of
+from node.search.aggregation.tables import BATCH, RANK, Table
 from node.search.functions import VALUE_BYTES, bytes_of, checked
+from node.search.ordering import rank_of
 
 WAITING_MAX = 32 * BATCH
 _WAITING_BYTES_MAX = 16 << 20

@@ -6,20 +6,17 @@ puts the encoded values in front of it. So the order is total, and is the same w
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from node.base.steps import Steps
-from node.search.functions import Column, Value, bytes_of, checked
+from node.search.functions import Column, bytes_of, checked
 from node.search.ordering import merged
 
 BATCH = 1024
 RANK, DOCUMENT = 0, 1
 
 _UNCOUNTED_COLUMNS = 8  # so few copies of stored values are not worth the time to measure them
-_INVERTED = bytes(reversed(range(256)))
-_pack_double = struct.Struct(">d").pack
 
 
 class Table(dict[int, Column]):
@@ -61,26 +58,6 @@ class Table(dict[int, Column]):
             self.setdefault(number, []).extend(column)
         self.rows += other.rows
         self.read = other.read
-
-
-def rank_of(value: Value) -> bytes:
-    """Numbers, then text, then lists, then null. No rank is the start of another."""
-    if isinstance(value, float):
-        if value < 0:
-            return b"\1" + _pack_double(-value).translate(_INVERTED)
-        return b"\2" + _pack_double(value + 0.0)  # -0 becomes 0
-    if isinstance(value, bytes):
-        return b"\3%b\0\0" % value.replace(b"\0", b"\0\1")
-    if value is None:
-        return b"\xff"
-    return b"\4%b\0" % b"".join(map(rank_of, value.values() if isinstance(value, dict) else value))
-
-
-def ranks_of(column: Column, is_descending: bool) -> list[bytes]:
-    """Null is last in both directions."""
-    if is_descending:
-        return [b"\xff" if value is None else rank_of(value).translate(_INVERTED) for value in column]
-    return list(map(rank_of, column))
 
 
 def ordered(items: list[Any], count: int) -> Steps[list[Any]]:
