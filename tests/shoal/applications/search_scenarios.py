@@ -11,7 +11,7 @@ import pytest
 import redis_om as om
 from langchain_core.embeddings import Embeddings
 from langchain_redis import RedisChatMessageHistory, RedisConfig, RedisVectorStore
-from langgraph.checkpoint.redis import RedisSaver, ShallowRedisSaver
+from langgraph.checkpoint.redis import RedisSaver
 from langgraph.graph import START, StateGraph
 from langgraph.store.redis import RedisStore
 from langgraph.types import Command, interrupt
@@ -159,7 +159,7 @@ class State(TypedDict):
     steps: Annotated[list[str], operator.add]
 
 
-def approval_graph(saver: RedisSaver | ShallowRedisSaver) -> object:
+def approval_graph(saver: RedisSaver) -> object:
     builder = StateGraph(State)
     builder.add_node("draft", lambda _state: {"steps": ["draft"]})
     builder.add_node("approve", lambda _state: {"steps": [interrupt("approved?")]})
@@ -170,8 +170,8 @@ def approval_graph(saver: RedisSaver | ShallowRedisSaver) -> object:
 
 @contextmanager
 def langgraph(client: Redis) -> Iterator[Job]:
-    savers, threads = (RedisSaver(redis_client=client), ShallowRedisSaver(redis_client=client)), count()
-    graph = approval_graph(savers[0])
+    saver, threads = RedisSaver(redis_client=client), count()
+    graph = approval_graph(saver)
     store = RedisStore(client, index={"dims": DIMENSIONS, "embed": WordEmbeddings(), "fields": ["text"]})
     store.setup()
     for product in PRODUCTS:
@@ -186,9 +186,9 @@ def langgraph(client: Redis) -> Iterator[Job]:
         history = list(graph.get_state_history(config))
         assert [len(each.values["steps"]) for each in history] == [3, 2, 1, 0]
         assert graph.get_state(history[2].config).next == ("draft",)
-        assert len(list(savers[0].list(config, filter={"source": "loop"}, limit=2))) == 2
-        savers[0].delete_thread(thread)
-        assert list(savers[0].list(config)) == []
+        assert len(list(saver.list(config, filter={"source": "loop"}, limit=2))) == 2
+        saver.delete_thread(thread)
+        assert list(saver.list(config)) == []
 
         assert store.get(("products", "green"), "p-7").value["text"] == LAMP
         assert [each.key for each in store.search(("products",), query=LAMP, limit=1)] == ["p-7"]
