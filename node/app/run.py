@@ -176,10 +176,10 @@ class Life:
         nursery.start_soon(parts.moving.run)
         nursery.start_soon(parts.loads.run)
         nursery.start_soon(parts.searches.run)
+        nursery.start_soon(parts.spanning.run)
         nursery.start_soon(parts.scripting.debugger.run)
         if parts.cluster is not None:
             nursery.start_soon(parts.cluster.run, bus_listeners)
-            nursery.start_soon(parts.spanning.run)
         if parts.migrations is not None:
             nursery.start_soon(parts.migrations.run)
         if parts.proxy is not None:
