@@ -65,6 +65,7 @@ class Matcher:
         self._union = Merging.MAX if options.scorer == b"DISMAX" else Merging.SUM
         self._distances: dict[bytes, Hits] = {}
         self._words: list[bytes] = []
+        self._read_hits = 0  # of words, in this step
 
     def select(self, root: tree.Node, scope: Scope) -> Steps[Selection]:
         view, options = self._view, self._options
@@ -233,7 +234,7 @@ class Matcher:
 
     def _text(self, node: tree.Word | tree.Pattern | tree.Fuzzy, among: Hits | None) -> Steps[Hits]:
         """A word's frequency and rarity are those in all fields, even if it must be in some."""
-        index, view, work = self._index, self._view, 0
+        index, view = self._index, self._view
         hits = None
         for names, are_forms, weight in (yield from self._groups(node)):
             found = index.words.frequencies(view, names, index.weights(None, are_forms))
@@ -247,9 +248,9 @@ class Matcher:
                     found.join(placed, True, False, False)
                 found = self._scored(found, weight, having)
                 hits = found if hits is None else hits.extend(found)
-            work += _TERM_HITS + having
-            if work > _STEP_HITS:
-                work = 0
+            self._read_hits += _TERM_HITS + having
+            if self._read_hits > _STEP_HITS:
+                self._read_hits = 0
                 yield
         return Hits() if hits is None else hits.settle(self._union)
 
