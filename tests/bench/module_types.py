@@ -204,7 +204,8 @@ CASES += [
 
 _WORDS = [f"w{rank}x" for rank in range(5000)]
 _ZIPF = list(accumulate(1 / (rank + 1) for rank in range(5000)))
-_TEXT_INDEX = "FT.CREATE i PREFIX 1 d: SCHEMA body TEXT tag TAG n NUMERIC SORTABLE".split()
+_TEXT_INDEX = "FT.CREATE i PREFIX 1 d: SCHEMA body TEXT tag TAG n NUMERIC SORTABLE"
+_GROUPING = "FT.AGGREGATE i * GROUPBY 1 @tag REDUCE COUNT 0 REDUCE AVG 1 @n"
 
 
 def _text(number: int) -> Request:
@@ -213,7 +214,7 @@ def _text(number: int) -> Request:
 
 
 def _on_texts(name: str, us: float, request: Callable[[int], Request], count: int = 2000) -> Case:
-    return Case(name, Recorded(us), request, count, lambda: [_TEXT_INDEX, *map(_text, range(20_000))])
+    return Case(name, Recorded(us), request, count, lambda: [_TEXT_INDEX.split(), *map(_text, range(20_000))])
 
 
 def _blob() -> bytes:
@@ -248,7 +249,13 @@ def _vector_cases(algorithm: str, write: Recorded, all_us: float, tenth_us: floa
 
 
 CASES += [
-    Case("HSET 30 words, tag, number; indexed", Recorded(46.5, 906.18), _text, 20_000, _after(_TEXT_INDEX)),
+    Case(
+        "HSET 30 words, tag, number; indexed",
+        Recorded(46.5, 906.18),
+        _text,
+        20_000,
+        _after(_TEXT_INDEX.split()),
+    ),
     _on_texts("FT.SEARCH a rare word", 97.46, lambda n: ("FT.SEARCH", "i", _WORDS[3000 + n])),
     _on_texts(
         "FT.SEARCH two common words",
@@ -269,7 +276,7 @@ CASES += [
     _on_texts(
         "FT.AGGREGATE 20,000 into 100 groups",
         20551.5,
-        lambda _: "FT.AGGREGATE i * GROUPBY 1 @tag REDUCE COUNT 0 REDUCE AVG 1 @n".split(),
+        lambda _: _GROUPING.split(),
         100,
     ),
     *_vector_cases("FLAT", Recorded(12.78, 1656.31), 377.18, 197.56),

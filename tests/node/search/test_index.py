@@ -81,16 +81,12 @@ def test_a_query_sees_the_documents_of_one_instant():
     for key in keys:
         indexed.put(key, t=b"old", n=key, w=b"kettles")
     steps = indexed.steps("@t:{old} (@n:[0 99] | @n:[100 199]) kettle")
-    for round_ in range(100):
-        try:
-            next(steps)
-        except StopIteration as done:
-            assert round_ > 2
-            assert keys_of(done.value) == keys
-            break
+    for round_ in range(4):
+        next(steps)
         for key in keys:
             indexed.put(key, t=b"new", n=b"-%d" % (round_ + 1), w=b"teapot")
         indexed.settle()
+    assert keys_of(at_once(steps)) == keys
     assert indexed.keys("@t:{old} | @n:[0 199] | kettle") == []
     assert indexed.keys("@t:{new} teapot") == keys
 
