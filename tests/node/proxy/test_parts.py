@@ -27,7 +27,8 @@ class Marks:
 def shard_of(*slots: int) -> Shard:
     me = SimpleNamespace(slots=SlotSet(slots), is_primary=True)
     state = SimpleNamespace(me=me, migrating={}, importing={})
-    return Shard(SimpleNamespace(state=state, ok=True, copies=SimpleNamespace(original=None)), {})
+    core = SimpleNamespace(state=state, ok=True, copies=SimpleNamespace(original=None))
+    return Shard(core, {}, lambda: (step for step in ()))
 
 
 @pytest.mark.parametrize(
