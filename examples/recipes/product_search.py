@@ -52,13 +52,14 @@ class Products:
 
 
 def main() -> None:
-    products = Products(RedisCluster(host="127.0.0.1", port=7000, decode_responses=True), "demo")
-    products.put("1", "Steel kettle", "acme", 1950)
-    products.put("2", "Whistling kettle", "zenith", 3400)
-    products.put("3", "Running shoes", "acme", 8000)
-    print("kettles up to 30.00:", products.find("kettles", most_cents=3000))
-    print("by brand:", products.count_by_brand())
-    print("'runing' may mean:", products.complete("runing"))
+    with RedisCluster(host="127.0.0.1", port=7000, decode_responses=True) as redis:
+        products = Products(redis, "demo")
+        products.put("1", "Steel kettle", "acme", 1950)
+        products.put("2", "Whistling kettle", "zenith", 3400)
+        products.put("3", "Running shoes", "acme", 8000)
+        print("kettles up to 30.00:", products.find("kettles", most_cents=3000))
+        print("by brand:", products.count_by_brand())
+        print("'runing' may mean:", products.complete("runing"))
 
 
 if __name__ == "__main__":

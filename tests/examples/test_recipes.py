@@ -158,7 +158,11 @@ def test_a_recipe_runs(name: str, redis: RedisCluster, monkeypatch: pytest.Monke
     node = redis.get_default_node()
 
     def connect(**options: object) -> RedisCluster:
-        others = {name: value for name, value in options.items() if name in ("protocol", "cache")}
+        others = {
+            name: value
+            for name, value in options.items()
+            if name in ("protocol", "cache", "decode_responses")
+        }
         return RedisCluster(host=node.host, port=node.port, **others)
 
     monkeypatch.setattr(module, "RedisCluster", connect)
