@@ -29,7 +29,7 @@ from node.search.schema import TEXT_FIELDS_MAX, Field, Kind, Schema
 from node.search.selection import Selection
 from node.search.shapes import parse_geometry
 from node.search.terms import Terms
-from node.search.tree import Node, fields_of
+from node.search.tree import Everything, Node, fields_of
 from node.search.vectors import Vectors
 
 _STEP_KEYS = 2048
@@ -61,6 +61,7 @@ class Index:
         self._unscanned: set[int] = set()
         self._scanning: list[int] = []
         self._lacks_keys = False  # if not, the scan is only for `_added`
+        self._lacks_all = False  # the scan is of all slots, not only of some that have moved
         self._added: set[bytes] = set()  # fields
         self._scan: Steps[None] | None = None
         self._upkeep: Steps[None] | None = None
@@ -106,6 +107,13 @@ class Index:
             self._scan_some()
             yield
         return (yield from Matcher(self, self._view(scope), options, scores).select(tree, scope))
+
+    def count(self, options: Options, scope: Scope) -> Steps[int]:
+        """The documents in scope. It waits for the scan of slots that have moved, but not for a full one."""
+        while self._lacks_keys and not self._lacks_all:
+            self._scan_some()
+            yield
+        return len((yield from Matcher(self, self._view(scope), options, False).select(Everything(), scope)))
 
     def wait_for(self, names: list[bytes]) -> Steps[None]:
         """Until these fields are indexed, which a query reads or sorts by."""
@@ -200,6 +208,7 @@ class Index:
     def rescan(self, slots: list[int] | None) -> None:
         self._unscanned.update(range(SLOT_COUNT) if slots is None else slots)
         self._lacks_keys = bool(self._unscanned) or self._lacks_keys
+        self._lacks_all |= slots is None
 
     def has_work(self) -> bool:
         if self.is_dropped:
@@ -250,7 +259,7 @@ class Index:
                 while self._scanning and len(keys) < _STEP_KEYS:
                     keys += self._database.slots[self._scanning.pop()] or ()
                 yield from self._update(keys)
-        self._lacks_keys = False
+        self._lacks_keys = self._lacks_all = False
         self._added.clear()
         for vectors in list(self.vectors.values()):
             while not self._unscanned and vectors.drop_unclaimed():

@@ -16,7 +16,6 @@ from node.search.definitions import flags_of
 from node.search.options import Arguments, Options, shown
 from node.search.schema import Field, Kind, Schema
 from node.search.service import Search
-from node.search.tree import Everything
 
 MB = 1 << 20
 _SIZES = {
@@ -33,7 +32,7 @@ Failure = tuple[int, bytes, bytes]
 
 
 class InfoQuery:
-    """A `node.proxy.query.Query`. It does not wait for the scan, whose progress it reports."""
+    """A `node.proxy.query.Query`. It does not wait for the first scan, whose progress it reports."""
 
     timeout_ms = 0
 
@@ -52,12 +51,10 @@ class InfoQuery:
 
     def part(self, _client: Client, scope: Scope) -> Steps[Any]:
         index = self._index
-        figures = index.statistics()
-        if (
-            scope.slots is not None and not figures["unscanned_slots"]
-        ):  # it may have keys that are not its own
-            selection = yield from index.select(Everything(), self._options, scope, scores=False)
-            figures["documents"] = len(selection)
+        own = {}
+        if scope.slots is not None:  # it may have keys that are not its own
+            own["documents"] = yield from index.count(self._options, scope)
+        figures = index.statistics() | own
         return figures, index.uses, [(name, *failure) for name, failure in index.failures.items()]
 
     def reply(self, client: Client, parts: list[Any], _is_partial: bool) -> Steps[bytes]:
