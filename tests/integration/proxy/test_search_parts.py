@@ -34,6 +34,8 @@ def assert_each_once(client, *options, keys=KEYS) -> None:
     assert (total, sorted(found)) == (len(keys), keys)
     assert client.ask(*SEARCH[:-1], 0, *options) == [len(keys)]
     assert client.ask(*COUNT[:3], *options, *COUNT[3:])[1:] == [[b"count", b"%d" % len(keys)]]
+    info = client.ask("FT.INFO", "i", *options)
+    assert info[info.index(b"num_docs") + 1] == len(keys)
 
 
 @contextmanager
