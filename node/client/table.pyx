@@ -80,8 +80,8 @@ cdef class ClientTable:
         self.finish_block(client, reply, len(reply))
 
     def redirect(self, Client client not None, bytes error not None):
-        """Ends a wait for keys that are no longer served here. A client of a proxy port repeats its request instead."""
-        if client.proxy is None:
+        """Ends a wait that cannot go on here. A client of a proxy port repeats its request instead."""
+        if client.proxy is None or not hasattr(client.blocked, "request"):  # only a wait for keys can be repeated
             self.unblock(client, error)
             return
         client.postponed, client.holds_reply = client.blocked.request(), False

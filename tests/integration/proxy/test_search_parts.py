@@ -126,3 +126,18 @@ def test_a_slow_query_delays_nobody_else_and_times_out(start_cluster, start_sing
     wait_until(lambda: blocked(slow) == 0, "the query has ended with its client")
     assert other.ask(*SLOW, "TIMEOUT", 20) == "-Timeout limit was reached"
     assert other.ask(*SLOW, "TIMEOUT", 20, "SOMESHARDS")[1:] == []
+
+
+def test_a_failover_during_searches_of_a_vector_set_is_no_internal_error(start_cluster):
+    cluster = start_cluster(*PATIENT, "--cluster-manual-failover-timeout", "60000")
+    client, primary, replica = cluster.connect(1), cluster.admins[1], cluster.admins[3]
+    adding = "for n = 1, 3000 do redis.call('VADD', KEYS[1], 'VALUES', 2, n, 1, n, 'SETATTR', ARGV[1]) end"
+    client.ask("EVAL", adding, 1, "{c}v", '{"n":1}')
+    wait_until(lambda: replica.info("replication").get("master_link_status") == "up")
+    search = ("VSIM", "{c}v", "VALUES", 2, 1, 1, "TRUTH", "FILTER", " + ".join([".n"] * 100) + " < 0")
+    client.post(*[search] * 40)
+    wait_until(lambda: replica.ask("CLUSTER", "FAILOVER") == b"OK")
+    wait_until(lambda: primary.ask("ROLE")[0] == b"slave")
+    for _ in range(40):
+        reply = client.next()
+        assert reply == [] or reply.startswith("-UNBLOCKED")
