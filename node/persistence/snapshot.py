@@ -61,8 +61,10 @@ class SnapshotError(Exception):
 class Keyless(Protocol):
     """Has data that belongs to no key."""
 
-    def saved_records(self, writer: RdbWriter, when: int, reader: FieldExpiry) -> Iterator[bytes]:
-        """`when` is BEFORE_KEYS or AFTER_KEYS."""
+    def saved_records(
+        self, writer: RdbWriter, when: int, reader: FieldExpiry, is_sync: bool
+    ) -> Iterator[bytes]:
+        """`when` is BEFORE_KEYS or AFTER_KEYS. `is_sync`: the snapshot goes to a replica."""
 
     def saved_commands(self) -> list[list[bytes]]:
         """For an AOF without a snapshot."""
@@ -110,6 +112,7 @@ class Snapshots:
         position: StreamPosition | None = None,
         *,
         aof_base: bool = False,
+        is_sync: bool = False,
         compress: bool = False,
         checksum: bool = True,
         with_keys: bool = True,
@@ -139,12 +142,12 @@ class Snapshots:
             yield writer.function(code)
         if with_keys:
             for each in self.keyless:
-                yield from each.saved_records(writer, BEFORE_KEYS, field_expiry)
+                yield from each.saved_records(writer, BEFORE_KEYS, field_expiry, is_sync)
             for database in self._databases:
                 if database.count:
                     yield from _keys(database, writer, self.usage(), wrote)
             for each in self.keyless:
-                yield from each.saved_records(writer, AFTER_KEYS, field_expiry)
+                yield from each.saved_records(writer, AFTER_KEYS, field_expiry, is_sync)
         yield writer.end()
 
     def keyless_commands(self) -> list[list[bytes]]:
@@ -161,7 +164,7 @@ class Snapshots:
         end_s = self._cpu_s() + INLINE_BUDGET_S
         pieces: list[bytes] = []
         size = 0
-        for piece in self.pieces(position, field_expiry=field_expiry):
+        for piece in self.pieces(position, is_sync=True, field_expiry=field_expiry):
             pieces.append(piece)
             size += len(piece)
             if size > INLINE_BYTES_MAX or (size > INLINE_BYTES_SURE and self._cpu_s() > end_s):
@@ -179,7 +182,7 @@ class Snapshots:
 
         There must be no other child (`may_fork`).
         """
-        return self.fork_writer(self.pieces(position, field_expiry=field_expiry))
+        return self.fork_writer(self.pieces(position, is_sync=True, field_expiry=field_expiry))
 
     def fork_writer(self, pieces: Iterator[bytes]) -> SnapshotChild:
         """Like `fork`, but the child writes `pieces`, which it generates from memory as it is now."""

@@ -17,7 +17,6 @@ from node.observe.log import Log
 from node.rdb import search as layout
 from node.rdb.file import Aux, RdbWriter
 from node.rdb.foreign import BEFORE_KEYS, CATALOG, DICTIONARIES, GRAPH, INDEXES, ModuleAux
-from node.rdb.primitives import FieldExpiry
 from node.search.catalog import BUCKETS
 from node.search.definitions import flags_of, parse_definition
 from node.search.schema import Field, Kind, Schema, VectorOptions
@@ -36,8 +35,7 @@ _KIND_CODES = {Kind(name): code for code, name in layout.KINDS.items()}
 _ELEMENT_BYTES = (4, 8, 2, 2, 1, 1)
 
 
-def saved_records(search: Search, writer: RdbWriter, when: int, reader: FieldExpiry) -> Iterator[bytes]:
-    is_for_redis = reader is FieldExpiry.REDIS
+def saved_records(search: Search, writer: RdbWriter, when: int, is_for_redis: bool) -> Iterator[bytes]:
     if when == BEFORE_KEYS:
         yield writer.aux(CATALOG, search.open_catalog().dump())
         if is_for_redis and search.indexes:

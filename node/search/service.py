@@ -98,12 +98,16 @@ class Search:
         assert self.exchange is not None
         await self.exchange().round()
 
-    def saved_records(self, writer: RdbWriter, when: int, reader: FieldExpiry) -> Iterator[bytes]:
+    def saved_records(
+        self, writer: RdbWriter, when: int, reader: FieldExpiry, is_sync: bool
+    ) -> Iterator[bytes]:
         """For `node.persistence.snapshot.Keyless`, like `saved_commands`."""
         if self.catalog is not None:
             from node.search.files import saved_records
 
-            yield from saved_records(self, writer, when, reader)
+            # A member of a cluster may lack Redis's search module, and would not be sent later changes.
+            is_for_redis = reader is FieldExpiry.REDIS and not (is_sync and self.exchange is not None)
+            yield from saved_records(self, writer, when, is_for_redis)
 
     def saved_commands(self) -> list[list[bytes]]:
         return [[b"FT._MERGE", self.catalog.dump()]] if self.catalog else []

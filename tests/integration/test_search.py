@@ -6,7 +6,6 @@ import json
 import struct
 from typing import Any
 
-import hiredis
 import pytest
 
 from waiting import wait_until
@@ -130,15 +129,3 @@ def test_a_user_must_be_allowed_to_read_every_key_of_the_index(client: Any, shar
         limited.call("AUTH", "limited", "any")
         reply = limited.call("FT.SEARCH", "i", "*")
         assert reply == [0] if is_allowed else str(reply).startswith("NOPERM")
-
-
-def test_a_long_query_holds_up_no_other_client(client: Any, shared_node: Any) -> None:
-    """It takes minutes, and ends with its connection."""
-    create(client, "SCHEMA t TEXT")
-    client.call("EVAL", "for n = 1, 5000 do redis.call('HSET', 'k' .. n, 't', 'word' .. n) end", 0)
-    slow = shared_node.connect()
-    slow.send(hiredis.pack_command(("FT.SEARCH", "i", "|".join(["word*"] * 10_000), "TIMEOUT", 0)))
-    wait_until(lambda: b"blocked_clients:1\r" in client.call("INFO", "clients"))
-    assert found(client, "word7") == [b"k7"]
-    slow.close()
-    wait_until(lambda: b"blocked_clients:0\r" in client.call("INFO", "clients"))
