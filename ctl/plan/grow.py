@@ -88,9 +88,10 @@ def plan_remove(snapshot: ClusterSnapshot, member: Member, own: Sequence[Address
     `own` are the addresses of the nodes that ctl started; such a node is also stopped. Raises PlanError.
     """
     steps: list[Step] = []
+    moves: Sequence[Move] = ()
     if member.line.slots:
         require_stable_slots(snapshot)
-        steps += _emptied(snapshot, member)
+        moves = _emptied(snapshot, member)
     added: dict[str, int] = {}
     for replica in snapshot.replicas_of(member.node_id):
         if not replica.reachable:
@@ -101,6 +102,9 @@ def plan_remove(snapshot: ClusterSnapshot, member: Member, own: Sequence[Address
         to = neediest(snapshot, replica.host, zone_of(replica.view), but=member.node_id, added=added)
         added[to.node_id] = added.get(to.node_id, 0) + 1
         steps.append(Attach(replica.node_id, replica.address, to.node_id, member.node_id))
+    # The member and its replicas follow whoever gets its last slot. Anywhere else they would be spare
+    # replicas for a moment, and the cluster might move that primary's own replica away.
+    steps[:0] = sorted(moves, key=lambda move: move.target in added)
     steps.append(Leave(member.node_id, member.address))
     if member.address is not None and member.address in own:
         steps.append(Stop(member.address, remove=True))

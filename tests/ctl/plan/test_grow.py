@@ -75,6 +75,13 @@ def test_replicas_of_a_removed_primary_are_spread(clusters: Any) -> None:
     assert sorted(primaries) == sorted([clusters.node_id("b"), clusters.node_id("c")])
 
 
+@pytest.mark.parametrize("removed", ["a", "b", "c"])
+def test_the_last_slots_go_where_the_replica_goes(clusters: Any, removed: str) -> None:
+    snapshot = clusters.build(*clusters.three_shards())
+    *_, last_move, attach, _leave = plan_remove(snapshot, snapshot.member(clusters.node_id(removed)), [])
+    assert last_move.target == attach.primary
+
+
 def test_a_replica_just_leaves(clusters: Any) -> None:
     snapshot = clusters.build(*clusters.three_shards())
     x = snapshot.member(clusters.node_id("x"))
