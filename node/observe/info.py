@@ -65,8 +65,8 @@ _TITLES = {
     "scriptingengines": "Scripting Engines",
 }
 _ONLY_WHEN_ASKED = frozenset(("commandstats", "latencystats", "tls", "cluster_info", "scriptingengines"))
-_ONLY_WHEN_NAMED = frozenset(("keysizes",))
-"""Left out even of `everything`, because they are slow."""
+_ONLY_WHEN_NAMED = frozenset(("keysizes", "search"))
+"""Left out even of `everything`, because they can be slow."""
 _EVERYTHING = frozenset((b"all", b"everything"))
 
 _CHOICES_MAX = 64
