@@ -104,7 +104,8 @@ def plan_remove(snapshot: ClusterSnapshot, member: Member, own: Sequence[Address
         steps.append(Attach(replica.node_id, replica.address, to.node_id, member.node_id))
     # The member and its replicas follow whoever gets its last slot. Anywhere else they would be spare
     # replicas for a moment, and the cluster might move that primary's own replica away.
-    steps[:0] = sorted(moves, key=lambda move: move.target in added)
+    moves = sorted(moves, key=lambda move: move.target in added)
+    steps[:0] = moves
     steps.append(Leave(member.node_id, member.address))
     if member.address is not None and member.address in own:
         steps.append(Stop(member.address, remove=True))
