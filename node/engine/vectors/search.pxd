@@ -19,7 +19,7 @@ cdef struct Search:  # a search's state; the graph is only read. Must be zeroed 
     Heap found  # the nearest nodes; the keys are negated until `finish`
     size_t effort  # how many more nodes may have their links followed
     uint32_t next  # for a scan: nodes from this index on have been checked
-    bint is_stopped  # ends the search before its next step
+    int is_stopped  # ends the search before its next step; any thread may set it
     Search* other  # the next in the graph's `searches` list
     char[CACHE_LINE_BYTES] _apart  # from the next worker's
 

@@ -15,6 +15,7 @@ from libc.stdint cimport uint32_t, uint64_t
 from libc.stdlib cimport qsort
 from libc.string cimport memcpy, memset
 
+from node.base.atomics cimport peek_int
 from node.engine.core.memory cimport free, prefetch, resized
 from node.engine.vectors.nodes cimport LINKS_MAX, distance_to, links_in, node_at, slot_at
 
@@ -206,7 +207,7 @@ cdef bint follow(
     cdef uint32_t size, at
     cdef uint64_t key
     cdef Heap* found = &search.found
-    if not search.ahead.count or not search.effort or search.is_stopped:
+    if not search.ahead.count or not search.effort or peek_int(&search.is_stopped):
         return False
     search.effort -= 1
     key = _pop(&search.ahead)
@@ -264,7 +265,7 @@ cdef bint scan(const Graph* graph, Search* search, const Point* point, size_t co
             continue
         if condition == NULL or condition.accepts(condition.what, node_at(graph, position)):
             _keep(found, key, count)
-    return search.next != 0 and not search.is_stopped
+    return search.next != 0 and not peek_int(&search.is_stopped)
 
 
 cdef void _shrink(Heap* heap) noexcept nogil:

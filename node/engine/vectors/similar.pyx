@@ -15,6 +15,7 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t
 from libc.string cimport memmove, memset, strlen
 
+from node.base.atomics cimport poke_int
 from node.base.parallel cimport THREADS_MAX, add_count, is_parallel, thread_number
 from node.engine.command cimport engine_handler
 from node.engine.core.doubles cimport parse_double
@@ -310,7 +311,7 @@ cdef class LongSearch:
 
     def stop(self):
         """Cancels the search; it ends soon after."""
-        self._task.search.is_stopped = True
+        poke_int(&self._task.search.is_stopped, True)
 
     def reply(self, int version):
         """The reply for the client. Call this after the search has run."""
