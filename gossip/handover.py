@@ -85,10 +85,15 @@ class Handover:
         self._announce()
 
     def confirmed(self, slots: SlotSet, source: NodeId) -> None:
-        """A majority knows that slots of `source` are ours."""
+        """A majority knows that slots of `source` are ours.
+
+        Some may be leaving again by now. If we defended those against their next owner, it would do the same
+        against us, and the two would raise their epochs for ever.
+        """
         state = self._ctx.state
         peer = state.members.get(source)
-        if peer is not None and (still_ours := slots & state.me.slots):
+        leaving = SlotSet.joined([SlotSet(state.migrating), *state.leaving.values()])
+        if peer is not None and (still_ours := (slots & state.me.slots) - leaving):
             state.take_from(still_ours, peer)
             self._ctx.save()
 

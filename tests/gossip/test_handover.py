@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import pytest
+
+from gossip.admin import SlotAction
 from gossip.effects import Persist, Send, SlotsLost
 from gossip.slots import SlotSet
 from gossip.testing.instant import SETTINGS, InstantCluster, Resident
@@ -146,3 +149,22 @@ def test_a_forgotten_question_is_not_answered(cluster: InstantCluster) -> None:
     cluster.carry_out(b)
     cluster.run(1_000)
     assert answers == []
+
+
+@pytest.mark.parametrize("way_back", ["key by key", "atomically"])
+def test_a_late_confirmation_does_not_defend_a_slot_on_its_way_back(
+    cluster: InstantCluster, way_back: str
+) -> None:
+    a, b, c = cluster.cluster(3)
+    slot, source, target = SlotSet([0]), b.me.node_id, a.me.node_id
+    take(cluster, b)
+    cluster.until(lambda: not a.me.slots & SLOTS, 1_000)
+    if way_back == "key by key":
+        cluster.order(b, b.core.set_slot, 0, SlotAction.MIGRATING, target)
+    else:
+        cluster.order(b, b.core.slots_begin_to_leave, slot, target)
+    cluster.order(b, b.core.insist_on, SLOTS, target)
+    assert b.core.state.taken == {b.sees(a): SLOTS - slot}
+    cluster.order(a, a.core.take_slots, slot, b.me.config_epoch)
+    cluster.order(a, a.core.insist_on, slot, source)
+    cluster.until(lambda: all(0 in node.sees(a).slots for node in (b, c)), 1_000)
