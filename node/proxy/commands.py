@@ -24,7 +24,7 @@ _HARMLESS = (
 """The administrative commands that may run at whichever node a client happens to reach."""
 _ROUTES = {
     **dict.fromkeys((b"PING", b"ECHO", b"MULTI"), Route.AT_ONCE),
-    **dict.fromkeys((b"PUBLISH", b"TIME", b"UNWATCH"), Route.ANYWHERE),
+    **dict.fromkeys((b"PUBLISH", b"TIME", b"UNWATCH", b"JSON.DEBUG"), Route.ANYWHERE),
     **dict.fromkeys((*GATHERED, *SUBSCRIBING, *UNSUBSCRIBING, b"CLIENT|TRACKING"), Route.SESSION),
     **dict.fromkeys((b"SSUBSCRIBE", b"SUNSUBSCRIBE"), Route.ALWAYS_SESSION),
     **dict.fromkeys((b"DEL", b"UNLINK", b"EXISTS", b"TOUCH"), Route.SPLIT_COUNTS),

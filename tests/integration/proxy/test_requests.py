@@ -133,6 +133,12 @@ def test_json_mget_is_split(cluster, at):
     assert client.ask("JSON.MGET", "a", "b", "$[").startswith("-Error occurred on position 2")
 
 
+def test_a_transaction_may_ask_for_json_debug_with_or_without_a_key(cluster):
+    client = cluster.connect(0, ("JSON.SET", "c", "$", "[1]"))
+    requests = ("JSON.DEBUG", "HELP"), ("JSON.DEBUG", "MEMORY", "c")
+    assert client.pipeline(("MULTI",), *requests, ("EXEC",))[-1] == cluster.admins[1].pipeline(*requests)
+
+
 @pytest.mark.parametrize(
     "request_", ["RENAME a b", "MSETNX a 1 b 2", "SUNION a b", "BLPOP a b 0", "WATCH a b"]
 )
