@@ -10,6 +10,7 @@ from typing import Any
 import hiredis
 import pytest
 
+from ctl.execute.importing import live
 from search_data import check, define, fill
 from transcripts import RECORDINGS, parsed
 from waiting import wait_until
@@ -55,6 +56,24 @@ def test_a_server_and_its_aof_bring_their_indexes(target: Any, call: Caller, sou
         check(call)
     assert "'notes' was skipped" in target("import", source.address, "--yes", "--skip-existing")
     assert "does not copy search indexes" in target("import", source.address, "--yes", "--replace", "--scan")
+
+
+def test_a_live_import_follows_definitions(
+    target: Any, call: Caller, start: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    source, cut_over = start("shoal", "--repl-diskless-sync-delay", "0"), live._cut_over
+    source.execute_command("FT.CREATE", "gone", "SCHEMA", "t", "TEXT")
+
+    async def after_writes(*args: Any) -> None:
+        source.execute_command("FT.DROPINDEX", "gone")
+        define(source.execute_command)
+        fill(source.execute_command)
+        await cut_over(*args)
+
+    monkeypatch.setattr(live, "_cut_over", after_writes)
+    target("import", source.address, "--cutover", "--yes")
+    assert call("FT._LIST") == [b"notes"]
+    check(call)
 
 
 def test_the_forms_in_which_definitions_are_propagated(target: Any, call: Caller, tmp_path: Path) -> None:
