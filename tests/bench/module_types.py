@@ -2,8 +2,11 @@
 
     python tests/bench/module_types.py [--only REGEX] [--rounds 3] [--cpu N]
 
-The peers here have no modules, so the figures come from different machines. Each is therefore divided by the
-mean cost of SET and GET on its own server: a *unit*. Requests are pipelined 100 deep.
+The peers here have no modules, so their figures were recorded on another machine. They are carried over in
+*units*: the mean cost of SET and GET on that peer. Requests are pipelined 100 deep. There are two ratios:
+
+- `ratio` is to the peer's estimated CPU on this machine: the recorded units, times its unit in this run.
+- `relative` takes Shoal's own unit instead. It is 1 where a command leads the peer by as much as SET and GET.
 """
 
 from __future__ import annotations
@@ -16,15 +19,18 @@ import statistics
 import struct
 import tempfile
 from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from itertools import accumulate
 from typing import NamedTuple
 
 from bench import Server, encode
-from peer import SHOAL
+from peer import SHOAL, demand, find
 from side_by_side import Client, pinned
 
 DEPTH = 100
 Request = Sequence[object]
+REDIS, VALKEY = "redis-8/redis-server", "valkey-9/valkey-server"
+RECORDED_UNIT_US = {REDIS: (2.92 + 1.65) / 2, VALKEY: (2.72 + 1.65) / 2}
 
 
 class Recorded(NamedTuple):
@@ -32,7 +38,7 @@ class Recorded(NamedTuple):
 
     us: float
     item_bytes: float = 0  # growth of used_memory; 0: not recorded
-    unit_us: float = (2.92 + 1.65) / 2  # the mean of SET and GET on that peer
+    peer: str = REDIS
 
 
 class Case(NamedTuple):
@@ -110,7 +116,6 @@ _ORDER = (
     '"price":19.5},{"sku":"PL-2002","qty":4,"price":4.25},{"sku":"TS-3003","qty":1,"price":68.25}],"tags":["gift","express"]}'
 )
 _FLOATS = json.dumps({"v": [_rng.uniform(-1, 1) for _ in range(768)]}, separators=(",", ":"))
-_ON_VALKEY = (2.72 + 1.65) / 2
 
 
 def _on_orders(name: str, recorded: Recorded, command: str, *arguments: object) -> Case:
@@ -127,31 +132,29 @@ def _large_document() -> list[Request]:
 CASES += [
     Case(
         "JSON.SET the order",
-        Recorded(6.69, 719.64, _ON_VALKEY),
+        Recorded(6.69, 719.64, VALKEY),
         lambda n: ("JSON.SET", f"order:{n}", "$", _ORDER),
         20_000,
     ),
-    _on_orders("JSON.GET whole", Recorded(3.54, 0, _ON_VALKEY), "JSON.GET"),
+    _on_orders("JSON.GET whole", Recorded(3.54, 0, VALKEY), "JSON.GET"),
     _on_orders("JSON.GET $.ship.city", Recorded(4.75), "JSON.GET", "$.ship.city"),
-    _on_orders(
-        "JSON.GET with a filter", Recorded(5.73, 0, _ON_VALKEY), "JSON.GET", "$.lines[?(@.price>10)].sku"
-    ),
+    _on_orders("JSON.GET with a filter", Recorded(5.73, 0, VALKEY), "JSON.GET", "$.lines[?(@.price>10)].sku"),
     _on_orders("JSON.SET $.paid", Recorded(3.28), "JSON.SET", "$.paid", "true"),
-    _on_orders("JSON.NUMINCRBY", Recorded(4.9, 0, _ON_VALKEY), "JSON.NUMINCRBY", "$.lines[0].qty", 1),
-    _on_orders("JSON.ARRAPPEND", Recorded(3.96, 0, _ON_VALKEY), "JSON.ARRAPPEND", "$.tags", '"new"'),
+    _on_orders("JSON.NUMINCRBY", Recorded(4.9, 0, VALKEY), "JSON.NUMINCRBY", "$.lines[0].qty", 1),
+    _on_orders("JSON.ARRAPPEND", Recorded(3.96, 0, VALKEY), "JSON.ARRAPPEND", "$.tags", '"new"'),
     Case(
         "JSON.SET 768 floats", Recorded(86.96, 22700.3), lambda n: ("JSON.SET", f"v:{n}", "$", _FLOATS), 2000
     ),
     Case(
         "JSON.GET 768 floats",
-        Recorded(48.0, 0, _ON_VALKEY),
+        Recorded(48.0, 0, VALKEY),
         lambda n: ("JSON.GET", f"v:{n}"),
         2000,
         lambda: [("JSON.SET", f"v:{n}", "$", _FLOATS) for n in range(2000)],
     ),
     Case(
         "JSON.SET one field of a 1 MB document",
-        Recorded(3.82, 0, _ON_VALKEY),
+        Recorded(3.82, 0, VALKEY),
         lambda n: ("JSON.SET", "k", f"$.o{n % 3200}.customer", f'"{"x" * (n % 7)}"'),
         20_000,
         _large_document,
@@ -310,36 +313,42 @@ class Prepared:
         return (client.server.cpu_s() - start_s) * 1e6 / count, (_used_bytes(client) - empty_bytes) / count
 
 
-def row_of(client: Client, case: Case, units: Sequence[Prepared], rounds: int) -> str:
-    """Medians. Each round measures its own unit, because the speed of a shared machine changes."""
+def row_of(client: Client, peer: Client, case: Case, units: Sequence[Prepared], rounds: int) -> str:
+    """Medians. Each round measures its own units, because the speed of a shared machine changes."""
     prepared, figures = Prepared(case), []
+    recorded = case.recorded.us / RECORDED_UNIT_US[case.recorded.peer]
     for _ in range(rounds):
-        unit_us = statistics.mean(unit.run(client)[0] for unit in units)
+        our_us, their_us = (
+            recorded * statistics.mean(unit.run(each)[0] for unit in units) for each in (client, peer)
+        )
         us, item_bytes = prepared.run(client)
-        figures.append((us, us / unit_us, item_bytes))
-    us, ours, item_bytes = map(statistics.median, zip(*figures, strict=True))
-    theirs = case.recorded.us / case.recorded.unit_us
-    row = f"{case.name:52}{us:9.2f}{ours:9.2f}{theirs:9.2f}{ours / theirs:7.2f}"
-    return row + (f"{item_bytes:10.2f}{case.recorded.item_bytes:10.2f}" if case.recorded.item_bytes else "")
+        figures.append((us, their_us, us / their_us, us / our_us, item_bytes))
+    *costs, item_bytes = map(statistics.median, zip(*figures, strict=True))
+    if case.recorded.item_bytes:
+        costs += item_bytes, case.recorded.item_bytes
+    return f"{case.name:52}" + "".join(f"{figure:10.2f}" for figure in costs)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("--only", default="", metavar="REGEX", help="cases whose names match")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--cpu", help="pin the server to this core, and the client to another")
+    parser.add_argument("--cpu", help="pin the servers to this core, and the client to another")
     options = parser.parse_args()
-    with pinned(options.cpu), tempfile.TemporaryDirectory(prefix="shoal-bench-") as directory:
-        server = Server("shoal", SHOAL, directory, options.cpu, False)
-        try:
-            client = Client(server)
-            units = [Prepared(case) for case in UNITS]
-            print(f"{'':52}{'µs':>9}{'units':>9}{'recorded':>9}{'ratio':>7}{'bytes':>10}{'recorded':>10}")
-            for case in CASES:
-                if re.search(options.only, case.name):
-                    print(row_of(client, case, units, options.rounds), flush=True)
-        finally:
-            server.stop()
+    demand(REDIS, VALKEY)
+    with pinned(options.cpu), ExitStack() as stack:
+        directory, clients = stack.enter_context(tempfile.TemporaryDirectory(prefix="shoal-bench-")), {}
+        for name, command in {"shoal": SHOAL, REDIS: [find(REDIS)], VALKEY: [find(VALKEY)]}.items():
+            server = Server(name, command, directory, options.cpu, False)
+            stack.callback(server.stop)
+            clients[name] = Client(server)
+        units = [Prepared(case) for case in UNITS]
+        heads = ("µs", "estimate", "ratio", "relative", "bytes", "recorded")
+        print(" " * 52 + "".join(f"{head:>10}" for head in heads))
+        for case in CASES:
+            if re.search(options.only, case.name):
+                row = row_of(clients["shoal"], clients[case.recorded.peer], case, units, options.rounds)
+                print(row, flush=True)
 
 
 if __name__ == "__main__":
