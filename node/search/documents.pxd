@@ -53,10 +53,14 @@ cdef class View:
     cdef int look_up(self, list docs, Py_ssize_t start, const char** records) except -1
 
 
-cdef inline bint is_in_view(View view, uint32_t doc) noexcept:
-    if view.sees_all and view.version == view.documents.version:
-        return True
+cdef inline bint was_current(View view, uint32_t doc) noexcept:
+    """When the view was made. The number may be free."""
     return view.documents.all[doc].born <= view.version < view.documents.all[doc].died
+
+
+cdef inline bint is_in_view(View view, uint32_t doc) noexcept:
+    """The same, for a document that has entries."""
+    return (view.sees_all and view.version == view.documents.version) or was_current(view, doc)
 
 
 cdef inline bint is_in_scope(View view, uint32_t doc) noexcept nogil:

@@ -194,12 +194,17 @@ cdef class View:
                 prefetch(big_value(records[at]))
         return count
 
+    @property
+    def end(self):
+        """The numbers of its documents are lower."""
+        return self.documents.end
+
     def everything(self):
         """With scores of 1."""
         cdef Hits hits = Hits()
         cdef uint32_t doc
         for doc in range(self.documents.end):
-            if self.documents.all[doc].born <= self.version < self.documents.all[doc].died:
+            if was_current(self, doc):
                 add_hit(hits, doc, 1)
         return hits
 

@@ -6,6 +6,9 @@ filter that few documents pass never loses results.
 
 from __future__ import annotations
 
+import math
+import sys
+
 from node.base.steps import Steps
 from node.search import tree
 from node.search.documents import View
@@ -27,9 +30,9 @@ def nearest(vectors: Vectors, view: View, node: tree.Nearest, among: Hits | None
     if among is not None:
         view.renew(among)
     kept = max(node.count, options.ef_runtime if node.ef_runtime is None else node.ef_runtime, 1)
-    found = None if node.is_exact else _explore(vectors, options, view, among, point, kept)
+    found = None if node.is_exact else _explore(vectors, options, view, among, point, node.count, kept)
     if found is None or len(found) < node.count:
-        found = yield from _measure(vectors, view, among, point, float("inf"))
+        found = yield from _measure(vectors, view, among, point, node.count, math.inf)
     if len(found) <= node.count:
         return found
     rows = yield from first_hits(view, found, node.count, 1)
@@ -42,16 +45,22 @@ def within(vectors: Vectors, view: View, node: tree.VectorRange, among: Hits | N
     assert options is not None
     reach = node.radius + abs(node.radius) * (options.epsilon if node.epsilon is None else node.epsilon)
     kept = options.ef_runtime
-    while among is None and (found := _explore(vectors, options, view, None, point, kept)) is not None:
+    while among is None and (found := _explore(vectors, options, view, None, point, kept, kept)) is not None:
         if len(found) >= 2 * len(found.up_to(reach)) + 2:
             return found.up_to(node.radius)
         kept *= 4
         yield
-    return (yield from _measure(vectors, view, among, point, node.radius))
+    return (yield from _measure(vectors, view, among, point, sys.maxsize, node.radius))
 
 
 def _explore(
-    vectors: Vectors, options: VectorOptions, view: View, among: Hits | None, point: bytes, kept: int
+    vectors: Vectors,
+    options: VectorOptions,
+    view: View,
+    among: Hits | None,
+    point: bytes,
+    count: int,
+    kept: int,
 ) -> Hits | None:
     """None where the graph is of no use."""
     candidates = len(vectors) if among is None else len(among)
@@ -60,14 +69,19 @@ def _explore(
     steps = kept * max(len(vectors) / candidates, 1)
     if steps * _COMPARED >= min(candidates, len(vectors)):
         return None
-    return vectors.explore(view, among, point, kept, int(_PATIENCE * steps) + 256)
+    return vectors.explore(view, among, point, count, kept, int(_PATIENCE * steps) + 256)
 
 
-def _measure(vectors: Vectors, view: View, among: Hits | None, point: bytes, radius: float) -> Steps[Hits]:
-    among = view.restrict(view.everything()) if among is None else among
+def _measure(
+    vectors: Vectors, view: View, among: Hits | None, point: bytes, count: int, radius: float
+) -> Steps[Hits]:
+    """It has the `count` nearest within the radius, and maybe more."""
     size = _STEP_BYTES // max(len(point), 256)
-    found = vectors.measure(among, 0, size, point).up_to(radius)
-    for start in range(size, len(among), size):
+    found = vectors.measure(view, among, 0, size, point, count, radius)
+    for start in range(size, view.end if among is None else len(among), size):
         yield
-        found.extend(vectors.measure(among, start, size, point).up_to(radius))
+        more = vectors.measure(view, among, start, size, point, count, radius)
+        found.extend(more)
+        if len(more) >= count:
+            radius = more.highest()
     return found

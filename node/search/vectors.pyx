@@ -15,15 +15,17 @@ from libc.stdint cimport int8_t, uint8_t, uint16_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
 from node.engine.core.buffer cimport append, close, reserve
-from node.engine.core.memory cimport allocate, free, prefetch
+from node.engine.core.memory cimport allocate, free
 from node.engine.core.records cimport STRING, free_record, key_bytes, key_of, new_record, value_of
 from node.engine.vectors.graph cimport add_node, make_mutual, move_node, remove_node
 from node.engine.vectors.nodes cimport (
-    COORDINATES, FLOATS, LEVEL_MAX, Node, Point, close_nodes, distance_to, free_last, give_form, graph_bytes, links_in, new_node,
-    node_at, open_graph, vector_at,
+    COORDINATES, FLOATS, LEVEL_MAX, MEASURED_MAX, Node, Point, close_nodes, distances_to, free_last, give_form, graph_bytes,
+    links_in, new_node, node_at, open_graph, vector_at,
 )
-from node.engine.vectors.search cimport Condition, close_search, descend, distance_in, forget_search, position_in, search_layer
-from node.search.documents cimport NO_DOC, View, is_in_scope
+from node.engine.vectors.search cimport (
+    Condition, Heap, close_search, descend, distance_in, forget_search, keep, key_of as packed_key, position_in, search_layer,
+)
+from node.search.documents cimport NO_DOC, View, is_in_scope, was_current
 from node.search.hits cimport MIN, Hits, add_hit, seek_hit
 
 from node.base.errors import CommandError
@@ -35,7 +37,6 @@ cdef enum:
     COMPARED_MAX = 64  # old vectors of a document that a new one is compared with
     STEP_NODES = 1000
     PIECE_BYTES = 1 << 20
-    AHEAD = 4
 
 cdef dict _ELEMENTS = {
     b"FLOAT32": (FLOAT32, 4), b"FLOAT64": (FLOAT64, 8), b"BFLOAT16": (BFLOAT16, 2), b"FLOAT16": (FLOAT16, 2), b"INT8": (INT8, 1),
@@ -46,13 +47,23 @@ cdef dict _ELEMENTS = {
 cdef packed struct Owner:
     uint32_t position  # of the node; the graph keeps it up to date
     uint32_t doc  # NO_DOC: unclaimed
-    char* next  # the record of the document's next vector
+    Owner* next  # of the document's next vector
 
 
 cdef struct Filter:
     void* view
     void* among
     bint has_among
+
+
+cdef struct Scan:
+    Point point
+    size_t count
+    double radius  # shrinks once `count` documents are within it
+    bint checks_view
+    size_t size  # of the batch of vectors that follows
+    uint32_t[MEASURED_MAX] positions, docs
+    bint[MEASURED_MAX] is_first  # of its document
 
 
 cdef struct Head:  # of a saved piece. Each node follows: its key's size, key, level and vector, and each layer's count and links
@@ -70,8 +81,8 @@ cdef inline Owner* _owner(const char* record) noexcept nogil:
     return <Owner*> value_of(record)
 
 
-cdef inline char* _first_of(Vectors vectors, uint32_t doc) noexcept:
-    return (<char**> vectors._first.start)[doc] if doc < vectors._first.size // sizeof(char*) else NULL
+cdef inline Owner* _first_of(Vectors vectors, uint32_t doc) noexcept:
+    return (<Owner**> vectors._first.start)[doc] if doc < vectors._first.size // sizeof(Owner*) else NULL
 
 
 cdef char* _new_owner(const char* key, size_t size, uint32_t position) noexcept:
@@ -148,31 +159,33 @@ cdef class Vectors:
 
     cdef int put(self, uint32_t old, uint32_t doc, bytes key, const float* vectors, size_t count) except -1:
         """Replaces the vectors of the key's `old` document with those of its new one. Either may be NO_DOC."""
-        cdef char* left = _first_of(self, old)
-        cdef char* last = NULL
-        cdef char* record = NULL
+        cdef Owner* left = _first_of(self, old)
+        cdef Owner* last = NULL
+        cdef Owner* owner = NULL
+        cdef char* record
         cdef Point point
         cdef size_t at
         if left != NULL:
-            (<char**> self._first.start)[old] = NULL
+            (<Owner**> self._first.start)[old] = NULL
         elif self._unclaimed:
-            left = <char*> <size_t> self._unclaimed.pop(key, 0)
-        while count and self._first.size <= doc * sizeof(char*):
-            append(&self._first, &record, sizeof(record))
+            left = <Owner*> <size_t> self._unclaimed.pop(key, 0)
+        while count and self._first.size <= doc * sizeof(owner):
+            append(&self._first, &owner, sizeof(owner))
         for at in range(count):
             point = Point(<const char*> (vectors + at * self.graph.dimensions), 0)
-            if (record := _take_equal(&self.graph, &left, point.vector)) == NULL:
+            if (owner := _take_equal(&self.graph, &left, point.vector)) == NULL:
                 record = _new_owner(key, len(key), self.graph.count)
+                owner = _owner(record)
                 if self.graph.links_max:
                     add_node(&self.graph, &self._search, &point, 1, record, self._effort)
                 else:
                     new_node(&self.graph, &point, 1, record, 0)
-            _owner(record).doc, _owner(record).next = doc, NULL
+            owner.doc, owner.next = doc, NULL
             if last == NULL:
-                (<char**> self._first.start)[doc] = record
+                (<Owner**> self._first.start)[doc] = owner
             else:
-                _owner(last).next = record
-            last = record
+                last.next = owner
+            last = owner
         _remove_all(&self.graph, left)
         return 0
 
@@ -190,46 +203,49 @@ cdef class Vectors:
             raise CommandError(b"Error parsing vector similarity query: the query vector has a component that is not finite")
         return self._scratch.start[:self.graph.vector_bytes]
 
-    def measure(self, Hits among not None, size_t start, size_t size, bytes vector not None):
-        """The distances of `size` of these documents. That of several vectors is the least."""
-        cdef Point point = Point(vector, 0)
-        cdef size_t end = min(start + size, among.count), at
-        cdef Hits hits = Hits()
-        cdef const char* record
-        cdef float distance, least
-        cdef bint is_sparse = 2 * among.count < self.graph.count  # else the processor prefetches better by itself
-        for at in range(start, end):
-            if is_sparse and at + AHEAD < end and (record := _first_of(self, among.items[at + AHEAD].doc)) != NULL:
-                _prefetch(&self.graph, _owner(record).position)
-            record, least = _first_of(self, among.items[at].doc), INFINITY
-            if record == NULL and (record := _first_of(self, self._documents.current(among.items[at].doc))) == NULL:
-                continue
-            while record != NULL:
-                distance = distance_to(&self.graph, &point, _owner(record).position)
-                least, record = distance if distance < least else least, _owner(record).next
-            add_hit(hits, among.items[at].doc, least)
-        return hits
+    def measure(self, View view not None, Hits among, size_t start, size_t size, bytes vector not None, size_t count, double radius):
+        """Of `size` documents, at least the `count` nearest within the radius, and any as near as the last of them.
 
-    def explore(self, View view not None, Hits among, bytes vector not None, size_t count, size_t effort):
-        """The documents of about the `count` nearest nodes, after at most `effort` steps. None: among all."""
+        `among` None: all in the view, by their numbers. The distance of several vectors is the least.
+        """
+        cdef size_t end = min(start + size, self._documents.end if among is None else among.count), at
+        cdef Hits hits = Hits()
+        cdef const Owner* owner
+        cdef uint32_t doc
+        cdef bint is_first
+        cdef Scan scan
+        scan.point, scan.count, scan.radius, scan.size = Point(vector, 0), count, radius, 0
+        scan.checks_view = among is None
+        self._search.found.count = 0
+        for at in range(start, end if count else start):
+            doc = <uint32_t> at if among is None else among.items[at].doc
+            owner, is_first = _first_of(self, doc), True
+            if owner == NULL and (among is not None or was_current(view, doc)):
+                owner = _first_of(self, self._documents.current(doc))
+            while owner != NULL:
+                scan.positions[scan.size], scan.docs[scan.size], scan.is_first[scan.size] = owner.position, doc, is_first
+                scan.size += 1
+                if scan.size == MEASURED_MAX:
+                    _measure(self, view, &scan, hits)
+                owner, is_first = owner.next, False
+        _measure(self, view, &scan, hits)
+        close_search(&self._search)
+        return hits.up_to(scan.radius).settle(MIN)
+
+    def explore(self, View view not None, Hits among, bytes vector not None, size_t count, size_t kept, size_t effort):
+        """About the `count` nearest documents, or a few more. None: among all.
+
+        The search keeps the `kept` nearest nodes, and takes at most `effort` steps.
+        """
         cdef Point point = Point(vector, 0)
         cdef Filter filter = Filter(<void*> view, <void*> among, among is not None)
         cdef Condition condition = Condition(_accepts, &filter, effort)
         cdef Hits hits = Hits()
-        cdef uint64_t key
-        cdef size_t at
         cdef uint32_t start = descend(&self.graph, &point, 0, self.graph.top, 0)
-        cdef const Node* node
         cdef int attempt
         for attempt in range(among is not None, 2):  # mostly all documents are in scope, and checking fewer is faster
-            search_layer(&self.graph, &self._search, &point, start, 0, count, &condition if attempt else NULL)
-            hits.count = 0
-            for at in range(self._search.found.count):
-                key = self._search.found.keys[at]
-                node = node_at(&self.graph, position_in(key))
-                if not isnan(distance_in(key)) and _accepts(&filter, node):
-                    add_hit(hits, _owner(node.record).doc, distance_in(key))
-            if hits.count == self._search.found.count:
+            search_layer(&self.graph, &self._search, &point, start, 0, kept, &condition if attempt else NULL)
+            if _take_found(self, &filter, count, hits):
                 break
         close_search(&self._search)
         return hits.settle(MIN)
@@ -280,22 +296,35 @@ cdef class Vectors:
             for position in range(self.graph.count, 0, -1):
                 record = node_at(&self.graph, position - 1).record
                 key = key_of(record)[:key_bytes(record)]
-                _owner(record).next = <char*> <size_t> self._unclaimed.get(key, 0)
-                self._unclaimed[key] = <size_t> record
+                _owner(record).next = <Owner*> <size_t> self._unclaimed.get(key, 0)
+                self._unclaimed[key] = <size_t> _owner(record)
 
     def drop_unclaimed(self):
         """Removes the nodes of one key; False when there are no more."""
         if not self._unclaimed:
             self._unclaimed = {}
             return False
-        _remove_all(&self.graph, <char*> <size_t> self._unclaimed.popitem()[1])
+        _remove_all(&self.graph, <Owner*> <size_t> self._unclaimed.popitem()[1])
         return True
 
 
-cdef inline void _prefetch(const Graph* graph, uint32_t position) noexcept:
-    cdef size_t line
-    for line in range(min(graph.vector_bytes // 64, <size_t> 8)):
-        prefetch(vector_at(graph, position) + 64 * line)
+cdef void _measure(Vectors vectors, View view, Scan* scan, Hits hits) noexcept:
+    """Uses up the batch."""
+    cdef float[MEASURED_MAX] distances
+    cdef Heap* nearest = &vectors._search.found
+    cdef uint32_t doc
+    cdef float distance
+    cdef size_t at
+    distances_to(&vectors.graph, &scan.point, scan.positions, scan.size, distances)
+    for at in range(scan.size):
+        doc, distance = scan.docs[at], distances[at] if distances[at] < INFINITY else INFINITY
+        if distance > scan.radius or (scan.checks_view and not (was_current(view, doc) and is_in_scope(view, doc))):
+            continue
+        add_hit(hits, doc, distance)
+        if scan.is_first[at] and scan.count < vectors.graph.count:
+            if keep(nearest, packed_key(distance, 0), scan.count) and nearest.count == scan.count:
+                scan.radius = distance_in(~nearest.keys[0])
+    scan.size = 0
 
 
 cdef bint _accepts(void* what, const Node* node) noexcept nogil:
@@ -308,34 +337,54 @@ cdef bint _accepts(void* what, const Node* node) noexcept nogil:
     return at < (<Hits> filter.among).count and (<Hits> filter.among).items[at].doc == doc
 
 
-cdef char* _take_equal(const Graph* graph, char** first, const char* vector) noexcept:
-    """Takes the record with this vector out of a list; NULL if there is none."""
-    cdef char* before = NULL
-    cdef char* record = first[0]
-    for _ in range(COMPARED_MAX):
-        if record == NULL:
+cdef bint _take_found(Vectors vectors, Filter* filter, size_t count, Hits hits) noexcept:
+    """Puts the first `count` documents of a search into `hits`; False if the filter has refused a node among them."""
+    cdef const Heap* found = &vectors._search.found
+    cdef const Node* node
+    cdef size_t at, documents = 0
+    cdef float distance
+    cdef bint has_all = True
+    hits.count = 0
+    for at in range(found.count):
+        distance, node = distance_in(found.keys[at]), node_at(&vectors.graph, position_in(found.keys[at]))
+        if documents >= count and (not at or distance != distance_in(found.keys[at - 1])):
             break
-        if memcmp(vector_at(graph, _owner(record).position), vector, graph.vector_bytes) == 0:
+        if isnan(distance) or not _accepts(filter, node):
+            has_all = False
+        else:
+            add_hit(hits, _owner(node.record).doc, distance)
+            documents += _owner(node.record) == _first_of(vectors, _owner(node.record).doc)
+    return has_all
+
+
+cdef Owner* _take_equal(const Graph* graph, Owner** first, const char* vector) noexcept:
+    """Takes the owner of this vector out of a list; NULL if there is none."""
+    cdef Owner* before = NULL
+    cdef Owner* owner = first[0]
+    for _ in range(COMPARED_MAX):
+        if owner == NULL:
+            break
+        if memcmp(vector_at(graph, owner.position), vector, graph.vector_bytes) == 0:
             if before == NULL:
-                first[0] = _owner(record).next
+                first[0] = owner.next
             else:
-                _owner(before).next = _owner(record).next
-            return record
-        before, record = record, _owner(record).next
+                before.next = owner.next
+            return owner
+        before, owner = owner, owner.next
     return NULL
 
 
-cdef void _remove_all(Graph* graph, char* record) noexcept:
-    cdef char* following
-    while record != NULL:
+cdef void _remove_all(Graph* graph, Owner* owner) noexcept:
+    cdef char* record
+    while owner != NULL:
+        record = node_at(graph, owner.position).record
         if graph.links_max:
-            remove_node(graph, _owner(record).position)
+            remove_node(graph, owner.position)
         else:
-            move_node(graph, graph.count - 1, _owner(record).position)
+            move_node(graph, graph.count - 1, owner.position)
             free_last(graph)
-        following = _owner(record).next
+        owner = owner.next
         free_record(record)
-        record = following
 
 
 cdef bint _close_some(Graph* graph) noexcept:

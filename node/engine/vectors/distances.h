@@ -10,6 +10,7 @@
 #include "../core/processor.h"
 
 typedef float shoal_eight __attribute__((vector_size(32)));  /* in as many registers as it takes */
+typedef float shoal_four __attribute__((vector_size(16)));
 typedef shoal_eight shoal_unaligned_eight __attribute__((aligned(1), may_alias));
 
 /* Not a function: how a function returns a vector depends on the instructions that it is compiled for. */
@@ -18,23 +19,38 @@ typedef shoal_eight shoal_unaligned_eight __attribute__((aligned(1), may_alias))
 /* With `subtracts`, the difference of the two is multiplied with itself. */
 #define shoal_term(one, other) (subtracts ? ((one) - (other)) * ((one) - (other)) : (one) * (other))
 
-/* Of floats. */
-SHOAL_INLINE float shoal_floats_body(const float *one, const float *other, size_t count, int subtracts) {
-    shoal_eight first = {0}, second = {0}, third = {0}, fourth = {0};
-    float total = 0;
+/* Of floats, with 1 or 4 others. The terms are added in the same order in both cases, so the results are equal. */
+SHOAL_INLINE void shoal_some_floats(const float *one, const float **others, int ways, size_t count, int subtracts, float *to) {
+    shoal_eight even[4] = {{0}}, odd[4] = {{0}};
     size_t at = 0;
-    for (; at + 32 <= count; at += 32) {
-        first += shoal_term(shoal_load(one + at), shoal_load(other + at));
-        second += shoal_term(shoal_load(one + at + 8), shoal_load(other + at + 8));
-        third += shoal_term(shoal_load(one + at + 16), shoal_load(other + at + 16));
-        fourth += shoal_term(shoal_load(one + at + 24), shoal_load(other + at + 24));
+    for (; at + 16 <= count; at += 16)
+        for (int way = 0; way < ways; way++) {
+            even[way] += shoal_term(shoal_load(one + at), shoal_load(others[way] + at));
+            odd[way] += shoal_term(shoal_load(one + at + 8), shoal_load(others[way] + at + 8));
+        }
+    if (at + 8 <= count) {
+        for (int way = 0; way < ways; way++)
+            even[way] += shoal_term(shoal_load(one + at), shoal_load(others[way] + at));
+        at += 8;
     }
-    for (; at + 8 <= count; at += 8)
-        first += shoal_term(shoal_load(one + at), shoal_load(other + at));
-    first += second + (third + fourth);
+    for (int way = 0; way < ways; way++) {
+        const shoal_eight all = even[way] + odd[way];
+        shoal_four sums = (shoal_four) {all[0], all[1], all[2], all[3]} + (shoal_four) {all[4], all[5], all[6], all[7]};
+        sums += (shoal_four) {sums[2], sums[3], sums[2], sums[3]};
+        to[way] = sums[0] + sums[1];
+    }
     for (; at < count; at++)
-        total += shoal_term(one[at], other[at]);
-    return total + ((first[0] + first[4]) + (first[1] + first[5])) + ((first[2] + first[6]) + (first[3] + first[7]));
+        for (int way = 0; way < ways; way++)
+            to[way] += shoal_term(one[at], others[way][at]);
+}
+
+/* Four at a time share the loads of `one`, and wait for memory together. */
+SHOAL_INLINE void shoal_floats_body(const float *one, const float **others, size_t number, size_t count, int subtracts, float *to) {
+    size_t at = 0;
+    for (; at + 4 <= number; at += 4)
+        shoal_some_floats(one, others + at, 4, count, subtracts, to + at);
+    for (; at < number; at++)
+        shoal_some_floats(one, others + at, 1, count, subtracts, to + at);
 }
 
 /* Of integers from -127 to 127. */
@@ -53,12 +69,12 @@ SHOAL_INLINE uint32_t shoal_bits_body(const uint64_t *one, const uint64_t *other
     return total;
 }
 
-static float shoal_floats_plain(const float *one, const float *other, size_t count) {
-    return shoal_floats_body(one, other, count, 0);
+static void shoal_floats_plain(const float *one, const float **others, size_t number, size_t count, float *to) {
+    shoal_floats_body(one, others, number, count, 0, to);
 }
 
-static float shoal_differences_plain(const float *one, const float *other, size_t count) {
-    return shoal_floats_body(one, other, count, 1);
+static void shoal_differences_plain(const float *one, const float **others, size_t number, size_t count, float *to) {
+    shoal_floats_body(one, others, number, count, 1, to);
 }
 
 static int32_t shoal_bytes_plain(const int8_t *one, const int8_t *other, size_t count) {
@@ -69,19 +85,19 @@ static uint32_t shoal_bits_plain(const uint64_t *one, const uint64_t *other, siz
     return shoal_bits_body(one, other, words);
 }
 
-static float (*shoal_floats)(const float *, const float *, size_t) = shoal_floats_plain;
-static float (*shoal_differences)(const float *, const float *, size_t) = shoal_differences_plain;
+static void (*shoal_floats)(const float *, const float **, size_t, size_t, float *) = shoal_floats_plain;
+static void (*shoal_differences)(const float *, const float **, size_t, size_t, float *) = shoal_differences_plain;
 static int32_t (*shoal_bytes)(const int8_t *, const int8_t *, size_t) = shoal_bytes_plain;
 static uint32_t (*shoal_bits)(const uint64_t *, const uint64_t *, size_t) = shoal_bits_plain;
 
 #ifdef SHOAL_HAS_X86
 
-SHOAL_AVX2 static float shoal_floats_avx2(const float *one, const float *other, size_t count) {
-    return shoal_floats_body(one, other, count, 0);
+SHOAL_AVX2 static void shoal_floats_avx2(const float *one, const float **others, size_t number, size_t count, float *to) {
+    shoal_floats_body(one, others, number, count, 0, to);
 }
 
-SHOAL_AVX2 static float shoal_differences_avx2(const float *one, const float *other, size_t count) {
-    return shoal_floats_body(one, other, count, 1);
+SHOAL_AVX2 static void shoal_differences_avx2(const float *one, const float **others, size_t number, size_t count, float *to) {
+    shoal_floats_body(one, others, number, count, 1, to);
 }
 
 SHOAL_AVX2 static uint32_t shoal_bits_avx2(const uint64_t *one, const uint64_t *other, size_t words) {

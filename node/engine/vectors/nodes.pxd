@@ -4,8 +4,8 @@ from libc.stdint cimport int8_t, int32_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 
 cdef struct Products:  # product of two vectors, per form: the loops from distances.h for this processor
-    float (*of_floats)(const float* one, const float* other, size_t count) noexcept nogil
-    float (*of_differences)(const float* one, const float* other, size_t count) noexcept nogil  # with itself
+    void (*of_floats)(const float* one, const float** others, size_t number, size_t count, float* to) noexcept nogil
+    void (*of_differences)(const float* one, const float** others, size_t number, size_t count, float* to) noexcept nogil
     int32_t (*of_bytes)(const int8_t* one, const int8_t* other, size_t count) noexcept nogil
     uint32_t (*of_bits)(const uint64_t* one, const uint64_t* other, size_t argv) noexcept nogil
 
@@ -22,6 +22,7 @@ cdef enum:
     LEVEL_MAX = 16
     LINKS_MAX = 4096  # per node and layer; twice as many in the lowest layer
     DIMENSIONS_MAX = 65536
+    MEASURED_MAX = 32  # nodes in one call of `distances_to`
 
 
 cdef struct Point:  # a vector in one of these forms
@@ -114,25 +115,45 @@ cdef inline uint32_t* links_in(const Graph* graph, Node* node, int layer, uint32
     return upper + 1
 
 
-cdef inline float distance_to(const Graph* graph, const Point* point, uint32_t position) noexcept nogil:
+cdef inline void distances_to(
+    const Graph* graph, const Point* point, const uint32_t* positions, size_t count, float* to
+) noexcept nogil:
     """Between normalised vectors it is from 0 for the same direction to 2 for the opposite one."""
-    cdef const char* vector = vector_at(graph, position)
-    cdef float peak
-    if graph.form == BYTES:
-        peak = (<const float*> (vector - sizeof(float)))[0]
-        if point.peak == 0 or peak == 0:
-            return 1
-        peak = 1 - (point.peak / <float> 127) * (peak / <float> 127) * products.of_bytes(
-            <const int8_t*> point.vector, <const int8_t*> vector, graph.dimensions
-        )
-        return 0 if peak < 0 else 2 if peak > 2 else peak
-    if graph.form == FLOATS:
-        return 1 - products.of_floats(<const float*> point.vector, <const float*> vector, graph.dimensions)
+    cdef (const float*)[MEASURED_MAX] vectors
+    cdef size_t at
+    if graph.form == BYTES or graph.form == BITS:
+        for at in range(count):
+            to[at] = _quantised_distance(graph, point, vector_at(graph, positions[at]))
+        return
+    for at in range(count):
+        vectors[at] = <const float*> vector_at(graph, positions[at])
     if graph.form == COORDINATES:
-        return products.of_differences(<const float*> point.vector, <const float*> vector, graph.dimensions)
-    return <float> products.of_bits(
-        <const uint64_t*> point.vector, <const uint64_t*> vector, graph.vector_bytes >> 3
-    ) * 2 / <float> graph.dimensions
+        products.of_differences(<const float*> point.vector, vectors, count, graph.dimensions, to)
+        return
+    products.of_floats(<const float*> point.vector, vectors, count, graph.dimensions, to)
+    for at in range(count):
+        to[at] = 1 - to[at]
+
+
+cdef inline float distance_to(const Graph* graph, const Point* point, uint32_t position) noexcept nogil:
+    cdef float distance
+    distances_to(graph, point, &position, 1, &distance)
+    return distance
+
+
+cdef inline float _quantised_distance(const Graph* graph, const Point* point, const char* vector) noexcept nogil:
+    cdef float peak
+    if graph.form == BITS:
+        return <float> products.of_bits(
+            <const uint64_t*> point.vector, <const uint64_t*> vector, graph.vector_bytes >> 3
+        ) * 2 / <float> graph.dimensions
+    peak = (<const float*> (vector - sizeof(float)))[0]
+    if point.peak == 0 or peak == 0:
+        return 1
+    peak = 1 - (point.peak / <float> 127) * (peak / <float> 127) * products.of_bytes(
+        <const int8_t*> point.vector, <const int8_t*> vector, graph.dimensions
+    )
+    return 0 if peak < 0 else 2 if peak > 2 else peak
 
 
 cdef char* own_slot(const Graph* graph, uint32_t position) noexcept nogil

@@ -27,8 +27,8 @@ cdef extern from "../core/processor.h":
     pass  # which distances.h includes
 
 cdef extern from "distances.h" nogil:
-    float (*shoal_floats)(const float* one, const float* other, size_t count) noexcept nogil
-    float (*shoal_differences)(const float* one, const float* other, size_t count) noexcept nogil
+    void (*shoal_floats)(const float* one, const float** others, size_t number, size_t count, float* to) noexcept nogil
+    void (*shoal_differences)(const float* one, const float** others, size_t number, size_t count, float* to) noexcept nogil
     int32_t (*shoal_bytes)(const int8_t* one, const int8_t* other, size_t count) noexcept nogil
     uint32_t (*shoal_bits)(const uint64_t* one, const uint64_t* other, size_t argv) noexcept nogil
 
@@ -38,7 +38,9 @@ products.of_differences = shoal_differences
 cdef enum:
     CHUNK_BYTES = 1 << 18
     FIRST_POSITIONS = 2
-    OWNERS_BYTES = 16  # the reference count before a chunk's slots, padded to keep them aligned
+    OWNERS_BYTES = 16  # before a chunk's slots: the reference count, and the padding before that
+    LINE_BYTES = 64
+    ALIGNED_BYTES_MIN = 4096  # larger chunks start at a cache line, so that a vector touches one fewer
     CLOSED_NODES = 1000  # nodes freed per step
 
 
@@ -65,15 +67,18 @@ cdef inline size_t* _owners(char* slots) noexcept nogil:
 
 
 cdef char* _new_slots(const Graph* graph) noexcept nogil:
-    cdef char* slots = <char*> allocate(OWNERS_BYTES + graph.capacity * graph.slot_bytes) + OWNERS_BYTES
-    _owners(slots)[0] = 1
+    cdef size_t size = graph.capacity * graph.slot_bytes, mask = LINE_BYTES - 1 if size >= ALIGNED_BYTES_MIN else 0
+    cdef char* slots = <char*> allocate(OWNERS_BYTES + mask + size) + OWNERS_BYTES
+    cdef size_t padding = -<size_t> slots & mask
+    slots += padding
+    _owners(slots)[0], _owners(slots)[1] = 1, padding
     return slots
 
 
 cdef void _release_slots(char* slots) noexcept nogil:
     _owners(slots)[0] -= 1
     if not _owners(slots)[0]:
-        free(_owners(slots))
+        free(<char*> _owners(slots) - _owners(slots)[1])
 
 
 cdef void _renew_slots(const Graph* graph, Chunk* chunk, size_t capacity) noexcept nogil:

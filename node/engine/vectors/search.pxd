@@ -30,6 +30,14 @@ cdef struct Condition:
     size_t effort  # maximum number of nodes whose links are followed
 
 
+cdef inline uint64_t key_of(float distance, uint32_t position) noexcept nogil:
+    """Packs a distance and a node index into a key that sorts by distance. NaN sorts last."""
+    cdef uint32_t bits
+    memcpy(&bits, &distance, sizeof(bits))
+    bits = <uint32_t> 0xFFFFFFFF if distance != distance else ~bits if bits >> 31 else bits | <uint32_t> 0x80000000
+    return <uint64_t> bits << 32 | position
+
+
 cdef inline uint32_t position_in(uint64_t key) noexcept nogil:
     return <uint32_t> key
 
@@ -42,7 +50,7 @@ cdef inline float distance_in(uint64_t key) noexcept nogil:
     return distance
 
 
-cdef uint64_t key_of(float distance, uint32_t position) noexcept nogil
+cdef bint keep(Heap* found, uint64_t key, size_t count) noexcept nogil
 cdef void sort_keys(uint64_t* keys, size_t count) noexcept nogil
 cdef uint32_t descend(const Graph* graph, const Point* point, uint32_t position, int layer, int end) noexcept nogil
 cdef void search_layer(

@@ -12,40 +12,19 @@ World graphs, algorithms 2 and 5.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
-from libc.stdlib cimport qsort
-from libc.string cimport memcpy, memset
+from libc.string cimport memset
 
 from node.base.atomics cimport peek_int
 from node.engine.core.memory cimport free, prefetch, resized
-from node.engine.vectors.nodes cimport LINKS_MAX, distance_to, links_in, node_at, slot_at
+from node.engine.vectors.nodes cimport LINKS_MAX, MEASURED_MAX, distance_to, distances_to, links_in, node_at, slot_at
 
 cdef enum:
     LINE_BYTES = 64
     LINES_AHEAD = 8  # cache lines prefetched per vector; the processor prefetches the rest itself
     KEPT_CAPACITY = 1 << 15  # larger buffers are freed after a search
-    SCANNED_AT_ONCE = 64
 
 
-# Keys: a distance and a node index
-
-
-cdef uint64_t key_of(float distance, uint32_t position) noexcept nogil:
-    """Packs a distance and a node index into a key that sorts by distance. NaN sorts last."""
-    cdef uint32_t bits
-    memcpy(&bits, &distance, sizeof(bits))
-    bits = <uint32_t> 0xFFFFFFFF if distance != distance else ~bits if bits >> 31 else bits | <uint32_t> 0x80000000
-    return <uint64_t> bits << 32 | position
-
-
-cdef int _compare(const void* one, const void* other) noexcept nogil:
-    cdef uint64_t first = (<const uint64_t*> one)[0], second = (<const uint64_t*> other)[0]
-    return (first > second) - (first < second)
-
-
-cdef void sort_keys(uint64_t* keys, size_t count) noexcept nogil:
-    """Sorts keys, nearest first."""
-    if count:
-        qsort(keys, count, sizeof(uint64_t), _compare)
+# Heaps of keys
 
 
 cdef inline void _push(Heap* heap, uint64_t key) noexcept nogil:
@@ -66,16 +45,23 @@ cdef inline void _push(Heap* heap, uint64_t key) noexcept nogil:
 
 cdef inline void _sink(Heap* heap, size_t at, uint64_t key) noexcept nogil:
     """Replaces the key at index `at` and sifts the new one down. The subtrees below must be heaps."""
-    cdef size_t below = 2 * at + 1
-    while below < heap.count:
-        if below + 1 < heap.count and heap.keys[below + 1] < heap.keys[below]:
-            below += 1
-        if heap.keys[below] >= key:
+    cdef size_t below = 2 * at + 1, count = heap.count
+    cdef uint64_t* keys = heap.keys
+    while below < count:
+        if below + 1 < count:
+            below += keys[below + 1] < keys[below]
+        if keys[below] >= key:
             break
-        heap.keys[at] = heap.keys[below]
+        keys[at] = keys[below]
         at = below
         below = 2 * at + 1
-    heap.keys[at] = key
+    keys[at] = key
+
+
+cdef void _make_heap(Heap* heap) noexcept nogil:
+    cdef size_t above
+    for above in range(heap.count // 2, 0, -1):
+        _sink(heap, above - 1, heap.keys[above - 1])
 
 
 cdef inline void _replace_first(Heap* heap, uint64_t key) noexcept nogil:
@@ -92,7 +78,7 @@ cdef inline uint64_t _pop(Heap* heap) noexcept nogil:
     return key
 
 
-cdef inline bint _keep(Heap* found, uint64_t key, size_t count) noexcept nogil:
+cdef bint keep(Heap* found, uint64_t key, size_t count) noexcept nogil:
     """Keeps a key if it is among the `count` smallest. Keys are negated, so the largest is evicted first."""
     if found.count < count:
         _push(found, ~key)
@@ -103,24 +89,38 @@ cdef inline bint _keep(Heap* found, uint64_t key, size_t count) noexcept nogil:
     return True
 
 
+cdef void _sort_heap(Heap heap) noexcept nogil:
+    """Turns a heap of negated keys into a sorted array of plain ones."""
+    cdef uint64_t key
+    while heap.count:
+        key = _pop(&heap)
+        heap.keys[heap.count] = ~key
+
+
 cdef void finish(Search* search) noexcept nogil:
-    """Turns the heap `search.found` into a sorted array of plain keys."""
-    cdef Heap* found = &search.found
+    """Turns `search.found` into a sorted array of plain keys."""
+    _make_heap(&search.found)  # nodes that swapped indices during the search may have disturbed it
+    _sort_heap(search.found)
+
+
+cdef void sort_keys(uint64_t* keys, size_t count) noexcept nogil:
+    """Sorts keys, nearest first."""
+    cdef Heap heap = Heap(keys, count, count)
     cdef size_t at
-    for at in range(found.count):
-        found.keys[at] = ~found.keys[at]
-    sort_keys(found.keys, found.count)
+    for at in range(count):
+        keys[at] = ~keys[at]
+    _make_heap(&heap)
+    _sort_heap(heap)
 
 
 cdef void take_position(Heap* heap, uint32_t position, bint is_negated) noexcept nogil:
     """Removes the key of node `position`, if the heap has it."""
-    cdef size_t at, above
+    cdef size_t at
     for at in range(heap.count):
         if position_in(~heap.keys[at] if is_negated else heap.keys[at]) == position:
             heap.count -= 1
             heap.keys[at] = heap.keys[heap.count]
-            for above in range(heap.count // 2, 0, -1):
-                _sink(heap, above - 1, heap.keys[above - 1])
+            _make_heap(heap)
             return
 
 
@@ -170,20 +170,52 @@ cdef void _begin(const Graph* graph, Search* search) noexcept nogil:
     search.next = graph.count
 
 
+cdef inline uint32_t _see(uint64_t* seen, uint32_t position) noexcept nogil:
+    """Marks a node; 1 if it was not seen before."""
+    cdef uint64_t word = seen[position >> 6]
+    seen[position >> 6] = word | <uint64_t> 1 << (position & 63)
+    return ~word >> (position & 63) & 1
+
+
 cdef inline uint32_t _unseen(const Graph* graph, Search* search, uint32_t position, int layer, uint32_t* chosen) noexcept nogil:
     """Collects a node's unseen neighbours in `chosen` and prefetches their vectors; returns how many."""
-    cdef uint32_t count, at, found = 0, link
+    cdef uint32_t count, at, found = 0
     cdef uint32_t* links = links_in(graph, node_at(graph, position), layer, &count)
-    cdef uint64_t bit
-    for at in range(count):
-        link = links[at]
-        bit = <uint64_t> 1 << (link & 63)
-        if not search.seen[link >> 6] & bit:
-            search.seen[link >> 6] |= bit
-            _fetch(slot_at(graph, link), graph.slot_bytes)
-            chosen[found] = link
-            found += 1
+    cdef uint64_t* seen = search.seen
+    for at in range(count):  # without a branch, which the processor could not predict
+        chosen[found] = links[at]
+        found += _see(seen, links[at])
+    for at in range(found):
+        _fetch(slot_at(graph, chosen[at]), graph.slot_bytes)
     return found
+
+
+cdef inline void _consider(
+    const Graph* graph, Search* search, const Point* point, const uint32_t* positions, uint32_t size, size_t count,
+    const Condition* condition, bint follows
+) noexcept nogil:
+    """Keeps the nodes that are among the `count` nearest so far. With `follows`, their links will be followed."""
+    cdef float[MEASURED_MAX] distances
+    cdef uint64_t[MEASURED_MAX] keys
+    cdef Heap* found = &search.found
+    cdef uint64_t key, farthest = ~found.keys[0] if found.count == count else <uint64_t> -1
+    cdef uint32_t at, near = 0
+    cdef const Node* node
+    distances_to(graph, point, positions, size, distances)
+    for at in range(size):
+        keys[near] = key = key_of(distances[at], positions[at])
+        near += key <= farthest
+    for at in range(near):
+        key = keys[at]
+        if found.count == count and key > ~found.keys[0]:
+            continue
+        node = node_at(graph, position_in(key))
+        if follows:
+            _push(&search.ahead, key)
+            if search.ahead.keys[0] == key:
+                _fetch(<const char*> node, graph.node_bytes)
+        if condition == NULL or condition.accepts(condition.what, node):
+            keep(found, key, count)
 
 
 cdef void begin_layer(
@@ -193,7 +225,7 @@ cdef void begin_layer(
     cdef uint64_t key = key_of(distance_to(graph, point, start), start)
     _begin(graph, search)
     search.effort = condition.effort if condition != NULL else <size_t> -1
-    search.seen[start >> 6] |= <uint64_t> 1 << (start & 63)
+    _see(search.seen, start)
     _push(&search.ahead, key)
     if condition == NULL or condition.accepts(condition.what, node_at(graph, start)):
         _push(&search.found, ~key)
@@ -204,7 +236,7 @@ cdef bint follow(
 ) noexcept nogil:
     """Follows the links of one node; False when the search has ended."""
     cdef uint32_t[2 * LINKS_MAX] chosen
-    cdef uint32_t size, at
+    cdef uint32_t size, at = 0
     cdef uint64_t key
     cdef Heap* found = &search.found
     if not search.ahead.count or not search.effort or peek_int(&search.is_stopped):
@@ -216,15 +248,9 @@ cdef bint follow(
     size = _unseen(graph, search, position_in(key), layer, chosen)
     if search.ahead.count:  # prefetch the next node, unless one of these neighbours turns out nearer
         _fetch(<const char*> node_at(graph, position_in(search.ahead.keys[0])), graph.node_bytes)
-    for at in range(size):
-        key = key_of(distance_to(graph, point, chosen[at]), chosen[at])
-        if found.count == count and key > ~found.keys[0]:
-            continue
-        _push(&search.ahead, key)
-        if search.ahead.keys[0] == key:
-            _fetch(<const char*> node_at(graph, chosen[at]), graph.node_bytes)
-        if condition == NULL or condition.accepts(condition.what, node_at(graph, chosen[at])):
-            _keep(found, key, count)
+    while at < size:
+        _consider(graph, search, point, chosen + at, min(size - at, <uint32_t> MEASURED_MAX), count, condition, True)
+        at += MEASURED_MAX
     return True
 
 
@@ -249,22 +275,15 @@ cdef void begin_scan(const Graph* graph, Search* search) noexcept nogil:
 
 cdef bint scan(const Graph* graph, Search* search, const Point* point, size_t count, const Condition* condition) noexcept nogil:
     """Scans a batch of nodes; False when done. Goes backwards, because removals move the last node down."""
-    cdef Heap* found = &search.found
-    cdef uint32_t position
-    cdef uint64_t key, bit
-    cdef uint32_t _
+    cdef uint32_t[MEASURED_MAX] chosen
+    cdef uint32_t size = 0, _
     search.next = min(search.next, graph.count)
-    for _ in range(min(search.next, <uint32_t> SCANNED_AT_ONCE)):
+    for _ in range(min(search.next, <uint32_t> MEASURED_MAX)):
         search.next -= 1
-        position, bit = search.next, <uint64_t> 1 << (search.next & 63)
-        if search.seen[position >> 6] & bit:
-            continue
-        search.seen[position >> 6] |= bit
-        key = key_of(distance_to(graph, point, position), position)
-        if found.count == count and key > ~found.keys[0]:
-            continue
-        if condition == NULL or condition.accepts(condition.what, node_at(graph, position)):
-            _keep(found, key, count)
+        chosen[size] = search.next
+        size += _see(search.seen, search.next)
+    if size:
+        _consider(graph, search, point, chosen, size, count, condition, False)
     return search.next != 0 and not peek_int(&search.is_stopped)
 
 

@@ -18,6 +18,7 @@ from node.engine.hashes.object import Hash
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy
 from node.proxy.query import Scope
+from node.search import nearest
 from node.search.definitions import parse_definition
 from node.search.hits import hits_of
 from node.search.index import Index
@@ -100,6 +101,43 @@ def test_nearest_vectors_include_keys_that_were_written_meanwhile():
     indexed.put(b"0", t=b"a,b", v=floats(0))
     indexed.remove(b"1")
     assert keys_of(at_once(steps)) == [b"0", b"2"]
+
+
+@pytest.mark.parametrize("count", [0, 1, 7, 40, 10_000])
+def test_a_scan_of_vectors_in_steps_skips_free_numbers_and_later_keys(monkeypatch, count):
+    monkeypatch.setattr(nearest, "_STEP_BYTES", 256 * 50)
+    indexed, rng = Indexed(vector_field("FLAT", 1)), random.Random(count)
+    places = {b"%03d" % number: rng.randrange(1, 20) for number in range(400)}
+    for key, place in places.items():
+        indexed.put(key, v=floats(place))
+    for key in rng.sample(sorted(places), 150):
+        indexed.remove(key)
+        del places[key]
+    indexed.settle()
+    expected = sorted(sorted(places, key=lambda key: (places[key], key))[:count])
+    query = f"*=>[KNN {count} @v $q]"
+    assert indexed.keys(query, q=floats(0)) == expected
+    next(steps := indexed.steps(query, q=floats(0)))
+    for key, place in places.items():
+        indexed.put(b"later" + key, v=floats(0))
+        indexed.remove(key)
+        indexed.put(key, v=floats(place))
+    assert keys_of(at_once(steps)) == expected
+
+
+@pytest.mark.parametrize("metric", ["L2", "IP"])
+@pytest.mark.parametrize("dimensions", [1, 7, 8, 15, 16, 24, 45, 128])
+def test_a_distance_does_not_depend_on_the_place_in_a_batch(metric, dimensions):
+    indexed, rng = Indexed(vector_field("FLAT", dimensions, metric)), random.Random(dimensions)
+    stored, asked = ([rng.uniform(-1, 1) for _ in range(dimensions)] for _ in range(2))
+    for number in range(39):
+        indexed.put(b"%d" % number, v=floats(*stored))
+    selection = at_once(indexed.steps("*=>[KNN 39 @v $q AS d]", q=floats(*asked)))
+    (distance,) = set(selection.values(selection.hits.docs(), b"d"))
+    product = sum(one * other for one, other in zip(stored, asked, strict=True))
+    assert distance == pytest.approx(
+        math.dist(stored, asked) ** 2 if metric == "L2" else 1 - product, abs=1e-4
+    )
 
 
 def test_dead_documents_are_purged_and_their_numbers_used_again():
