@@ -54,6 +54,9 @@ from gossip.messages import Header, Update
 from gossip.slots import SlotSet
 from gossip.speaker import Speaker
 
+DEFENCES_MAX = 32
+"""A source that outbids us so often in a row defends the slot too: an operator has forced it back there."""
+
 
 class Claims:
     def __init__(
@@ -72,6 +75,7 @@ class Claims:
         self._epochs = epochs
         self._health = health
         self._successor: Member | None = None
+        self._defences = 0  # since a source last gave in
 
     # roles
 
@@ -238,6 +242,7 @@ class Claims:
             elif same_shard(peer, sender):
                 released = released | ((slots & ours.slots) - claimed)
         if released:
+            self._defences = 0
             state.settle_taken(released)
             self._ctx.save_slots(released)
 
@@ -250,9 +255,18 @@ class Claims:
                 kept = kept | (slots & claimed)
         if not kept or ctx.me.is_replica or not self._health.in_touch:
             return NO_SLOTS
+        if self._defences == DEFENCES_MAX:
+            self._defences = 0
+            ctx.state.settle_taken(kept)
+            ctx.save()
+            ctx.log(
+                LogLevel.WARNING, f"Giving up slots {kept}: {claimer.label} insists that they are its own"
+            )
+            return NO_SLOTS
         text = f"Keeping slots {kept}: {claimer.label} claims them, but they were moved here from its shard"
         ctx.log(LogLevel.NOTICE, text)
         if self._epochs.bump():
+            self._defences += 1
             self._speaker.broadcast_pong()
         return kept
 

@@ -171,6 +171,21 @@ def test_a_new_slot_is_defended_against_the_old_owners_successor(cluster: Instan
     assert b.me.config_epoch == 10
 
 
+def test_two_nodes_that_each_took_a_slot_from_the_other_come_to_an_end(cluster: InstantCluster) -> None:
+    a, b, c = nodes = cluster.cluster(3)
+    cluster.order(b, b.core.take_slots, SlotSet([SLOT]), 0)
+    cluster.until(lambda: SLOT not in a.me.slots, 1_000)
+    cluster.order(b, b.core.insist_on, SlotSet([SLOT]), a.me.node_id)
+    a.host.keys, b.host.keys, deleted = {SLOT: 1}, {SLOT: 5}, a.effects(SlotsLost)
+    cluster.order(a, a.core.set_slot, SLOT, SlotAction.IMPORTING, b.me.node_id)
+    cluster.order(a, a.core.set_slot, SLOT, SlotAction.NODE, a.me.node_id)
+    cluster.until(lambda: not a.core.state.taken and not b.core.state.taken, 10_000)
+    (owner,) = [node for node in nodes if SLOT in node.me.slots]
+    assert SLOT in c.sees(owner).slots
+    assert c.core.state.current_epoch < 100
+    assert (a.effects(SlotsLost), b.effects(SlotsLost)) == (deleted, [])
+
+
 def test_a_node_that_released_a_slot_may_regain_it(cluster: InstantCluster) -> None:
     a, b, _ = cluster.cluster(3)
     claimed = a.me.slots
