@@ -112,7 +112,7 @@ cdef class Client:
     cdef Host host  # the main thread's loop
     cdef Host worker  # the loop that polls its socket and has it in its queues
     cdef int deferral  # why the main thread has to serve it next (`Reason`); 0: it does not
-    cdef bint is_stopped  # its worker was stopped before its next request, and has to resume it
+    cdef bint is_stopped  # its worker has to resume it before it serves its events
     cdef str close_reason  # not None: the main thread has to close it
     cdef Load load
     cdef bint has_unread  # TLS holds input of which the socket knows nothing

@@ -76,11 +76,14 @@ def test_suppressed_replies_stay_suppressed(cluster, at):
 
 
 def test_a_client_that_ends_its_input_gets_its_replies(cluster, at):
-    client = cluster.connect(at)
-    client.socket.sendall(b"SET a 1\r\nSET c 2\r\nMGET a c\r\nDBSIZE\r\n")
-    client.socket.shutdown(socket.SHUT_WR)
-    assert [client.next() for _ in range(4)] == [b"OK", b"OK", [b"1", b"2"], 2]
-    assert client.socket.recv(1) == b""
+    """Often, because with worker threads the end of the input races with the replies of other nodes."""
+    for _ in range(300):
+        client = cluster.connect(at)
+        client.socket.sendall(b"SET a 1\r\nSET c 2\r\nMGET a c\r\nDBSIZE\r\n")
+        client.socket.shutdown(socket.SHUT_WR)
+        assert [client.next() for _ in range(4)] == [b"OK", b"OK", [b"1", b"2"], 2]
+        assert client.socket.recv(1) == b""
+        client.socket.close()
 
 
 def test_quit_follows_the_earlier_replies(cluster, at):
