@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -129,8 +130,16 @@ def test_a_refused_request_is_not_repeated_after_a_later_write_to_its_key(start_
     client = cluster.connect(0, ("MSET", "{c}1", 1, "{c}2", 2))
     open_slot(cluster)
     migrate(cluster, "{c}1")
-    refused, written = client.pipeline(("MSET", "{c}1", "old", "{c}2", "old"), ("SET", "{c}2", "new"))
-    assert (refused.split()[0], written) == ("-TRYAGAIN", b"OK")
+
+    def forwarded() -> int:
+        return int(cluster.admins[0].info("stats")["proxy_forwarded_requests"])
+
+    before, owner = forwarded(), cluster.nodes[1].process
+    freeze(owner.pid)  # or the refusal may be back before the second request leaves
+    client.post(("MSET", "{c}1", "old", "{c}2", "old"), ("SET", "{c}2", "new"))
+    wait_until(lambda: forwarded() == before + 2)
+    owner.send_signal(signal.SIGCONT)
+    assert (client.next().split()[0], client.next()) == ("-TRYAGAIN", b"OK")
     assert client.pipeline(("GET", "{c}1"), ("GET", "{c}2")) == [b"1", b"new"]
 
 
