@@ -61,6 +61,8 @@ class Orders:
         source = source_of(self._cluster, slots)
         if source.myself:
             raise CommandError(b"ERR this node is already the owner of the slot range")
+        if self._target.cleans_up(slots):
+            raise CommandError(b"ERR the clean-up of an earlier import of these slots is already in progress")
         for first, last in slots.ranges():
             if any(self._target.moves(slot) for slot in range(first, last + 1)):
                 raise CommandError(b"ERR overlapping import exists for slot range: %d-%d" % (first, last))

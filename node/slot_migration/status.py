@@ -39,14 +39,15 @@ def slots_text(job: Job) -> str:
 
 def fields(job: Job) -> Iterator[tuple[str, str | int]]:
     """The fields in Redis's order. Times are Unix milliseconds, or -1 for an event that has not happened."""
-    is_given_up = job.state in (State.SUCCESS, State.CANCELLED)
+    state = State.CANCELLED if job.cancelled else job.state  # also while its keys are being deleted
+    is_given_up = state in (State.SUCCESS, State.CANCELLED)
     paused_ms = job.pause_ms if job.state is State.SUCCESS and not job.imports else None
     yield "id", job.name.decode("latin-1")
     yield "slots", slots_text(job)
     yield "source", job.source
     yield "dest", job.target
     yield "operation", "import" if job.imports else "migrate"
-    yield "state", _ENDED.get(job.state) or (_IMPORT if job.imports else _EXPORT)[job.state]
+    yield "state", _ENDED.get(state) or (_IMPORT if job.imports else _EXPORT)[state]
     yield "last_error", "" if job.state is State.SUCCESS else job.message
     yield "retries", job.retries
     yield "create_time", job.created_ms

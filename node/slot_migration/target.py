@@ -129,6 +129,10 @@ class Target:
     def moves(self, slot: int) -> bool:
         return any(slot in each.job.slots for each in self._imports.values() if not each.job.ended)
 
+    def cleans_up(self, slots: SlotSet) -> bool:
+        jobs = [each.job for each in self._imports.values()]
+        return any(job.state is State.CLEANING_UP and job.slots & slots for job in jobs)
+
     def establish(self, client: Client, args: list[bytes]) -> None:
         """Handles a source's ESTABLISH. Raises CommandError."""
         check_can_start(self._cluster)

@@ -95,12 +95,27 @@ def test_a_migration_is_cancelled(pair: Pair) -> None:
     fill(source, 60_000)
     name = fetch(pair)
     assert target.order("CLUSTER MIGRATION", "CANCEL", "ID", name) == 1
-    wait_until(lambda: target.task()["state"] == "canceled", "it is told")
+    assert target.task()["state"] == "canceled"
     assert "Cancelled due to user request" in target.task()["last_error"]
     assert target.order("CLUSTER MIGRATION", "CANCEL", "ALL") == 0
     assert source.keys() == 60_000
     wait_until(lambda: target.keys() == 0, "what had come is gone")
     source.client.set("{b}1", "w")
+
+
+def test_an_import_is_cancelled_at_once_and_the_next_is_told_of_its_clean_up(nodes: list[Node]) -> None:
+    source, target = pair = Pair(*nodes)
+    form(source, target)
+    with standing_still(source.server.process.pid):
+        fetch(pair)
+        transaction = target.client.pipeline()
+        for args in (("CANCEL", "ALL"), ("STATUS", "ALL"), ("IMPORT", SLOT, SLOT)):
+            transaction.execute_command("CLUSTER MIGRATION", *args)
+        count, tasks, refusal = transaction.execute(raise_on_error=False)
+    assert count == 1
+    assert "canceled" in str(tasks)
+    assert "clean-up of an earlier import of these slots is already in progress" in str(refusal)
+    wait_until(partial(fetch, pair), "the clean-up is over", not_yet=(redis.ResponseError,))
 
 
 def test_the_source_is_killed(pair: Pair) -> None:
