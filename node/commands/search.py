@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
+from functools import cache, partial
 
 from node.client.blocks import Block
 from node.client.client import Client
+from node.proxy.query import Query
 from node.proxy.spanning import SpanningQueries
 from node.registry.spec import READONLY, Flag, HandlerT, command
 from node.search.service import Search
@@ -25,6 +26,11 @@ def query_command(
 @query_command(b"FT.SEARCH", arity=-3, since="1.0.0", complexity="O(N), N: documents that match a clause")
 def ft_search(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the documents of an index that match a query."""
+    return queries.answer(client, argv, partial(_search_query(), search, client))
+
+
+@cache  # an import statement in the command took 3 % of a small query's time
+def _search_query() -> Callable[[Search, Client, list[bytes]], Query]:
     from node.search.searching import SearchQuery
 
-    return queries.answer(client, argv, partial(SearchQuery, search, client))
+    return SearchQuery

@@ -39,7 +39,7 @@ def ft_hybrid(queries: SpanningQueries, search: Search, client: Client, argv: li
 )  # fmt: skip
 def ft_cursor(search: Search, client: Client, argv: list[bytes]) -> bytes:
     """Reads the next rows of an aggregation, or discards them."""
-    from node.search.options import Arguments
+    from node.search.arguments import Arguments
 
     action, cursor_id = argv[1].upper(), parse_integer(argv[3])
     if action != b"READ" and (action != b"DEL" or len(argv) > 4):

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
-from node.search.options import parse_number, shown
+from node.search.arguments import parse_number, shown
 from node.search.schema import Field
 from node.search.tree import And, Circle, Nearest, Node, Not, Pattern, Range, VectorRange
 
@@ -77,13 +77,13 @@ def circle_of(field: Field, longitude: bytes, latitude: bytes, radius: bytes, un
     )
 
 
-def vector_range_of(field: Field, radius: bytes, vector: bytes) -> VectorRange:
+def vector_range_of(field: Field, radius: bytes, parameter: bytes) -> VectorRange:
     # An inner product's distance can be negative.
-    return VectorRange(field, vector, _number(radius, b"radius", -math.inf, math.inf))
+    return VectorRange(field, parameter, _number(radius, b"radius", -math.inf, math.inf))
 
 
-def nearest_of(among: Node, field: Field, count: bytes, vector: bytes) -> Nearest:
-    return Nearest(among, field, vector, _integer(count, b"K", 0), b"__%b_score" % field.name)
+def nearest_of(among: Node, field: Field, count: bytes, parameter: bytes) -> Nearest:
+    return Nearest(among, field, parameter, _integer(count, b"K", 0), b"__%b_score" % field.name)
 
 
 def set_attributes(node: Node, attributes: Attributes) -> None:

@@ -7,9 +7,9 @@ from dataclasses import replace
 from typing import Any
 
 from node.base.errors import CommandError
+from node.search.arguments import Arguments, shown
 from node.search.expressions import parse_expression
 from node.search.languages import language_named
-from node.search.options import Arguments, shown
 from node.search.reading import Source
 from node.search.schema import FIELDS_MAX, TEXT_FIELDS_MAX, Field, Kind, Schema, VectorOptions
 from node.search.tokens import fold

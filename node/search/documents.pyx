@@ -315,6 +315,8 @@ cdef class View:
                 _sink(all, heap, count, count - filled, hit)
             elif _is_before(all, hit, heap[0]):
                 _sink(all, heap, count, 0, hit)
+        for at in range(count):
+            prefetch(all[heap[at].doc].record)
         while count:
             hit, count = heap[0], count - 1
             _sink(all, heap, count, 0, heap[count])

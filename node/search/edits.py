@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 from node.base.errors import CommandError
 from node.resp.encode import OK, integer
+from node.search.arguments import Arguments, shown
 from node.search.catalog import ALIAS, INDEX, SYNONYM, WORD, Entry, Key, decode
 from node.search.definitions import arguments_of, parse_definition, with_fields
-from node.search.options import Arguments, shown
 from node.search.schema import Schema
 from node.search.service import Search
 from node.search.tokens import fold

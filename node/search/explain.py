@@ -8,8 +8,9 @@ from node.base.errors import CommandError
 from node.base.steps import Steps
 from node.config.config import Config
 from node.search import tree
+from node.search.arguments import Arguments
 from node.search.languages import stemmer_of
-from node.search.options import Arguments, Options
+from node.search.options import Options
 from node.search.parser import parse_query
 from node.search.schema import Schema
 

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from node.base.errors import CommandError
 from node.base.steps import Steps, at_once
+from node.search.arguments import shown
 from node.search.functions import (
     FUNCTIONS,
     NEGATIVE,
@@ -22,7 +23,6 @@ from node.search.functions import (
     bytes_of,
     checked,
 )
-from node.search.options import shown
 
 DEPTH_MAX = 64
 TOKENS_MAX = 4096

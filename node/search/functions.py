@@ -17,7 +17,7 @@ from types import NoneType
 from typing import Any, NamedTuple
 
 from node.base.errors import CommandError
-from node.search.options import parse_number
+from node.search.arguments import parse_number
 
 Value = bytes | float | list["Value"] | dict[bytes, "Value"] | None
 Column = list[Any]

@@ -8,7 +8,7 @@ from heapq import nlargest
 from operator import itemgetter
 
 from node.base.errors import CommandError
-from node.search.options import Arguments
+from node.search.arguments import Arguments
 from node.search.schema import Kind, Schema
 from node.search.tokens import words_in
 

@@ -169,7 +169,8 @@ class Index:
             "terms": len(self.words),
             "occurrences": self.words.occurrences,
             "terms_bytes": self.words.memory_bytes(),
-            "tags_bytes": sum(each.memory_bytes() for each in (self.missing, *self.tags.values())),
+            "tags_bytes": sum(each.memory_bytes() for each in (self.missing, *self.tags.values()))
+            + sum(each.memory_bytes() for each in self.sources.values()),
             "numbers_bytes": sum(each.memory_bytes() for each in self.numbers.values()),
             "vectors_bytes": sum(each.memory_bytes() for each in self.vectors.values()),
             "documents_bytes": self.documents.memory_bytes(),

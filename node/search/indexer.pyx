@@ -60,7 +60,7 @@ cdef class Column:
     cdef float weight
     cdef bint is_indexed, is_stemmed, is_case_sensitive, indexes_empty, indexes_missing
     cdef Buffer values  # `Span`s, doubles, or the floats of vectors
-    cdef bint is_missing
+    cdef bint is_missing, is_one_string
 
     def __cinit__(self, field, Source source not None, store, int number):
         self.name, self.kind, self.source, self.store, self.number = field.name, _KINDS[field.kind.name], source, store, number
@@ -79,7 +79,7 @@ cdef class Column:
         cdef Children children
         cdef Item name, child
         clear(&self.values)
-        self.is_missing = not count
+        self.is_missing, self.is_one_string = not count, count == 1 and found.kind == IS_STRING
         if count < 0:
             raise CommandError(b"The JSON path matches too much of the document")
         for at in range(count):
@@ -144,7 +144,7 @@ cdef class Column:
     cdef uint64_t fingerprint(self, uint64_t before) noexcept:
         cdef size_t at
         cdef const Span* texts = <const Span*> self.values.start
-        before = _mixed(before, 2 * self.values.size + self.is_missing)
+        before = _mixed(before, 4 * self.values.size + 2 * self.is_one_string + self.is_missing)
         if self.kind in (TEXT, TAG, GEOSHAPE):
             for at in range(self.values.size // sizeof(Span)):
                 before = _mixed(before, xxh3_64(texts[at].start, texts[at].size))
@@ -271,6 +271,8 @@ cdef class Indexer:
         cdef Vectors vectors
         if column.is_missing and column.indexes_missing:
             self._missing.add(column.name, len(column.name), hash_of(column.name, len(column.name)), doc, 0, 0)
+        if column.kind == TAG:
+            column.source.remember(doc, texts if column.is_one_string else NULL)
         if column.kind == VECTOR:
             vectors = <Vectors> column.store
             vectors.put(old, doc, key, <const float*> column.values.start, column.values.size // vectors.graph.vector_bytes)

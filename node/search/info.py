@@ -12,8 +12,9 @@ from node.base.steps import Steps
 from node.client.client import Client
 from node.proxy.query import Scope
 from node.resp.encode import Encoder, array, bulk, bulks, integer, simple, status
+from node.search.arguments import Arguments, shown
 from node.search.definitions import flags_of
-from node.search.options import Arguments, Options, shown
+from node.search.options import Options
 from node.search.schema import Field, Kind, Schema
 from node.search.service import Search
 

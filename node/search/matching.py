@@ -92,7 +92,8 @@ class Matcher:
         return Selection(self._index, view, hits, self._distances, self._words, options.dialect)
 
     def _nearest(self, node: tree.Nearest, among: Hits | None) -> Steps[Hits]:
-        distances = yield from nearest.nearest(self._index.vectors[node.field.name], self._view, node, among)
+        vectors, vector = self._index.vectors[node.field.name], self._options.params[node.parameter]
+        distances = yield from nearest.nearest(vectors, self._view, node, vector, among)
         self._distances[node.distance_name] = distances
         if among is None:
             return self._scored(hits_of(distances.docs(), 1), 1, 0)
@@ -129,7 +130,8 @@ class Matcher:
             case tree.Missing():
                 hits = index.missing.frequencies(view, [node.field.name], None)
             case tree.VectorRange():
-                found = yield from nearest.within(index.vectors[node.field.name], view, node, among)
+                vector = self._options.params[node.parameter]
+                found = yield from nearest.within(index.vectors[node.field.name], view, node, vector, among)
                 if node.distance_name is not None:
                     self._distances[node.distance_name] = found
                 hits = self._copy(found)

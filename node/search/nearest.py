@@ -17,15 +17,17 @@ from node.search.ordering import first_hits
 from node.search.schema import VectorOptions
 from node.search.vectors import Vectors
 
-_STEP_BYTES = 1 << 22
+_STEP_BYTES = 1 << 23
 _COMPARED = 32  # about so many vectors are compared for each node that a search of the graph keeps
 _KEPT_MAX = 4096  # a search of the graph is one step
 _PATIENCE = 4  # times the expected steps, before a search of the graph gives up
 
 
-def nearest(vectors: Vectors, view: View, node: tree.Nearest, among: Hits | None) -> Steps[Hits]:
+def nearest(
+    vectors: Vectors, view: View, node: tree.Nearest, vector: bytes, among: Hits | None
+) -> Steps[Hits]:
     """`among` is renewed; None: all documents in the view's scope."""
-    options, point = node.field.vector, vectors.point(node.vector)
+    options, point = node.field.vector, vectors.point(vector)
     assert options is not None
     if among is not None:
         view.renew(among)
@@ -39,9 +41,11 @@ def nearest(vectors: Vectors, view: View, node: tree.Nearest, among: Hits | None
     return hits_of([row[-1] for row in rows], 0).join(found, True, False, True)
 
 
-def within(vectors: Vectors, view: View, node: tree.VectorRange, among: Hits | None) -> Steps[Hits]:
+def within(
+    vectors: Vectors, view: View, node: tree.VectorRange, vector: bytes, among: Hits | None
+) -> Steps[Hits]:
     """The graph is searched ever wider, until half of what is found is beyond the radius and its epsilon."""
-    options, point = node.field.vector, vectors.point(node.vector)
+    options, point = node.field.vector, vectors.point(vector)
     assert options is not None
     reach = node.radius + abs(node.radius) * (options.epsilon if node.epsilon is None else node.epsilon)
     kept = options.ef_runtime
@@ -77,11 +81,11 @@ def _measure(
 ) -> Steps[Hits]:
     """It has the `count` nearest within the radius, and maybe more."""
     size = _STEP_BYTES // max(len(point), 256)
-    found = vectors.measure(view, among, 0, size, point, count, radius)
+    more = found = vectors.measure(view, among, 0, size, point, count, radius)
     for start in range(size, view.end if among is None else len(among), size):
         yield
-        more = vectors.measure(view, among, start, size, point, count, radius)
-        found.extend(more)
         if len(more) >= count:
             radius = more.highest()
+        more = vectors.measure(view, among, start, size, point, count, radius)
+        found.extend(more)
     return found

@@ -1,90 +1,17 @@
-"""Reading the arguments of FT commands, and the options that all queries share."""
+"""The options that all queries share."""
 
 from __future__ import annotations
 
-import math
-
 from node.base.errors import CommandError
-from node.base.integers import INT64_MAX, parse_integer
+from node.base.integers import parse_integer
 from node.config import table as directives
 from node.config.config import Config
+from node.search.arguments import Arguments, shown
 from node.search.languages import language_named
 
 SCORERS = (
     b"BM25STD", b"BM25STD.NORM", b"BM25STD.TANH", b"BM25", b"TFIDF", b"TFIDF.DOCNORM", b"DISMAX", b"DOCSCORE",
 )  # fmt: skip
-SHOWN_BYTES = 128
-
-
-def shown(text: bytes) -> bytes:
-    """A client's text, cut short for an error message."""
-    return text[:SHOWN_BYTES]
-
-
-def parse_number(text: bytes) -> float | None:
-    """Infinities are numbers, and NaN is not."""
-    try:
-        number = float(text)
-    except ValueError:
-        return None
-    return None if math.isnan(number) or b"_" in text else number
-
-
-class Arguments:
-    """A cursor in a request. The methods raise CommandError, which names the option `of`."""
-
-    __slots__ = ("argv", "at")
-
-    def __init__(self, argv: list[bytes], at: int) -> None:
-        self.argv, self.at = argv, at
-
-    def __bool__(self) -> bool:
-        return self.at < len(self.argv)
-
-    def keyword(self) -> bytes:
-        """The next argument, which must exist, in upper case."""
-        self.at += 1
-        return self.argv[self.at - 1].upper()
-
-    def skips(self, keyword: bytes) -> bool:
-        """Takes the next argument if it is this keyword."""
-        is_next = self.at < len(self.argv) and self.argv[self.at].upper() == keyword
-        self.at += is_next
-        return is_next
-
-    def text(self, of: bytes) -> bytes:
-        if self.at == len(self.argv):
-            raise CommandError(b"Bad arguments for %b: Expected an argument, but none provided" % of)
-        self.at += 1
-        return self.argv[self.at - 1]
-
-    def integer(self, of: bytes, low: int = 0, high: int = INT64_MAX) -> int:
-        value = parse_integer(self.text(of))
-        if value is None:
-            raise CommandError(b"Bad arguments for %b: Could not convert argument to expected type" % of)
-        if not low <= value <= high:
-            raise CommandError(b"Bad arguments for %b: Value is outside acceptable bounds" % of)
-        return value
-
-    def number(self, of: bytes) -> float:
-        value = parse_number(self.text(of))
-        if value is None:
-            raise CommandError(b"Bad arguments for %b: Could not convert argument to expected type" % of)
-        return value
-
-    def counted(self, of: bytes) -> list[bytes]:
-        """A count, and so many arguments."""
-        count = self.integer(of)
-        if self.at + count > len(self.argv):
-            raise CommandError(b"Bad arguments for %b: Expected an argument, but none provided" % of)
-        self.at += count
-        return self.argv[self.at - count : self.at]
-
-    def unknown(self) -> CommandError:
-        """For the argument that was taken last."""
-        return CommandError(
-            b"Unknown argument `%b` at position %d for <main>" % (shown(self.argv[self.at - 1]), self.at - 3)
-        )
 
 
 class Options:
@@ -147,6 +74,6 @@ class Options:
     def _take_params(self, pairs: list[bytes]) -> None:
         if len(pairs) % 2:
             raise CommandError(b"Parameters must be specified in PARAM VALUE pairs")
-        self.params = dict(zip(pairs[::2], pairs[1::2], strict=True))
+        self.params = {pairs[at]: pairs[at + 1] for at in range(0, len(pairs), 2)}
         if 2 * len(self.params) < len(pairs):
             raise CommandError(b"Duplicate parameter")

@@ -8,17 +8,21 @@
 In dialect 1 `|` binds tighter than an intersection, but adjacent words are one clause. A clause of stop
 words is None, and drops out of what contains it. A parameter is looked up after its place has been parsed, so
 its value is never syntax.
+
+Applications send the same text again and again with another vector, so the trees of such queries are kept.
 """
 
 from __future__ import annotations
 
 import re
+from itertools import chain
 from typing import cast
 
 from node.base.errors import CommandError
 from node.search import clauses
+from node.search.arguments import shown
 from node.search.clauses import escaped, pattern_of, set_attributes, unescaped
-from node.search.options import Options, shown
+from node.search.options import Options
 from node.search.schema import Field, Kind, Schema
 from node.search.shapes import RELATIONS, parse_geometry
 from node.search.tokens import fold, words_in
@@ -42,6 +46,7 @@ from node.search.tree import (
 QUERY_BYTES_MAX = 1 << 18  # with the parameters that stand for anything but a vector
 CLAUSES_MAX = 16384
 AFFIX_MIN = 2
+KEPT_MAX, KEPT_BYTES_MAX = 32, 1024  # trees of an index; what each was made of
 
 Fields = frozenset[bytes] | None
 Found = re.Match[bytes]
@@ -100,7 +105,21 @@ def parse_query(text: bytes, schema: Schema, options: Options) -> Node:
         word = text.lower()
         is_dropped = options.has_stop_words and word in schema.stop_words
         return Nothing() if is_dropped else Word(word, options.in_fields)
-    return Everything() if text == b"*" else _Parser(text, schema, options).query()
+    if text == b"*":
+        return Everything()
+    settings = options.dialect, options.names_dialect, options.has_stop_words, options.in_fields
+    key = text, settings, *options.params
+    kept = schema.trees.get(key)
+    if kept is not None and kept[1].items() <= options.params.items():
+        return kept[0]
+    parser = _Parser(text, schema, options)
+    root = parser.query()
+    names = chain(options.params, options.in_fields or ())
+    if parser.has_vector and parser.size + sum(map(len, names)) <= KEPT_BYTES_MAX:
+        if len(schema.trees) == KEPT_MAX:
+            schema.trees.clear()
+        schema.trees[key] = root, parser.values
+    return root
 
 
 def _too_long() -> CommandError:
@@ -121,6 +140,8 @@ class _Parser:
         self.is_old = options.dialect == 1 and (options.names_dialect or not _HAS_VECTOR_CLAUSE.search(text))
         self.depth = self.clauses = 0
         self.size = len(text)
+        self.values: dict[bytes, bytes] = {}  # of the parameters that are in the tree
+        self.has_vector = False
         self.is_bare = False  # the query is an intersection without parentheses
         self._scan(0)
 
@@ -163,16 +184,21 @@ class _Parser:
         return word[:1] == b"$" and (not self.is_old or word[1:] in self.options.params)
 
     def _parameter(self, word: bytes) -> bytes:
-        value = self.options.params.get(word[1:])
-        if value is None:
+        """Its name."""
+        if word[1:] not in self.options.params:
             raise CommandError(b"No such parameter `%b`" % shown(word[1:]))
-        return value
+        return word[1:]
+
+    def _vector(self, word: bytes) -> bytes:
+        self.has_vector = True
+        return self._parameter(word)
 
     def _value(self, word: bytes) -> bytes:
         """Of a parameter, or else the word itself."""
         if word[0] != _DOLLAR:
             return unescaped(word)
-        value = self._parameter(word)
+        name = self._parameter(word)
+        value = self.values[name] = self.options.params[name]
         self.size += len(value)
         if self.size > QUERY_BYTES_MAX:
             raise _too_long()
@@ -405,7 +431,7 @@ class _Parser:
                 return clauses.range_of(field, self._number(words[0]), self._number(words[-1]))
         elif len(words) == 3 and first == b"VECTOR_RANGE" and words[2][0] == _DOLLAR:
             if field := self._field(name, at, Kind.VECTOR):
-                return clauses.vector_range_of(field, self._number(words[1]), self._parameter(words[2]))
+                return clauses.vector_range_of(field, self._number(words[1]), self._vector(words[2]))
         elif len(words) == 4:
             if field := self._field(name, at, Kind.GEO):
                 return clauses.circle_of(field, *map(self._number, words))
@@ -422,7 +448,7 @@ class _Parser:
         field = self._field(words[2][1:], self.text.find(b"@", start), Kind.VECTOR)
         if field is None:
             return Nothing()
-        node = clauses.nearest_of(among, field, self._value(words[1]), self._parameter(words[3]))
+        node = clauses.nearest_of(among, field, self._value(words[1]), self._vector(words[3]))
         self._count(len(words) // 2)
         set_attributes(node, zip(words[4::2], map(self._value, words[5::2]), strict=True))
         if self.kind == "attributes":

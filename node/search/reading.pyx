@@ -1,5 +1,9 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Reading values from hashes and JSON documents, to index them and to return them. Indexes keep no copies."""
+"""Reading values from hashes and JSON documents, to index them and to return them.
+
+An index keeps no copy for each document. But a TAG field mostly has few different values, and is what queries
+group by. So its source remembers which of them a document has, which saves looking the key up.
+"""
 
 cimport cython
 
@@ -13,13 +17,15 @@ from node.engine.json.paths cimport NONE, close_path, open_path
 from node.engine.json.piles cimport close_pile
 from node.engine.json.value cimport Route, is_document, root_of
 from node.engine.json.writing cimport Writer, open_writer, write_closing, write_item, write_opening, write_separator
-from node.search.documents cimport LOOKED_UP, View
+from node.search.documents cimport LOOKED_UP, is_current
 
 from node.base.errors import CommandError
 
 cdef enum:
     TEXT_BYTES_MAX = 1 << 29
     HEAD_BYTES_MAX = 32
+    REMEMBERED_MAX = 1024  # different values of a field
+    REMEMBERED_BYTES_MAX = 40
 
 _TOO_COSTLY = b"The JSON path matches too much of a document"
 
@@ -62,7 +68,7 @@ cdef class Source:
     """A field of hashes, or a path in JSON documents. Raises CommandError."""
 
     def __cinit__(self, bytes identifier not None, bint is_json):
-        self._name = identifier
+        self._name, self._remembered, self._codes_of = identifier, [None], {}
         if is_json:
             self._path = <Path*> allocate(sizeof(Path))
             if not open_path(self._path, identifier, len(identifier)):
@@ -73,6 +79,31 @@ cdef class Source:
             close_path(self._path)
             free(self._path)
         close(&self._found)
+        close(&self._codes)
+
+    def memory_bytes(self):
+        return self._codes.capacity
+
+    cdef int remember(self, uint32_t doc, const Span* text) except -1:
+        """For each new document. NULL: its value is not one string."""
+        cdef uint16_t code = 0
+        while self._codes.size <= doc * sizeof(code):
+            append(&self._codes, &code, sizeof(code))
+        if text != NULL and text.size <= REMEMBERED_BYTES_MAX:
+            value = text.start[:text.size]
+            code = self._codes_of.get(value, 0)
+            if not code and len(self._codes_of) < REMEMBERED_MAX:
+                code = self._codes_of[value] = len(self._remembered)
+                self._remembered.append(value)
+        (<uint16_t*> self._codes.start)[doc] = code
+        return 0
+
+    cdef inline bytes _recalled(self, View view, uint32_t doc):
+        if doc >= self._codes.size // sizeof(uint16_t):
+            return None
+        if view.version != view.documents.version and not is_current(&view.documents.all[doc]):
+            return None
+        return <bytes> self._remembered[(<const uint16_t*> self._codes.start)[doc]]
 
     cdef Py_ssize_t find(self, const char* record, int64_t now_ms, const Found** found) noexcept:
         """Returns how many values there are, which are valid until the next call; -1: the path is too costly."""
@@ -109,11 +140,15 @@ cdef class Source:
     def texts(self, View view not None, list docs not None, bint lists_matches):
         """Of each document its first value, or None."""
         cdef (const char*)[LOOKED_UP] records
-        cdef list texts = []
-        cdef int at
-        while len(texts) < len(docs):
-            for at in range(view.look_up(docs, len(texts), records)):
-                texts.append(self.text(records[at], view.now_ms, lists_matches))
+        cdef list texts = [None if lists_matches else self._recalled(view, doc) for doc in docs]
+        cdef Py_ssize_t at, start, place = 0
+        cdef list unknown = [docs[at] for at in range(len(docs)) if texts[at] is None]
+        for start in range(0, len(unknown), <int> LOOKED_UP):
+            for at in range(view.look_up(unknown, start, records)):
+                while texts[place] is not None:
+                    place += 1
+                texts[place] = self.text(records[at], view.now_ms, lists_matches)
+                place += 1
         return texts
 
 
@@ -147,6 +182,10 @@ cdef list _content(const char* record, int64_t now_ms, bint lists_matches):
 def encode_strings(list strings not None):
     """Consecutive bulk strings."""
     return _encoded(strings, 0)
+
+
+def encode_each(strings):
+    return [_encoded([string], 0) for string in strings]
 
 
 def encode_pairs(lists, bint as_maps):

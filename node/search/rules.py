@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from node.search.arguments import parse_number
 from node.search.expressions import parse_expression
 from node.search.languages import LANGUAGES
-from node.search.options import parse_number
 from node.search.reading import Source
 from node.search.schema import Schema
 from node.search.selection import KEY

@@ -6,6 +6,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 from functools import cached_property
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from node.search.tree import Node
 
 FIELDS_MAX = 1024
 TEXT_FIELDS_MAX = 128
@@ -81,6 +85,11 @@ class Schema:
     @cached_property
     def by_name(self) -> dict[bytes, Field]:
         return {each.name: each for each in self.fields}
+
+    @cached_property
+    def trees(self) -> dict[object, tuple[Node, dict[bytes, bytes]]]:
+        """Of recent queries, each with the parameters that are in it: see `parser.parse_query`."""
+        return {}
 
     @cached_property
     def stop_words(self) -> frozenset[bytes]:

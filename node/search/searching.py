@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from itertools import chain, repeat
 from operator import add, itemgetter
 from typing import Any
@@ -14,12 +15,13 @@ from node.config import table as directives
 from node.proxy.query import Scope
 from node.resp.encode import bulk, format_double
 from node.search import tree
+from node.search.arguments import Arguments, shown
 from node.search.clauses import circle_of, range_of
 from node.search.highlight import Highlighter
-from node.search.options import Arguments, Options, shown
+from node.search.options import Options
 from node.search.ordering import first_hits, merged, ranks_of
 from node.search.parser import parse_query
-from node.search.reading import encode_pairs
+from node.search.reading import encode_each, encode_pairs
 from node.search.schema import FIELDS_MAX, Kind
 from node.search.selection import KEY, Selection
 from node.search.service import Search
@@ -58,12 +60,12 @@ class SearchQuery:
         if self._offset + self._count > (limit := search.config[directives.SEARCH_MAX_SEARCH_RESULTS]):
             raise CommandError(b"LIMIT exceeds maximum of %d" % limit)
         self.timeout_ms, self.allows_partial = options.timeout_ms, options.allows_partial
-        self._tree = root = parse_query(argv[2], self._index.schema, options)
-        self._nearest = root if type(root) is tree.Nearest else None
-        if self._filters and self._nearest is not None:
-            self._nearest.among = tree.And([self._nearest.among, *self._filters])
+        root = parse_query(argv[2], self._index.schema, options)
+        if self._filters and type(root) is tree.Nearest:
+            root = replace(root, among=tree.And([root.among, *self._filters]))
         elif self._filters:
-            self._tree = tree.And([root, *self._filters])
+            root = tree.And([root, *self._filters])
+        self._tree, self._nearest = root, root if type(root) is tree.Nearest else None
         name = self._sort_name
         if (
             name is not None
@@ -117,7 +119,7 @@ class SearchQuery:
 
     def part(self, _client: Client, scope: Scope) -> Steps[tuple[int, list[_Row]]]:
         """The count, and the sorted rows. After KNN all are sent: any may be among the nearest overall."""
-        if self._sort_name is not None:
+        if self._sort_name in self._index.schema.by_name:
             yield from self._index.wait_for([self._sort_name])
         scores = b"WITHSCORES" in self._flags or (self._sort_name is None and self._count > 0)
         selection = yield from self._index.select(self._tree, self._options, scope, scores)
@@ -228,7 +230,7 @@ class SearchQuery:
 
     def _flat(self, client: Client, rows: list[_Row]) -> list[bytes]:
         flags, encoder = self._flags, client.reply
-        columns = [list(map(bulk, map(_KEY, rows)))]
+        columns = [encode_each(map(_KEY, rows))]
         if b"WITHSCORES" in flags:
             columns.append([encoder.double(_SCORE(row)) for row in rows])
         if b"WITHPAYLOADS" in flags:

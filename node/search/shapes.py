@@ -15,7 +15,7 @@ from itertools import pairwise
 
 from node.base.errors import CommandError
 from node.base.steps import Steps
-from node.search.options import parse_number
+from node.search.arguments import parse_number
 
 RELATIONS = (b"WITHIN", b"CONTAINS", b"INTERSECTS", b"DISJOINT")
 POINTS_MAX = 1024

@@ -14,7 +14,8 @@ from node.client.client import Client
 from node.proxy.query import Scope
 from node.resp.encode import array, bulk, simple
 from node.search import tree
-from node.search.options import Arguments, Options, shown
+from node.search.arguments import Arguments, shown
+from node.search.options import Options
 from node.search.parser import parse_query
 from node.search.schema import Kind
 from node.search.service import Search

@@ -1,4 +1,6 @@
-"""A parsed query. `parser.py` builds it, with parameters in place, and `matching.py` evaluates it.
+"""A parsed query. `parser.py` builds it, and `matching.py` evaluates it.
+
+Parameters are in place, except vectors. A finished tree is never changed, since requests may share it.
 
 Text is unescaped, and folded (`tokens.fold`) unless it is for a case-sensitive tag. `fields` names the TEXT
 fields that a term may be in; None: all.
@@ -6,7 +8,6 @@ fields that a term may be in; None: all.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
@@ -95,10 +96,10 @@ class Missing(Node):
 
 @dataclass(slots=True)
 class VectorRange(Node):
-    """`vector` is as the client sent it; its size is checked when the query runs."""
+    """The vector is the value of `parameter`; its size is checked when the query runs."""
 
     field: Field
-    vector: bytes
+    parameter: bytes
     radius: float
     epsilon: float | None = None
     distance_name: bytes | None = None
@@ -110,7 +111,7 @@ class Nearest(Node):
 
     among: Node
     field: Field
-    vector: bytes
+    parameter: bytes
     count: int
     distance_name: bytes
     ef_runtime: int | None = None
@@ -143,19 +144,26 @@ class Optional(Node):
     child: Node
 
 
-def walk(node: Node) -> Iterator[Node]:
-    yield node
-    if isinstance(node, And | Or):
-        for child in node.children:
-            yield from walk(child)
-    elif isinstance(node, Not | Optional | Nearest):
-        yield from walk(node.among if isinstance(node, Nearest) else node.child)
+def walk(root: Node) -> list[Node]:
+    """Each node, and then its descendants."""
+    nodes = [root]
+    if type(root) is Nearest:
+        nodes += walk(root.among)
+    elif type(root) is And or type(root) is Or:
+        for child in root.children:
+            nodes += walk(child)
+    elif type(root) is Not or type(root) is Optional:
+        nodes += walk(root.child)
+    return nodes
 
 
 def distances_of(root: Node) -> list[bytes]:
     """The names under which its vector clauses yield distances."""
-    clauses = [node for node in walk(root) if isinstance(node, Nearest | VectorRange)]
-    return [clause.distance_name for clause in clauses if clause.distance_name is not None]
+    return [
+        node.distance_name
+        for node in walk(root)
+        if (type(node) is Nearest or type(node) is VectorRange) and node.distance_name is not None
+    ]
 
 
 def fields_of(root: Node, text_fields: list[bytes]) -> set[bytes]:

@@ -15,7 +15,7 @@ from libc.stdint cimport int8_t, uint8_t, uint16_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
 from node.engine.core.buffer cimport append, close, reserve
-from node.engine.core.memory cimport allocate, free
+from node.engine.core.memory cimport allocate, free, prefetch
 from node.engine.core.records cimport STRING, free_record, key_bytes, key_of, new_record, value_of
 from node.engine.vectors.graph cimport add_node, make_mutual, move_node, remove_node
 from node.engine.vectors.nodes cimport (
@@ -345,6 +345,8 @@ cdef bint _take_found(Vectors vectors, Filter* filter, size_t count, Hits hits) 
     cdef float distance
     cdef bint has_all = True
     hits.count = 0
+    for at in range(min(found.count, count)):
+        prefetch(node_at(&vectors.graph, position_in(found.keys[at])).record)
     for at in range(found.count):
         distance, node = distance_in(found.keys[at]), node_at(&vectors.graph, position_in(found.keys[at]))
         if documents >= count and (not at or distance != distance_in(found.keys[at - 1])):

@@ -2,6 +2,8 @@
 
 from libc.stdint cimport int8_t, int32_t, uint8_t, uint16_t, uint32_t, uint64_t
 
+from node.engine.core.memory cimport prefetch
+
 
 cdef struct Products:  # product of two vectors, per form: the loops from distances.h for this processor
     void (*of_floats)(const float* one, const float** others, size_t number, size_t count, float* to) noexcept nogil
@@ -127,6 +129,7 @@ cdef inline void distances_to(
         return
     for at in range(count):
         vectors[at] = <const float*> vector_at(graph, positions[at])
+        prefetch(vectors[at])  # it also keeps gcc from vectorising this loop, which made it slower
     if graph.form == COORDINATES:
         products.of_differences(<const float*> point.vector, vectors, count, graph.dimensions, to)
         return

@@ -13,7 +13,8 @@ from node.search.aggregation.cursors import Cursor, Paging
 from node.search.aggregation.plan import Plan, Request, Section
 from node.search.aggregation.replies import encoded_rows, page
 from node.search.aggregation.tables import Table
-from node.search.options import Arguments, Options
+from node.search.arguments import Arguments
+from node.search.options import Options
 from node.search.parser import parse_query
 from node.search.selection import SCORE
 from node.search.service import Search

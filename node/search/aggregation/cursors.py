@@ -11,8 +11,8 @@ from node.base.timers import Timer, Timers
 from node.client.client import Client
 from node.resp.encode import Encoder, array, integer
 from node.search.aggregation.replies import page
+from node.search.arguments import Arguments
 from node.search.functions import VALUE_BYTES
-from node.search.options import Arguments
 from node.search.schema import Schema
 
 CURSORS_MAX = 1024

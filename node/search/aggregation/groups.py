@@ -5,14 +5,14 @@ from __future__ import annotations
 import math
 from collections import defaultdict, deque
 from collections.abc import Iterable
-from itertools import count, islice, product
+from itertools import islice, product, repeat
 from typing import Any
 
 from node.base.errors import CommandError
 from node.base.steps import Steps
 from node.search.aggregation.reducers import Reducer, scalars
 from node.search.aggregation.tables import BATCH, RANK, Table
-from node.search.functions import VALUE_BYTES, bytes_of, checked
+from node.search.functions import VALUE_BYTES, Column, bytes_of, checked
 from node.search.ordering import rank_of
 
 WAITING_MAX = 32 * BATCH
@@ -30,11 +30,10 @@ class Groups:
 
     def __init__(self, keys: list[tuple[int, int]], reducers: dict[int, Reducer]) -> None:
         self._keys, self._reducers = keys, reducers
-        self._inputs = {number for reducer in reducers.values() for number in reducer.inputs}
-        self._waiting = Table(0)
-        self._members: defaultdict[Any, list[int]] = defaultdict(list)  # rows of `_waiting`
+        self._inputs = list({number for reducer in reducers.values() for number in reducer.inputs})
+        self._waiting: defaultdict[Any, Column] = defaultdict(list)  # the inputs of one row after another
         self._states: dict[Any, list[Any]] = {}  # one for each reducer
-        self._size_bytes = self._waiting_bytes = 0
+        self._size_bytes = self._waiting_bytes = self._waiting_rows = 0
 
     def add(self, table: Table) -> Steps[None]:
         columns = []
@@ -45,25 +44,24 @@ class Groups:
             if table[number] and type(table[number][0]) is not float:  # numbers are small
                 self._waiting_bytes += bytes_of(table[number])
             yield
-        first = self._waiting.rows
-        self._waiting.extend(Table(table.rows, [(number, table[number]) for number in self._inputs]))
-        keys = (
-            columns[0] if len(columns) == 1 else zip(*columns, strict=True) if columns else [()] * table.rows
-        )
-        members, rows, known = self._members, count(first), len(self._members)
+        inputs = [table[number] for number in self._inputs] or [[None] * table.rows]
+        waiting, known = self._waiting, len(self._waiting)
         try:
-            deque(map(list.append, map(members.__getitem__, keys), rows), maxlen=0)  # a loop that runs in C
+            groups = list(map(waiting.__getitem__, _rows_of(columns) if columns else repeat((), table.rows)))
         except TypeError:  # a list cannot be a key
-            for at in range(next(rows) - first, table.rows):
-                self._add_to_several(first + at, [scalars([column[at]]) or [None] for column in columns])
-                if len(members) > WAITING_MAX:
+            for at, row in enumerate(zip(*inputs, strict=True)):
+                self._add_to_several(row, [scalars([column[at]]) or [None] for column in columns])
+                if self._waiting_rows >= WAITING_MAX:
                     yield from self._summarize()
                 yield
-        if len(members) > known:
-            self._waiting_bytes += bytes_of(list(islice(reversed(members), len(members) - known)))
-        if self._waiting.rows >= WAITING_MAX or self._waiting_bytes > _WAITING_BYTES_MAX:
+        else:
+            add = list.append if len(inputs) == 1 else list.extend
+            deque(map(add, groups, _rows_of(inputs)), maxlen=0)  # a loop that runs in C
+            self._waiting_rows += table.rows
+        if len(waiting) > known:
+            self._waiting_bytes += bytes_of(list(islice(reversed(waiting), len(waiting) - known)))
+        if self._waiting_rows >= WAITING_MAX or self._waiting_bytes > _WAITING_BYTES_MAX:
             yield from self._summarize()
-            self._waiting, self._waiting_bytes = Table(0), 0
 
     def export(self, _unread: Iterable[int]) -> Steps[Any]:
         yield from self._summarize()
@@ -104,29 +102,33 @@ class Groups:
             yield
         return tables
 
-    def _add_to_several(self, row: int, choices: list[list[Any]]) -> None:
+    def _add_to_several(self, row: tuple[Any, ...], choices: list[list[Any]]) -> None:
         if math.prod(map(len, choices)) > GROUPS_OF_ROW_MAX:
             raise CommandError(b"A row belongs to more than %d groups" % GROUPS_OF_ROW_MAX)
         for key in dict.fromkeys(choices[0] if len(choices) == 1 else product(*choices)):
-            self._members[key].append(row)
+            self._waiting[key] += row
+            self._waiting_rows += 1
 
     def _summarize(self) -> Steps[None]:
-        waiting, work = self._waiting, 0
-        while self._members:
-            key, members = self._members.popitem()
+        numbers, work = self._inputs or [RANK], 0
+        width = len(numbers)
+        while self._waiting:
+            key, values = self._waiting.popitem()
             states = self._states_of(key)
-            for start in range(0, len(members), BATCH):
-                rows = members[start : start + BATCH]
+            for start in range(0, len(values), BATCH * width):
+                end = min(start + BATCH * width, len(values))
+                columns = {number: values[at:end:width] for at, number in enumerate(numbers, start)}
                 for reducer, state in zip(self._reducers.values(), states, strict=True):
-                    self._size_bytes += reducer.add(state, reducer.summarize(waiting, rows))
-                    work += len(rows) + _GROUP_WORK
+                    self._size_bytes += reducer.add(state, reducer.summarize(columns))
+                    work += (end - start) // width + _GROUP_WORK
                     if work > _STEP_WORK:
                         checked(self._size_bytes)
                         work = 0
                         yield
-            if len(self._members) % _STEP_GROUPS == 0:
+            if len(self._waiting) % _STEP_GROUPS == 0:
                 checked(self._size_bytes)
                 yield
+        self._waiting_rows = self._waiting_bytes = 0
 
     def _states_of(self, key: Any) -> list[Any]:
         states = self._states.get(key)
@@ -134,3 +136,8 @@ class Groups:
             states = self._states[key] = [reducer.start() for reducer in self._reducers.values()]
             self._size_bytes += bytes_of(key) + 2 * VALUE_BYTES * (len(states) + 1)
         return states
+
+
+def _rows_of(columns: list[Column]) -> Iterable[Any]:
+    """Tuples, or the values if there is only one column."""
+    return columns[0] if len(columns) == 1 else zip(*columns, strict=True)

@@ -23,7 +23,7 @@ from node.search.aggregation.plan import Plan, Section
 from node.search.aggregation.replies import encoded_rows, warnings
 from node.search.aggregation.stages import Limit, Sort
 from node.search.aggregation.tables import RANK, Table
-from node.search.options import Arguments, shown
+from node.search.arguments import Arguments, shown
 from node.search.parser import parse_query
 from node.search.selection import KEY, SCORE
 from node.search.service import Search
@@ -31,6 +31,7 @@ from node.search.service import Search
 WINDOW_MAX = 100_000
 _STEP_ROWS = 256
 _DISTANCE = b"__hybrid_distance"
+_VECTOR = b"vector of VSIM"  # a parameter that no query can name
 _ALIAS = b"YIELD_SCORE_AS"
 _CLAUSES = {
     b"KNN": (b"K", b"EF_RUNTIME", b"SHARD_K_RATIO", _ALIAS),
@@ -157,6 +158,7 @@ class HybridQuery(PipelineQuery):
             vector = self._options.params[vector[1:]]
         elif vector.startswith(b"$") and vector[1:].replace(b"_", b"").isalnum():
             raise CommandError(b"No such parameter `%b`" % shown(vector[1:]))
+        self._options.params = self._options.params | {_VECTOR: vector}
         policy = self._policy.values.get(b"POLICY", b"BATCHES").upper()
         if policy not in (b"ADHOC", b"BATCHES"):
             raise CommandError(b"Bad arguments for POLICY: Expected ADHOC or BATCHES")
@@ -164,11 +166,11 @@ class HybridQuery(PipelineQuery):
         if method.name == b"RANGE":
             epsilon = method.number(b"EPSILON", field.vector.epsilon)
             return tree.And(
-                [among, tree.VectorRange(field, vector, method.number(b"RADIUS"), epsilon, _DISTANCE)]
+                [among, tree.VectorRange(field, _VECTOR, method.number(b"RADIUS"), epsilon, _DISTANCE)]
             )
         self._nearest = min(method.integer(b"K") or 10, self._window)
         effort = method.integer(b"EF_RUNTIME")
-        return tree.Nearest(among, field, vector, self._nearest, _DISTANCE, effort, policy == b"ADHOC")
+        return tree.Nearest(among, field, _VECTOR, self._nearest, _DISTANCE, effort, policy == b"ADHOC")
 
     def _make_plan(self) -> None:
         plan = self._plan = Plan(self._schema, self._options.params)

@@ -21,9 +21,9 @@ from node.search.aggregation.groups import Groups
 from node.search.aggregation.reducers import STATISTICS, Count, Distinct, First, Quantile, Reducer
 from node.search.aggregation.stages import Apply, Collector, Layout, Limit, Pack, Sort, Stage
 from node.search.aggregation.tables import DOCUMENT, RANK, Table
+from node.search.arguments import Arguments, shown
 from node.search.expressions import parse_expression
 from node.search.functions import Column
-from node.search.options import Arguments, shown
 from node.search.reading import Source
 from node.search.schema import Kind, Schema
 from node.search.selection import KEY, SCORE, Selection

@@ -15,11 +15,13 @@ from itertools import chain
 from typing import Any, Protocol
 
 from node.base.steps import Steps
-from node.search.aggregation.tables import Table, ordered
+from node.search.aggregation.tables import ordered
 from node.search.functions import VALUE_BYTES, Column, Value, bytes_of, number_of
 
 _SPLITTER = 2.0**27 + 1  # Dekker's: the halves of a double have exact products
 _TERMS_MAX = 256
+
+Columns = dict[int, Column]
 
 
 class Reducer(Protocol):
@@ -29,7 +31,8 @@ class Reducer(Protocol):
 
     def start(self) -> Any: ...
 
-    def summarize(self, table: Table, rows: list[int], /) -> list[Any]: ...
+    def summarize(self, columns: Columns, /) -> list[Any]:
+        """There is at least one column."""
 
     def add(self, state: Any, summary: list[Any]) -> int:
         """Returns by about how many bytes the state has grown."""
@@ -48,8 +51,7 @@ def scalars(values: Iterable[Value]) -> Column:
     return found
 
 
-def _numbers(column: Column, rows: list[int]) -> list[float]:
-    values = [column[row] for row in rows]
+def _numbers(values: Column) -> list[float]:
     try:
         sum(values)  # the quickest test that all are numbers
     except TypeError:
@@ -102,8 +104,8 @@ class Statistic:
     def start(self) -> Any:
         return self.terms_of([])
 
-    def summarize(self, table: Table, rows: list[int]) -> list[Any]:
-        return self.terms_of(_numbers(table[self.inputs[0]], rows))
+    def summarize(self, columns: Columns) -> list[Any]:
+        return self.terms_of(_numbers(columns[self.inputs[0]]))
 
     def add(self, state: Any, summary: list[Any]) -> int:
         before = sum(map(len, state))
@@ -142,8 +144,8 @@ class Count:
     def start(self) -> Any:
         return [0]
 
-    def summarize(self, _table: Table, rows: list[int]) -> list[Any]:
-        return [len(rows)]
+    def summarize(self, columns: Columns) -> list[Any]:
+        return [len(next(iter(columns.values())))]
 
     def add(self, state: Any, summary: list[Any]) -> int:
         state[0] += summary[0]
@@ -164,8 +166,8 @@ class Quantile:
     def start(self) -> Any:
         return []
 
-    def summarize(self, table: Table, rows: list[int]) -> list[Any]:
-        return _numbers(table[self.inputs[0]], rows)
+    def summarize(self, columns: Columns) -> list[Any]:
+        return _numbers(columns[self.inputs[0]])
 
     def add(self, state: Any, summary: list[Any]) -> int:
         state += summary
@@ -185,8 +187,8 @@ class Distinct:
     def start(self) -> Any:
         return set()
 
-    def summarize(self, table: Table, rows: list[int]) -> list[Any]:
-        return scalars(map(table[self.inputs[0]].__getitem__, rows))
+    def summarize(self, columns: Columns) -> list[Any]:
+        return scalars(columns[self.inputs[0]])
 
     def add(self, state: Any, summary: list[Any]) -> int:
         new = set(summary) - state
@@ -214,13 +216,12 @@ class First:
     def start(self) -> Any:
         return []
 
-    def summarize(self, table: Table, rows: list[int]) -> list[Any]:
-        values = table[self.inputs[0]]
+    def summarize(self, columns: Columns) -> list[Any]:
+        values = columns[self.inputs[0]]
         if len(self.inputs) == 1:
-            entries = [[os.urandom(16), values[row]] for row in rows if values[row] is not None]
+            entries = [[os.urandom(16), value] for value in values if value is not None]
         else:
-            ranks = table[self.inputs[1]]
-            entries = [[ranks[row], values[row]] for row in rows]
+            entries = [[rank, value] for rank, value in zip(columns[self.inputs[1]], values, strict=True)]
         return sorted(entries)[: self.end]
 
     def add(self, state: Any, summary: list[Any]) -> int:

@@ -3,8 +3,8 @@ from __future__ import annotations
 import pytest
 
 from node.base.errors import CommandError
+from node.search.arguments import Arguments
 from node.search.highlight import Highlighter
-from node.search.options import Arguments
 from node.search.schema import Field, Kind, Schema
 
 SCHEMA = Schema(b"i", b"1", (Field(b"body", b"b", Kind.TEXT), Field(b"tag", b"tag", Kind.TAG)))

@@ -12,8 +12,9 @@ from node.base.errors import CommandError
 from node.base.steps import at_once
 from node.config.config import Config
 from node.search import tree
+from node.search.arguments import Arguments
 from node.search.explain import explain
-from node.search.options import Arguments, Options
+from node.search.options import Options
 from node.search.parser import CLAUSES_MAX, QUERY_BYTES_MAX, parse_query
 from node.search.schema import Field, Kind, Schema, VectorOptions
 from node.search.tree import And, Not, Nothing, Or, Pattern, Range, Tags, Word
@@ -74,7 +75,7 @@ def parsed(text: str | bytes, options: str = "DIALECT 2") -> tree.Node:
         ("-ismissing(@e)", Not(tree.Missing(EXACT))),
         (
             "@v:[VECTOR_RANGE $k $q]=>{$EPSILON: 0.5; $YIELD_DISTANCE_AS: d}",
-            tree.VectorRange(GRAPH, b"1234", 3, 0.5, b"d"),
+            tree.VectorRange(GRAPH, b"q", 3, 0.5, b"d"),
         ),
     ],
 )
@@ -123,13 +124,13 @@ def test_a_parameter_is_never_syntax() -> None:
     ],
 )
 def test_spellings_of_knn(text: str) -> None:
-    assert parsed(text) == tree.Nearest(X, GRAPH, b"1234", 3, b"d", 3, True)
+    assert parsed(text) == tree.Nearest(X, GRAPH, b"q", 3, b"d", 3, True)
 
 
 def test_queries_of_valkeys_clients_need_no_dialect() -> None:
     among = And([Tags(TAG, [b"a-1"]), Tags(TAG, [b"b-c"])])
     assert parsed("@g:{a-1} @g:{b-c} =>[KNN 3 @v $q]", "") == tree.Nearest(
-        among, GRAPH, b"1234", 3, b"__v_score"
+        among, GRAPH, b"q", 3, b"__v_score"
     )
 
 

@@ -233,3 +233,42 @@ def test_json_paths_and_vector_distances(client):
     ]
     assert rows_of(client, "LOAD * LIMIT 0 1") == [{"$": b'{"n":0,"v":[0],"o":{"p":"x0"}}'}]
     assert "JSONPath" in client.error("FT.AGGREGATE", "i", "@n:[9 9]", "LOAD", 1, "$.[")
+
+
+def test_tags_are_read_as_stored_however_many_and_long_they_are(client) -> None:
+    client.call(*SCHEMA.split())
+    stored = {}
+    for generation in range(3):  # the numbers of dead documents are used again
+        for number in range(1600):
+            value = ["", f"Tag {generation} {number}", "x" * (30 + number % 20), None][
+                (number + generation) % 4
+            ]
+            client.call("DEL", f"d:{number}")
+            client.call("HSET", f"d:{number}", "n", 1, *(() if value is None else ("g", value)))
+            stored[b"d:%d" % number] = None if value is None else value.encode()
+    assert {row["__key"]: row.get("g") for row in rows_of(client, "LOAD 2 @__key @g")} == stored
+
+
+def test_json_tag_follows_a_change_that_leaves_its_terms_alone(client) -> None:
+    client.call(*["FT.CREATE", "i", "ON", "JSON", "SCHEMA", "$.g", "AS", "g", "TAG"])
+    for value, expected in (
+        ('"true"', b"true"),
+        ('["true"]', b'["true"]'),
+        ('"true"', b"true"),
+        ("true", b"1"),
+    ):
+        client.call("JSON.SET", "d", "$", f'{{"g":{value}}}')
+        assert rows_of(client, "LOAD 1 @g") == [{"g": expected}]
+        assert rows_of(client, "LOAD 1 @g DIALECT 3") == [{"g": f"[{value}]".encode()}]
+
+
+def test_reducers_of_several_properties_with_rows_in_several_groups(client) -> None:
+    documents = [each for each in fill(client) if {"h", "n", "x"} <= each.keys()]
+    reducers = "REDUCE COUNT 0 AS c REDUCE SUM 1 @n AS s REDUCE MAX 1 @x AS m"
+    steps = f"APPLY split(@h) AS each GROUPBY 1 @each {reducers} SORTBY 1 @each"
+    expected = []
+    for tag in "pqrs":
+        group = [each for each in documents if tag in each["h"]]
+        values = tag, len(group), sum(each["n"] for each in group), max(each["x"] for each in group)
+        expected.append(dict(zip(("each", "c", "s", "m"), map(shown, values), strict=True)))
+    assert rows_of(client, steps, "@h:{p|q|r|s} @n:[-inf inf] @x:[-inf inf]") == expected
