@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Reading values from hashes and JSON documents, to index them and to return them.
 
-An index keeps no copy for each document. But a TAG field mostly has few different values, and is what queries
-group by. So its source remembers which of them a document has, which saves looking the key up.
+Values are read from the keys. But queries group by TAG fields, which mostly have few different values. The source
+of such a field keeps those values and a code for each document, which saves looking up its key.
 """
 
 cimport cython
@@ -182,10 +182,6 @@ cdef list _content(const char* record, int64_t now_ms, bint lists_matches):
 def encode_strings(list strings not None):
     """Consecutive bulk strings."""
     return _encoded(strings, 0)
-
-
-def encode_each(strings):
-    return [_encoded([string], 0) for string in strings]
 
 
 def encode_pairs(lists, bint as_maps):

@@ -21,7 +21,7 @@ from node.search.highlight import Highlighter
 from node.search.options import Options
 from node.search.ordering import first_hits, merged, ranks_of
 from node.search.parser import parse_query
-from node.search.reading import encode_each, encode_pairs
+from node.search.reading import encode_pairs
 from node.search.schema import FIELDS_MAX, Kind
 from node.search.selection import KEY, Selection
 from node.search.service import Search
@@ -230,7 +230,7 @@ class SearchQuery:
 
     def _flat(self, client: Client, rows: list[_Row]) -> list[bytes]:
         flags, encoder = self._flags, client.reply
-        columns = [encode_each(map(_KEY, rows))]
+        columns = [list(map(bulk, map(_KEY, rows)))]
         if b"WITHSCORES" in flags:
             columns.append([encoder.double(_SCORE(row)) for row in rows])
         if b"WITHPAYLOADS" in flags:
