@@ -46,7 +46,8 @@ from node.search.tree import (
 QUERY_BYTES_MAX = 1 << 18  # with the parameters that stand for anything but a vector
 CLAUSES_MAX = 16384
 AFFIX_MIN = 2
-KEPT_MAX, KEPT_BYTES_MAX = 32, 1024  # trees of an index; what each was made of
+KEPT_MAX = 32  # trees of one index
+KEPT_BYTES_MAX = 1024  # the tree of a longer query is not kept
 
 Fields = frozenset[bytes] | None
 Found = re.Match[bytes]
@@ -107,6 +108,13 @@ def parse_query(text: bytes, schema: Schema, options: Options) -> Node:
         return Nothing() if is_dropped else Word(word, options.in_fields)
     if text == b"*":
         return Everything()
+    return (
+        _with_parameters(text, schema, options) if options.params else _Parser(text, schema, options).query()
+    )
+
+
+def _with_parameters(text: bytes, schema: Schema, options: Options) -> Node:
+    """A kept tree is used again if the parameters in it have the same values."""
     settings = options.dialect, options.names_dialect, options.has_stop_words, options.in_fields
     key = text, settings, *options.params
     kept = schema.trees.get(key)
