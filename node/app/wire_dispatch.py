@@ -30,8 +30,10 @@ def wire_serving(parts: Parts) -> None:
     ]
     parts.loading.on_end.append(partial(parts.databases[0].slots_replaced, None))
     parts.clients.on_pause.append(parts.replication.choose_expiry)
-    parts.loop.before_sleep.append(parts.cron.stir)
+    replicas = parts.replication.primary.replicas
+    parts.loop.before_sleep.append(lambda: parts.cron.turn_ended(replicas.ack_count))
     parts.loop.now_and_then.append(parts.cron.keep_up)
+    parts.loop.after_guest_due.append(parts.cron.after_heartbeat)
     parts.replication.on_role_change.append(parts.cron.stir)
     parts.cron.every_second += [parts.server.tend, parts.replication.every_second]
     parts.cron.every_round.append(parts.saving.tick)

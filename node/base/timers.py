@@ -15,11 +15,6 @@ from node.base.timetable import Timer as Timer  # re-exported
 from node.base.timetable import Timetable
 
 
-def next_second() -> float:
-    """The next full second on trio's clock. All per-second work runs then, so an idle node wakes once."""
-    return trio.current_time() // 1 + 1
-
-
 class Timers(Timetable):
     """Runs callbacks when they are due. Times are steady time in milliseconds (`Clock`)."""
 

@@ -21,7 +21,6 @@ import trio
 
 from node.base.clock import Clock
 from node.base.errors import CommandError
-from node.base.timers import next_second
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import Clients
@@ -119,7 +118,7 @@ class Moving:
         async with trio.open_nursery() as self._nursery:
             while True:
                 await self.targets.some_idle()
-                await trio.sleep_until(next_second())
+                await trio.sleep(1)
                 await self.targets.drop_idle()
 
     def begin(self, client: Client, order: Order, may_wait: bool) -> Block | bytes:

@@ -34,6 +34,8 @@ _WALK_SHARE = 0.25  # of the waste must lie between the data, or a cycle does no
 _GAIN_SHARE = 0.03  # of the waste; a cycle that recovers less has gained nothing
 _RETRY_GROWTH = 1.25
 _RETRY_S = 60.0
+_STEADY_BYTES = 64 * 1024
+_STEADY_S = 5.0
 _TRIM_PERIOD_S = 1.0  # large requests reuse the heap's free pages, and would pay for fresh ones
 _CATCH_UP_S = 0.02  # pauses are shortened to make up for slices that were up to this late
 
@@ -66,6 +68,7 @@ class Defrag:
         self._gained_bytes = 0  # by its slices; commands change the waste too
         self._stuck_bytes = 0  # the waste before a cycle that gained nothing
         self._retry_s = 0.0
+        self._measured = (0, 0.0, 0)  # the bytes in use, until when the measurement holds, and the waste
         self._is_forced = False
         self._is_purging = False  # cycles run at full effort until one gains nothing
         config.on_change(directives.ACTIVEDEFRAG, self._follow_switch)
@@ -91,7 +94,7 @@ class Defrag:
         """Starts a cycle if one is due, or raises the effort of the current one."""
         if not self._config[directives.ACTIVEDEFRAG]:
             return
-        wasted_bytes = self._waste()
+        wasted_bytes = self._recent_waste()
         percent = self._effort_for(wasted_bytes)
         self._stuck_bytes = min(self._stuck_bytes, wasted_bytes)
         if self.cpu_percent:
@@ -126,6 +129,17 @@ class Defrag:
     def _waste(self) -> int:
         """Buffers that are allocated but not yet touched lower the first figure; the second is exact."""
         return max(self._watch.wasted_bytes(), slack_bytes())
+
+    def _recent_waste(self) -> int:
+        """While little is wasted and the use is steady, the system is asked only now and then."""
+        used_bytes, now_s = self._watch.used_bytes(), time.monotonic()
+        used_then, until_s, wasted_bytes = self._measured
+        is_small = wasted_bytes < self._config[directives.ACTIVE_DEFRAG_IGNORE_BYTES]
+        if is_small and now_s < until_s and abs(used_bytes - used_then) < _STEADY_BYTES:
+            return max(wasted_bytes, slack_bytes())
+        wasted_bytes = self._waste()
+        self._measured = used_bytes, now_s + _STEADY_S, wasted_bytes
+        return wasted_bytes
 
     def _effort_for(self, wasted_bytes: int) -> int:
         """The share of the CPU in per cent; 0 below the thresholds."""

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import math
 import time
+from collections.abc import Callable
 from contextlib import closing
 from typing import TYPE_CHECKING, Protocol
 
@@ -57,6 +58,7 @@ class EventLoop(Turns):
         super().__init__(clock)
         self._parked = trio.CancelScope()
         self.guest: Guest | None = None
+        self.after_guest_due: list[Callable[[], None]] = []
         self.threads: Workers | None = None
         self.threads_started = trio.Event()
 
@@ -102,6 +104,8 @@ class EventLoop(Turns):
             self.guest.readable()
         if is_due:
             self.guest.due()
+            for hook in self.after_guest_due:
+                hook()
         return True
 
     def _steps(self, idleness: Idleness) -> bool:

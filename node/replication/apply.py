@@ -20,7 +20,6 @@ from typing import Protocol
 
 import trio
 
-from node.base.timers import next_second
 from node.client.client import Client
 from node.dispatch.dispatcher import Dispatcher
 from node.key_migration.loads import Loads
@@ -86,10 +85,11 @@ class Applier(StreamReader):
         self._tasks = trio.CancelScope()
         self._failure: Exception | None = None
         self._ack_due = trio.Event()
+        self._silent_s = self._offset_before = 0
         self._unsent_ack = b""
         self._awaits_sync = False  # the primary has asked, and not all is on disk yet
 
-    async def follow(self, connection: BufferedStream, rest: bytes, timeout_s: Callable[[], int]) -> None:
+    async def follow(self, connection: BufferedStream, rest: bytes) -> None:
         """Applies `rest` and all that arrives, until cancelled. Raises LinkError or StreamError."""
         try:
             self.socket, received = take_over(connection)
@@ -99,8 +99,7 @@ class Applier(StreamReader):
         try:
             with self._tasks:
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(self._acknowledge_every_second)
-                    nursery.start_soon(self._watch_silence, timeout_s)
+                    nursery.start_soon(self._acknowledge_when_due)
                     await self._apply(rest + received)
         finally:
             self.end()
@@ -166,14 +165,14 @@ class Applier(StreamReader):
 
     writable = hung_up  # never asked for
 
-    async def _watch_silence(self, timeout_s: Callable[[], int]) -> None:
-        """Counts its own wake-ups, so that a pause of this process is not taken for the primary's."""
-        silent_s = 0
-        while silent_s < timeout_s():
-            offset = self.read_offset
-            await trio.sleep_until(next_second())
-            silent_s = silent_s + 1 if self._is_polled and offset == self.read_offset else 0
-        self.fail(TimedOut(self._peer, f"MASTER timeout: no data nor PING received for {timeout_s()} s"))
+    def every_second(self, timeout_s: int) -> None:
+        """Counts its calls, so that a pause of this process is not taken for the primary's silence."""
+        is_silent = self._is_polled and self._offset_before == self.read_offset
+        self._silent_s, self._offset_before = self._silent_s + 1 if is_silent else 0, self.read_offset
+        if self._silent_s >= timeout_s:
+            self.fail(TimedOut(self._peer, f"MASTER timeout: no data nor PING received for {timeout_s} s"))
+        else:
+            self.acknowledge()
 
     async def _restore(self, request: list[bytes]) -> bool:
         await self._loads.prepare(self.client, request)
@@ -214,12 +213,11 @@ class Applier(StreamReader):
         if self._awaits_sync:
             self._ack_due.set()
 
-    async def _acknowledge_every_second(self) -> None:
+    async def _acknowledge_when_due(self) -> None:
         while True:
             self._ack_due = trio.Event()
             if self._send_ack():
-                with trio.move_on_at(next_second()):
-                    await self._ack_due.wait()
+                await self._ack_due.wait()
             else:
                 await trio.sleep(ACK_AGAIN_S)
 

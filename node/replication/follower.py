@@ -472,10 +472,14 @@ class Follower:
         self.trouble = ""
         self._set_state(LinkState.CONNECTED)
         try:
-            await applier.follow(connection, rest, lambda: self._config[directives.REPL_TIMEOUT])
+            await applier.follow(connection, rest)
         finally:
             self._end_stream()
             self._end_client(client)
+
+    def every_second(self) -> None:
+        if self.applier is not None:
+            self.applier.every_second(self._config[directives.REPL_TIMEOUT])
 
     def _end_stream(self) -> None:
         if self.applier is not None:

@@ -18,6 +18,7 @@ cdef class Links:
     cdef bint wants_ack, wants_synced_ack
     cdef Topic waits
     cdef readonly list on_ack
+    cdef readonly int64_t ack_count
 
     cdef Py_ssize_t having(self, int64_t offset) noexcept nogil
     cdef int64_t acknowledged_by(self, Py_ssize_t count) noexcept nogil

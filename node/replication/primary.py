@@ -310,6 +310,8 @@ class Primary(Sender):
             replica.has_loaded = True
             if replica.starts_on_ack:
                 replica.release()
+            if not self._stream.offset and self._config[directives.CLUSTER_ENABLED]:
+                self._ping(self._clock.steady_ms)
         for callback in tuple(self.replicas.on_ack):
             callback()
         self.update_state()

@@ -186,6 +186,7 @@ cdef class Sender(Writer):
         (<Link> link).ack_offset = max((<Link> link).ack_offset, offset)
         (<Link> link).synced_offset = max((<Link> link).synced_offset, synced_offset)
         (<Link> link).ack_ms = self._clock.steady()
+        self.replicas.ack_count += 1
         self.confirmation.acknowledged()
         cdef bint is_unusual = self.needs_services(client)
         if is_unusual:

@@ -390,6 +390,7 @@ class Replication:
     def every_second(self) -> None:
         self._clock.update()
         self.primary.every_second()
+        self.follower.every_second()
 
     def _spawn(self, task: Task) -> bool:
         if self._nursery is None:

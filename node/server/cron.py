@@ -6,7 +6,9 @@ keys that expire in quick succession are batched for 50 ms. So an idle server re
 its expiry time.
 
 Everything else runs ten times a second while the node is active, and once a second while it is idle. Waking
-a task costs more than most rounds, so the event loop runs them while clients keep it busy (`keep_up`).
+a task costs more than most rounds, so the event loop runs them while clients keep it busy (`keep_up`). The
+cluster bus wakes an idle node once a second anyway. So there the task comes a little late each time, until
+the rounds have fallen in step with the heartbeats (`after_heartbeat`).
 """
 
 from __future__ import annotations
@@ -18,7 +20,6 @@ from collections.abc import Callable
 import trio
 
 from node.base.clock import Clock
-from node.base.timers import next_second
 from node.keyspace.database import Database, Policy
 from node.keyspace.lazyfree import LazyFree
 from node.observe.stats import Stats
@@ -30,6 +31,7 @@ EFFORT_SLICE_S = 0.0005  # what each further step of active-expire-effort adds
 EXPIRE_BATCH = 32
 EXPIRE_PAUSE_MS = 4
 EXPIRE_GATHER_MS = 50
+LATE_S = 0.1
 EARLY = 0.25  # the event loop may run a round early by this fraction of the period
 
 
@@ -61,9 +63,11 @@ class Cron:
         self.every_second: list[Callable[[], None]] = []
         self.due_in_s: list[Callable[[], float]] = []  # how soon each part needs a round, even when idle
         self._gather_until_ms = 0  # expiring keys do not wake the task before this
+        self._served = (0, 0)  # acknowledgements, and other requests
         # Times of trio's clock
         self._next_round_s = 0.0
         self._next_second_s = 0.0
+        self._late_s = 0.0
         self._rests = False
         self._sleep: trio.CancelScope | None = None
 
@@ -79,16 +83,37 @@ class Cron:
             if self._sleep is not None:
                 self._sleep.deadline = min(self._sleep.deadline, self._next_round_s)
 
+    def turn_ended(self, ack_count: int) -> None:
+        """A turn is activity, unless it served only acknowledgements, which idle replicas send too."""
+        acks, others = self._served
+        self._served = ack_count, self._stats.commands_processed - ack_count
+        if ack_count == acks or self._served[1] != others:
+            self.stir()
+
     def keep_up(self) -> None:
         """Runs a nearly due round instead of the task. Call it only in a turn that will be ended by
         `end_turn`.
         """
-        if self._sleep is None or self.paused:
-            return
-        if trio.current_time() >= self._next_round_s - EARLY * self.round_ms / 1000:
+        if self._is_nearly_due():
+            self._rest(self._work(is_round=True))
+
+    def after_heartbeat(self) -> None:
+        """Like `keep_up`, but between turns."""
+        self._late_s = LATE_S
+        if self._is_nearly_due():
             more = self._work(is_round=True)
-            self._rests = True
-            self._sleep.deadline = trio.current_time() + self._wait_s(more)
+            self._end_turn()
+            self._rest(more)
+
+    def _is_nearly_due(self) -> bool:
+        if self._sleep is None or self.paused:
+            return False
+        return trio.current_time() >= self._next_round_s - EARLY * self.round_ms / 1000
+
+    def _rest(self, more: bool) -> None:
+        assert self._sleep is not None
+        self._rests = True
+        self._sleep.deadline = trio.current_time() + self._wait_s(more)
 
     async def run(self) -> None:
         """The task; runs until cancelled."""
@@ -124,8 +149,8 @@ class Cron:
         for work in self.every_round:
             work()
         now_s = trio.current_time()
-        if now_s >= self._next_second_s:
-            self._next_second_s = next_second()
+        if now_s >= self._next_second_s - EARLY * self.round_ms / 1000:
+            self._next_second_s = now_s + 1
             for work in self.every_second:
                 work()
         due_s = now_s + max(self.round_ms / 1000, min((due() for due in self.due_in_s), default=math.inf))
@@ -135,6 +160,8 @@ class Cron:
         if more:
             return EXPIRE_PAUSE_MS / 1000
         wait_s = max(0.0, self._next_round_s - trio.current_time())
+        if self._rests and self._next_round_s == self._next_second_s:
+            wait_s += self._late_s
         now_ms = self._clock.update()
         if not self._policy.expires or not self._policy.active_expiry:
             return wait_s

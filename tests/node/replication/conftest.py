@@ -198,6 +198,7 @@ async def primary(
     monkeypatch.setattr(follower, "connect", hand.connect)
     nursery.start_soon(node.loop.run)
     nursery.start_soon(node.replication.run)
+    nursery.start_soon(node.cron.run)
     await trio.testing.wait_all_tasks_blocked()
     return hand
 

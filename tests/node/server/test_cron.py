@@ -47,6 +47,33 @@ async def test_rounds_are_rare_until_something_happens(
     assert rounds[6:] == pytest.approx([5.6])
 
 
+@pytest.mark.usefixtures("nothing_waits")
+async def test_acknowledgements_alone_are_no_activity(
+    node: Node, rounds: list[float], autojump_clock: MockClock
+) -> None:
+    await trio.sleep(0.5)
+    node.stats.commands_processed += 1
+    node.cron.turn_ended(ack_count=1)
+    await trio.sleep(0.2)
+    assert rounds == [0]
+    node.stats.commands_processed += 2
+    node.cron.turn_ended(ack_count=2)
+    await trio.sleep(0.2)
+    assert rounds == pytest.approx([0, 0.8])
+
+
+@pytest.mark.usefixtures("nothing_waits")
+async def test_idle_rounds_fall_in_step_with_heartbeats_and_go_on_without(
+    node: Node, rounds: list[float], autojump_clock: MockClock
+) -> None:
+    for second in range(12):
+        await trio.sleep_until(second + 0.55)
+        node.cron.after_heartbeat()
+    await trio.sleep(1.5)
+    assert len(rounds) == 13
+    assert rounds[-4:] == pytest.approx([9.55, 10.55, 11.55, 12.65])
+
+
 async def test_a_part_gets_its_round_in_time(
     node: Node, rounds: list[float], autojump_clock: MockClock
 ) -> None:
