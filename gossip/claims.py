@@ -154,6 +154,8 @@ class Claims:
             return
         if sender.is_primary:
             self.rebind(sender, header.config_epoch, header.slots)
+            if sender.slots == header.slots:
+                return
         for owner, _ in self._ctx.state.owners_of(header.slots - self._ctx.state.unclaimed):
             if owner is not sender and owner.config_epoch > header.config_epoch:
                 text = (

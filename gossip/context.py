@@ -20,9 +20,19 @@ from itertools import chain
 from random import Random
 
 from gossip.completeness import OwnPosition
-from gossip.effects import Effect, Local, Log, LogLevel, Network, Persist, PersistSlots, RoutesChanged
+from gossip.effects import (
+    Effect,
+    Local,
+    Log,
+    LogLevel,
+    Network,
+    Persist,
+    PersistEpochs,
+    PersistSlots,
+    RoutesChanged,
+)
 from gossip.member import Link, LinkId, Member, same_shard
-from gossip.messages import MessageType, NodeId, Position
+from gossip.messages import MessageType, NodeId, Ping, Position
 from gossip.pace import Pace
 from gossip.settings import Host, Settings
 from gossip.state import ClusterState
@@ -30,7 +40,7 @@ from gossip.timers import Timers
 
 SMALL_MEMBERS_MAX = 30
 SAVE_MS_PER_MEMBER = 20
-"""How long news may wait for each member beyond SMALL_MEMBERS_MAX."""
+"""How long news waits for further news, for each member beyond SMALL_MEMBERS_MAX."""
 SAVE_MS_MAX = 5_000
 
 
@@ -43,6 +53,7 @@ class Duty(Enum):
     HEARTBEAT = "heartbeat"
     CONNECT = "connect"
     INTRODUCE = "introduce"
+    ANNOUNCE = "announce"
     VERDICT = "verdict"
     SAVE = "save"
     HEALTH = "health"
@@ -96,11 +107,15 @@ class Context:
     received: Counter[MessageType] = field(default_factory=Counter)
     local: list[Local] = field(default_factory=list)
     network: list[Network] = field(default_factory=list)
+    greetings: dict[tuple[MessageType, int], Ping] = field(default_factory=dict)  # see `Speaker.greet`
+    gathers_until_ms: int = 0  # see `gossip.introductions`
     routes_changed: bool = False
     save_wanted: bool = False
     fsync_wanted: bool = False
+    epochs_changed: bool = False
     slots_changed: list[Iterable[int]] = field(default_factory=list)
     unsaved: bool = False  # whether there is news that nodes.conf lacks
+    save_by_ms: int = 0
     version: int = 0  # see `Core.version`
     recheck_wanted: bool = True
     epoch_held: bool = (
@@ -113,6 +128,14 @@ class Context:
 
     def __post_init__(self) -> None:
         self.me = self.state.me
+
+    @property
+    def is_large(self) -> bool:
+        return len(self.state.members) > SMALL_MEMBERS_MAX
+
+    @property
+    def is_gathering(self) -> bool:
+        return self.now_ms < self.gathers_until_ms
 
     def position(self) -> Position:
         """The replication position of our data."""
@@ -134,11 +157,12 @@ class Context:
         if wait_ms <= 0 or same_shard(about, self.me):
             self.save(fsync=fsync)
             return
-        self.pace.note(self.now_ms)
-        self.unsaved = True
+        self.pace.note(about, self.now_ms)
+        if not self.unsaved:
+            self.unsaved, self.save_by_ms = True, self.now_ms + SAVE_MS_MAX
         self.fsync_wanted |= fsync
         self.version += 1
-        self.timers.by(Duty.SAVE, self.now_ms + min(wait_ms, SAVE_MS_MAX))
+        self.timers.at(Duty.SAVE, min(self.now_ms + wait_ms, self.save_by_ms))
 
     def save_late(self) -> None:
         """Save the news that has waited. No message depends on it, so the sync may follow later."""
@@ -148,6 +172,11 @@ class Context:
     def save_slots(self, slots: Iterable[int]) -> None:
         """Request a save when only these slots' owners or migration peers have changed."""
         self.slots_changed.append(slots)
+        self.version += 1
+
+    def save_epochs(self) -> None:
+        """Request a synced save when only the current epoch or that of our last vote has changed."""
+        self.epochs_changed = True
         self.version += 1
 
     def recheck(self) -> None:
@@ -170,7 +199,10 @@ class Context:
             self.timers.cancel(Duty.SAVE)
         elif self.slots_changed:
             batch.append(PersistSlots(tuple(chain.from_iterable(self.slots_changed))))
+        if self.epochs_changed:
+            batch.append(PersistEpochs())
         batch += self.network
         self.local, self.network, self.slots_changed = [], [], []
-        self.routes_changed = False
+        self.routes_changed = self.epochs_changed = False
+        self.greetings.clear()
         return batch

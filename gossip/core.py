@@ -13,9 +13,9 @@ state and records effects. The adapter fetches them with `drain` and carries the
     effects = core.drain()                               after every one of these
 
 Rules for the adapter. Times are Unix milliseconds and never run backwards. Call `drain` directly after each
-input, and carry out its local effects without waiting. For example, a PauseWrites must apply before any
-client command runs, because the core has already read the matching offset. A Persist finishes before the next
-effect starts. After any wait, call `woke_up` before serving clients.
+input (but see `has_local_effects`), and carry out its local effects without waiting. For example, a
+PauseWrites must apply before any client command runs, because the core has already read the matching offset.
+A Persist finishes before the next effect starts. After any wait, call `woke_up` before serving clients.
 
 The parts are modules that each open with their theory: heartbeats, detector and presence (liveness),
 handshake and introductions (membership and addresses), copies (duplicate ids), gossip_section (incoming
@@ -35,7 +35,7 @@ from random import Random
 from gossip.admin import Admin, FailoverMode, SlotAction
 from gossip.claims import Claims
 from gossip.confirmation import Confirmation
-from gossip.context import SMALL_MEMBERS_MAX, Context, Duty
+from gossip.context import Context, Duty
 from gossip.copies import Copies, is_refusal
 from gossip.data_loss import DataLoss
 from gossip.detector import Detector
@@ -120,7 +120,7 @@ class Core:
         self._epochs = Epochs(ctx)
         self._detector = Detector(ctx, self._speaker, self._links)
         first_ms = now_ms + rng.randrange(PERIOD_MS)  # nodes that start together do not ping together
-        heartbeats = Heartbeats(ctx, self._speaker, first_ms)
+        heartbeats = self._heartbeats = Heartbeats(ctx, self._speaker, first_ms)
         ctx.timers.at(Duty.REPLICA_MIGRATION, first_ms)  # in step, so that the node wakes once for both
         self._introductions = Introductions(ctx, self._speaker)
         self._copies = Copies(ctx, self._speaker, self._links)
@@ -149,9 +149,10 @@ class Core:
         )
         self._duties: dict[Duty, Callable[[], None]] = {
             Duty.ALIVE: self._stay_awake,
-            Duty.HEARTBEAT: heartbeats.proceed,
+            Duty.HEARTBEAT: self._beat,
             Duty.CONNECT: self._links.greet,
             Duty.INTRODUCE: self._introductions.proceed,
+            Duty.ANNOUNCE: self._speaker.broadcast_pong,
             Duty.VERDICT: self._detector.announce,
             Duty.SAVE: ctx.save_late,
             Duty.HEALTH: self._recheck,
@@ -231,6 +232,13 @@ class Core:
     def _recheck(self) -> None:
         self._ctx.recheck_wanted = True
 
+    def _beat(self) -> None:
+        """In a large cluster, also does what would otherwise wake the node between two heartbeats."""
+        self._heartbeats.proceed()
+        if self._ctx.is_large:
+            self._stay_awake()
+            self._health.look_ahead()
+
     def _stay_awake(self) -> None:
         period_ms = max(self._ctx.settings.node_timeout_ms // ALIVE_FRACTION, 10)
         self._ctx.timers.at(Duty.ALIVE, self._ctx.now_ms + period_ms)
@@ -246,7 +254,7 @@ class Core:
     def rest_ms(self) -> int:
         """How long the adapter may leave its links unread, to save CPU (`gossip.pace`)."""
         ctx, count = self._ctx, len(self.state.members)
-        if count <= SMALL_MEMBERS_MAX:
+        if not ctx.is_large or ctx.is_gathering:
             return 0
         return min(ctx.pace.rest_ms(ctx.me, count, ctx.now_ms), ctx.settings.node_timeout_ms // REST_FRACTION)
 
@@ -294,7 +302,7 @@ class Core:
             member.refused_since_ms = 0
             member.own_flags = 0  # a different server may be running there now
             kind = MessageType.MEET if member.wants_meet else MessageType.PING
-            self._speaker.ping(link, kind, brief=True)
+            self._speaker.greet(link, kind)
             member.wants_meet = False
 
     def link_failed(self, link_id: LinkId, now_ms: int, *, refused: bool) -> None:
@@ -314,7 +322,7 @@ class Core:
         """A link was closed by its peer or by an error."""
         with self._input(now_ms) as ctx:
             if (link := ctx.links.get(link_id)) is not None:
-                ctx.pace.note(ctx.now_ms)
+                ctx.pace.note(link.member, ctx.now_ms)
                 self._links.lost(link)
 
     def bad_frame(self, link_id: LinkId, problem: str, now_ms: int) -> None:
@@ -406,7 +414,8 @@ class Core:
             self._ctx.version += 1
         sender.offset = header.offset
         sender.offset_ms = self._ctx.now_ms
-        self._manual.observe(sender, header)
+        if header.message_flags & MessageFlag.PAUSED:
+            self._manual.observe(sender, header)
 
     def _heartbeat(self, link: Link, sender: Member | None, ping: Ping) -> None:
         """PING, PONG or MEET."""
@@ -418,7 +427,8 @@ class Core:
                 self._handshake.learn_own_address(link)
             if sender is None and ping.type is MessageType.MEET:
                 self._handshake.met(link, header)
-            if sender is None or not self._introductions.welcome(link, sender):
+                self._introductions.expect()
+            if not (sender and sender.newcomer and self._introductions.welcome(link, sender)):
                 self._speaker.answer(link, ping)
         if not link.inbound:
             member = link.member
@@ -468,9 +478,12 @@ class Core:
         self._claims.learn_role(sender, header)
         self._claims.compare(sender, header)
         self._claims.leave_sub_replica()
-        if self._health.in_touch:  # else we may have been replaced, and a new epoch would undo that
-            self._epochs.resolve_collision(sender, header)
+        # Out of touch, we may have been replaced, and a new epoch would undo that.
+        if header.config_epoch == self._ctx.me.config_epoch and self._health.in_touch:
+            self._epochs.resolve_collision(sender)
         self._gossip_section.listen(sender, ping)
+        if sender.is_replica and sender.primary is None:  # the gossip may have introduced its primary
+            self._claims.learn_role(sender, header)
         self._gossip_section.read_extensions(sender, ping.extensions)
         if ping.type is MessageType.PONG and not link.inbound and sender.node_id in self.state.members:
             self._confirmation.answered(sender, link, ping)
@@ -485,7 +498,7 @@ class Core:
             case Update():
                 self._claims.updated(message)
             case AuthRequest(header=header):
-                self._ctx.pace.note(self._ctx.now_ms)
+                self._ctx.pace.note(sender, self._ctx.now_ms)
                 self._candidate.rival_asked(sender, header)
                 self._voter.asked(sender, header)
             case AuthAck(header=header):
@@ -753,6 +766,11 @@ class Core:
     def unsaved(self) -> bool:
         """Whether a save has been put off (`gossip.context`); the adapter saves before it exits."""
         return self._ctx.unsaved
+
+    @property
+    def has_local_effects(self) -> bool:
+        """If not, an adapter that has more inputs at hand may pass them in before it drains."""
+        return bool(self._ctx.local)
 
     def drain(self) -> list[Effect]:
         """The pending effects, in order."""

@@ -114,6 +114,8 @@ class Detector:
     def answered(self, member: Member) -> None:
         """A PONG came on our own link."""
         ctx = self._ctx
+        if member.ping_sent_ms:
+            ctx.pace.answered(ctx.now_ms - member.ping_sent_ms)
         member.pong_received_ms = ctx.now_ms
         member.ping_sent_ms = member.refused_since_ms = 0
         member.reached = True

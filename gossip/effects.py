@@ -5,7 +5,7 @@ A batch is ordered so that its parts are safe to interrupt anywhere:
     1. local     Log, FollowPrimary, BecomePrimary, SlotsLost, OldKeysFound, PauseWrites, ResumeWrites,
                  FlushAll, Deliver, DeliverNote
     2. routing   RoutesChanged (at most one)
-    3. disk      Persist or PersistSlots (at most one)
+    3. disk      Persist or PersistSlots (at most one), PersistEpochs (at most one)
     4. network   OpenLink, CloseLink, Send
 
 Local effects come first and need no waiting: their restrictions apply before anything else happens, and
@@ -47,6 +47,11 @@ class PersistSlots(NamedTuple):
     """
 
     slots: tuple[int, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class PersistEpochs:
+    """Write the current epoch and that of the last vote, and sync nodes.conf, before any later effect."""
 
 
 class Send(NamedTuple):
@@ -155,4 +160,4 @@ Local = (
     | DeliverNote
 )
 Network = OpenLink | CloseLink | Send
-Effect = Local | RoutesChanged | Persist | PersistSlots | Network
+Effect = Local | RoutesChanged | Persist | PersistSlots | PersistEpochs | Network

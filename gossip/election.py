@@ -31,7 +31,8 @@ round trip. When more than FEW_SHARDS wait, it is enough that the one before has
 voters first, so they get the requests in the order of their epochs, and give several votes with one write to
 disk. A shard that does not ask loses its turn after SHARD_DELAY_MS, or later in a large cluster.
 
-In a large cluster, requests go only to the primaries and to the replicas that may be candidates too.
+In a large cluster, requests go only to the primaries and to the replicas that may be candidates too. A
+manual fail-over, during which clients wait, first asks just over a majority, and the others after SPARE_MS.
 
 Redis waits half a second plus a random delay before any replica asks. We wait only where we must, and meet
 the purposes of that delay as follows:
@@ -66,9 +67,10 @@ request", "Replica rank".
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from operator import attrgetter
 
 from gossip.completeness import is_complete
-from gossip.context import SMALL_MEMBERS_MAX, Context, Duty
+from gossip.context import Context, Duty
 from gossip.effects import LogLevel
 from gossip.epochs import Epochs
 from gossip.failover import Roles
@@ -85,6 +87,8 @@ SHARD_DELAY_MS_MAX = 1_000
 FEW_SHARDS = 4
 JITTER_MS = 2
 """Keeps our request from overtaking the one that we have just heard."""
+SPARE_VOTERS = 2
+SPARE_MS = 50
 OFFSETS_WAIT_MS = 200
 VOTE_PAUSE_TIMEOUTS = 2
 RELOG_MS = 10_000
@@ -146,7 +150,7 @@ class Voter:
         candidate.primary.voted_ms = ctx.now_ms
         candidate.primary.voted_for = candidate.node_id
         candidate.primary.voted_epoch = ctx.state.current_epoch
-        ctx.save(fsync=True)
+        ctx.save_epochs()
         self._speaker.send(candidate.link, AuthAck(self._speaker.header()))
         text = f"Failover auth granted to {candidate.label} for epoch {ctx.state.current_epoch}"
         ctx.log(LogLevel.NOTICE, text)
@@ -188,7 +192,8 @@ class Attempt:
     `awaited` lists the siblings whose offsets are pending. From `ready_ms` on we wait only for our turn, not
     for them or after a collision; it is 0 while we wait for votes. `asked_ms` is when we first asked, `epoch`
     is the last epoch we asked in (0: none yet), and `votes` holds the votes of every such epoch. `informed`
-    holds the links on which we sent a sibling the FAIL before asking for its position.
+    holds the links on which we sent a sibling the FAIL before asking for its position. `spare` holds the
+    members that have yet to get the `request`.
     """
 
     primary: Member
@@ -198,6 +203,8 @@ class Attempt:
     epoch: int = 0
     asked_ms: int = 0
     informed: set[LinkId] = field(default_factory=set)
+    spare: list[Member] = field(default_factory=list)
+    request: AuthRequest | None = None
     votes: dict[int, set[NodeId]] = field(default_factory=dict)
 
     def most_votes(self) -> tuple[int, int]:
@@ -475,6 +482,7 @@ class Candidate:
         else:
             self._hindered("Waiting for votes, but majority still not reached.")
             ctx.timers.by(Duty.ELECTION, min(again_ms, end_ms))
+            self._ask_spare(attempt)
 
     def _demote(self, attempt: Attempt) -> None:
         """Lengthen our wait if a sibling has turned out to be ahead of us."""
@@ -487,23 +495,45 @@ class Candidate:
 
     def _ask(self, attempt: Attempt, *, manual: bool) -> None:
         ctx = self._ctx
-        attempt.epoch = self._epochs.next()
+        attempt.epoch = self._epochs.next_for_election()
         attempt.votes[attempt.epoch] = set()
         attempt.ready_ms = 0
         self._note_request(attempt.epoch, attempt.primary)
         ctx.log(LogLevel.NOTICE, f"Starting a failover election for epoch {attempt.epoch}.")
-        links = open_links(self._audience())
+        audience, attempt.spare = self._audience(), []
+        if manual and ctx.is_large and len(attempt.votes) == 1 and not attempt.primary.failed:
+            attempt.spare = self._spare_voters()
+        spare = set(attempt.spare)
+        links = open_links(each for each in audience if each not in spare)
         if attempt.primary.failed:
             self._speaker.send_all(links, Fail(self._speaker.header(), attempt.primary.node_id))
         header = self._speaker.header(MessageFlag.FORCE_ACK if manual or ctx.me.contests else 0)
-        self._speaker.send_all(links, AuthRequest(header._replace(doubts=ctx.me.contests and not manual)))
+        attempt.request = AuthRequest(header._replace(doubts=ctx.me.contests and not manual))
+        self._speaker.send_all(links, attempt.request)
         ctx.timers.by(Duty.ELECTION, attempt.asked_ms + self._timeout_ms + 1)
+        self._ask_spare(attempt)
+
+    def _spare_voters(self) -> list[Member]:
+        """The voters that a majority can do without: those that were silent for longest."""
+        state = self._ctx.state
+        likely = [each for each in state.voters() if each.run is not None and not each.unreachable]
+        likely.sort(key=attrgetter("data_received_ms"), reverse=True)
+        return likely[state.quorum + SPARE_VOTERS :]
+
+    def _ask_spare(self, attempt: Attempt) -> None:
+        if not attempt.spare or attempt.request is None:
+            return
+        if self._ctx.now_ms < attempt.asked_ms + SPARE_MS:
+            self._ctx.timers.by(Duty.ELECTION, attempt.asked_ms + SPARE_MS)
+        else:
+            self._speaker.send_all(open_links(attempt.spare), attempt.request)
+            attempt.spare = []
 
     def _audience(self) -> list[Member]:
         """Who gets a request, the primaries first."""
         me, others = self._ctx.me, self._ctx.state.others()
         replicas = [each for each in others if not each.is_primary]
-        if len(others) >= SMALL_MEMBERS_MAX:
+        if self._ctx.is_large:
             replicas = [
                 each
                 for each in replicas

@@ -41,6 +41,12 @@ class Epochs:
         self._ctx.save(fsync=True)
         return self._ctx.state.current_epoch
 
+    def next_for_election(self) -> int:
+        """Like `next`, for an epoch that is no config epoch yet."""
+        self._ctx.state.current_epoch += 1
+        self._ctx.save_epochs()
+        return self._ctx.state.current_epoch
+
     def bump(self) -> bool:
         """Take a new config epoch without a vote, unless ours is the greatest or frozen; True if taken."""
         ctx = self._ctx
@@ -51,11 +57,11 @@ class Epochs:
         ctx.recheck()
         return True
 
-    def resolve_collision(self, sender: Member, header: Header) -> None:
-        """If another primary has our config epoch, the node with the smaller id takes a new one."""
+    def resolve_collision(self, sender: Member) -> None:
+        """The sender has our config epoch. Of two primaries, the one with the smaller id takes a new one."""
         ctx = self._ctx
         me = ctx.me
-        if not (me.is_primary and sender.is_primary and header.config_epoch == me.config_epoch):
+        if not (me.is_primary and sender.is_primary):
             return
         if sender.node_id <= me.node_id or ctx.epoch_held:
             return

@@ -29,7 +29,7 @@ from gossip.context import Context, Duty, ManualFailoverState
 from gossip.effects import BecomePrimary, FollowPrimary, LogLevel, PauseWrites, ResumeWrites
 from gossip.enrolment import Enrolment
 from gossip.member import Link, Member
-from gossip.messages import Header, ManualFailoverStart, MessageFlag
+from gossip.messages import Header, ManualFailoverStart
 from gossip.settings import StreamState
 from gossip.speaker import Speaker
 
@@ -65,10 +65,11 @@ class Roles:
         ctx.me.shard_id = primary.shard_id
         self._followed = None
         self.refresh()
+        is_paused = ctx.manual.paused
         self._manual.reset()
         ctx.save(fsync=True)
         ctx.recheck()
-        self._speaker.broadcast_pong()
+        self._speaker.announce_role(is_paused=is_paused)
         self._enrolment.begin()
 
     def refresh(self) -> None:
@@ -102,7 +103,7 @@ class Roles:
         self.step_up()
         ctx.me.unproven = False
         ctx.state.assign(old.slots, ctx.me)
-        self._speaker.broadcast_pong()
+        self._speaker.announce_role(is_paused=ctx.manual.primary_offset is not None)
         self._manual.reset()
 
     def step_up(self) -> None:
@@ -157,15 +158,14 @@ class ManualFailover:
         return ctx.manual.asked_ms + ASK_PERIOD_MS
 
     def observe(self, sender: Member, header: Header) -> None:
-        """Read the offset at which our primary has paused from its header, if present."""
+        """Read the offset at which our primary has paused from a header with the flag PAUSED."""
         ctx = self._ctx
         manual = ctx.manual
         if not manual.active or sender is not ctx.me.primary or manual.primary_offset is not None:
             return
-        if header.message_flags & MessageFlag.PAUSED:
-            manual.primary_offset = header.offset
-            text = f"Received replication offset for paused master manual failover: {header.offset}"
-            ctx.log(LogLevel.NOTICE, text)
+        manual.primary_offset = header.offset
+        text = f"Received replication offset for paused master manual failover: {header.offset}"
+        ctx.log(LogLevel.NOTICE, text)
 
     # the primary's side
 

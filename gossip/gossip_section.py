@@ -25,7 +25,8 @@ from gossip.detector import Detector
 from gossip.handshake import Handshake
 from gossip.member import Member
 from gossip.messages import Extensions, NodeFlag, Ping
-from gossip.speaker import NO_EXTENSIONS, RANDOM_ENTRIES
+from gossip.selection import RANDOM_ENTRIES
+from gossip.speaker import NO_EXTENSIONS
 from gossip.state import is_node_id
 
 UNREACHABLE = NodeFlag.PFAIL | NodeFlag.FAIL
@@ -43,11 +44,12 @@ class GossipSection:
         members, votes = state.members, sender.votes
         latest_ms = self._ctx.now_ms + CLOCK_TOLERANCE_MS
         missed: dict[Member, int] = {}  # with the flags that the sender has for each
+        unknown = []
         for entry in ping.gossip:
             about = members.get(entry.node)
             if about is None:
                 if is_node_id(entry.node):
-                    self._handshake.heard_of(entry)
+                    unknown.append(entry)
             elif entry.flags & UNREACHABLE:
                 missed[about] = entry.flags
             elif not (about.myself or about.handshake):
@@ -64,6 +66,8 @@ class GossipSection:
                     or about.refused_ms > about.data_received_ms
                 ):
                     self._handshake.hear_address(about, entry)
+        if unknown:
+            self._handshake.heard_of(unknown)
         if len(ping.gossip) > RANDOM_ENTRIES and not (
             sender.ping_sent_ms or sender.failure_reports or sender.failed
         ):

@@ -72,13 +72,17 @@ class Handshake:
         ctx.state.add(member)
         ctx.version += 1
 
-    def heard_of(self, entry: GossipEntry) -> None:
-        """Add an unknown node that a member gossips about, under the gossiped id."""
+    def heard_of(self, entries: list[GossipEntry]) -> None:
+        """Add the unknown nodes that a member gossips about. All count for how soon they are saved."""
+        for member in [member for entry in entries if (member := self._add(entry))]:
+            self._ctx.save_news(member)
+
+    def _add(self, entry: GossipEntry) -> Member | None:
         ctx = self._ctx
         if not entry.ip or not entry.bus_port or entry.flags & (NodeFlag.NOADDR | NodeFlag.HANDSHAKE):
-            return
-        if ctx.state.is_forgotten(entry.node, ctx.now_ms):
-            return
+            return None
+        if entry.node in ctx.state.members or ctx.state.is_forgotten(entry.node, ctx.now_ms):
+            return None
         member = self._new_member(entry.node, entry.ip, entry.port, entry.bus_port, entry.plain_port)
         member.is_replica = bool(entry.flags & NodeFlag.REPLICA)
         member.is_primary = not member.is_replica and bool(entry.flags & NodeFlag.PRIMARY)
@@ -86,7 +90,7 @@ class Handshake:
         if entry.flags & NodeFlag.FAIL:
             member.failed, member.failed_ms = True, ctx.now_ms
         ctx.state.add(member)
-        ctx.save_news(member)
+        return member
 
     def _new_member(self, node_id: NodeId, ip: str, port: int, bus_port: int, plain_port: int) -> Member:
         ctx = self._ctx

@@ -37,7 +37,7 @@ from gossip.context import Context, Duty
 from gossip.copies import Copies
 from gossip.data_loss import DataLoss
 from gossip.effects import LogLevel
-from gossip.heartbeats import Heartbeats
+from gossip.heartbeats import PERIOD_MS, Heartbeats
 from gossip.member import Member
 from gossip.slots import SlotSet
 from gossip.succession import Succession
@@ -163,6 +163,12 @@ class Health:
         """Called for any message from a member."""
         if self._in_minority and sender.votes:
             self._ctx.recheck_wanted = True
+
+    def look_ahead(self) -> None:
+        """Put off a check that is due before the next heartbeat, if we have heard enough since it was set."""
+        is_near = self._ctx.now_ms < self._quorum_due_ms < self._ctx.now_ms + PERIOD_MS
+        if is_near and self._ctx.me.votes and not (self._in_minority or self._is_minority()):
+            self._await_silence()
 
     def watch_quorum(self) -> None:
         """Check that we still hear from a majority; called when it may have been silent for too long."""

@@ -12,16 +12,19 @@ cluster the PINGs above see to that. In a large one gossip saves most of them, s
 silent primaries as it needs for a majority (`keep_in_touch`).
 
 A node that is short of CPU reads gossip late, so ever more members seem due, and their answers would starve
-it and them further. So in a large cluster a round that starts late is short, and is the last of its period.
+it and them further. So in a large cluster a round that starts late, or on a congested bus (`gossip.pace`), is
+short, and is the last of its period.
 
 Source: the Redis cluster specification, "Heartbeat and gossip messages".
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
+from itertools import islice
 from operator import attrgetter
 
-from gossip.context import SMALL_MEMBERS_MAX, Context, Duty
+from gossip.context import Context, Duty
 from gossip.member import Member
 from gossip.speaker import ROUND_MEMBERS_MAX, Speaker
 
@@ -46,18 +49,17 @@ class Heartbeats:
         """Send one round of PINGs, and set the time of the next."""
         ctx = self._ctx
         heartbeat_ms = ctx.settings.heartbeat_ms
-        idle = sorted(_idle(ctx.state.others()), key=attrgetter("pong_received_ms"))
+        members = sorted(ctx.state.members.values(), key=attrgetter("pong_received_ms"))
+        idle = list(islice(_idle(members), ROUND_MEMBERS_MAX + 1))
         old_ms = ctx.now_ms - heartbeat_ms + min(heartbeat_ms // ROUND_FRACTION, PERIOD_MS)
-        is_late = ctx.now_ms - self._due_ms > LATE_MS and len(idle) > SMALL_MEMBERS_MAX
+        is_late = ctx.is_large and (ctx.now_ms - self._due_ms > LATE_MS or ctx.pace.is_congested(ctx.now_ms))
         most = LATE_MEMBERS_MAX if is_late else ROUND_MEMBERS_MAX - 1
         due = [member for member in idle[:most] if member.pong_received_ms < old_ms]
-        del idle[: len(due)]
         if ctx.now_ms >= self._period_ms:
             self._period_ms = ctx.now_ms + PERIOD_MS
             self._speaker.announce_data()
-            if idle:
-                due.append(min(self._preferred(idle), key=attrgetter("data_received_ms")))
-                idle.remove(due[-1])
+            due += islice((each for each in self._by_silence(members) if each not in due), 1)
+        idle = [member for member in idle if member not in due]
         self._speaker.ping_all(due)
         next_ms = self._period_ms
         if idle and not is_late:
@@ -67,11 +69,14 @@ class Heartbeats:
         self._due_ms = next_ms
         ctx.timers.at(Duty.HEARTBEAT, next_ms)
 
-    def _preferred(self, members: list[Member]) -> list[Member]:
-        """In a large cluster a primary prefers primaries; the replicas come to it."""
-        if len(members) <= SMALL_MEMBERS_MAX or not self._ctx.me.votes:
-            return members
-        return [member for member in members if member.is_primary] or members
+    def _by_silence(self, members: list[Member]) -> Iterator[Member]:
+        """The idle members, the longest silent first. In a large cluster a primary prefers primaries; the
+        replicas come to it.
+        """
+        ctx, heard = self._ctx, attrgetter("data_received_ms")
+        if ctx.is_large and ctx.me.votes:
+            yield from _idle(sorted(ctx.state.voters(), key=heard))
+        yield from _idle(sorted(members, key=heard))
 
     def keep_in_touch(self, since_ms: int) -> None:
         """Ping enough primaries that, if they answer, we have heard from a majority since that time."""
@@ -80,10 +85,12 @@ class Heartbeats:
             each for each in ctx.state.voters() if each.data_received_ms <= since_ms and not each.myself
         ]
         missing = ctx.state.quorum - (ctx.state.size - len(silent))
-        idle = _idle(silent)
-        self._speaker.ping_all(ctx.rng.sample(idle, max(min(missing, len(idle)), 0)))
+        idle = list(_idle(silent))
+        self._speaker.ping_all(ctx.rng.sample(idle, max(min(missing, len(idle)), 0)), brief=ctx.is_large)
 
 
-def _idle(members: list[Member]) -> list[Member]:
+def _idle(members: Iterable[Member]) -> Iterator[Member]:
     """Those that have an open link and no PING to answer."""
-    return [each for each in members if not each.ping_sent_ms and each.link is not None and each.link.is_open]
+    for each in members:
+        if not (each.ping_sent_ms or each.handshake) and each.link is not None and each.link.is_open:
+            yield each

@@ -6,10 +6,11 @@ whenever it is lost, at most every RETRY_MS. Attempts keep that pace only while 
 contacts us, and we then connect at once. The wait for a PONG starts with the connection attempt, so a host
 that drops our packets times out like one that accepts and stays silent.
 
-A node that starts or joins greets at most GREETINGS_MAX members at a time, in random order; the next one's
-turn comes with a PONG. So nodes that start together go at the pace at which they answer, and a member that
-waits for its turn does not time out. Our own shard never waits. A member that does not accept the connection
-gives up its turn after ACCEPT_MS, and one that does not answer after a quarter of the node time-out.
+A node that starts or joins greets at most GREETINGS_MAX members at a time, in random order, and goes on when
+half of them have answered. So nodes that start together go at the pace at which they answer, and a member
+that waits for its turn does not time out. Our own shard never waits. A member that does not accept the
+connection gives up its turn after ACCEPT_MS, and one that does not answer after a quarter of the node
+time-out.
 
 A link is replaced when it has delivered nothing for half the node time-out, with a PING unanswered all that
 time, and is at least one node time-out old. The node may be healthy and only the connection dead.
@@ -25,7 +26,7 @@ from gossip.member import Link, LinkId, Member, same_shard
 
 RETRY_MS = 100
 RETRY_MS_PER_MEMBER = 20
-GREETINGS_MAX = 32
+GREETINGS_MAX = 64
 ACCEPT_MS = 300
 DYING_MS = 2_000
 
@@ -77,7 +78,7 @@ class Links:
 
     def greeted(self, link: Link) -> None:
         """A link has delivered a PONG, or never will."""
-        if self._greetings.pop(link, None) is not None and self._queue:
+        if self._greetings.pop(link, 0) and self._queue and len(self._greetings) <= GREETINGS_MAX // 2:
             self._ctx.timers.by(Duty.CONNECT, self._ctx.now_ms)
 
     def accept(self, peer_ip: str, local_ip: str) -> LinkId:

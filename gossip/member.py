@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from gossip.messages import Dialect, Extensions, Header, NodeFlag, NodeId, Position
+from gossip.messages import Dialect, Extensions, Header, MessageFlag, NodeFlag, NodeId, Position
 from gossip.slots import SlotSet
 
 LinkId = int
@@ -47,6 +47,15 @@ class Link:
     unanswered: int = 0
     run: int | None = None
     stranger: Header | None = None
+
+    @property
+    def dialect(self) -> int:
+        """Which extensions the peer may be sent. A stranger to us may already count us as a member."""
+        if self.member is not None:
+            return self.member.dialect
+        if self.stranger is None or not self.stranger.message_flags & MessageFlag.EXT_DATA:
+            return Dialect.NONE
+        return _dialect_of(self.stranger.flags)
 
 
 @dataclass(eq=False, repr=False, slots=True)
@@ -189,20 +198,25 @@ class Member:
         Redis 8 would mistake a client address for the secret (`gossip.wire`).
 
         A peer of 7.2 or later answers our PINGs with its shard id; after three PONGs without one, we treat
-        the peer as older. Valkey 9 sets the extensions flag in its own header flags.
+        the peer as older.
         """
         if not self.extensions:
             return Dialect.NONE
         if self.silent_pongs >= SILENT_PONGS:
             return Dialect.REDIS_7_0
-        if not self.own_flags & NodeFlag.LIGHT_PUBLISH_SUPPORTED:
-            return Dialect.REDIS_7_2
-        return Dialect.VALKEY_9 if self.own_flags & NodeFlag.EXTENSIONS_SUPPORTED else Dialect.VALKEY_8
+        return _dialect_of(self.own_flags)
 
     @property
     def label(self) -> str:
         """Id and human name as log lines show them."""
         return f"{self.node_id} ({self.human_nodename})"
+
+
+def _dialect_of(own_flags: int) -> int:
+    """Valkey 9 sets the extensions flag in its own header flags."""
+    if not own_flags & NodeFlag.LIGHT_PUBLISH_SUPPORTED:
+        return Dialect.REDIS_7_2
+    return Dialect.VALKEY_9 if own_flags & NodeFlag.EXTENSIONS_SUPPORTED else Dialect.VALKEY_8
 
 
 def same_shard(one: Member, other: Member) -> bool:

@@ -586,6 +586,15 @@ def _update_lines(state: ClusterState, members: list[Member]) -> None:
             one.lines = (facts, *_lines(record_of(state, one)))
 
 
+def with_epochs(data: bytes, state: ClusterState) -> bytes:
+    """A nodes.conf from `dump`, or only its last line, with the epochs that `state` has now."""
+    before, _, rest = data.rpartition(b"vars currentEpoch ")
+    line, _, after = rest.partition(b"\n")
+    between = line.strip(b"0123456789")
+    line = b"vars currentEpoch %d%b%d\n" % (state.current_epoch, between, state.last_vote_epoch)
+    return before + line + after
+
+
 def added_lines(state: ClusterState, changed: Iterable[int]) -> bytes:
     """The lines to append to the nodes.conf of `state` when only these slots have changed."""
     lines = []
@@ -603,31 +612,20 @@ def added_lines(state: ClusterState, changed: Iterable[int]) -> bytes:
 def record_of(state: ClusterState, member: Member) -> NodeRecord:
     """What a line of nodes.conf or CLUSTER NODES says of a member."""
     opened = state if member.myself else None
+    primary = member.primary
+    # By position: so many keywords take longer than all the rest.
     return NodeRecord(
-        node=member.node_id,
-        flags=member.flags,
-        ip=member.ip,
-        port=member.port,
-        bus_port=member.bus_port,
-        replica_of=member.primary.node_id if member.primary else "",
-        ping_sent_ms=member.ping_sent_ms,
-        pong_received_ms=member.pong_received_ms,
-        config_epoch=member.primary.config_epoch if member.primary else member.config_epoch,
-        connected=member.myself or (member.link is not None and member.link.is_open),
-        slots=member.slots,
-        migrating={slot: peer.node_id for slot, peer in opened.migrating.items()} if opened else {},
-        importing={slot: peer.node_id for slot, peer in opened.importing.items()} if opened else {},
-        hostname=member.hostname,
-        shard_id=member.shard_id,
-        human_nodename=member.human_nodename,
-        plain_port=member.plain_port,
-        tls_first=state.tls_first,
-        availability_zone=member.availability_zone,
-        client_ipv4=member.client_ipv4,
-        client_ipv6=member.client_ipv6,
-        client_port=member.client_port,
-        client_tls_port=member.client_tls_port,
-    )
+        member.node_id, member.flags, member.ip, member.port, member.bus_port,
+        primary.node_id if primary else "",
+        member.ping_sent_ms, member.pong_received_ms, (primary or member).config_epoch,
+        member.myself or (member.link is not None and member.link.is_open),
+        member.slots,
+        {slot: peer.node_id for slot, peer in opened.migrating.items()} if opened else {},
+        {slot: peer.node_id for slot, peer in opened.importing.items()} if opened else {},
+        member.hostname, member.shard_id, member.human_nodename, member.plain_port, state.tls_first,
+        member.availability_zone, member.client_ipv4, member.client_ipv6,
+        member.client_port, member.client_tls_port,
+    )  # fmt: skip
 
 
 def load(data: bytes, now_ms: int, rng: Random) -> ClusterState:

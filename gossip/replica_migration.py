@@ -32,11 +32,11 @@ class ReplicaMigration:
         self._roles = roles
 
     def check(self) -> None:
-        """Look for orphans once a second while we are a replica, and move if it is up to us."""
+        """Look for orphans once a second while we are one of several replicas, and move if it is up to us."""
         ctx = self._ctx
         ctx.timers.at(Duty.REPLICA_MIGRATION, ctx.now_ms + CHECK_PERIOD_MS)
         mine = ctx.me.primary
-        if mine is None or not ctx.settings.allow_replica_migration:
+        if mine is None or len(mine.replicas) < 2 or not ctx.settings.allow_replica_migration:
             return
         target = self._orphan()
         if target is None or not ctx.ok or not self._is_up_to_us(mine):

@@ -71,13 +71,15 @@ class SlotSet:
 
     def __init__(self, slots: Iterable[int] = ()) -> None:
         """Raises ValueError for a slot outside 0..16383."""
+        self._bits, self._bitmap = 0, b""
+        if not slots:
+            return
         bitmap = bytearray(SLOT_COUNT // 8)
         for slot in slots:
             if not 0 <= slot < SLOT_COUNT:
                 raise ValueError(f"slot {slot} is outside 0..{SLOT_COUNT - 1}")
             bitmap[slot >> 3] |= 1 << (slot & 7)
         self._bits = int.from_bytes(bitmap, "little")
-        self._bitmap = b""
 
     @classmethod
     def _of(cls, bits: int) -> SlotSet:

@@ -1,15 +1,6 @@
 """Outgoing messages: headers, heartbeats with their gossip, and their recipients.
 
-A heartbeat carries our header, entries about some other members, and extensions. The entries cover a third of
-the members, and at least three. Three are random, so that every member is mentioned now and then. The others
-are the members with the latest PONG times: each saves the receiver a PING for longer than a random one would.
-All members we suspect are added, so that reports about them spread with every heartbeat. We leave out members
-in handshake, members without an address, and members with neither a link nor slots. A receiver that is marked
-failed gets an entry about itself, because a primary that was paused during its own failure needs to know
-(`gossip.confirmation`).
-
-A *brief* heartbeat leaves out the latest PONG times. It is for the occasions on which all nodes send to all:
-the first PING on a link, a broadcast, and the answer to a brief PING.
+A heartbeat carries our header, entries about some other members (`gossip.selection`), and extensions.
 
 A replica repeats its primary's slots and config epoch; its flags and `replica_of` say that they are not its
 own.
@@ -20,11 +11,10 @@ Source: the Redis cluster specification, "Heartbeat and gossip messages" and "He
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from operator import attrgetter
 
-from gossip.context import Context
+from gossip.context import Context, Duty
 from gossip.effects import Send
-from gossip.member import NOWHERE, Link, Member
+from gossip.member import NOWHERE, Link, Member, same_shard
 from gossip.messages import (
     REPLICAS_MAX,
     Dialect,
@@ -40,19 +30,17 @@ from gossip.messages import (
     Update,
     type_of,
 )
+from gossip.selection import RANDOM_ENTRIES, select
 
 NO_EXTENSIONS = Extensions()
 UNDERSTOOD = NodeFlag.LIGHT_PUBLISH_SUPPORTED | NodeFlag.EXTENSIONS_SUPPORTED
 """The capability flags in our headers; peers use them to choose what to send (`Member.dialect`)."""
-RANDOM_ENTRIES = 3
-GOSSIP_FRACTION = 3
-"""Redis gossips about a tenth. An entry costs a hundredth of a message, and more entries save messages."""
 ROUND_MEMBERS_MAX = 20
 """Limits a round of PINGs, so that the answers, which arrive together, keep no client waiting. A heartbeat
 for more members than this is brief.
 """
+SHARD_FIRST_MS = 20
 
-_pong_time = attrgetter("pong_received_ms")
 _make = tuple.__new__  # takes half as long as calling the class
 
 
@@ -71,23 +59,10 @@ def open_links(members: Iterable[Member]) -> list[Link]:
     return [member.link for member in members if member.link is not None and member.link.is_open]
 
 
-def _choose(
-    chosen: dict[Member, None], members: Iterable[Member], wanted: int, receiver: Member | None
-) -> None:
-    """Add members that are worth an entry until `wanted` are chosen."""
-    for member in members:
-        if len(chosen) >= wanted:
-            return
-        if member.myself or member is receiver or member.pfail or member.handshake or member.no_address:
-            continue
-        if member.link is not None or member.slots:
-            chosen[member] = None
-
-
 class Speaker:
     def __init__(self, ctx: Context) -> None:
         self._ctx = ctx
-        self._said_no_data = False
+        self._said_no_data_ms = 0
 
     # one message, one link
 
@@ -110,7 +85,8 @@ class Speaker:
             if primary is not None and not settings.may_degrade:
                 replicas = min(len(primary.replicas), REPLICAS_MAX)
         offset = ctx.host.offset()
-        self._said_no_data |= primary is not None and not offset
+        if primary is not None and not offset:
+            self._said_no_data_ms = ctx.now_ms
         return _make(Header, (
             me.node_id, me.flags | UNDERSTOOD, ctx.state.current_epoch, stands_for.config_epoch, offset,
             stands_for.slots, "" if primary is None else primary.node_id,
@@ -121,26 +97,46 @@ class Speaker:
     def ping(self, link: Link | None, kind: MessageType = MessageType.PING, *, brief: bool = False) -> None:
         """Send a heartbeat. A PING or MEET on our own link starts the wait for its PONG."""
         if link is not None and link.is_open:
-            self.tell([link], self._talked_about(link.member, brief=brief), kind)
+            self.tell([link], select(self._ctx, link.member, brief=brief), kind)
 
     def answer(self, link: Link, ping: Ping) -> None:
-        """Send the PONG for a PING or MEET."""
-        self.ping(link, MessageType.PONG, brief=len(ping.gossip) <= RANDOM_ENTRIES)
+        """Send the PONG for a PING or MEET. In a brief one, only suspects follow the random entries."""
+        if len(ping.gossip) <= RANDOM_ENTRIES or ping.gossip[RANDOM_ENTRIES].flags & NodeFlag.PFAIL:
+            self.greet(link, MessageType.PONG)
+        else:
+            self.tell([link], select(self._ctx, link.member, brief=False, asked=ping.gossip))
+
+    def greet(self, link: Link, kind: MessageType) -> None:
+        """Send a brief heartbeat. In a large cluster, those of one batch of effects share their gossip, and
+        so are mostly built and encoded once.
+        """
+        ctx = self._ctx
+        if not ctx.is_large or ctx.suspected or (link.member is not None and link.member.failed):
+            self.ping(link, kind, brief=True)
+            return
+        header, dialect = self.header(), link.dialect
+        ping = ctx.greetings.get((kind, dialect))
+        if ping is None or ping.header != header:
+            gossip = tuple(gossip_entries(select(ctx, None, brief=True)))
+            ping = ctx.greetings[kind, dialect] = Ping(header, kind, gossip, self._extensions(dialect))
+        self._send_heartbeat(link, ping)
 
     def tell(self, links: Iterable[Link], about: list[Member], kind: MessageType = MessageType.PONG) -> None:
         """Send a heartbeat about these members on open links, building only one per dialect."""
         header, gossip = self.header(), tuple(gossip_entries(about))
         by_dialect: dict[int, Ping] = {}
         for link in links:
-            member = link.member
-            dialect = Dialect.NONE if member is None else member.dialect
+            dialect = link.dialect
             if dialect not in by_dialect:
                 by_dialect[dialect] = Ping(header, kind, gossip, self._extensions(dialect))
-            if not link.inbound and kind is not MessageType.PONG:
-                assert member is not None
-                link.unanswered += 1
-                self._ctx.await_pong(member)
-            self.send(link, by_dialect[dialect])
+            self._send_heartbeat(link, by_dialect[dialect])
+
+    def _send_heartbeat(self, link: Link, ping: Ping) -> None:
+        if not link.inbound and ping.type is not MessageType.PONG:
+            assert link.member is not None
+            link.unanswered += 1
+            self._ctx.await_pong(link.member)
+        self.send(link, ping)
 
     def update(self, link: Link | None, about: Member) -> None:
         """Tell a node with stale claims who owns the slots now."""
@@ -161,42 +157,40 @@ class Speaker:
         """Announce a change to every node now, without waiting for the next heartbeat."""
         self.ping_all(self._ctx.state.others(), MessageType.PONG)
 
-    def announce_data(self) -> None:
-        """Tell all nodes when we, as a replica, have got data: only then do they name us to clients."""
-        if self._said_no_data and self._ctx.host.offset():
-            self._said_no_data = False
+    def announce_role(self, *, is_paused: bool) -> None:
+        """Announce our new role. If a manual fail-over has paused clients, they must not wait for hundreds of
+        messages: our shard is told first. Until the others know, the old primary redirects their clients.
+        """
+        ctx = self._ctx
+        if ctx.is_large and is_paused:
+            self.tell(open_links(each for each in ctx.state.others() if same_shard(each, ctx.me)), [])
+            ctx.timers.by(Duty.ANNOUNCE, ctx.now_ms + SHARD_FIRST_MS)
+        else:
             self.broadcast_pong()
 
-    def ping_all(self, members: Sequence[Member], kind: MessageType = MessageType.PING) -> None:
+    def announce_data(self) -> None:
+        """Tell all nodes when we, as a replica, have got data: only then do they name us to clients."""
+        if self._said_no_data_ms and self._ctx.host.offset():
+            said_ms, self._said_no_data_ms = self._said_no_data_ms, 0
+            others = self._ctx.state.others()
+            if self._ctx.is_large:  # on links that were opened since, the first PING has said so
+                others = [each for each in others if each.link and each.link.created_ms <= said_ms]
+            self.ping_all(others, MessageType.PONG)
+
+    def ping_all(
+        self, members: Sequence[Member], kind: MessageType = MessageType.PING, *, brief: bool = False
+    ) -> None:
         """Send one heartbeat to all these members, on our own links.
 
         A failed member gets its own heartbeat, which reports that it is marked failed.
         """
-        brief = len(members) > ROUND_MEMBERS_MAX
+        brief |= len(members) > ROUND_MEMBERS_MAX
         for member in [member for member in members if member.failed]:
             self.ping(member.link, kind, brief=brief)
         if links := open_links(member for member in members if not member.failed):
-            self.tell(links, self._talked_about(links[0].member, brief=brief), kind)
+            self.tell(links, select(self._ctx, links[0].member, brief=brief), kind)
 
     # content
-
-    def _talked_about(self, receiver: Member | None, *, brief: bool) -> list[Member]:
-        ctx = self._ctx
-        count = len(ctx.state.members)
-        chosen: dict[Member, None] = {}
-        drawn = ctx.state.random_members(ctx.rng, RANDOM_ENTRIES * 3)
-        _choose(chosen, drawn, min(RANDOM_ENTRIES, count - 2), receiver)
-        if not brief and count // GOSSIP_FRACTION > RANDOM_ENTRIES:
-            # Gossiped times are whole seconds, so many are equal: no member may always win that tie.
-            members, first = list(ctx.state.members.values()), ctx.rng.randrange(count)
-            latest = sorted(members[first:] + members[:first], key=_pong_time, reverse=True)
-            _choose(chosen, latest, count // GOSSIP_FRACTION, receiver)
-        entries = list(chosen)
-        if ctx.suspected:
-            entries += [member for member in ctx.suspected.values() if not member.no_address]
-        if receiver is not None and receiver.failed:
-            entries.append(receiver)
-        return entries
 
     def _extensions(self, dialect: int) -> Extensions:
         """All our extensions that a receiver of this dialect understands."""
@@ -205,12 +199,8 @@ class Speaker:
         me = self._ctx.me
         if dialect < Dialect.REDIS_7_2:
             return Extensions(hostname=me.hostname or None)
-        said = Extensions(
-            hostname=me.hostname or None,
-            human_nodename=me.human_nodename or None,
-            shard_id=me.shard_id,
-            forgotten=self._forgotten() if self._ctx.state.forgotten else (),
-        )
+        forgotten = self._forgotten() if self._ctx.state.forgotten else ()
+        said = Extensions(me.hostname or None, me.human_nodename or None, me.shard_id, forgotten)
         if dialect < Dialect.VALKEY_8 or not me.tells_clients:
             return said
         said = said._replace(client_ipv4=me.client_ipv4 or None, client_ipv6=me.client_ipv6 or None)

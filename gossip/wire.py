@@ -97,6 +97,7 @@ LIGHT_HEADER_BYTES = _PREFIX.size
 ID_BYTES = 40
 IP_BYTES = 46
 HOSTNAME_BYTES_MAX = 255
+TEXTS_MAX = 8192
 
 # A heartbeat of 60,000 gossip entries fits; payloads may be as long as a client's longest string.
 FRAME_BYTES_MAX = 8 << 20
@@ -163,7 +164,7 @@ def _encode_heartbeat(ping: Ping) -> bytes:
     count, payload = _encode_extensions(extensions)
     entries = [
         _GOSSIP.pack(
-            _id_bytes(node), ping_sent_s, pong_received_s, _ip_bytes(ip), port, bus_port, flags, plain_port
+            node.encode(), ping_sent_s, pong_received_s, ip.encode(), port, bus_port, flags, plain_port
         )
         for node, ping_sent_s, pong_received_s, ip, port, bus_port, flags, plain_port in gossip
     ]
@@ -259,6 +260,23 @@ def _ip_bytes(ip: str) -> bytes:
 
 
 # --- reading -----------------------------------------------------------------------------------------------
+
+
+class _Texts(dict[bytes, str]):
+    """What `read` has returned. A hit touches less memory than one of `lru_cache`."""
+
+    def __init__(self, read: Callable[[bytes], str]) -> None:
+        self._read = read
+
+    def __missing__(self, data: bytes) -> str:
+        if len(self) >= TEXTS_MAX:
+            self.clear()
+        text = self[data] = self._read(data)
+        return text
+
+
+def _remembered(read: Callable[[bytes], str]) -> Callable[[bytes], str]:
+    return _Texts(read).__getitem__
 
 
 def decode(frame: bytes) -> Message | None:
@@ -475,7 +493,7 @@ def _check_body(body: memoryview, expected_bytes: int) -> None:
         raise WireError(f"expected a body of {expected_bytes} bytes, found {len(body)}")
 
 
-@lru_cache(maxsize=8192)
+@_remembered
 def _id(data: bytes) -> NodeId:
     if not _is_id(data):
         raise WireError(f"{data[:ID_BYTES]!r} is not a node id")
@@ -486,7 +504,7 @@ _slots = lru_cache(maxsize=1024)(SlotSet.from_bitmap)
 """Cached, because a member repeats its claim with each heartbeat, and so do its replicas."""
 
 
-@lru_cache(maxsize=8192)
+@_remembered
 def _ip(data: bytes) -> str:
     if data[-1]:
         raise WireError(f"the address {data!r} is not NUL-terminated")
@@ -586,7 +604,7 @@ class FrameReader:
 
     def _messages(self) -> Iterator[Message]:
         buffer = self._buffer
-        while frame := self._take_frame(buffer):
+        while buffer and (frame := self._take_frame(buffer)):
             message = decode(frame)
             if message is None:
                 self.ignored_count += 1
@@ -603,6 +621,6 @@ class FrameReader:
         length, _ = _check_prefix(buffer, 0)
         if len(buffer) < length:
             return None
-        frame = bytes(buffer[:length])
+        frame = bytes(memoryview(buffer)[:length])
         del buffer[:length]
         return frame

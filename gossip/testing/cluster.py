@@ -41,6 +41,7 @@ from gossip.effects import (
     OpenLink,
     PauseWrites,
     Persist,
+    PersistEpochs,
     PersistSlots,
     ResumeWrites,
     Send,
@@ -278,6 +279,9 @@ class Life:
                 self._persist(fsync)
             case PersistSlots(slots):
                 self._write((self.node.disk.written or b"") + nodes_conf.added_lines(self.core.state, slots))
+            case PersistEpochs():
+                self._write(nodes_conf.with_epochs(self.node.disk.written or b"", self.core.state))
+                self.node.disk.durable = self.node.disk.written
             case FollowPrimary(_, host, port, data_age_ms):
                 self.cluster.catch_up()
                 self._followed = (host, port)

@@ -36,6 +36,7 @@ READ_BYTES = 64 * 1024
 SLICE_S = 0.002
 """Of CPU time: a node that is preempted must not cut its rounds short, and so have more of them."""
 WRITE_BYTES = 1 << 20
+ACCEPTS_MAX = 128
 HANDSHAKES_MAX = 32
 WARNED_MAX = 1024
 
@@ -80,7 +81,8 @@ class BusLink:
 class Bus:
     """All links of this node. `limit_exceeded_count` counts links closed for exceeding the send buffer limit.
     `warn` is called for failed handshakes, once per peer and reason. `rest_s` is how long to leave the links
-    unread after a round. `poll` gets a descriptor (-1: none) whose input must lead to a call of `readable`.
+    unread after a round. `poll` gets a descriptor (-1: none) whose input must lead to a call of `serve`.
+    `serve_in` gets the seconds after which `serve` must be called without any input.
     """
 
     def __init__(
@@ -94,8 +96,12 @@ class Bus:
         secure: Secure,
         warn: Callable[[str], None],
         poll: Callable[[int], None],
+        serve_in: Callable[[float], None],
     ) -> None:
-        self._watch = poll
+        self._poll_instead = poll
+        self._is_watched = False
+        self._has_new_links = False  # since the links were last polled
+        self._serve_in = serve_in
         self._events = events
         self._timeout_s = timeout_s
         self._rest_s = rest_s
@@ -113,8 +119,6 @@ class Bus:
         self._polled: dict[int, BusLink] = {}  # by descriptor
         self._inbox: list[Report] = []  # the next one is last
         self._unsent: list[BusLink] = []  # with frames since the last `flush`
-        self._will_report = False  # whether a task is about to report what a round left over
-        self._end_s = 0.0  # of the current round
         self._encoded: tuple[Message | None, bytes] = (None, b"")
         self.limit_exceeded_count = 0
 
@@ -126,12 +130,12 @@ class Bus:
                     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # connections inherit it
                     self._listeners[listener.fileno()] = listener
                 self._set_accepting(True)
-                self._watch(self._poller.fileno())
+                self._set_watched(True)
                 started()
                 await trio.sleep_forever()
         finally:
             self._nursery = None
-            self._watch(-1)
+            self._set_watched(False)
             self._poller.close()
             for listener in listeners:
                 listener.close()
@@ -158,6 +162,9 @@ class Bus:
             failure = failed.errno or errno.EIO
         if failure in (0, errno.EINPROGRESS):
             self._poll_for(link, select.POLLOUT)
+            if not self._has_new_links:
+                self._has_new_links = True
+                self._serve_in(0)
         else:
             self._fail(link, refused=failure == errno.ECONNREFUSED)
 
@@ -209,45 +216,42 @@ class Bus:
 
     # A round
 
-    def readable(self) -> None:
-        self.hear()
-        if self._inbox or self._rest_s():
-            self._watch(-1)
-            self._start(self._rest)
+    def serve(self) -> None:
+        """Serves one round, and then rests if that is wanted. New links are likely to be ready at once."""
+        if self._nursery is None:
+            return
+        had_new_links = self._has_new_links
+        rest_s = self._rest_s() if self.hear() or had_new_links else 0
+        if not self._inbox:
+            self._set_watched(not rest_s)
+            if rest_s:
+                self._serve_in(0 if self._has_new_links else rest_s)
 
-    async def _rest(self) -> None:
-        while self._inbox:
-            await trio.lowlevel.checkpoint()
-        await trio.sleep(self._rest_s())
-        self._watch(self._poller.fileno())
+    def _set_watched(self, wanted: bool) -> None:
+        if wanted != self._is_watched:
+            self._is_watched = wanted
+            self._poll_instead(self._poller.fileno() if wanted else -1)
 
-    def hear(self) -> None:
-        """Serves one round now; also for a caller that is blocking the event loop."""
-        if self._nursery is not None:
-            if not self._inbox:
-                self._poll()
-            self._report()
-
-    def _report(self) -> None:
+    def hear(self) -> bool:
+        """Serves one round now, if anything has happened; also for a caller that blocks the event loop."""
+        if self._nursery is None:
+            return False
+        if not self._inbox:
+            self._poll()
+        if not self._inbox:
+            return False
+        self._events.round(self._report_slice)
         if self._inbox:
-            self._events.round(self._report_slice)
-        if self._inbox:
-            self._report_soon()
+            self._serve_in(0)
+        return True
 
     def _report_slice(self) -> None:
-        self._end_s = time.thread_time() + SLICE_S
-        while self._inbox and time.thread_time() < self._end_s:
-            _, report = self._inbox.pop()
-            report()
-
-    def _report_soon(self) -> None:
-        if not self._will_report:
-            self._will_report = True
-            self._start(self._report_rest)
-
-    async def _report_rest(self) -> None:
-        self._will_report = False
-        self._report()
+        """The first half, enough for most rounds, is wall time: reading the CPU's clock is a system call."""
+        for clock in (time.monotonic, time.thread_time):
+            end_s = clock() + SLICE_S / 2 if self._inbox else 0
+            while self._inbox and clock() < end_s:
+                _, report = self._inbox.pop()
+                report()
 
     def _poll(self) -> None:
         """Fills the inbox from all links that are ready.
@@ -256,6 +260,7 @@ class Bus:
         epochs. That keeps each link's order.
         """
         inbox: list[Report] = []
+        self._has_new_links = False
         for descriptor, events in self._poller.poll(0):
             link = self._polled.get(descriptor)
             if link is None:
@@ -329,7 +334,7 @@ class Bus:
             reports: list[Report] = []
             self._read(link, reports)
             self._inbox[:0] = reports[::-1]
-            self._report_soon()
+            self._serve_in(0)
 
     def _fail(self, link: BusLink, *, refused: bool) -> None:
         self.close(link.id)
@@ -374,27 +379,28 @@ class Bus:
                 else:
                     self._poller.unregister(descriptor)
 
-    def _accept(self, listener: socket.socket) -> None:
-        while self._is_accepting:
-            try:
-                peer, address = listener.accept()
-            except BlockingIOError:
-                return
-            except OSError as failed:
-                self._log_failure("accepting a cluster node's connection", failed.strerror or str(failed))
-                self._set_accepting(False)
-                self._start(self._accept_later)
-                return
-            peer.setblocking(False)
-            secured = self._secure(peer, opened=False)
-            if secured is None:
-                self._accepted(peer, address[:2], peer.getsockname()[0])
-            else:
-                self._handshakes += 1
-                self._set_accepting(self._handshakes < HANDSHAKES_MAX)
-                self._start(self._secure_accepted, secured, address[:2], peer.getsockname()[0])
-            if time.thread_time() > self._end_s:
-                return
+    def _accept(self, listener: socket.socket, most: int = ACCEPTS_MAX) -> None:
+        """Accepts one connection, and leaves the next one to the next report."""
+        if not (self._is_accepting and most):
+            return
+        try:
+            peer, address = listener.accept()
+        except BlockingIOError:
+            return
+        except OSError as failed:
+            self._log_failure("accepting a cluster node's connection", failed.strerror or str(failed))
+            self._set_accepting(False)
+            self._start(self._accept_later)
+            return
+        self._inbox.append((0, partial(self._accept, listener, most - 1)))
+        peer.setblocking(False)
+        secured = self._secure(peer, opened=False)
+        if secured is None:
+            self._accepted(peer, address[:2], peer.getsockname()[0])
+        else:
+            self._handshakes += 1
+            self._set_accepting(self._handshakes < HANDSHAKES_MAX)
+            self._start(self._secure_accepted, secured, address[:2], peer.getsockname()[0])
 
     async def _accept_later(self) -> None:
         await trio.sleep(ACCEPT_PAUSE_MS / 1000)
@@ -403,6 +409,7 @@ class Bus:
     def _accepted(self, peer: socket.socket | TlsSocket, address: tuple[str, int], local_ip: str) -> None:
         link_id = self._events.accepted(address[0], local_ip)
         link = self._links[link_id] = BusLink(link_id, peer, address)
+        self._has_new_links = True
         self._begin(link)
 
     async def _secure_accepted(self, peer: TlsSocket, address: tuple[str, int], local_ip: str) -> None:

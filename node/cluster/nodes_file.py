@@ -13,6 +13,10 @@ When only single slots have changed, one line per slot is appended to the curren
 a hundredth of the time and never waits for the disk (`node.cluster.reserve`). A new version replaces these
 lines before the next sync, or when the node exits.
 
+An election waits for the disks of a majority, and changes only the epochs in the last line. So that line is
+overwritten in place (`save_epochs`), which needs no commit of the file system's journal. It must keep its
+length and lie within one sector, which a disk writes whole or not at all.
+
 Source: redis.conf, cluster-config-file.
 """
 
@@ -27,8 +31,10 @@ from random import Random
 from gossip import nodes_conf
 from gossip.errors import NodesConfError
 from gossip.state import ClusterState
+from node.base.platform import sync_data
 from node.cluster.reserve import Reserve
 
+SECTOR_BYTES = 512
 RETIRED_MAX = 64
 ADDED_MAX = 64
 """Appending more lines than this at once costs more than a new version."""
@@ -48,6 +54,8 @@ class NodesFile:
         self._descriptor = -1
         self._retired: list[int] = []  # descriptors of versions that were replaced
         self._reserve: Reserve | None = None  # preallocated space for lines appended to the current version
+        self._last_line = (0, b"")  # of the current version: its offset and contents
+        self._version = self._synced_version = 0
         self._before_sync = before_sync  # called in the thread that syncs
 
     def load(self, now_ms: int, rng: Random) -> ClusterState | None:
@@ -61,7 +69,7 @@ class NodesFile:
             raise NodesFileError(f"Can't open {self.path}: {failed.strerror}") from failed
         self._descriptor = descriptor
         self._lock(descriptor)
-        if not os.path.samestat(os.fstat(descriptor), os.stat(self.path)):
+        if not self._is_in_place():
             raise NodesFileError(self._in_use())  # its owner replaced it between our open and our lock
         with open(descriptor, "rb", closefd=False) as file:
             data = file.read()
@@ -78,12 +86,12 @@ class NodesFile:
     def save(self, state: ClusterState, *, fsync: bool) -> None:
         """Replaces the file. Raises NodesFileError on a disk error; the old version then remains."""
         temporary = f"{self.path}.{os.getpid()}.tmp"
-        descriptor = -1
+        descriptor, data = -1, nodes_conf.dump(state)
         try:
-            flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
+            flags = os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
             descriptor = os.open(temporary, flags, 0o644)
             with open(descriptor, "wb", closefd=False) as file:
-                file.write(nodes_conf.dump(state))
+                file.write(data)
             if fsync:
                 self._before_sync()
                 os.fsync(descriptor)
@@ -103,6 +111,36 @@ class NodesFile:
             self._retired = []
         self._descriptor = descriptor
         self._close_reserve()
+        offset = data.rindex(b"\n", 0, -1) + 1
+        self._last_line = offset, data[offset:]
+        self._version += 1
+        if fsync:
+            self._synced_version = self._version
+
+    def save_epochs(self, state: ClusterState) -> None:
+        """Writes the epochs, the only changes since `save`, and syncs. Raises NodesFileError."""
+        offset, old = self._last_line
+        line = nodes_conf.with_epochs(old, state)
+        fits = len(line) == len(old) and offset % SECTOR_BYTES + len(line) <= SECTOR_BYTES
+        if not (fits and self._reserve is None and self._is_in_place()):
+            self.save(state, fsync=True)
+            return
+        try:
+            os.pwrite(self._descriptor, line, offset)
+            self._before_sync()
+            sync_data(self._descriptor)
+            if self._synced_version != self._version:
+                self._sync_directory()
+                self._synced_version = self._version
+        except OSError as failed:
+            raise NodesFileError(f"Can't write {self.path}: {failed.strerror}") from failed
+
+    def _is_in_place(self) -> bool:
+        """Whether the path still leads to the file that is open."""
+        try:
+            return os.path.samestat(os.fstat(self._descriptor), os.stat(self.path))
+        except OSError:
+            return False
 
     def add(self, state: ClusterState, slots: Sequence[int]) -> None:
         """Appends the state of these slots, the only changes since `save`, without a sync.
@@ -120,13 +158,14 @@ class NodesFile:
         """A function that syncs the current version, for a thread to call. Both raise NodesFileError."""
         self._take_in_additions(state)
         descriptor = os.dup(self._descriptor)  # a later save may close the original meanwhile
-        retired, self._retired = self._retired, []
+        retired, self._retired, version = self._retired, [], self._version
 
         def sync() -> None:
             try:
                 self._before_sync()
                 os.fsync(descriptor)
                 self._sync_directory()
+                self._synced_version = version
             except OSError as failed:
                 raise NodesFileError(f"Can't sync {self.path}: {failed.strerror}") from failed
             finally:

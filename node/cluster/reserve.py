@@ -14,14 +14,14 @@ RESERVE_BYTES = 64 * 1024
 
 
 class Reserve:
-    """Space after the current contents of `descriptor`'s file, which must be open for reading and appending.
+    """Space after the current contents of `descriptor`'s file, which must be open for reading and writing.
 
     Raises OSError if the space cannot be allocated.
     """
 
     def __init__(self, descriptor: int) -> None:
         end = os.fstat(descriptor).st_size
-        if os.write(descriptor, b"\n" * RESERVE_BYTES) != RESERVE_BYTES:
+        if os.pwrite(descriptor, b"\n" * RESERVE_BYTES, end) != RESERVE_BYTES:
             raise OSError("no room")
         start = end - end % PAGESIZE
         self._memory = mmap(descriptor, end - start + RESERVE_BYTES, offset=start)

@@ -5,8 +5,9 @@ passed to the core, and then `carry_out` runs its effects in order. Local effect
 anything is sent. A node that cannot write nodes.conf exits, since it must not give a vote that it cannot
 remember.
 
-The events of one round of the bus share their slow effects: nodes.conf is written once, after all of them,
-and then each link gets its frames together. So the further a node is behind, the less each message costs it.
+The events of one round of the bus share their slow effects: after all of them, routes are rebuilt and
+nodes.conf is written once, and each link gets its frames together. So the further a node is behind, the less
+each message costs it.
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ from gossip.effects import (
     OpenLink,
     PauseWrites,
     Persist,
+    PersistEpochs,
     PersistSlots,
     ResumeWrites,
     RoutesChanged,
@@ -114,12 +116,14 @@ class Cluster:
         self.on_note: list[Callable[[str, bytes], None]] = []
         self._loop = loop
         self._due_ms = 0  # when the loop calls `due`; 0: not set
+        self._bus_due_ms = 0  # when the bus must be served without input; 0: never
         self._busy = False
         self._running = False
         self._put_off: list[Effect] = []
         self._in_round = False
-        self._save: Persist | None = None  # this and the next two are effects that wait for `_finish`
+        self._save: Persist | None = None  # this and the next three are effects that wait for `_finish`
         self._slots_to_save: list[int] = []
+        self._saves_epochs = False
         self._network: list[Network] = []
         self._views: dict[Hashable, Any] = {}  # see `cached`
         self._views_version = -1
@@ -148,6 +152,7 @@ class Cluster:
             secure=tls.for_bus,
             warn=log.warning,
             poll=loop.poll_guest,
+            serve_in=self._serve_bus_in,
         )
         self.cut: frozenset[str] = frozenset()  # fault injection: the ids of nodes we are cut off from
         self.dropped_type = -1  # fault injection: the message type to drop; -1: none
@@ -256,30 +261,34 @@ class Cluster:
 
     def accepted(self, peer_ip: str, local_ip: str) -> LinkId:
         link = self.core.accepted(peer_ip, local_ip, self._clock.update_steady())
-        self.carry_out()
+        self._after_event()
         return link
 
     def opened(self, link: LinkId) -> None:
         self.core.link_opened(link, self._clock.update_steady())
-        self.carry_out()
+        self._after_event()
 
     def failed(self, link: LinkId, *, refused: bool) -> None:
         self.core.link_failed(link, self._clock.update_steady(), refused=refused)
-        self.carry_out()
+        self._after_event()
 
     def closed(self, link: LinkId) -> None:
         self.core.link_closed(link, self._clock.update_steady())
-        self.carry_out()
+        self._after_event()
 
     def received(self, link: LinkId, message: Message) -> None:
-        if (self.cut and self._is_lost(link, message)) or type_of(message) == self.dropped_type:
+        if (self.cut and self._is_lost(link, message)) or 0 <= self.dropped_type == type_of(message):
             return
         self.core.receive(link, message, self._clock.update_steady())
-        self.carry_out()
+        self._after_event()
 
     def bad_frame(self, link: LinkId, problem: str) -> None:
         self.core.bad_frame(link, problem, self._clock.update_steady())
-        self.carry_out()
+        self._after_event()
+
+    def _after_event(self) -> None:
+        if not self._in_round or self.core.has_local_effects:
+            self.carry_out()
 
     def publish(self, channel: bytes, message: bytes, sharded: bool) -> None:
         """Queues a client's message; the end of the turn sends it to all nodes, or (`sharded`) our shard."""
@@ -290,11 +299,18 @@ class Cluster:
     # As the loop's guest
 
     def readable(self) -> None:
-        self.bus.readable()
+        self._bus_due_ms = 0
+        self.bus.serve()
+
+    def _serve_bus_in(self, wait_s: float) -> None:
+        self._bus_due_ms = self._clock.update_steady() + round(wait_s * 1000)
+        self._arm()
 
     def due(self) -> None:
-        if self._clock.update_steady() - self._due_ms > LATE_MS:
-            self.bus.hear()  # we are short of CPU: the answers that we wait for may have come
+        now_ms = self._clock.update_steady()
+        is_late = now_ms - self._due_ms > LATE_MS  # short of CPU: the answers that we wait for may have come
+        if is_late or 0 < self._bus_due_ms <= now_ms:
+            self.readable()
         self._due_ms = 0
         self._tick()
         self._arm()
@@ -336,7 +352,9 @@ class Cluster:
             if self._put_off:
                 self._do_put_off()
             self._drain()
-            while not self._in_round and (self._network or self._save or self._slots_to_save):
+            while not self._in_round and (
+                self._network or self._save or self._slots_to_save or self._saves_epochs
+            ):
                 self._finish()
                 self._drain()
         except NodesFileError as failed:
@@ -360,14 +378,9 @@ class Cluster:
 
     def _finish(self) -> None:
         """Writes nodes.conf, and only then uses the network."""
-        save, slots, network = self._save, self._slots_to_save, self._network
-        self._save, self._slots_to_save, self._network = None, [], []
-        if save or (slots and self.core.unsaved):
-            self._file.save(self._state, fsync=save is not None and save.fsync)
-        elif slots:
-            self._file.add(self._state, slots)
-        if (save or slots) and not (save and save.fsync):
-            self._written.set()
+        network, self._network = self._network, []
+        if self._save or self._slots_to_save or self._saves_epochs:
+            self._write_file()
         for effect in network:
             if isinstance(effect, Send):
                 if not (self.cut and self._is_lost(effect.link, None)):
@@ -377,6 +390,19 @@ class Cluster:
             else:
                 self.bus.close(effect.link)
         self.bus.flush()
+
+    def _write_file(self) -> None:
+        save, slots, epochs = self._save, self._slots_to_save, self._saves_epochs
+        self._save, self._slots_to_save, self._saves_epochs = None, [], False
+        fsync = epochs or (save is not None and save.fsync)
+        if save or (slots and (epochs or self.core.unsaved)):
+            self._file.save(self._state, fsync=fsync)
+        elif slots:
+            self._file.add(self._state, slots)
+        else:
+            self._file.save_epochs(self._state)
+        if not fsync:
+            self._written.set()
 
     def _do_put_off(self) -> None:
         if self._runs.running is None:
@@ -398,6 +424,8 @@ class Cluster:
                 self._save = effect if fsync else self._save or effect
             case PersistSlots(slots=slots):
                 self._slots_to_save += slots
+            case PersistEpochs():
+                self._saves_epochs = True
             case RoutesChanged():
                 self._routes_changed()
             case Log(level=level, text=text):
@@ -483,8 +511,10 @@ class Cluster:
         return self.core.peer_of(link) in self.cut or (header is not None and header.sender in self.cut)
 
     def _arm(self) -> None:
-        """Tells the loop the core's next deadline, unless it will call us before."""
+        """Tells the loop the next deadline of the core or the bus, unless it will call us before."""
         next_ms = self.core.next_deadline_ms()
+        if 0 < self._bus_due_ms < next_ms:
+            next_ms = self._bus_due_ms
         if next_ms < self._due_ms or not self._due_ms:
             self._due_ms = next_ms
             self._loop.call_guest_in((next_ms - self._clock.update_steady()) / 1000)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from gossip.admin import FailoverMode
-from gossip.effects import Persist, Send
+from gossip.effects import PersistEpochs, Send
 from gossip.election import RANK_DELAY_MS, SHARD_DELAY_MS
 from gossip.messages import AuthAck, AuthRequest, Fail, Message, MessageFlag, Ping
 from gossip.settings import StreamState
@@ -71,8 +71,8 @@ def test_a_vote_is_on_disk_before_it_is_sent(cluster: InstantCluster, quiet: lis
         if any(isinstance(effect, Send) and isinstance(effect.message, AuthAck) for effect in batch)
     )
     kinds = [type(effect) for effect in batch]
-    assert Persist(fsync=True) in batch
-    assert kinds.index(Persist) < kinds.index(Send)
+    assert PersistEpochs() in batch
+    assert kinds.index(PersistEpochs) < kinds.index(Send)
 
 
 def test_no_vote_while_the_primary_answers(cluster: InstantCluster, quiet: list[Resident]) -> None:
@@ -232,7 +232,7 @@ def test_an_election_epoch_is_new_and_persisted_before_it_is_sent(cluster: Insta
     cluster.until(lambda: bool(replica.sent(AuthRequest)), 3_000)
     assert requests(replica)[0].header.current_epoch == epoch + 1
     batch = next(batch for batch in replica.batches if AuthRequest in messages(batch))
-    assert Persist(fsync=True) in batch
+    assert PersistEpochs() in batch
 
 
 def messages(batch: list) -> list[type]:  # type: ignore[type-arg]

@@ -107,6 +107,15 @@ def test_an_unknown_node_is_answered_but_not_trusted(cluster: InstantCluster) ->
     assert a.core.state.current_epoch < 99
 
 
+def test_a_stranger_gets_our_shard_id_if_it_reads_extensions(cluster: InstantCluster) -> None:
+    """It may know us from gossip, and in a large cluster not hear from us again for minutes."""
+    a, _ = cluster.cluster(2)
+    ping = stranger_ping(a)
+    assert stranger_says(cluster, a, ping)[0].extensions.shard_id == a.me.shard_id
+    of_old_redis = ping._replace(header=ping.header._replace(message_flags=0))
+    assert stranger_says(cluster, a, of_old_redis)[0].extensions.shard_id is None
+
+
 def test_gossip_in_a_meet_is_deferred_until_the_sender_is_known(cluster: InstantCluster) -> None:
     a, b = cluster.add(), cluster.add()
     cluster.join(a, b)

@@ -9,12 +9,14 @@ from functools import cache
 
 import pytest
 
-from gossip import context, nodes_conf
+from gossip import context, links, nodes_conf
+from gossip.admin import FailoverMode
 from gossip.core import Core
 from gossip.effects import Effect, OpenLink, Persist
-from gossip.links import GREETINGS_MAX
+from gossip.election import SPARE_MS, SPARE_VOTERS
 from gossip.messages import MessageType
 from gossip.settings import Settings
+from gossip.speaker import SHARD_FIRST_MS
 from gossip.testing.chaos import play
 from gossip.testing.checkers import unsettled
 from gossip.testing.cluster import BUS_PORT, PORT, Cluster, Life
@@ -77,14 +79,43 @@ def test_nodes_that_meet_one_node_know_all_within_a_second(by_first: bool) -> No
     assert {sum(each.reached for each in core.state.others()) for core in cluster.cores()} == {NODES - 1}
 
 
-def test_a_node_that_starts_waits_for_answers_before_it_connects_to_more(large: Cluster) -> None:
+def test_shards_that_join_together_know_all_about_each_other_within_a_second() -> None:
+    cluster = Cluster(1, NODES)
+
+    def meet(one: int, other: int) -> None:
+        cluster.act(one, lambda core, now_ms: core.meet(cluster[other].ip, PORT, BUS_PORT, now_ms))
+
+    for number in range(1, NODES + 1):
+        cluster.start(number)
+    for number in range(1, PRIMARIES + 1):
+        meet(PRIMARIES + number, number)
+        cluster.advance(30)
+        cluster.act(PRIMARIES + number, lambda core, now_ms: core.replicate(cluster.name_of(number), now_ms))  # noqa: B023
+    cluster.advance(2_000)
+    before = received(cluster)
+    for number in range(2, NODES + 1):
+        meet(number, 1)
+    cluster.advance(1_000)
+    views = [
+        {name: (each.shard_id, (each.primary or each).node_id) for name, each in core.state.members.items()}
+        for core in cluster.cores()
+    ]
+    assert all(view == views[0] for view in views)
+    assert len(set(views[0].values())) == PRIMARIES
+    assert (received(cluster) - before).total() < 2.2 * NODES * NODES  # a PING and a PONG on each link
+
+
+def test_a_node_that_starts_waits_for_answers_before_it_connects_to_more(
+    large: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(links, "GREETINGS_MAX", 32)  # fewer than there are members
     large.crash(1)
     for number in range(2, NODES + 1):
         large.pause(number)
     seen = watch(large)
     large.start(1)
     large.advance(TIMEOUT_MS // 5)
-    assert sum(isinstance(effect, OpenLink) for _, effect in seen) == GREETINGS_MAX + 1  # and its replica
+    assert sum(isinstance(effect, OpenLink) for _, effect in seen) == 32 + 1  # and its replica
     large.advance(TIMEOUT_MS // 5)
     assert sum(isinstance(effect, OpenLink) for _, effect in seen) == NODES - 1
 
@@ -121,7 +152,7 @@ def test_gossip_saves_most_pings(large: Cluster) -> None:
     """Without it, a node would send eight a second."""
     before = received(large)
     large.advance(20_000)
-    assert (received(large) - before)[MessageType.PING] / NODES / 20 < 2.5
+    assert (received(large) - before)[MessageType.PING] / NODES / 20 < 1.4
 
 
 def test_a_starved_node_does_not_ping_more(large: Cluster) -> None:
@@ -133,12 +164,68 @@ def test_a_starved_node_does_not_ping_more(large: Cluster) -> None:
     assert 0 < core.sent[MessageType.PING] - before <= 3
 
 
+def test_a_node_does_not_ping_more_when_the_others_are_starved(large: Cluster) -> None:
+    """They run for a moment every few seconds, so their gossip is old and every member seems due."""
+    core, sent = large.core(NODES), []
+    for _ in range(4):
+        sent.append(core.sent[MessageType.PING])
+        for number in range(1, NODES):
+            large.pause(number)
+        large.advance(4_000)
+        for number in range(1, NODES):
+            large.resume(number)
+        large.advance(20)
+    assert core.sent[MessageType.PING] - sent[1] <= 3 * 13
+
+
 def test_primaries_stay_in_touch_with_a_majority() -> None:
     """With a short time-out, the PINGs that gossip leaves reach too few of the primaries."""
     cluster = Cluster(1, 100, Settings(node_timeout_ms=6_000))
     cluster.form(replicas=0)
     cluster.advance(3_000)
     assert not cluster.advance_until(lambda: not all(core.ok for core in cluster.cores()), 10_000)
+
+
+# --- manual fail-overs -------------------------------------------------------------------------------------
+
+
+def fail_over(cluster: Cluster, number: int, within_ms: int) -> None:
+    cluster.act(PRIMARIES + number, lambda core, now_ms: core.failover(FailoverMode.NORMAL, now_ms))
+    assert cluster.advance_until(lambda: cluster.core(number).state.me.is_replica, within_ms, 1)
+
+
+def test_a_manual_failover_ends_its_pause_before_most_nodes_hear_of_it(large: Cluster) -> None:
+    before, successor = received(large), large.name_of(PRIMARIES + 1)
+    fail_over(large, 1, SPARE_MS)
+    assert sum(core.state.members[successor].votes for core in large.cores()) < 5
+    large.advance(SHARD_FIRST_MS + 10)
+    assert unsettled(large.cores()) is None
+    large.advance(1_000)
+    assert (received(large) - before)[MessageType.FAILOVER_AUTH_ACK] == PRIMARIES // 2 + 1 + SPARE_VOTERS
+
+
+def test_a_manual_failover_asks_the_other_voters_if_some_hang(large: Cluster) -> None:
+    epoch, start_ms = large.core(NODES).state.current_epoch, large.agenda.now_ms
+    for number in range(PRIMARIES // 2 + 2, PRIMARIES + 1):
+        large.pause(number)
+    fail_over(large, 1, 2 * SPARE_MS)
+    assert large.agenda.now_ms - start_ms > SPARE_MS
+    assert large.core(1).state.current_epoch == epoch + 1
+
+
+def test_a_successor_that_dies_before_its_broadcast_is_replaced(large: Cluster) -> None:
+    fail_over(large, 1, SPARE_MS)
+    large.crash(PRIMARIES + 1)
+    first = large.name_of(1)
+    assert large.advance_until(
+        lambda: all(core.ok and core.state.members[first].votes for core in large.cores()), 1_000
+    )
+
+
+def test_manual_failovers_in_a_row_make_nobody_rest(large: Cluster) -> None:
+    for number in THIRD:
+        fail_over(large, number, SPARE_MS)
+        assert not large.advance_until(lambda: any(core.rest_ms() for core in large.cores()), 400, 10)
 
 
 # --- failures ----------------------------------------------------------------------------------------------
@@ -244,7 +331,7 @@ def test_news_of_other_shards_is_saved_together(large: Cluster) -> None:
 
 @pytest.mark.parametrize("seed", range(40_000, 40_020), ids="seed-{}".format)
 def test_news_that_waits_loses_no_confirmed_write(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Six nodes put off their saves for as long as a thousand would."""
+    """Six nodes put off their saves for as long as a thousand would, and follow the other rules for many."""
     monkeypatch.setattr(context, "SMALL_MEMBERS_MAX", -1_000)
     play(seed, 6, 1, chaos_ms=30_000, moves=True, confirmed_by=1)
 

@@ -169,6 +169,7 @@ def without_fsync(save: Callable[..., None]) -> Callable[..., None]:
 def test_a_failure_prints_its_seed_and_is_reproducible(monkeypatch: pytest.MonkeyPatch) -> None:
     """A core that never waits for the disk is caught, the same way each time."""
     monkeypatch.setattr(Context, "save", without_fsync(Context.save))
+    monkeypatch.setattr(Context, "save_epochs", Context.save)
     failures = []
     for _ in range(2):
         with pytest.raises(InvariantError) as caught:

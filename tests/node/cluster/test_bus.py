@@ -26,20 +26,30 @@ NEWS = Publish(None, b"news", b"hello")
 
 
 async def running(
-    nursery: trio.Nursery, events: Any, listeners: list[socket.socket], secure: Callable[..., Any]
+    nursery: trio.Nursery,
+    events: Any,
+    listeners: list[socket.socket],
+    secure: Callable[..., Any],
+    rest_s: float = 0,
 ) -> Bus:
     loop = EventLoop(Clock())
     made = Bus(
         events,
         timeout_s=lambda: 60,
-        rest_s=float,
+        rest_s=lambda: rest_s,
         send_limit_bytes=int,
         source_address=str,
         secure=secure,
         warn=events.warn,
         poll=loop.poll_guest,
+        serve_in=loop.call_guest_in,
     )
-    loop.guest = Mock(readable=made.readable)
+
+    def due() -> None:
+        loop.call_guest_in(3600)
+        made.serve()
+
+    loop.guest = Mock(readable=made.serve, due=due)
     nursery.start_soon(loop.run)
     events.round = lambda serve: serve()
     events.accepted.side_effect = count(1)
@@ -103,6 +113,18 @@ async def test_messages_that_wait_together_come_in_the_order_of_their_epochs(nur
         other.sendall(wire.encode(second))
         await wait_until_async(lambda: events.received.call_count == 4, "all messages are reported")
     assert [call.args[1] for call in events.received.call_args_list] == [first, second, third, NEWS]
+
+
+async def test_links_are_not_read_during_a_rest(nursery: trio.Nursery) -> None:
+    events, listener = Mock(), socket.create_server(("127.0.0.1", 0))
+    await running(nursery, events, [listener], plain, rest_s=0.2)
+    start_s = trio.current_time()
+    with socket.create_connection(listener.getsockname()) as peer:
+        peer.sendall(wire.encode(NEWS))
+        await wait_until_async(lambda: events.received.called, "the first message is reported")
+        peer.sendall(wire.encode(NEWS) * 500)
+        await wait_until_async(lambda: events.received.call_count == 501, "the others are reported")
+    assert trio.current_time() - start_s >= 0.2
 
 
 async def test_a_refused_connection_is_reported_as_such(nursery: trio.Nursery) -> None:
