@@ -20,7 +20,7 @@ from typing import NamedTuple
 from gossip.slots import SLOT_COUNT, SlotSet, slot_in
 
 FEW_NODES = 30
-"""A cluster with more nodes is large: they join in waves, and are summarised instead of listed."""
+"""A cluster with more nodes is large: they join by gossip, and are summarised instead of listed."""
 LINES_PER_S = 30_000
 """How many lines of CLUSTER NODES a polling loop reads. One poll of N nodes has N * N."""
 
@@ -56,7 +56,7 @@ class Address(NamedTuple):
         )
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # frozen instances are slow to create, and N nodes report N * N lines
 class NodeLine:
     """One line of CLUSTER NODES: a node as seen by the queried node."""
 

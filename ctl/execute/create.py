@@ -27,7 +27,7 @@ from ctl.plan.convergence import plan_convergence
 from ctl.plan.create import Layout, in_cluster, plan_create, plan_layout, primary_count, require_empty
 from ctl.plan.footprint import require_room
 from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted
-from ctl.snapshot import Address, ClusterSnapshot, NodeView
+from ctl.snapshot import FEW_NODES, Address, ClusterSnapshot, NodeView
 from ctl.text import count, listed
 
 Made = TypeVar("Made")
@@ -180,7 +180,9 @@ async def join(
     """
     limit_s, stall_s = (math.inf, STALL_S) if timeout_s is None else (timeout_s, math.inf)
     async with Fleet(credentials, timeout_s=STALL_S) as fleet:
-        await run(plan_create(layout), fleet, on_event, timeout_s=limit_s, stall_s=stall_s)
+        views = await run(plan_create(layout), fleet, on_event, timeout_s=limit_s, stall_s=stall_s)
+        if len(layout.nodes) > FEW_NODES:  # the plan's last step has just asked them all
+            return ClusterSnapshot(tuple(views[address] for address in sorted(views)))
         return await gather_only(fleet, [node.address for node in layout.nodes])
 
 

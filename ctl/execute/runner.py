@@ -12,10 +12,13 @@ from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import gather_only, pause_after, refused
 from ctl.plan.steps import Await, AwaitEach, Lack, OnEvent, Plan, Send, StageDone, StageStarted, Step, Waiting
-from ctl.snapshot import FEW_NODES, Address
+from ctl.snapshot import FEW_NODES, Address, NodeView
 from node.resp.client import LinkError, ReplyError
 
 RETRY_EVERY_S = 0.02
+SAMPLE_NODES = 4
+SAMPLE_EVERY_S = 0.2
+SAMPLE_PATIENCE_S = 1.0
 SLOW_SHARE = 0.9
 """Gossip is slow if more than this share of the facts missing at one poll is missing at the next."""
 
@@ -30,13 +33,15 @@ class PlanStoppedError(CtlError):
 
 async def run(
     plan: Plan, fleet: Fleet, on_event: OnEvent, *, timeout_s: float, stall_s: float = math.inf
-) -> None:
-    """Runs the stages in order and reports each to `on_event`.
+) -> dict[Address, NodeView]:
+    """Runs the stages in order and reports each to `on_event`. Returns each node's view from the last
+    `AwaitEach` that asked it.
 
     Raises PlanStoppedError if a node refuses a command or does not answer, if the whole plan takes longer
     than `timeout_s`, or if it makes no progress for `stall_s`.
     """
     deadline = trio.current_time() + timeout_s
+    views: dict[Address, NodeView] = {}
     for stage in plan.stages:
         on_event(StageStarted(stage.title))
         started = trio.current_time()
@@ -51,6 +56,8 @@ async def run(
             text = f"{why} at: {stage.title}" + (f" ({running.missing})" if running.missing else "")
             raise PlanStoppedError(stage.title, text, "Allow more time with --timeout.")
         on_event(StageDone(stage.title, round((trio.current_time() - started) * 1000)))
+        views |= running.views
+    return views
 
 
 def _by_node(steps: Iterable[Step]) -> list[list[Step]]:
@@ -72,6 +79,8 @@ class _RunningStage:
         self._stall_s = stall_s
         self.scope = trio.CancelScope()
         self.missing = ""
+        self.views: dict[Address, NodeView] = {}
+        self._fewest = math.inf  # missing facts, in the polls of the current wait
         self._progressed()
 
     def _progressed(self) -> None:
@@ -118,26 +127,58 @@ class _RunningStage:
                 self._waiting(missing)
             await pause_after(snapshot.views)
 
-    async def _await_each(self, step: AwaitEach) -> None:
-        pending = step.nodes
-        fewest = before = math.inf
+    async def _poll(
+        self, step: AwaitEach, nodes: Iterable[Address]
+    ) -> tuple[dict[Address, Lack], int, list[NodeView]]:
+        """What these nodes lack, how many facts that is, and the views of those that lack any."""
+        snapshot = await gather_only(self._fleet, nodes, *step.info_sections)
+        self.views |= {view.address: view for view in snapshot.views}
+        lacks = {at: Lack(f"{at} does not answer: {why}") for at, why in snapshot.unreachable.items()}
+        lacks |= {view.address: lack for view in snapshot.views if (lack := step.lack(view))}
+        left = sum(lack.count for lack in lacks.values())
+        if left < self._fewest and not snapshot.unreachable:
+            self._fewest = left
+            self._progressed()
+        return lacks, left, [view for view in snapshot.views if view.address in lacks]
+
+    async def _await_sample(self, step: AwaitEach) -> None:
+        """Polling all nodes of a large cluster would slow their gossip. So a few are watched first, until
+        they are ready or need remedies.
+        """
+        pending = step.nodes[:: -len(step.nodes) // SAMPLE_NODES]
+        self._fewest = before = slow_at = math.inf
+        most = 1
         while True:
-            snapshot = await gather_only(self._fleet, pending, "replication")
-            lacks = {at: Lack(f"{at} does not answer: {why}") for at, why in snapshot.unreachable.items()}
-            lacks |= {view.address: lack for view in snapshot.views if (lack := step.lack(view))}
+            lacks, left, views = await self._poll(step, pending)
             if not lacks:
                 return
             pending = tuple(lacks)
-            left = sum(lack.count for lack in lacks.values())
-            if left < fewest and not snapshot.unreachable:
-                fewest = left
-                self._progressed()
+            if left <= before * SLOW_SHARE or not any(lack.remedies for lack in lacks.values()):
+                before, slow_at = left, trio.current_time() + SAMPLE_PATIENCE_S
+            elif trio.current_time() > slow_at:
+                return
+            most = max(most, left)
+            missing = f"about {100 * (most - left) // most}% done; {lacks[pending[0]].text}"
+            if missing != self.missing:
+                self._waiting(missing, may_last=True)
+            await pause_after(views, SAMPLE_EVERY_S)
+
+    async def _await_each(self, step: AwaitEach) -> None:
+        if len(step.nodes) > FEW_NODES:
+            await self._await_sample(step)
+        pending = step.nodes
+        self._fewest = before = math.inf
+        while True:
+            lacks, left, views = await self._poll(step, pending)
+            if not lacks:
+                return
+            pending = tuple(lacks)
             self._report(lacks, len(step.nodes))
             if left > before * SLOW_SHARE:
                 remedies = [remedy for lack in lacks.values() for remedy in lack.remedies]
                 await concurrently(partial(self._send, remedy) for remedy in remedies)
             before = left
-            await pause_after(view for view in snapshot.views if view.address in lacks)
+            await pause_after(views)
 
     def _report(self, lacks: Mapping[Address, Lack], node_count: int) -> None:
         missing = next(iter(lacks.values())).text

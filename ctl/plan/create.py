@@ -12,10 +12,13 @@ handshake. After the handshake, redis-server pings one node of its choice per se
 eight seconds until each has heard from all others. A MEET between nodes that already know each other is sent
 at once and handled like a ping, so a second round of MEETs cuts this to a fraction of a second.
 
-A large cluster grows in waves, because N nodes open N * N links, and nodes that open them all at once answer
-so late that they suspect each other. The nodes of a wave meet each other, and each meets one member. Every
-new link carries gossip, which introduces nearly all other pairs. The last few would wait for the regular
-heartbeats, so they get a MEET as a remedy. The same remedy replaces the second round.
+In a large cluster each announcement costs a message to every node, so its shards are formed first. The first
+heartbeat on each link then says all that there is to know. Every node meets only one other. Every new link
+carries gossip, which introduces nearly all other pairs. The last few would wait for the regular heartbeats,
+so they get a MEET as a remedy. The same remedy replaces the second round.
+
+Hundreds of nodes join in waves, because N nodes open N * N links, and nodes that open them all at once answer
+so late that they suspect each other.
 
 Source: the Redis cluster specification; CLUSTER SET-CONFIG-EPOCH, ADDSLOTSRANGE, MEET, REPLICATE.
 """
@@ -23,7 +26,7 @@ Source: the Redis cluster specification; CLUSTER SET-CONFIG-EPOCH, ADDSLOTSRANGE
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from itertools import combinations, pairwise, permutations
 
@@ -31,10 +34,11 @@ from ctl.plan.allocate import even_ranges
 from ctl.plan.anti_affinity import assign_replicas, deal
 from ctl.plan.hearing import heard
 from ctl.plan.steps import Await, AwaitEach, Lack, Plan, PlanError, Send, Stage, Step, first_unmet
-from ctl.snapshot import FEW_NODES, ClusterSnapshot, NodeView
+from ctl.snapshot import FEW_NODES, ClusterSnapshot, NodeLine, NodeView
 from ctl.text import count
 from gossip.slots import SlotSet
 
+WAVE_NODES = 128
 REMEDIES_MAX = 8
 """MEETs for one node in one poll."""
 PRIMARY_UNKNOWN = "ERR Unknown node"
@@ -47,6 +51,10 @@ class Shard:
     primary: NodeView
     slots: tuple[int, int]
     replicas: tuple[NodeView, ...]
+
+    @property
+    def nodes(self) -> tuple[NodeView, ...]:
+        return (self.primary, *self.replicas)
 
 
 @dataclass(frozen=True)
@@ -126,7 +134,7 @@ def _notes(shards: Sequence[Shard]) -> tuple[str, ...]:
     notes = []
     if len(shards) < 3:
         notes.append("Fewer than three primaries: if one fails, no majority is left to elect its replica.")
-    hosts = {node.address.host for shard in shards for node in (shard.primary, *shard.replicas)}
+    hosts = {node.address.host for shard in shards for node in shard.nodes}
     if len(hosts) > 1:
         notes += [
             f"{replica.address} is on the same host as its primary {shard.primary.address}."
@@ -143,11 +151,7 @@ def plan_create(layout: Layout) -> Plan:
         title=f"create a cluster of {count(len(layout.nodes), 'node')}",
         stages=(
             Stage("assign epochs and slots", tuple(_identities(layout))),
-            *_waves(layout.nodes),
-            Stage("attach replicas", tuple(_attachments(layout))),
-            *_reintroductions(layout.nodes),
-            Stage("agree", _agreement(layout)),
-            Stage("synchronise replicas", (_synchronised(layout),)),
+            *(_join_few(layout) if len(layout.nodes) <= FEW_NODES else _join_many(layout)),
         ),
         notes=layout.notes,
     )
@@ -164,26 +168,39 @@ def _identities(layout: Layout) -> list[Step]:
     return steps
 
 
-def _waves(nodes: Sequence[NodeView]) -> Iterator[Stage]:
-    """Stages that each add at most FEW_NODES nodes, and end when all nodes so far know each other."""
-    wave_count = -(-len(nodes) // FEW_NODES)
-    for start, end in pairwise(len(nodes) * number // wave_count for number in range(wave_count + 1)):
-        members, wave = nodes[:start], nodes[start:end]
-        pairs = [*combinations(wave, 2), *zip(reversed(members), wave, strict=False)]
-        acquainted = AwaitEach(
-            "every node knows every other",
-            tuple(node.address for node in nodes[:end]),
-            partial(_strangers, nodes[:end]),
-        )
-        title = "join" if wave_count == 1 else f"join nodes {start + 1} to {end} of {len(nodes)}"
-        yield Stage(title, (*(Send(a.address, meet_command(b)) for a, b in pairs), acquainted))
+def _join_few(layout: Layout) -> Iterator[Stage]:
+    nodes = layout.nodes
+    yield Stage("join", (*_meets(combinations(nodes, 2)), _acquainted(nodes)))
+    yield Stage("attach replicas", tuple(_attachments(layout)))
+    yield Stage("propagate the slot map", _meets(permutations(nodes, 2)))
+    each = _informed(layout)
+    yield Stage("agree", (each, Await(each.title, each.nodes, partial(disagreement, layout))))
+    yield Stage("synchronise replicas", (_synchronised(layout),))
 
 
-def _reintroductions(nodes: Sequence[NodeView]) -> Iterator[Stage]:
-    """A second MEET in both directions between all nodes of a small cluster, now that roles are settled."""
-    if len(nodes) <= FEW_NODES:
-        meets = (Send(a.address, meet_command(b)) for a, b in permutations(nodes, 2))
-        yield Stage("propagate the slot map", tuple(meets))
+def _join_many(layout: Layout) -> Iterator[Stage]:
+    shards, node_count = layout.shards, len(layout.nodes)
+    pairs = [(replica, shard.primary) for shard in shards for replica in shard.replicas]
+    yield Stage("attach replicas", (*_meets(pairs), *_attachments(layout)))
+    yield Stage("synchronise replicas", (_synchronised(layout),))
+    wave_count = min(-(-node_count // WAVE_NODES), len(shards))
+    first, joined = shards[0].primary, 0
+    for start, end in pairwise(len(shards) * number // wave_count for number in range(wave_count + 1)):
+        nodes = [node for shard in shards[:end] for node in shard.nodes]
+        meets = _meets((node, first) for shard in shards[max(start, 1) : end] for node in shard.nodes)
+        title = "join" if wave_count == 1 else f"join nodes {joined + 1} to {len(nodes)} of {node_count}"
+        yield Stage(title, meets if end == len(shards) else (*meets, _acquainted(nodes)))
+        joined = len(nodes)
+    yield Stage("agree", (replace(_informed(layout), info_sections=()),))
+
+
+def _meets(pairs: Iterable[tuple[NodeView, NodeView]]) -> tuple[Send, ...]:
+    return tuple(Send(one.address, meet_command(other)) for one, other in pairs)
+
+
+def _acquainted(nodes: Sequence[NodeView]) -> AwaitEach:
+    addresses = tuple(node.address for node in nodes)
+    return AwaitEach("every node knows every other", addresses, partial(_strangers, nodes))
 
 
 def meet_command(node: NodeView) -> tuple[str | int, ...]:
@@ -203,14 +220,9 @@ def _attachments(layout: Layout) -> list[Step]:
     ]
 
 
-def _agreement(layout: Layout) -> tuple[Step, ...]:
-    """Each node by itself, which is cheap and shows progress; then all at the same moment."""
+def _informed(layout: Layout) -> AwaitEach:
     title = "every node says cluster_state:ok and has the same slot map"
-    nodes = tuple(node.address for node in layout.nodes)
-    return (
-        AwaitEach(title, nodes, partial(_uninformed, layout)),
-        Await(title, nodes, partial(disagreement, layout)),
-    )
+    return AwaitEach(title, tuple(node.address for node in layout.nodes), partial(_uninformed, layout))
 
 
 def _synchronised(layout: Layout) -> AwaitEach:
@@ -232,27 +244,34 @@ def disagreement(layout: Layout, snapshot: ClusterSnapshot) -> str | None:
 def _uninformed(layout: Layout, view: NodeView) -> Lack | None:
     """How the view differs from `layout`. The remedy is a MEET from each node that it is wrong about."""
     if strangers := _strangers(layout.nodes, view):
-        return strangers
+        return replace(strangers, count=strangers.count + len(layout.nodes))  # their roles come next
     if outdated := list(_outdated(layout, view)):
         (first, text), *_ = outdated
-        others = [node for node, _ in outdated[:REMEDIES_MAX] if node.address != view.address]
-        remedies = tuple(Send(node.address, meet_command(view)) for node in others)
+        others = [node for node, _ in outdated if _is_at_rest(view.by_id[node.myself.node_id])]
+        remedies = tuple(Send(node.address, meet_command(view)) for node in others[:REMEDIES_MAX])
         return Lack(f"{view.address} does not know {text.format(first.address)}", len(outdated), remedies)
     if unheard := sum(not heard(line) for line in view.others):
         return Lack(f"{view.address} is still connecting to others", unheard)
     return None if view.state_ok else Lack(f"{view.address} says cluster_state:fail")
 
 
+def _is_at_rest(line: NodeLine) -> bool:
+    """Whether this is another node, from which no heartbeat is on its way."""
+    return "myself" not in line.flags and line.link_up and not line.ping_sent_ms
+
+
 def _outdated(layout: Layout, view: NodeView) -> Iterator[tuple[NodeView, str]]:
     """The nodes whose slots or primary the view lacks, each with a phrase that takes the node's address."""
     known = view.by_id
     for shard, slots in zip(layout.shards, layout.slots, strict=True):
-        primary_id = shard.primary.myself.node_id
-        if known[primary_id].slots != slots:
-            yield shard.primary, "the slots of {}"
-        for replica in shard.replicas:
-            if known[replica.myself.node_id].primary_id != primary_id:
-                yield replica, "yet that {} is a replica"
+        # On an overloaded machine, a shard may have failed over while the nodes joined.
+        owners = (node for node in shard.nodes if known[node.myself.node_id].slots == slots)
+        primary = next(owners, shard.primary)
+        if known[primary.myself.node_id].slots != slots:
+            yield primary, "the slots of {}"
+        for node in shard.nodes:
+            if node is not primary and known[node.myself.node_id].primary_id != primary.myself.node_id:
+                yield node, "yet that {} is a replica"
 
 
 def _strangers(nodes: Sequence[NodeView], view: NodeView) -> Lack | None:

@@ -55,12 +55,13 @@ class Lack:
 @dataclass(frozen=True, slots=True)
 class AwaitEach:
     """A condition on each node's own view; a node that has met it is not asked again. The remedies are sent
-    only when gossip makes little progress by itself.
+    only when gossip makes little progress by itself. Without `info_sections`, views have INFO's default ones.
     """
 
     title: str
     nodes: tuple[Address, ...]
     lack: Callable[[NodeView], Lack | None]
+    info_sections: tuple[str, ...] = ("replication",)
 
     def __str__(self) -> str:
         return f"wait until {self.title}"

@@ -113,7 +113,7 @@ def say_ready(log: Log, config: Config) -> None:
 
 def _somaxconn() -> int | None:
     try:
-        with open("/proc/sys/net/core/somaxconn", encoding="ascii") as file:
+        with open("/proc/sys/net/core/somaxconn", "rb") as file:
             return int(file.read())
     except (OSError, ValueError):
         return None

@@ -24,26 +24,44 @@ from importlib import import_module
 
 from node.base.platform import show_command
 from node.commands import load_all, load_for_sentinels
+from node.observe.sections import build_id
+from node.registry.spec import DECLARED
 
 LOG = "node.log"
+ALONE_MAX = 16
 
 
 def run_forkserver(args: Sequence[str], start: Callable[[list[str]], int]) -> int:
     """Returns the result of `start` in each forked node; the forking process exits here."""
-    load_all()
-    import_module("node.slot_migration.service")  # otherwise each cluster node would import it itself
+    _prepare()
     nodes = _by_node([arg for arg in args if arg.strip()] or _read_args())
     if any("--sentinel" in arguments for arguments in nodes):
         load_for_sentinels()
         import_module("node.sentinel.service")
     gc.freeze()  # a collection would write to the shared pages
+    sys.stdout.flush()
+    # A fork takes milliseconds, so a second process forks the first half of many nodes.
+    helper = os.fork() if len(nodes) > ALONE_MAX else None
+    if helper is not None:
+        nodes = nodes[len(nodes) // 2 :] if helper else nodes[: len(nodes) // 2]
+    pids = []
     for arguments in nodes:
-        sys.stdout.flush()
-        pid = os.fork()
-        if pid == 0:
+        if (pid := os.fork()) == 0:
             return _become(arguments, start)
-        print(pid, flush=True)
+        pids.append(pid)
+    if helper and os.waitpid(helper, 0)[1]:
+        os._exit(1)  # the ids would be taken for those of the first half
+    print("".join(f"{pid}\n" for pid in pids), end="", flush=True)
     os._exit(0)  # at once: there is nothing to clean up
+
+
+def _prepare() -> None:
+    """Imports and computes once what each node would otherwise do itself."""
+    load_all()
+    import_module("node.slot_migration.service")
+    build_id()
+    for spec in DECLARED:
+        _ = spec.traits
 
 
 def _read_args() -> list[str]:

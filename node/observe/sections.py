@@ -91,7 +91,7 @@ def add_sections(info: Info, observed: Observed) -> None:
 
 
 @cache
-def _build_id() -> str:
+def build_id() -> str:
     """Distinguishes one build of the engine from another."""
     names = sorted(name for name in sys.modules if name.startswith("node.engine."))
     times = [os.stat(sys.modules[name].__file__ or "").st_mtime_ns for name in names]
@@ -102,7 +102,7 @@ def _server(config: Config, identity: Identity) -> Sources:
     port = Item(config.values, directives.PORT)
     return {
         **_PROGRAM,
-        "redis_build_id": _build_id(),
+        "redis_build_id": build_id(),
         "redis_mode": identity.mode,
         "server_mode": identity.mode,  # Valkey's name for it
         **_PLATFORM,

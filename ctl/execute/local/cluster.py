@@ -427,7 +427,7 @@ def launch(cluster: LocalCluster, nodes: Sequence[LocalNode], server: tuple[str,
     try:
         if len(own) > 1:
             cluster = _launch_forked(cluster, own)
-            nodes = [node for node in nodes if node not in own]
+            nodes = [node for node in nodes if chosen[node.port] != OWN_SERVER]
         for node in nodes:
             program = chosen[node.port][0]
             command = [*chosen[node.port], *cluster.arguments(node)]

@@ -13,6 +13,7 @@ from typing import Any
 from unittest.mock import AsyncMock, Mock
 
 import pytest
+import redis
 
 from ctl.execute.local import cluster as local
 from ctl.execute.local import ports
@@ -210,12 +211,26 @@ def test_nodes_join_in_waves(
     ctl: Any, free_run: Callable[[int], int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("ctl.plan.create.FEW_NODES", 3)
+    monkeypatch.setattr("ctl.plan.create.WAVE_NODES", 3)
     stages = Mock(wraps=create_plan.Stage)
     monkeypatch.setattr(create_plan, "Stage", stages)
     document = ctl.json("create", "--nodes", "8", "--base-port", str(free_run(8)))
     assert any(call.args[0].endswith(" to 8 of 8") for call in stages.call_args_list)
     assert document["state"] == "ok"
     assert [node["link"] for node in document["nodes"]] == [None, "up"] * 4
+
+
+def test_a_large_cluster_is_complete_when_create_returns(ctl: Any, free_run: Callable[[int], int]) -> None:
+    base = free_run(33)
+    shape = ("--nodes", "33", "--replicas", "2", "--node-option", "cluster-node-timeout=60000")
+    document = ctl.json("create", *shape, "--base-port", str(base))
+    assert document["state"] == "ok"
+    assert [node["link"] for node in document["nodes"]] == [None, "up", "up"] * 11
+    recorded = local.load(ctl.directory)
+    assert recorded is not None
+    for node in recorded.nodes:
+        with redis.Redis("127.0.0.1", node.port) as client:
+            assert client.info("server")["process_id"] == node.process.pid
 
 
 def test_slots_move_when_only_their_shards_are_asked(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -14,7 +15,7 @@ from trio.testing import MockClock
 from ctl.errors import UnreachableError
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather, gather_only, nobody_answers
-from ctl.execute.runner import PlanStoppedError, run
+from ctl.execute.runner import SAMPLE_NODES, PlanStoppedError, run
 from ctl.plan.steps import Await, AwaitEach, Event, Lack, Plan, Send, Stage, StageDone, StageStarted, Waiting
 from ctl.snapshot import Address, NodeView
 from node.resp.client import ReplyError
@@ -204,6 +205,20 @@ async def test_slow_progress_is_awaited_and_only_the_slow_node_is_asked_again(
 async def test_no_remedy_is_sent_while_gossip_is_quick(learning: Learning, autojump_clock: object) -> None:
     await learning.wait(lambda _: 1024 >> learning.polls[learning.slow])
     assert learning.fleet.asked == []
+
+
+async def test_of_many_nodes_only_a_sample_is_polled_until_gossip_is_slow(
+    learning: Learning, autojump_clock: object
+) -> None:
+    view = learning.views[learning.slow]
+    others = [Address("127.0.0.1", port) for port in range(1, 60)]
+    learning.views = {at: replace(view, address=at) for at in (*others, learning.slow)}
+    await learning.wait(
+        lambda _: 0 if learning.fleet.asked else max(1024 >> learning.polls[learning.slow], 1)
+    )
+    assert learning.polls[learning.slow] > 10
+    assert sum(learning.polls[at] for at in others) == len(others) + SAMPLE_NODES - 1
+    assert len(learning.fleet.asked) == 1
 
 
 async def test_going_back_and_forth_is_no_progress(learning: Learning, autojump_clock: object) -> None:

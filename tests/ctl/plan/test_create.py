@@ -99,6 +99,8 @@ def test_agreement_needs_every_view(clusters: Any) -> None:
     views = {view.myself.node_id: view for view in done.views}
     shards = plan_layout([views[clusters.node_id(name)] for name in "abcxyz"], 1)
     assert disagreement(shards, done) is None
+    failed_over = plan_layout([views[clusters.node_id(name)] for name in "xbcayz"], 1)
+    assert disagreement(failed_over, done) is None
     late_slots = clusters.build(*specs, edit={("z", "b"): {"slots": clusters.slots("")}})
     assert disagreement(shards, late_slots) == "10.0.0.6:7005 does not know the slots of 10.0.0.2:7001"
     late_role = clusters.build(*specs, edit={("a", "z"): {"primary_id": None}})
@@ -121,22 +123,20 @@ def test_synchronised_means_that_every_link_is_up(clusters: Any) -> None:
     assert unsynchronised(clusters.build(clusters.node("x", primary="a")).views[0]) is None
 
 
-def test_a_large_cluster_joins_in_waves_that_each_meet_the_members(clusters: Any) -> None:
-    layout = plan_layout(empty_nodes(clusters, *["10.0.0.1"] * 100), 1)
-    stages = plan_create(layout).stages
-    waves = [stage for stage in stages if stage.title.startswith("join")]
-    assert [wave.title for wave in waves] == [
-        f"join nodes {n + 1} to {n + 25} of 100" for n in (0, 25, 50, 75)
+def test_a_large_cluster_forms_its_shards_first_and_then_joins_in_waves(clusters: Any) -> None:
+    layout = plan_layout(empty_nodes(clusters, *["10.0.0.1"] * 300), 1)
+    _, attach, _, *waves, agree = plan_create(layout).stages
+    assert [str(step) for step in attach.steps if isinstance(step, Send) and step.node.port == 7151] == [
+        "10.0.0.1:7151  CLUSTER MEET 10.0.0.1 7001 17000",
+        f"10.0.0.1:7151  CLUSTER REPLICATE {layout.nodes[1].myself.node_id}",
     ]
-    for number, wave in enumerate(waves):
-        *meets, wait = wave.steps
-        pairs = [(meet.node.port, meet.command[3]) for meet in meets if isinstance(meet, Send)]
-        first = 7000 + 25 * number
-        assert {port for _, port in pairs} | {first} == set(range(first, first + 25))
-        assert sum(port < first for port, _ in pairs) == (25 if number else 0)
-        assert isinstance(wait, AwaitEach)
-        assert len(wait.nodes) == 25 * (number + 1)
-    assert sum(len(stage.steps) for stage in stages) < 20 * 100
+    assert [wave.title for wave in waves] == [
+        f"join nodes {n + 1} to {n + 100} of 300" for n in (0, 100, 200)
+    ]
+    steps = [step for stage in (*waves, agree) for step in stage.steps]
+    meets = [(step.node.port, step.command[3]) for step in steps if isinstance(step, Send)]
+    assert sorted(meets) == [(port, 7000) for port in range(7001, 7300) if port != 7150]
+    assert [len(step.nodes) for step in steps if isinstance(step, AwaitEach)] == [100, 200, 300]
 
 
 def test_what_gossip_has_missed_is_remedied_by_a_meet(clusters: Any) -> None:
@@ -155,5 +155,7 @@ def test_what_gossip_has_missed_is_remedied_by_a_meet(clusters: Any) -> None:
     assert remedies(replace(a, lines=a.lines[:-1])) == [f"{a.address}  CLUSTER MEET 10.0.0.6 7005"]
     late_role = clusters.build(*specs, edit={("a", "z"): {"primary_id": None}})
     assert remedies(late_role.views[0]) == [f"{z.address}  CLUSTER MEET 10.0.0.1 7000"]
+    answer_awaited = clusters.build(*specs, edit={("a", "z"): {"primary_id": None, "ping_sent_ms": 1}})
+    assert remedies(answer_awaited.views[0]) == []
     in_handshake = clusters.build(*specs, edit={("a", "z"): {"flags": {"handshake"}}})
     assert remedies(in_handshake.views[0]) == []
