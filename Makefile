@@ -33,7 +33,7 @@ help:
 	@echo "make check        ruff, cython-lint, mypy --strict and the rules on which package may import which"
 	@echo "make format       let ruff format the code"
 	@echo "make bench        one node beside Valkey and Redis: rates, latency, memory, the CPU of every state and command;"
-	@echo "                  then clusters of up to 120 real and 250 simulated nodes"
+	@echo "                  then clusters of up to 250 real and 1,000 simulated nodes"
 	@echo "make package      build a wheel and an sdist, install each elsewhere, and use it, also with Celery, RQ,"
 	@echo "                  BullMQ (npm), Django, RedisVL, LangGraph, LangChain, LlamaIndex and Redis OM"
 	@echo "make wheel        build a wheel with the compiled modules, for machines like this one without a compiler"

@@ -1,6 +1,6 @@
 """Large clusters: what a node costs, and how soon a third of the primaries is replaced.
 
-    python tests/bench/large.py [--real 6 120 250] [--peer 120] [--mixed 120] [--simulated 120 250 1000]
+    python tests/bench/large.py [--real 6 120 250] [--peer 6 120] [--mixed 120] [--simulated 120 250 1000]
 
 Each option takes sizes; without options, these are run. Half of the nodes are replicas, and the node time-out
 is 15 s. Real nodes are processes on this machine, created by `ctl`: Shoal (--real), the peer (--peer), or
@@ -37,7 +37,9 @@ NODE_TIMEOUT_MS = 15_000
 PATIENCE_S = 180
 SETTLE_S = 8
 """After a create, all PONG times are equally fresh; PINGs have their usual rate only once those are old."""
-MANUAL_FAILOVERS = 5
+REAL_SETTLE_S = 20
+"""A node time-out after the join, Valkey sends MEET to each node that has not used its link since."""
+MANUAL_FAILOVERS = 9
 REBALANCED_MAX = 120
 """More nodes leave two cores little time for anything but their heartbeats."""
 
@@ -90,7 +92,7 @@ class Node:
 
 
 def ctl(verb: str, *arguments: str) -> None:
-    command = [*CTL, "cluster", verb, "--yes", *arguments]
+    command = [*CTL, "cluster", verb, *arguments]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     if done.returncode:
         raise SystemExit(f"bench: ctl {verb} failed: {done.stderr or done.stdout}")
@@ -100,8 +102,8 @@ def ctl(verb: str, *arguments: str) -> None:
 def of_one_kind(count: int, directory: str, *server: str) -> Iterator[None]:
     try:
         ctl(
-            "create", "--nodes", str(count), "--base-port", str(BASE_PORT), "--dir", directory, *server,
-            "--node-option", f"cluster-node-timeout={NODE_TIMEOUT_MS}",
+            "create", "--yes", "--nodes", str(count), "--base-port", str(BASE_PORT), "--dir", directory,
+            *server, "--node-option", f"cluster-node-timeout={NODE_TIMEOUT_MS}",
         )  # fmt: skip
         yield
     finally:
@@ -125,7 +127,7 @@ def mixed(count: int, directory: str) -> Iterator[None]:
             stack.callback(process.kill)
         for port in ports:
             wait_for(lambda: answers(port), "every node runs")  # noqa: B023
-        ctl("create", *(f"127.0.0.1:{port}" for port in ports))
+        ctl("create", "--yes", *(f"127.0.0.1:{port}" for port in ports))
         yield
 
 
@@ -137,10 +139,16 @@ def answers(port: int) -> bool:
 
 def idle_ms(nodes: list[Node], idle_s: float) -> float:
     """Milliseconds of CPU per node and second."""
-    time.sleep(SETTLE_S)
+    time.sleep(REAL_SETTLE_S)
     before_s = sum(node.cpu_s() for node in nodes)
     time.sleep(idle_s)
     return (sum(node.cpu_s() for node in nodes) - before_s) / len(nodes) / idle_s * 1000
+
+
+def inspect_s(verb: str) -> float:
+    start_s = time.monotonic()
+    ctl(verb, "--addr", f"127.0.0.1:{BASE_PORT}")
+    return time.monotonic() - start_s
 
 
 def manual_failover_s(replica: Node) -> float:
@@ -155,7 +163,7 @@ def manual_failover_s(replica: Node) -> float:
 def rebalance_s(primary: Node) -> float:
     """One primary's share doubles, so every other one gives it slots."""
     start_s, address = time.monotonic(), f"127.0.0.1:{primary.port}"
-    ctl("rebalance", "--addr", address, "--weight", f"{address}=2", "--threshold", "0")
+    ctl("rebalance", "--yes", "--addr", address, "--weight", f"{address}=2", "--threshold", "0")
     return time.monotonic() - start_s
 
 
@@ -188,6 +196,7 @@ def measure_real(kind: str, count: int, idle_s: float) -> None:
             primary.ask("FLUSHALL")  # a first write, so that the replicas have data
         memory_mb = statistics.mean(node.memory_bytes() for node in nodes) / 1e6
         print(f" {idle_ms(nodes, idle_s):.1f} ms/s | {memory_mb:.0f} MB |", end="", flush=True)
+        print(f" {inspect_s('status'):.1f} s | {inspect_s('check'):.1f} s |", end="", flush=True)
         killed = len(shards) // 3
         manual_s = statistics.median(
             manual_failover_s(replica) for _, replica in shards[killed:][:MANUAL_FAILOVERS]
@@ -249,11 +258,11 @@ def measure_simulated(count: int) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
-    kinds = {"real": [6, 120, 250], "peer": [120], "mixed": [120], "simulated": [120, 250, 1000]}
+    kinds = {"real": [6, 120, 250], "peer": [6, 120], "mixed": [120], "simulated": [120, 250, 1000]}
     for kind in kinds:
         parser.add_argument(f"--{kind}", type=int, nargs="+", default=[], metavar="NODES")
     parser.add_argument(
-        "--idle", type=float, default=12, metavar="SECONDS", help="how long to measure idle CPU"
+        "--idle", type=float, default=20, metavar="SECONDS", help="how long to measure idle CPU"
     )
     options = parser.parse_args()
     if any(getattr(options, kind) for kind in kinds):
@@ -261,10 +270,10 @@ def main() -> None:
     simulated = kinds.pop("simulated")
     if any(kinds.values()):
         print(
-            "| servers | nodes | create | idle CPU | memory | manual fail-over | rebalance | killed |"
-            " replaced in |"
+            "| servers | nodes | create | idle CPU | memory | status | check | manual fail-over | rebalance |"
+            " killed | replaced in |"
         )
-        print("|---" * 9 + "|")
+        print("|---" * 11 + "|")
     for kind, counts in kinds.items():
         for count in counts:
             measure_real(kind, count, options.idle)
