@@ -57,8 +57,9 @@ def spawn_forks(forking: Forking, nodes: Sequence[Sequence[str]], log: Path) -> 
                 process.stdin.write(b"".join(os.fsencode(arg) + b"\0" for arg in args) + b"\0")
             pids = [int(process.stdout.readline() or 0) for _ in nodes]
             yield [Process(pid, birth_of(pid) or "") for pid in pids]
-            with suppress(BrokenPipeError):  # all the nodes have already exited
-                process.stdin.write(bytes(len(nodes)))
+            if all(pids):  # after a failed fork, nodes may be waiting whose ids we never got
+                with suppress(BrokenPipeError):  # all the nodes have already exited
+                    process.stdin.write(bytes(len(nodes)))
     finally:
         with (
             open(complaints, "rb") as errors,
