@@ -5,7 +5,7 @@ message costs more than handling it, and each vote costs a write to disk. So whi
 that fast, a node *rests* between two readings of its links, and then handles all that has come together.
 A replica whose own primary is in trouble does not rest, because the next candidate waits for its request.
 
-The bus is *congested* during such changes, and while most PONGs take long. Nodes that do not answer at all
+The bus is *congested* during such changes, and while many PONGs take long. Nodes that do not answer at all
 are no sign of that, so a silent zone is detected as quickly as a single node.
 """
 

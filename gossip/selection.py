@@ -9,7 +9,7 @@ The other entries are there for their PONG times, which save PINGs. The latest t
 a small cluster gossips the latest third. In a large one, each of those times would still miss a few nodes. So
 it gossips the latest sixth, and a PING adds questions: the members that will soon be due for a PING of their
 own. The PONG has those of which its sender knows a later time, and leaves out what the PING has shown to be
-known. To Redis and Valkey these are ordinary entries. No heartbeat is about more than half of the members,
+known. To Redis and Valkey these are ordinary entries. They cover at most half of the members,
 and on a congested bus, where all seem due, nobody asks.
 
 A *brief* heartbeat has no entries for their times. It is for the occasions on which a node sends to many: the
