@@ -20,11 +20,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
+import trio.testing
 
 from forked import ForkedNode, Parents, starts_of_ctl
 from internal_errors import InternalErrorCheck
 from programs import lacked, program, skipped_for
-from waiting import wait_until
+from waiting import TIMEOUT_S, wait_until
 
 # --- a share of the slow tests ---
 
@@ -243,6 +245,31 @@ def _wait_accepting(server: RunningServer) -> None:
         return socket.create_connection((server.host, server.port), timeout=1)
 
     wait_until(connected, f"{server.directory.name} answers", not_yet=OSError).close()
+
+
+# --- a clock that jumps ---
+
+
+@pytest.fixture
+def autojump_clock(monkeypatch: pytest.MonkeyPatch) -> trio.testing.MockClock:
+    """Like pytest-trio's, but it stands still while a thread works. Trio takes a task that waits for a thread
+    for idle, so the time of the test would depend on how soon the system runs that thread.
+    """
+    clock = trio.testing.MockClock(autojump_threshold=0)
+    run_sync, working = trio.to_thread.run_sync, 0
+
+    async def run_in_no_time(*arguments: Any, **options: Any) -> Any:
+        nonlocal working
+        working += 1
+        clock.autojump_threshold = TIMEOUT_S
+        try:
+            return await run_sync(*arguments, **options)
+        finally:
+            working -= 1
+            clock.autojump_threshold = TIMEOUT_S if working else 0
+
+    monkeypatch.setattr(trio.to_thread, "run_sync", run_in_no_time)
+    return clock
 
 
 # --- a network of its own ---

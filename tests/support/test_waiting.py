@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import itertools
+import threading
 from typing import Any
 
 import pytest
+import trio
 
 from waiting import wait_until, wait_until_async
 
@@ -32,3 +34,17 @@ async def test_the_same_in_a_task(autojump_clock: Any) -> None:
     assert await wait_until_async(lambda: next(numbers)) == 1
     with pytest.raises(AssertionError, match=r"^not within 50 s: it is full \(last: 0\)"):
         await wait_until_async(lambda: 0, "it is full", timeout_s=50)
+
+
+async def test_the_clock_jumps_only_after_the_last_thread(autojump_clock: Any) -> None:
+    ended_at = []
+
+    async def work(for_s: float) -> None:
+        await trio.to_thread.run_sync(threading.Event().wait, for_s)
+        ended_at.append(trio.current_time())
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(work, 0.01)
+        nursery.start_soon(work, 0.03)
+        await trio.sleep(3600)
+    assert ended_at == [0, 0]

@@ -19,7 +19,6 @@ import psutil
 import trio
 
 TIMEOUT_S = 60.0  # the machine may be shared by many
-THREAD_S = 10.0
 PAUSE_S = 0.01
 PAUSE_MAX_S = 0.05
 PAUSE_SHARE = 0.05
@@ -61,13 +60,9 @@ def wait_until(
 async def wait_until_async(
     condition: Callable[[], T], what: str = "", *, timeout_s: float = TIMEOUT_S, not_yet: Errors = ()
 ) -> T:
-    """The same in a task of trio, whose clock may be one of the test's.
-
-    That one jumps while a thread is at work, so threads get real time, too.
-    """
+    """The same in a task of trio, whose clock may be one of the test's."""
     last: object = None
     end_s = trio.current_time() + timeout_s
-    thread_end_s = time.monotonic() + min(timeout_s, THREAD_S)
     while True:
         try:
             value = condition()
@@ -76,8 +71,7 @@ async def wait_until_async(
             last = value
         except not_yet as error:
             last = error
-        in_time = trio.current_time() < end_s or time.monotonic() < thread_end_s
-        assert in_time, _failure(what, timeout_s, last)
+        assert trio.current_time() < end_s, _failure(what, timeout_s, last)
         await trio.sleep(PAUSE_S)
 
 

@@ -11,7 +11,6 @@ import trio
 import trio.testing
 
 from node.app.node import Node
-from node.config import table as directives
 from node.replication.refusals import Refusals, StreamError
 from node.resp.client import encode_command
 
@@ -133,7 +132,6 @@ async def test_copies_of_all_data_are_asked_for_less_and_less_often(
     autojump_clock: trio.testing.MockClock, node: Node, primary: Any, linked: Any, snapshot_of: Any
 ) -> None:
     """Where the application goes on using the command; an order to follow does not wait."""
-    node.config.store(directives.REPL_DISKLESS_LOAD, "swapdb")  # no thread: the clock would run on
     await linked.say(wire(["NOSUCH"]))
     for _ in range(6):
         conversation = await primary.accept()
