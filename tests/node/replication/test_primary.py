@@ -364,6 +364,19 @@ def test_pings_every_period(node: Node, replica: Any, advance: Any) -> None:
     assert pings == 4  # the first at once: until then clients are not told of the replica
 
 
+@pytest.mark.parametrize("in_cluster", [False, True])
+def test_in_a_cluster_the_first_ping_follows_the_first_acknowledgement(
+    node: Node, replica: Any, in_cluster: bool
+) -> None:
+    """With offset 0, a replica would have to announce its data to all nodes later."""
+    replica.full_sync()
+    node.config.store(directives.CLUSTER_ENABLED, in_cluster)
+    replica.say("REPLCONF", "ACK", 0)
+    assert replica.take() == (PING if in_cluster else b"")
+    replica.say("REPLCONF", "ACK", 0)
+    assert replica.take() == b""
+
+
 def test_a_silent_replica_is_dropped(node: Node, replica: Any, advance: Any) -> None:
     """repl-timeout, 60 s since its last acknowledgement."""
     replica.full_sync()
