@@ -18,10 +18,10 @@ PauseWrites must apply before any client command runs, because the core has alre
 A Persist finishes before the next effect starts. After any wait, call `woke_up` before serving clients.
 
 The parts are modules that each open with their theory: heartbeats, detector and presence (liveness),
-handshake and introductions (membership and addresses), copies (duplicate ids), gossip_section (incoming
-gossip), speaker (outgoing messages), claims (slot ownership), epochs, election, failover, replica_migration,
-succession (a primary that comes back as another process), confirmation, data_loss and health (whether we may
-serve), admin (commands). They share a `Context` and do not know the core.
+handshake and introductions (membership and addresses), copies (duplicate ids), reception and gossip_section
+(incoming messages), speaker (outgoing messages), claims (slot ownership), epochs, election, failover,
+replica_migration, succession (a primary that comes back as another process), confirmation, data_loss and
+health (whether we may serve), admin (commands). They share a `Context` and do not know the core.
 
 Source: the Redis cluster specification.
 """
@@ -36,10 +36,10 @@ from gossip.admin import Admin, FailoverMode, SlotAction
 from gossip.claims import Claims
 from gossip.confirmation import Confirmation
 from gossip.context import Context, Duty
-from gossip.copies import Copies, is_refusal
+from gossip.copies import Copies
 from gossip.data_loss import DataLoss
 from gossip.detector import Detector
-from gossip.effects import Deliver, DeliverNote, Effect, LogLevel
+from gossip.effects import Effect, LogLevel
 from gossip.election import Candidate, Voter
 from gossip.enrolment import Enrolment
 from gossip.epochs import Epochs
@@ -53,27 +53,10 @@ from gossip.introductions import Introductions
 from gossip.links import Links
 from gossip.lost_claims import LostClaims
 from gossip.member import Link, LinkId, Member
-from gossip.messages import (
-    NOTES,
-    AuthAck,
-    AuthRequest,
-    Fail,
-    Header,
-    ManualFailoverStart,
-    Message,
-    MessageFlag,
-    MessageType,
-    Module,
-    NodeFlag,
-    NodeId,
-    Ping,
-    Position,
-    Publish,
-    Update,
-    type_of,
-)
+from gossip.messages import NOTES, Message, MessageType, Module, NodeFlag, NodeId, Publish
 from gossip.nodes_conf import record_of
 from gossip.presence import Presence
+from gossip.reception import Reception
 from gossip.replica_migration import ReplicaMigration
 from gossip.settings import Host, Settings
 from gossip.slots import SlotSet
@@ -125,7 +108,6 @@ class Core:
         self._introductions = Introductions(ctx, self._speaker)
         self._copies = Copies(ctx, self._speaker, self._links)
         self._handshake = Handshake(ctx, self._links, self._copies)
-        self._gossip_section = GossipSection(ctx, self._detector, self._handshake)
         self._manual = ManualFailover(ctx, self._speaker)
         self._enrolment = Enrolment(ctx, self._speaker)
         self._roles = Roles(ctx, self._speaker, self._manual, self._enrolment)
@@ -146,6 +128,26 @@ class Core:
         self._handover = Handover(ctx, self._speaker, self._epochs)
         self._admin = Admin(
             ctx, self._speaker, self._handshake, self._epochs, self._roles, self._manual, self._candidate
+        )
+        self._reception = Reception(
+            ctx=ctx,
+            speaker=self._speaker,
+            links=self._links,
+            epochs=self._epochs,
+            detector=self._detector,
+            introductions=self._introductions,
+            copies=self._copies,
+            handshake=self._handshake,
+            gossip_section=GossipSection(ctx, self._detector, self._handshake),
+            manual=self._manual,
+            enrolment=self._enrolment,
+            voter=self._voter,
+            candidate=self._candidate,
+            confirmation=self._confirmation,
+            health=self._health,
+            lost_claims=self._lost_claims,
+            claims=self._claims,
+            handover=self._handover,
         )
         self._duties: dict[Duty, Callable[[], None]] = {
             Duty.ALIVE: self._stay_awake,
@@ -340,177 +342,8 @@ class Core:
         self._pass_time(now_ms)
         link = self._ctx.links.get(link_id)
         if link is not None and not self._copies.is_copy:
-            self._take_in(link, message)
+            self._reception.receive(link, message)
         self._apply_consequences()
-
-    def _take_in(self, link: Link, message: Message) -> None:
-        ctx, header = self._ctx, message.header
-        ctx.received[type_of(message)] += 1
-        identity = header
-        if link.member is None:
-            identity = link.stranger = header or link.stranger
-        sender = self._sender(link, identity)
-        if sender is not link.member and sender is not None and identity is not None:
-            kind = message.type if isinstance(message, Ping) else None
-            if not self._recognize(link, sender, identity, kind):
-                return
-        if sender is not None and (link.inbound or sender is link.member):
-            sender.data_received_ms = ctx.now_ms
-            self._health.heard(sender)
-            if sender.link is None and not sender.queued:
-                ctx.timers.by(sender, ctx.now_ms)
-            if header is not None:
-                self._observe(sender, header)
-        if isinstance(message, Ping):
-            self._heartbeat(link, sender, message)
-        elif sender is not None:
-            self._from_member(link, sender, message)
-        elif isinstance(message, Fail):
-            text = f"Ignoring FAIL message from unknown node {message.header.sender} about {message.node}"
-            ctx.log(LogLevel.NOTICE, text)
-
-    def _sender(self, link: Link, header: Header | None) -> Member | None:
-        """The member that sent the message; None for an unknown node."""
-        if header is None:
-            return link.member if link.member is not None and not link.member.handshake else None
-        member = self.state.members.get(header.sender)
-        return None if member is None or member.handshake else member
-
-    def _recognize(self, link: Link, sender: Member, header: Header, kind: MessageType | None) -> bool:
-        """Whether to process a message whose sender is new on this link; `kind` is the heartbeat type."""
-        if sender.myself:
-            self._met_ourselves(link, sender, header, kind)
-            return False
-        if link.member is None:
-            if self._copies.refuse(link, sender, header, kind):
-                return False
-            self._links.adopt(link, sender)
-        return True
-
-    def _met_ourselves(self, link: Link, me: Member, header: Header, kind: MessageType | None) -> None:
-        """Handle our own id in a header: we met ourselves, now have a member's address, or have a copy."""
-        member = link.member
-        if header.run != self._ctx.run:
-            self._copies.note(me, header.ip or link.peer_ip, header.port)
-        if link.inbound and kind in (MessageType.PING, MessageType.MEET):
-            self._speaker.ping(link, MessageType.PONG)  # the other end learns that it has not found a member
-        elif member is not None and member.handshake:
-            self._handshake.forget(member)
-        elif member is not None and member.link is link:
-            self._handshake.answered_by_another(member)
-
-    def _observe(self, sender: Member, header: Header) -> None:
-        if header.message_flags & MessageFlag.EXT_DATA:
-            sender.extensions = True
-        if header.flags != sender.own_flags:
-            self._speaker.learn_dialect(sender, header.flags)
-        self._epochs.observe(sender, header)
-        sender.says_ok = header.state_ok
-        if sender.run in (None, header.run):  # the process at its address
-            sender.unproven, sender.doubts = header.unproven, header.doubts
-            if header.history:
-                sender.position = Position(header.history_epoch, header.history, header.offset)
-        if bool(header.offset) != bool(sender.offset):
-            self._ctx.version += 1
-        sender.offset = header.offset
-        sender.offset_ms = self._ctx.now_ms
-        if header.message_flags & MessageFlag.PAUSED:
-            self._manual.observe(sender, header)
-
-    def _heartbeat(self, link: Link, sender: Member | None, ping: Ping) -> None:
-        """PING, PONG or MEET."""
-        header = ping.header
-        if sender is not None:
-            self._lost_claims.heard(link, sender, ping)
-        if ping.type is not MessageType.PONG:
-            if ping.type is MessageType.MEET or not self._ctx.me.ip:
-                self._handshake.learn_own_address(link)
-            if sender is None and ping.type is MessageType.MEET:
-                self._handshake.met(link, header)
-                self._introductions.expect()
-            if not (sender and sender.newcomer and self._introductions.welcome(link, sender)):
-                self._speaker.answer(link, ping)
-        if not link.inbound:
-            member = link.member
-            assert member is not None
-            if ping.type is MessageType.PONG:
-                link.unanswered = max(link.unanswered - 1, 0)
-                self._links.greeted(link)
-                if is_refusal(ping):
-                    self._refused(member, sender, ping)
-                    return
-            if member.handshake:
-                if not self._handshake.finish(link, header):
-                    return
-                sender = member
-                self._introductions.met(member)
-                sender.data_received_ms = self._ctx.now_ms
-                self._observe(sender, header)
-            elif member is not sender:
-                self._handshake.answered_by_another(member, sender, header)
-                return
-            if link.run is None or self._copies.refusals:
-                link.run = header.run
-                self._copies.admit(header.sender)
-        if sender is not None:
-            self._learn(link, sender, ping)
-
-    def _refused(self, member: Member, sender: Member | None, ping: Ping) -> None:
-        """The answering peer knows another node by our id."""
-        if member.handshake:
-            self._handshake.forget(member)
-        elif member is sender:
-            self._detector.answered(member)
-        self._copies.refused(ping.header.sender, ping.gossip[0])
-
-    def _learn(self, link: Link, sender: Member, ping: Ping) -> None:
-        """Apply everything in a member's heartbeat."""
-        header = ping.header
-        if sender.no_failover != bool(header.flags & NodeFlag.NOFAILOVER):
-            sender.no_failover = not sender.no_failover
-            self._ctx.save_news(sender)
-        if ping.type is not MessageType.PONG:
-            self._handshake.update_address(sender, link, header)
-        elif not link.inbound:
-            if sender.extensions and ping.extensions.shard_id is None:
-                sender.silent_pongs += 1
-            self._detector.answered(sender)
-        self._claims.learn_role(sender, header)
-        self._claims.compare(sender, header)
-        self._claims.leave_sub_replica()
-        # Out of touch, we may have been replaced, and a new epoch would undo that.
-        if header.config_epoch == self._ctx.me.config_epoch and self._health.in_touch:
-            self._epochs.resolve_collision(sender)
-        self._gossip_section.listen(sender, ping)
-        if sender.is_replica and sender.primary is None:  # the gossip may have introduced its primary
-            self._claims.learn_role(sender, header)
-        self._gossip_section.read_extensions(sender, ping.extensions)
-        if ping.type is MessageType.PONG and not link.inbound and sender.node_id in self.state.members:
-            self._confirmation.answered(sender, link, ping)
-            self._enrolment.answered(sender, link)
-            self._handover.answered(sender, link)
-
-    def _from_member(self, link: Link, sender: Member, message: Message) -> None:
-        match message:
-            case Fail(node=node):
-                if (about := self.state.members.get(node)) is not None:
-                    self._detector.told(about, sender)
-            case Update():
-                self._claims.updated(message)
-            case AuthRequest(header=header):
-                self._ctx.pace.note(sender, self._ctx.now_ms)
-                self._candidate.rival_asked(sender, header)
-                self._voter.asked(sender, header)
-            case AuthAck(header=header):
-                self._candidate.voted(sender, header)
-            case ManualFailoverStart():
-                self._manual.requested(link, sender)
-            case Publish(channel=channel, payload=payload, sharded=sharded):
-                self._ctx.local.append(Deliver(channel, payload, sharded))
-            case Module(module_id=module_id, payload=payload) if module_id == NOTES:
-                self._ctx.local.append(DeliverNote(sender.node_id, payload))
-            case Module() | Ping():
-                pass
 
     # the operator
 
