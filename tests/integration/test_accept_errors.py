@@ -25,7 +25,8 @@ FAILURES_PER_S_MAX = 50
 DEADLINE_S = 60
 
 # Fails while the file $ACCEPT_FAULT exists, with the errno in it, and appends a byte to $ACCEPT_FAILURES each
-# time. The connection stays in the queue, as it does when the kernel is short of memory.
+# time. The connection stays in the queue, as it does when the kernel is short of memory. Failures come in
+# pairs: after ENFILE a node tries again with its reserve descriptor, and turns the client away if that works.
 FAILING_ACCEPT = """
 #include <errno.h>
 #include <fcntl.h>
@@ -33,16 +34,24 @@ FAILING_ACCEPT = """
 #include <sys/syscall.h>
 #include <unistd.h>
 
-int accept4(int listener, void *address, void *size, int flags) {
+static int fault(void) {
     char number[16] = {0};
     int file = open(getenv("ACCEPT_FAULT"), O_RDONLY);
-    if (file < 0) return (int)syscall(SYS_accept4, listener, address, size, flags);
+    if (file < 0) return 0;
     if (read(file, number, sizeof number - 1) < 0) abort();
     close(file);
-    file = open(getenv("ACCEPT_FAILURES"), O_WRONLY | O_APPEND);
+    return atoi(number);
+}
+
+int accept4(int listener, void *address, void *size, int flags) {
+    static int repeated;
+    int error = repeated ? repeated : fault();
+    if (!error) return (int)syscall(SYS_accept4, listener, address, size, flags);
+    repeated = repeated ? 0 : error;
+    int file = open(getenv("ACCEPT_FAILURES"), O_WRONLY | O_APPEND);
     if (write(file, ".", 1) < 0) abort();
     close(file);
-    errno = atoi(number);
+    errno = error;
     return -1;
 }
 
