@@ -41,6 +41,7 @@ class Source(NamedTuple):
     primary: Member
     address: tuple[str, int]
     run: int | None
+    history: int
 
 
 class Succession:
@@ -70,7 +71,7 @@ class Succession:
             ctx.me.unproven = False
         doubts = False
         if primary is not None and self._source != (
-            now := (primary, (primary.ip, primary.bus_port), primary.run)
+            now := (primary, (primary.ip, primary.bus_port), primary.run, primary.position.history)
         ):
             found = Source(*now)
             may_be_stale = primary.votes and (found.run is None or primary.unproven)
@@ -91,6 +92,8 @@ class Succession:
             return False  # any node may have been at that address
         if source.address != found.address:
             return True
+        if source.history != found.history == ctx.host.history():
+            return False  # we had no stream to keep, and have loaded the new process's data
         return bool(ctx.settings.confirming_replicas and source.run) and found.run not in (None, source.run)
 
     def knows_history(self, history: int) -> bool:

@@ -10,6 +10,7 @@ import pytest
 from gossip.settings import Settings, StreamState
 from gossip.testing.checkers import unsettled
 from gossip.testing.cluster import Cluster, Life
+from gossip.testing.instant import SETTINGS, InstantCluster
 
 TIMEOUT_MS = 2_000
 SEEDS = range(*map(int, os.environ.get("SHOAL_SEEDS", "0:24").split(":")))
@@ -176,3 +177,14 @@ def test_the_original_comes_back_after_its_copy_was_accepted(seed: int) -> None:
     cluster.start(PRIMARY)
     assert_survives(cluster, write)
     assert unsettled(cluster.cores()) is None
+
+
+def test_a_replica_does_not_doubt_the_process_that_its_data_comes_from(cluster: InstantCluster) -> None:
+    """It has restarted, and loads the data of its primary's next process before the bus shows that one."""
+    primary, _, _, replica, _, _ = cluster.cluster(3, 1, SETTINGS.replace(must_acknowledge=1))
+    primary = cluster.restart(primary)
+    primary.host.history_name = replica.host.history_name = 2
+    cluster.run(5 * TIMEOUT_MS)
+    assert primary.core.ok
+    assert replica.me.primary is replica.sees(primary)
+    assert not replica.logged("restarted or copied")
