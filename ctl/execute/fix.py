@@ -54,7 +54,7 @@ async def stable_inspection(fleet: Fleet, seeds: tuple[Address, ...], *, patienc
 
 async def collisions_of(fleet: Fleet, looked: Inspection) -> list[Collision]:
     """Keys that are on several nodes, in slots that are open, uncovered or have stray keys."""
-    slots = open_anywhere(looked) | set(looked.snapshot.uncovered)
+    slots = open_anywhere(looked.snapshot) | set(looked.snapshot.uncovered)
     for by_slot in strays(looked).values():
         slots |= by_slot.keys()
     try:

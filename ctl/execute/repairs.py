@@ -40,6 +40,7 @@ from ctl.execute.slots.slot_move import (
     route_between,
 )
 from ctl.plan.create import meet_command
+from ctl.plan.findings.slots import open_anywhere
 from ctl.plan.fix import same
 from ctl.plan.repairs import Bump, Introduce, Keep, Settle
 from ctl.plan.steps import Await, Plan, Stage
@@ -94,7 +95,8 @@ class Mender:
         node = self._answering(snapshot, step.node)
         self._site.check_lock()
         await self._call(node.view.address, "CLUSTER", "BUMPEPOCH")
-        owners = dict.fromkeys(node.view.myself.slots, step.node)
+        # Open slots are settled by a later step. Until then, a node that imports one ignores claims to it.
+        owners = dict.fromkeys(node.view.myself.slots - SlotSet(open_anywhere(snapshot)), step.node)
         await agreed(self._fleet, addresses(snapshot), owners, self._site.say)
 
     async def introduce(self, step: Introduce) -> None:

@@ -228,7 +228,7 @@ class _Planner:
 
     def _open(self) -> list[Settle]:
         groups: dict[tuple[str, str], list[int]] = {}
-        for slot in sorted(open_anywhere(self._inspection)):
+        for slot in sorted(open_anywhere(self._snapshot)):
             verdict = self._verdict(slot)
             if verdict.owner is None:
                 self._leave("open-slots", f"slot {slot} stays open: {verdict.reason}", "", SlotSet([slot]))
@@ -282,7 +282,7 @@ class _Planner:
         missing = self._snapshot.uncovered
         for member in self._forgotten:
             missing |= member.line.slots
-        decided = SlotSet(slot for slot in open_anywhere(self._inspection) if self._verdict(slot).owner)
+        decided = SlotSet(slot for slot in open_anywhere(self._snapshot) if self._verdict(slot).owner)
         missing -= decided
         if not missing:
             return []

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from ctl.inspection import Inspection
 from ctl.plan.findings.finding import FIX, Finding, count, names
-from ctl.snapshot import Member
+from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import shortened, slots_named
 from gossip.slots import SLOT_COUNT, SlotSet
 
@@ -168,7 +168,7 @@ def foreign_keys(inspection: Inspection) -> Iterator[Finding]:
 def strays(inspection: Inspection) -> dict[Member, dict[int, int]]:
     """Each primary's key counts for slots that another node owns and that are not open anywhere."""
     found: dict[Member, dict[int, int]] = {}
-    opened = open_anywhere(inspection)
+    opened = open_anywhere(inspection.snapshot)
     for member in inspection.snapshot.primaries:
         by_slot = inspection.facts_of(member).slot_keys or {}
         for slot in SlotSet(by_slot) - member.line.slots:
@@ -177,12 +177,8 @@ def strays(inspection: Inspection) -> dict[Member, dict[int, int]]:
     return found
 
 
-def open_anywhere(inspection: Inspection) -> set[int]:
-    return {
-        slot
-        for member in inspection.snapshot.members
-        for slot in (*member.line.migrating, *member.line.importing)
-    }
+def open_anywhere(snapshot: ClusterSnapshot) -> set[int]:
+    return {slot for member in snapshot.members for slot in (*member.line.migrating, *member.line.importing)}
 
 
 def migrations(inspection: Inspection) -> Iterator[Finding]:
