@@ -10,7 +10,7 @@ like any other claim.
 When a claim takes our shard's last slot, a fail-over has happened or the slots have moved, and we become a
 replica of the claimer. That is how an old primary rejoins, and how the other replicas of a failed primary
 find the new one. If both happened while we were away, we follow our shard's new primary, even if we hear of
-the moved slots last.
+the moved slots last. If we keep slots that it never knew of, we leave its shard (`gossip.split_shard`).
 
 A claim says who serves a slot, not who has its keys. So we delete a lost slot's keys only if the claimer must
 have them: it received them by an atomic migration, which claims nothing until it has all keys. After a
@@ -53,6 +53,7 @@ from gossip.member import NO_SLOTS, Member, same_shard
 from gossip.messages import Header, Update
 from gossip.slots import SlotSet
 from gossip.speaker import Speaker
+from gossip.split_shard import SplitShard
 
 DEFENCES_MAX = 32
 """A source that outbids us so often in a row defends the slot too: an operator has forced it back there."""
@@ -67,14 +68,16 @@ class Claims:
         epochs: Epochs,
         health: Health,
         lost_claims: LostClaims,
+        split_shard: SplitShard,
     ) -> None:
         self._ctx = ctx
         self._lost_claims = lost_claims
+        self._split_shard = split_shard
         self._speaker = speaker
         self._roles = roles
         self._epochs = epochs
         self._health = health
-        self._successor: Member | None = None
+        self._successor: Member | None = None  # our replica until it claimed slots of ours
         self._defences = 0  # since a source last gave in
 
     # roles
@@ -84,11 +87,8 @@ class Claims:
         ctx = self._ctx
         if not header.replica_of:
             if not sender.is_primary:
-                if sender.primary is ctx.me:
-                    self._successor = sender
-                ctx.state.make_primary(sender)
+                self._step_up(sender, header.slots)
                 ctx.save_news(sender)
-                ctx.recheck()
             return
         if header.replica_of == ctx.me.node_id:
             self._lost_claims.reminded(header.config_epoch, header.slots)
@@ -104,6 +104,14 @@ class Claims:
                 ctx.save()
             ctx.save_news(sender)
             ctx.recheck()
+
+    def _step_up(self, member: Member, claimed: SlotSet) -> None:
+        """Handle a node that has turned out to be a primary."""
+        ctx = self._ctx
+        if member.primary is ctx.me:
+            self._successor = member if claimed & ctx.me.slots else None
+        ctx.state.make_primary(member)
+        ctx.recheck()
 
     def _step_down(self, sender: Member, primary: Member | None, header: Header) -> bool:
         """Handle a node that now calls itself a replica; False if the message is stale."""
@@ -175,8 +183,7 @@ class Claims:
             self._lost_claims.reminded(message.config_epoch, message.slots)
             return
         if about.is_replica:
-            ctx.state.make_primary(about)
-            ctx.recheck()
+            self._step_up(about, message.slots)
         about.config_epoch = message.config_epoch
         ctx.save_news(about, fsync=True)
         self.rebind(about, message.config_epoch, message.slots)
@@ -331,7 +338,8 @@ class Claims:
     def _consequences(self, claimer: Member, claimed: SlotSet, from_us: SlotSet, stranded: SlotSet) -> None:
         ctx = self._ctx
         me, mine = ctx.me, ctx.state.my_primary
-        whole_shard = ctx.settings.allow_replica_migration or claimed == from_us
+        is_replaced = claimer is self._successor and same_shard(claimer, me)
+        whole_shard = ctx.settings.allow_replica_migration or claimed == from_us or is_replaced
         gone = from_us - stranded
         unproven = NO_SLOTS if ctx.ok or ctx.served_ms else self._with_keys(gone)
         successor = self._new_primary(claimer) if from_us and mine is not None and not mine.slots else None
@@ -348,6 +356,8 @@ class Claims:
                 ctx.local.append(OldKeysFound(unproven))
             if gone := gone - unproven:
                 ctx.local.append(SlotsLost(gone))
+            if is_replaced:
+                self._split_shard.replaced(from_us)
             if stranded and not same_shard(claimer, me):  # we are about to follow a claimer of our shard
                 self._say_stranded(claimer, stranded)
         self.leave_sub_replica()

@@ -61,6 +61,7 @@ from gossip.replica_migration import ReplicaMigration
 from gossip.settings import Host, Settings
 from gossip.slots import SlotSet
 from gossip.speaker import Speaker
+from gossip.split_shard import SplitShard
 from gossip.state import Backup, ClusterState
 from gossip.succession import Succession
 
@@ -124,7 +125,10 @@ class Core:
         self._lost_claims = LostClaims(
             ctx, self._speaker, self._roles, self._epochs, self._health, self._data_loss
         )
-        self._claims = Claims(ctx, self._speaker, self._roles, self._epochs, self._health, self._lost_claims)
+        self._split_shard = SplitShard(ctx, self._speaker, self._health)
+        self._claims = Claims(
+            ctx, self._speaker, self._roles, self._epochs, self._health, self._lost_claims, self._split_shard
+        )
         self._handover = Handover(ctx, self._speaker, self._epochs)
         self._admin = Admin(
             ctx, self._speaker, self._handshake, self._epochs, self._roles, self._manual, self._candidate
@@ -224,6 +228,8 @@ class Core:
             self._claims.take_back()
         if self._lost_claims.stranded or self.state.importing:
             self._lost_claims.take_what_is_left()
+        if self._split_shard.lost:
+            self._split_shard.proceed()
         while ctx.recheck_wanted:
             ctx.recheck_wanted = False
             self._confirmation.proceed()

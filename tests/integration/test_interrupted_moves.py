@@ -87,6 +87,19 @@ class Shards(ClusterNodes):
             eventually(lambda: node.set(KEYS[0], "new"), "the new owner serves")
         self.raise_epoch_of_a()
 
+    def replace_b_as_it_gets(self, slot: int) -> None:
+        """Its replica takes over, and does not hear that the move of this slot of a's has ended."""
+        self.ask(self.b, "CLUSTER SETSLOT", slot, "IMPORTING", self.ids[self.a])
+        self.ask(self.a, "CLUSTER SETSLOT", slot, "MIGRATING", self.ids[self.b])
+        if slot == SLOT:
+            self.ask(self.a, "MIGRATE", "127.0.0.1", self.b, "", 0, 60_000, "KEYS", *KEYS)
+        eventually(lambda: self.ask(self.of_b, "DBSIZE") == self.ask(self.b, "DBSIZE"), "the replica has all")
+        others = [node_id for port, node_id in self.ids.items() if port != self.b]
+        self.ask(self.b, "DEBUG", "FAULT", "CUT-OFF", 600_000, *others)
+        self.ask(self.of_b, "CLUSTER FAILOVER", "TAKEOVER")
+        self.ask(self.b, "CLUSTER SETSLOT", slot, "NODE", self.ids[self.b])
+        self.heal([self.b])
+
     def restart(self, ports: list[int]) -> None:
         """All of them are down at the same time, and the network is well when they come back."""
         for port in ports:
@@ -166,3 +179,29 @@ def test_keys_that_a_claim_left_behind_are_found_and_brought_back(
     ctl("fix", "--addr", address, "--yes")
     assert "no problems found" in ctl("check", address)
     assert shards.found() == dict.fromkeys(KEYS, "old")
+
+
+def test_a_successor_takes_an_imported_slot_whose_keys_it_has(
+    shards: Shards, ctl: Callable[..., str]
+) -> None:
+    shards.replace_b_as_it_gets(SLOT)
+    shards.wait_for_link(shards.b)
+    eventually(lambda: shards.agree() and SLOT in shards.owned(shards.of_b), "the successor has the slot")
+    assert shards.found() == dict.fromkeys(KEYS, "old")
+    assert "no problems found" in ctl("check", f"127.0.0.1:{shards.a}")
+
+
+def test_a_replaced_primary_that_keeps_a_slot_becomes_a_shard_of_its_own(
+    shards: Shards, ctl: Callable[..., str]
+) -> None:
+    b, of_b, empty_slot = shards.b, shards.of_b, SLOT + 1
+    key = next(key for key in map(str, range(100)) if key_slot(key.encode()) in shards.owned(b))
+    shards.ask(b, "SET", key, "written before")
+    shards.replace_b_as_it_gets(empty_slot)
+    eventually(lambda: shards.ask(b, "DBSIZE") == 0, "the old primary has deleted its copy")
+    assert shards.ask(b, "CLUSTER MYSHARDID") != shards.ask(of_b, "CLUSTER MYSHARDID")
+    assert shards.owned(b) == [empty_slot]
+    ctl("fix", "--addr", f"127.0.0.1:{b}", "--yes")  # the successor still imports the slot
+    eventually(shards.agree, "all nodes see the same owners")
+    with shards.client() as client:
+        assert client.get(key) == "written before"
