@@ -77,7 +77,7 @@ class Claims:
         self._roles = roles
         self._epochs = epochs
         self._health = health
-        self._successor: Member | None = None  # our replica until it claimed slots of ours
+        self._successor: tuple[Member, int] | None = None  # see `_is_successor`
         self._defences = 0  # since a source last gave in
 
     # roles
@@ -109,9 +109,13 @@ class Claims:
         """Handle a node that has turned out to be a primary."""
         ctx = self._ctx
         if member.primary is ctx.me:
-            self._successor = member if claimed & ctx.me.slots else None
+            self._successor = (member, ctx.me.config_epoch) if claimed & ctx.me.slots else None
         ctx.state.make_primary(member)
         ctx.recheck()
+
+    def _is_successor(self, member: Member) -> bool:
+        """Whether it was our replica until it claimed slots of ours, and we have taken no epoch since."""
+        return self._successor == (member, self._ctx.me.config_epoch)
 
     def _step_down(self, sender: Member, primary: Member | None, header: Header) -> bool:
         """Handle a node that now calls itself a replica; False if the message is stale."""
@@ -200,7 +204,7 @@ class Claims:
         from_us = NO_SLOTS
         is_news = not same_shard(claimer, ctx.me)
         for owner, part in state.owners_of(wanted):
-            succeeded = owner.myself and claimer is self._successor and owner.config_epoch == epoch
+            succeeded = owner.myself and self._is_successor(claimer) and owner.config_epoch == epoch
             lost = part if succeeded or owner.config_epoch < epoch else part & state.unclaimed
             if owner is mine:
                 lost = from_us = lost - self._kept(claimer, lost)
@@ -338,7 +342,7 @@ class Claims:
     def _consequences(self, claimer: Member, claimed: SlotSet, from_us: SlotSet, stranded: SlotSet) -> None:
         ctx = self._ctx
         me, mine = ctx.me, ctx.state.my_primary
-        is_replaced = claimer is self._successor and same_shard(claimer, me)
+        is_replaced = self._is_successor(claimer) and same_shard(claimer, me)
         whole_shard = ctx.settings.allow_replica_migration or claimed == from_us or is_replaced
         gone = from_us - stranded
         unproven = NO_SLOTS if ctx.ok or ctx.served_ms else self._with_keys(gone)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from gossip.admin import SlotAction
+from gossip.admin import FailoverMode, SlotAction
 from gossip.effects import SlotsLost
-from gossip.messages import Update
+from gossip.messages import Ping, Update
 from gossip.slots import SlotSet
 from gossip.testing.chaos import play
 from gossip.testing.instant import SETTINGS, InstantCluster, Resident
@@ -78,6 +78,20 @@ def test_without_replica_migration_a_successor_with_more_slots_is_followed(clust
     cluster.order(of_b, of_b.core.set_slot, SLOT, SlotAction.NODE, of_b.id)
     b = cluster.restart(b)
     cluster.until(lambda: b.me.primary is b.sees(of_b), 10_000)
+
+
+def test_a_former_successor_does_not_win_slots_back_with_an_equal_epoch(cluster: InstantCluster) -> None:
+    """Both would give up their slots to each other."""
+    a, b, _, _, of_b, _ = cluster.cluster(3, 1)
+    before = b.me.slots
+    cluster.order(of_b, of_b.core.failover, FailoverMode.TAKEOVER)
+    cluster.order(a, a.core.bump_epoch)
+    import_unheard(cluster, a, of_b)
+    cluster.order(b, b.core.failover, FailoverMode.TAKEOVER)
+    assert b.me.config_epoch == of_b.me.config_epoch
+    cluster.heal()
+    cluster.say(of_b, b, of_b.sent(Ping)[-1])
+    assert b.me.slots == before
 
 
 def test_random_faults_that_split_a_shard_leave_every_primary_its_own_id() -> None:
