@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import errno
 import socket
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 
 from ctl.errors import CtlError, UsageError
@@ -90,3 +92,21 @@ def choose_base_port(host: str, wanted: int | None, count: int, use: Use) -> tup
         if not taken(host, candidate, count, has_bus=use.has_bus):
             return candidate, in_the_way
     raise CtlError(f"cannot find {count} consecutive free ports on {host}")
+
+
+@contextmanager
+def reserved(host: str, count: int, first_port: int) -> Iterator[int]:
+    """The first port of a free range that no other caller gets meanwhile, in any process. Raises CtlError.
+
+    Nodes need a moment to bind their ports. So the port after the range is held as a lock.
+    """
+    for base_port in range(first_port, PORT_MAX - count, count + 1):
+        try:
+            lock = socket.create_server((host, base_port + count))
+        except OSError:
+            continue
+        with lock:
+            if not taken(host, base_port, count):
+                yield base_port
+                return
+    raise CtlError(f"cannot find {count + 1} consecutive free ports on {host}")

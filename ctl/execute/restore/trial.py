@@ -32,7 +32,7 @@ from ctl.execute.fleet import Credentials, Fleet, concurrently, primary_exceptio
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.node_conf import Directive, render
-from ctl.execute.local.ports import Use, choose_base_port
+from ctl.execute.local.ports import reserved
 from ctl.execute.restore.run import Into, pieces_of, restore
 from ctl.plan.backup import BackupError, Manifest, Shard, Transfer
 from ctl.snapshot import Address
@@ -44,7 +44,7 @@ from node.resp.client import LinkError, Reply, ReplyError
 
 HOST = "127.0.0.1"
 PREFIX = "shoal-trial-"
-PORTS = Use(20_000, "--base-port", has_bus=True)
+FIRST_PORT = 20_000
 """Away from the usual node ports, since other nodes may be about to start there."""
 START_TIMEOUT_S = 60.0
 ANSWER_TIMEOUT_S = 600.0
@@ -76,7 +76,9 @@ async def try_restore(
     for number, shard in enumerate(manifest.shards, 1):
         shard_of = f"shard {number} of {len(manifest.shards)}"
         part = replace(manifest, shards=(shard,), notes=())
-        async with _home() as home, _started(home, directory / shard.file, shard, server) as pair:
+        async with _home() as home:
+            with reserved(HOST, 2, FIRST_PORT) as port:
+                pair = await _start(home, port, directory / shard.file, shard, server)
             await _restore(pair, directory, part, _titled(on_progress, f"testing {shard_of}"))
             meter = Meter(on_progress, f"comparing {shard_of}", shard.size_bytes)
             compared += await _compare(directory / shard.file, shard, pair, meter)
@@ -163,12 +165,10 @@ async def _end(home: Path) -> None:
     shutil.rmtree(home, ignore_errors=True)
 
 
-@asynccontextmanager
-async def _started(home: Path, file: Path, shard: Shard, server: tuple[str, ...]) -> AsyncIterator[Pair]:
+async def _start(home: Path, port: int, file: Path, shard: Shard, server: tuple[str, ...]) -> Pair:
     """Raises BackupError when the file cannot be loaded."""
     password = secrets.token_hex(16)
     credentials = Credentials(None, password)
-    port, _ = choose_base_port(HOST, None, 2, PORTS)
     nodes = (LocalNode(port), LocalNode(port + 1))
     cluster = LocalCluster(home, HOST, server, nodes, "creating", False, credentials)
     databases = 1 + max(map(int, shard.databases), default=0)
@@ -189,7 +189,7 @@ async def _started(home: Path, file: Path, shard: Shard, server: tuple[str, ...]
         except CtlError as error:
             why = error.text.rpartition("cannot be loaded: ")[2].partition(". ")[0]
             raise BackupError(f"{shard.file} cannot be loaded: {why}") from error
-    yield Pair(loaded, restored, credentials)
+    return Pair(loaded, restored, credentials)
 
 
 def _directives(password: str) -> list[Directive]:

@@ -280,6 +280,15 @@ def test_a_clock_that_jumped_delays_no_backup(
     assert new < late
 
 
+def test_backups_can_be_tested_at_the_same_time(source: Any, tmp_path: Path) -> None:
+    folders = [tmp_path / name for name in "abc"]
+    for folder in folders:
+        take(source, folder)
+    verify = (sys.executable, "-c", "from ctl.cli import cli; cli()", "cluster", "backup", "--test-restore")
+    runs = [subprocess.Popen([*verify, "--verify", folder]) for folder in folders]
+    assert [run.wait() for run in runs] == [0, 0, 0]
+
+
 DIE_IN_A_TEST = """
 import os, signal, sys, trio
 from pathlib import Path

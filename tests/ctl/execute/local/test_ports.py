@@ -72,3 +72,12 @@ def test_servers_without_a_bus_need_no_second_port(free_port: Callable[[], int])
 
 def test_sentinels_begin_at_the_port_that_clients_expect() -> None:
     assert (ports.SENTINELS.default, ports.SENTINELS.port_max) == (26379, 32767)
+
+
+def test_a_reserved_range_is_not_given_twice(free_run: Callable[[int], int]) -> None:
+    base = free_run(3)
+    with ports.reserved("127.0.0.1", 1, base) as first, ports.reserved("127.0.0.1", 1, base) as second:
+        assert first == base
+        assert second > base + 1
+    with listening(base + ports.BUS_OFFSET), ports.reserved("127.0.0.1", 1, base) as third:
+        assert third > base
