@@ -150,8 +150,7 @@ class Follower:
         self._hurry = trio.Event()
         self._released = trio.Event()
         self._released.set()
-        self._db_index = 0  # the stream's selected database while there is no link
-        self._first_db_index = 0  # the database in which the next primary's stream starts
+        self._db_index = 0  # the stream's selected database while there is no link, also across primaries
         self._data_ms: int | None = None  # when our data last matched the primary's
         self._refusals = Refusals(config, log, stats, log.die)
         self.gave_up_data = False  # the data was dropped for a snapshot that has not been loaded yet
@@ -193,7 +192,6 @@ class Follower:
         self._data_of = None
         if primary is None:
             self.stuck = ""
-        self._db_index, self._first_db_index = self._first_db_index, 0
         self.down_since_ms = None
         self.trouble = ""
         self._set_state(LinkState.NONE if primary is None else LinkState.CONNECT)
@@ -211,11 +209,8 @@ class Follower:
         return self._read_ms if self.applier is None else self.applier.last_io_ms
 
     def begin_in(self, db_index: int) -> None:
-        """Sets the database in which the stream continues after the snapshot that was loaded.
-
-        It applies to the next primary that is followed.
-        """
-        self._first_db_index = db_index
+        """Sets the database in which the stream continues after the snapshot that was loaded."""
+        self._db_index = db_index
 
     def data_age_ms(self, now_ms: int) -> int | None:
         """How long ago our data last matched the primary's; None if it never did."""
