@@ -49,6 +49,8 @@ def reload_aof(node: Parts) -> None:
     """
     aof, log = node.aof, node.log
     aof.write_all()
+    sinks = node.propagation.sinks.copy()
+    node.propagation.sinks.clear()  # a replayed slot import would be propagated again
     try:
         for database in node.databases:
             database.clear()
@@ -58,6 +60,8 @@ def reload_aof(node: Parts) -> None:
         load_directory_now(aof.directory, new_replay(node, at_once=True), cut_torn_tail=cut)
     except AofError as wrong:
         log.die(str(wrong))
+    finally:
+        node.propagation.sinks[:] = sinks
     node.replication.choose_expiry()
     node.watches.all_replaced()
     log.warning("Append Only File loaded by DEBUG LOADAOF")

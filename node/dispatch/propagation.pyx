@@ -104,6 +104,14 @@ cdef class PropagationLog:
             self.append_list(db, targets, argv)
             self.drain()
 
+    def propagate_outside_unit(self, int db, list argv not None):
+        """Like `propagate`, for a change that is unrelated to a slow script that may be running."""
+        depth, self.depth = self.depth, 0
+        try:
+            self.propagate(db, argv)
+        finally:
+            self.depth = depth
+
     def flush(self):
         """Like `drain`, for Python code."""
         self.drain()

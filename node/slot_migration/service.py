@@ -108,7 +108,7 @@ class Migrations:
         )  # fmt: skip
         self.target = Target(
             config, log, databases, changes, cluster, jobs, slot_pause, cleanup, peers, self.source,
-            flushes.watchers, stats, timers, propagate, loop, scripting, replication,
+            flushes.watchers, stats, timers, propagation.propagate_outside_unit, loop, scripting, replication,
             self.start, table, new_client,
         )  # fmt: skip
         self.orders = Orders(cluster, jobs, self.target)

@@ -74,24 +74,26 @@ class Staging:
         """How many keys there are."""
         return sum(database.count for database in self.databases)
 
-    def apply(self, client: Client, argv: list[bytes]) -> None:
-        """Runs a command received on `client`, in its selected database. Raises StagingError."""
+    def apply(self, client: Client, argv: list[bytes], db: Database | None = None) -> None:
+        """Runs a command received on `client`, in `db` or else the selected database. Raises StagingError."""
+        db = client.db if db is None else db
         command = self._fast.get(argv[0])
         if command is None or not command.has_one_key or not command.arity_fits(len(argv)):
             command = self._resolve(client, argv)
             if command is None:
                 return
-        slot = client.db.key_slot(argv[1]) if command.has_one_key else self._slot_of(client.db, command, argv)
+        slot = db.key_slot(argv[1]) if command.has_one_key else self._slot_of(db, command, argv)
         if not self._served[slot]:
             raise StagingError(f"a key of slot {slot}, which is not being imported")
-        self._run(client, command, argv, slot)
+        self._run(self._source_like(client, db), command, argv, slot)
 
     def apply_ordinary(self, client: Client, requests: list[list[bytes]]) -> int:
         """Runs the leading `requests` that do not need the full `apply`; returns how many."""
-        return run_ordinary(requests, self._fast, self._served, self._source_like(client), self._propagate)
+        source = self._source_like(client, client.db)
+        return run_ordinary(requests, self._fast, self._served, source, self._propagate)
 
-    def _source_like(self, client: Client) -> Client:
-        source, index = self._source, client.db.index
+    def _source_like(self, client: Client, db: Database) -> Client:
+        source, index = self._source, db.index
         source.now_ms = client.now_ms
         source.db = self.databases[index]
         source.db.limits = self._live[index].limits
@@ -133,7 +135,7 @@ class Staging:
         return slot
 
     def _run(self, client: Client, command: Command, argv: list[bytes], slot: int) -> None:
-        client, changes = self._source_like(client), self._changes
+        changes = self._changes
         if command.run is None:
             raise StagingError(f"a command that changes no keys by itself: {command.name.decode()}")
         client.slot = slot

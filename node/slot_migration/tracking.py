@@ -17,6 +17,7 @@ from node.base.errors import CommandError
 from node.base.timers import Timers
 from node.client.client import Client
 from node.cluster.service import Cluster
+from node.keyspace.database import Database
 from node.slot_migration import protocol
 from node.slot_migration.job import Job, State
 from node.slot_migration.jobs import Jobs
@@ -59,6 +60,7 @@ class Tracking:
         self._timers = timers
         self._link: Client | None = None
         self._tracked: dict[bytes, Tracked] = {}
+        self._queued: list[tuple[Staging, Database, list[bytes]]] = []
 
     @property
     def is_staging(self) -> bool:
@@ -71,7 +73,7 @@ class Tracking:
 
     def follow(self, client: Client) -> None:
         """Sets the new client that represents the primary."""
-        self._link = client
+        self._link, self._queued = client, []
         self._choose()
 
     def _choose(self) -> None:
@@ -79,16 +81,31 @@ class Tracking:
             self._link.intercept = self._take if self.is_staging else None
 
     def _take(self, args: list[bytes]) -> bool:
-        """Stages a request if an import covers its key. Raises CommandError if it cannot be applied."""
-        assert self._link is not None
+        """Stages a request if an import covers its key. Raises CommandError if it cannot be applied.
+
+        A transaction's requests wait for its EXEC: if the link breaks earlier, the primary sends them again.
+        """
+        link = self._link
+        assert link is not None
+        db = link.database  # unlike `link.db`, this follows a queued SELECT
         for tracked in self._tracked.values():
-            if tracked.staging is not None and tracked.staging.owns(self._link.db, args):
-                try:
-                    tracked.staging.apply(self._link, args)
-                except StagingError as wrong:
-                    raise CommandError(b"ERR Slot import: %b" % str(wrong).encode()) from None
+            if tracked.staging is not None and tracked.staging.owns(db, args):
+                self._queued.append((tracked.staging, db, args))
+                if not link.in_transaction:
+                    self._stage_queued(link)
                 return True
+        if self._queued and args[0].upper() == b"EXEC":
+            self._stage_queued(link)
         return False
+
+    def _stage_queued(self, link: Client) -> None:
+        queued, self._queued = self._queued, []
+        try:
+            for staging, db, args in queued:
+                staging.apply(link, args, db)
+        except StagingError as wrong:
+            link.discard_transaction()
+            raise CommandError(b"ERR Slot import: %b" % str(wrong).encode()) from None
 
     def establish(self, client: Client, args: list[bytes]) -> None:
         """ESTABLISH: our primary starts an import. Raises CommandError."""
@@ -200,7 +217,7 @@ class Tracking:
         tracked = list(self._tracked.values())
         self._tracked.clear()
         self._choose()
-        self._link = None
+        self._link, self._queued = None, []
         return tracked
 
     def data_replaced(self) -> None:

@@ -248,6 +248,22 @@ def test_a_replica_does_not_skip_what_it_cannot_stage(
     assert propagated == [[b"SET", KEY, b"v"]]
 
 
+def test_a_replica_stages_a_transaction_once_if_the_link_breaks_inside_it(
+    node: Node, staging: Staging, propagated: list[list[bytes]]
+) -> None:
+    unused: Any = None
+    tracking = Tracking(unused, unused, unused, unused, unused)
+    tracking.add(Job(b"j" * 40, True, SLOTS, "", "", State.ON_PRIMARY, 0, node.log, lambda: 0), "", staging)
+    transaction = [[b"MULTI"], [b"INCR", KEY], [b"EXEC"]]
+    for received in (transaction[:2], transaction):
+        link = node.new_client(0)
+        link.from_primary = True
+        tracking.follow(link)
+        for request in received:
+            node.dispatcher.execute(link, request)
+    assert propagated == [[b"INCR", KEY]]
+
+
 def test_transactions_bounds_mean_nothing(client: Any, staging: Staging) -> None:
     for args in ([b"MULTI"], [b"INCR", KEY], [b"EXEC"], [b"SELECT", b"0"]):
         staging.apply(client.server_side, args)

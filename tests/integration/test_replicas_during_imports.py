@@ -1,0 +1,123 @@
+"""A primary imports slots, and its replicas and append-only file have to keep up."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import pytest
+import redis
+
+from gossip.slots import database_slot
+from shoal.testing import Cluster, Server
+from waiting import wait_until
+
+CONFIG = {"appendonly": "yes", "cluster-node-timeout": 60_000}
+SLOT = database_slot(1)
+both_protocols = pytest.mark.parametrize("pulled", [False, True], ids=["pushed", "pulled"])
+
+
+def connect(server: Server, db: int = 0) -> redis.Redis:
+    return redis.Redis(server.host, server.port, db, protocol=2, decode_responses=True, socket_timeout=60)
+
+
+def call(server: Server, *args: object, db: int = 0) -> Any:
+    with connect(server, db) as client:
+        return client.execute_command(*args)
+
+
+def latest_job(server: Server) -> dict[str, Any]:
+    fields = call(server, "CLUSTER GETSLOTMIGRATIONS")[0]
+    return dict(zip(fields[::2], fields[1::2], strict=True))
+
+
+class Move:
+    """Database 1 is about to move from `source` to `target`. The target owns `key` in database 0."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        cluster.settle()
+        self.source = cluster.primary_of("{1}")
+        self.key = next(key for key in "ab" if cluster.primary_of(key) is not self.source)
+        self.target = cluster.primary_of(self.key)
+        [self.replica] = cluster.replicas_of(self.key)
+        call(self.source, "SET", "moved", 0, db=1)
+
+    def start(self, *, pulled: bool = False) -> None:
+        if pulled:
+            call(self.target, "CLUSTER MIGRATION", "IMPORT", SLOT, SLOT)
+        else:
+            target_id = call(self.target, "CLUSTER MYID")
+            call(self.source, "CLUSTER MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target_id)
+
+    @contextmanager
+    def under_way(self, *, pulled: bool = False) -> Iterator[None]:
+        """The block runs between the snapshot and the hand-over."""
+        call(self.source, "DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 1)
+        self.start(pulled=pulled)
+        wait_until(lambda: latest_job(self.source)["state"] == "waiting-to-pause", not_yet=IndexError)
+        yield
+        call(self.source, "DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 0)
+
+    def wait_for(self, state: str) -> None:
+        wait_until(lambda: latest_job(self.source)["state"] == state, f"the migration's state is {state}")
+
+    def write_at_source(self) -> None:
+        """Returns when the target has applied the write."""
+        before = call(self.target, "INFO")["master_repl_offset"]
+        call(self.source, "APPEND", "moved", "x" * 100, db=1)
+        wait_until(lambda: call(self.target, "INFO")["master_repl_offset"] > before + 100)
+
+    def assert_copies_are_equal(self) -> None:
+        """Compares the replica, and the files of both nodes, with the target."""
+        offset = call(self.target, "INFO")["master_repl_offset"]
+        wait_until(lambda: call(self.replica, "INFO")["slave_repl_offset"] >= offset)
+        digest = call(self.target, "DEBUG", "DIGEST")
+        assert call(self.replica, "DEBUG", "DIGEST") == digest
+        for node in (self.target, self.replica):
+            wait_until(lambda node=node: call(node, "DEBUG", "LOADAOF"), not_yet=redis.ResponseError)
+            assert call(node, "DEBUG", "DIGEST") == digest
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    with Cluster(shards=2, proxy=True, config=CONFIG) as started:
+        yield started
+
+
+@pytest.fixture
+def move(cluster: Cluster) -> Move:
+    cluster.reset()
+    return Move(cluster)
+
+
+@pytest.mark.parametrize(("pulled", "end"), [(False, "success"), (True, "success"), (False, "cancelled")])
+def test_transactions_and_scripts_stay_in_their_database(move: Move, pulled: bool, end: str) -> None:
+    full_syncs = call(move.target, "INFO")["sync_full"]
+    with move.under_way(pulled=pulled), connect(move.target) as client, connect(move.source, 1) as other:
+        client.pipeline().incr(move.key).incr(move.key).execute()
+        move.write_at_source()
+        client.client_kill_filter(_type="replica")
+        client.eval("redis.call('INCR', KEYS[1]) redis.call('INCR', KEYS[1])", 1, move.key)
+        other.pipeline().incr("x").incr("y").execute()
+        move.write_at_source()
+        client.bgrewriteaof()
+        if end == "cancelled":
+            call(move.source, "CLUSTER CANCELSLOTMIGRATIONS")
+    move.wait_for(end)
+    move.assert_copies_are_equal()
+    assert call(move.target, "INFO")["sync_full"] == full_syncs
+
+
+def test_imported_writes_are_not_part_of_a_slow_script(move: Move) -> None:
+    script = """redis.set_repl(redis.REPL_NONE)
+        while tonumber(redis.call('INFO', 'stats'):match('slot_import_bytes:(%d+)')) < 50000 do end"""
+    call(move.target, "CONFIG SET", "busy-reply-threshold", 1)
+    with move.under_way(), connect(move.target) as client:
+        connection = client.connection_pool.get_connection()
+        connection.send_command("EVAL", script, 0)
+        wait_until(lambda: "Slow script detected" in move.target.log)
+        call(move.source, "SET", "long", "v" * 50_000, db=1)
+        connection.read_response()
+    move.wait_for("success")
+    move.assert_copies_are_equal()
