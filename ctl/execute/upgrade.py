@@ -112,7 +112,7 @@ class _Turn:
         await self._give_back(users, after)
         if self._step.server:
             cluster, _ = self._local()
-            local.save_nodes(cluster.seen(servers_of(after)))
+            local.update(cluster, lambda now: now.seen(servers_of(after)))
         self._site.former[self._step.node] = member.server or self._step.before
 
     def _has_it(self, member: Member) -> bool:

@@ -58,6 +58,9 @@ STOP_TIMEOUT_S = 15.0
 ID_LENGTH_MIN = 4
 _SEE_LOG = "Fatal error loading the DB"
 
+fork_own: Callable[[Sequence[str], Path], Process] | None = None
+"""Set by a program that has its own fork server. It starts a Shoal node, given its arguments and its log."""
+
 
 @dataclass(frozen=True, slots=True)
 class LocalNode:
@@ -149,6 +152,12 @@ class LocalCluster:
         server = node.server or self.server
         return OWN_SERVER if is_own(server) else server
 
+    def with_node(self, node: LocalNode) -> LocalCluster:
+        return replace(self, nodes=(*self.without_node(node.port).nodes, node))
+
+    def without_node(self, port: int) -> LocalCluster:
+        return replace(self, nodes=tuple(node for node in self.nodes if node.port != port))
+
     def with_process(self, port: int, process: Process) -> LocalCluster:
         nodes = tuple(replace(node, process=process) if node.port == port else node for node in self.nodes)
         return replace(self, nodes=nodes)
@@ -178,13 +187,13 @@ class LocalCluster:
         for node in self.nodes:
             if self.address(node).is_called(name):
                 return node
-        by_id = [node for node in self.nodes if self._node_id(node).startswith(name)]
+        by_id = [node for node in self.nodes if self.node_id(node).startswith(name)]
         if len(name) < ID_LENGTH_MIN or len(by_id) != 1:
             ports = listed((str(node.port) for node in self.nodes), limit=FEW_NODES)
             raise UsageError(f"no node {name} in {self.directory}", f"Its nodes are {ports}.")
         return by_id[0]
 
-    def _node_id(self, node: LocalNode) -> str:
+    def node_id(self, node: LocalNode) -> str:
         """The node's id, read from its nodes.conf since it may be stopped; empty if there is none."""
         try:
             lines = (self.node_directory(node) / "nodes.conf").read_text(errors="replace").splitlines()
@@ -283,10 +292,13 @@ def _credentials(record: dict[str, Any]) -> Credentials:
     return Credentials(record["user"], record["password"], TlsOptions(**tls) if tls else None)
 
 
-def save_nodes(cluster: LocalCluster) -> None:
-    """Like `save`, but keeps the recorded credentials: another ctl may be rotating them."""
+def update(cluster: LocalCluster, change: Callable[[LocalCluster], LocalCluster]) -> LocalCluster:
+    """Applies `change` to the current record, since another ctl may have started nodes or rotated the
+    password. Returns `cluster` with the nodes as they are recorded now. Raises CtlError.
+    """
     with _recorded(cluster) as now:
-        save(replace(cluster, credentials=now.credentials, sentinel_password=now.sentinel_password))
+        save(changed := change(now))
+    return replace(cluster, server=changed.server, nodes=changed.nodes)
 
 
 def save_credentials(cluster: LocalCluster) -> None:
@@ -418,32 +430,52 @@ def require_original(cluster: LocalCluster) -> None:
 def launch(cluster: LocalCluster, nodes: Sequence[LocalNode], server: tuple[str, ...] = ()) -> LocalCluster:
     """Starts all `nodes` with `server` or their recorded command, and records them. Raises CtlError."""
     require_original(cluster)
-    chosen = {node.port: server or cluster.server_of(node) for node in nodes}
+    own = [node for node in nodes if (server or cluster.server_of(node)) == OWN_SERVER]
+    if len(own) > 1 and fork_own is None:
+        cluster = _launch_forked(cluster, own)
+        nodes = [node for node in nodes if node not in own]
     for node in nodes:
-        if chosen[node.port] != (node.server or cluster.server):
-            cluster = cluster.with_server(node.port, chosen[node.port])
-    own = [node for node in nodes if chosen[node.port] == OWN_SERVER]
-    program = OWN_SERVER[0]
-    try:
-        if len(own) > 1:
-            cluster = _launch_forked(cluster, own)
-            nodes = [node for node in nodes if chosen[node.port] != OWN_SERVER]
-        for node in nodes:
-            program = chosen[node.port][0]
-            command = [*chosen[node.port], *cluster.arguments(node)]
-            cluster = cluster.with_process(node.port, spawn(command, cluster.log_path(node)))
-            save_nodes(cluster)
-    except OSError as error:
-        raise CtlError(f"cannot start {program}: {error.strerror}") from error
+        cluster = update(cluster, partial(_launch_one, node, server or cluster.server_of(node)))
     return cluster
+
+
+def _launch_one(node: LocalNode, server: tuple[str, ...], cluster: LocalCluster) -> LocalCluster:
+    """Runs under the record's lock, so that two callers cannot both start the node."""
+    recorded = next((each for each in cluster.nodes if each.port == node.port), None)
+    if recorded is None:
+        raise CtlError(f"node {node.port} has been removed from {cluster.directory}")
+    if recorded.process != node.process and recorded.running:
+        if cluster.server_of(recorded) != server:
+            raise CtlError(f"node {node.port} has been started with another program meanwhile")
+        return cluster
+    arguments, log = cluster.arguments(node), cluster.log_path(node)
+    try:
+        if fork_own and server == OWN_SERVER:
+            process = fork_own(arguments, log)
+        else:
+            process = spawn([*server, *arguments], log)
+    except OSError as error:
+        raise CtlError(f"cannot start {server[0]}: {error.strerror}") from error
+    return _with_started([node], [process], server, cluster)
 
 
 def _launch_forked(cluster: LocalCluster, nodes: Sequence[LocalNode]) -> LocalCluster:
     """Forks the nodes from one process, since loading Python and the modules is most of a start's cost."""
-    with spawn_forks(begun(), list(map(cluster.arguments, nodes)), cluster.log_path(nodes[0])) as processes:
-        for node, process in zip(nodes, processes, strict=True):
-            cluster = cluster.with_process(node.port, process)
-        save_nodes(cluster)
+    arguments = list(map(cluster.arguments, nodes))
+    try:
+        with spawn_forks(begun(), arguments, cluster.log_path(nodes[0])) as processes:
+            return update(cluster, partial(_with_started, nodes, processes, OWN_SERVER))
+    except OSError as error:
+        raise CtlError(f"cannot start {OWN_SERVER[0]}: {error.strerror}") from error
+
+
+def _with_started(
+    nodes: Sequence[LocalNode], processes: Sequence[Process], server: tuple[str, ...], cluster: LocalCluster
+) -> LocalCluster:
+    for node, process in zip(nodes, processes, strict=True):
+        if server != (node.server or cluster.server):
+            cluster = cluster.with_server(node.port, server)
+        cluster = cluster.with_process(node.port, process)
     return cluster
 
 

@@ -51,8 +51,7 @@ def start_node(cluster: LocalCluster, port: int, without: Sequence[str] = ()) ->
         directives = shifted(common_directives(cluster, without), port - pattern(cluster).port)
         local.write_conf(cluster, node, render(cluster.host, port, home, directives, cluster.credentials.tls))
         copy_users(cluster, home, without)
-        cluster = replace(cluster, nodes=(*cluster.nodes, node))
-        local.save_nodes(cluster)
+        cluster = local.update(cluster, lambda now: now.with_node(node))
     return cluster if node.running else local.launch(cluster, [node])
 
 
@@ -99,7 +98,8 @@ async def end_node(cluster: LocalCluster, port: int, *, remove: bool) -> LocalCl
 
     Raises CtlError if the process cannot be stopped.
     """
-    node = next((node for node in cluster.nodes if node.port == port), None)
+    recorded = local.load(cluster.directory) or cluster  # the node may have been restarted meanwhile
+    node = next((node for node in recorded.nodes if node.port == port), None)
     if node is None:
         return cluster
     if left := await local.stop([node], kill=True):
@@ -112,9 +112,7 @@ async def end_node(cluster: LocalCluster, port: int, *, remove: bool) -> LocalCl
             shutil.rmtree(home)
     except OSError as error:
         raise CtlError(f"cannot remove {error.filename}: {error.strerror}") from error
-    cluster = replace(cluster, nodes=tuple(each for each in cluster.nodes if each.port != port))
-    local.save_nodes(cluster)
-    return cluster
+    return local.update(cluster, lambda now: now.without_node(port))
 
 
 def with_files(cluster: LocalCluster, changed: Mapping[str, str]) -> LocalCluster:

@@ -57,7 +57,4 @@ def record_versions(cluster: LocalCluster, snapshot: ClusterSnapshot, on_event: 
         on_event(Note(f"{count(number, 'node')} now {verb} {after} instead of {before}."))
     if len(set(now.values())) > 1 and changed:
         on_event(Note("Other nodes run a different version: `ctl cluster upgrade` restarts them one by one."))
-    seen = cluster.seen(now)
-    if seen != cluster:
-        local.save_nodes(seen)
-    return seen
+    return cluster if cluster.seen(now) == cluster else local.update(cluster, lambda record: record.seen(now))

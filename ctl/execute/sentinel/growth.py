@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import trio
 
 from ctl.errors import CtlError, UnreachableError, UsageError
@@ -63,8 +61,7 @@ async def start_one_more(
     local.write_conf(cluster, node, text)
     if not is_sentinel:
         copy_users(cluster, home, ())
-    cluster = replace(cluster, nodes=(*cluster.nodes, node))
-    local.save_nodes(cluster)
+    cluster = local.update(cluster, lambda now: now.with_node(node))
     cluster = local.launch(cluster, [node])
     async with Fleet(given) as fleet:
         await local.wait_ready(cluster, cluster.nodes[-1:], fleet)

@@ -43,6 +43,16 @@ def test_starting_nodes_and_changing_the_password_do_not_undo_each_other(tmp_pat
     assert local.load(tmp_path / "c") == replace(started, credentials=Credentials(password="third"))
 
 
+async def test_callers_with_stale_records_neither_lose_a_process_nor_start_it_twice(tmp_path: Path) -> None:
+    stale, server = prepared(tmp_path / "c"), ("sh", "-c", "exec sleep 60")
+    first = local.launch(stale, stale.nodes[:1], server).nodes[0]
+    local.launch(stale, stale.nodes[1:], server)
+    local.launch(stale, stale.nodes[:1], server)
+    running = local.load(tmp_path / "c").running
+    await local.stop(running)
+    assert (len(running), running[0].process) == (2, first.process)
+
+
 async def test_starting_several_nodes_keeps_a_password_rotated_meanwhile(
     tmp_path: Path, free_run: Callable[[int], int]
 ) -> None:
