@@ -86,7 +86,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 # 10,000 above, belong to nobody else either.
 _WORKERS = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
 _WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
-_ALL = range(10_100, 20_000, 4)  # the nodes of `backup --test-restore` take ports from 20,000
+_ALL = range(12_004, 20_000, 4)  # shoal.testing and `backup --test-restore` take ports from 20,000 to 22,000
 _PORTS = itertools.cycle(_ALL[_WORKER * len(_ALL) // _WORKERS : (_WORKER + 1) * len(_ALL) // _WORKERS])
 
 

@@ -33,7 +33,7 @@ ALONE_MAX = 16
 
 def run_forkserver(args: Sequence[str], start: Callable[[list[str]], int]) -> int:
     """Returns the result of `start` in each forked node; the forking process exits here."""
-    _prepare()
+    preload()
     nodes = _by_node([arg for arg in args if arg.strip()] or _read_args())
     if any("--sentinel" in arguments for arguments in nodes):
         load_for_sentinels()
@@ -55,7 +55,7 @@ def run_forkserver(args: Sequence[str], start: Callable[[list[str]], int]) -> in
     os._exit(0)  # at once: there is nothing to clean up
 
 
-def _prepare() -> None:
+def preload() -> None:
     """Imports and computes once what each node would otherwise do itself."""
     load_all()
     import_module("node.slot_migration.service")

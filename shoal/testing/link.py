@@ -10,11 +10,11 @@ from __future__ import annotations
 import os
 import pickle
 import socket
-import subprocess
-import sys
 import threading
 from contextlib import suppress
 from typing import Any
+
+from shoal.testing.forks import Fork, node_servers, socket_pair, supervisor_server
 
 
 class Error(Exception):
@@ -26,13 +26,11 @@ class Link:
 
     def __init__(self, kind: str) -> None:
         self._lock = threading.Lock()
-        self._socket, theirs = socket.socketpair()
+        server, for_nodes = supervisor_server(), node_servers()
+        self._socket, theirs = socket_pair()
         _open.add(self)
-        with theirs:
-            for end in (self._socket, theirs):
-                end.setblocking(True)  # whatever socket.setdefaulttimeout says
-            command = [sys.executable, "-P", "-m", "shoal.testing.supervisor", kind]
-            subprocess.run(command, stdin=theirs.fileno(), start_new_session=True, check=False)
+        with theirs, suppress(ConnectionError):  # the first request reports it
+            Fork(server, [kind], [2, 2, *(each.fileno() for each in (theirs, *for_nodes))], os.getcwd())
 
     @property
     def is_open(self) -> bool:
@@ -40,9 +38,10 @@ class Link:
 
     def ask(self, method: str, *args: object) -> Any:
         """Raises Error. An interruption closes the link, since the reply would be taken for the next one."""
+        request = pickle.dumps((method, args))
         try:
             with self._lock, self._socket.makefile("rb") as replies:
-                self._socket.sendall(pickle.dumps((method, args)))
+                self._socket.sendall(request)
                 reply = pickle.load(replies)
         except (EOFError, ConnectionError):
             self.close()

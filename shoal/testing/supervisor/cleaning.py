@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 
 from ctl.execute.fleet import Fleet
@@ -11,7 +10,6 @@ from node.resp.client import Reply, ReplyError
 
 _SETTINGS = (("CONFIG", "GET", "*"), ("ACL", "LIST"), ("MODULE", "LIST"), ("DEBUG", "FAULT", "STATUS"))
 _OF_ALL = (
-    ("DEBUG", "CLOCK-OFFSET", 0),
     ("SCRIPT", "FLUSH"),
     ("SLOWLOG", "RESET"),
     ("ACL", "LOG", "RESET"),
@@ -31,7 +29,9 @@ class Condition:
 
 async def condition_of(fleet: Fleet, server: Address) -> Condition:
     """Raises LinkError, ReplyError."""
-    text, *settings = await _all(fleet, server, [("INFO", "server", "replication"), *_SETTINGS])
+    text = await fleet.call(server, "INFO", "server", "replication")
+    replies = await fleet.pipeline(server, _SETTINGS)  # a server may lack some of these commands
+    settings: list[Reply] = [reply for reply in replies if not isinstance(reply, ReplyError)]
     assert isinstance(text, bytes), text
     info = parse_info(text.decode(errors="replace"))
     return Condition(info["run_id"], info["role"] == "master", int(info["connected_slaves"]), settings)
@@ -40,12 +40,8 @@ async def condition_of(fleet: Fleet, server: Address) -> Condition:
 async def empty(fleet: Fleet, server: Address, condition: Condition) -> None:
     """For a primary, this returns when its replicas are empty too. Raises LinkError, ReplyError."""
     of_primary = (("FLUSHALL",), ("FUNCTION", "FLUSH"), ("WAIT", condition.replicas, 0))
-    await _all(fleet, server, [*(of_primary if condition.is_primary else ()), *_OF_ALL])
-
-
-async def _all(fleet: Fleet, server: Address, commands: Sequence[Sequence[str | int]]) -> list[Reply]:
-    replies = await fleet.pipeline(server, commands)
+    commands = [*(of_primary if condition.is_primary else ()), *_OF_ALL]
+    _, *replies = await fleet.pipeline(server, [("DEBUG", "CLOCK-OFFSET", 0), *commands])  # only Shoal has it
     for reply in replies:
         if isinstance(reply, ReplyError):
             raise reply
-    return replies

@@ -2,63 +2,116 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from ctl.errors import CtlError
-from ctl.execute.create import LocalSpec, create_local
-from ctl.execute.drill import faults
+from ctl.execute.create import choose_ports
 from ctl.execute.failover import run_failover
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather_only, some_are_silent
-from ctl.execute.local.forerunner import OWN_SERVER
-from ctl.execute.runner import run
-from ctl.plan.convergence import unmet_condition
-from ctl.plan.drill import Drill
+from ctl.execute.local import cluster as local
+from ctl.execute.local.cluster import LocalCluster, LocalNode
+from ctl.execute.local.growth import end_node
+from ctl.execute.local.limits import read_limits
+from ctl.execute.local.node_conf import render, shifted
+from ctl.execute.local.ports import CLUSTER, is_free
+from ctl.execute.local.versions import servers_of
 from ctl.plan.failover import plan_failover
+from ctl.plan.footprint import require_room
 from ctl.plan.proxy import proxy_directives
-from ctl.plan.steps import Await, Plan, Stage
 from ctl.snapshot import Address, ClusterSnapshot, Member
 from gossip.slots import SLOT_COUNT, SlotSet, key_slot
 from node.base.faults import FOR_MS_MAX
+from node.resp.client import ReplyError
+from shoal.testing.options import NodeOptions
 from shoal.testing.setups import HOST, TIMEOUT_S
-from shoal.testing.supervisor.rig import Rig, ignore
+from shoal.testing.supervisor import joining
+from shoal.testing.supervisor.ports import reserve
+from shoal.testing.supervisor.rig import Command, Rig, ignore
 
-PARTITION_S = (FOR_MS_MAX - faults.LONGER_MS) / 1000
+SPARE_PORTS = 12
+_PEERS = ("redis-server", "valkey-server")
 
 
 class ClusterRig(Rig):
-    """With a proxy port, that is the port after those of the nodes."""
+    """The nodes' ports are followed by the proxy port, if any, and by spare ones for more nodes."""
 
     def __init__(self, directory: Path) -> None:
         super().__init__(directory)
-        self._members: tuple[Member, ...] = ()  # as created: for their ids and addresses
-        self._cut_off: set[Address] = set()
+        self._cut_off: set[int] = set()
 
-    def _defaults(self) -> dict[str, str]:
-        node_count, _, has_proxy = self._shape
-        proxy = proxy_directives(self._first_port + node_count, tls=False) if has_proxy else {}
-        return {**super()._defaults(), "cluster-node-timeout": "2000", **proxy}
+    @property
+    def _proxy_port(self) -> int:
+        return self._first_port + len(self._options.nodes)
+
+    def _defaults(self, server: tuple[str, ...]) -> dict[str, str]:
+        defaults = {**super()._defaults(server), "cluster-node-timeout": "2000"}
+        if self._options.proxy and Path(server[0]).name not in _PEERS:
+            defaults |= proxy_directives(self._proxy_port, tls=self._options.tls is not None)
+        return defaults
 
     def _port_count(self) -> int:
-        node_count, _, has_proxy = self._shape
-        return node_count + has_proxy
+        return super()._port_count() + self._options.proxy + SPARE_PORTS
 
     async def _create(self) -> None:
-        node_count, replicas, _ = self._shape
-        spec = LocalSpec(
-            directory=self._directory,
-            host=HOST,
-            base_port=self._first_port,
-            node_count=node_count,
-            replicas=replicas,
-            server=OWN_SERVER,
-            directives=self._directives,
-            credentials=self._credentials,
-        )
-        _, snapshot = await create_local(spec, ignore, timeout_s=None)
-        self._members, self._cut_off = snapshot.members, set()
+        options, self._cut_off = self._options, set()
+        server = self._server(options.common)
+        require_room(len(options.nodes), read_limits(), is_shoal=local.is_own(server))
+        ports = choose_ports(HOST, self._first_port, len(options.nodes), CLUSTER, ignore)
+        if options.proxy and not is_free(HOST, self._proxy_port):
+            raise CtlError(f"the proxy port {self._proxy_port} is in use")
+        self._directory.mkdir(exist_ok=True)
+        record = LocalCluster(self._directory, HOST, server, (), "ready", True, self._first_credentials())
+        for port, own in zip(ports, options.nodes, strict=True):
+            record = record.with_node(self._lay_out(record, port, own))
+        local.save(record)
+        await self._start_again(ports)
+        if options.joined:
+            await self.form(ports, options.replicas, ())
+
+    def _lay_out(self, record: LocalCluster, port: int, own: NodeOptions) -> LocalNode:
+        """Writes a new node's configuration. Ports in directives for all nodes are shifted, as ctl does."""
+        server = self._server(own)
+        node = LocalNode(port, server=() if server == record.server else server)
+        given = self._directives(own)
+        directives = shifted((each for each in given if each[0] not in own.config), port - self._first_port)
+        directives += [each for each in given if each[0] in own.config]
+        text = render(HOST, port, record.node_directory(node), directives, record.credentials.tls)
+        local.write_conf(record, node, text)
+        return node
+
+    async def start_node(self, own: NodeOptions) -> int:
+        self._pristine, record = None, self._record()
+        if record.credentials.password != self._first_credentials().password:  # ctl has changed it
+            own = replace(own, config={"requirepass": [record.credentials.password or ""], **own.config})
+        node = self._lay_out(record, self._spare_port(), own)
+        local.update(record, lambda now: now.with_node(node))
+        try:
+            await self._start_again([node.port])
+        except CtlError:
+            await end_node(record, node.port, remove=True)
+            raise
+        return node.port
+
+    def _spare_port(self) -> int:
+        end = self._first_port + self._port_count()
+        spare = range(end - SPARE_PORTS, end) if self._options.port is None else ()
+        unused = (port for port in spare if not (self._directory / str(port)).exists())
+        return next(unused, None) or reserve(1, self._reserved)
+
+    async def form(self, ports: Sequence[int], replicas: int, slots: Sequence[tuple[int, int]]) -> None:
+        self._pristine = None
+        async with self._fleet() as fleet:
+            snapshot = await joining.form(fleet, [Address(HOST, port) for port in ports], replicas, slots)
+        local.update(self._record(), lambda now: now.seen(servers_of(snapshot)))
+
+    async def join(self, port: int, primary_port: int | None) -> None:
+        self._pristine = None
+        primary = Address(HOST, primary_port) if primary_port else None
+        async with self._fleet() as fleet:
+            await joining.join(fleet, self._intact(), Address(HOST, port), primary)
 
     async def _topology(self, fleet: Fleet) -> object:
         snapshot = await gather_only(fleet, self._record().addresses, "replication")
@@ -66,47 +119,51 @@ class ClusterRig(Rig):
         roles = [
             (line.node_id, line.primary_id, line.slots, line.migrating, line.importing) for line in lines
         ]
-        return roles, unmet_condition(snapshot)
+        return roles, joining.unsettled(snapshot)
 
     async def settle(self, timeout_s: float) -> None:
-        stage = Stage("settle", (Await("the nodes agree", tuple(self._intact()), _unmet_among_them),))
         async with self._fleet() as fleet:
-            await run(Plan("settle", (stage,)), fleet, ignore, timeout_s=timeout_s)
+            await joining.wait(fleet, self._intact, joining.unsettled, timeout_s)
 
     async def any_intact(self) -> int:
-        return self._index(self._intact()[0])
+        return self._port(self._intact()[0])
 
     async def slot_of(self, key: bytes) -> int:
         return key_slot(key)
 
     async def primaries(self) -> list[int]:
-        return [self._index(member.address) for member in _owners(await self._look())]
+        return [self._port(member.address) for member in _owners(await self._look())]
 
     async def owner(self, slot: int) -> int:
-        return self._index(_owner(await self._look(), slot).address)
+        return self._port(_owner(await self._look(), slot).address)
 
     async def replicas(self, slot: int) -> list[int]:
         snapshot = await self._look()
-        return [self._index(each.address) for each in snapshot.replicas_of(_owner(snapshot, slot).node_id)]
+        return [self._port(each.address) for each in snapshot.replicas_of(_owner(snapshot, slot).node_id)]
 
-    async def partition(self, indexes: Sequence[int]) -> None:
-        self._pristine, self._cut_off = None, set(map(self._address, indexes))
-        await self._impose()
+    async def partition(self, ports: Sequence[int]) -> None:
+        self._pristine, self._cut_off = None, set(ports)
+        try:
+            await self.impose()
+        except ReplyError as error:
+            self._cut_off = set()
+            await self.impose()
+            raise CtlError(f"a partition needs Shoal's DEBUG FAULT on every node: {error}") from None
 
     async def heal(self) -> None:
         self._cut_off = set()
         await super().heal()
 
-    async def failover(self, index: int) -> int:
+    async def failover(self, port: int) -> int:
         self._pristine = None
         await self.settle(TIMEOUT_S)
-        planned = plan_failover(await self._look(), str(self._address(index)), "graceful")
+        planned = plan_failover(await self._look(), f"{HOST}:{port}", "graceful")
         async with self._fleet() as fleet:
             await run_failover(planned, fleet, self._intact(), ignore, timeout_s=TIMEOUT_S)
         await self.settle(TIMEOUT_S)
-        return self._index(planned.replica.address)
+        return self._port(planned.replica.address)
 
-    async def reshard(self, slots: Sequence[int], index: int) -> None:
+    async def reshard(self, slots: Sequence[int], port: int) -> None:
         # Imported late: a start does not need them.
         from ctl.execute.change import Where, run_change
         from ctl.plan.change import Change, Roster
@@ -117,23 +174,27 @@ class ClusterRig(Rig):
         self._pristine = None
         await self.settle(TIMEOUT_S)
         snapshot = await self._look()
-        if moves := plan_reshard(snapshot, (), str(self._address(index)), None, SlotSet(slots)):
-            where = Where(tuple(self._intact()), self._credentials, self._record(), TIMEOUT_S)
+        if moves := plan_reshard(snapshot, (), f"{HOST}:{port}", None, SlotSet(slots)):
+            where = Where(tuple(self._intact()), self._record().credentials, self._record(), TIMEOUT_S)
             await run_change(where, Change("reshard", "move slots", Roster.of(snapshot), moves, ()), ignore)
 
-    async def _impose(self) -> None:
-        await super()._impose()
-        responsive = self._responsive()
-        members = [member for member in self._members if member.address in responsive]
-        cut_off = tuple(member for member in members if member.address in self._cut_off)
-        rest = tuple(member for member in members if member.address not in self._cut_off)
-        drill = Drill("partition", "partition", cut_off, (cut_off, rest), PARTITION_S, ())
-        async with self._fleet() as fleet:
-            fault = faults.partition(drill, fleet)
-            await (fault.inject() if cut_off and rest else fault.heal())
+    @property
+    def is_imposing(self) -> bool:
+        return super().is_imposing or bool(self._cut_off)
+
+    def _faults(self, record: LocalCluster) -> Mapping[int, Command]:
+        cut_off = [node for node in record.nodes if node.port in self._cut_off]
+        rest = [node for node in record.nodes if node.port not in self._cut_off]
+        faults: dict[int, Command] = {}
+        for side, others in ((cut_off, rest), (rest, cut_off)) if cut_off and rest else ():
+            names = [
+                name for node in others for name in (record.node_id(node), f"{HOST}:{node.port}") if name
+            ]
+            faults |= {node.port: ("DEBUG", "FAULT", "CUT-OFF", FOR_MS_MAX, *names) for node in side}
+        return faults
 
     def _intact(self) -> list[Address]:
-        intact = [address for address in self._responsive() if address not in self._cut_off]
+        intact = [address for address in self._responsive() if address.port not in self._cut_off]
         if not intact:
             raise CtlError("every node is down, paused or cut off")
         return intact
@@ -156,13 +217,3 @@ def _owner(snapshot: ClusterSnapshot, slot: int) -> Member:
     if not claimants:
         raise CtlError(f"slot {slot} has no owner")
     return max(claimants, key=lambda member: member.line.config_epoch)
-
-
-def _unmet_among_them(snapshot: ClusterSnapshot) -> str | None:
-    """What keeps the nodes that were asked from being a healthy cluster, if the others are left out."""
-    ids = {view.myself.node_id for view in snapshot.views}
-    views = tuple(
-        replace(view, lines=tuple(line for line in view.lines if line.node_id in ids))
-        for view in snapshot.views
-    )
-    return unmet_condition(ClusterSnapshot(views, snapshot.unreachable))

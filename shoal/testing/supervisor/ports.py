@@ -14,7 +14,8 @@ from ctl.errors import CtlError
 from ctl.execute.local.ports import taken
 from shoal.testing.setups import HOST
 
-FIRST, LAST = 20_000, 22_000  # with the bus ports, below the ephemeral ports of Linux and macOS
+FIRST = 20_100  # the nodes of `backup --test-restore` take ports from 20,000
+LAST = 22_000  # with the bus ports, below the ephemeral ports of Linux and macOS
 
 
 def reserve(count: int, held: ExitStack) -> int:

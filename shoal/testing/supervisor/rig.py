@@ -1,17 +1,22 @@
 """The processes of one setup, and the faults that a test has given them.
 
 Each public coroutine answers the request of that name from `shoal.testing.setups`. A server is named by its
-index, which is also the distance of its port from the first. All may raise CtlError, LinkError, ReplyError.
+port. All may raise CtlError, LinkError, ReplyError.
+
+The test may run ctl on the same directory, so nodes, processes and credentials are read from the record.
 """
 
 from __future__ import annotations
 
+import os
+import shutil
 import signal
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
+from typing import TypeAlias
 from urllib.parse import quote
 
 import psutil
@@ -23,10 +28,13 @@ from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.node_conf import Directive, parse_options
-from ctl.execute.local.processes import send_signal
+from ctl.execute.local.processes import Process, send_signal
 from ctl.execute.restart import start_again
+from ctl.execute.tls import TlsOptions
 from ctl.snapshot import Address
-from node.resp.client import LinkError, ReplyError
+from node.resp.client import LinkError, Reply, ReplyError
+from shoal.testing.link import Error
+from shoal.testing.options import NodeOptions, Options
 from shoal.testing.setups import HOST, TIMEOUT_S
 from shoal.testing.supervisor.cleaning import Condition, condition_of, empty
 from shoal.testing.supervisor.ports import reserve
@@ -34,6 +42,12 @@ from shoal.testing.supervisor.ports import reserve
 STOPPED_EVERY_S = 0.001
 RESET_TIMEOUT_S = 5.0
 """A server that takes longer to answer is replaced: the test may have left it busy."""
+_ALLOWED = ("bind", "cluster-port", "replicaof", "tls-port")
+"""Directives that `ctl cluster create` refuses, and that a test may set."""
+
+Command: TypeAlias = tuple[str | int, ...]
+_TRUE_TIME: Command = ("DEBUG", "CLOCK-OFFSET", 0)
+NO_FAULT: Command = ("DEBUG", "FAULT", "HEAL")
 
 
 def ignore(_event: object) -> None:
@@ -41,27 +55,30 @@ def ignore(_event: object) -> None:
 
 
 class Rig(ABC):
-    """`directory` is for ctl's record and the nodes' files. `_shape` has the numbers of its setup."""
+    """`directory` is for ctl's record and the nodes' files."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         self._reserved = ExitStack()
-        self._shape: tuple[int, ...] = ()
+        self._options = Options(NodeOptions.of({}), (), None)
         self._first_port = 0
-        self._directives: tuple[Directive, ...] = ()
-        self._credentials = Credentials()
         self._pristine: tuple[object, dict[Address, Condition]] | None = None
-        self._paused: set[int] = set()
+        self._paused: set[Process | None] = set()
+        self._imposed: dict[Process | None, tuple[Command, Command]] = {}
         self._offset_ms = 0
 
     # What differs between setups
 
-    def _defaults(self) -> dict[str, str]:
+    def _defaults(self, _server: tuple[str, ...]) -> dict[str, str]:
         """Directives, unless the test gives others."""
         return {"save": "", "shutdown-on-sigterm": "save", "enable-debug-command": "local"}
 
-    @abstractmethod
-    def _port_count(self) -> int: ...
+    def _port_count(self) -> int:
+        return len(self._options.nodes)
+
+    def _faults(self, _record: LocalCluster) -> Mapping[int, Command]:
+        """The DEBUG FAULT that is to be in effect, by port."""
+        return {}
 
     @abstractmethod
     async def _create(self) -> None:
@@ -76,28 +93,30 @@ class Rig(ABC):
 
     # Life cycle
 
-    async def start(self, options: Sequence[str], first_port: int | None, *shape: int) -> None:
-        self._shape = shape
-        self._first_port = reserve(self._port_count(), self._reserved) if first_port is None else first_port
-        self._directives = tuple((self._defaults() | dict(parse_options(options, ()))).items())
-        self._credentials = credentials_of(Credentials(), self._directives)
+    async def start(self, options: Options) -> tuple[int, Path]:
+        self._options = options
+        self._first_port = (
+            reserve(self._port_count(), self._reserved) if options.port is None else options.port
+        )
         await self._renew()
+        return self._first_port, self._directory
 
     async def reset(self) -> None:
         if self._pristine:
             with suppress(CtlError, LinkError, ReplyError):  # a server is gone, stuck or has a new password
-                async with Fleet(self._credentials, timeout_s=RESET_TIMEOUT_S) as fleet:
+                async with Fleet(self._record().credentials, timeout_s=RESET_TIMEOUT_S) as fleet:
                     if await self._state(fleet) == self._pristine:
                         await concurrently(partial(empty, fleet, *each) for each in self._pristine[1].items())
-                        self._offset_ms = 0
+                        self._offset_ms, self._imposed = 0, {}
                         return
         await self._renew()
 
     async def destroy(self) -> None:
-        self._pristine, self._paused, self._offset_ms = None, set(), 0
+        self._pristine, self._paused, self._offset_ms, self._imposed = None, set(), 0, {}
         if (record := local.load(self._directory)) is not None:
             await _kill(record.nodes)
-            local.remove(record)
+            await local.sweep(record)
+            shutil.rmtree(self._directory, ignore_errors=True)
 
     async def _renew(self) -> None:
         await self.destroy()
@@ -114,83 +133,154 @@ class Rig(ABC):
         await concurrently(partial(look, Address(HOST, node.port)) for node in self._record().servers)
         return await self._topology(fleet), conditions
 
+    def _server(self, own: NodeOptions) -> tuple[str, ...]:
+        return local.server_command(own.server or self._options.common.server)
+
+    def _directives(self, own: NodeOptions) -> tuple[Directive, ...]:
+        defaults = {name: [value] for name, value in self._defaults(self._server(own)).items()}
+        return tuple(
+            (name, value) if name in _ALLOWED else parse_options([f"{name}={value}"], ())[0]
+            for name, values in (defaults | self._options.common.config | own.config).items()
+            for value in values
+        )
+
+    def _first_credentials(self) -> Credentials:
+        tls = None
+        if self._options.tls:
+            ca_file, certificate, key = (os.path.abspath(path) for path in self._options.tls)
+            tls = TlsOptions(ca_file=ca_file, certificate=certificate, key=key)
+        return credentials_of(Credentials(tls=tls), self._directives(self._options.common))
+
     # One server
 
-    async def port(self, index: int) -> int:
-        return self._first_port + index
+    async def url(self, port: int) -> str:
+        credentials = self._record().credentials
+        login = f":{quote(credentials.password, safe='')}@" if credentials.password else ""
+        return f"{'rediss' if credentials.tls else 'redis'}://{login}{HOST}:{port}"
 
-    async def url(self, index: int) -> str:
-        password = self._credentials.password
-        login = f":{quote(password, safe='')}@" if password else ""
-        return f"redis://{login}{self._address(index)}"
+    async def log(self, port: int) -> str:
+        return self._record().log_path(self._node(port)).read_text(errors="replace")
 
-    async def log(self, index: int) -> str:
-        record = self._record()
-        return record.log_path(record.nodes[index]).read_text(errors="replace")
+    async def pid(self, port: int) -> int:
+        if (process := self._node(port).process) is None:
+            raise CtlError(f"{HOST}:{port} has not been started")
+        return process.pid
 
-    async def kill(self, index: int) -> None:
-        self._pristine = None
-        await _kill([self._record().nodes[index]])
-        self._paused.discard(index)
+    async def node_id(self, port: int) -> str:
+        return self._record().node_id(self._node(port))
 
-    async def pause(self, index: int) -> None:
-        node = self._record().nodes[index]
+    async def call(self, port: int, command: Command) -> object:
+        if self._node(port).process in self._paused:  # waiting would also block the request to resume it
+            raise CtlError(f"{HOST}:{port} is paused")
+        async with self._fleet() as fleet:
+            return _for_the_test(await fleet.call(Address(HOST, port), *command))
+
+    async def kill(self, port: int) -> None:
+        self._pristine, node = None, self._node(port)
+        await _kill([node])
+        self._paused.discard(node.process)
+
+    async def pause(self, port: int) -> None:
+        node = self._node(port)
         if not (node.process and node.running):
-            raise CtlError(f"{self._address(index)} is not running")
+            raise CtlError(f"{HOST}:{port} is not running")
         self._pristine = None
         _signal(node, signal.SIGSTOP)
-        self._paused.add(index)
+        self._paused.add(node.process)
         with suppress(psutil.NoSuchProcess):  # its worker threads serve until the signal has taken effect
             while node.running and psutil.Process(node.process.pid).status() != psutil.STATUS_STOPPED:
                 await trio.sleep(STOPPED_EVERY_S)
 
-    async def resume(self, index: int) -> None:
-        self._continue(index)
-        await self._impose()
+    async def resume(self, port: int) -> None:
+        self._continue(self._node(port))
+        await self.impose()
 
-    async def restart(self, index: int) -> None:
-        self._pristine = None
-        self._continue(index)
-        if await local.stop([self._record().nodes[index]], timeout_s=TIMEOUT_S):
-            raise CtlError(f"{self._address(index)} did not exit when asked to")
-        await self._start_again([self._first_port + index])
+    async def restart(self, port: int) -> None:
+        self._pristine, node = None, self._node(port)
+        self._continue(node)
+        if await local.stop([node], timeout_s=TIMEOUT_S):
+            raise CtlError(f"{HOST}:{port} did not exit when asked to")
+        await self._start_again([port])
 
     # All servers
 
+    async def ports(self) -> list[int]:
+        return [node.port for node in self._record().nodes]
+
     async def heal(self) -> None:
-        for index in list(self._paused):
-            self._continue(index)
-        await self._start_again([node.port for node in self._record().nodes])
+        for node in self._record().nodes:
+            self._continue(node)
+        await self._start_again(await self.ports())
+        async with self._fleet() as fleet:
+            for server in self._responsive():  # the test may have sent DEBUG FAULT itself
+                with suppress(LinkError, ReplyError):  # ctl has just stopped it, or it lacks the command
+                    await fleet.call(server, *NO_FAULT)
         await self.settle(TIMEOUT_S)
 
     async def advance_clock(self, by_ms: int) -> None:
-        async with self._fleet() as fleet:
-            await self._set_clocks(fleet, self._offset_ms + by_ms)
+        self._offset_ms += by_ms
+        try:
+            await self.impose()
+        except ReplyError:
+            self._offset_ms -= by_ms
+            await self.impose()
+            raise
 
-    async def _set_clocks(self, fleet: Fleet, offset_ms: int) -> None:
-        await concurrently(partial(_set_clock, fleet, server, offset_ms) for server in self._responsive())
-        self._offset_ms = offset_ms
+    @property
+    def is_imposing(self) -> bool:
+        """Whether a new process would need `impose`."""
+        return bool(self._offset_ms)
 
-    async def _impose(self) -> None:
-        """Brings servers that were paused or down up to date with what the test has ordered meanwhile."""
-        async with self._fleet() as fleet:
-            await self._set_clocks(fleet, self._offset_ms)
+    async def impose(self) -> None:
+        """Sends the clock offset and the partition to the processes that do not have them yet."""
+        record = self._record()
+        clock, faults = ("DEBUG", "CLOCK-OFFSET", self._offset_ms), self._faults(record)
+        refusals: list[ReplyError] = []
+
+        async def update(node: LocalNode) -> None:
+            wanted = (clock, faults.get(node.port, NO_FAULT))
+            try:
+                for old, new in zip(
+                    self._imposed.get(node.process, (_TRUE_TIME, NO_FAULT)), wanted, strict=True
+                ):
+                    if old != new:
+                        await self._send_while_running(node, new)
+                self._imposed[node.process] = wanted
+            except ReplyError as error:  # raised later, so that no other command is left in flight
+                refusals.append(error)
+
+        await concurrently(
+            partial(update, node) for node in record.servers if node.process not in self._paused
+        )
+        if refusals:
+            raise refusals[0]
+
+    async def _send_while_running(self, node: LocalNode, command: Command) -> None:
+        """Retries, since ctl may be starting or stopping the node."""
+        with trio.move_on_after(TIMEOUT_S):
+            while node.running:
+                with suppress(LinkError):
+                    await self.call(node.port, command)
+                    return
+                await trio.sleep(local.READY_EVERY_S)
+            return
+        raise CtlError(f"{HOST}:{node.port} does not answer")
 
     async def _start_again(self, ports: Sequence[int]) -> None:
         async with self._fleet() as fleet:
             await start_again(self._record(), ports, fleet)
-        await self._impose()
+        await self.impose()
 
-    def _continue(self, index: int) -> None:
-        _signal(self._record().nodes[index], signal.SIGCONT)
-        self._paused.discard(index)
+    def _continue(self, node: LocalNode) -> None:
+        _signal(node, signal.SIGCONT)
+        self._paused.discard(node.process)
 
     def _responsive(self, *, sentinels: bool = False) -> list[Address]:
         """The nodes, or the sentinels, that are neither down nor paused."""
         return [
-            self._address(index)
-            for index, node in enumerate(self._record().nodes)
-            if node.is_sentinel is sentinels and index not in self._paused and node.running
+            Address(HOST, node.port)
+            for node in self._record().nodes
+            if node.is_sentinel is sentinels and node.process not in self._paused and node.running
         ]
 
     def _record(self) -> LocalCluster:
@@ -200,19 +290,25 @@ class Rig(ABC):
         return record
 
     def _fleet(self) -> Fleet:
-        return Fleet(self._credentials, timeout_s=TIMEOUT_S)
+        return Fleet(self._record().credentials, timeout_s=TIMEOUT_S)
 
-    def _address(self, index: int) -> Address:
-        return Address(HOST, self._first_port + index)
+    def _node(self, port: int) -> LocalNode:
+        for node in self._record().nodes:
+            if node.port == port:
+                return node
+        raise CtlError(f"{HOST}:{port} is not one of the servers")
 
-    def _index(self, address: Address | None) -> int:
-        if address is None or not 0 <= address.port - self._first_port < len(self._record().nodes):
-            raise CtlError(f"{address} is not one of the servers that were started")
-        return address.port - self._first_port
+    def _port(self, address: Address | None) -> int:
+        if address is None:
+            raise CtlError("the server has no address")
+        return self._node(address.port).port
 
 
-async def _set_clock(fleet: Fleet, server: Address, offset_ms: int) -> None:
-    await fleet.call(server, "DEBUG", "CLOCK-OFFSET", offset_ms)
+def _for_the_test(reply: Reply) -> object:
+    """Replaces nested errors, whose class the test's process does not import."""
+    if isinstance(reply, list):
+        return list(map(_for_the_test, reply))
+    return Error(reply.text) if isinstance(reply, ReplyError) else reply
 
 
 def _signal(node: LocalNode, number: signal.Signals) -> None:

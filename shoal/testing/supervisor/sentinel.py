@@ -24,11 +24,9 @@ _SETTINGS = (
 
 
 class SentinelRig(Rig):
-    def _port_count(self) -> int:
-        return 1 + sum(self._shape)
-
     async def _create(self) -> None:
-        replicas, sentinels = self._shape
+        replicas = self._options.replicas
+        sentinels = len(self._options.nodes) - 1 - replicas
         spec = SentinelSpec(
             directory=self._directory,
             host=HOST,
@@ -41,8 +39,8 @@ class SentinelRig(Rig):
             down_after_ms=DOWN_AFTER_MS,
             failover_timeout_ms=FAILOVER_TIMEOUT_MS,
             server=OWN_SERVER,
-            directives=self._directives,
-            credentials=self._credentials,
+            directives=self._directives(self._options.common),
+            credentials=self._first_credentials(),
         )
         await create_watched(spec, ignore, timeout_s=TIMEOUT_S)
 
@@ -58,7 +56,7 @@ class SentinelRig(Rig):
             views = await self._views(fleet)
         if not any(view.primary for view in views):
             raise CtlError("no sentinel watches the primary")
-        return self._index(primary_address(views))
+        return self._port(primary_address(views))
 
     async def failover(self) -> int:
         self._pristine = None
@@ -66,7 +64,7 @@ class SentinelRig(Rig):
             done = await fail_over(
                 party, await self._converged(party, TIMEOUT_S), ignore, timeout_s=TIMEOUT_S
             )
-        return self._index(done.promoted)
+        return self._port(done.promoted)
 
     async def _converged(self, party: Party, timeout_s: float) -> SentinelSnapshot:
         servers, sentinels = len(self._responsive()), len(self._responsive(sentinels=True))
@@ -79,5 +77,6 @@ class SentinelRig(Rig):
 
     def _party(self) -> Party:
         timeout_s = GLANCE_S if self._paused else TIMEOUT_S
-        servers, sentinels = (Fleet(self._credentials, timeout_s=timeout_s) for _ in range(2))
-        return Party(watch_of(self._record()), servers, sentinels)
+        record = self._record()
+        servers = Fleet(record.credentials, timeout_s=timeout_s)
+        return Party(watch_of(record), servers, Fleet(record.sentinel_credentials, timeout_s=timeout_s))

@@ -2,28 +2,44 @@
 
 from __future__ import annotations
 
+import os
 import pickle
+import select
 import signal
 import socket
 from contextlib import suppress
+from functools import partial
+from itertools import cycle
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import NoReturn
 
 import trio
 
 from ctl.errors import CtlError
 from ctl.execute.fleet import allow_connections
+from ctl.execute.local import cluster as local
 from node.resp.client import LinkError, ReplyError
 from shoal.testing.link import Error
 from shoal.testing.supervisor.cluster import ClusterRig
+from shoal.testing.supervisor.launching import launch
 from shoal.testing.supervisor.rig import Rig
 from shoal.testing.supervisor.sentinel import SentinelRig
 from shoal.testing.supervisor.standalone import StandaloneRig
 
+FOLLOW_EVERY_S = 0.2
 _RIGS: dict[str, type[Rig]] = {"node": StandaloneRig, "cluster": ClusterRig, "sentinel": SentinelRig}
 
 
-def serve(kind: str, test: socket.socket) -> None:
+def supervise(arguments: list[str], descriptors: list[int]) -> NoReturn:
+    """Takes the kind of setup, and the sockets to the test and to the fork servers for nodes."""
+    test, *servers = (socket.socket(fileno=descriptor) for descriptor in descriptors)
+    local.fork_own = partial(launch, cycle(servers))
+    _serve(arguments[0], test)
+    os._exit(0)  # at once: the test waits for the socket to close
+
+
+def _serve(kind: str, test: socket.socket) -> None:
     """Returns when the test has closed the link or died, and nothing is left of the nodes."""
     signal.signal(signal.SIGTERM, lambda *_: _stop_reading(test))
     allow_connections()
@@ -32,6 +48,9 @@ def serve(kind: str, test: socket.socket) -> None:
         try:
             with suppress(EOFError, ConnectionError, pickle.UnpicklingError), test.makefile("rb") as requests:
                 while True:
+                    while rig.is_imposing and not select.select([test], [], [], FOLLOW_EVERY_S)[0]:
+                        with suppress(CtlError, ReplyError):  # a request that depends on it reports them
+                            trio.run(rig.impose)  # ctl may have started a node
                     method, args = pickle.load(requests)
                     test.sendall(pickle.dumps(trio.run(_answer, rig, test, method, args)))
         finally:

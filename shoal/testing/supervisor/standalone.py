@@ -7,22 +7,22 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.local import cluster as local
 from ctl.execute.local import ports
 from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.forerunner import OWN_SERVER
 from ctl.execute.local.node_conf import render_server
 from shoal.testing.setups import HOST
 from shoal.testing.supervisor.rig import Rig, ignore
 
 
 class StandaloneRig(Rig):
-    def _port_count(self) -> int:
-        return 1
-
     async def _create(self) -> None:
         [port] = choose_ports(HOST, self._first_port, 1, ports.SERVERS, ignore)
-        record = LocalCluster(self._directory, HOST, OWN_SERVER, (LocalNode(port),), "ready", True)
+        server, credentials = self._server(self._options.common), self._first_credentials()
+        directives = self._directives(self._options.common)
+        record = LocalCluster(self._directory, HOST, server, (LocalNode(port),), "ready", True, credentials)
         local.lay_out(
             record,
-            lambda node: render_server(HOST, port, record.node_directory(node), self._directives, None, None),
+            lambda node: render_server(
+                HOST, port, record.node_directory(node), directives, credentials.tls, None
+            ),
         )
         await self._start_again([port])
 
@@ -31,5 +31,5 @@ class StandaloneRig(Rig):
 
     async def settle(self, timeout_s: float) -> None:
         record = self._record()
-        async with Fleet(self._credentials, timeout_s=timeout_s) as fleet:
+        async with Fleet(record.credentials, timeout_s=timeout_s) as fleet:
             await local.wait_ready(record, record.nodes, fleet, timeout_s=timeout_s)

@@ -1,0 +1,117 @@
+"""Turns running nodes into a cluster, adds a node to one, and tells whether its nodes agree."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import partial
+
+import trio
+
+from ctl.errors import CtlError
+from ctl.execute import create
+from ctl.execute.fleet import Fleet
+from ctl.execute.gather import gather_only, some_are_silent
+from ctl.plan.convergence import unmet_condition
+from ctl.plan.create import in_cluster, meet_command, plan_layout
+from ctl.snapshot import Address, ClusterSnapshot, NodeView
+from shoal.testing.setups import TIMEOUT_S
+from shoal.testing.supervisor.rig import ignore
+
+FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.01, 0.2
+MEET_AGAIN_S = 2.0
+"""A node gives up a handshake after the node timeout, which a busy machine can exceed."""
+
+
+async def form(
+    fleet: Fleet, nodes: Sequence[Address], replicas: int, slots: Sequence[tuple[int, int]] = ()
+) -> ClusterSnapshot:
+    """Does what `ctl cluster create` does with running nodes. `slots` has a range for each primary."""
+    layout = plan_layout(await create.ask_empty(fleet, nodes), replicas)
+    if slots:
+        if len(slots) != len(layout.shards):
+            raise CtlError(f"{len(layout.shards)} primaries need as many slot ranges")
+        shards = (replace(shard, slots=own) for shard, own in zip(layout.shards, slots, strict=True))
+        layout = replace(layout, shards=tuple(shards))
+    snapshot = await create.join(layout, fleet.credentials, ignore, timeout_s=None)
+    await wait(fleet, lambda: nodes, _handshake)
+    return snapshot
+
+
+async def join(fleet: Fleet, intact: Sequence[Address], node: Address, primary: Address | None) -> None:
+    """Adds `node` to the cluster of `primary`, or else to that of the first node which is in one."""
+    snapshot = await gather_only(fleet, list({*intact, node, primary or node}), "replication")
+    if snapshot.unreachable:
+        raise some_are_silent(snapshot.unreachable)
+    views = {view.address: view for view in snapshot.views}
+    new = views.pop(node)
+    contact = views.get(primary) if primary else next(filter(in_cluster, views.values()), None)
+    if contact is None:
+        raise CtlError(f"there is no cluster for {node} to join")
+    members = [view for view in views.values() if view.myself.node_id in contact.by_id]
+    everyone = [node, *(view.address for view in members)]
+    with trio.move_on_after(TIMEOUT_S):
+        while True:
+            await _meet(fleet, new, members)
+            with trio.move_on_after(MEET_AGAIN_S):
+                await wait(fleet, lambda: everyone, _stranger)
+                break
+    if primary:
+        await fleet.call(node, "CLUSTER", "REPLICATE", contact.myself.node_id)
+    await _meet(fleet, new, members)  # spreads slots and roles at once: see ctl.plan.create
+    await wait(fleet, lambda: everyone, partial(_unjoined, node))
+
+
+async def wait(
+    fleet: Fleet,
+    nodes: Callable[[], Sequence[Address]],
+    unmet: Callable[[ClusterSnapshot], str | None],
+    timeout_s: float = TIMEOUT_S,
+) -> None:
+    """Polls until `unmet` returns None. Raises CtlError with its last result."""
+    reason: str | None = "the nodes do not answer"
+    pause_s = FIRST_PAUSE_S
+    with trio.move_on_after(timeout_s):
+        while reason := unmet(await gather_only(fleet, nodes(), "replication")):
+            await trio.sleep(pause_s)
+            pause_s = min(pause_s * 1.5, LONGEST_PAUSE_S)
+        return
+    raise CtlError(f"timed out after {timeout_s:g} s: {reason}")
+
+
+def unsettled(snapshot: ClusterSnapshot) -> str | None:
+    """What keeps the nodes that were asked from being a healthy cluster. Unjoined nodes do not count."""
+    known = {line.address for view in snapshot.views for line in view.others}
+    joined = [view for view in snapshot.views if in_cluster(view) or view.address in known]
+    if not (joined or snapshot.unreachable):
+        return None
+    ids = {view.myself.node_id for view in joined}
+    views = tuple(
+        replace(view, lines=tuple(line for line in view.lines if line.node_id in ids)) for view in joined
+    )
+    return unmet_condition(ClusterSnapshot(views, snapshot.unreachable))
+
+
+async def _meet(fleet: Fleet, new: NodeView, members: Sequence[NodeView]) -> None:
+    for member in members:
+        await fleet.call(new.address, *meet_command(member))
+        await fleet.call(member.address, *meet_command(new))
+
+
+def _handshake(snapshot: ClusterSnapshot) -> str | None:
+    busy = (view for view in snapshot.views if any(line.in_handshake for line in view.others))
+    return next((f"{view.address} is in a handshake" for view in busy), None)
+
+
+def _stranger(snapshot: ClusterSnapshot) -> str | None:
+    ids = {view.myself.node_id for view in snapshot.views}
+    behind = (view for view in snapshot.views if not ids <= view.by_id.keys())
+    return next((f"{view.address} does not know all nodes" for view in behind), _handshake(snapshot))
+
+
+def _unjoined(node: Address, snapshot: ClusterSnapshot) -> str | None:
+    if reason := _stranger(snapshot) or unsettled(snapshot):
+        return reason
+    [own] = [view.myself for view in snapshot.views if view.address == node]
+    behind = (view for view in snapshot.views if view.by_id[own.node_id].primary_id != own.primary_id)
+    return next((f"{view.address} does not know the role of {node}" for view in behind), None)

@@ -1,0 +1,20 @@
+"""Has ctl start Shoal nodes as forks: see `shoal.testing.forks`."""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Iterator, Sequence
+from functools import partial
+from pathlib import Path
+
+from ctl.execute.local.processes import Process
+from node.base.platform import birth_of
+from shoal.testing.forks import Fork
+
+
+def launch(servers: Iterator[socket.socket], arguments: Sequence[str], log: Path) -> Process:
+    """For `ctl.execute.local.cluster.fork_own`; it uses the next of `servers`. Raises OSError."""
+    with open(log, "ab", opener=partial(os.open, mode=0o640)) as output:
+        pid = Fork(next(servers), arguments, [output.fileno()] * 2, os.getcwd()).pid
+    return Process(pid, birth_of(pid) or "")
