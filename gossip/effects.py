@@ -91,7 +91,11 @@ class FollowPrimary(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class BecomePrimary:
-    """We are a primary now: stop replicating, keep the data."""
+    """We are a primary now: stop replicating, keep the data. `expects_replicas`: the failover was planned,
+    and other nodes of the shard are about to follow us.
+    """
+
+    expects_replicas: bool = False
 
 
 @dataclass(frozen=True, slots=True)

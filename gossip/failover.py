@@ -14,7 +14,8 @@ Manual fail-over, without losing a write:
                      ──PONG, new epoch──▶      becomes its replica, releases and redirects the clients
 
 The replica sends MFSTART only once it receives the primary's stream. A new replica may not be that far yet,
-and no write is paused in the meantime.
+and no write is paused in the meantime. In the durable mode, the primary sends PAUSED only once its last
+writes are confirmed, because it can confirm none as a replica.
 
 Either side gives up after `manual_failover_timeout_ms`, and the primary releases its clients. The pause lasts
 at most twice that long, so that a replica that wins at the last moment still finds them waiting. FORCE skips
@@ -100,18 +101,20 @@ class Roles:
         ctx = self._ctx
         old = ctx.me.primary
         assert old is not None
-        self.step_up()
+        has_siblings = any(not (each.myself or each.unreachable) for each in old.replicas)
+        is_agreed = ctx.manual.primary_offset is not None
+        self.step_up(expects_replicas=is_agreed or (ctx.manual.active and has_siblings))
         ctx.me.unproven = False
         ctx.state.assign(old.slots, ctx.me)
-        self._speaker.announce_role(is_paused=ctx.manual.primary_offset is not None)
+        self._speaker.announce_role(is_paused=is_agreed)
         self._manual.reset()
 
-    def step_up(self) -> None:
+    def step_up(self, *, expects_replicas: bool = False) -> None:
         """Become a primary, with the slots we have (none)."""
         ctx = self._ctx
         ctx.state.make_primary(ctx.me)
         self._followed = None
-        ctx.local.append(BecomePrimary())
+        ctx.local.append(BecomePrimary(expects_replicas))
         ctx.save(fsync=True)
         ctx.recheck()
 
@@ -180,7 +183,11 @@ class ManualFailover:
         ctx.local.append(PauseWrites(ctx.now_ms + PAUSE_TIMEOUTS * ctx.settings.manual_failover_timeout_ms))
         ctx.log(LogLevel.NOTICE, f"Manual failover requested by replica {replica.label}.")
         self._speaker.ping(link)
-        ctx.timers.at(Duty.MANUAL_FAILOVER, ctx.now_ms + PING_PERIOD_MS)
+        ctx.timers.at(Duty.MANUAL_FAILOVER, self._next_ping_ms())
+
+    def _next_ping_ms(self) -> int:
+        ctx = self._ctx
+        return ctx.now_ms + (CATCH_UP_POLL_MS if ctx.host.has_pending_writes() else PING_PERIOD_MS)
 
     # both
 
@@ -199,7 +206,7 @@ class ManualFailover:
             next_ms = min(next_ms, self._ask_primary())
         elif manual.replica is not None:
             self._speaker.ping(manual.replica.link)
-            next_ms = min(next_ms, ctx.now_ms + PING_PERIOD_MS)
+            next_ms = min(next_ms, self._next_ping_ms())
         elif not manual.may_ask and manual.primary_offset is not None:
             if ctx.host.offset() == manual.primary_offset:
                 manual.may_ask = True

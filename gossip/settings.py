@@ -142,3 +142,6 @@ class Host(Protocol):
 
     def replicas_in_step(self) -> int:
         """On a primary, how many replicas have reported the same data as ours."""
+
+    def has_pending_writes(self) -> bool:
+        """On a primary, whether replies to writes are waiting for the replicas' acknowledgements."""

@@ -77,7 +77,7 @@ class Speaker:
         me, settings, primary = ctx.me, ctx.settings, ctx.me.primary
         stands_for = primary or me
         flags = MessageFlag.EXT_DATA | message_flags
-        if ctx.manual.paused:
+        if ctx.manual.paused and not ctx.host.has_pending_writes():
             flags |= MessageFlag.PAUSED
         position, replicas = NOWHERE, 0
         if settings.must_acknowledge:

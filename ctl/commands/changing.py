@@ -25,6 +25,7 @@ from ctl.commands.pages import html_option, require_writable, write_pages
 from ctl.commands.sentinels import sentinel_target, watch_options
 from ctl.errors import CtlError
 from ctl.execute.change import Result, Where, check_may_begin, run_change
+from ctl.execute.durable import required_replicas
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather
 from ctl.execute.journal import at_work, unfinished
@@ -34,6 +35,7 @@ from ctl.execute.slots.estimate import costs_of
 from ctl.plan.capacity import may_evict, require_no_shortages
 from ctl.plan.change import Change, Move, Roster, Step
 from ctl.plan.change_file import to_json
+from ctl.plan.durable import require_writable_targets, write_risks
 from ctl.plan.moves import risks_of
 from ctl.plan.progress import ChangeEvent, OnChangeEvent, Progress
 from ctl.plan.unsharded import require_able_holders
@@ -41,7 +43,7 @@ from ctl.render import machine, sentinel
 from ctl.render.change import outcome_line, plan_document, print_plan
 from ctl.render.change_page import change_page
 from ctl.render.console import as_typed, say, stderr, stdout
-from ctl.render.formatting import duration, plural
+from ctl.render.formatting import duration, plural, write_outcome
 from ctl.render.progress import progress_with_notes
 from ctl.sentinels import WatchedSnapshot
 from ctl.snapshot import FEW_NODES, ClusterSnapshot
@@ -196,6 +198,9 @@ async def build(
     """
     require_able_holders(snapshot, steps)
     moves = [step for step in steps if isinstance(step, Move)]
+    required = await required_replicas(fleet, snapshot)
+    require_writable_targets(snapshot, moves, required)
+    risks = (*write_risks(snapshot, steps, required), *risks)
     costs = await costs_of(fleet, snapshot, moves)
     priced = iter(costs.moves)
     steps = tuple(next(priced) if isinstance(step, Move) else step for step in steps)
@@ -288,7 +293,8 @@ def carry_out(terms: Terms, running: Callable[[OnChangeEvent], Awaitable[Result]
         for nodes, how in upgraded:
             say(f"{nodes}  {how}")
         if result.writes_refused_ms is not None:
-            say(f"writes waited for at most {duration(result.writes_refused_ms)}")
+            outcome = write_outcome(result.write_errors)
+            say(f"writes {outcome} for at most {duration(result.writes_refused_ms)}")
     else:
         say(f"{done}{change.title}")
     if (left := len(result.snapshot.views)) > 1 and terms.watch is None:
@@ -312,7 +318,11 @@ def _document(result: Result) -> dict[str, machine.Json]:
         sentinel.document(after.watched) if isinstance(after, WatchedSnapshot) else machine.cluster(after)
     )
     if result.change.restarts:
-        more = {"upgraded": _upgraded(result), "writes_refused_ms": result.writes_refused_ms or 0}
+        more = {
+            "upgraded": _upgraded(result),
+            "writes_refused_ms": result.writes_refused_ms or 0,
+            "write_errors": list(result.write_errors),
+        }
     return {
         **more,
         "verb": result.change.verb,

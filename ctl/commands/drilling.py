@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any, TypeVar
 
 import click
@@ -11,12 +12,14 @@ from ctl.commands.common import Target, confirm, json_option, run, target, targe
 from ctl.commands.drill_output import FILE, limits_of, pages_of, report_options, show
 from ctl.commands.sentinels import as_sentinel_options, own_options, reject_sentinel_options, sentinel_target
 from ctl.execute.drill.run import Terms, run_drill
+from ctl.execute.durable import required_replicas
 from ctl.execute.gather import gather
 from ctl.execute.sentinel.gather import Watch
 from ctl.execute.settings import node_timeout
 from ctl.plan.drill import Drill, Kind, plan_drill
 from ctl.plan.drill_audit import audit
 from ctl.plan.drill_report import Limits
+from ctl.plan.durable import restart_risks
 from ctl.plan.sentinel.convergence import unmet_condition
 from ctl.plan.steps import PlanError
 from ctl.render.console import stderr
@@ -137,4 +140,9 @@ async def _plan(where: Target, kind: Kind, planning: dict[str, Any]) -> tuple[Dr
     async with where.fleet() as fleet:
         snapshot = await gather(fleet, where.seeds)
         node_timeout_ms = await node_timeout(fleet, [view.address for view in snapshot.views])
-        return plan_drill(snapshot, kind, node_timeout_ms=node_timeout_ms, **planning), node_timeout_ms
+        planned = plan_drill(snapshot, kind, node_timeout_ms=node_timeout_ms, **planning)
+        if kind == "restart-rolling":
+            nodes = {member.node_id for member in planned.victims}
+            risks = restart_risks(snapshot, nodes, await required_replicas(fleet, snapshot))
+            planned = replace(planned, risks=(*planned.risks, *risks))
+        return planned, node_timeout_ms

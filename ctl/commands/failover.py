@@ -25,7 +25,7 @@ from ctl.plan.failover import Failover, Mode, already_promoted, plan_failover
 from ctl.plan.steps import OnEvent, StageStarted, Waiting
 from ctl.render import machine
 from ctl.render.console import say
-from ctl.render.formatting import duration
+from ctl.render.formatting import duration, write_outcome
 from ctl.render.progress import progress
 from ctl.snapshot import ClusterSnapshot, Member
 
@@ -104,6 +104,7 @@ def _document(
         "promoted_ms": report.promoted_ms,
         "settled_ms": report.settled_ms,
         "writes_refused_ms": report.writes_refused_ms,
+        "write_errors": list(report.write_errors),
     }
 
 
@@ -113,5 +114,6 @@ def _show(planned: Failover, report: FailoverReport, *, as_json: bool) -> None:
         return
     say(f"{planned.replica.name} is primary in place of {planned.primary.name}")
     if report.writes_refused_ms is not None:
-        say(f"writes to its slots were refused for {duration(report.writes_refused_ms)}")
+        outcome = write_outcome(report.write_errors)
+        say(f"writes to its slots {outcome} for {duration(report.writes_refused_ms)}")
     say(f"promoted after {duration(report.promoted_ms)}, all agree after {duration(report.settled_ms)}")

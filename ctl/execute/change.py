@@ -83,7 +83,8 @@ class Where:
 @dataclass(frozen=True, slots=True)
 class Result:
     """The result of a run. This run moved `slots` slots, `atomic_slots` of them by atomic migration.
-    `writes_refused_ms` is the longest time that a fail-over kept writes waiting; None without a fail-over.
+    `writes_refused_ms` is the longest time without a successful write to a shard, or None if no step
+    affected writes. `write_errors` are the errors that a writer got meanwhile.
     `former` maps node ids to the server that they ran before their restart.
     """
 
@@ -98,6 +99,7 @@ class Result:
     snapshot: ClusterSnapshot
     writes_refused_ms: int | None = None
     former: Mapping[str, str] = field(default_factory=dict)
+    write_errors: tuple[str, ...] = ()
 
 
 def check_may_begin(change: Change, snapshot: ClusterSnapshot, others: list[Unfinished]) -> None:
@@ -355,7 +357,8 @@ class Run:
             longest_pause_ms=meter.longest_pause_ms,
             took_ms=_ms_since(self._started),
             snapshot=await self._site.look(),
-            writes_refused_ms=self._site.refused_ms,
+            writes_refused_ms=self._site.interruption.longest_ms,
+            write_errors=tuple(sorted(self._site.interruption.errors)),
             former=self._site.former,
         )
 

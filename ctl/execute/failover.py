@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import trio
 
@@ -28,6 +28,7 @@ from ctl.plan.failover import (
 )
 from ctl.snapshot import Address, Member
 from node.resp.client import Client, LinkError, ReplyError
+from node.resp.stream import TimedOut
 
 PROBE_EVERY_S = 0.002
 PROBE_TTL_S = 60
@@ -45,17 +46,33 @@ WHY_UNDONE = "redis-server counted the votes of its last election"
 
 @dataclass(frozen=True, slots=True)
 class FailoverReport:
-    """Times in milliseconds from the command. `writes_refused_ms` is None for a shard without slots."""
+    """Times in milliseconds from the command. `writes_refused_ms` is None for a shard without slots.
+    `write_errors` are the errors that a writer got; without any, its writes only waited.
+    """
 
     promoted_ms: int
     settled_ms: int
     writes_refused_ms: int | None
+    write_errors: tuple[str, ...] = ()
+
+
+@dataclass(slots=True)
+class Interruption:
+    """What writers saw during a series of steps. `longest_ms` is None if no step affected them."""
+
+    longest_ms: int | None = None
+    errors: set[str] = field(default_factory=set)
+
+    def add(self, gap_ms: int, errors: Iterable[str]) -> None:
+        self.longest_ms = max(self.longest_ms or 0, gap_ms)
+        self.errors.update(errors)
 
 
 class Probe:
     """Writes a key of the shard until stopped; `longest_gap_s` is the longest time without a success.
 
-    `members` are the nodes that may serve the key, the primary first.
+    `members` are the nodes that may serve the key, the primary first. `errors` has the codes of the errors
+    other than redirections.
     """
 
     def __init__(self, fleet: Fleet, members: Iterable[Member]) -> None:
@@ -67,6 +84,7 @@ class Probe:
         self._client: Client | None = None
         self.since = trio.current_time()
         self.successes = 0
+        self.errors: set[str] = set()
         self.longest_gap_s = 0.0
 
     async def run(self) -> None:
@@ -104,13 +122,17 @@ class Probe:
             await self._client.call("SET", key, self.successes, "EX", PROBE_TTL_S, timeout_s=1.0)
             return True
         except ReplyError as error:
+            if error.code not in ("MOVED", "ASK"):
+                self.errors.add(error.code)
             await self._leave()
             if error.code == "MOVED":
                 moved_to = self._addresses[0].redirected(error.text)
                 self._addresses = [moved_to, *(address for address in self._addresses if address != moved_to)]
             elif error.code == "READONLY":  # from a replica outside cluster mode
                 self._addresses = [*self._addresses[1:], self._addresses[0]]
-        except LinkError:
+        except LinkError as error:
+            if not isinstance(error, TimedOut):
+                self.errors.add("no connection")
             await self._leave()
             self._addresses = [*self._addresses[1:], self._addresses[0]]
         return False
@@ -201,6 +223,7 @@ async def _promote(
         promoted_ms=round((promoted - started) * 1000),
         settled_ms=round((converged_at - started) * 1000),
         writes_refused_ms=round(probe.longest_gap_s * 1000) if has_slots else None,
+        write_errors=tuple(sorted(probe.errors)),
     )
 
 

@@ -6,12 +6,15 @@ touched, the previous one must be replicating again and all nodes must agree.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
+from functools import partial
 
 import trio
 
 from ctl.errors import CtlError
-from ctl.execute.failover import UNDONE, run_failover
+from ctl.execute.durable import replica_away
+from ctl.execute.failover import UNDONE, FailoverReport, Interruption, run_failover
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather, pause_after
 from ctl.execute.restart import Restarter
@@ -25,8 +28,8 @@ STEP_TIMEOUT_S = 60.0
 class Rolling:
     """Restarts `members` in order. `everybody` has the addresses of all nodes of the cluster.
 
-    `on_step` is called with the node's name as each step starts. `refused_ms` is the longest time that a
-    fail-over kept writes waiting. A drill uses this class as a `Fault` whose injection is the whole restart.
+    `on_step` is called with the node's name as each step starts. A drill uses this class as a `Fault` whose
+    injection is the whole restart.
     """
 
     def __init__(
@@ -46,7 +49,6 @@ class Rolling:
         self._interrupted = interrupted
         self._down: Member | None = None
         self.done: list[Member] = []
-        self.refused_ms = 0
 
     @property
     def is_down(self) -> bool:
@@ -63,22 +65,17 @@ class Rolling:
         for member in self._members:
             if self._interrupted.is_set():
                 return
-            await self._hand_over(member)
-            await self._restart(member)
+            snapshot = await gather(self._fleet, self._everybody)
+            record = partial(self._on_step, member.name)
+            seen = Interruption()  # not reported: a drill has writers of its own
+            async with out_of_service(self._fleet, snapshot, member.node_id, record, seen, STEP_TIMEOUT_S):
+                await self._restart(member)
             self.done.append(member)
 
     async def heal(self) -> None:
         """Starts the node that was left stopped, if any."""
         if self._down is not None:
             await self._start(self._down)
-
-    async def _hand_over(self, member: Member) -> None:
-        def record(step: str) -> None:
-            self._on_step(member.name, step)
-
-        snapshot = await gather(self._fleet, self._everybody)
-        refused_ms = await hand_over(self._fleet, snapshot, member.node_id, record, STEP_TIMEOUT_S)
-        self.refused_ms = max(self.refused_ms, refused_ms or 0)
 
     async def _restart(self, member: Member) -> None:
         self._on_step(member.name, f"stop {member.name}")
@@ -93,14 +90,32 @@ class Rolling:
         self._down = None
 
 
-async def hand_over(
-    fleet: Fleet, snapshot: ClusterSnapshot, node: str, on_step: Callable[[str], None], timeout_s: float
-) -> int | None:
-    """Fails a primary over to its replica, if it has slots and a replica. Returns how many milliseconds
-    writes had to wait, or None if nothing was done. Raises CtlError.
+@asynccontextmanager
+async def out_of_service(
+    fleet: Fleet,
+    snapshot: ClusterSnapshot,
+    node: str,
+    on_step: Callable[[str], None],
+    seen: Interruption,
+    timeout_s: float,
+) -> AsyncIterator[None]:
+    """Prepares the shard for the restart of `node` in the block, and records in `seen` what writers saw.
+
+    Raises CtlError.
     """
+    if report := await _hand_over(fleet, snapshot, node, on_step, timeout_s):
+        seen.add(report.writes_refused_ms or 0, report.write_errors)
+        snapshot = await gather(fleet, [view.address for view in snapshot.views])
+    async with replica_away(fleet, snapshot, node, seen):
+        yield
+
+
+async def _hand_over(
+    fleet: Fleet, snapshot: ClusterSnapshot, node: str, on_step: Callable[[str], None], timeout_s: float
+) -> FailoverReport | None:
+    """Fails a running primary over, if it has slots and a replica. Raises CtlError."""
     now = snapshot.member(node)
-    if now is None or not now.is_primary or not now.line.slots or not snapshot.replicas_of(node):
+    if not (now and now.reachable and now.is_primary and now.line.slots and snapshot.replicas_of(node)):
         return None
     replica = best_replica(snapshot, now)
     if lacks := lacking(snapshot, replica.node_id):
@@ -115,8 +130,7 @@ async def hand_over(
         if step.startswith(UNDONE):  # reported because the retry takes long
             on_step(step)
 
-    report = await run_failover(failover, fleet, observers, progress, timeout_s=timeout_s)
-    return report.writes_refused_ms or 0
+    return await run_failover(failover, fleet, observers, progress, timeout_s=timeout_s)
 
 
 async def until_well(fleet: Fleet, seeds: list[Address], count: int, timeout_s: float) -> None:

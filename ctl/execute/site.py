@@ -14,6 +14,7 @@ import trio
 
 from ctl.errors import UnreachableError
 from ctl.execute.deployment import Deployment
+from ctl.execute.failover import Interruption
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.local import growth as local_growth
 from ctl.execute.local.cluster import LocalCluster
@@ -29,8 +30,8 @@ class Site:
     """`check_lock` raises if ctl may no longer make changes. `say` shows the operator what ctl is waiting
     for, `report` does so for waits that may be long, and `note` shows text that stays on the screen;
     `shown_notes` has the notes already shown. `local` is updated as processes start and stop. `regain` takes
-    the lock again after the node that holds it was restarted. `refused_ms` is the longest time that a
-    fail-over kept writes waiting. `former` maps node ids to the server that they ran before their restart.
+    the lock again after the node that holds it was restarted. `interruption` is what writers saw during
+    failovers and restarts. `former` maps node ids to the server that they ran before their restart.
     `secrets` are passwords that ctl was given. `marks` has a client id for each node, taken just after it got
     a new password. With `ignore_maxmemory`, nodes are given data even if they have no capacity for it.
     """
@@ -45,7 +46,7 @@ class Site:
     atomic: bool = True
     note: Callable[[str], None] = lambda _: None
     regain: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
-    refused_ms: int | None = None
+    interruption: Interruption = field(default_factory=Interruption)
     former: dict[str, str] = field(default_factory=dict)
     report: Callable[[Waiting], None] = lambda _: None
     lock: Lock | None = None

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from ctl.errors import CtlError, PausedError, RevertedError, UnreachableError
+from ctl.execute.durable import write_alone
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import ask, gather_only, refused
 from ctl.execute.local import growth as local_growth
@@ -175,7 +176,7 @@ async def restore_roles(site: Site, nodes: Iterable[str]) -> None:
             raise UnreachableError(f"{member.name} does not answer: {member.reason}")
         site.check_lock()
         await _call(site, member, "CLUSTER RESET", "CLUSTER", "RESET", "SOFT")
-        await _call(site, member, "FLUSHALL", "FLUSHALL")
+        await write_alone(site.fleet, member.view.address, "FLUSHALL", "FLUSHALL")
         await _join(site, Join(node, member.view.address))
         for follower in site.roster.seats:
             if follower.primary == node:
@@ -193,10 +194,8 @@ async def _copy_functions(site: Site, members: list[NodeView], newcomer: NodeVie
             phrases.append(parse_library_codes(reply))
     for name, code in phrases[0].items() if phrases else ():
         if all(each.get(name) == code for each in phrases):
-            try:
-                await site.fleet.call(newcomer.address, "FUNCTION", "LOAD", "REPLACE", code)
-            except ReplyError as error:
-                raise refused(newcomer.address, f"the function library {name}", error) from error
+            what = f"the function library {name}"
+            await write_alone(site.fleet, newcomer.address, what, "FUNCTION", "LOAD", "REPLACE", code)
 
 
 async def _leave(site: Site, step: Leave) -> None:

@@ -27,7 +27,7 @@ from ctl.execute.local.keep import keep
 from ctl.execute.local.node_files import DataFiles, data_files, read_directives, translate, users_file
 from ctl.execute.local.versions import servers_of, version_of
 from ctl.execute.restart import OperatorRestarts
-from ctl.execute.rolling import hand_over, lacking, unwell
+from ctl.execute.rolling import lacking, out_of_service, unwell
 from ctl.execute.site import Site
 from ctl.execute.users import give_users, save, users_of
 from ctl.plan.change import Change, Restart
@@ -103,12 +103,9 @@ class _Turn:
             users = await users_of(self._site.fleet, member.view.address) or {}
             if self._step.server:
                 await self._keep()
-            refused_ms = await hand_over(
-                self._site.fleet, snapshot, self._step.node, self._site.say, self._site.timeout_s
-            )
-            if refused_ms is not None:
-                self._site.refused_ms = max(self._site.refused_ms or 0, refused_ms)
-        after = await (self._by_ctl() if self._step.server else self._by_command(member))
+        site, seen = self._site, self._site.interruption
+        async with out_of_service(site.fleet, snapshot, member.node_id, site.say, seen, site.timeout_s):
+            after = await (self._by_ctl() if self._step.server else self._by_command(member))
         await self._give_back(users, after)
         if self._step.server:
             cluster, _ = self._local()

@@ -1,4 +1,4 @@
-"""Durable mode, in which no acknowledged write is lost: its directives, and how to detect it.
+"""Durable mode, in which no acknowledged write is lost: its directives, and its effect on plans.
 
 A primary replies to a write once a majority of the shard's nodes, itself included, has it. Files are synced
 before the reply is sent, in case all nodes of a shard lose power. See docs/durability.md.
@@ -6,11 +6,18 @@ before the reply is sent, in case all nodes of a shard lose power. See docs/dura
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
+from ctl.plan.change import Leave, Move, Restart, Step
+from ctl.plan.steps import PlanError
 from ctl.snapshot import ClusterSnapshot, Member
+from ctl.text import count, listed
 
 CONFIRMED = "min-replicas-to-acknowledge"
+CONNECTED = "min-replicas-to-write"
+POLICY = "min-replicas-policy"
+GRACE_S = 30
+"""How long a primary pauses writes for the restart of a replica."""
 
 
 def durable_directives(replicas: int) -> Mapping[str, str]:
@@ -19,10 +26,88 @@ def durable_directives(replicas: int) -> Mapping[str, str]:
 
 
 def confirmation(member: Member) -> str | None:
-    """A primary's reported state: `ok`, `refusing` or `degraded`; None if replies wait for no replica."""
+    """A primary's state: `ok`, `waiting`, `refusing` or `degraded`; None if replies wait for no replica."""
     return member.view.info.get("confirmation_state") if member.view is not None else None
 
 
 def is_durable(snapshot: ClusterSnapshot) -> bool:
     """Whether every primary with slots currently has its writes confirmed."""
     return all(confirmation(member) == "ok" for member in snapshot.primaries if member.line.slots)
+
+
+def needs_replicas(member: Member) -> bool:
+    """Whether this primary's writes depend on its replicas."""
+    return bool(confirmation(member) or (member.view and "min_slaves_good_slaves" in member.view.info))
+
+
+def has_grace_period(member: Member) -> bool:
+    """Whether it can pause writes while it lacks replicas. Redis, Valkey and older versions refuse them."""
+    return member.view is not None and "grace_period_active" in member.view.info
+
+
+def required_by(settings: Mapping[str, str]) -> int:
+    """The number of replicas below which a primary with these directives accepts no writes."""
+    confirmed = 0 if settings.get(POLICY) == "degrade" else int(settings.get(CONFIRMED, 0))
+    return max(confirmed, int(settings.get(CONNECTED, 0)))
+
+
+def _linked(snapshot: ClusterSnapshot, primary: str) -> set[str]:
+    return {each.node_id for each in snapshot.replicas_of(primary) if each.link_state == "up"}
+
+
+def awaits_first_ack(snapshot: ClusterSnapshot, primary: str) -> bool:
+    """Whether the primary is short of replicas, and a linked one does not acknowledge writes yet."""
+    member = snapshot.member(primary)
+    if member is None or member.view is None or confirmation(member) in (None, "ok"):
+        return False
+    return int(member.view.info["confirming_replicas"]) < len(_linked(snapshot, primary))
+
+
+def require_writable_targets(
+    snapshot: ClusterSnapshot, moves: Sequence[Move], required: Mapping[str, int]
+) -> None:
+    """Raises PlanError if slots would move to a primary with fewer replicas than `required` (by id)."""
+    for target in filter(None, (snapshot.member(move.target) for move in moves)):
+        needed, has = required.get(target.node_id, 0), len(_linked(snapshot, target.node_id))
+        if has < needed:
+            raise PlanError(
+                f"{target.name} cannot take slots: its writes need {count(needed, 'replica')}, "
+                f"and it has {has}",
+                f"Bring its replicas back, or add one: `ctl cluster add-node --replica-of {target.name}`.",
+            )
+
+
+def write_risks(
+    snapshot: ClusterSnapshot, steps: Sequence[Step], required: Mapping[str, int]
+) -> Iterator[str]:
+    """Sentences about the shards that `steps` leave with fewer replicas than `required` (by primary)."""
+    yield from restart_risks(snapshot, {step.node for step in steps if isinstance(step, Restart)}, required)
+    leaving = {step.node for step in steps if isinstance(step, Leave)}
+    for primary in snapshot.primaries:
+        linked = _linked(snapshot, primary.node_id)
+        is_short = len(linked - leaving) < required.get(primary.node_id, 0)
+        if primary.line.slots and linked & leaving and is_short:
+            yield f"{primary.name} will refuse all writes (NOREPLICAS) until it gets another replica."
+
+
+def restart_risks(
+    snapshot: ClusterSnapshot, nodes: Collection[str], required: Mapping[str, int]
+) -> Iterator[str]:
+    """Like `write_risks`, for restarting `nodes` one at a time."""
+    pausing: list[str] = []
+    refusing: list[str] = []
+    for primary in snapshot.primaries:
+        linked = _linked(snapshot, primary.node_id)
+        is_restarted = primary.node_id in nodes or not linked.isdisjoint(nodes)
+        if primary.line.slots and is_restarted and 0 < len(linked) <= required.get(primary.node_id, 0):
+            (pausing if has_grace_period(primary) else refusing).append(primary.name)
+    if pausing:
+        yield (
+            f"{listed(pausing, 'has')} no spare replica: writes wait while a node of the shard restarts, "
+            f"and are refused if that takes more than {GRACE_S} s."
+        )
+    if refusing:
+        yield (
+            f"{listed(refusing, 'has')} no spare replica, and the running version cannot pause writes: "
+            "they are refused (NOREPLICAS) while a node of the shard restarts."
+        )

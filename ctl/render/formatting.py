@@ -61,3 +61,8 @@ def duration(ms: int) -> str:
 
 def rate(size_bytes: int, took_s: float) -> str:
     return f"{size_bytes / 1e6 / took_s:.1f} MB/s"
+
+
+def write_outcome(errors: tuple[str, ...]) -> str:
+    """What happened to writes during an interruption, given the errors that a writer got."""
+    return f"were refused ({', '.join(errors)})" if errors else "waited"

@@ -86,6 +86,9 @@ class SimHost:
     def count_keys_in_slot(self, slot: int) -> int:
         return len(self.keys_of(slot))
 
+    def has_pending_writes(self) -> bool:
+        return False
+
     def replicas_in_step(self) -> int:
         return self.count_replicas()
 

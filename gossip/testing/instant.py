@@ -72,6 +72,9 @@ class FakeHost:
     def history(self) -> int:
         return self.history_name
 
+    def has_pending_writes(self) -> bool:
+        return False
+
     def replicas_in_step(self) -> int:
         return self.in_step
 

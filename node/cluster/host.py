@@ -77,6 +77,9 @@ class DataHost:
     def replicas_in_step(self) -> int:
         return self._replication.replicas_in_step()
 
+    def has_pending_writes(self) -> bool:
+        return self._replication.primary.confirmation.is_pending
+
 
 def count_keys(client: Client, command: Command, keys: list[bytes]) -> int:
     """How many of a request's keys exist, for routing in a migrating or importing slot."""

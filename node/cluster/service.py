@@ -432,8 +432,8 @@ class Cluster:
                 getattr(self._log, level.value)(text)
             case FollowPrimary(host=host, port=port, data_age_ms=data_age_ms):
                 self._replication.follow(host, port, data_age_ms)
-            case BecomePrimary():
-                self._replication.promote()
+            case BecomePrimary(expects_replicas=expects_replicas):
+                self._replication.promote(expects_replicas=expects_replicas)
             case SlotsLost(slots=slots):
                 for callback in self.on_slots_lost:
                     callback(slots)

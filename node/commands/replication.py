@@ -22,6 +22,7 @@ from node.registry.spec import (
     command,
 )
 from node.replication.failover import FailoverOptions
+from node.replication.grace import ANNOUNCED_MS_MAX
 from node.replication.info import role_reply
 from node.replication.service import Replication
 from node.resp.encode import OK
@@ -153,6 +154,9 @@ def configure_link(
             if value.decode("latin-1") not in access.cluster.core.state.members:
                 raise CommandError(b"ERR Unknown node %b" % value[:128])
             replication.primary.replicas.of(client).node_id = value
+        elif option == b"grace-period":
+            duration_ms = bounded(value, 0, ANNOUNCED_MS_MAX, b"ERR value is out of range")
+            replication.primary.grace.announce(duration_ms)
         else:
             _describe(replication, client, option, name, value)
     return OK

@@ -9,7 +9,8 @@ lost.
 Held replies wait in one queue, ordered by offset and time, so an acknowledgement only checks the head. When
 the head times out, the replicas are *behind* until they have acknowledged that offset. If too few others
 remain, min-replicas-policy decides. `refuse` answers each held write with an error, and rejects further
-writes before they run. `degrade` sends all replies at once, and logs a warning.
+writes before they run. `degrade` sends all replies at once, and logs a warning. During planned work
+(`node.replication.grace`), `refuse` lets no reply time out.
 
 An acknowledgement confirms a write only while this node leads. Once it is a replica, or a majority of the
 cluster may have replaced it, all held writes get the error, whatever the policy. So does a write that
@@ -28,6 +29,7 @@ from node.base.timers import Timers
 from node.config import table as directives
 from node.config.config import Config
 from node.observe.log import Log
+from node.replication.grace import GracePeriod
 from node.replication.replicas import Replicas
 from node.replication.sender import HeldReplies, ReplyQueue
 from node.replication.stream import Stream
@@ -35,6 +37,7 @@ from node.resp.encode import error
 
 LATE_MS = 20
 """A time-out noticed later than this is not a replica's fault: we stalled, and its ACK may be unread."""
+GRACE_POLL_MS = 100
 
 
 class Confirmation(ReplyQueue):
@@ -54,6 +57,7 @@ class Confirmation(ReplyQueue):
         timers: Timers,
         stream: Stream,
         replicas: Replicas,
+        grace: GracePeriod,
         makes_stream: Callable[[], bool],
         recheck: Callable[[], None],
     ) -> None:
@@ -63,7 +67,9 @@ class Confirmation(ReplyQueue):
         self._clock = clock
         self._server_state = server_state
         self._timers = timers
+        self._stream = stream
         self._replicas = replicas
+        self._grace = grace
         self._makes_stream = makes_stream
         self._recheck = recheck
         self._spared_ms: int | None = None  # of replies that timed out, but were given a short extension
@@ -79,6 +85,14 @@ class Confirmation(ReplyQueue):
     @property
     def _may_degrade(self) -> bool:
         return self._config[directives.MIN_REPLICAS_POLICY] == "degrade"
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether writes are still waiting for acknowledgements."""
+        if self.oldest_ms is not None:
+            return True
+        # The replies of the current turn are not queued yet.
+        return not self.is_short and self._replicas.count(self._stream.data_offset) < self.required
 
     def confirming(self) -> int:
         """The number of usable replicas: those in sync that have acknowledged the last missed offset."""
@@ -118,6 +132,10 @@ class Confirmation(ReplyQueue):
         assert self.timer is not None
         oldest_ms, now_ms = self.oldest_ms, self._clock.steady_ms
         due_ms, self.timer = self.timer.at_ms, None
+        if self._grace.is_active and not self._may_degrade:
+            self._not_before_ms = now_ms + GRACE_POLL_MS
+            self.watch_time()
+            return
         if now_ms - due_ms > LATE_MS and oldest_ms not in (None, self._spared_ms):
             self._spared_ms, self._not_before_ms = oldest_ms, now_ms + LATE_MS
             self.watch_time()
@@ -163,8 +181,9 @@ class Confirmation(ReplyQueue):
                 )
             self._let_all_go()
         elif self.is_short != was_short:
+            outcome = "paused for the grace period, then refused" if self._grace.is_active else "refused"
             self._log.warning(
-                f"Fewer than {wanted} replicas acknowledge writes: writes are refused"
+                f"Fewer than {wanted} replicas acknowledge writes: writes are {outcome}"
                 if self.is_short
                 else "Enough replicas acknowledge writes again"
             )

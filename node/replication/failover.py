@@ -58,7 +58,7 @@ class Roles(Protocol):
     @property
     def is_primary(self) -> bool: ...
     def follow(self, host: str, port: int) -> None: ...
-    def promote(self) -> None: ...
+    def promote(self, *, expects_replicas: bool) -> None: ...
     def choose_expiry(self) -> None: ...
 
 
@@ -164,8 +164,8 @@ class Failover:
         self._give_up("Failover target rejected psync request")
 
     def _recheck(self) -> None:
-        """In WAITING: proceeds with the fail-over if a target has caught up."""
-        if self.state is not FailoverState.WAITING:
+        """In WAITING: proceeds with the fail-over if a target has caught up and all writes are confirmed."""
+        if self.state is not FailoverState.WAITING or self._primary.confirmation.is_pending:
             return
         self._primary.flush()
         found = self._primary.replicas.online() if self._target is None else [self._find(*self._target)]
@@ -198,7 +198,7 @@ class Failover:
     def _give_up(self, why: str) -> None:
         self._log.notice(f"FAILOVER to {self._named()} aborted: {why}")
         if self.state is FailoverState.ASKING:
-            self._roles.promote()
+            self._roles.promote(expects_replicas=True)
         self._end()
 
     def _end(self) -> None:

@@ -13,7 +13,6 @@ from node.base.clock import Clock
 from node.config import table as directives
 from node.config.config import Config
 from node.observe.info import Derived, Fields, If, Info, Item, Of, Size
-from node.replication.confirmation import Confirmation
 from node.replication.follower import LinkState
 from node.replication.primary import Primary
 from node.replication.replicas import Replicas, State
@@ -90,14 +89,16 @@ def _add_replicas(info: Info, primary: Primary, config: Config, clock: Clock) ->
     replicas, confirmation = primary.replicas, primary.confirmation
     wanted = Item(config.values, directives.MIN_REPLICAS_TO_WRITE)
     max_lag = Item(config.values, directives.MIN_REPLICAS_MAX_LAG)
+    in_grace = If(lambda: primary.grace.is_active, 1, 0)
     info.add(
         "replication",
         {
             "connected_slaves": If(Size(replicas.all), Size(replicas), 0),
             "min_slaves_good_slaves": If(wanted, If(max_lag, primary.good_replicas, None), None),
+            "grace_period_active": If(Of(confirmation, "wanted"), in_grace, If(wanted, in_grace, None)),
         },
     )
-    info.add("replication", If(Of(confirmation, "wanted"), lambda: _of_confirmation(confirmation), ()))
+    info.add("replication", If(Of(confirmation, "wanted"), lambda: _of_confirmation(primary), ()))
     info.add("replication", If(Size(replicas.all), lambda: _of_replicas(replicas, clock.steady_ms), ()))
 
 
@@ -110,9 +111,10 @@ def _of_replicas(replicas: Replicas, now_ms: int) -> Iterator[tuple[str, str]]:
         yield f"slave{number}", text
 
 
-def _of_confirmation(confirmation: Confirmation) -> Fields:
+def _of_confirmation(primary: Primary) -> Fields:
     """Only while min-replicas-to-acknowledge is set."""
-    short = "refusing" if confirmation.refuses else "degraded"
+    confirmation = primary.confirmation
+    short = "degraded" if not confirmation.refuses else "waiting" if primary.grace.is_pausing else "refusing"
     return [
         ("confirmation_state", short if confirmation.is_short else "ok"),
         ("confirming_replicas", confirmation.confirming()),

@@ -19,6 +19,7 @@ from node.base.clock import Clock
 from node.base.state import ServerState, StateFlag
 from node.base.timers import Timers
 from node.client.client import Client
+from node.client.registry import Clients
 from node.config import table as directives
 from node.config.config import Config
 from node.config.limits import replica_output_limit
@@ -27,6 +28,7 @@ from node.observe.stats import Stats
 from node.persistence.snapshot import Snapshots, StreamPosition
 from node.rdb.primitives import FieldExpiry
 from node.replication.confirmation import Confirmation
+from node.replication.grace import GracePeriod
 from node.replication.replicas import Replica, Replicas, State
 from node.replication.sender import Sender
 from node.replication.stream import Stream
@@ -44,7 +46,6 @@ class Primary(Sender):
     `expected` returns how many replicas this node should have, or None if unknown (outside a cluster).
     `is_importing` returns whether a snapshot taken now would lack a slot import's keys. `selected_db`
     returns the database of a relayed stream. `on_backlog` is called when the backlog is created or freed.
-    `abort` is `Clients.abort`.
     """
 
     def __init__(
@@ -64,10 +65,10 @@ class Primary(Sender):
         is_importing: Callable[[], bool],
         selected_db: Callable[[], int],
         on_backlog: Callable[[], None],
-        abort: Callable[[Exception, list[Client]], None],
+        clients: Clients,
     ) -> None:
         super().__init__(Replicas(), stream, clock, stats)
-        self.abort = abort
+        self.abort = clients.abort
         self._config = config
         self._log = log
         self._clock = clock
@@ -82,6 +83,7 @@ class Primary(Sender):
         self._transfer: Transfer | None = None
         self._pinged_ms = clock.steady_ms
         self._alone_since_ms = clock.steady_ms
+        self.grace = GracePeriod(clock, timers, clients, self.update_state)
         self.confirmation = Confirmation(
             config,
             log,
@@ -90,6 +92,7 @@ class Primary(Sender):
             timers,
             stream,
             self.replicas,
+            self.grace,
             makes_stream,
             self.update_state,
         )
@@ -336,13 +339,14 @@ class Primary(Sender):
         return sum(replica.has_loaded for replica in self.replicas.online())
 
     def update_state(self) -> None:
-        """Refuses writes while there are too few replicas for min-replicas-to-write, or to confirm writes."""
+        """Refuses or pauses writes while replicas are too few for min-replicas-to-write, or to confirm."""
         least = self._config[directives.MIN_REPLICAS_TO_WRITE]
         wanted = self._makes_stream() and least > 0 and self._config[directives.MIN_REPLICAS_MAX_LAG] > 0
         self.confirmation.update()
         few = wanted and self.good_replicas() < least
         self.has_too_few = few or self.confirmation.refuses
-        self._server_state.set(StateFlag.FEW_REPLICAS, self.has_too_few)
+        self._server_state.set(StateFlag.FEW_REPLICAS, self.has_too_few and not self.grace.is_active)
+        self.grace.update(has_too_few=self.has_too_few)
 
     # Time
 

@@ -109,7 +109,7 @@ class Replication:
             config, log, clock, stats, server_state, timers, stream, snapshots, loop.end_turn, self._spawn,
             lambda: self.is_primary, lambda: self.expected_replicas(), is_importing,
             lambda: 0 if self.is_primary else self.follower.selected_db,
-            self._choose_sink, clients.abort,
+            self._choose_sink, clients,
         )  # fmt: skip
         self.follower = Follower(
             config, log, clock, stats, self.stream, databases, changes, policy, lazyfree,
@@ -214,10 +214,11 @@ class Replication:
             self._end_blocks()
         self._role_changed()
 
-    def promote(self) -> None:
+    def promote(self, *, expects_replicas: bool = False) -> None:
         """Becomes a primary at once, with the current data; does nothing on a primary.
 
-        The history continues under a new id, and replicas of the old id may resync partially.
+        The history continues under a new id, and replicas of the old id may resync partially. With
+        `expects_replicas`, writes wait for the replicas that they need (`node.replication.grace`).
         """
         if self.is_primary:
             return
@@ -230,7 +231,7 @@ class Replication:
         )
         self.primary.drop_replicas()
         self.primary.alone_from_now()
-        self._role_changed()
+        self._role_changed(expects_replicas=expects_replicas)
 
     def restart_from(
         self, position: StreamPosition, is_replica: bool, expired: list[tuple[int, bytes]]
@@ -274,6 +275,9 @@ class Replication:
         """Freezes a paused primary's offset until `until_ms` (0 releases it), while the replica that takes
         over compares offsets: no PING, no GETACK, no key expiry.
         """
+        if until_ms and self.primary.confirmation.is_pending:  # so the offset has not been announced yet
+            self.primary.replicas.ask()
+            self.primary.flush()
         self.primary.offset_held_until_ms = until_ms
         self.choose_expiry()
         if until_ms:
@@ -311,7 +315,7 @@ class Replication:
         if replid != self.stream.replid:
             raise CommandError(b"ERR PSYNC FAILOVER replid must match my replid.")
         self._config.store(directives.REPLICAOF, None)
-        self.promote()
+        self.promote(expects_replicas=True)
         asker = f"id={client.id} addr={client.address.decode()}"
         self._log.notice(f"MASTER MODE enabled (failover request from '{asker}')")
 
@@ -400,7 +404,8 @@ class Replication:
 
     # Reacting to changes
 
-    def _role_changed(self) -> None:
+    def _role_changed(self, *, expects_replicas: bool = False) -> None:
+        self.primary.grace.role_changed(expects_replicas=expects_replicas)
         self.primary.offset_held_until_ms = 0
         self.primary.confirmation.role_changed()
         self.choose_expiry()

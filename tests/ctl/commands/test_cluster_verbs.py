@@ -101,7 +101,7 @@ def test_a_graceful_failover_and_back_loses_nothing_and_is_measured(made: Any) -
         # Named by its primary now: the replica of that is the old primary.
         text = made("failover", f"127.0.0.1:{its_replica}")
         assert f"127.0.0.1:{first} is primary in place of 127.0.0.1:{its_replica}" in text
-        assert "writes to its slots were refused for" in text
+        assert "writes to its slots waited for" in text
         found = client.mget_nonatomic([f"key:{number}" for number in range(200)])
         assert found == [b"%d" % number for number in range(200)]
     wait_until(lambda: not unlinked(made))

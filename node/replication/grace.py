@@ -1,0 +1,69 @@
+"""The grace period of planned work: a primary short of replicas pauses writes instead of refusing them.
+
+Replicas are expected back soon in two cases. After a planned failover they must connect to the new primary;
+that period ends as soon as enough have. Before a replica is restarted, ctl announces it with
+`REPLCONF GRACE-PERIOD ms`; that period lasts for the given time, because the replica has yet to leave.
+
+Paused writes have not run, so they are refused as usual if the period expires.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from node.base.clock import Clock
+from node.base.integers import INT64_MAX
+from node.base.timers import Timer, Timers
+from node.client.registry import Clients
+
+FAILOVER_MS = 10_000
+ANNOUNCED_MS_MAX = 3_600_000
+_REASON = "waiting_for_replicas"
+
+
+class GracePeriod:
+    """`on_change` is called when a period is announced or expires, and must call `update`."""
+
+    def __init__(self, clock: Clock, timers: Timers, clients: Clients, on_change: Callable[[], None]) -> None:
+        self._clock = clock
+        self._timers = timers
+        self._clients = clients
+        self._on_change = on_change
+        self._timer: Timer | None = None
+        self._is_announced = False
+        self.is_pausing = False
+
+    @property
+    def is_active(self) -> bool:
+        return self._timer is not None
+
+    def announce(self, duration_ms: int) -> None:
+        """Replaces the current period; 0 ends it."""
+        self._set(duration_ms)
+        self._is_announced = True
+        self._on_change()
+
+    def role_changed(self, *, expects_replicas: bool) -> None:
+        self._set(FAILOVER_MS if expects_replicas else 0)
+        self._is_announced = False
+
+    def update(self, *, has_too_few: bool) -> None:
+        """Pauses or resumes writes."""
+        if not (has_too_few or self._is_announced):
+            self._set(0)
+        was_pausing, self.is_pausing = self.is_pausing, has_too_few and self.is_active
+        if not self.is_pausing:
+            self._clients.unpause(_REASON)
+        elif not was_pausing:  # without a deadline: it must not end before writes are refused again
+            self._clients.pause(_REASON, INT64_MAX, all_commands=False)
+
+    def _set(self, duration_ms: int) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        if duration_ms:
+            self._timer = self._timers.at(self._clock.update_steady() + duration_ms, self._expire)
+
+    def _expire(self) -> None:
+        self._timer = None
+        self._on_change()

@@ -1,0 +1,93 @@
+"""During planned work, writes wait for missing replicas: but not for ever, and never unconfirmed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import pytest
+import redis
+
+from shoal.testing import Cluster, Node, Server
+from waiting import TIMEOUT_S, wait_until
+
+DURABLE = {"min-replicas-to-acknowledge": 1, "min-replicas-acknowledge-timeout": 60_000}
+
+
+@contextmanager
+def sent(server: Server, *args: object) -> Iterator[redis.Connection]:
+    connection = redis.Connection(host=server.host, port=server.port, socket_timeout=TIMEOUT_S)
+    try:
+        connection.send_command(*args)
+        yield connection
+    finally:
+        connection.disconnect()
+
+
+def call(server: Server, *args: object) -> Any:
+    with redis.Redis.from_url(server.url) as client:
+        return client.execute_command(*args)
+
+
+def await_info(server: Server, name: str, value: object) -> None:
+    wait_until(lambda: call(server, "INFO").get(name) == value, f"{name} is {value}")
+
+
+@pytest.fixture
+def pair() -> Iterator[tuple[Node, Node]]:
+    with Node(config=DURABLE) as primary, Node(config=DURABLE) as replica:
+        call(replica, "REPLICAOF", primary.host, primary.port)
+        await_info(primary, "confirmation_state", "ok")
+        yield primary, replica
+
+
+def test_writes_fail_only_when_the_period_expires(pair: tuple[Node, Node]) -> None:
+    primary, replica = pair
+    call(primary, "CONFIG", "SET", "min-replicas-acknowledge-timeout", 1)
+    call(primary, "REPLCONF", "GRACE-PERIOD", 600_000)
+    replica.pause()
+    with sent(primary, "SET", "early", 1) as early:
+        wait_until(lambda: call(primary, "GET", "early"))
+        replica.kill()
+        await_info(primary, "confirmation_state", "waiting")
+        with sent(primary, "SET", "late", 1) as late:
+            await_info(primary, "blocked_clients", 1)
+            assert not early.can_read(0.05)
+            call(primary, "REPLCONF", "GRACE-PERIOD", 1)
+            with pytest.raises(redis.ResponseError, match="NOREPLICAS"):
+                late.read_response()
+        with pytest.raises(redis.ResponseError, match="UNCONFIRMED"):
+            early.read_response()
+    assert call(primary, "GET", "late") is None
+
+
+def test_a_primary_promoted_by_failover_waits_for_its_replica(pair: tuple[Node, Node]) -> None:
+    """The test sends FAILOVER's request itself, so that the old primary follows late."""
+    old, new = pair
+    info = call(new, "INFO")
+    with sent(new, "PSYNC", info["master_replid"], info["master_repl_offset"] + 1, "FAILOVER"):
+        await_info(new, "role", "master")
+    with sent(new, "SET", "k", "v") as writer:
+        wait_until(lambda: writer.can_read() or call(new, "INFO")["blocked_clients"])
+        call(old, "REPLICAOF", new.host, new.port)
+        assert writer.read_response() == b"OK"
+    assert call(old, "GET", "k") == b"v"
+    assert call(new, "INFO")["grace_period_active"] == 0
+
+
+def test_a_primary_steps_down_only_when_its_writes_are_confirmed() -> None:
+    config = DURABLE | {"min-replicas-to-acknowledge": 2, "cluster-manual-failover-timeout": 60_000}
+    with Cluster(shards=1, replicas=2, config=config | {"cluster-node-timeout": 60_000}) as cluster:
+        primary, (candidate, slow) = cluster.primary_of("k"), cluster.replicas_of("k")
+        await_info(primary, "confirmation_state", "ok")
+        slow.pause()
+        with sent(primary, "SET", "k", "v") as writer:
+            wait_until(lambda: call(candidate, "DBSIZE"))
+            call(candidate, "CLUSTER", "FAILOVER")
+            wait_until(lambda: "Manual failover requested" in primary.log)
+            assert not writer.can_read(0.3)
+            slow.resume()
+            assert writer.read_response() == b"OK"
+        await_info(candidate, "role", "master")
+        assert call(candidate, "SET", "k", "w")
