@@ -12,7 +12,7 @@ import signal
 import socket
 import subprocess
 import zlib
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
@@ -23,9 +23,9 @@ import pytest
 import trio
 import trio.testing
 
-from forked import ForkedNode, Parents, starts_of_ctl
 from internal_errors import InternalErrorCheck
 from programs import lacked, program, skipped_for
+from shoal.testing.forks import HASH_SEEDS, Fork, node_servers
 from waiting import TIMEOUT_S, wait_until
 
 # --- a share of the slow tests ---
@@ -60,6 +60,7 @@ def pytest_configure() -> None:
 
 def pytest_sessionstart(session: pytest.Session) -> None:
     session.config.pluginmanager.register(InternalErrorCheck())
+    os.environ.setdefault(HASH_SEEDS, "2")  # so that tests notice what depends on the order of a Python set
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
@@ -220,22 +221,35 @@ def start_redis(
     return partial(start_peer, "redis-server")
 
 
+def _fork_servers() -> Iterator[socket.socket]:
+    """They take turns. This is no generator, since threads may share it."""
+
+    def server(turn: int) -> socket.socket:
+        servers = node_servers()
+        return servers[turn % len(servers)]
+
+    return map(server, itertools.count())
+
+
 @pytest.fixture(scope="session")
-def fork_node() -> Iterator[Callable[..., ForkedNode]]:
-    """Starts a node as a fork of a process that has its modules: see tests/support/forked.py."""
-    parents = Parents()
-    yield parents.fork
-    parents.close()
+def fork_node() -> Callable[..., Fork]:
+    """Runs what `python -m node` does with these arguments, in a fork that needs no imports."""
+    servers = _fork_servers()
+
+    def fork(arguments: Sequence[str], *, output: int, directory: Path) -> Fork:
+        return Fork(next(servers), arguments, [output, output], str(directory))
+
+    return fork
 
 
 @pytest.fixture(scope="module")
-def ctl_forks(fork_node: Callable[..., ForkedNode]) -> Iterator[None]:
+def ctl_forks() -> Iterator[None]:
     """Nodes of ours that ctl starts in this process are forks, too."""
     from ctl.execute.local import cluster as local
+    from shoal.testing.supervisor.launching import launch
 
     with pytest.MonkeyPatch.context() as patch:
-        for name, start in starts_of_ctl(fork_node).items():
-            patch.setattr(local, name, start)
+        patch.setattr(local, "fork_own", partial(launch, _fork_servers()))
         yield
 
 

@@ -16,8 +16,8 @@ from typing import Any
 import hiredis
 import pytest
 
-from forked import ForkedNode
 from gossip.slots import key_slot
+from shoal.testing.forks import Fork
 from waiting import wait_until
 
 SLOT = key_slot(b"tag")
@@ -226,9 +226,7 @@ def _tag_of(slot: int) -> str:
 
 
 @pytest.fixture
-def shoal_port(
-    free_port: Callable[[], int], tmp_path: Path, fork_node: Callable[..., ForkedNode]
-) -> Iterator[int]:
+def shoal_port(free_port: Callable[[], int], tmp_path: Path, fork_node: Callable[..., Fork]) -> Iterator[int]:
     port = free_port()
     args = ["--port", str(port), "--bind", "127.0.0.1", "--dir", str(tmp_path), "--cluster-enabled", "yes"]
     with (tmp_path / "node.log").open("wb") as log:

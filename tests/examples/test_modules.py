@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import redis
 
-from forked import ForkedNode
+from shoal.testing.forks import Fork
 from waiting import wait_until
 
 ROOT = Path(__file__).parents[2]
@@ -21,10 +21,8 @@ Start = Callable[..., redis.Redis]
 
 
 @pytest.fixture
-def start(
-    tmp_path: Path, free_port: Callable[[], int], fork_node: Callable[..., ForkedNode]
-) -> Iterator[Start]:
-    processes: list[ForkedNode] = []
+def start(tmp_path: Path, free_port: Callable[[], int], fork_node: Callable[..., Fork]) -> Iterator[Start]:
+    processes: list[Fork] = []
     clients: list[redis.Redis] = []
 
     def start(*arguments: str, port: int = 0) -> redis.Redis:
@@ -106,9 +104,7 @@ def test_a_replica_and_a_restart_need_no_module(start: Start) -> None:
     assert again.get("k") == b"b"
 
 
-def test_settings_that_make_no_sense_end_the_start(
-    tmp_path: Path, fork_node: Callable[..., ForkedNode]
-) -> None:
+def test_settings_that_make_no_sense_end_the_start(tmp_path: Path, fork_node: Callable[..., Fork]) -> None:
     args = ["--port", "0", "--loadmodule", CAS, "--cas.digest-bytes", "99"]
     with (tmp_path / "log").open("wb") as log:
         node = fork_node(args, output=log.fileno(), directory=tmp_path)

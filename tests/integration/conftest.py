@@ -16,9 +16,9 @@ import pytest
 from click.testing import CliRunner
 
 from ctl.cli import cli
-from forked import ForkedNode
 from migrating import OPTIONS, Node, node_of
 from sanitized import Sanitized
+from shoal.testing.forks import Fork
 from waiting import wait_until
 
 DEADLINE_S = 60.0  # a machine may be shared by many
@@ -89,7 +89,7 @@ class NodeProcess:
     port: int
     directory: Path
     log: Path
-    process: subprocess.Popen[bytes] | ForkedNode
+    process: subprocess.Popen[bytes] | Fork
     clients: list[RawClient]
 
     def connect(self, address: str | None = None) -> RawClient:
@@ -125,7 +125,7 @@ class Starter:
     """
 
     def __init__(
-        self, free_port: Callable[[], int], directory: Path, fork: Callable[..., ForkedNode] | None
+        self, free_port: Callable[[], int], directory: Path, fork: Callable[..., Fork] | None
     ) -> None:
         self._free_port = free_port
         self._directory = directory
@@ -183,7 +183,7 @@ class Starter:
 
 @pytest.fixture
 def starter(
-    free_port: Callable[[], int], tmp_path: Path, fork_node: Callable[..., ForkedNode]
+    free_port: Callable[[], int], tmp_path: Path, fork_node: Callable[..., Fork]
 ) -> Iterator[Starter]:
     starter = Starter(free_port, tmp_path, fork_node)
     yield starter
@@ -204,17 +204,17 @@ def start_node(starter: Starter) -> Callable[..., NodeProcess]:
 
 
 @pytest.fixture
-def shoal_node(starter: Starter) -> Callable[..., NodeProcess]:
+def ready_node(starter: Starter) -> Callable[..., NodeProcess]:
     return starter.start_ready
 
 
 @pytest.fixture
-def cluster_node(shoal_node: Callable[..., Any], start_peer: Callable[..., Any]) -> Callable[..., Node]:
+def cluster_node(ready_node: Callable[..., Any], start_peer: Callable[..., Any]) -> Callable[..., Node]:
     """Starts a node in cluster mode: Shoal, or the peer that `server` names."""
 
     def start(*arguments: str, server: str = "shoal") -> Node:
         args = (*OPTIONS, "--enable-debug-command", "yes", *arguments)
-        return node_of(shoal_node(*args) if server == "shoal" else start_peer(server, *args))
+        return node_of(ready_node(*args) if server == "shoal" else start_peer(server, *args))
 
     return start
 
@@ -223,7 +223,7 @@ def cluster_node(shoal_node: Callable[..., Any], start_peer: Callable[..., Any])
 def module_starter(
     free_port: Callable[[], int],
     tmp_path_factory: pytest.TempPathFactory,
-    fork_node: Callable[..., ForkedNode],
+    fork_node: Callable[..., Fork],
 ) -> Iterator[Starter]:
     """For nodes that a module's tests share."""
     starter = Starter(free_port, tmp_path_factory.mktemp("shared"), fork_node)

@@ -21,10 +21,10 @@ def as_user(port: int, name: str, password: str) -> Any:
     return redis.Redis(port=port, username=name, password=password, decode_responses=True)
 
 
-def test_users_of_the_configuration(shoal_node: Callable[..., Any], tmp_path: Path) -> None:
+def test_users_of_the_configuration(ready_node: Callable[..., Any], tmp_path: Path) -> None:
     conf = tmp_path / "node.conf"
     conf.write_text(CONF)
-    node = shoal_node(str(conf))
+    node = ready_node(str(conf))
     with as_user(node.port, "default", "main") as main, as_user(node.port, "reader", "secret") as reader:
         main.set("data:1", "x")
         assert reader.get("data:1") == "x"
@@ -39,7 +39,7 @@ def test_users_of_the_configuration(shoal_node: Callable[..., Any], tmp_path: Pa
         assert main.acl_getuser("new")["categories"] == ["-@all", "+@string"]
         assert main.execute_command("SETTINGS", "REWRITE") == "OK"
         users = main.acl_list()
-    again = shoal_node(str(conf))
+    again = ready_node(str(conf))
     with as_user(again.port, "new", "pw") as new, as_user(again.port, "default", "main") as main:
         assert new.set("k1", "v")
         assert main.acl_list() == users

@@ -144,11 +144,11 @@ class Writer:
         self._thread.join(DEADLINE_S)
 
 
-def crash_often(shoal_node: Start, directory: Path, fsync: str, times: int, lost_s: float) -> None:
+def crash_often(ready_node: Start, directory: Path, fsync: str, times: int, lost_s: float) -> None:
     seed = random.randrange(1 << 30)
     rng = random.Random(seed)
     arguments = ["--dir", str(directory), "--appendonly", "yes", "--appendfsync", fsync, "--save", ""]
-    node = shoal_node(*arguments)
+    node = ready_node(*arguments)
     length = 0
     for _ in range(times):
         writer = Writer(node.connect(), length + 1, rng)
@@ -158,7 +158,7 @@ def crash_often(shoal_node: Start, directory: Path, fsync: str, times: int, lost
         node.process.wait()
         writer.wait()
         sure = max([n for at_s, n in writer.acknowledged if at_s < killed_s - lost_s], default=length)
-        node = shoal_node(*arguments)
+        node = ready_node(*arguments)
         client = node.connect()
         log = client.call("LRANGE", "log", 0, -1)
         length = len(log)
@@ -171,18 +171,18 @@ def crash_often(shoal_node: Start, directory: Path, fsync: str, times: int, lost
 
 @pytest.mark.parametrize(("fsync", "lost_s"), [("always", 0.0), ("everysec", 1.0)])
 def test_what_was_acknowledged_survives_kills(
-    shoal_node: Start, tmp_path: Path, fsync: str, lost_s: float
+    ready_node: Start, tmp_path: Path, fsync: str, lost_s: float
 ) -> None:
     """always: every write; everysec: all but the last second's."""
-    crash_often(shoal_node, tmp_path, fsync, 3, lost_s)
+    crash_often(ready_node, tmp_path, fsync, 3, lost_s)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("fsync", "lost_s"), [("always", 0.0), ("everysec", 1.0)])
 def test_what_was_acknowledged_survives_a_hundred_kills(
-    shoal_node: Start, tmp_path: Path, fsync: str, lost_s: float
+    ready_node: Start, tmp_path: Path, fsync: str, lost_s: float
 ) -> None:
-    crash_often(shoal_node, tmp_path, fsync, 100, lost_s)
+    crash_often(ready_node, tmp_path, fsync, 100, lost_s)
 
 
 # Out of space
@@ -194,9 +194,9 @@ def limit_files(node: Any, size_bytes: int) -> None:
     resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (size_bytes, hard))
 
 
-def test_a_full_disk_refuses_writes_until_there_is_space(shoal_node: Start, tmp_path: Path) -> None:
+def test_a_full_disk_refuses_writes_until_there_is_space(ready_node: Start, tmp_path: Path) -> None:
     arguments = ["--dir", str(tmp_path), "--appendonly", "yes", "--save", ""]
-    node = shoal_node(*arguments)
+    node = ready_node(*arguments)
     client = node.connect()
     increment = tmp_path / "appendonlydir" / "appendonly.aof.1.incr.aof"
     assert client.call("SET", "a", "1") == b"OK"
@@ -217,15 +217,15 @@ def test_a_full_disk_refuses_writes_until_there_is_space(shoal_node: Start, tmp_
     assert client.call("WAITAOF", 1, 0, 0) == [1, 0]
     node.process.kill()
     node.process.wait()
-    client = shoal_node(*arguments).connect()
+    client = ready_node(*arguments).connect()
     assert client.call("MGET", "a", "c") == [b"1", b"1"]
     assert client.call("STRLEN", "b") == 1000
 
 
 def test_with_fsync_always_a_full_disk_ends_the_node_before_any_reply(
-    shoal_node: Start, tmp_path: Path
+    ready_node: Start, tmp_path: Path
 ) -> None:
-    node = shoal_node("--dir", str(tmp_path), "--appendonly", "yes", "--appendfsync", "always", "--save", "")
+    node = ready_node("--dir", str(tmp_path), "--appendonly", "yes", "--appendfsync", "always", "--save", "")
     client = node.connect()
     client.call("SET", "a", "1")
     limit_files(node, 100_000)
@@ -235,9 +235,9 @@ def test_with_fsync_always_a_full_disk_ends_the_node_before_any_reply(
     node.wait_for_log("Can't recover from AOF write error when the AOF fsync policy is 'always'. Exiting...")
 
 
-def test_a_rewrite_that_finds_no_space_changes_nothing(shoal_node: Start, tmp_path: Path) -> None:
+def test_a_rewrite_that_finds_no_space_changes_nothing(ready_node: Start, tmp_path: Path) -> None:
     arguments = ["--dir", str(tmp_path), "--appendonly", "yes", "--save", ""]
-    node = shoal_node(*arguments)
+    node = ready_node(*arguments)
     client = node.connect()
     for number in range(50):
         client.call("SET", f"k{number}", "x" * 1000)
@@ -252,15 +252,15 @@ def test_a_rewrite_that_finds_no_space_changes_nothing(shoal_node: Start, tmp_pa
     assert client.call("WAITAOF", 1, 0, 0) == [1, 0]
     node.process.kill()
     node.process.wait()
-    client = shoal_node(*arguments).connect()
+    client = ready_node(*arguments).connect()
     assert client.call("DBSIZE") == 51
 
 
 # Switching, rewriting
 
 
-def test_the_aof_can_be_switched_on_and_off(shoal_node: Start, tmp_path: Path) -> None:
-    node = shoal_node("--dir", str(tmp_path), "--save", "")
+def test_the_aof_can_be_switched_on_and_off(ready_node: Start, tmp_path: Path) -> None:
+    node = ready_node("--dir", str(tmp_path), "--save", "")
     client = node.connect()
     fill(client)
     expected = read_all(client)
@@ -276,15 +276,15 @@ def test_the_aof_can_be_switched_on_and_off(shoal_node: Start, tmp_path: Path) -
     assert str(client.call("WAITAOF", 1, 0, 0)).startswith("ERR WAITAOF cannot be used when numlocal is set")
     node.process.kill()
     node.process.wait()
-    again = shoal_node("--dir", str(tmp_path), "--save", "", "--appendonly", "yes").connect()
+    again = ready_node("--dir", str(tmp_path), "--save", "", "--appendonly", "yes").connect()
     assert read_all(again) == expected
 
 
 @pytest.mark.parametrize("as_rdb", ["yes", "no"])
-def test_a_rewritten_aof_holds_every_type(shoal_node: Start, tmp_path: Path, as_rdb: str) -> None:
+def test_a_rewritten_aof_holds_every_type(ready_node: Start, tmp_path: Path, as_rdb: str) -> None:
     arguments = ["--dir", str(tmp_path), "--save", "", "--appendonly", "yes"]
     arguments += ["--aof-use-rdb-preamble", as_rdb]
-    node = shoal_node(*arguments, "--aof-timestamp-enabled", "yes")
+    node = ready_node(*arguments, "--aof-timestamp-enabled", "yes")
     client = node.connect()
     fill(client)
     rewrite(client)
@@ -300,11 +300,11 @@ def test_a_rewritten_aof_holds_every_type(shoal_node: Start, tmp_path: Path, as_
     assert (tmp_path / "appendonlydir" / increment).read_bytes().startswith(b"#TS:")
     node.process.kill()
     node.process.wait()
-    assert read_all(shoal_node(*arguments).connect()) == expected
+    assert read_all(ready_node(*arguments).connect()) == expected
 
 
-def test_growth_starts_a_rewrite(shoal_node: Start, tmp_path: Path) -> None:
-    node = shoal_node("--dir", str(tmp_path), "--appendonly", "yes", "--auto-aof-rewrite-min-size", "10kb")
+def test_growth_starts_a_rewrite(ready_node: Start, tmp_path: Path) -> None:
+    node = ready_node("--dir", str(tmp_path), "--appendonly", "yes", "--auto-aof-rewrite-min-size", "10kb")
     client = node.connect()
     client.call("MSET", *["a", "x" * 1000] * 30)  # one write: the rewrite cannot begin in the middle
     wait_until(lambda: persistence(client)["aof_rewrites"] == "1", "a rewrite begins by itself")
@@ -315,11 +315,11 @@ def test_growth_starts_a_rewrite(shoal_node: Start, tmp_path: Path) -> None:
 # Replicas, clusters
 
 
-def test_waitaof_is_answered_when_the_replicas_disk_has_it(shoal_node: Start, tmp_path: Path) -> None:
+def test_waitaof_is_answered_when_the_replicas_disk_has_it(ready_node: Start, tmp_path: Path) -> None:
     """With everysec too: nobody waits for the second, or for the next heartbeat."""
-    primary = shoal_node("--save", "", "--appendonly", "yes")
+    primary = ready_node("--save", "", "--appendonly", "yes")
     following = ["--replicaof", f"127.0.0.1 {primary.port}", "--save", "", "--appendonly", "yes"]
-    replica = shoal_node("--dir", str(tmp_path), *following)
+    replica = ready_node("--dir", str(tmp_path), *following)
     client = primary.connect()
     client.call("SET", "first", "1")
     wait_until(lambda: client.call("WAITAOF", 1, 1, 1000) == [1, 1], "the replica's first base")
@@ -333,18 +333,18 @@ def test_waitaof_is_answered_when_the_replicas_disk_has_it(shoal_node: Start, tm
     assert min(took_s[1:]) < 0.5, took_s
     replica.process.kill()
     replica.process.wait()
-    alone = shoal_node("--dir", str(tmp_path), "--save", "", "--appendonly", "yes").connect()
+    alone = ready_node("--dir", str(tmp_path), "--save", "", "--appendonly", "yes").connect()
     assert alone.call("DBSIZE") == 6
     assert client.call("WAITAOF", 1, 1, 50) == [1, 0]
 
 
-def test_after_a_full_synchronisation_the_aof_begins_anew(shoal_node: Start, tmp_path: Path) -> None:
+def test_after_a_full_synchronisation_the_aof_begins_anew(ready_node: Start, tmp_path: Path) -> None:
     """What the replica had before does not come back with a restart."""
     arguments = ["--dir", str(tmp_path), "--save", "", "--appendonly", "yes"]
-    replica = shoal_node(*arguments)
+    replica = ready_node(*arguments)
     client = replica.connect()
     client.call("SET", "old", "1")
-    primary = shoal_node("--save", "")
+    primary = ready_node("--save", "")
     primary.connect().call("SET", "new", "1")
     client.call("REPLICAOF", "127.0.0.1", primary.port)
     wait_until(lambda: client.call("GET", "new") == b"1", "the synchronisation")
@@ -354,7 +354,7 @@ def test_after_a_full_synchronisation_the_aof_begins_anew(shoal_node: Start, tmp
     wait_until(lambda: not replica_is_rewriting(client), "the new base")
     replica.process.terminate()
     replica.process.wait()
-    again = shoal_node(*arguments).connect()
+    again = ready_node(*arguments).connect()
     assert sorted(again.call("KEYS", "*")) == [b"later", b"new"]
 
 
@@ -363,9 +363,9 @@ def replica_is_rewriting(client: Client) -> bool:
     return info["aof_rewrite_in_progress"] == "1" or info["aof_rewrite_scheduled"] == "1"
 
 
-def test_a_cluster_node_finds_its_keys_again(shoal_node: Start, tmp_path: Path) -> None:
+def test_a_cluster_node_finds_its_keys_again(ready_node: Start, tmp_path: Path) -> None:
     arguments = ["--dir", str(tmp_path), "--save", "", "--appendonly", "yes", "--cluster-enabled", "yes"]
-    node = shoal_node(*arguments)
+    node = ready_node(*arguments)
     client = node.connect()
     client.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
     wait_until(lambda: b"cluster_state:ok" in client.call("CLUSTER", "INFO"), "the cluster is whole")
@@ -374,14 +374,14 @@ def test_a_cluster_node_finds_its_keys_again(shoal_node: Start, tmp_path: Path) 
     assert client.call("WAITAOF", 1, 0, 0) == [1, 0]
     node.process.kill()
     node.process.wait()
-    client = shoal_node(*arguments).connect()
+    client = ready_node(*arguments).connect()
     wait_until(lambda: b"cluster_state:ok" in client.call("CLUSTER", "INFO"), "the cluster is whole")
     assert [client.call("GET", f"k{number}") for number in range(100)] == [b"%d" % n for n in range(100)]
 
 
-def test_two_nodes_on_one_directory(shoal_node: Start, start_node: Start, tmp_path: Path) -> None:
+def test_two_nodes_on_one_directory(ready_node: Start, start_node: Start, tmp_path: Path) -> None:
     arguments = ["--dir", str(tmp_path), "--save", "", "--appendonly", "yes"]
-    node = shoal_node(*arguments)
+    node = ready_node(*arguments)
     client = node.connect()
     client.call("SET", "a", "1")
     other = start_node(*arguments)
@@ -413,7 +413,7 @@ def wait_loaded(client: Client) -> None:
 
 @pytest.mark.parametrize("as_rdb", ["yes", "no"])
 def test_the_directory_of_a_redis_server_starts_here(
-    start_redis: Start, shoal_node: Start, raw: Callable[[int], Client], as_rdb: str
+    start_redis: Start, ready_node: Start, raw: Callable[[int], Client], as_rdb: str
 ) -> None:
     settings = ["--aof-use-rdb-preamble", as_rdb, "--aof-timestamp-enabled", "yes"]
     server = start_redis("--appendonly", "yes", *settings)
@@ -426,17 +426,17 @@ def test_the_directory_of_a_redis_server_starts_here(
     expected = read_all(client)
     server.process.terminate()
     server.process.wait()
-    node = shoal_node("--dir", str(server.directory), "--appendonly", "yes", "--save", "")
+    node = ready_node("--dir", str(server.directory), "--appendonly", "yes", "--save", "")
     assert read_all(node.connect()) == expected
 
 
 @pytest.mark.parametrize("as_rdb", ["yes", "no"])
 def test_our_directory_starts_a_redis_server(
-    start_redis: Start, shoal_node: Start, raw: Callable[[int], Client], tmp_path: Path, as_rdb: str
+    start_redis: Start, ready_node: Start, raw: Callable[[int], Client], tmp_path: Path, as_rdb: str
 ) -> None:
     ours = tmp_path / "ours"
     ours.mkdir()
-    node = shoal_node(
+    node = ready_node(
         "--dir", str(ours), "--appendonly", "yes", "--save", "", "--aof-use-rdb-preamble", as_rdb,
         "--aof-timestamp-enabled", "yes",
     )  # fmt: skip

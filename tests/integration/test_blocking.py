@@ -135,8 +135,8 @@ def test_hundreds_are_served_in_the_order_in_which_they_came(node):
         client.close()
 
 
-def test_clients_that_wait_on_a_primary_that_becomes_a_replica_are_sent_away(shoal_node):
-    node = shoal_node()
+def test_clients_that_wait_on_a_primary_that_becomes_a_replica_are_sent_away(ready_node):
+    node = ready_node()
     client, other = node.connect(), node.connect()
     start(client, "BLPOP", "l", 0)
     wait_for_blocked(other, 1)
@@ -146,8 +146,8 @@ def test_clients_that_wait_on_a_primary_that_becomes_a_replica_are_sent_away(sho
     assert client.is_closed()
 
 
-def test_clients_that_wait_for_a_slot_that_moves_away_are_redirected(shoal_node):
-    nodes = [shoal_node("--cluster-enabled", "yes") for _ in range(2)]
+def test_clients_that_wait_for_a_slot_that_moves_away_are_redirected(ready_node):
+    nodes = [ready_node("--cluster-enabled", "yes") for _ in range(2)]
     first, second = (node.connect() for node in nodes)
     assert first.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
     assert first.call("CLUSTER", "MEET", "127.0.0.1", nodes[1].port) == b"OK"

@@ -18,9 +18,9 @@ from redis.backoff import NoBackoff
 from redis.cluster import ClusterNode, RedisCluster
 from redis.retry import Retry
 
-from forked import ForkedNode
 from gossip.slots import key_slot
 from programs import program
+from shoal.testing.forks import Fork
 from waiting import PACE_S, freeze, wait_until
 
 NODE_TIMEOUT_MS = 1500
@@ -429,9 +429,7 @@ def _is_heard(port: int) -> bool:
 
 
 @pytest.fixture
-def start_at(
-    own_cluster: LocalCluster, fork_node: Callable[..., ForkedNode]
-) -> Iterator[Callable[..., None]]:
+def start_at(own_cluster: LocalCluster, fork_node: Callable[..., Fork]) -> Iterator[Callable[..., None]]:
     """Starts the node of `old_port` again, at `port`, with its files."""
     started = []
 

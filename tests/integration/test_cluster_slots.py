@@ -102,9 +102,9 @@ def comparable(reply: Any) -> Any:
 
 
 def test_clusterscan_answers_as_valkey_does(
-    start_peer: Callable[..., Any], shoal_node: Callable[..., Any]
+    start_peer: Callable[..., Any], ready_node: Callable[..., Any]
 ) -> None:
-    servers = [connect(start_peer("valkey-9/valkey-server", *CLUSTER)), connect(shoal_node(*CLUSTER))]
+    servers = [connect(start_peer("valkey-9/valkey-server", *CLUSTER)), connect(ready_node(*CLUSTER))]
     for server in servers:
         join([server])
         for number in range(30):
@@ -117,16 +117,16 @@ def test_clusterscan_answers_as_valkey_does(
     assert call(servers[1], "CLUSTERSCAN", "0-{06S}-0", "COUNT", 2)[0] != "0"
 
 
-def test_clusterscan_needs_a_cluster(shoal_node: Callable[..., Any]) -> None:
-    assert "cluster support disabled" in call(connect(shoal_node()), "CLUSTERSCAN", "0")
+def test_clusterscan_needs_a_cluster(ready_node: Callable[..., Any]) -> None:
+    assert "cluster support disabled" in call(connect(ready_node()), "CLUSTERSCAN", "0")
 
 
 def test_a_scan_goes_through_a_mixed_cluster(
-    start_peer: Callable[..., Any], shoal_node: Callable[..., Any]
+    start_peer: Callable[..., Any], ready_node: Callable[..., Any]
 ) -> None:
     """A slot moves between two steps: its new owner begins it anew, since it hashes otherwise."""
     valkey = connect(start_peer("valkey-9/valkey-server", *CLUSTER))
-    nodes = [valkey, connect(shoal_node(*CLUSTER)), connect(shoal_node(*CLUSTER))]
+    nodes = [valkey, connect(ready_node(*CLUSTER)), connect(ready_node(*CLUSTER))]
     join(nodes)
     keys = [f"k{number}" for number in range(500)] + [f"{{b}}{number}" for number in range(500)]
     for key in keys:
@@ -146,9 +146,9 @@ def test_a_scan_goes_through_a_mixed_cluster(
 
 
 @pytest.mark.parametrize("mode", [(), ("SYNC",), ("ASYNC",)])
-def test_a_slot_is_flushed(shoal_node: Callable[..., Any], mode: tuple[str, ...]) -> None:
+def test_a_slot_is_flushed(ready_node: Callable[..., Any], mode: tuple[str, ...]) -> None:
     """Replicas and those who watch or cache a key hear of it."""
-    node, replica = connect(shoal_node(*CLUSTER)), connect(shoal_node(*CLUSTER))
+    node, replica = connect(ready_node(*CLUSTER)), connect(ready_node(*CLUSTER))
     join([node])
     call(replica, "CLUSTER MEET", "127.0.0.1", node.connection_pool.connection_kwargs["port"])
     name = call(node, "CLUSTER MYID")
@@ -169,9 +169,9 @@ def test_a_slot_is_flushed(shoal_node: Callable[..., Any], mode: tuple[str, ...]
 
 
 def test_flushslot_answers_as_valkey_does(
-    start_peer: Callable[..., Any], shoal_node: Callable[..., Any]
+    start_peer: Callable[..., Any], ready_node: Callable[..., Any]
 ) -> None:
-    servers = [connect(start_peer("valkey-9/valkey-server", *CLUSTER)), connect(shoal_node(*CLUSTER))]
+    servers = [connect(start_peer("valkey-9/valkey-server", *CLUSTER)), connect(ready_node(*CLUSTER))]
     for args in ("x", "-1", "16384", "0 FOO", "0 SYNC ASYNC", "0 async", "0"):
         valkey, shoal = (call(server, "CLUSTER FLUSHSLOT", *args.split()) for server in servers)
         assert shoal == valkey, args
@@ -180,8 +180,8 @@ def test_flushslot_answers_as_valkey_does(
         assert shoal == valkey, args
 
 
-def test_a_replica_of_no_one_is_an_empty_primary(shoal_node: Callable[..., Any]) -> None:
-    node, replica = connect(shoal_node(*CLUSTER)), connect(shoal_node(*CLUSTER))
+def test_a_replica_of_no_one_is_an_empty_primary(ready_node: Callable[..., Any]) -> None:
+    node, replica = connect(ready_node(*CLUSTER)), connect(ready_node(*CLUSTER))
     join([node])
     node.set("a", "b")
     call(replica, "CLUSTER MEET", "127.0.0.1", node.connection_pool.connection_kwargs["port"])
@@ -194,8 +194,8 @@ def test_a_replica_of_no_one_is_an_empty_primary(shoal_node: Callable[..., Any])
     wait_until(lambda: not call(node, "CLUSTER REPLICAS", name), "its primary of before knows")
 
 
-def test_clusterscan_knows_types_that_have_no_small_encoding(shoal_node: Callable[..., Any]) -> None:
-    node = connect(shoal_node(*CLUSTER))
+def test_clusterscan_knows_types_that_have_no_small_encoding(ready_node: Callable[..., Any]) -> None:
+    node = connect(ready_node(*CLUSTER))
     join([node])
     node.xadd("stream", {"field": "value"})
     call(node, "BF.ADD", "filter", "item")

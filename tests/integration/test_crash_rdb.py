@@ -43,14 +43,14 @@ def saved(client: redis.Redis) -> bool:
 
 
 @pytest.mark.parametrize("rounds", [3, pytest.param(100, marks=pytest.mark.slow)])
-def test_kill_9_at_any_moment_of_bgsave(shoal_node, tmp_path: Path, rounds: int) -> None:
+def test_kill_9_at_any_moment_of_bgsave(ready_node, tmp_path: Path, rounds: int) -> None:
     """The last save that was said to be done, or the one that was being made, is what a restart finds."""
     rng = random.Random(rounds)
     data = tmp_path / "data"
     data.mkdir()
     done = generation = 0
     for _ in range(rounds):
-        node = shoal_node("--dir", str(data))
+        node = ready_node("--dir", str(data))
         client = client_of(node.port)
         found = generation_of(client)
         assert found in (done, generation)
@@ -81,31 +81,31 @@ def writers(directory: Path) -> list[int]:
     return found
 
 
-def test_an_orphan_does_not_replace_what_its_parents_successor_saved(shoal_node, tmp_path: Path) -> None:
+def test_an_orphan_does_not_replace_what_its_parents_successor_saved(ready_node, tmp_path: Path) -> None:
     data = tmp_path / "data"
     data.mkdir()
-    node = shoal_node("--dir", str(data))
+    node = ready_node("--dir", str(data))
     client = client_of(node.port)
     write_generation(client, 1)
     client.execute_command("BGSAVE")
     node.process.kill()
     node.process.wait()
-    second = shoal_node("--dir", str(data))
+    second = ready_node("--dir", str(data))
     client = client_of(second.port)
     write_generation(client, 2)
     client.execute_command("SAVE")
     wait_until(lambda: writers(tmp_path) == [second.process.pid])
     second.process.kill()
     second.process.wait()
-    third = shoal_node("--dir", str(data))
+    third = ready_node("--dir", str(data))
     assert generation_of(client_of(third.port)) == 2
     assert sorted(name for name in os.listdir(data) if not name.startswith(".")) == ["dump.rdb"]
 
 
-def test_a_full_disk_refuses_writes_serves_reads_and_recovers(shoal_node, tmp_path: Path) -> None:
+def test_a_full_disk_refuses_writes_serves_reads_and_recovers(ready_node, tmp_path: Path) -> None:
     data = tmp_path / "data"
     data.mkdir()
-    node = shoal_node("--dir", str(data), "--rdbcompression", "no", "--save", "3600 1000000")
+    node = ready_node("--dir", str(data), "--rdbcompression", "no", "--save", "3600 1000000")
     client = client_of(node.port)
     client.set("k", "v")
     client.execute_command("SAVE")
@@ -133,8 +133,8 @@ def test_a_full_disk_refuses_writes_serves_reads_and_recovers(shoal_node, tmp_pa
     assert sorted(name for name in os.listdir(data) if not name.startswith(".")) == ["dump.rdb"]
 
 
-def test_a_child_that_is_killed_is_a_failed_save(shoal_node, tmp_path: Path) -> None:
-    node = shoal_node()
+def test_a_child_that_is_killed_is_a_failed_save(ready_node, tmp_path: Path) -> None:
+    node = ready_node()
     client = client_of(node.port)
     for n in range(40):
         client.set(f"big:{n}", os.urandom(1 << 20))

@@ -62,13 +62,13 @@ def hold_saves(call, argv):
 
 
 @pytest.fixture
-def node_with(shoal_node, tmp_path):
+def node_with(ready_node, tmp_path):
     """Starts a node that has the commands of MODULE and DEBUG, and leaves no core file."""
     module = tmp_path / "crashing.py"
     module.write_text(MODULE)
 
     def start(*arguments):
-        node = shoal_node(*DEBUG, "--loadmodule", str(module), *arguments)
+        node = ready_node(*DEBUG, "--loadmodule", str(module), *arguments)
         resource.prlimit(node.process.pid, resource.RLIMIT_CORE, (0, 0))
         return node
 

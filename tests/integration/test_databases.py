@@ -72,9 +72,9 @@ def is_whole(port: int) -> bool:
 
 
 @pytest.fixture
-def cluster(shoal_node: Callable[..., Any], ctl: Callable[..., str]) -> dict[int, Any]:
+def cluster(ready_node: Callable[..., Any], ctl: Callable[..., str]) -> dict[int, Any]:
     """Three primaries, each with a replica."""
-    nodes = [shoal_node(*OPTIONS) for _ in range(6)]
+    nodes = [ready_node(*OPTIONS) for _ in range(6)]
     ctl("create", *(f"127.0.0.1:{node.port}" for node in nodes), "--replicas", "1", "--yes")
     return {node.port: node for node in nodes}
 
@@ -135,10 +135,10 @@ def test_valkey_cli_moves_all_databases(cluster: dict[int, Any]) -> None:
 
 
 @pytest.fixture
-def pair(start_peer: Callable[..., Any], shoal_node: Callable[..., Any]) -> tuple[int, int]:
+def pair(start_peer: Callable[..., Any], ready_node: Callable[..., Any]) -> tuple[int, int]:
     """Two primaries of one cluster: Valkey has the slots up to 8191, Shoal the others."""
     valkey = start_peer("valkey-9/valkey-server", *OPTIONS, *DEBUG).port
-    shoal = shoal_node(*OPTIONS, *DEBUG).port
+    shoal = ready_node(*OPTIONS, *DEBUG).port
     order(valkey, "ADDSLOTSRANGE", 0, 8191)
     order(shoal, "ADDSLOTSRANGE", 8192, 16383)
     order(shoal, "SET-CONFIG-EPOCH", 2)
@@ -210,12 +210,12 @@ def test_keys_of_an_open_slot_are_looked_for_in_their_database(pair: tuple[int, 
 
 @pytest.mark.parametrize("ours_follows", [True, False])
 def test_replicas_of_each_other_have_all_databases(
-    pair: tuple[int, int], start_peer: Callable[..., Any], shoal_node: Callable[..., Any], ours_follows: bool
+    pair: tuple[int, int], start_peer: Callable[..., Any], ready_node: Callable[..., Any], ours_follows: bool
 ) -> None:
     """From the snapshot and from the stream behind it."""
     valkey, shoal = pair
     primary, key = (valkey, "{b}") if ours_follows else (shoal, "{a}")
-    start = shoal_node if ours_follows else partial(start_peer, "valkey-9/valkey-server")
+    start = ready_node if ours_follows else partial(start_peer, "valkey-9/valkey-server")
     replica = start(*OPTIONS).port
     for db in DATABASES:
         with client(primary, db) as node:
@@ -246,8 +246,8 @@ def test_replicas_of_each_other_have_all_databases(
     assert set(contents(primary)) == {0, 1, 2, 3}
 
 
-def test_a_file_with_more_databases_than_there_are_is_refused(shoal_node: Any, start_node: Any) -> None:
-    alone = shoal_node()
+def test_a_file_with_more_databases_than_there_are_is_refused(ready_node: Any, start_node: Any) -> None:
+    alone = ready_node()
     with client(alone.port, 3) as node:
         node.set("k", "v")
         node.shutdown(save=True)
@@ -256,6 +256,6 @@ def test_a_file_with_more_databases_than_there_are_is_refused(shoal_node: Any, s
     few = start_node(*clustered, "3", "--dir", str(alone.directory))
     assert few.exit_status() == 1
     assert "database 3 is out of range (this node has 3)" in few.logged()
-    enough = shoal_node(*clustered, "4", "--dir", str(alone.directory))
+    enough = ready_node(*clustered, "4", "--dir", str(alone.directory))
     with client(enough.port, 3) as node:
         assert node.dbsize() == 1

@@ -52,12 +52,12 @@ def children(node: Any) -> list[str]:
 @pytest.mark.needs("redis-8/redis-cli")
 @pytest.mark.parametrize(("option", "kept"), [("--ldb", None), ("--ldb-sync-mode", b"v")])
 def test_a_session_of_redis_cli_is_that_with_redis(
-    shoal_node: Start, start_peer: Start, tmp_path: Path, option: str, kept: bytes | None
+    ready_node: Start, start_peer: Start, tmp_path: Path, option: str, kept: bytes | None
 ) -> None:
     script = tmp_path / "script.lua"
     script.write_text(SCRIPT)
     shown = []
-    for server in (shoal_node(), start_peer("redis-8/redis-server")):
+    for server in (ready_node(), start_peer("redis-8/redis-server")):
         args = [str(find("redis-8/redis-cli")), "-p", str(server.port), option, "--eval", str(script)]
         typed = TYPED.replace("|", "\n").replace("error('x')", "\"error('x')\"") + "\n"
         done = subprocess.run(
@@ -71,8 +71,8 @@ def test_a_session_of_redis_cli_is_that_with_redis(
 
 
 @pytest.mark.parametrize("threads", [1, 2])
-def test_others_are_served_and_see_nothing_of_it(shoal_node: Start, threads: int) -> None:
-    node = shoal_node("--worker-threads", str(threads))
+def test_others_are_served_and_see_nothing_of_it(ready_node: Start, threads: int) -> None:
+    node = ready_node("--worker-threads", str(threads))
     client, other = debugging(node, "YES", WRITES), node.connect()
     assert client.call("step")[:2] == [b"<redis> SADD k a b c", b"<reply> 3"]
     assert other.call("SET", "k", "mine") == b"OK"
@@ -85,8 +85,8 @@ def test_others_are_served_and_see_nothing_of_it(shoal_node: Start, threads: int
 
 
 @pytest.mark.parametrize("in_cluster", ["no", "yes"])
-def test_with_sync_writers_wait_and_the_changes_stay(shoal_node: Start, in_cluster: str) -> None:
-    node = shoal_node("--cluster-enabled", in_cluster, "--appendonly", "yes")
+def test_with_sync_writers_wait_and_the_changes_stay(ready_node: Start, in_cluster: str) -> None:
+    node = ready_node("--cluster-enabled", in_cluster, "--appendonly", "yes")
     reader, writer = node.connect(), node.connect()
     if in_cluster == "yes":
         reader.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
@@ -101,8 +101,8 @@ def test_with_sync_writers_wait_and_the_changes_stay(shoal_node: Start, in_clust
     assert writer.reply() == 1
 
 
-def test_a_disconnected_client_delays_no_others(shoal_node: Start) -> None:
-    node = shoal_node()
+def test_a_disconnected_client_delays_no_others(ready_node: Start) -> None:
+    node = ready_node()
     client, other = debugging(node, "SYNC", WRITES), node.connect()
     client.call("step")
     send(client, "eval", "(function() while true do end end)()")
@@ -111,8 +111,8 @@ def test_a_disconnected_client_delays_no_others(shoal_node: Start) -> None:
     wait_until(lambda: not children(node), "the child is gone")
 
 
-def test_changes_are_not_kept_while_writes_are_paused(shoal_node: Start) -> None:
-    node = shoal_node()
+def test_changes_are_not_kept_while_writes_are_paused(ready_node: Start) -> None:
+    node = ready_node()
     client, other = debugging(node, "SYNC", WRITES), node.connect()
     other.call("CLIENT", "PAUSE", 60_000, "WRITE")
     client.call("continue")
@@ -120,9 +120,9 @@ def test_changes_are_not_kept_while_writes_are_paused(shoal_node: Start) -> None
     assert other.call("EXISTS", "k") == 0
 
 
-def test_an_aborted_script_cannot_continue(shoal_node: Start) -> None:
+def test_an_aborted_script_cannot_continue(ready_node: Start) -> None:
     script = "while true do pcall(function()\ncoroutine.wrap(function()\nlocal x = 1\nend)() end) end"
-    client = debugging(shoal_node(), "YES", script)
+    client = debugging(ready_node(), "YES", script)
     client.call("break", 3)
     while not client.call("continue")[0].startswith(b"* Stopped at 3"):
         pass
@@ -130,8 +130,8 @@ def test_an_aborted_script_cannot_continue(shoal_node: Start) -> None:
     assert "script aborted for user request" in str(client.reply())
 
 
-def test_it_gives_no_more_than_a_script_has(shoal_node: Start) -> None:
-    node = shoal_node()
+def test_it_gives_no_more_than_a_script_has(ready_node: Start) -> None:
+    node = ready_node()
     admin, client = node.connect(), node.connect()
     admin.call("ACL", "SETUSER", "few", "on", "nopass", "~k", "+@all")
     client.call("AUTH", "few", "any")
@@ -145,8 +145,8 @@ def test_it_gives_no_more_than_a_script_has(shoal_node: Start) -> None:
     assert client.call("print", "t")[0].endswith(b" ...")
 
 
-def test_a_script_that_does_not_compile_ends_the_session(shoal_node: Start) -> None:
-    client = shoal_node().connect()
+def test_a_script_that_does_not_compile_ends_the_session(ready_node: Start) -> None:
+    client = ready_node().connect()
     client.call("SCRIPT", "DEBUG", "YES")
     assert client.call("EVAL", "retu", 0) == [b"<endsession>"]
     assert "Error compiling script" in str(client.reply())

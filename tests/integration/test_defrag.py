@@ -48,10 +48,10 @@ class Node:
 
 
 @pytest.fixture
-def node(shoal_node: Callable[..., Any]) -> Node:
+def node(ready_node: Callable[..., Any]) -> Node:
     """Defragmentation is off until the test has made its holes."""
     arguments = ("--save", "", "--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0")
-    return Node(shoal_node(*arguments, "--activedefrag", "no"))
+    return Node(ready_node(*arguments, "--activedefrag", "no"))
 
 
 def check_shrinks(node: Node, start: Words = ("CONFIG", "SET", "activedefrag", "yes")) -> None:

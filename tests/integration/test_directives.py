@@ -70,9 +70,9 @@ def test_every_value_that_a_peer_offers_is_accepted(server, start_peer):
     assert refused == []
 
 
-def test_the_policies_are_listed_as_by_redis(shoal_node, start_peer):
+def test_the_policies_are_listed_as_by_redis(ready_node, start_peer):
     [(_, theirs)] = _refusals("", start_peer("redis-8/redis-server").port, {"maxmemory-policy"})
-    assert str(shoal_node().connect().call("CONFIG", "SET", "maxmemory-policy", "?")).endswith(f" - {theirs}")
+    assert str(ready_node().connect().call("CONFIG", "SET", "maxmemory-policy", "?")).endswith(f" - {theirs}")
 
 
 # Least recently modified
@@ -96,9 +96,9 @@ def _modified(client: redis.Redis, request: str) -> dict[str, bool]:
     return {key.decode(): client.object("idletime", key) < HOUR_S / 2 for key in client.scan_iter()}
 
 
-def test_the_same_commands_count_as_modifications_as_in_redis(shoal_node, start_peer):
+def test_the_same_commands_count_as_modifications_as_in_redis(ready_node, start_peer):
     policy = ("--maxmemory-policy", "allkeys-lrm")
-    ports = shoal_node("--save", "", *policy).port, start_peer("redis-8/redis-server", *policy).port
+    ports = ready_node("--save", "", *policy).port, start_peer("redis-8/redis-server", *policy).port
     with redis.Redis("127.0.0.1", ports[0]) as ours, redis.Redis("127.0.0.1", ports[1]) as theirs:
         for request in MODIFYING + NOT_MODIFYING:
             modified = _modified(ours, request)
@@ -107,8 +107,8 @@ def test_the_same_commands_count_as_modifications_as_in_redis(shoal_node, start_
 
 
 @pytest.mark.parametrize("policy", ["allkeys-lrm", "volatile-lrm"])
-def test_reading_does_not_save_a_key_from_lrm(shoal_node, policy):
-    node = shoal_node("--save", "", "--maxmemory-policy", "allkeys-lru", "--maxmemory-samples", "64")
+def test_reading_does_not_save_a_key_from_lrm(ready_node, policy):
+    node = ready_node("--save", "", "--maxmemory-policy", "allkeys-lru", "--maxmemory-samples", "64")
     client = node.connect()
     assert client.call("CONFIG", "SET", "maxmemory-policy", policy) == b"OK"
     client.call("SET", "model", b"".join(b"%d" % number for number in range(2500)))
@@ -124,8 +124,8 @@ def test_reading_does_not_save_a_key_from_lrm(shoal_node, policy):
     assert len(client.call("KEYS", "read:*")) < len(client.call("KEYS", "written:*")) == 200
 
 
-def test_lrm_times_follow_a_blocked_move_and_survive_a_reload(shoal_node):
-    node = shoal_node("--maxmemory-policy", "allkeys-lrm", "--enable-debug-command", "yes")
+def test_lrm_times_follow_a_blocked_move_and_survive_a_reload(ready_node):
+    node = ready_node("--maxmemory-policy", "allkeys-lrm", "--enable-debug-command", "yes")
     client, mover = node.connect(), node.connect()
     client.call("RPUSH", "target", "a")
     for key in ("target", "other"):
@@ -146,8 +146,8 @@ def test_lrm_times_follow_a_blocked_move_and_survive_a_reload(shoal_node):
 # The log
 
 
-def test_every_line_of_a_json_log_is_an_object_like_valkeys(shoal_node, start_peer):
-    node = shoal_node("--log-format", "json", "--always-show-logo", "yes")
+def test_every_line_of_a_json_log_is_an_object_like_valkeys(ready_node, start_peer):
+    node = ready_node("--log-format", "json", "--always-show-logo", "yes")
     peer = start_peer("valkey-9/valkey-server", "--log-format", "json")
     client = node.connect()
     client.call("EVAL", "redis.log(redis.LOG_WARNING, ARGV[1])", 0, 'a "b" \\ \n\t\1 é'.encode() + b"\xff")
@@ -162,8 +162,8 @@ def test_every_line_of_a_json_log_is_an_object_like_valkeys(shoal_node, start_pe
     assert any(line["level"] == "warning" and 'a "b" \\ ' in line["message"] for line in lines)
 
 
-def test_a_directive_without_effect_is_reported_unless_it_has_its_default(shoal_node):
-    node = shoal_node("--activerehashing", "no", "--dynamic-hz", "yes", "--tls-session-cache-size", "0")
+def test_a_directive_without_effect_is_reported_unless_it_has_its_default(ready_node):
+    node = ready_node("--activerehashing", "no", "--dynamic-hz", "yes", "--tls-session-cache-size", "0")
     client = node.connect()
     assert info(client)["directives_without_effect"] == "activerehashing,tls-session-cache-size"
     client.call(
@@ -176,8 +176,8 @@ def test_a_directive_without_effect_is_reported_unless_it_has_its_default(shoal_
     assert sorted(warned) == ["activerehashing", "locale-collate", "tls-session-cache-size"]
 
 
-def test_the_doctor_finds_directives_without_effect(shoal_node, ctl):
-    node = shoal_node("--cluster-enabled", "yes", "--activerehashing", "no")
+def test_the_doctor_finds_directives_without_effect(ready_node, ctl):
+    node = ready_node("--cluster-enabled", "yes", "--activerehashing", "no")
     node.connect().call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
     found = json.loads(ctl("doctor", "--addr", f"127.0.0.1:{node.port}", "--json", status=1))["findings"]
     [finding] = [each for each in found if each["code"] == "without-effect"]
@@ -186,9 +186,9 @@ def test_the_doctor_finds_directives_without_effect(shoal_node, ctl):
 
 
 @pytest.mark.parametrize("preamble", ["yes", "no"])
-def test_compressed_lists_are_saved_and_loaded(shoal_node, preamble):
+def test_compressed_lists_are_saved_and_loaded(ready_node, preamble):
     options = ("--list-compress-depth", "1", "--appendonly", "yes", "--aof-use-rdb-preamble", preamble)
-    client = shoal_node(*options, "--enable-debug-command", "yes").connect()
+    client = ready_node(*options, "--enable-debug-command", "yes").connect()
     lists = {name: [b"%b %d " % (name, number) * 20 for number in range(3000)] for name in (b"a", b"b")}
     for name, items in lists.items():
         client.call("RPUSH", name, *items)
@@ -208,16 +208,16 @@ def _score(pid: int | str) -> int:
 
 
 @pytest.mark.parametrize(("value", "enabled"), [("yes", "0"), ("no", "1")])
-def test_disable_thp(shoal_node, value, enabled):
+def test_disable_thp(ready_node, value, enabled):
     if "THP_enabled:\t1" not in Path("/proc/self/status").read_text():
         pytest.skip("this process has no transparent huge pages to turn off")
-    pid = info(shoal_node("--disable-thp", value).connect())["process_id"]
+    pid = info(ready_node("--disable-thp", value).connect())["process_id"]
     assert f"THP_enabled:\t{enabled}" in Path(f"/proc/{pid}/status").read_text()
 
 
-def test_the_oom_score_follows_the_directives_and_the_role(shoal_node):
-    primary = shoal_node("--save", "")
-    client = shoal_node("--oom-score-adj", "yes", "--oom-score-adj-values", "1", "2", "3").connect()
+def test_the_oom_score_follows_the_directives_and_the_role(ready_node):
+    primary = ready_node("--save", "")
+    client = ready_node("--oom-score-adj", "yes", "--oom-score-adj-values", "1", "2", "3").connect()
     pid, base = info(client)["process_id"], _score("self")
     assert _score(pid) == min(base + 1, 1000)
     client.call("REPLICAOF", "127.0.0.1", primary.port)
@@ -228,8 +228,8 @@ def test_the_oom_score_follows_the_directives_and_the_role(shoal_node):
     assert _score(pid) == base
 
 
-def test_a_child_gets_its_own_oom_score(shoal_node):
-    node = shoal_node("--save", "", "--oom-score-adj", "absolute", "--oom-score-adj-values", "1000 1000 1000")
+def test_a_child_gets_its_own_oom_score(ready_node):
+    node = ready_node("--save", "", "--oom-score-adj", "absolute", "--oom-score-adj-values", "1000 1000 1000")
     client = node.connect()
     client.call("CONFIG", "SET", "oom-score-adj", "relative", "oom-score-adj-values", "0 0 7")
     pid = info(client)["process_id"]

@@ -33,9 +33,9 @@ def fill(client: redis.Redis) -> None:
 @pytest.mark.parametrize(
     ("chosen", "kept"), [("yes", True), pytest.param("auto", False, marks=pytest.mark.slow)]
 )
-def test_outside_a_cluster_it_has_to_be_asked_for(shoal_node, chosen: str, kept: bool) -> None:
-    primary = shoal_node("--save", "")
-    replica = shoal_node(
+def test_outside_a_cluster_it_has_to_be_asked_for(ready_node, chosen: str, kept: bool) -> None:
+    primary = ready_node("--save", "")
+    replica = ready_node(
         "--save", "", "--replicaof", f"127.0.0.1 {primary.port}", "--replica-refuse-empty-primary", chosen
     )
     ours, theirs = client_of(replica.port), client_of(primary.port)
@@ -43,7 +43,7 @@ def test_outside_a_cluster_it_has_to_be_asked_for(shoal_node, chosen: str, kept:
     wait_until(lambda: linked(ours) and ours.dbsize() == 500)
     primary.process.kill()
     primary.process.wait()
-    again = shoal_node("--save", "", port=primary.port)
+    again = ready_node("--save", "", port=primary.port)
     client_of(again.port).set("written", "since")
     if kept:
         replica.wait_for_log("was restarted without its data: it has")
@@ -55,11 +55,11 @@ def test_outside_a_cluster_it_has_to_be_asked_for(shoal_node, chosen: str, kept:
 
 
 @pytest.mark.slow
-def test_data_that_were_deleted_are_gone(shoal_node) -> None:
+def test_data_that_were_deleted_are_gone(ready_node) -> None:
     """FLUSHALL belongs to the history, also when the replica was away and gets all anew."""
-    primary = shoal_node("--save", "", "--repl-backlog-size", "16kb")
+    primary = ready_node("--save", "", "--repl-backlog-size", "16kb")
     follow = ("--replicaof", f"127.0.0.1 {primary.port}", "--replica-refuse-empty-primary", "yes")
-    replica = shoal_node("--save", "", *follow)
+    replica = ready_node("--save", "", *follow)
     ours, theirs = client_of(replica.port), client_of(primary.port)
     fill(theirs)
     wait_until(lambda: linked(ours) and ours.dbsize() == 500)

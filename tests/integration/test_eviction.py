@@ -41,14 +41,14 @@ def counted(client, field):
 
 
 @pytest.mark.parametrize("served_by", ["main thread", "threads"])
-def test_memory_stays_at_the_limit_and_the_replica_equal(shoal_node, served_by, request):
+def test_memory_stays_at_the_limit_and_the_replica_equal(ready_node, served_by, request):
     """A writer of four times what fits, and then a limit that is lowered."""
     debug = ["--enable-debug-command", "local", "--save", ""]
     if served_by == "threads":
         debug += request.getfixturevalue("threaded")
-    primary = shoal_node(*debug, "--maxmemory-policy", "allkeys-lru", "--repl-diskless-sync-delay", "0")
+    primary = ready_node(*debug, "--maxmemory-policy", "allkeys-lru", "--repl-diskless-sync-delay", "0")
     client = primary.connect()
-    replica = shoal_node(*debug, "--replicaof", f"127.0.0.1 {primary.port}")
+    replica = ready_node(*debug, "--replicaof", f"127.0.0.1 {primary.port}")
     copy = replica.connect()
     limit = int(info(client, "used_memory")) + 12 * MB
     program = int(info(client, "used_memory_rss"))
@@ -86,17 +86,17 @@ def bench() -> Iterator[ModuleType]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu"])
-def test_hit_rates_are_those_of_redis_or_better(bench, shoal_node, start_redis, policy):
+def test_hit_rates_are_those_of_redis_or_better(bench, ready_node, start_redis, policy):
     """At most one point less, with as many keys."""
-    ours = bench.measure(shoal_node().port, policy, 10_000, 200_000)
+    ours = bench.measure(ready_node().port, policy, 10_000, 200_000)
     theirs = bench.measure(start_redis().port, policy, 10_000, 200_000)
     assert 0.9 < ours.keys / theirs.keys < 1.1
     assert ours.hit_rate > theirs.hit_rate - 0.01
 
 
 @pytest.mark.slow
-def test_a_limit_of_100_mb(shoal_node):
-    node = shoal_node("--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru")
+def test_a_limit_of_100_mb(ready_node):
+    node = ready_node("--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru")
     client = node.connect()
     empty = int(info(client, "used_memory_rss"))
     for part in range(15):
@@ -107,9 +107,9 @@ def test_a_limit_of_100_mb(shoal_node):
     client.close()
 
 
-def test_redis_cli_finds_big_keys_by_memory(shoal_node):
+def test_redis_cli_finds_big_keys_by_memory(ready_node):
     cli = program("redis-cli")
-    node = shoal_node()
+    node = ready_node()
     client = node.connect()
     client.call("SET", "small", "v")
     client.call("SET", "big", "v" * 100_000)
@@ -120,8 +120,8 @@ def test_redis_cli_finds_big_keys_by_memory(shoal_node):
     client.close()
 
 
-def test_a_large_request_that_was_served_is_not_counted_beside_its_value(shoal_node):
-    client = shoal_node("--maxmemory", "6mb", "--save", "").connect()
+def test_a_large_request_that_was_served_is_not_counted_beside_its_value(ready_node):
+    client = ready_node("--maxmemory", "6mb", "--save", "").connect()
     client.send(
         hiredis.pack_command(("SET", "k", b"x" * 4 * MB)) + hiredis.pack_command(("SET", "small", "v"))
     )

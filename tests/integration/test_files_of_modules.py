@@ -15,18 +15,18 @@ from waiting import wait_until
 from wire import Wire
 
 
-def test_skipped_data_of_a_module_is_logged(shoal_node: Callable[..., Any], tmp_path: Path) -> None:
+def test_skipped_data_of_a_module_is_logged(ready_node: Callable[..., Any], tmp_path: Path) -> None:
     definitions = bytes.fromhex("f7 81 7edfe29dd7b1d418 0201 0200 00")
     (tmp_path / "dump.rdb").write_bytes(b"REDIS0011" + definitions + b"\x00\x01k\x01v\xff" + bytes(8))
-    node = shoal_node("--dir", str(tmp_path))
+    node = ready_node("--dir", str(tmp_path))
     node.wait_for_log("data of the module type ft_index1 that belongs to no key")
     wait_until(lambda: node.connect().call("GET", "k") == b"v", "the keys are loaded")
 
 
 @pytest.mark.parametrize("name", sorted(path.stem for path in RECORDINGS.glob("*.rdb")))
-def test_a_file_gives_the_recorded_answers(shoal_node: Callable[..., Any], tmp_path: Path, name: str) -> None:
+def test_a_file_gives_the_recorded_answers(ready_node: Callable[..., Any], tmp_path: Path, name: str) -> None:
     shutil.copyfile(RECORDINGS / f"{name}.rdb", tmp_path / "dump.rdb")
-    node = shoal_node("--dir", str(tmp_path), "--enable-debug-command", "yes", "--aof-use-rdb-preamble", "no")
+    node = ready_node("--dir", str(tmp_path), "--enable-debug-command", "yes", "--aof-use-rdb-preamble", "no")
     wire = Wire(node.port, node.log)
     with closing(wire.socket):
         wait_until(lambda: wire.call(b"PING") == b"+PONG\r\n", "the file is loaded")

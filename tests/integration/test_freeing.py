@@ -30,8 +30,8 @@ def lazyfreed(client: Any) -> tuple[int, int]:
     return int(fields["lazyfree_pending_objects"]), int(fields["lazyfreed_objects"])
 
 
-def test_a_large_set_goes_in_the_background(shoal_node: Callable[..., Any]) -> None:
-    client = shoal_node().connect()
+def test_a_large_set_goes_in_the_background(ready_node: Callable[..., Any]) -> None:
+    client = ready_node().connect()
     for start in range(0, 100_000, 5000):
         client.call("SADD", "k", *(f"member:{number}" for number in range(start, start + 5000)))
     assert client.call("UNLINK", "k") == 1
@@ -42,9 +42,9 @@ def test_a_large_set_goes_in_the_background(shoal_node: Callable[..., Any]) -> N
 
 @pytest.mark.parametrize("mode", ["SYNC", "ASYNC"])
 def test_memory_comes_back_though_nobody_asks_for_anything_after(
-    shoal_node: Callable[..., Any], mode: str
+    ready_node: Callable[..., Any], mode: str
 ) -> None:
-    node = shoal_node()
+    node = ready_node()
     client = node.connect()
     before = private_bytes(node)
     for start in range(0, 100_000, 1000):
@@ -55,9 +55,9 @@ def test_memory_comes_back_though_nobody_asks_for_anything_after(
     wait_until(lambda: private_bytes(node) - before < filled / 3, "most of it is the system's again")
 
 
-def test_used_memory_does_not_drift(shoal_node: Any) -> None:
+def test_used_memory_does_not_drift(ready_node: Any) -> None:
     """It is a running total, so a block that is counted only when allocated, or only when freed, adds up."""
-    client = redis.Redis("127.0.0.1", shoal_node("--enable-debug-command", "yes").port)
+    client = redis.Redis("127.0.0.1", ready_node("--enable-debug-command", "yes").port)
 
     def statistics() -> bytes:
         return bytes(client.execute_command("MEMORY", "MALLOC-STATS"))

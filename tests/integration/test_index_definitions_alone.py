@@ -43,8 +43,8 @@ def pairs(reply: list) -> dict:
 
 
 @pytest.fixture
-def ask(shoal_node):
-    return connect(shoal_node())
+def ask(ready_node):
+    return connect(ready_node())
 
 
 def test_a_bad_definition_is_refused(ask):
@@ -114,9 +114,9 @@ def test_config_changes_the_directives(ask):
             ask(line)
 
 
-def test_a_replica_follows_every_change(shoal_node):
-    node = shoal_node("--repl-diskless-sync-delay", "0")
-    ask, replica = connect(node), connect(shoal_node("--replicaof", f"127.0.0.1 {node.port}"))
+def test_a_replica_follows_every_change(ready_node):
+    node = ready_node("--repl-diskless-sync-delay", "0")
+    ask, replica = connect(node), connect(ready_node("--replicaof", f"127.0.0.1 {node.port}"))
     wait_until(lambda: "master_link_status:up" in replica("INFO replication"), "the replica follows")
 
     def run(*lines: str) -> None:

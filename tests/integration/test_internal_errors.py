@@ -87,8 +87,8 @@ class Subject:
 
 
 @pytest.fixture
-def subject(shoal_node: Start) -> Subject:
-    return Subject(shoal_node)
+def subject(ready_node: Start) -> Subject:
+    return Subject(ready_node)
 
 
 # Commands
@@ -140,9 +140,9 @@ def test_the_changes_of_a_half_done_command_are_propagated(subject: Subject, req
     ids=["pipeline", "in a transaction", "EXEC", "script", "inline"],
 )
 def test_a_write_is_propagated_although_the_slow_log_fails(
-    shoal_node: Start, threaded: list[str], requests: bytes, spared: int, replies: list[Any], threads: bool
+    ready_node: Start, threaded: list[str], requests: bytes, spared: int, replies: list[Any], threads: bool
 ) -> None:
-    subject = Subject(shoal_node, "--slowlog-log-slower-than", "0", *(threaded if threads else ()))
+    subject = Subject(ready_node, "--slowlog-log-slower-than", "0", *(threaded if threads else ()))
     subject.victim.call("SCRIPT", "LOAD", SCRIPT)
     subject.break_once(SLOW_LOG, after=1 + spared)  # BUG.BREAK is slow too
     assert subject.victim.lines(requests) == replies
@@ -150,8 +150,8 @@ def test_a_write_is_propagated_although_the_slow_log_fails(
     assert subject.other.call("GET", "n") == b"1"
 
 
-def test_a_transaction_never_starts_if_the_slow_log_fails_for_multi(shoal_node: Start) -> None:
-    subject = Subject(shoal_node, "--slowlog-log-slower-than", "0")
+def test_a_transaction_never_starts_if_the_slow_log_fails_for_multi(ready_node: Start) -> None:
+    subject = Subject(ready_node, "--slowlog-log-slower-than", "0")
     subject.break_once(SLOW_LOG, after=1)
     assert subject.victim.lines(packed("MULTI", "INCR n", "EXEC")) == [b"OK"]
     subject.check()
@@ -182,8 +182,8 @@ def test_a_write_completes_although_an_observer_fails(
     subject.check()
 
 
-def test_all_keys_of_a_write_are_signalled_although_a_notification_fails(shoal_node: Start) -> None:
-    subject = Subject(shoal_node, "--notify-keyspace-events", "KA")
+def test_all_keys_of_a_write_are_signalled_although_a_notification_fails(ready_node: Start) -> None:
+    subject = Subject(ready_node, "--notify-keyspace-events", "KA")
     subscriber, watching, blocked = (subject.node.connect() for _ in range(3))
     subject.other.call("RPUSH", LONG, "job")
     subscriber.call("PSUBSCRIBE", "__key*")
@@ -208,16 +208,16 @@ def test_all_tracking_clients_hear_of_a_change_although_the_broadcast_fails_for_
     subject.check()
 
 
-def test_tracking_a_read_fails(shoal_node: Start) -> None:
-    subject = Subject(shoal_node, "--tracking-table-max-keys", "1")
+def test_tracking_a_read_fails(ready_node: Start) -> None:
+    subject = Subject(ready_node, "--tracking-table-max-keys", "1")
     assert subject.victim.call("CLIENT", "TRACKING", "ON") == b"OK"
     subject.break_once("node.dispatch.tracking:Tracking._shrink")
     assert subject.victim.lines(packed("INCR n", "MGET a b")) == []
     subject.check()
 
 
-def test_an_exception_that_compiled_code_cannot_raise(shoal_node: Start) -> None:
-    subject = Subject(shoal_node, "--notify-keyspace-events", "Km")
+def test_an_exception_that_compiled_code_cannot_raise(ready_node: Start) -> None:
+    subject = Subject(ready_node, "--notify-keyspace-events", "Km")
     subscriber = subject.node.connect()
     subscriber.call("PSUBSCRIBE", "__key*")
     subject.break_once(OUTPUT_LIMIT)
@@ -236,10 +236,10 @@ def test_an_exception_that_compiled_code_cannot_raise(shoal_node: Start) -> None
     ids=["parsing", "lookup", "checks"],
 )
 def test_a_request_fails_before_its_handler(
-    shoal_node: Start, threaded: list[str], function: str, request_: bytes, threads: bool
+    ready_node: Start, threaded: list[str], function: str, request_: bytes, threads: bool
 ) -> None:
     user = ("--user", "worker", "on", "nopass", "~n", "+@all")
-    subject = Subject(shoal_node, *user, *(threaded if threads else ()))
+    subject = Subject(ready_node, *user, *(threaded if threads else ()))
     assert subject.victim.call("AUTH", "worker", "any") == b"OK"
     subject.break_once(function)
     assert subject.victim.lines(packed("INCR n") + request_) == []
@@ -247,8 +247,8 @@ def test_a_request_fails_before_its_handler(
     assert subject.other.call("GET", "n") == b"1"
 
 
-def test_a_client_fails_while_a_slow_script_runs(shoal_node: Start) -> None:
-    subject = Subject(shoal_node, "--busy-reply-threshold", "1")
+def test_a_client_fails_while_a_slow_script_runs(ready_node: Start) -> None:
+    subject = Subject(ready_node, "--busy-reply-threshold", "1")
     looping = subject.node.connect()
     subject.break_once(UNKNOWN_COMMAND)
     looping.send(hiredis.pack_command(("EVAL", "while true do end", 0)))
@@ -262,8 +262,8 @@ def test_a_client_fails_while_a_slow_script_runs(shoal_node: Start) -> None:
 # Blocked clients, and work done for them
 
 
-def test_a_blocked_client_fails_and_the_next_one_is_served(shoal_node: Start) -> None:
-    subject = Subject(shoal_node, "--user", "worker", "on", "nopass", "~q", "+@all")
+def test_a_blocked_client_fails_and_the_next_one_is_served(ready_node: Start) -> None:
+    subject = Subject(ready_node, "--user", "worker", "on", "nopass", "~q", "+@all")
     assert subject.victim.call("AUTH", "worker", "any") == b"OK"
     subject.victim.send(packed("BLPOP q 0"))
     subject.wait_until_blocked()
@@ -289,8 +289,8 @@ def test_a_blocked_client_fails_after_it_has_popped(subject: Subject) -> None:
     assert subject.replica.call("LRANGE", "taken", 0, -1) == [LONG.encode()]
 
 
-def test_a_blocked_client_gets_its_reply_although_the_slow_log_fails(shoal_node: Start) -> None:
-    subject = Subject(shoal_node, "--slowlog-log-slower-than", "0")
+def test_a_blocked_client_gets_its_reply_although_the_slow_log_fails(ready_node: Start) -> None:
+    subject = Subject(ready_node, "--slowlog-log-slower-than", "0")
     subject.victim.send(packed("BLPOP q 0"))
     subject.wait_until_blocked()
     subject.break_once(SLOW_LOG, after=2)  # BUG.BREAK and RPUSH
@@ -364,8 +364,8 @@ def test_the_periodic_check_of_a_slow_reader_fails(subject: Subject) -> None:
     assert subject.victim.is_closed()
 
 
-def test_closing_after_the_last_reply_fails(shoal_node: Start) -> None:
-    subject = Subject(shoal_node, "--loglevel", "verbose")
+def test_closing_after_the_last_reply_fails(ready_node: Start) -> None:
+    subject = Subject(ready_node, "--loglevel", "verbose")
     subject.break_once("node.server.server:Server.closed")
     assert subject.victim.lines(packed("QUIT")) == [b"OK"]
     subject.check()
@@ -381,11 +381,11 @@ def test_closing_a_subscriber_at_its_output_limit_fails(subject: Subject) -> Non
 
 
 def test_delivering_a_message_from_another_node_fails(
-    shoal_node: Start, free_port: Callable[[], int]
+    ready_node: Start, free_port: Callable[[], int]
 ) -> None:
     bus_ports = free_port(), free_port()
     here, there = (
-        shoal_node(*OPTIONS, "--cluster-enabled", "yes", "--cluster-port", str(port)) for port in bus_ports
+        ready_node(*OPTIONS, "--cluster-enabled", "yes", "--cluster-port", str(port)) for port in bus_ports
     )
     subscriber, other, publisher = here.connect(), here.connect(), there.connect()
     assert publisher.call("CLUSTER", "MEET", "127.0.0.1", here.port, bus_ports[0]) == b"OK"
@@ -426,14 +426,14 @@ def test_a_wait_fails_to_end_when_its_client_is_killed(subject: Subject) -> None
     "function", ["tls.contexts:Tls.for_client", "tls.socket:TlsSocket.handshake", "tls.contexts:Tls.names_of"]
 )
 def test_accepting_a_client_fails(
-    shoal_node: Start,
+    ready_node: Start,
     tls_arguments: list[str],
     certificates: Path,
     free_port: Callable[[], int],
     function: str,
 ) -> None:
     port = free_port()
-    subject = Subject(shoal_node, *tls_arguments, "--tls-port", str(port), "--tls-auth-clients", "no")
+    subject = Subject(ready_node, *tls_arguments, "--tls-port", str(port), "--tls-auth-clients", "no")
     context = ssl.create_default_context(cafile=certificates / "ca.crt")
 
     def ping() -> bytes:
@@ -453,10 +453,10 @@ def test_accepting_a_client_fails(
 
 
 def test_a_request_for_metrics_fails_and_the_next_one_shows_it(
-    shoal_node: Start, free_port: Callable[[], int]
+    ready_node: Start, free_port: Callable[[], int]
 ) -> None:
     port = free_port()
-    subject = Subject(shoal_node, "--metrics-port", str(port))
+    subject = Subject(ready_node, "--metrics-port", str(port))
     url, opener = (
         f"http://127.0.0.1:{port}/metrics",
         urllib.request.build_opener(urllib.request.ProxyHandler({})),

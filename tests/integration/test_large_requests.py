@@ -168,8 +168,8 @@ def test_a_payload_that_decompresses_to_too_much_is_refused(node, head):
     assert client.call("EXISTS", "new") == 0
 
 
-def test_a_reply_is_not_built_beyond_the_output_limit(shoal_node):
-    node = shoal_node("--client-output-buffer-limit", "normal 4mb 0 0")
+def test_a_reply_is_not_built_beyond_the_output_limit(ready_node):
+    node = ready_node("--client-output-buffer-limit", "normal 4mb 0 0")
     client, observer = node.connect(), node.connect()
     client.call("SADD", "set", MEMBER)
     assert _error(client.call("SRANDMEMBER", "set", -2_000_000)) == TOO_LARGE
@@ -182,8 +182,8 @@ def test_a_reply_is_not_built_beyond_the_output_limit(shoal_node):
 
 
 @pytest.mark.parametrize("edit", [("SETBIT", 0, 1), ("SETRANGE", 0, "x"), ("APPEND", "x")], ids=str)
-def test_editing_a_string_that_a_reply_still_refers_to_needs_memory_for_a_copy(shoal_node, edit):
-    node = shoal_node("--save", "")
+def test_editing_a_string_that_a_reply_still_refers_to_needs_memory_for_a_copy(ready_node, edit):
+    node = ready_node("--save", "")
     client, reader = node.connect(), node.connect()
     client.call("SETRANGE", "k", 100 * MB, "v")
     reader.send(b"GET k\r\n")
@@ -193,8 +193,8 @@ def test_editing_a_string_that_a_reply_still_refers_to_needs_memory_for_a_copy(s
     assert client.call("GETRANGE", "k", 0, 0) == b"\0"
 
 
-def test_the_dump_of_a_compressed_list_needs_memory_for_its_elements(shoal_node):
-    node = shoal_node("--save", "", "--rdbcompression", "no", "--list-compress-depth", "1")
+def test_the_dump_of_a_compressed_list_needs_memory_for_its_elements(ready_node):
+    node = ready_node("--save", "", "--rdbcompression", "no", "--list-compress-depth", "1")
     client = node.connect()
     for _ in range(100):
         client.call("RPUSH", "k", *[MEMBER] * 1024)

@@ -28,8 +28,8 @@ LOOKS = [
 
 
 @pytest.fixture
-def node(shoal_node: Callable[..., Any]) -> Any:
-    node = shoal_node("--cluster-enabled", "yes", "--cluster-slot-stats-enabled", "yes")
+def node(ready_node: Callable[..., Any]) -> Any:
+    node = ready_node("--cluster-enabled", "yes", "--cluster-slot-stats-enabled", "yes")
     client = node.connect()
     client.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
     wait_until(lambda: b"cluster_state:ok" in client.call("CLUSTER", "INFO"))

@@ -25,9 +25,9 @@ class Pair(NamedTuple):
 
 
 @pytest.fixture
-def nodes(start_peer: Callable[..., Any], shoal_node: Callable[..., Any]) -> list[Node]:
+def nodes(start_peer: Callable[..., Any], ready_node: Callable[..., Any]) -> list[Node]:
     """One of Redis and one of Shoal."""
-    return [node_of(start_peer("redis-8/redis-server", *OPTIONS)), node_of(shoal_node(*OPTIONS))]
+    return [node_of(start_peer("redis-8/redis-server", *OPTIONS)), node_of(ready_node(*OPTIONS))]
 
 
 @pytest.fixture(params=["from Redis", "from Shoal"])
@@ -187,11 +187,11 @@ def test_a_target_that_stands_still_during_the_snapshot_is_abandoned(pair: Pair)
 
 
 def test_a_replica_follows_its_primary_of_redis(
-    nodes: list[Node], start_peer: Callable[..., Any], shoal_node: Callable[..., Any]
+    nodes: list[Node], start_peer: Callable[..., Any], ready_node: Callable[..., Any]
 ) -> None:
     """Keys that come are those of Redis's replicas only when the slot is; what has left is deleted there."""
     primary, source = nodes
-    replica = node_of(shoal_node(*OPTIONS))
+    replica = node_of(ready_node(*OPTIONS))
     form(source, primary)
     attach(replica, primary)
     fill(source, 500)

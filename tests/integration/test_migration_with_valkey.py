@@ -25,7 +25,7 @@ def node_id(client: redis.Redis) -> str:
 
 
 @pytest.fixture
-def pair(start_peer: Callable[..., Any], shoal_node: Callable[..., Any]) -> Pair:
+def pair(start_peer: Callable[..., Any], ready_node: Callable[..., Any]) -> Pair:
     """Two primaries of one cluster: Valkey has the slots up to 8191, Shoal the others.
 
     Valkey has a command that is not known here, as a newer version would.
@@ -36,7 +36,7 @@ def pair(start_peer: Callable[..., Any], shoal_node: Callable[..., Any]) -> Pair
         redis.Redis(port=server.port, protocol=2, decode_responses=True)
         for server in (
             start_peer("valkey-9/valkey-server", *options, *newer),
-            shoal_node(*options, "--enable-debug-command", "yes"),
+            ready_node(*options, "--enable-debug-command", "yes"),
         )
     )
     order(valkey, "ADDSLOTSRANGE", 0, 8191)

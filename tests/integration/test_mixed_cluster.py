@@ -96,13 +96,13 @@ def view(port: int) -> View:
 
 
 def test_nodes_of_redis_8_join_and_agree_on_their_secret(
-    shoal_node: Callable[..., Any], start_peer: Callable[..., Any]
+    ready_node: Callable[..., Any], start_peer: Callable[..., Any]
 ) -> None:
     """It stands where Valkey has an address for clients. We announce one, and no node of Redis may take that
     for a smaller secret.
     """
     peers = [start_peer(REDIS, *NODE, *OPTIONS[REDIS]) for _ in range(2)]
-    ours = shoal_node(*NODE, "--cluster-announce-client-ipv4", "127.0.0.1")
+    ours = ready_node(*NODE, "--cluster-announce-client-ipv4", "127.0.0.1")
     join(ours.port, *(peer.port for peer in peers))
     eventually(
         lambda: len({ask(peer.port, "DEBUG INTERNAL_SECRET") for peer in peers}) == 1, "one secret for both"
@@ -112,12 +112,12 @@ def test_nodes_of_redis_8_join_and_agree_on_their_secret(
 
 
 def test_clients_get_the_ports_that_nodes_of_valkey_9_announce(
-    shoal_node: Callable[..., Any], start_peer: Callable[..., Any]
+    ready_node: Callable[..., Any], start_peer: Callable[..., Any]
 ) -> None:
     """And those of Valkey report what we announce."""
     announced = ("--availability-zone", "eu-1a", "--cluster-announce-client-port")
     peer = start_peer(VALKEY, *NODE, *announced, "30001")
-    ours = shoal_node(*NODE, *announced, "30002")
+    ours = ready_node(*NODE, *announced, "30002")
     join(ours.port, peer.port)
     reported = [["127.0.0.1", 30002], ["127.0.0.1", 30001]]
     for port in (ours.port, peer.port):
@@ -278,12 +278,12 @@ def expand(ranges: str) -> Iterator[int]:
 
 
 def test_nodes_of_three_kinds_replace_each_other(
-    shoal_node: Callable[..., Any], start_peer: Callable[..., Any]
+    ready_node: Callable[..., Any], start_peer: Callable[..., Any]
 ) -> None:
     """Each kind leads a shard and follows in one. Primaries are killed, replicas of another kind take over,
     who was killed comes back as a replica; then each shard is handed over, back and forth.
     """
-    mixed = Mixed(shoal_node, start_peer)
+    mixed = Mixed(ready_node, start_peer)
     pairs = [(SHOAL, VALKEY), (REDIS, SHOAL), (VALKEY, REDIS)]
     shards = [(mixed.start(primary), mixed.start(replica)) for primary, replica in pairs]
     join(*(primary for primary, _ in shards))
@@ -316,10 +316,10 @@ def test_nodes_of_three_kinds_replace_each_other(
 
 
 def test_ctl_repeats_a_takeover_that_the_others_have_undone(
-    shoal_node: Callable[..., Any], start_peer: Callable[..., Any], ctl: Callable[..., str]
+    ready_node: Callable[..., Any], start_peer: Callable[..., Any], ctl: Callable[..., str]
 ) -> None:
     """By a node of Redis that still counts the votes of its last election."""
-    mixed = Mixed(shoal_node, start_peer)
+    mixed = Mixed(ready_node, start_peer)
     first, *others = primaries = [mixed.start(SHOAL) for _ in range(3)]
     successor = mixed.start(REDIS)
     join(*primaries)
@@ -337,10 +337,10 @@ def test_ctl_repeats_a_takeover_that_the_others_have_undone(
 
 @pytest.mark.parametrize(("leader", "follower"), [(SHOAL, SHOAL), (SHOAL, VALKEY), (VALKEY, SHOAL)])
 def test_a_primary_that_ends_names_its_successor(
-    shoal_node: Callable[..., Any], start_peer: Callable[..., Any], leader: str, follower: str
+    ready_node: Callable[..., Any], start_peer: Callable[..., Any], leader: str, follower: str
 ) -> None:
     """SHUTDOWN FAILOVER, of Valkey 9 and ours: nobody has to miss the primary first."""
-    mixed = Mixed(shoal_node, start_peer)
+    mixed = Mixed(ready_node, start_peer)
     first, *others = (mixed.start(kind) for kind in (leader, SHOAL, SHOAL))
     successor = mixed.start(follower)
     join(first, *others)

@@ -21,9 +21,9 @@ def _owner(node):
 
 
 @pytest.fixture
-def owner(shoal_node):
+def owner(ready_node):
     """A node of a cluster, with a file that is worth something."""
-    return _owner(shoal_node("--cluster-enabled", "yes"))
+    return _owner(ready_node("--cluster-enabled", "yes"))
 
 
 @pytest.fixture(scope="module")
@@ -125,9 +125,9 @@ def test_a_killed_node_knows_each_order_that_was_answered(owner, start_node):
     assert b" 0-5464 6000-16383" in successor.call("CLUSTER", "NODES")
 
 
-def test_an_order_about_a_slot_writes_no_file_of_its_own(shoal_node):
+def test_an_order_about_a_slot_writes_no_file_of_its_own(ready_node):
     """A write would wait for whatever the file system commits just then."""
-    owner = _owner(shoal_node("--cluster-enabled", "yes", "--worker-threads", "1"))  # wake-ups count too
+    owner = _owner(ready_node("--cluster-enabled", "yes", "--worker-threads", "1"))  # wake-ups count too
     client = owner.connect()
     my_id = client.call("CLUSTER", "MYID")
     counted = Path(f"/proc/{owner.process.pid}/io")
@@ -154,10 +154,10 @@ def test_a_file_without_its_last_line_break_starts_a_node(owner, start_node):
 
 
 @pytest.mark.parametrize("peer", ["redis-server", "redis-8/redis-server", "valkey-9/valkey-server"])
-def test_others_start_on_a_file_of_ours(shoal_node, start_peer, peer):
+def test_others_start_on_a_file_of_ours(ready_node, start_peer, peer):
     """They pass over the lines that were added, and over what only Valkey knows in a form of its own."""
     announced = ("--availability-zone", "eu-1a", "--cluster-announce-client-port", "30001")
-    owner = _owner(shoal_node("--cluster-enabled", "yes", *announced))
+    owner = _owner(ready_node("--cluster-enabled", "yes", *announced))
     client = owner.connect()
     my_id = client.call("CLUSTER", "MYID")
     assert client.call("CLUSTER", "SETSLOT", 5461, "NODE", my_id) == b"OK"
@@ -173,7 +173,7 @@ def test_others_start_on_a_file_of_ours(shoal_node, start_peer, peer):
     assert b" 0-546" in client.call("CLUSTER", "NODES")
 
 
-def test_the_last_backup_is_known_after_a_restart(owner, shoal_node):
+def test_the_last_backup_is_known_after_a_restart(owner, ready_node):
     """A time that has not come yet counts as now, or the backup would never be too old."""
     client = owner.connect()
     assert "last_backup_time" not in _info(client)
@@ -184,7 +184,7 @@ def test_the_last_backup_is_known_after_a_restart(owner, shoal_node):
     assert client.call("CONFIG", "SET", "cluster-last-backup", "1782874800 93600") == b"OK"
     owner.process.send_signal(signal.SIGTERM)
     owner.exit_status()
-    client = shoal_node(*_same_directory(owner)).connect()
+    client = ready_node(*_same_directory(owner)).connect()
     assert client.call("CONFIG", "GET", "cluster-last-backup")[1] == b"1782874800 93600"
     reported = _info(client)
     assert (reported["last_backup_time"], reported["last_backup_max_age"]) == ("1782874800", "93600")

@@ -16,8 +16,8 @@ Start = Callable[..., Node]
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_the_clients_of_redis_py(shoal_node: Callable[..., Any], protocol: int) -> None:
-    with redis.Redis(port=shoal_node().port, protocol=protocol, decode_responses=True) as client:
+def test_the_clients_of_redis_py(ready_node: Callable[..., Any], protocol: int) -> None:
+    with redis.Redis(port=ready_node().port, protocol=protocol, decode_responses=True) as client:
         bloom = client.bf()
         assert bloom.create("bloom", 0.01, 1000, expansion=4)
         assert bloom.madd("bloom", "a", "b", "a") == [1, 1, 0]

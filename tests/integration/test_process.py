@@ -35,8 +35,8 @@ class TestCommand:
     def fork_node(self):
         """None."""
 
-    def test_lines_that_other_scripts_wait_for(self, shoal_node):
-        node = shoal_node()
+    def test_lines_that_other_scripts_wait_for(self, ready_node):
+        node = ready_node()
         log = node.logged()
         pid = node.process.pid
         expected = [
@@ -78,8 +78,8 @@ class TestCommand:
         assert "Can't create 64 worker threads: Too many open files" in node.logged()
 
     @pytest.mark.parametrize(("threads", "reserved"), [(1, 32), (10, 52 if IS_LINUX else 72)])
-    def test_maxclients_is_lowered_to_what_the_limit_allows(self, shoal_node, threads, reserved):
-        node = shoal_node("--worker-threads", str(threads), limit=100)
+    def test_maxclients_is_lowered_to_what_the_limit_allows(self, ready_node, threads, reserved):
+        node = ready_node("--worker-threads", str(threads), limit=100)
         if "Increased maximum number of open files" in node.logged():
             pytest.skip("this user may raise the hard limit")
         assert (
@@ -90,8 +90,8 @@ class TestCommand:
         assert node.connect().call("CONFIG", "GET", "maxclients") == [b"maxclients", b"%d" % (100 - reserved)]
 
     @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-    def test_a_signal_ends_it_in_good_order(self, shoal_node, number):
-        node = shoal_node()
+    def test_a_signal_ends_it_in_good_order(self, ready_node, number):
+        node = ready_node()
         client = node.connect()
         client.call("SET", "k", "v")
         node.process.send_signal(number)
@@ -107,13 +107,13 @@ class TestCommand:
 
 
 class TestStart:
-    def test_an_empty_node_is_small(self, shoal_node):
+    def test_an_empty_node_is_small(self, ready_node):
         """Measured: 44 MB, most of them Python and its libraries."""
-        info = shoal_node().connect().call("INFO", "memory").decode()
+        info = ready_node().connect().call("INFO", "memory").decode()
         assert int(info.partition("used_memory_rss:")[2].split()[0]) < 54 << 20
 
-    def test_the_banner_names_the_pid(self, shoal_node):
-        node = shoal_node("--always-show-logo", "yes", "--cluster-enabled", "yes")
+    def test_the_banner_names_the_pid(self, ready_node):
+        node = ready_node("--always-show-logo", "yes", "--cluster-enabled", "yes")
         assert f"PID: {node.process.pid}\n" in node.logged()
         assert "Running in cluster mode" in node.logged()
         assert f"Port: {node.port}\n" in node.logged()
@@ -126,19 +126,19 @@ class TestStart:
         assert node.exit_status() == 0
         assert "bye bye" in (node.directory / "node.log").read_text()
 
-    def test_a_pidfile_that_is_a_device_is_not_removed(self, shoal_node, tmp_path):
+    def test_a_pidfile_that_is_a_device_is_not_removed(self, ready_node, tmp_path):
         screen, terminal = os.openpty()
         with open(screen, "rb", buffering=0) as shown, open(terminal, "wb"):
             link = tmp_path / "terminal"
             link.symlink_to(os.ttyname(terminal))
-            node = shoal_node("--pidfile", str(link), "--save", "")
+            node = ready_node("--pidfile", str(link), "--save", "")
             assert shown.readline().strip() == b"%d" % node.process.pid
             node.process.terminate()
             assert node.exit_status() == 0
         assert link.is_symlink()
 
-    def test_pidfile(self, shoal_node):
-        node = shoal_node("--pidfile", "node.pid")
+    def test_pidfile(self, ready_node):
+        node = ready_node("--pidfile", "node.pid")
         file = node.directory / "node.pid"
         assert file.read_text() == f"{node.process.pid}\n"
         node.process.terminate()
@@ -146,20 +146,20 @@ class TestStart:
         assert not file.exists()
         assert "Removing the pid file." in node.logged()
 
-    def test_an_unwritable_pidfile_is_only_logged(self, shoal_node):
-        node = shoal_node("--pidfile", "/nonexistent/node.pid")
+    def test_an_unwritable_pidfile_is_only_logged(self, ready_node):
+        node = ready_node("--pidfile", "/nonexistent/node.pid")
         assert "Failed to write PID file: No such file or directory" in node.logged()
         node.process.terminate()
         assert node.exit_status() == 0
 
-    def test_directives_that_are_not_served_yet_are_named(self, shoal_node):
-        node = shoal_node("--tls-ciphersuites", "TLS_AES_256_GCM_SHA384", "--appendonly", "yes")
+    def test_directives_that_are_not_served_yet_are_named(self, ready_node):
+        node = ready_node("--tls-ciphersuites", "TLS_AES_256_GCM_SHA384", "--appendonly", "yes")
         reported = re.findall(r"Directive (\S+) is accepted but not supported yet: (.*)", node.logged())
         assert reported == [("tls-ciphersuites", "Python's ssl module leaves it to OpenSSL")]
 
-    def test_a_unix_socket(self, shoal_node, tmp_path):
+    def test_a_unix_socket(self, ready_node, tmp_path):
         path = tmp_path / "node.sock"
-        node = shoal_node("--unixsocket", str(path), "--unixsocketperm", "700", "--port", "0")
+        node = ready_node("--unixsocket", str(path), "--unixsocketperm", "700", "--port", "0")
         assert "Ready to accept connections unix" in node.logged()
         assert path.stat().st_mode & 0o777 == 0o700
         client = node.connect(str(path))
@@ -173,8 +173,8 @@ class TestStart:
 
 
 class TestOpenFiles:
-    def test_maxclients(self, shoal_node):
-        node = shoal_node("--maxclients", "2")
+    def test_maxclients(self, ready_node):
+        node = ready_node("--maxclients", "2")
         first, second = node.connect(), node.connect()
         for client in (first, second):
             client.call("CLIENT", "ID")
@@ -189,30 +189,30 @@ class TestOpenFiles:
 
 class TestEnd:
     @pytest.mark.parametrize("args", [b"SHUTDOWN", b"SHUTDOWN NOSAVE NOW", b"shutdown force"])
-    def test_shutdown(self, shoal_node, args):
-        node = shoal_node()
+    def test_shutdown(self, ready_node, args):
+        node = ready_node()
         client = node.connect()
         client.send(args + b"\r\n")
         assert client.is_closed()
         assert node.exit_status() == 0
         assert "User requested shutdown..." in node.logged()
 
-    def test_a_shutdown_that_cannot_save_leaves_the_node_serving(self, shoal_node, tmp_path):
-        node = shoal_node("--dir", str(tmp_path), "--dbfilename", "taken")
+    def test_a_shutdown_that_cannot_save_leaves_the_node_serving(self, ready_node, tmp_path):
+        node = ready_node("--dir", str(tmp_path), "--dbfilename", "taken")
         client = node.connect()
         (tmp_path / "taken").mkdir()
         assert str(client.call("SHUTDOWN", "SAVE")) == "ERR Errors trying to SHUTDOWN. Check logs."
         assert client.call("SET", "k", "v") in (b"OK", True)
         assert "Errors trying to shut down the server." in node.logged()
 
-    def test_replies_of_the_last_turn_still_arrive(self, shoal_node):
-        node = shoal_node()
+    def test_replies_of_the_last_turn_still_arrive(self, ready_node):
+        node = ready_node()
         client = node.connect()
         assert client.lines(b"SET k v\r\nGET k\r\nSHUTDOWN\r\nGET k\r\n") == [b"OK", b"v"]
         assert node.exit_status() == 0
 
-    def test_a_closed_terminal_does_not_end_it(self, shoal_node):
-        node = shoal_node()
+    def test_a_closed_terminal_does_not_end_it(self, ready_node):
+        node = ready_node()
         client = node.connect()
         client.call("SET", "k", "v")
         node.process.send_signal(signal.SIGHUP)
@@ -221,8 +221,8 @@ class TestEnd:
         assert node.exit_status() == 0
         assert "SIGHUP" not in node.logged()
 
-    def test_a_second_sigint_forces_it_even_out_of_a_busy_loop(self, shoal_node):
-        node = shoal_node("--enable-debug-command", "yes")
+    def test_a_second_sigint_forces_it_even_out_of_a_busy_loop(self, ready_node):
+        node = ready_node("--enable-debug-command", "yes")
         node.connect().send(b"DEBUG SLEEP 1000\r\n")
         other = node.connect()
         other.socket.settimeout(0.1)
@@ -242,8 +242,8 @@ class TestEnd:
         assert node.exit_status() == 1
         assert "You insist... exiting now." in node.logged()
 
-    def test_without_memory_it_says_so_saves_and_exits(self, start_node, shoal_node):
-        node = shoal_node("--save", "3600 1")
+    def test_without_memory_it_says_so_saves_and_exits(self, start_node, ready_node):
+        node = ready_node("--save", "3600 1")
         client = node.connect()
         with open(f"/proc/{node.process.pid}/statm") as statm:
             size_bytes = int(statm.read().split()[0]) * resource.getpagesize()

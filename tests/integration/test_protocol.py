@@ -58,8 +58,8 @@ def test_a_broken_protocol_ends_the_connection_after_its_error(shared_node, sent
         assert got == replies
 
 
-def test_http_is_logged_as_an_attack_once_a_minute(shoal_node):
-    node = shoal_node()
+def test_http_is_logged_as_an_attack_once_a_minute(ready_node):
+    node = ready_node()
     for _ in range(3):
         assert node.connect().lines(b"POST / HTTP/1.1\r\n\r\n") == []
     assert node.logged().count("Possible SECURITY ATTACK detected") == 1
@@ -117,8 +117,8 @@ def test_a_client_that_resets_its_connection(shared_node):
         client.close()
 
 
-def test_a_client_that_never_reads_is_closed_at_its_output_limit(shoal_node):
-    node = shoal_node("--client-output-buffer-limit", "normal", "2mb", "0", "0")
+def test_a_client_that_never_reads_is_closed_at_its_output_limit(ready_node):
+    node = ready_node("--client-output-buffer-limit", "normal", "2mb", "0", "0")
     other = node.connect()
     other.call("SET", "k", "x" * 100_000)
     deaf = node.connect()
@@ -138,8 +138,8 @@ def test_without_a_limit_it_gets_everything_later(shared_node):
     assert all(len(slow.reply()) == 100_000 for _ in range(200))
 
 
-def test_a_soft_limit_counts_in_time(shoal_node):
-    node = shoal_node("--client-output-buffer-limit", "normal", "0", "1mb", "1")
+def test_a_soft_limit_counts_in_time(ready_node):
+    node = ready_node("--client-output-buffer-limit", "normal", "0", "1mb", "1")
     other = node.connect()
     other.call("SET", "k", "x" * 100_000)
     deaf = node.connect()
@@ -149,8 +149,8 @@ def test_a_soft_limit_counts_in_time(shoal_node):
     wait_until(lambda: other.call("CLIENT", "LIST").count(b"\n") == 1)
 
 
-def test_a_request_longer_than_the_query_buffer_limit(shoal_node):
-    node = shoal_node("--client-query-buffer-limit", "1mb")
+def test_a_request_longer_than_the_query_buffer_limit(ready_node):
+    node = ready_node("--client-query-buffer-limit", "1mb")
     client, other = node.connect(), node.connect()
     with contextlib.suppress(BrokenPipeError, ConnectionResetError):
         client.send(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$10000000\r\n" + b"x" * 9_000_000)
@@ -160,8 +160,8 @@ def test_a_request_longer_than_the_query_buffer_limit(shoal_node):
     assert other.call("EXISTS", "k") == 0
 
 
-def test_idle_clients_are_closed_after_the_timeout(shoal_node):
-    node = shoal_node("--timeout", "1")
+def test_idle_clients_are_closed_after_the_timeout(ready_node):
+    node = ready_node("--timeout", "1")
     idle, busy = node.connect(), node.connect()
     idle.socket.setblocking(False)
 
@@ -234,8 +234,8 @@ def test_kill_of_oneself_is_answered(shared_node):
     assert client.lines(b"CLIENT KILL ID %d SKIPME no\r\nPING\r\n" % number) == [1]
 
 
-def test_bounds_before_login(shoal_node):
-    node = shoal_node("--requirepass", "secret")
+def test_bounds_before_login(ready_node):
+    node = ready_node("--requirepass", "secret")
     assert node.connect().lines(b"*11\r\n") == ["ERR Protocol error: unauthenticated multibulk length"]
     assert node.connect().lines(b"*1\r\n$16385\r\n") == ["ERR Protocol error: unauthenticated bulk length"]
     client = node.connect()
@@ -245,8 +245,8 @@ def test_bounds_before_login(shoal_node):
     assert client.call("SET", "k", "x" * 20_000) == b"OK"
 
 
-def test_listening_moves_with_config_set(shoal_node, free_port):
-    node = shoal_node()
+def test_listening_moves_with_config_set(ready_node, free_port):
+    node = ready_node()
     client = node.connect()
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))

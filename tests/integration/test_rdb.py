@@ -15,7 +15,7 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from forked import ForkedNode
+from shoal.testing.forks import Fork
 from waiting import wait_until
 
 DEADLINE_S = 20.0
@@ -68,10 +68,10 @@ def fill(client: redis.Redis) -> None:
 
 
 @pytest.fixture
-def shoal(shoal_node, tmp_path: Path) -> Callable[..., redis.Redis]:
+def shoal(ready_node, tmp_path: Path) -> Callable[..., redis.Redis]:
     def start(directory: Path, *arguments: str) -> redis.Redis:
         directory.mkdir(exist_ok=True)
-        node = shoal_node("--dir", str(directory), *DEBUG, *arguments)
+        node = ready_node("--dir", str(directory), *DEBUG, *arguments)
         client = client_of(node.port)
         client.node = node
         return client
@@ -87,7 +87,7 @@ def data(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def check_rdb(fork_node: Callable[..., ForkedNode], tmp_path: Path) -> Callable[[Path], tuple[int, str]]:
+def check_rdb(fork_node: Callable[..., Fork], tmp_path: Path) -> Callable[[Path], tuple[int, str]]:
     """Runs `shoal-node check-rdb`: its status, and what it printed."""
 
     def check(file: Path) -> tuple[int, str]:
@@ -434,8 +434,8 @@ def test_the_replicas_of_a_primary_that_restarts_continue(shoal, data: Path, tmp
     assert again.node.process.poll() is None
 
 
-def test_a_background_save_can_be_cancelled(shoal_node):
-    node = shoal_node("--save", "")
+def test_a_background_save_can_be_cancelled(ready_node):
+    node = ready_node("--save", "")
     client = node.connect()
     client.send(b"SET k v\r\nBGSAVE\r\nBGSAVE CANCEL\r\nBGSAVE CANCEL\r\n")  # no child is awaited between
     assert client.reply() == b"OK"

@@ -16,10 +16,10 @@ from programs import program
 DEADLINE_S = 10
 
 
-def test_the_prompt_shows_the_arguments_that_are_due(shoal_node: Callable[..., Any]) -> None:
+def test_the_prompt_shows_the_arguments_that_are_due(ready_node: Callable[..., Any]) -> None:
     """It makes its hints of COMMAND DOCS, typed into a terminal it takes for a real one."""
     cli = program("redis-cli")
-    node = shoal_node()
+    node = ready_node()
     ours, theirs = pty.openpty()
     termios.tcsetwinsize(theirs, (40, 120))
     environment = {**os.environ, "TERM": "xterm"}

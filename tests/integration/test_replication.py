@@ -18,8 +18,8 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from forked import ForkedNode
 from programs import program
+from shoal.testing.forks import Fork
 from waiting import PACE_S, wait_until
 
 BIG = 30_000
@@ -31,7 +31,7 @@ class Server:
 
     port: int
     log: Path
-    process: subprocess.Popen[bytes] | ForkedNode
+    process: subprocess.Popen[bytes] | Fork
     client: redis.Redis = field(init=False)
 
     def __post_init__(self) -> None:
@@ -70,7 +70,7 @@ class Server:
 
 @pytest.fixture
 def start(
-    free_port: Callable[[], int], tmp_path: Path, fork_node: Callable[..., ForkedNode]
+    free_port: Callable[[], int], tmp_path: Path, fork_node: Callable[..., Fork]
 ) -> Iterator[Callable[..., Server]]:
     """Starts a server (`shoal`, or `redis` where it is installed) with directives as arguments."""
     started: list[Server] = []

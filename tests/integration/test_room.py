@@ -222,10 +222,10 @@ def test_loading_keys_stops_before_a_node_evicts(
 
 
 def test_an_import_reports_evictions_that_it_could_not_foresee(
-    cluster_node: Start, shoal_node: Callable[..., Any], run: Ctl
+    cluster_node: Start, ready_node: Callable[..., Any], run: Ctl
 ) -> None:
     """Compressed values need far more memory than their payloads."""
-    port, target = shoal_node().port, cluster_node()
+    port, target = ready_node().port, cluster_node()
     for number in range(100):
         redis.Redis(port=port).hset(f"h{number}", "f", "v" * 100_000)
     target.order("CLUSTER ADDSLOTSRANGE", 0, 16383)

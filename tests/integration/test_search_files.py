@@ -16,7 +16,7 @@ OPTIONS = ("--enable-debug-command", "yes", "--save", "", "--repl-diskless-sync-
 
 
 @pytest.fixture
-def start(shoal_node, tmp_path):
+def start(ready_node, tmp_path):
     """Starts a node in the test's directory, after ending the one before."""
     nodes = []
 
@@ -24,7 +24,7 @@ def start(shoal_node, tmp_path):
         for node in nodes[-1:]:
             node.process.terminate()
             node.exit_status()
-        nodes.append(shoal_node("--dir", str(tmp_path), *OPTIONS, *options))
+        nodes.append(ready_node("--dir", str(tmp_path), *OPTIONS, *options))
         call = nodes[-1].connect().call
         wait_until(lambda: call("PING") == b"PONG", "the files are loaded")
         return nodes[-1], call
@@ -79,11 +79,11 @@ def test_a_rewritten_aof_has_the_definitions(start, preamble):
     assert call("FT.SEARCH", "later", "*", "LIMIT", 0, 0) == [COUNT]
 
 
-def test_a_full_sync_replaces_the_definitions_of_the_replica(start, shoal_node):
+def test_a_full_sync_replaces_the_definitions_of_the_replica(start, ready_node):
     primary, call = start()
     define(call)
     fill(call)
-    replica = shoal_node(*OPTIONS).connect().call
+    replica = ready_node(*OPTIONS).connect().call
     for mode in ("disabled", "swapdb", "on-empty-db", "flushdb"):
         replica("REPLICAOF", "NO", "ONE")
         replica("FLUSHALL")

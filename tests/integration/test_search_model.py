@@ -184,8 +184,8 @@ class Trial:
 
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize("is_json", [False, True], ids=["hash", "json"])
-def test_one_node(shoal_node: Callable[..., Any], is_json: bool, seed: int) -> None:
-    Trial(2 * seed + is_json, is_json, [shoal_node().connect()]).run(rounds=8, queries=30)
+def test_one_node(ready_node: Callable[..., Any], is_json: bool, seed: int) -> None:
+    Trial(2 * seed + is_json, is_json, [ready_node().connect()]).run(rounds=8, queries=30)
 
 
 @pytest.mark.parametrize("is_json", [False, True], ids=["hash", "json"])

@@ -60,8 +60,8 @@ def shard(start_node: Callable[..., Any]) -> Shard:
     return Shard(*nodes)
 
 
-def test_the_replica_has_it_first(shard: Shard, shoal_node: Callable[..., Any]) -> None:
-    node = shoal_node(*OPTIONS)
+def test_the_replica_has_it_first(shard: Shard, ready_node: Callable[..., Any]) -> None:
+    node = ready_node(*OPTIONS)
     replica = node.connect()
     shard.meet(node.port)
     shard.add_replica(replica)
@@ -84,11 +84,11 @@ def test_the_replica_has_it_first(shard: Shard, shoal_node: Callable[..., Any]) 
     assert "sending an error to its primary" not in node.logged()
 
 
-def test_without_a_timeout_nobody_waits(shard: Shard, shoal_node: Callable[..., Any]) -> None:
+def test_without_a_timeout_nobody_waits(shard: Shard, ready_node: Callable[..., Any]) -> None:
     """Who moves slot by slot pays neither for a slow replica nor for a slow disk; the replica hears it first
     of all that comes after.
     """
-    node = shoal_node(*OPTIONS)
+    node = ready_node(*OPTIONS)
     replica = node.connect()
     shard.meet(node.port)
     shard.add_replica(replica)
@@ -108,9 +108,9 @@ def test_without_a_timeout_nobody_waits(shard: Shard, shoal_node: Callable[..., 
 
 
 def test_the_successor_of_a_killed_primary_has_all_acknowledged_writes(
-    shard: Shard, shoal_node: Callable[..., Any]
+    shard: Shard, ready_node: Callable[..., Any]
 ) -> None:
-    node = shoal_node(*OPTIONS)
+    node = ready_node(*OPTIONS)
     replica = node.connect()
     shard.meet(node.port)
     shard.add_replica(replica)

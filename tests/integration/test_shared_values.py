@@ -42,10 +42,10 @@ def replica_of(start: Start, primary: Any, *options: str) -> Any:
 
 @pytest.mark.parametrize("options", [(), ("NX",)], ids=["plain", "with arguments after it"])
 def test_a_value_is_never_copied_on_its_way_to_files_replicas_and_readers(
-    shoal_node: Start, options: Any
+    ready_node: Start, options: Any
 ) -> None:
-    primary = shoal_node(*OPTIONS, "--appendonly", "yes")
-    replica = replica_of(shoal_node, primary, "--appendonly", "yes")
+    primary = ready_node(*OPTIONS, "--appendonly", "yes")
+    replica = replica_of(ready_node, primary, "--appendonly", "yes")
     client, before = primary.connect(), [peak_bytes(primary), peak_bytes(replica)]
     request = packed(("SET", "k", VALUE, *options))
     client.send(request[:-5])
@@ -65,9 +65,9 @@ def test_a_value_is_never_copied_on_its_way_to_files_replicas_and_readers(
 
 
 def test_a_value_that_a_worker_leaves_to_the_main_thread_is_not_copied(
-    shoal_node: Start, threaded: Any
+    ready_node: Start, threaded: Any
 ) -> None:
-    node = shoal_node(*OPTIONS, *threaded)
+    node = ready_node(*OPTIONS, *threaded)
     client, empty_bytes = node.connect(), peak_bytes(node)
     client.call("CONFIG", "SET", "import-mode", "yes")  # in which all requests run alone
     assert client.call("SET", "k", VALUE) == b"OK"
@@ -90,15 +90,15 @@ WRITES: dict[str, list[tuple[Any, ...]]] = {
 
 
 @pytest.mark.parametrize("name", WRITES)
-def test_no_way_of_storing_a_value_copies_it_nor_does_its_replay(shoal_node: Start, name: str) -> None:
+def test_no_way_of_storing_a_value_copies_it_nor_does_its_replay(ready_node: Start, name: str) -> None:
     options = (*OPTIONS, "--appendonly", "yes", "--auto-aof-rewrite-percentage", "0")
-    primary = shoal_node(*options)
-    replica = replica_of(shoal_node, primary)
+    primary = ready_node(*options)
+    replica = replica_of(ready_node, primary)
     client, empty_bytes = primary.connect(), peak_bytes(replica)
     client.send(packed(*WRITES[name], ("SELECT", 0), ("WAIT", 1, 0)))
     assert [client.reply() for _ in range(len(WRITES[name]) + 2)][-1] == 1
     copy = shutil.copytree(primary.directory / "appendonlydir", primary.directory / "copy" / "appendonlydir")
-    restarted = shoal_node(*options, "--dir", str(copy.parent))
+    restarted = ready_node(*options, "--dir", str(copy.parent))
     nodes = primary, replica, restarted
     for node in nodes:
         assert node.connect().call("GET", "k") == VALUE
@@ -106,10 +106,10 @@ def test_no_way_of_storing_a_value_copies_it_nor_does_its_replay(shoal_node: Sta
     assert len({node.connect().call("DEBUG", "DIGEST") for node in nodes}) == 1
 
 
-def test_a_transaction_of_long_and_short_requests_arrives_everywhere_as_it_ran(shoal_node: Start) -> None:
-    primary = shoal_node(*OPTIONS, "--appendonly", "yes")
-    replica = replica_of(shoal_node, primary, "--appendonly", "yes")
-    nodes = primary, replica, replica_of(shoal_node, replica)
+def test_a_transaction_of_long_and_short_requests_arrives_everywhere_as_it_ran(ready_node: Start) -> None:
+    primary = ready_node(*OPTIONS, "--appendonly", "yes")
+    replica = replica_of(ready_node, primary, "--appendonly", "yes")
+    nodes = primary, replica, replica_of(ready_node, replica)
     client, value = primary.connect(), VALUE[: 2 * MB]
     requests = [
         ("SET", "a", value),
@@ -137,19 +137,19 @@ def test_a_transaction_of_long_and_short_requests_arrives_everywhere_as_it_ran(s
     assert [field(each, "sync_full") for each in observers] == [1, 1, 0]
 
 
-def test_a_discarded_transaction_frees_its_long_requests(shoal_node: Start) -> None:
-    client = shoal_node(*OPTIONS).connect()
+def test_a_discarded_transaction_frees_its_long_requests(ready_node: Start) -> None:
+    client = ready_node(*OPTIONS).connect()
     for request in (("MULTI",), ("SET", "k", VALUE), ("DISCARD",)):
         client.call(*request)
     wait_until(lambda: field(client, "used_memory") < 4 * MB, "the request is freed")
 
 
-def test_a_file_is_loaded_without_a_second_copy(shoal_node: Start) -> None:
-    first = shoal_node(*OPTIONS)
+def test_a_file_is_loaded_without_a_second_copy(ready_node: Start) -> None:
+    first = ready_node(*OPTIONS)
     client, empty_bytes = first.connect(), peak_bytes(first)
     for request in (("SET", "k", VALUE * 2, "EXAT", 2**32), ("SET", "small", "v"), ("SAVE",)):
         assert client.call(*request) == b"OK"
-    second = shoal_node(*OPTIONS, "--dir", str(first.directory), "--dbfilename", linked(first.directory))
+    second = ready_node(*OPTIONS, "--dir", str(first.directory), "--dbfilename", linked(first.directory))
     assert peak_bytes(second) - empty_bytes < 1.5 * len(VALUE * 2)
     client = second.connect()
     assert (client.call("MGET", "k", "small"), client.call("EXPIRETIME", "k")) == ([VALUE * 2, b"v"], 2**32)
@@ -171,8 +171,8 @@ def linked(directory: Path) -> str:
     ],
     ids=["SETRANGE", "APPEND", "BITFIELD", "SET", "FLUSHALL"],
 )
-def test_a_waiting_reply_has_the_value_as_it_was(shoal_node: Start, change: Any, after: bytes | None) -> None:
-    node = shoal_node(*OPTIONS)
+def test_a_waiting_reply_has_the_value_as_it_was(ready_node: Start, change: Any, after: bytes | None) -> None:
+    node = ready_node(*OPTIONS)
     reader, writer = node.connect(), node.connect()
     writer.call("SET", "k", VALUE)
     reader.send(packed(("MULTI",), ("GET", "k"), ("GETRANGE", "k", -MB, -1), ("INCR", "asked"), ("EXEC",)))
@@ -185,9 +185,9 @@ def test_a_waiting_reply_has_the_value_as_it_was(shoal_node: Start, change: Any,
     )
 
 
-def test_a_change_right_after_the_write_does_not_reach_the_replica_early(shoal_node: Start) -> None:
-    primary = shoal_node(*OPTIONS)
-    replica, client = replica_of(shoal_node, primary).connect(), primary.connect()
+def test_a_change_right_after_the_write_does_not_reach_the_replica_early(ready_node: Start) -> None:
+    primary = ready_node(*OPTIONS)
+    replica, client = replica_of(ready_node, primary).connect(), primary.connect()
     client.send(
         packed(("SET", "k", VALUE), ("BITFIELD", "k", "INCRBY", "u8", 8 * len(VALUE) - 8, 1), ("WAIT", 1, 0))
     )
@@ -195,8 +195,8 @@ def test_a_change_right_after_the_write_does_not_reach_the_replica_early(shoal_n
     assert replica.call("GET", "k") == client.call("GET", "k")
 
 
-def test_late_readers_of_a_large_value_evict_nothing(shoal_node: Start) -> None:
-    node = shoal_node(*OPTIONS, "--maxmemory", "20mb", "--maxmemory-policy", "allkeys-lru")
+def test_late_readers_of_a_large_value_evict_nothing(ready_node: Start) -> None:
+    node = ready_node(*OPTIONS, "--maxmemory", "20mb", "--maxmemory-policy", "allkeys-lru")
     client, readers = node.connect(), [node.connect() for _ in range(5)]
     client.call("MSET", *(part for number in range(5000) for part in (f"k{number}", "v" * 1000)))
     client.call("SET", "big", VALUE[: 5 * MB])
@@ -208,8 +208,8 @@ def test_late_readers_of_a_large_value_evict_nothing(shoal_node: Start) -> None:
 
 
 @pytest.mark.parametrize("size", [30_000, MB - 1, 3 * MB])
-def test_a_compressed_string_is_restored_and_loaded(shoal_node: Start, size: int) -> None:
-    client, value = shoal_node(*OPTIONS).connect(), b"x" * size
+def test_a_compressed_string_is_restored_and_loaded(ready_node: Start, size: int) -> None:
+    client, value = ready_node(*OPTIONS).connect(), b"x" * size
     client.call("SET", "k", value)
     for copy in ("a", "b"):
         assert client.call("RESTORE", copy, 0, client.call("DUMP", "k")) == b"OK"
@@ -218,8 +218,8 @@ def test_a_compressed_string_is_restored_and_loaded(shoal_node: Start, size: int
     assert client.call("MGET", "k", "a", "b") == [value, value + b"y", value]
 
 
-def test_a_reply_that_refers_to_a_value_is_not_counted_as_a_buffer(shoal_node: Start) -> None:
-    node = shoal_node(*OPTIONS)
+def test_a_reply_that_refers_to_a_value_is_not_counted_as_a_buffer(ready_node: Start) -> None:
+    node = ready_node(*OPTIONS)
     client, reader = node.connect(), node.connect()
     client.call("SET", "k", VALUE)
     reader.send(packed(("GET", "k"), ("GET", "k")))
@@ -228,9 +228,9 @@ def test_a_reply_that_refers_to_a_value_is_not_counted_as_a_buffer(shoal_node: S
     assert field(client, "used_memory_dataset") >= len(VALUE)
 
 
-def test_a_value_that_replicas_wait_for_is_counted_once(shoal_node: Start) -> None:
-    primary = shoal_node(*OPTIONS, "--repl-backlog-size", "1mb")
-    replicas, client = [replica_of(shoal_node, primary) for _ in range(2)], primary.connect()
+def test_a_value_that_replicas_wait_for_is_counted_once(ready_node: Start) -> None:
+    primary = ready_node(*OPTIONS, "--repl-backlog-size", "1mb")
+    replicas, client = [replica_of(ready_node, primary) for _ in range(2)], primary.connect()
     client.call("SET", "k", "short")
     assert client.call("WAIT", 2, 0) == 2
     for replica in replicas:

@@ -16,8 +16,8 @@ COUNTED = [b"cpu-usec", b"network-bytes-in", b"network-bytes-out", b"operations"
 
 
 @pytest.fixture
-def client(shoal_node: Callable[..., Any]) -> Any:
-    node = shoal_node("--cluster-enabled", "yes", "--cluster-require-full-coverage", "no")
+def client(ready_node: Callable[..., Any]) -> Any:
+    node = ready_node("--cluster-enabled", "yes", "--cluster-require-full-coverage", "no")
     client = node.connect()
     assert client.call("CLUSTER", "ADDSLOTS", A, B) == b"OK"
     wait_until(lambda: b"cluster_state:ok" in client.call("CLUSTER", "INFO"))

@@ -53,10 +53,10 @@ def _send_until_closed(sender: Any, data: bytes, reply_count: int, slow_count: i
 
 @pytest.mark.parametrize("form", ["ordinary", "inline", "in a transaction"])
 @pytest.mark.parametrize("case", CASES)
-def test_slow_listeners_are_closed(shoal_node: Start, case: str, form: str) -> None:
+def test_slow_listeners_are_closed(ready_node: Start, case: str, form: str) -> None:
     """An inline request before it keeps a request away from the compiled data plane."""
     subscriptions, request = CASES[case]
-    node = shoal_node(*LIMITS, "--notify-keyspace-events", "KEA" if case == "keyspace events" else "")
+    node = ready_node(*LIMITS, "--notify-keyspace-events", "KEA" if case == "keyspace events" else "")
     for _ in range(SLOW_COUNT):
         slow = node.connect()
         for subscription in subscriptions:
@@ -70,14 +70,14 @@ def test_slow_listeners_are_closed(shoal_node: Start, case: str, form: str) -> N
     _send_until_closed(node.connect(), data, reply_count, SLOW_COUNT)
 
 
-def test_a_slow_subscriber_of_large_messages_with_default_settings(shoal_node: Start) -> None:
-    node = shoal_node()
+def test_a_slow_subscriber_of_large_messages_with_default_settings(ready_node: Start) -> None:
+    node = ready_node()
     node.connect().call("SUBSCRIBE", "c")
     _send_until_closed(node.connect(), hiredis.pack_command(("PUBLISH", "c", b"x" * (1 << 20))), 1, 1)
 
 
-def test_a_subscriber_that_reads_misses_nothing_when_a_slow_one_is_closed(shoal_node: Start) -> None:
-    node = shoal_node(*LIMITS)
+def test_a_subscriber_that_reads_misses_nothing_when_a_slow_one_is_closed(ready_node: Start) -> None:
+    node = ready_node(*LIMITS)
     slow, reader, publisher = node.connect(), node.connect(), node.connect()
     for subscriber in (slow, reader):
         subscriber.call("PSUBSCRIBE", "c*")
@@ -90,8 +90,8 @@ def test_a_subscriber_that_reads_misses_nothing_when_a_slow_one_is_closed(shoal_
     assert receivers == 1
 
 
-def test_slow_replicas_are_closed(shoal_node: Start) -> None:
-    node = shoal_node("--client-output-buffer-limit", "replica 1mb 0 0", "--repl-backlog-size", "16kb")
+def test_slow_replicas_are_closed(ready_node: Start) -> None:
+    node = ready_node("--client-output-buffer-limit", "replica 1mb 0 0", "--repl-backlog-size", "16kb")
     for _ in range(SLOW_COUNT):
         node.connect().call("PSYNC", "?", -1)
     _send_until_closed(node.connect(), hiredis.pack_command(("SET", "k", LONG)), 1, SLOW_COUNT)

@@ -64,12 +64,12 @@ def _pair(certificates: Path, name: str) -> dict[str, str]:
 
 
 @pytest.fixture
-def tls_node(shoal_node, tls_arguments, free_port):
+def tls_node(ready_node, tls_arguments, free_port):
     """Starts a node with a TLS port (`node.tls_port`) beside its plain one."""
 
     def start(*arguments: str, **options: Any) -> Any:
         port = options.pop("tls_port", None) or free_port()
-        node = shoal_node(*tls_arguments, "--tls-port", str(port), *arguments, **options)
+        node = ready_node(*tls_arguments, "--tls-port", str(port), *arguments, **options)
         node.tls_port = port
         return node
 
@@ -181,11 +181,11 @@ class TestCertificates:
         with pytest.raises(redis.ConnectionError):
             client(node.tls_port, "foreign").ping()
 
-    def test_of_the_node(self, shoal_node, certificates, free_port, client):
+    def test_of_the_node(self, ready_node, certificates, free_port, client):
         """A client that checks finds one that is expired, or of another name; the log says that it left."""
         for name in ("expired", "other"):
             port = free_port()
-            node = shoal_node(
+            node = ready_node(
                 *("--tls-port", str(port), "--tls-ca-cert-file", str(certificates / "ca.crt")),
                 *("--tls-cert-file", str(certificates / f"{name}.crt")),
                 *("--tls-key-file", str(certificates / f"{name}.key")),
@@ -232,7 +232,7 @@ class TestCertificates:
             shown: Any = secured.getpeercert()
             return tuple(name for _, name in shown["subjectAltName"])
 
-    def test_ports_opened_and_closed_at_run_time(self, tls_node, shoal_node, free_port, client):
+    def test_ports_opened_and_closed_at_run_time(self, tls_node, ready_node, free_port, client):
         node, port = tls_node(), free_port()
         plain = node.connect()
         assert plain.call("CONFIG", "SET", "tls-port", port) == b"OK"
@@ -244,7 +244,7 @@ class TestCertificates:
         assert plain.call("CONFIG", "SET", "tls-port", 0) == b"OK"
         with pytest.raises(redis.ConnectionError):
             client(port).ping()
-        without = shoal_node().connect()
+        without = ready_node().connect()
         assert "Unable to update TLS" in str(without.call("CONFIG", "SET", "tls-port", free_port()))
 
 
@@ -465,13 +465,13 @@ def own_authority(tmp_path: Path) -> Callable[[str], dict[str, str]]:
 
 
 @pytest.fixture
-def own_node(own_authority, tmp_path, shoal_node, free_port):
+def own_node(own_authority, tmp_path, ready_node, free_port):
     """A node with a certificate of that authority, which is called `node`."""
     own_authority("node")
     files = {"cert-file": "node.crt", "key-file": "node.key", "ca-cert-file": "ca.crt"}
     arguments = [arg for name, file in files.items() for arg in (f"--tls-{name}", str(tmp_path / file))]
     port = free_port()
-    node = shoal_node("--tls-port", str(port), *arguments)
+    node = ready_node("--tls-port", str(port), *arguments)
     node.tls_port = port
     return node
 

@@ -25,9 +25,9 @@ def pushed(client: Any) -> Any:
     return keys
 
 
-def test_redis_py_keeps_what_it_reads(shoal_node) -> None:
+def test_redis_py_keeps_what_it_reads(ready_node) -> None:
     """A hit asks nobody; every kind of change is seen, as is what the client itself changes."""
-    port = shoal_node().port
+    port = ready_node().port
     with (
         redis.Redis(port=port, protocol=3, cache_config=CacheConfig()) as cached,
         redis.Redis(port=port) as plain,
@@ -54,9 +54,9 @@ def test_redis_py_keeps_what_it_reads(shoal_node) -> None:
         wait_until(lambda: cached.get("a") is None, "an emptied database is told")
 
 
-def test_readers_of_a_replica_are_notified(shoal_node) -> None:
+def test_readers_of_a_replica_are_notified(ready_node) -> None:
     """Of what its primary changes, and of another data set."""
-    primary, replica = shoal_node("--enable-debug-command", "yes"), shoal_node()
+    primary, replica = ready_node("--enable-debug-command", "yes"), ready_node()
     writer, orders = primary.connect(), replica.connect()
     writer.call("DEBUG", "SET-ACTIVE-EXPIRE", 0)  # two changes that arrive together are one invalidation
     writer.call("SET", "k", 1)
@@ -73,14 +73,14 @@ def test_readers_of_a_replica_are_notified(shoal_node) -> None:
     assert pushed(listener) == [b"k"], "the primary says when a key is over"
     orders.call("REPLICAOF", "NO", "ONE")
     writer.call("SET", "other", 1)
-    orders.call("REPLICAOF", "127.0.0.1", shoal_node().port)
+    orders.call("REPLICAOF", "127.0.0.1", ready_node().port)
     assert pushed(reader) is None
     assert pushed(listener) is None
 
 
-def test_keys_of_lost_slots_are_invalidated(shoal_node) -> None:
+def test_keys_of_lost_slots_are_invalidated(ready_node) -> None:
     """Of all their keys that were read, and of those that were not there when they were."""
-    one, other = (shoal_node("--cluster-enabled", "yes") for _ in range(2))
+    one, other = (ready_node("--cluster-enabled", "yes") for _ in range(2))
     orders, taker = one.connect(), other.connect()
     orders.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
     orders.call("CLUSTER", "MEET", "127.0.0.1", other.port)

@@ -182,8 +182,8 @@ def test_a_shard_channel_has_its_own_slot(db: Any, pair: tuple[Any, Any]) -> Non
     assert in_database(pair[1], 1).call("SSUBSCRIBE", "a") == [b"ssubscribe", b"a", 1]
 
 
-def test_clients_follow_a_database_that_moves(shoal_node: Callable[..., Any]) -> None:
-    source, target = shoal_node(*CLUSTERED, *ON), shoal_node(*CLUSTERED, *ON)
+def test_clients_follow_a_database_that_moves(ready_node: Callable[..., Any]) -> None:
+    source, target = ready_node(*CLUSTERED, *ON), ready_node(*CLUSTERED, *ON)
     join(source, target)
     waiter, cache = in_database(source, 1), in_database(source, 1)
     pipelined(cache, "MSET a 1 b 2", "HELLO 3", "CLIENT TRACKING on", "GET b")
@@ -194,8 +194,8 @@ def test_clients_follow_a_database_that_moves(shoal_node: Callable[..., Any]) ->
     assert in_database(target, 1).call("MGET", "a", "b") == [b"1", b"2"]
 
 
-def test_a_database_that_moves_key_by_key_is_not_seen_in_part(shoal_node: Callable[..., Any]) -> None:
-    nodes = shoal_node(*CLUSTERED, *ON), shoal_node(*CLUSTERED, *ON)
+def test_a_database_that_moves_key_by_key_is_not_seen_in_part(ready_node: Callable[..., Any]) -> None:
+    nodes = ready_node(*CLUSTERED, *ON), ready_node(*CLUSTERED, *ON)
     join(*nodes)
     source, target = (in_database(node, 1) for node in nodes)
     source.call("MSET", "a", 1, "b", 2)
@@ -209,8 +209,8 @@ def test_a_database_that_moves_key_by_key_is_not_seen_in_part(shoal_node: Callab
     assert all(reply.startswith("TRYAGAIN") for reply in (*whole, part))
 
 
-def test_it_does_not_move_to_a_node_without_the_setting(shoal_node: Callable[..., Any]) -> None:
-    source, target = shoal_node(*CLUSTERED, *ON), shoal_node(*CLUSTERED)
+def test_it_does_not_move_to_a_node_without_the_setting(ready_node: Callable[..., Any]) -> None:
+    source, target = ready_node(*CLUSTERED, *ON), ready_node(*CLUSTERED)
     join(source, target)
     assert b"holds the unsharded database 1" in migrate(source, target)[b"message"]
 

@@ -25,14 +25,14 @@ Start = Callable[..., redis.Redis]
 
 
 @pytest.fixture
-def start(shoal_node: Callable[..., Any], start_peer: Callable[..., Any], tmp_path: Path) -> Start:
+def start(ready_node: Callable[..., Any], start_peer: Callable[..., Any], tmp_path: Path) -> Start:
     """Starts a server of that name, in its own directory with copies of `files`, and gives a client."""
 
     def begin(name: str, *arguments: str, files: Path | None = None) -> redis.Redis:
         directory = tmp_path / f"home-{len(list(tmp_path.iterdir()))}"
         shutil.copytree(files, directory) if files else directory.mkdir()
         args = ["--dir", str(directory), *arguments]
-        server = shoal_node(*args, "--save", "") if name == SHOAL else start_peer(name, *args)
+        server = ready_node(*args, "--save", "") if name == SHOAL else start_peer(name, *args)
         client = redis.Redis(port=server.port, socket_timeout=60, retry=Retry(NoBackoff(), 0))
         wait_until(lambda: client.dbsize() >= 0, "its files are loaded", not_yet=redis.BusyLoadingError)
         client.home, client.server = directory, server  # type: ignore[attr-defined]

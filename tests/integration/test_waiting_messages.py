@@ -54,11 +54,11 @@ def _feed(port: int, hello: list[Request], waits: Request, feeds: list[Request])
 
 
 @pytest.fixture
-def both(shoal_node: Callable[..., Any], start_peer: Callable[..., Any]) -> Callable[..., list[Heard]]:
+def both(ready_node: Callable[..., Any], start_peer: Callable[..., Any]) -> Callable[..., list[Heard]]:
     """`_feed` with our server, and with a peer."""
 
     def run(peer: str, *steps: Any) -> list[Heard]:
-        return [_feed(server.port, *steps) for server in (shoal_node("--save", ""), start_peer(peer))]
+        return [_feed(server.port, *steps) for server in (ready_node("--save", ""), start_peer(peer))]
 
     return run
 

@@ -60,8 +60,8 @@ def test_a_command_in_python_takes_it(node: Any, locks: Path) -> None:
     assert all(takes_the_gil(locks, lambda: client.call("CLIENT", "GETREDIR")) for _ in range(20))
 
 
-def test_requests_of_all_kinds_do_not(node: Any, shoal_node: Any, locks: Path) -> None:
-    replica = shoal_node("--replicaof", "127.0.0.1", str(node.port)).connect()
+def test_requests_of_all_kinds_do_not(node: Any, ready_node: Any, locks: Path) -> None:
+    replica = ready_node("--replicaof", "127.0.0.1", str(node.port)).connect()
     client, worker, subscriber, monitor = (node.connect() for _ in range(4))
     client.call("SET", "kept", "v")
     wait_until(lambda: replica.call("GET", "kept") == b"v", "the replica is in sync")

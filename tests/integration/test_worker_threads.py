@@ -81,8 +81,8 @@ def clients_by_worker(client):
         (("--worker-threads", "auto"), usable_processors()),
     ],
 )
-def test_how_many_there_are(shoal_node, options, count):
-    client = shoal_node(*options).connect()
+def test_how_many_there_are(ready_node, options, count):
+    client = ready_node(*options).connect()
     assert reported(client, "server", "worker_threads") == count
     assert client.call("CONFIG", "GET", "worker-threads")[1] == options[1].encode()
 
@@ -105,8 +105,8 @@ def test_info_says_what_has_stopped_them(node):
     assert b"cmdstat_set:calls=5000," in client.call("INFO", "commandstats")
 
 
-def test_a_long_script_delays_only_its_own_slots(shoal_node, threaded):
-    node = shoal_node(*threaded, "--busy-reply-threshold", "0")
+def test_a_long_script_delays_only_its_own_slots(ready_node, threaded):
+    node = ready_node(*threaded, "--busy-reply-threshold", "0")
     slow, waiting, other = node.connect(), node.connect(), node.connect()
     endless = loaded(slow, "redis.call('SET', KEYS[1], 1) redis.log(3, 'begun') while true do end")
     counting = loaded(other, "return redis.call('INCR', KEYS[1])")
@@ -145,9 +145,9 @@ def test_scripts_that_take_each_others_keys_are_atomic(node, between):
     assert {int(a or 0) + int(b or 0) for a, b in sums} == {0}
 
 
-def test_a_message_of_a_script_is_not_seen_before_its_later_writes(shoal_node, threaded):
+def test_a_message_of_a_script_is_not_seen_before_its_later_writes(ready_node, threaded):
     """The script has to wait for a slot after it has published."""
-    node = shoal_node(*threaded)
+    node = ready_node(*threaded)
     writer, other, subscriber, reader = (node.connect() for _ in range(4))
     busy = loaded(other, "redis.log(3, 'begun ' .. ARGV[1]) for i = 1, 10000000 do end")
     script = loaded(
@@ -174,8 +174,8 @@ def test_a_blocked_move_to_a_busy_slot_is_not_overtaken(node):
         assert {other.reply() for _ in range(5)} <= {number, number + 1}
 
 
-def test_busy_clients_of_one_worker_are_spread(shoal_node):
-    node = shoal_node("--worker-threads", "2")
+def test_busy_clients_of_one_worker_are_spread(ready_node):
+    node = ready_node("--worker-threads", "2")
     clients = [node.connect() for _ in range(4)]  # they go to the workers in turn
     name = loaded(clients[-1], "for i = 1, 100000 do end")
     assert clients_by_worker(clients[-1]) == [2, 2]
@@ -187,8 +187,8 @@ def test_busy_clients_of_one_worker_are_spread(shoal_node):
     wait_until(is_spread)
 
 
-def test_clients_of_a_hot_key_join_one_worker(shoal_node):
-    node = shoal_node("--worker-threads", "2")
+def test_clients_of_a_hot_key_join_one_worker(ready_node):
+    node = ready_node("--worker-threads", "2")
     clients = [node.connect() for _ in range(2)]
     name = loaded(clients[0], "for i = 1, 100000 do end")
 
@@ -209,9 +209,9 @@ def test_threads_that_the_system_refuses_are_reported_in_a_line(start_node, thre
     assert "Ready to accept" not in node.logged()
 
 
-def test_a_primary_slows_down_for_a_replica_that_lags(shoal_node, threaded):
-    primary = shoal_node(*threaded, "--repl-diskless-sync-delay", "0")
-    replica = shoal_node("--replicaof", "127.0.0.1", str(primary.port))
+def test_a_primary_slows_down_for_a_replica_that_lags(ready_node, threaded):
+    primary = ready_node(*threaded, "--repl-diskless-sync-delay", "0")
+    replica = ready_node("--replicaof", "127.0.0.1", str(primary.port))
     client = primary.connect()
     client.call("SET", "k", 1)
     wait_until(lambda: client.call("WAIT", 1, 100) == 1)
@@ -342,8 +342,8 @@ def test_a_client_is_not_served_again_during_its_own_long_script(node):
     assert [client.reply(), client.reply()] == [1, b"later"]
 
 
-def test_the_last_replies_are_sent(shoal_node, threaded):
-    node = shoal_node(*threaded)
+def test_the_last_replies_are_sent(ready_node, threaded):
+    node = ready_node(*threaded)
     client = node.connect()
     client.send(pack(*[("INCR", "n")] * 1000, ("SHUTDOWN", "NOSAVE")))
     assert client.lines(b"")[:1000] == list(range(1, 1001))
@@ -351,8 +351,8 @@ def test_the_last_replies_are_sent(shoal_node, threaded):
 
 
 @pytest.mark.parametrize("last", [("DBSIZE",), ("INCR", "held")], ids=["main thread", "slot"])
-def test_a_client_that_has_ended_its_input_is_served_however_long_it_waits(shoal_node, threaded, last):
-    node = shoal_node(*threaded)
+def test_a_client_that_has_ended_its_input_is_served_however_long_it_waits(ready_node, threaded, last):
+    node = ready_node(*threaded)
     slow, waiting = node.connect(), node.connect()
     script = """
         local function now() local time = redis.call('TIME') return time[1] + time[2] / 1e6 end

@@ -108,10 +108,10 @@ def writes_of(port: int) -> dict[str, set[str]]:
 
 
 def test_every_write_that_a_peer_lacks_is_listed(
-    shoal_node: Callable[..., Any], start_peer: Callable[..., Any]
+    ready_node: Callable[..., Any], start_peer: Callable[..., Any]
 ) -> None:
     """A new command or option fails this test until it has an example above."""
-    ours = writes_of(shoal_node().port)
+    ours = writes_of(ready_node().port)
     lacking = set()
     for peer in (REDIS, VALKEY):
         theirs = writes_of(start_peer(peer).port)
@@ -150,9 +150,9 @@ def differences(expected: dict[bytes, Any], peer: redis.Redis) -> list[bytes]:
 
 @pytest.mark.parametrize("peer", [REDIS, VALKEY, "redis-server"])
 def test_a_replica_gets_the_effect(
-    shoal_node: Callable[..., Any], start_peer: Callable[..., Any], peer: str
+    ready_node: Callable[..., Any], start_peer: Callable[..., Any], peer: str
 ) -> None:
-    port = shoal_node("--repl-diskless-sync-delay", "0").port
+    port = ready_node("--repl-diskless-sync-delay", "0").port
     primary, replica = plain(port), plain(start_peer(peer, "--replicaof", f"127.0.0.1 {port}").port)
     wait_until(lambda: replica.info("replication")["master_link_status"] == "up", "the replica follows")
     write_examples(primary)

@@ -8,7 +8,6 @@ from functools import partial
 
 import pytest
 
-from forked import ForkedNode
 from random_commands.clients import PATIENT, Turn, turns
 from random_commands.copies import REPLICA, CheckError, Nodes, Standalone, Start
 from random_commands.moving_slot import Cluster, Unsharded, turns_with_migration
@@ -16,6 +15,7 @@ from random_commands.nodes import Node
 from random_commands.search import Search
 from random_commands.seeds import seeds
 from random_commands.table import FAMILIES
+from shoal.testing.forks import Fork
 
 COMMANDS_PER_SEED = 4000
 WORKERS = ("--worker-threads", "3")
@@ -29,7 +29,7 @@ MAKE_TURNS = {
 
 @pytest.fixture(scope="module")
 def start(
-    fork_node: Callable[..., ForkedNode],
+    fork_node: Callable[..., Fork],
     free_port: Callable[[], int],
     tmp_path_factory: pytest.TempPathFactory,
 ) -> Start:

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from forked import ForkedNode
 from random_commands import Generator, duel, surviving
 from random_commands.nodes import Node
 from random_commands.seeds import seeds
+from shoal.testing.forks import Fork
 from waiting import wait_until
 from wire import Wire
 
@@ -26,7 +26,7 @@ OF_INDEXES = re.compile(rb"FT\.(?!SUG)")  # they exist only in database 0
 
 
 @pytest.fixture
-def start(fork_node: Callable[..., ForkedNode], free_port: Callable[[], int], tmp_path: Path) -> Iterator:
+def start(fork_node: Callable[..., Fork], free_port: Callable[[], int], tmp_path: Path) -> Iterator:
     """Starts a node that owns all slots, or one without any beside it; gives a connection."""
     with ExitStack() as stack:
 

@@ -12,12 +12,12 @@ from typing import Any
 
 import pytest
 
-from forked import ForkedNode
 from random_commands import Generator, Step, duel, shown, shrink, surviving
 from random_commands.nodes import Node
 from random_commands.seeds import seeds
 from random_commands.settings import defragmentation
 from random_commands.table import FAMILIES, SERVER, commands
+from shoal.testing.forks import Fork
 from waiting import wait_until
 from wire import Wire
 
@@ -36,7 +36,7 @@ Start = Callable[..., Any]
 
 
 @pytest.fixture
-def new_node(fork_node: Callable[..., ForkedNode], free_port: Callable[[], int], tmp_path: Path) -> Start:
+def new_node(fork_node: Callable[..., Fork], free_port: Callable[[], int], tmp_path: Path) -> Start:
     @contextmanager
     def running(*arguments: str) -> Iterator[Wire]:
         port = free_port()

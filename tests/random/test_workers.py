@@ -18,7 +18,6 @@ from typing import Any
 
 import pytest
 
-from forked import ForkedNode
 from programs import program
 from random_commands.clients import SAME_EVERYWHERE
 from random_commands.copies import compare, is_synced, wait_for_children
@@ -32,6 +31,7 @@ from random_commands.scripts import unwrapped
 from random_commands.seeds import seeds
 from random_commands.settings import directives
 from random_commands.table import commands
+from shoal.testing.forks import Fork
 
 STEPS_PER_SEED = 2400
 WORKERS = ("--worker-threads", "8", "--min-replicas-acknowledge-timeout", "3600000")
@@ -41,9 +41,7 @@ Start = Callable[..., Node]
 
 
 @pytest.fixture
-def start(
-    fork_node: Callable[..., ForkedNode], free_port: Callable[[], int], tmp_path: Path
-) -> Iterator[Start]:
+def start(fork_node: Callable[..., Fork], free_port: Callable[[], int], tmp_path: Path) -> Iterator[Start]:
     def start(name: str, *arguments: str, fork: Callable[..., Any] = fork_node) -> Node:
         node = Node(name, fork, free_port(), Path(tempfile.mkdtemp(dir=tmp_path)), arguments)
         stack.callback(node.stop)

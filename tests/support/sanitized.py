@@ -26,8 +26,8 @@ from typing import Literal
 
 import pytest
 
-from forked import NODE_PYTHON
 from programs import program
+from shoal.testing.forks import NODE_PYTHON
 
 ROOT = Path(__file__).parents[2]
 BUILT = ROOT / "build" / "sanitized"

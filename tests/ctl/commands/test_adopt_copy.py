@@ -11,7 +11,7 @@ import pytest
 from redis.cluster import RedisCluster
 
 from ctl.execute.local import cluster as local
-from forked import ForkedNode
+from shoal.testing.forks import Fork
 from waiting import wait_until
 
 
@@ -117,7 +117,7 @@ def test_a_folder_that_is_missing_is_named_before_anything_changes(copy: Any) ->
 
 
 def test_directories_of_unmanaged_nodes_are_adopted(
-    original: Any, copy: Any, free_run: Callable[[int], int], fork_node: Callable[..., ForkedNode]
+    original: Any, copy: Any, free_run: Callable[[int], int], fork_node: Callable[..., Fork]
 ) -> None:
     """They know each other, and not where they are, until `fix` introduces them."""
     warned = said(original)

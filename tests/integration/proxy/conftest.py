@@ -127,7 +127,7 @@ def start_cluster(starter: Any, free_port: Callable[[], int]) -> Iterator[Callab
 
 
 @pytest.fixture
-def start_single(shoal_node: Callable[..., Any]) -> Iterator[Callable[[], Callable[[], Connection]]]:
+def start_single(ready_node: Callable[..., Any]) -> Iterator[Callable[[], Callable[[], Connection]]]:
     """Starts a node outside a cluster, and gives a function that connects to it."""
     connections: list[Connection] = []
 
@@ -135,7 +135,7 @@ def start_single(shoal_node: Callable[..., Any]) -> Iterator[Callable[[], Callab
         connections.append(Connection(node.port, node.log))
         return connections[-1]
 
-    yield lambda: partial(connect, shoal_node())
+    yield lambda: partial(connect, ready_node())
     for each in connections:
         each.socket.close()
 

@@ -159,11 +159,11 @@ def use_redis_py(client) -> None:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_redis_py_works_on_one_node_and_on_a_cluster_without_proxy_ports(shoal_node, protocol):
+def test_redis_py_works_on_one_node_and_on_a_cluster_without_proxy_ports(ready_node, protocol):
     options = {"host": "127.0.0.1", "protocol": protocol, "decode_responses": True}
-    with Redis(port=shoal_node().port, **options) as single:
+    with Redis(port=ready_node().port, **options) as single:
         use_redis_py(single)
-    nodes = [shoal_node("--cluster-enabled", "yes") for _ in range(2)]
+    nodes = [ready_node("--cluster-enabled", "yes") for _ in range(2)]
     with Redis(port=nodes[0].port, **options) as first, Redis(port=nodes[1].port, **options) as second:
         first.execute_command("CLUSTER ADDSLOTSRANGE", 0, 8000)
         second.execute_command("CLUSTER ADDSLOTSRANGE", 8001, 16383)

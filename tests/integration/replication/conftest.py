@@ -17,8 +17,8 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from forked import ForkedNode
 from programs import program
+from shoal.testing.forks import Fork
 from waiting import wait_until
 
 DEADLINE_S = 60.0  # a machine may be shared by many
@@ -33,7 +33,7 @@ class Server:
         port: int,
         directory: Path,
         arguments: tuple[str, ...],
-        fork_node: Callable[..., ForkedNode],
+        fork_node: Callable[..., Fork],
     ) -> None:
         self._fork_node = fork_node
         self.kind = kind
@@ -42,7 +42,7 @@ class Server:
         self.arguments = arguments
         self.log = directory / "log"
         self.client = redis.Redis(port=port, socket_timeout=20, retry=Retry(NoBackoff(), 0))
-        self.process: subprocess.Popen[bytes] | ForkedNode | None = None
+        self.process: subprocess.Popen[bytes] | Fork | None = None
 
     def begin(self) -> None:
         """Starts the process, and waits until it answers and has loaded its data."""
@@ -286,9 +286,7 @@ class Workload:
 class Lab:
     """Starts what a test needs, and ends it."""
 
-    def __init__(
-        self, free_port: Callable[[], int], directory: Path, fork_node: Callable[..., ForkedNode]
-    ) -> None:
+    def __init__(self, free_port: Callable[[], int], directory: Path, fork_node: Callable[..., Fork]) -> None:
         self._free_port = free_port
         self._fork_node = fork_node
         self._directory = directory
@@ -344,7 +342,7 @@ class Lab:
 
 
 @pytest.fixture
-def lab(free_port: Callable[[], int], tmp_path: Path, fork_node: Callable[..., ForkedNode]) -> Iterator[Lab]:
+def lab(free_port: Callable[[], int], tmp_path: Path, fork_node: Callable[..., Fork]) -> Iterator[Lab]:
     made = Lab(free_port, tmp_path, fork_node)
     yield made
     made.end()

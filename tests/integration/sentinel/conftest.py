@@ -14,7 +14,7 @@ import redis
 from redis.sentinel import Sentinel
 
 import programs
-from forked import ForkedNode
+from shoal.testing.forks import Fork
 from waiting import wait_until
 
 DEADLINE_S = 60.0
@@ -26,7 +26,7 @@ class Program:
     """A process that was started, and a client of it."""
 
     port: int
-    process: subprocess.Popen[bytes] | ForkedNode
+    process: subprocess.Popen[bytes] | Fork
     log: Path
     client: redis.Redis
     file: Path | None = None
@@ -62,7 +62,7 @@ class Site:
 
     directory: Path
     free_port: Callable[[], int]
-    fork_node: Callable[..., ForkedNode]
+    fork_node: Callable[..., Fork]
     down_after_ms: int = 5000
     quorum: int = 2
     servers: list[Program] = field(default_factory=list)
@@ -73,7 +73,7 @@ class Site:
         """See above."""
         return until(condition, what)
 
-    def _begin(self, kind: str, args: tuple[str, ...], output: int) -> subprocess.Popen[bytes] | ForkedNode:
+    def _begin(self, kind: str, args: tuple[str, ...], output: int) -> subprocess.Popen[bytes] | Fork:
         if kind == "shoal":
             return self.fork_node(args, output=output, directory=self.directory)
         command = [programs.program("redis-server"), *args]
@@ -174,9 +174,7 @@ class Site:
 
 
 @pytest.fixture
-def site(
-    tmp_path: Path, free_port: Callable[[], int], fork_node: Callable[..., ForkedNode]
-) -> Iterator[Site]:
+def site(tmp_path: Path, free_port: Callable[[], int], fork_node: Callable[..., Fork]) -> Iterator[Site]:
     site = Site(tmp_path, free_port, fork_node)
     yield site
     site.stop()
@@ -186,7 +184,7 @@ def site(
 def module_site(
     tmp_path_factory: pytest.TempPathFactory,
     free_port: Callable[[], int],
-    fork_node: Callable[..., ForkedNode],
+    fork_node: Callable[..., Fork],
 ) -> Iterator[Site]:
     """For tests that share one."""
     site = Site(tmp_path_factory.mktemp("site"), free_port, fork_node)

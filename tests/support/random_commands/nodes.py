@@ -8,8 +8,8 @@ from typing import Any
 
 import hiredis
 
-from forked import ForkedNode
 from random_commands.generator import Request
+from shoal.testing.forks import Fork
 from waiting import wait_until
 from wire import Wire
 
@@ -26,7 +26,7 @@ class Node:
     """Starts the process; `connect` waits for it. Any error reply on the control connection fails."""
 
     def __init__(
-        self, name: str, fork: Callable[..., ForkedNode], port: int, directory: Path, arguments: Sequence[str]
+        self, name: str, fork: Callable[..., Fork], port: int, directory: Path, arguments: Sequence[str]
     ) -> None:
         self.name = name
         self.port = port

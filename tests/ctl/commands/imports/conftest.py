@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from redis import Redis, RedisError
 
-from forked import ForkedNode
+from shoal.testing.forks import Fork
 from waiting import wait_until
 
 
@@ -43,12 +43,12 @@ def target(shared_target: Any) -> Any:
 @pytest.fixture
 def start(
     start_peer: Callable[..., Any],
-    fork_node: Callable[..., ForkedNode],
+    fork_node: Callable[..., Fork],
     free_port: Callable[[], int],
     tmp_path: Path,
 ) -> Iterator[Callable[..., Source]]:
     """Starts a server, one of ours as "shoal", with further arguments."""
-    nodes: list[ForkedNode] = []
+    nodes: list[Fork] = []
     sources: list[Source] = []
 
     def run(name: str, *arguments: str) -> Source:
