@@ -251,13 +251,12 @@ cdef class Connections(Host):
     cdef ssize_t _receive(self, Client client, char* data, size_t size) except -2 nogil:
         """Returns how many bytes it read. Closes the connection at its end, or after an error."""
         cdef ssize_t got
-        cdef bint is_drained
         cdef int error = 0
         _let_go(client)
         if client.socket is None:
             got = receive_bytes(client.fd, data, size)
         elif client.tls != NULL:
-            got = receive_tls(client.tls, client.fd, data, size, &is_drained)
+            got = receive_tls(client.tls, client.fd, data, size)
         else:
             got = _with_errno(_receive_from_object(client, data, size, &error), &error)
         lock_node()

@@ -344,7 +344,7 @@ cdef class Turns(Connections):
     def serve_input_of(self, Client client not None):
         """Reads a client's socket without an event: TLS may hold input that came with the handshake."""
         if is_parallel:
-            client.has_unread = True
+            client.has_unread = client.is_stopped = True
             enqueue(&client.worker.resumed, <void*> client)
             client.alert_worker()
         else:

@@ -3,7 +3,7 @@
 cdef enum:
     CAPACITY_BYTES_MIN = 36864  # twice the longest TLS record
 
-cdef ssize_t receive(void* ssl, int fd, char* data, size_t capacity, bint* is_drained) noexcept nogil
+cdef ssize_t receive(void* ssl, int fd, char* data, size_t capacity) noexcept nogil
 cdef ssize_t send_all(void* ssl, int fd, const char* data, size_t size, size_t* begun) noexcept nogil
 cdef bint send_encrypted(void* ssl, int fd) noexcept nogil
 

@@ -24,7 +24,8 @@ cdef extern from "<dlfcn.h>" nogil:
 cdef extern from "<sys/socket.h>" nogil:
     ssize_t recv(int fd, void* buffer, size_t size, int flags)
     ssize_t send(int fd, const void* buffer, size_t size, int flags)
-    int MSG_NOSIGNAL, MSG_DONTWAIT
+    int shutdown(int fd, int how)
+    int MSG_NOSIGNAL, MSG_DONTWAIT, SHUT_RD
 
 
 cdef enum:
@@ -115,10 +116,10 @@ cdef class SslHandle:
         return self.ssl != NULL
 
 
-cdef ssize_t receive(void* ssl, int fd, char* data, size_t capacity, bint* is_drained) noexcept nogil:
+cdef ssize_t receive(void* ssl, int fd, char* data, size_t capacity) noexcept nogil:
     """Like recv(2): returns the bytes of all complete records, 0 at EOF, or -1 and EAGAIN if there are none.
 
-    `capacity` is at least CAPACITY_BYTES_MIN. `is_drained` tells whether the socket had no more.
+    `capacity` is at least CAPACITY_BYTES_MIN. No more is read than fits, because epoll cannot report what OpenSSL holds.
     """
     cdef char[RAW_BYTES] raw
     cdef size_t wanted = min(<size_t> RAW_BYTES, capacity - RECORD_BYTES_MAX), total = 0
@@ -126,12 +127,11 @@ cdef ssize_t receive(void* ssl, int fd, char* data, size_t capacity, bint* is_dr
     cdef int count, failure
     cdef char* pending
     while True:
-        got = recv(fd, raw, wanted, MSG_DONTWAIT)
-        is_drained[0] = got < <ssize_t> wanted
-        if got > 0:
+        if BIO_ctrl(SSL_get_rbio(ssl), BIO_CTRL_INFO, 0, &pending) <= 0:  # else input came with the handshake
+            got = recv(fd, raw, wanted, MSG_DONTWAIT)
+            if got <= 0:
+                return got
             BIO_write(SSL_get_rbio(ssl), raw, <int> got)
-        elif got == 0 or BIO_ctrl(SSL_get_rbio(ssl), BIO_CTRL_INFO, 0, &pending) <= 0:  # input may have come with the handshake
-            return got
         ERR_clear_error()
         while True:
             count = SSL_read(ssl, data + total, <int> (capacity - total))
@@ -141,6 +141,8 @@ cdef ssize_t receive(void* ssl, int fd, char* data, size_t capacity, bint* is_dr
         failure = SSL_get_error(ssl, count)
         send_encrypted(ssl, fd)  # OpenSSL may have output of its own
         if total:
+            if failure == SSL_ERROR_ZERO_RETURN:
+                shutdown(fd, SHUT_RD)  # makes epoll report the end of the stream
             return total
         if failure == SSL_ERROR_ZERO_RETURN:
             return 0

@@ -27,6 +27,7 @@ import trio
 from node.resp.stream import BufferedStream, reason_of
 
 RECEIVE_BYTES = 64 * 1024
+HANDSHAKE_BYTES = 16 * 1024  # data that arrives with the handshake must fit into the first read
 ENCRYPT_BYTES = 128 * 1024  # the most that one `send` encrypts and buffers
 
 
@@ -58,10 +59,8 @@ class TlsSocket:
         Raises OSError on failure, after sending the peer the reason if the socket accepts it.
         """
         with suppress(BlockingIOError):
-            data = self._socket.recv(RECEIVE_BYTES)
-            if not data:
+            if not self._fill(HANDSHAKE_BYTES):
                 raise ConnectionAbortedError("the connection was closed during the TLS handshake")
-            self._incoming.write(data)
         done = True
         try:
             self.ssl.do_handshake()
@@ -86,16 +85,16 @@ class TlsSocket:
 
     def recv(self, limit_bytes: int) -> bytes:
         """The decrypted input; empty at end of stream. Raises BlockingIOError if there is none yet."""
-        incoming = self._incoming
-        if not incoming.pending:
-            data = self._socket.recv(limit_bytes)
-            if not data:
-                return b""
-            incoming.write(data)
+        if not self._fill(limit_bytes):
+            return b""
         plain = self._decrypt(limit_bytes)
         if self._outgoing.pending:
             self._push()
         return plain
+
+    def _fill(self, limit_bytes: int) -> bool:
+        """Reads the socket unless input is buffered; False at end of stream. Raises BlockingIOError."""
+        return bool(self._incoming.pending or self._incoming.write(self._socket.recv(limit_bytes)))
 
     def _decrypt(self, limit_bytes: int) -> bytes:
         """Decrypts the whole buffer. Plain text is never longer than its record, so it fits `limit_bytes`."""
@@ -112,6 +111,9 @@ class TlsSocket:
             if not any(pieces):
                 raise ConnectionAbortedError(reason_of(broken)) from None
             # Return the data before the error; OpenSSL raises it again on the next read.
+        if not pieces[-1]:
+            with suppress(OSError):
+                self._socket.shutdown(socket.SHUT_RD)  # makes epoll report the end of the stream
         return pieces[0] if len(pieces) == 1 else b"".join(pieces)
 
     def send(self, data: bytes | bytearray) -> int:

@@ -108,3 +108,12 @@ def test_a_good_bye_ends_the_connection(client: TlsClient) -> None:
         client.tls.unwrap()
     client.turn()
     assert client.connection.fd < 0
+
+
+def test_close_notify_right_after_a_request_ends_the_connection(client: TlsClient) -> None:
+    client.send(command([b"PING"]))
+    with pytest.raises(ssl.SSLWantReadError):
+        client.tls.unwrap()
+    client.turn()
+    client.turn()
+    assert client.connection.fd < 0
