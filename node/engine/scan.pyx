@@ -6,9 +6,12 @@ during the scan, its two halves therefore follow each other. Within a bucket, en
 highest bits of their hashes, and each step returns a range of them. The cursor holds both positions and the
 bucket's depth (the number of shared bits). If two buckets were merged since the last step, the scan restarts
 the merged bucket. So every entry that is present for the whole scan is returned at least once.
+
+Clients keep cursors in doubles, and Lua prints those with 14 digits, so every cursor is below 10 ** 14. A table's
+cursor has 45 bits. SCAN needs room for a slot too, and packs it into 32.
 """
 
-from libc.stdint cimport int64_t, uint64_t
+from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from node.engine.core.glob cimport matches
 from node.engine.core.memory cimport resized
@@ -26,6 +29,7 @@ cdef enum:
     TAG_BITS = 16  # the highest bits of the hash: where to resume within the bucket
     DEPTH_BITS = 5  # of the bucket
     ORDER_BITS = 24  # the bucket's position in scan order; no table is deeper
+    PACKED_BITS = 32 - DEPTH_BITS  # of a packed cursor: the `depth` highest bits of the order, then those of the tag
 
 
 # Arguments
@@ -184,6 +188,22 @@ cdef uint64_t scan_table(const Table* table, uint64_t cursor, int64_t count, Rec
     return cursor
 
 
+cdef uint32_t pack_cursor(uint64_t cursor) noexcept nogil:
+    """Shortens a cursor of `scan_table` without loss; 0 stays 0."""
+    cdef uint64_t tag = cursor & ((1 << TAG_BITS) - 1), order = cursor >> (TAG_BITS + DEPTH_BITS)
+    cdef uint64_t depth = cursor >> TAG_BITS & ((1 << DEPTH_BITS) - 1) if tag else <uint64_t> ORDER_BITS
+    cdef uint64_t position = order << (PACKED_BITS - ORDER_BITS) | tag << (PACKED_BITS - depth) >> TAG_BITS
+    return <uint32_t> (position << DEPTH_BITS | (ORDER_BITS - depth))
+
+
+cdef uint64_t unpack_cursor(uint32_t packed) noexcept nogil:
+    cdef uint64_t depth = ORDER_BITS - min(packed & ((1 << DEPTH_BITS) - 1), <uint32_t> ORDER_BITS)
+    cdef uint64_t position = packed >> DEPTH_BITS
+    cdef uint64_t order = position >> (PACKED_BITS - depth) << (ORDER_BITS - depth)
+    cdef uint64_t tag = position << TAG_BITS >> (PACKED_BITS - depth) & ((1 << TAG_BITS) - 1)
+    return (order << DEPTH_BITS | depth) << TAG_BITS | tag
+
+
 cdef size_t _index_of(uint64_t order, int depth) noexcept nogil:
     """A bucket's index in a directory of this depth: the highest bits of its position in scan order, reversed."""
     cdef size_t index = 0
@@ -199,11 +219,12 @@ cdef uint64_t _step(const Table* table, uint64_t cursor, int64_t count, Records*
     cdef uint64_t depth = cursor >> TAG_BITS & ((1 << DEPTH_BITS) - 1)
     cdef uint64_t order = cursor >> (TAG_BITS + DEPTH_BITS) & ((1 << ORDER_BITS) - 1)
     cdef const Bucket* bucket = table.directory[_index_of(order, table.depth)]
+    cdef uint64_t dropped = (end - 1) >> (PACKED_BITS - bucket.depth)  # the bits of a tag that `pack_cursor` has no room for
     if bucket.depth < depth:
         tag = 0  # the bucket was merged with the previous or the next one
     order &= ~(((<uint64_t> 1 << ORDER_BITS) - 1) >> bucket.depth)
     if bucket.count > count:
-        end = min(end, tag + ((<uint64_t> count << TAG_BITS) // bucket.count) + 1)
+        end = min(end, ((tag + (<uint64_t> count << TAG_BITS) // bucket.count) | dropped) + 1)
     _add_range(bucket, tag, end, found)
     if end < 1 << TAG_BITS:
         return (order << DEPTH_BITS | bucket.depth) << TAG_BITS | end

@@ -1,17 +1,17 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Generic commands that iterate over a database, which has one table of keys per slot.
 
-A SCAN cursor has a slot in its lowest bits, and above them a cursor into that slot's table.
+A SCAN cursor has a slot in its lowest bits, and above them a packed cursor into that slot's table.
 
 CLUSTERSCAN goes from node to node, with cursors of the form `MARK-{TAG}-CURSOR`. TAG is a key of the next
-slot, so clients and nodes can find the slot's owner. CURSOR is a SCAN cursor. It is valid only on nodes that
+slot, so clients and nodes can find the slot's owner. CURSOR is like SCAN's, but not packed. It is valid only on nodes that
 hash keys like the node that issued MARK; other nodes restart the slot. With a `!` before the cursor, a step ends before any
 slot that is moving key by key: `node.proxy.scanning` then waits for its keys to be in one place.
 
 Source: the pages of these commands; db.c of Redis 7.2 for the order of checks; Valkey 9.1's replies to CLUSTERSCAN.
 """
 
-from libc.stdint cimport int64_t, uint64_t
+from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memchr, memcmp, memcpy, strlen
 from libc.string cimport strlen
 from posix.strings cimport strncasecmp
@@ -27,7 +27,8 @@ from node.engine.core.records cimport TIMED, expiry_of, key_bytes, key_of
 from node.engine.keyspace.slots cimport table_at
 from node.engine.request cimport Request
 from node.engine.scan cimport (
-    Records, Scan, is_wanted, read_cursor, read_number, read_options_of_clusters, read_options_of_keys, reply_cursor, scan_table,
+    Records, Scan, is_wanted, pack_cursor, read_cursor, read_number, read_options_of_clusters, read_options_of_keys, reply_cursor,
+    scan_table, unpack_cursor,
 )
 from node.engine.core.table cimport Table, following, hash_of, random_record
 from node.engine.core.values cimport type_name
@@ -138,13 +139,16 @@ cdef int scan(Request request) noexcept nogil:
     cdef Scan asked
     cdef Records found
     cdef int only
+    cdef uint64_t cursor
     if not read_cursor(request, 1, &asked) or not read_options_of_keys(request, 2, &asked):
         return 0
     only = _slot_asked(request, &asked)
+    asked.cursor = unpack_cursor(<uint32_t> (asked.cursor >> SLOT_BITS)) << SLOT_BITS | asked.cursor & (SLOTS - 1)
     if only > <int> (asked.cursor & (SLOTS - 1)):
         asked.cursor = only
     found.records, found.size, found.capacity = NULL, 0, 0
-    reply_cursor(request, _gather(request, &asked, only + 1 if only >= 0 else SLOTS, &found))
+    cursor = _gather(request, &asked, only + 1 if only >= 0 else SLOTS, &found)
+    reply_cursor(request, <uint64_t> pack_cursor(cursor >> SLOT_BITS) << SLOT_BITS | cursor & (SLOTS - 1))
     return _reply_keys(request, &asked, &found)
 
 

@@ -18,7 +18,7 @@ from node.search.schema import Schema
 CURSORS_MAX = 1024
 CURSORS_BYTES_MAX = 512 << 20
 IDLE_MS_MAX = 300_000
-_ID_MAX = 2**53 - 1  # a JavaScript client keeps it as a double
+_ID_MAX = 10**14 - 1  # clients keep it in a double, which Lua prints with 14 digits
 
 
 @dataclass
