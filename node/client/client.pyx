@@ -397,8 +397,8 @@ cdef class Client:
     cdef void proceed(self) noexcept nogil:
         if self.is_connected and (self.input.size or self.postponed is not None or not self.events & READABLE or self.has_overflowed):
             enqueue(&self.worker.resumed, <void*> self)
+            self.is_stopped = True
             if is_parallel:
-                self.is_stopped = True
                 self.alert_worker()
             elif self.host.is_parked:
                 self.host.wake()

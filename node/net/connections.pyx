@@ -9,18 +9,22 @@ from, once it has sent anything; only a hang-up is noticed.
 
 **Output** is sent until the socket is full, and the rest when it is writable again.
 
+**A hang-up** does not cancel requests that a single Redis would have run by then. A client that waits only for the
+server's own work stays until that is done and its input has been served. If its socket was reset, its replies are dropped.
+
 **With worker threads** (workers.pyx), a worker polls each client's socket, and gives up the node's lock while it
 receives or sends. The main thread may serve any client while it runs alone. Whichever worker ends a turn sends to the
 replicas, so their sockets are used only with the lock.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
-from libc.errno cimport EAGAIN, ECONNABORTED, EINTR, errno
+from libc.errno cimport EAGAIN, ECONNABORTED, ECONNRESET, EINTR, EPIPE, errno
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy, strerror
 from posix.unistd cimport close
 
 from node.base.parallel cimport is_parallel, lock_node, this_thread, unlock_node
+from node.client.blocks cimport Block
 from node.client.client cimport MUTED, READABLE, WRITABLE
 from node.client.held cimport drop_held, release_held
 from node.client.output cimport move_output, view_output
@@ -35,6 +39,11 @@ from node.net.system cimport (
 )
 from node.resp.request cimport Parser, completes_long_request, is_ending, missing_bytes
 from node.tls.openssl cimport CAPACITY_BYTES_MIN, SslHandle, receive as receive_tls, send_all as send_tls, send_encrypted
+
+
+cdef extern from "<sys/ioctl.h>" nogil:
+    int ioctl(int fd, unsigned long request, ...)
+    unsigned long FIONREAD
 
 cdef enum:
     READ_BYTES = 65536
@@ -264,17 +273,20 @@ cdef class Connections(Host):
             self.reads += 1
             self.stats.received(got)
             client.last_seen_ms = self.clock.steady()
-        elif got == 0:
+        elif got == 0 or (errno == ECONNRESET and _outlasts_hang_up(client)):
             self.hung_up(client)
         elif errno != EAGAIN and errno != EINTR:
             self.broke(client, errno)
         return got
 
     cdef int hung_up(self, Client client) except -1 nogil:
-        """A client that has only ended its input still gets the replies of other nodes. Its next flush unmutes it."""
-        if client.proxy is not None and client.is_holding() and not client.blocks_remotely:
-            return self.watch(client, client.events | MUTED)
-        return client.host.disconnect(client, "the client closed the connection")
+        """A client that stays is muted until it is flushed or resumed. Its hang-up is then reported again."""
+        if not _outlasts_hang_up(client):
+            return client.host.disconnect(client, "the client closed the connection")
+        if client.proxy is not None:
+            with gil:
+                client.proxy.has_hung_up = True
+        return self.watch(client, client.events | MUTED)
 
     cdef int broke(self, Client client, int error) except -1 with gil:
         return client.host.disconnect(client, strerror(error).decode())
@@ -329,7 +341,9 @@ cdef class Connections(Host):
             size = client.output.size
             sent = self._send(client, parts, count, False)
             if sent < 0:
-                return self.broke(client, errno)
+                if errno not in (EPIPE, ECONNRESET) or (client.proxy is None and not _outlasts_hang_up(client)):
+                    return self.broke(client, errno)
+                sent, client.has_encrypted = size, False
             move_output(&client.output, NULL, sent)
             if client.is_scheduled and <size_t> sent == size:  # another worker has added output meanwhile
                 return 0
@@ -396,6 +410,26 @@ cdef class Connections(Host):
     def uncork(self, Client client not None):
         if client.socket is None:
             send_corked(client.fd)
+
+
+cdef bint _outlasts_hang_up(Client client) noexcept nogil:
+    """A blocking command ends with its connection. So do a paused request and a slow query, as in Redis. On a proxy
+    port, pauses are part of the server's own work, and a query ends only if it is the last request.
+    """
+    if client.blocks_remotely:
+        return False
+    if client.block == NULL:
+        return client.is_holding()
+    if client.proxy is None or not (<Block> client.block).is_counted:
+        return not (<Block> client.block).is_counted
+    if (<Block> client.block).may_time_out:
+        return False
+    return (<Block> client.block).retry or client.is_holding() or client.input.size or _has_input(client.fd)
+
+
+cdef bint _has_input(int fd) noexcept nogil:
+    cdef int size = 0
+    return not ioctl(fd, FIONREAD, &size) and size
 
 
 cdef inline uint32_t _polled(int events) noexcept nogil:

@@ -442,7 +442,7 @@ cdef class Turns(Connections):
         if client.has_overflowed:
             client.enforce_output_limit()
         if not client.closing and client.block == NULL and not client.depth and not client.deferral:
-            self.watch(client, client.events | READABLE)
+            self.watch(client, client.events & ~MUTED | READABLE)
             if client.has_unread:
                 client.has_unread = False
                 return self.read(client)

@@ -107,6 +107,7 @@ cdef class Routing(ReplyOrder):
     cdef uint64_t _version  # of the routes by which the awaited requests left
     cdef public NumberedLinks shared, private
     cdef public bint is_stale
+    cdef public bint has_hung_up  # the event loop has seen the end of the client's input
     cdef bint _has_opened  # links for the request that is to be split
     cdef public int watched_slot
 
@@ -184,19 +185,28 @@ cdef class Routing(ReplyOrder):
 
     cdef int _route(self, Call call, int slot) except -1 nogil:
         cdef bint is_served = self._is_served(slot), blocks = call.command.flags & BLOCKING
+        if blocks and self.has_hung_up and call.command.flags & WRITE:
+            return self._drop_rest()
         if is_served and not peek_int(&self.awaited):
             return ADMITTED
         lock_node()
-        if self._must_wait():
+        if self._must_wait() or (blocks and self.awaited):  # a hang-up ends a blocked client at once
             return self.stall(call)
         if is_served:
             return ADMITTED
         cdef PyObject* link = self._link_for(slot, blocks)
-        if self.awaited and (blocks or not _has_room(link) or self._is_full()):
+        if self.awaited and (not _has_room(link) or self._is_full()):
             return self.stall(call)
         self.is_exclusive = self.client.blocks_remotely = blocks
         self.on_links += 1
         return self._send(self._take(call), slot, link)
+
+    cdef int _drop_rest(self) except -1 nogil:
+        """A blocking pop that begins late could take an element that was pushed after its client had gone."""
+        lock_node()
+        with gil:
+            self.client.close_after_reply()
+        return TAKEN
 
     cdef inline bint _must_wait(self) noexcept nogil:
         return self.awaited and (self.is_exclusive or self._version != self._owners.version)
