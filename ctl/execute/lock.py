@@ -9,11 +9,17 @@ holder is gone, and the waiting ctl gets the lock.
 The commands are GET, SET, GETEX, PTTL and DEL on one key, supported by Redis since 6.2, Valkey and Shoal. The
 key is in an ordinary slot and found by MOVED and ASK like any key, so its slot may be one that is moving.
 
+A shard may refuse or pause writes, and the change may be the remedy for that. ctl then holds the lock by a
+*claim*: it puts the same value into the name of a connection to the key's primary. A claim ends with that
+connection, or when it has been idle for a lease. Each ctl first sets its key or its claim, and then looks for
+those of others, so at least one of two sees the other. The key is written as soon as that is possible again.
+
 Guaranteed: if two ctl processes reach the same primary of that slot, only one works. `check` is called before
 every command that changes something. It raises as soon as the lease may have expired by ctl's own clock, or
 the key has been seen with another owner. Not guaranteed: a fail-over of that primary may lose the key before
-it is replicated, and a ctl suspended between `check` and its command sends that command late. Neither loses
-data: nodes refuse SETSLOT from the wrong owner, and keys move by MIGRATE, which is safe to run concurrently.
+it is replicated, a claim follows the slot only at its next renewal, and a ctl suspended between `check` and
+its command sends that command late. None of these loses data: nodes refuse SETSLOT from the wrong owner, and
+keys move by MIGRATE, which is safe to run concurrently.
 
 The lock never touches a user's key: a value under its name that is not in ctl's format is an error.
 """
@@ -22,13 +28,18 @@ from __future__ import annotations
 
 import getpass
 import json
+import math
 import os
+import random
+import re
 import secrets
 import socket
 import time
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
+from typing import NamedTuple
+from urllib.parse import quote, unquote_to_bytes
 
 import trio
 
@@ -37,6 +48,7 @@ from ctl.execute.fleet import PASSING_ERRORS, Credentials, Fleet
 from ctl.execute.gather import refused
 from ctl.snapshot import Address
 from node.resp.client import LinkError, Reply, ReplyError
+from node.resp.stream import TimedOut
 
 KEY = b"{shoal-ctl}:lock"
 LEASE_S = 6.0
@@ -45,6 +57,9 @@ LEASE_NODES = 50
 LOOK_EVERY_S = 0.1
 REDIRECTIONS_MAX = 8
 MARK = "shoal-ctl-lock"
+WRITE_REFUSALS = ("NOREPLICAS", "UNCONFIRMED", "OOM", "MISCONF")
+CLAIM_LANE = 1  # a write that times out closes its own connection
+_CLAIM = re.compile(rb" name=%b:(\S+) .*?\bidle=(\d+)" % MARK.encode())
 
 
 class LockedError(CtlError):
@@ -53,6 +68,10 @@ class LockedError(CtlError):
 
 class LockLostError(CtlError):
     """The lease has expired, or may have: another ctl may be running."""
+
+
+class UnwritableError(CtlError):
+    """The key's primary has refused a write, or not answered it in time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +107,13 @@ class Owner:
             ) from error
 
 
+class Lease(NamedTuple):
+    """A key or a claim, and the time until it expires."""
+
+    owner: Owner
+    left_ms: int
+
+
 def _user() -> str:
     try:
         return getpass.getuser()
@@ -104,6 +130,8 @@ class Lock:
         self._lease_s = lease_s
         self._sure_until = trio.current_time() + lease_s
         self._lost_to = ""
+        self._is_claim = False
+        self._busy = trio.Lock()
 
     @property
     def lost(self) -> bool:
@@ -125,7 +153,7 @@ class Lock:
         is_renewed = True
         while True:
             await trio.sleep(self._lease_s / 3 if is_renewed else LOOK_EVERY_S)
-            is_renewed = self.lost or await self._prolong()
+            is_renewed = await self._prolong() or self.lost
 
     async def regain(self) -> None:
         """Takes the lock again if the lease expired while the holder started processes or restarted the key's
@@ -149,46 +177,107 @@ class Lock:
         """Releases the lock until `retake`, so that other changes can run."""
         await self.release()
         await self._key.fleet.disconnect()
-        self._lost_to = "it was released"
 
     async def log_in(self, password: str, former: str | None) -> None:
         """As `Fleet.log_in`."""
         await self._key.fleet.log_in(password, former)
+        if self._is_claim:  # it ended with its connection
+            await self._prolong()
+
+    async def take(self) -> Lease | None:
+        """Takes or renews the lock; if another ctl has it, returns that lease.
+
+        Raises ReplyError, LinkError, CtlError.
+        """
+        asked = trio.current_time()
+        if rival := await self._rival():
+            return rival
+        value, lease_ms = self._owner.value(), round(self._lease_s * 1000)
+        try:
+            while await self._key.write("SET", value, "NX", "PX", lease_ms) is None:
+                if rival := await self._rival():
+                    return rival
+                if await self._key.write("GETEX", "PX", lease_ms) == value:
+                    break
+            self._is_claim = False
+        except UnwritableError:
+            asked = trio.current_time()
+            await self._key.claim(self._owner)
+            self._is_claim = True
+        if rival := await self._rival():
+            await self._withdraw()
+            return rival
+        self._sure_until = asked + self._lease_s
+        return None
+
+    async def _rival(self) -> Lease | None:
+        """The lease of another ctl. The key is read first, which also finds its primary."""
+        lease = await self._key.lease()
+        if lease is not None and lease.owner != self._owner:
+            return lease
+        return next((claim for claim in await self._key.claims() if claim.owner != self._owner), None)
+
+    async def _withdraw(self) -> None:
+        """Drops our claim, and the key if it is certainly ours. What is left expires within one lease."""
+        await self._key.drop_claim()
+        with suppress(LinkError, ReplyError, UnwritableError):
+            if await self._extend_key() == self._owner.value():
+                await self._key.write("DEL")
+
+    async def _extend_key(self) -> Reply:
+        """Renews the key's lease if it is ours; returns its value."""
+        found = await self._key.call("GET")
+        if found == self._owner.value():
+            found = await self._key.write("GETEX", "PX", round(self._lease_s * 1000))
+        return found
 
     async def _take_again(self) -> bool:
-        asked = trio.current_time()
-        try:
-            ours = await self._key.call("SET", self._owner.value(), "NX", "PX", round(self._lease_s * 1000))
-        except (LinkError, ReplyError, CtlError):
-            return False
-        self._lost_to = ""
-        if ours is None:  # the key exists, and may be ours
-            return await self._prolong() or self.lost
-        self._sure_until = asked + self._lease_s
+        """Returns whether it is known now who has the lock."""
+        async with self._busy:
+            try:
+                self._record(await self.take())
+            except (LinkError, ReplyError, CtlError):
+                return False
         return True
+
+    def _record(self, rival: Lease | None) -> None:
+        self._lost_to = f"{rival.owner.who} took it" if rival else ""
 
     async def _prolong(self) -> bool:
         """Renews the lease; returns whether the lock is still ours."""
+        async with self._busy:
+            if self.lost:
+                return False
+            try:
+                if self._is_claim:
+                    self._record(await self.take())
+                else:
+                    await self._prolong_key()
+            except (LinkError, ReplyError, CtlError):
+                return False
+        return not self.lost
+
+    async def _prolong_key(self) -> None:
         asked = trio.current_time()
         try:
-            found = await self._key.call("GET")
-            if found == self._owner.value():
-                found = await self._key.call("GETEX", "PX", round(self._lease_s * 1000))
-            if found != self._owner.value():
-                self._lost_to = (
-                    f"{Owner.parse(found).who} took it" if isinstance(found, bytes) else "it is gone"
-                )
-                return False
-        except (LinkError, ReplyError, CtlError):
-            return False
+            found = await self._extend_key()
+        except UnwritableError:
+            asked = trio.current_time()
+            await self._key.claim(self._owner)
+            self._is_claim = True
+            self._record(await self._rival())
+        else:
+            if not isinstance(found, bytes):
+                self._lost_to = "it is gone"
+            elif found != self._owner.value():
+                self._lost_to = f"{Owner.parse(found).who} took it"
         self._sure_until = asked + self._lease_s
-        return True
 
     async def release(self) -> None:
-        """Deletes the key if it is certainly ours; otherwise it expires within one lease."""
-        with trio.move_on_after(self._lease_s / 3):
-            if await self._prolong():
-                await self._key.call("DEL")
+        async with self._busy:
+            self._lost_to = "it was released"
+            with trio.move_on_after(self._lease_s / 3):
+                await self._withdraw()
 
 
 _LOST_HINT = "Stopped before the next step. Wait until no other ctl is running."
@@ -203,20 +292,75 @@ class LockKey:
         self.fleet = fleet
         self._seeds = seeds
         self._at = seeds[0]
+        self._lease_s = lease_s
         self._timeout_s = lease_s / 3
+        self._claimed_at: set[Address] = set()
+
+    async def lease(self) -> Lease | None:
+        """The key's lease, if it exists. Raises ReplyError, LinkError, and CtlError for a user's key."""
+        try:
+            found = await self.call("GET")
+        except ReplyError as error:
+            if error.code != "WRONGTYPE":
+                raise
+            found = b""
+        if not isinstance(found, bytes):
+            return None
+        owner, left_ms = Owner.parse(found), await self.call("PTTL")
+        return Lease(owner, left_ms if isinstance(left_ms, int) else 0)
+
+    async def claims(self) -> list[Lease]:
+        """The live claims at the key's primary; none if ctl may not list its clients. Raises LinkError."""
+        [reply] = await self.fleet.pipeline(self._at, [("CLIENT", "LIST")], timeout_s=self._timeout_s)
+        return [
+            Lease(Owner.parse(unquote_to_bytes(value)), round((self._lease_s - int(idle_s)) * 1000))
+            for value, idle_s in _CLAIM.findall(reply if isinstance(reply, bytes) else b"")
+            if int(idle_s) <= math.ceil(self._lease_s)
+        ]
+
+    async def claim(self, owner: Owner) -> None:
+        """Makes or renews a claim. Raises LinkError, or ReplyError if ctl may not make or see claims."""
+        self._claimed_at.add(self._at)
+        commands = [
+            ("CLIENT", "SETNAME", f"{MARK}:{quote(owner.value())}"),
+            ("CLIENT", "LIST", "TYPE", "master"),
+        ]
+        for reply in await self.fleet.pipeline(
+            self._at, commands, timeout_s=self._timeout_s, lane=CLAIM_LANE
+        ):
+            if isinstance(reply, ReplyError):
+                raise reply
+
+    async def drop_claim(self) -> None:
+        while self._claimed_at:
+            await self.fleet.disconnect(self._claimed_at.pop())
+
+    async def write(self, name: str, *args: str | int | bytes) -> Reply:
+        """Like `call`, but raises UnwritableError if the primary accepts no writes now."""
+        try:
+            return await self._follow(name, args)
+        except TimedOut as error:
+            raise UnwritableError(str(error)) from error
+        except ReplyError as error:
+            if error.code in WRITE_REFUSALS:
+                raise UnwritableError(error.text) from error
+            raise
 
     async def call(self, name: str, *args: str | int | bytes) -> Reply:
         """The reply of `name KEY args…`. Raises ReplyError, LinkError."""
+        try:
+            return await self._follow(name, args)
+        except LinkError:
+            self._at = self._next_seed()
+            raise
+
+    async def _follow(self, name: str, args: tuple[str | int | bytes, ...]) -> Reply:
         where, asking = self._at, False
         for _ in range(REDIRECTIONS_MAX):
             commands: list[tuple[str | int | bytes, ...]] = [("ASKING",)] if asking else []
-            try:
-                replies = await self.fleet.pipeline(
-                    where, [*commands, (name, KEY, *args)], timeout_s=self._timeout_s
-                )
-            except LinkError:
-                self._at = self._next_seed()
-                raise
+            replies = await self.fleet.pipeline(
+                where, [*commands, (name, KEY, *args)], timeout_s=self._timeout_s
+            )
             reply = replies[-1]
             if not isinstance(reply, ReplyError):
                 return reply
@@ -278,15 +422,18 @@ async def _acquire(key: LockKey, owner: Owner, on_wait: Callable[[str], None], l
     while True:
         lock = Lock(key, owner, lease_s)
         try:
-            holder, ms = await _try(key, owner, lease_s)
+            rival = await lock.take()
+        except LinkError as error:
+            raise CtlError(f"ctl cannot take its lock: {error}") from error
         except ReplyError as error:
             if error.code not in PASSING_ERRORS or trio.current_time() > deadline:
                 raise refused(key.address, "to store ctl's lock", error) from error
             on_wait(f"the cluster refuses writes: {error.text}")
             await trio.sleep(LOOK_EVERY_S)
             continue
-        if holder is None:
+        if rival is None:
             return lock
+        holder, ms = rival
         prolonged = 0 <= left_ms < ms
         if prolonged or trio.current_time() > deadline:
             raise LockedError(
@@ -295,28 +442,4 @@ async def _acquire(key: LockKey, owner: Owner, on_wait: Callable[[str], None], l
             )
         on_wait(f"the lock of {holder.who} is not being renewed and expires in {ms / 1000:.0f} s")
         left_ms = ms
-        await trio.sleep(LOOK_EVERY_S)
-
-
-async def _try(key: LockKey, owner: Owner, lease_s: float) -> tuple[Owner | None, int]:
-    """(None, 0) if `owner` now has the lock; otherwise the holder and the milliseconds left of its lease.
-
-    Raises ReplyError when the cluster refuses.
-    """
-    try:
-        if await key.call("SET", owner.value(), "NX", "PX", round(lease_s * 1000)) is not None:
-            return None, 0
-        found = await key.call("GET")
-        left_ms = await key.call("PTTL")
-    except ReplyError as error:
-        if error.code == "WRONGTYPE":
-            Owner.parse(b"")
-        raise
-    except LinkError as error:
-        raise CtlError(f"ctl cannot take its lock: {error}") from error
-    if not isinstance(found, bytes):
-        return await _try(key, owner, lease_s)  # the lock has just gone
-    holder = Owner.parse(found)
-    if holder.token == owner.token:
-        return None, 0
-    return holder, left_ms if isinstance(left_ms, int) else 0
+        await trio.sleep(LOOK_EVERY_S * random.uniform(0.5, 1))  # two claims at once have both been withdrawn
