@@ -20,7 +20,8 @@ from ctl.execute.local import ports
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.limits import read_limits
 from ctl.execute.local.node_conf import Directive
-from ctl.execute.local.proxy_port import proxy_ports, proxy_ports_of, require_for_new
+from ctl.execute.local.proxy_port import proxy_ports, proxy_ports_of, require_for_new, wait_listening
+from ctl.execute.local.reservations import reserved_directory, reserved_ports
 from ctl.execute.local.versions import servers_of
 from ctl.execute.runner import run
 from ctl.plan.convergence import plan_convergence
@@ -64,13 +65,20 @@ async def create_local(
     """
     spec = replace(spec, host=await ip_of(spec.host))
     primary_count(spec.node_count, spec.replicas)
-    require_unused_directory(spec.directory)
-    require_room(spec.node_count, read_limits(), is_shoal=local.is_own(spec.server))
-    chosen = choose_ports(spec.host, spec.base_port, spec.node_count, ports.CLUSTER, on_event)
-    require_for_new(spec.host, proxy_ports(spec.directives), chosen)
-    credentials = credentials_of(spec.credentials, spec.directives)
-    cluster = local.prepare(spec.directory, spec.host, chosen, spec.server, spec.directives, credentials)
-    return await or_give_up(cluster, _start_and_join(cluster, spec.replicas, on_event, timeout_s))
+    shared = proxy_ports(spec.directives)
+
+    def choose(report: OnEvent) -> list[int]:
+        own = choose_ports(spec.host, spec.base_port, spec.node_count, ports.CLUSTER, report)
+        require_for_new(spec.host, shared, own)
+        return [*own, *shared]
+
+    with reserved_directory(spec.directory):
+        require_unused_directory(spec.directory)
+        require_room(spec.node_count, read_limits(), is_shoal=local.is_own(spec.server))
+        async with reserved_ports(choose, on_event) as chosen:
+            own, credentials = chosen[: spec.node_count], credentials_of(spec.credentials, spec.directives)
+            cluster = local.prepare(spec.directory, spec.host, own, spec.server, spec.directives, credentials)
+            return await or_give_up(cluster, _start_and_join(cluster, spec.replicas, on_event, timeout_s))
 
 
 def choose_ports(
@@ -167,6 +175,7 @@ async def _start_and_join(
         on_event(Note(note))
     left_s = None if timeout_s is None else started + timeout_s - trio.current_time()
     snapshot = await join(layout, cluster.credentials, on_event, timeout_s=left_s)
+    await wait_listening(cluster)
     cluster = replace(cluster.seen(servers_of(snapshot)), phase="ready")
     local.save(cluster)
     return cluster, snapshot

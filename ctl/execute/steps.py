@@ -11,6 +11,8 @@ from ctl.execute.gather import ask, gather_only, refused
 from ctl.execute.local import growth as local_growth
 from ctl.execute.local.cluster import LocalCluster, wait_ready
 from ctl.execute.local.keep import keep
+from ctl.execute.local.ports import require_free
+from ctl.execute.local.reservations import reserved_ports
 from ctl.execute.local.trial import try_out
 from ctl.execute.passwords import Rotation
 from ctl.execute.repairs import mend
@@ -110,9 +112,11 @@ async def _start(site: Site, step: Start) -> None:
     cluster = _local(site)
     for note in await keep(cluster, [local_growth.pattern(cluster)], site.fleet):
         site.note(note)
-    site.local = local_growth.start_node(cluster, step.address.port, step.without)
-    node = next(node for node in site.local.nodes if node.port == step.address.port)
-    await wait_ready(site.local, [node], site.fleet, timeout_s=site.timeout_s)
+    async with reserved_ports(lambda _: [step.address.port]):
+        require_free(cluster.host, {step.address.port} - {node.port for node in cluster.running})
+        site.local = local_growth.start_node(cluster, step.address.port, step.without)
+        node = next(node for node in site.local.nodes if node.port == step.address.port)
+        await wait_ready(site.local, [node], site.fleet, timeout_s=site.timeout_s)
 
 
 async def _equip(site: Site, step: Equip) -> None:

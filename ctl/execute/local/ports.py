@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import errno
 import socket
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 
@@ -64,6 +64,13 @@ def taken(host: str, base_port: int, count: int, *, has_bus: bool = True) -> lis
         for port in range(base_port, base_port + count)
         if not (is_free(host, port) and (not has_bus or is_free(host, port + BUS_OFFSET)))
     ]
+
+
+def require_free(host: str, ports: Iterable[int]) -> None:
+    """Raises CtlError if a port is in use: whatever answers there would be mistaken for the new node."""
+    for port in ports:
+        if not is_free(host, port):
+            raise CtlError(f"port {port} is already in use by another process", "Stop what listens there.")
 
 
 def choose_base_port(host: str, wanted: int | None, count: int, use: Use) -> tuple[int, list[int]]:

@@ -9,12 +9,16 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from pathlib import Path
 
+import trio
+
 from ctl.errors import CtlError, UsageError
-from ctl.execute.local.cluster import LocalCluster
+from ctl.execute.local.cluster import READY_EVERY_S, LocalCluster
 from ctl.execute.local.node_conf import Directive
 from ctl.execute.local.node_files import read_directives
 from ctl.execute.local.ports import BUS_OFFSET, is_free
 from ctl.plan.proxy import PORT, TLS_PORT
+
+LISTEN_WITHIN_S = 5.0
 
 
 def proxy_ports(directives: Iterable[Directive]) -> list[int]:
@@ -49,6 +53,16 @@ def require_for_start(cluster: LocalCluster) -> None:
                 f"the proxy port {port} is in use, and not by this cluster",
                 f"Stop what listens there, or change the port in {cluster.directory}/*/node.conf.",
             )
+
+
+async def wait_listening(cluster: LocalCluster) -> None:
+    """Waits until the proxy ports are open, so that another ctl finds them in use. The wait is limited,
+    because nodes that know no slot owners never open them.
+    """
+    with trio.move_on_after(LISTEN_WITHIN_S):
+        for port in proxy_ports_of(cluster):
+            while is_free(cluster.host, port):
+                await trio.sleep(READY_EVERY_S)
 
 
 def ports_for_copy(cluster: LocalCluster, host: str, node_ports: Collection[int]) -> dict[int, int]:

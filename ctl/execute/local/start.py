@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 import trio
 
@@ -11,7 +12,9 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather, gather_only, pause_after
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.proxy_port import require_for_start
+from ctl.execute.local.ports import require_free
+from ctl.execute.local.proxy_port import proxy_ports_of, require_for_start, wait_listening
+from ctl.execute.local.reservations import reserved_ports
 from ctl.execute.local.versions import record_versions
 from ctl.plan.create import meet_command
 from ctl.plan.findings.nodes import moved
@@ -27,18 +30,14 @@ async def start_nodes(
 
     Raises CtlError if a node exits or on a timeout; the nodes that were started keep running.
     """
-    local.require_original(cluster)
-    require_for_start(cluster)
     missing = "they do not answer"
     try:
         with trio.fail_after(timeout_s):
             started_at = trio.current_time()
             title = f"start {count(len(nodes), 'node')}"
             on_event(StageStarted(title))
-            cluster = local.launch(cluster, nodes)
-            started = [node for node in cluster.nodes if node.port in {wanted.port for wanted in nodes}]
             async with Fleet(cluster.credentials) as fleet:
-                await local.wait_ready(cluster, started, fleet)
+                cluster = await _launch(cluster, nodes, fleet, on_event)
                 on_event(StageDone(title, round((trio.current_time() - started_at) * 1000)))
                 on_event(StageStarted("agree"))
                 running = [cluster.address(node) for node in cluster.running]
@@ -57,6 +56,27 @@ async def start_nodes(
             f"the nodes are running, but after {timeout_s:g} s {missing}",
             "`ctl cluster check` says what is wrong.",
         ) from None
+
+
+async def _launch(
+    cluster: LocalCluster, nodes: Sequence[LocalNode], fleet: Fleet, on_event: OnEvent
+) -> LocalCluster:
+    """Starts those of `nodes` that no other ctl has started meanwhile, and waits until they answer.
+
+    Raises CtlError, also if one of their ports is in use.
+    """
+    local.require_original(cluster)
+    own = {node.port for node in nodes}
+    needed = [*own, *proxy_ports_of(cluster)]
+    async with reserved_ports(lambda _: needed, on_event):
+        cluster = replace(cluster, nodes=(local.load(cluster.directory) or cluster).nodes)
+        stopped = [node for node in cluster.nodes if node.port in own and not node.running]
+        require_for_start(cluster)
+        require_free(cluster.host, [node.port for node in stopped])
+        cluster = local.launch(cluster, stopped)
+        await local.wait_ready(cluster, [node for node in cluster.nodes if node.port in own], fleet)
+        await wait_listening(cluster)
+    return cluster
 
 
 async def _introduce_moved(fleet: Fleet, snapshot: ClusterSnapshot) -> None:

@@ -28,6 +28,7 @@ from ctl.execute.local.growth import next_port
 from ctl.execute.local.keep import keep
 from ctl.execute.local.node_conf import Directive, render
 from ctl.execute.local.node_files import copy_data, data_files, read_directives, translate, users_file
+from ctl.execute.local.reservations import reserved_ports
 from ctl.execute.site import Site
 from ctl.plan import proxy
 from ctl.plan.change import Trial
@@ -70,7 +71,8 @@ async def try_out(site: Site, step: Trial) -> None:
         for note in await keep(cluster, [node for node in cluster.nodes if node.port in ports], site.fleet):
             site.note(note)
         for part in _parts(cluster, snapshot, step):
-            await _start(site, cluster, step, part)
+            async with reserved_ports(lambda _: [next_port(cluster)]) as [port]:
+                await _start(site, cluster, step, part, port)
     except CtlError as error:
         hint = f"{error.hint} No node was touched.".strip()
         raise RevertedError(f"{name} cannot run here: {one_line(error.text)}", hint) from error
@@ -106,9 +108,8 @@ def _settings(cluster: LocalCluster, node: LocalNode) -> Iterator[Directive]:
             yield name, value
 
 
-async def _start(site: Site, cluster: LocalCluster, step: Trial, part: Part) -> None:
+async def _start(site: Site, cluster: LocalCluster, step: Trial, part: Part, port: int) -> None:
     """Raises CtlError if the program exits or does not answer in time."""
-    port = next_port(cluster)
     node = LocalNode(port)
     directory = cluster.directory / local.TRIAL
     trial = LocalCluster(directory, cluster.host, step.server, (node,), "creating", True, cluster.credentials)

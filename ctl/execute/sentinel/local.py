@@ -16,6 +16,7 @@ from ctl.execute.local import cluster as local
 from ctl.execute.local import ports
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.node_conf import Directive, Watching, render_sentinel, render_server
+from ctl.execute.local.reservations import reserved_directory, reserved_ports
 from ctl.execute.local.versions import record_versions
 from ctl.execute.sentinel.convergence import LOOK_EVERY_S, wait_for_convergence
 from ctl.execute.sentinel.gather import Watch
@@ -57,7 +58,15 @@ async def create_watched(
     `ctl.execute.create`.
     """
     host = await ip_of(spec.host)
-    require_unused_directory(spec.directory)
+    with reserved_directory(spec.directory):
+        require_unused_directory(spec.directory)
+        async with reserved_ports(partial(_choose_ports, spec, host), on_event) as chosen:
+            cluster = _prepare(spec, host, chosen[: spec.replicas + 1], chosen[spec.replicas + 1 :])
+            return await or_give_up(cluster, _start_all(cluster, on_event, timeout_s))
+
+
+def _choose_ports(spec: SentinelSpec, host: str, on_event: OnEvent) -> list[int]:
+    """The ports of the servers, then those of the sentinels. Raises CtlError."""
     servers = choose_ports(host, spec.base_port, spec.replicas + 1, ports.SERVERS, on_event)
     sentinels = choose_ports(host, spec.sentinel_port, spec.sentinels, ports.SENTINELS, on_event)
     if set(servers) & set(sentinels):
@@ -66,6 +75,10 @@ async def create_watched(
             f"{sentinels[-1]}",
             "Give them other ports with --base-port and --sentinel-port.",
         )
+    return [*servers, *sentinels]
+
+
+def _prepare(spec: SentinelSpec, host: str, servers: Sequence[int], sentinels: Sequence[int]) -> LocalCluster:
     directory = spec.directory.absolute()
     cluster = LocalCluster(
         directory=directory,
@@ -78,7 +91,7 @@ async def create_watched(
         watched=spec.name,
     )
     local.lay_out(cluster, partial(_conf, cluster, spec))
-    return await or_give_up(cluster, _start_all(cluster, on_event, timeout_s))
+    return cluster
 
 
 def _conf(cluster: LocalCluster, spec: SentinelSpec, node: LocalNode) -> str:
@@ -149,6 +162,7 @@ async def _launch(
     title = f"start {len(nodes)} {what}{'s' if len(nodes) > 1 else ''}"
     on_event(StageStarted(title))
     began_s = trio.current_time()
+    ports.require_free(cluster.host, [node.port for node in nodes])
     cluster = local.launch(cluster, nodes)
     started = {node.port for node in nodes}
     await local.wait_ready(cluster, [node for node in cluster.nodes if node.port in started], fleet)
