@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import Any
 
@@ -10,13 +11,11 @@ import hiredis
 import pytest
 
 from gossip.slots import key_slot
+from shoal import testing
 from waiting import wait_until
 from wire import Wire
 
-OPTIONS = (
-    *("--cluster-enabled", "yes", "--cluster-databases", "4", "--cluster-unsharded-databases", "yes"),
-    *("--repl-diskless-sync-delay", "0", "--enable-debug-command", "yes", "--save", ""),
-)
+CONFIG = {"cluster-databases": 4, "cluster-unsharded-databases": "yes", "cluster-node-timeout": 15_000}
 
 
 class Connection(Wire):
@@ -51,26 +50,11 @@ class Connection(Wire):
 class Cluster:
     """Nodes 0, 1 and 2 begin as the primaries of the tags {b}, {c} and {a}. Node 3 is a replica of node 1."""
 
-    def __init__(self, starter: Any, free_port: Callable[[], int], *options: str) -> None:
-        self.proxy_ports = [free_port() for _ in range(4)]
-        self.nodes = [
-            starter.start(*OPTIONS, "--cluster-proxy-port", str(p), *options) for p in self.proxy_ports
-        ]
+    def __init__(self, nodes: tuple[testing.Server, ...], proxy_ports: list[int]) -> None:
+        self.nodes, self.proxy_ports = nodes, proxy_ports
         self.connections: list[Connection] = []
-        for node in self.nodes:
-            node.wait_for_log("Ready to accept connections")
         self.admins = [self.direct(number) for number in range(4)]
         self.ids = [admin.ask("CLUSTER", "MYID") for admin in self.admins]
-        for number, slots in enumerate([(0, 5460), (5461, 10922), (10923, 16383)]):
-            self.admins[number].pipeline(
-                ("CLUSTER", "ADDSLOTSRANGE", *slots), ("CLUSTER", "SET-CONFIG-EPOCH", number + 1)
-            )
-        for number, admin in enumerate(self.admins):
-            admin.pipeline(*[("CLUSTER", "MEET", "127.0.0.1", node.port) for node in self.nodes[:number]])
-        wait_until(lambda: self.admins[3].ask("CLUSTER", "REPLICATE", self.ids[1]) == b"OK")
-        wait_until(lambda: self.admins[3].info("replication")["master_link_status"] == "up")
-        for admin in self.admins:
-            wait_until(partial(_knows_all, admin), "the cluster has formed")
 
     def direct(self, number: int) -> Connection:
         return self._connect(self.nodes[number].port, number)
@@ -84,7 +68,7 @@ class Cluster:
         return connection
 
     def _connect(self, port: int, number: int) -> Connection:
-        self.connections.append(Connection(port, self.nodes[number].log))
+        self.connections.append(Connection(port, self.nodes[number].directory / "node.log"))
         return self.connections[-1]
 
     def move(self, key: bytes, source: int, target: int) -> None:
@@ -102,28 +86,28 @@ class Cluster:
 
     def assert_no_internal_error(self) -> None:
         for node in self.nodes:
-            assert "Traceback" not in node.logged()
+            assert "Traceback" not in (node.directory / "node.log").read_text()
 
 
-def _knows_all(admin: Connection) -> bool:
-    nodes = admin.ask("CLUSTER", "NODES")
-    is_linked = nodes.count(b" connected") == 4 and b"handshake" not in nodes and b"slave" in nodes
-    return is_linked and b"cluster_state:ok" in admin.ask("CLUSTER", "INFO")
+@contextmanager
+def running(free_port: Callable[[], int], *options: str) -> Iterator[Cluster]:
+    """`options` are pairs such as "--appendonly", "yes"."""
+    config = CONFIG | dict(zip(options[::2], options[1::2], strict=True))
+    ports = [free_port() for _ in range(4)]
+    own = [{"cluster-proxy-port": port} for port in ports]
+    with testing.Cluster(shards=3, replicas=0, config=config, node_config=own[:3]) as setup:
+        setup.join(setup.start_node(config=own[3]), replica_of=setup.nodes[1])
+        cluster = Cluster(setup.nodes, ports)
+        yield cluster
+        cluster.close_connections()
+        cluster.assert_no_internal_error()
 
 
 @pytest.fixture
-def start_cluster(starter: Any, free_port: Callable[[], int]) -> Iterator[Callable[..., Cluster]]:
+def start_cluster(free_port: Callable[[], int]) -> Iterator[Callable[..., Cluster]]:
     """For tests that change their cluster."""
-    started: list[Cluster] = []
-
-    def start(*options: str) -> Cluster:
-        started.append(Cluster(starter, free_port, *options))
-        return started[-1]
-
-    yield start
-    for each in started:
-        each.close_connections()
-        each.assert_no_internal_error()
+    with ExitStack() as stack:
+        yield lambda *options: stack.enter_context(running(free_port, *options))
 
 
 @pytest.fixture
@@ -141,19 +125,21 @@ def start_single(ready_node: Callable[..., Any]) -> Iterator[Callable[[], Callab
 
 
 @pytest.fixture(scope="module")
-def shared_cluster(module_starter: Any, free_port: Callable[[], int]) -> Iterator[Cluster]:
-    cluster = Cluster(module_starter, free_port)
-    yield cluster
-    cluster.close_connections()
+def shared_cluster(free_port: Callable[[], int]) -> Iterator[Cluster]:
+    with running(free_port) as cluster:
+        yield cluster
 
 
 @pytest.fixture
 def cluster(shared_cluster: Cluster) -> Iterator[Cluster]:
-    """An empty cluster, which the test must leave in its shape."""
+    """An empty cluster, in which the test may move the slot of {c}, but nothing else."""
     yield shared_cluster
     shared_cluster.close_connections(len(shared_cluster.admins))
     for admin in shared_cluster.admins[:3]:
         assert admin.ask("FLUSHALL") == b"OK"
+    for number in (0, 2):
+        if shared_cluster.admins[number].ask("TYPE", "c") == b"none":
+            shared_cluster.move(b"c", number, 1)
     shared_cluster.assert_no_internal_error()
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import signal
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -11,8 +10,7 @@ from contextlib import contextmanager
 import pytest
 
 from gossip.slots import key_slot
-from migrating import standing_still
-from waiting import freeze, wait_until
+from waiting import wait_until
 
 SLOT = key_slot(b"c")
 
@@ -72,8 +70,7 @@ def errors_of(counters: list[Counter]) -> set[str]:
     return {error for counter in counters for error in counter.errors}
 
 
-def test_no_error_is_seen_while_a_slot_moves(start_cluster):
-    cluster = start_cluster()
+def test_no_error_is_seen_while_a_slot_moves(cluster):
     with counting(cluster, range(4)) as (counters, go_on):
         for source, target in ((1, 0), (0, 2), (2, 1)):
             cluster.move(b"c", source, target)
@@ -95,8 +92,7 @@ def close_slot(cluster) -> None:
         assert cluster.admins[number].ask("CLUSTER", "SETSLOT", SLOT, "NODE", cluster.ids[2]) == b"OK"
 
 
-def test_no_error_is_seen_while_a_slot_moves_key_by_key(start_cluster):
-    cluster = start_cluster()
+def test_no_error_is_seen_while_a_slot_moves_key_by_key(cluster):
     with counting(cluster, range(4)) as (counters, go_on):
         open_slot(cluster)
         for key in cluster.admins[1].ask("CLUSTER", "GETKEYSINSLOT", SLOT, 100):
@@ -106,12 +102,12 @@ def test_no_error_is_seen_while_a_slot_moves_key_by_key(start_cluster):
     assert not errors_of(counters)
 
 
-def test_requests_for_keys_on_both_sides_of_a_move_wait_for_its_end(start_cluster, at):
-    cluster = start_cluster()
+def test_requests_for_keys_on_both_sides_of_a_move_wait_for_its_end(cluster, at):
     client, scanner = cluster.connect(at, ("MSET", "{c}1", 1, "{c}2", 2)), cluster.connect(at)
     open_slot(cluster)
     migrate(cluster, "{c}1")
     assert client.pipeline(("WATCH", "{c}1"), ("MULTI",), ("INCR", "{c}1"), ("EXEC",))[-1] == [2]
+    assert cluster.admins[1].ask("CONFIG", "RESETSTAT") == b"OK"
     client.post(("MGET", "{c}1", "{c}2"))
     wait_until(lambda: "errorstat_TRYAGAIN" in cluster.admins[1].info("errorstats"))
     cursor, found = scanner.ask("SCAN", 0, "COUNT", 1000)
@@ -134,17 +130,16 @@ def test_a_refused_request_is_not_repeated_after_a_later_write_to_its_key(start_
     def forwarded() -> int:
         return int(cluster.admins[0].info("stats")["proxy_forwarded_requests"])
 
-    before, owner = forwarded(), cluster.nodes[1].process
-    freeze(owner.pid)  # or the refusal may be back before the second request leaves
+    before, owner = forwarded(), cluster.nodes[1]
+    owner.pause()  # or the refusal may be back before the second request leaves
     client.post(("MSET", "{c}1", "old", "{c}2", "old"), ("SET", "{c}2", "new"))
     wait_until(lambda: forwarded() == before + 2)
-    owner.send_signal(signal.SIGCONT)
+    owner.resume()
     assert (client.next().split()[0], client.next()) == ("-TRYAGAIN", b"OK")
     assert client.pipeline(("GET", "{c}1"), ("GET", "{c}2")) == [b"1", b"new"]
 
 
-def test_a_scan_misses_no_key_of_a_slot_that_moves(start_cluster):
-    cluster = start_cluster()
+def test_a_scan_misses_no_key_of_a_slot_that_moves(cluster):
     client, keys = cluster.connect(0), {b"{c}%d" % number for number in range(20_000)}
     client.ask("MSET", *[arg for key in keys for arg in (key, 1)])
     found, cursor, has_moved = set(), b"0", False
@@ -182,8 +177,7 @@ def test_blocked_clients_keep_waiting_at_the_new_owner(start_cluster, change):
     assert sorted(waiter.next()[1] for waiter in waiters) == [b"1", b"2", b"3", b"4"]
 
 
-def test_a_watch_does_not_outlive_the_move_of_its_slot(start_cluster, at):
-    cluster = start_cluster()
+def test_a_watch_does_not_outlive_the_move_of_its_slot(cluster, at):
     client = cluster.connect(at, ("WATCH", "c"))
     cluster.move(b"c", 1, 2)
     assert cluster.admins[2].ask("SET", "c", 5) == b"OK"
@@ -195,7 +189,7 @@ def test_only_writes_in_flight_fail_when_a_primary_is_killed(start_cluster):
     cluster = start_cluster()
     assert cluster.admins[1].ask("CONFIG", "SET", "min-replicas-to-acknowledge", 1) == b"OK"
     with counting(cluster, (0, 2, 3)) as (counters, _):
-        cluster.nodes[1].process.kill()
+        cluster.nodes[1].kill()
         wait_until(lambda: cluster.admins[3].ask("ROLE")[0] == b"master")
     assert all(error.startswith("-UNCONFIRMED The connection") for error in errors_of(counters))
     assert all(len(counter.errors) <= 15 for counter in counters)
@@ -208,11 +202,11 @@ def test_after_a_lost_link_a_read_is_repeated_and_a_write_is_not(start_cluster):
     waiter.post(("BLPOP", "{c}list", 0))
     wait_until(lambda: cluster.admins[1].info("clients")["blocked_clients"] == "1")
     before = int(cluster.admins[0].info("stats")["proxy_forwarded_requests"])
-    freeze(cluster.nodes[1].process.pid)
+    cluster.nodes[1].pause()
     reader.post(("GET", "c"))
     writer.post(("INCR", "c"))
     wait_until(lambda: int(cluster.admins[0].info("stats")["proxy_forwarded_requests"]) == before + 2)
-    cluster.nodes[1].process.kill()
+    cluster.nodes[1].kill()
     assert reader.next() == b"1"
     assert writer.next().startswith(
         "-UNCONFIRMED The connection to the node that serves this request was lost"
@@ -225,18 +219,17 @@ def test_requests_for_a_silent_primary_go_to_its_successor(start_cluster):
     cluster = start_cluster()
     client = cluster.connect(0, ("SET", "c", 1))
     assert cluster.admins[1].ask("WAIT", 1, 0) == 1
-    with standing_still(cluster.nodes[1].process.pid):
-        client.post(("GET", "c"))
-        for number in (0, 2, 3):
-            cluster.admins[number].ask("CONFIG", "SET", "cluster-node-timeout", 2000)
-        assert client.next() == b"1"
+    cluster.nodes[1].pause()
+    client.post(("GET", "c"))
+    for number in (0, 2, 3):
+        cluster.admins[number].ask("CONFIG", "SET", "cluster-node-timeout", 2000)
+    assert client.next() == b"1"
 
 
 def test_a_request_that_no_node_serves_fails_after_the_timeout(start_cluster):
     cluster = start_cluster("--cluster-proxy-timeout", "200", "--cluster-require-full-coverage", "no")
     client = cluster.connect(0)
-    cluster.nodes[2].process.kill()
-    cluster.nodes[2].process.wait()
+    cluster.nodes[2].kill()
     *failed, served = client.pipeline(*[("INCR", "a")] * 500, ("INCR", "b"))
     assert set(failed) == {
         "-CLUSTERDOWN The request for slot 15495 was not executed; no node that serves it can be reached"

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import pytest
+from redis import Redis
 from redis.cluster import RedisCluster
 from redis.commands.search.field import TextField
 
-from migrating import REDIS, VALKEY, attach, form
+from programs import program
+from shoal.testing import Cluster
 from waiting import wait_until
 
 CREATE = ("FT.CREATE", "i", "PREFIX", 1, "{", "SCHEMA", "t", "TEXT")
@@ -33,19 +35,17 @@ def info(client, name="i") -> dict:
     return dict(zip(reply[::2], reply[1::2], strict=True))
 
 
-def restart(starter, cluster, number: int, *options: str) -> None:
-    old = cluster.nodes[number]
-    options = ("--cluster-enabled", "yes", "--cluster-databases", "4", *options, "--dir", str(old.directory))
-    cluster.nodes[number] = starter.start_ready(
-        *options, "--cluster-unsharded-databases", "yes", port=old.port
-    )
-    cluster.nodes[number].directory = old.directory
+def restart(cluster, number: int) -> None:
+    cluster.nodes[number].restart()
     cluster.admins[number] = cluster.direct(number)
 
 
-def kill(cluster, number: int) -> None:
-    cluster.nodes[number].process.kill()
-    cluster.nodes[number].process.wait()
+@pytest.fixture
+def pair():
+    """Two primaries without proxy ports. The first has the tag {b}."""
+    with Cluster(shards=2, replicas=0, config={"cluster-node-timeout": 15_000}) as pair:
+        assert pair.nodes[0].call(*CREATE) == b"OK"
+        yield pair
 
 
 @pytest.mark.parametrize("port", ["direct 0", "connect 2", "connect 3"])
@@ -130,14 +130,14 @@ def test_a_node_that_is_behind_catches_up_for_a_query(start_cluster):
         assert first.ask("FT.DROPINDEX", "i") == b"OK"
 
 
-def test_a_node_that_was_down_learns_of_a_creation_and_of_a_drop(start_cluster, starter):
+def test_a_node_that_was_down_learns_of_a_creation_and_of_a_drop(start_cluster):
     cluster = start_cluster("--appendonly", "yes")
     first = cluster.admins[0]
     fill(cluster.connect(0))
     assert first.ask("FT.CREATE", "old", "SCHEMA", "t", "TEXT") == b"OK"
-    kill(cluster, 2)
+    cluster.nodes[2].kill()
     assert first.pipeline(("FT.DROPINDEX", "old"), CREATE) == [b"OK"] * 2
-    restart(starter, cluster, 2, "--appendonly", "yes")
+    restart(cluster, 2)
     wait_until(lambda: at_once(cluster.admins[2], "FT._LIST") == [b"i"], "it learns without being asked")
     assert first.ask("FT._LIST") == [b"i"]
     wait_until(lambda: found(first) == KEYS, "the cluster is up")
@@ -146,42 +146,41 @@ def test_a_node_that_was_down_learns_of_a_creation_and_of_a_drop(start_cluster, 
         lambda: cluster.admins[3].info("persistence")["aof_rewrite_in_progress"] == "0", "it has an AOF"
     )
     for number in range(4):
-        kill(cluster, number)
+        cluster.nodes[number].kill()
     for number in (2, 3):  # neither has taken the commands
-        restart(starter, cluster, number, "--appendonly", "yes")
+        restart(cluster, number)
         assert at_once(cluster.admins[number], "FT._LIST") == [b"i"]
-        kill(cluster, number)
+        cluster.nodes[number].kill()
 
 
 def test_a_promoted_replica_has_the_index(start_cluster):
     cluster = start_cluster()
     fill(cluster.connect(0))
     assert cluster.admins[1].pipeline(CREATE, ("HSET", "{c}", "n", 2), ("WAIT", 1, 0)) == [b"OK", 0, 1]
-    kill(cluster, 1)
+    cluster.nodes[1].kill()
     assert cluster.admins[3].ask("CLUSTER", "FAILOVER", "TAKEOVER") == b"OK"
     wait_until(lambda: found(cluster.admins[0]) == KEYS, "the replica serves the slots")
     assert cluster.admins[3].ask("FT.DROPINDEX", "i") == b"OK"
     assert at_once(cluster.admins[2], "FT._LIST") == []
 
 
-def test_a_node_without_slots_neither_drops_nor_brings_back_an_index(cluster_node):
-    first, second, spare = (cluster_node() for _ in range(3))
-    form(first, second)
-    assert first.order(*CREATE) == "OK"
+def test_a_node_without_slots_neither_drops_nor_brings_back_an_index(pair):
+    first, second = pair.nodes
 
-    def listed(node) -> list[str]:
-        return node.client.pipeline().execute_command("FT._LIST").execute()[0]
+    def listed(node) -> list[bytes]:
+        with Redis(port=node.port, protocol=2) as client:
+            return client.pipeline().execute_command("FT._LIST").execute()[0]
 
-    spare.order("CLUSTER MEET", "127.0.0.1", first.server.port)
-    wait_until(lambda: listed(spare) == ["i"], "a new node learns without being asked")
-    spare.order("FLUSHALL")
-    assert spare.order("FT._LIST") == first.order("FT._LIST") == ["i"]
-    spare.order("CLUSTER RESET", "SOFT")
+    spare = pair.join(pair.start_node())
+    wait_until(lambda: listed(spare) == [b"i"], "a new node learns without being asked")
+    spare.call("FLUSHALL")
+    assert spare.call("FT._LIST") == first.call("FT._LIST") == [b"i"]
+    spare.call("CLUSTER", "RESET", "SOFT")
     assert listed(spare) == []
-    spare.order("FLUSHALL")
-    spare.order("CLUSTER MEET", "127.0.0.1", first.server.port)
-    wait_until(lambda: listed(spare) == ["i"], "it learns again")
-    assert second.order("FT._LIST") == ["i"]
+    spare.call("FLUSHALL")
+    pair.join(spare)
+    wait_until(lambda: listed(spare) == [b"i"], "it learns again")
+    assert second.call("FT._LIST") == [b"i"]
 
 
 def test_permissions(start_cluster):
@@ -203,17 +202,15 @@ def test_permissions(start_cluster):
     assert owner.pipeline(("DBSIZE",), ("FT.DROPINDEX", "i", "DD"), ("DBSIZE",)) == [3, b"OK", 0]
 
 
-@pytest.mark.parametrize("peer", [REDIS, VALKEY])
-def test_a_replica_of_another_server_is_sent_nothing_that_it_lacks(cluster_node, peer):
-    first, second = cluster_node("--repl-diskless-sync-delay", "0"), cluster_node()
-    form(first, second)
-    assert first.order(*CREATE) == "OK"
-    replica = cluster_node(server=peer)
-    attach(replica, first)
-    first.client.hset("{b}", "t", "kettle")
-    assert first.order("FT.DROPINDEX", "i", "DD") == "OK"
-    first.client.set("{b}last", "v")
-    assert first.client.wait(1, 60_000) == 1
-    assert replica.client.dbsize() == 1
-    assert replica.client.info("stats")["unexpected_error_replies"] == 0
-    assert "cluster_stats_messages_module_received" not in replica.client.cluster("INFO")
+@pytest.mark.parametrize("peer", ["redis-8/redis-server", "valkey-9/valkey-server"])
+def test_a_replica_of_another_server_is_sent_nothing_that_it_lacks(pair, peer):
+    first = pair.nodes[0]
+    replica = pair.join(pair.start_node(server=program(peer)), replica_of=first)
+    with Redis(port=first.port, socket_timeout=60) as client:
+        client.hset("{b}", "t", "kettle")
+        assert client.execute_command("FT.DROPINDEX", "i", "DD") == b"OK"
+        client.set("{b}last", "v")
+        assert client.wait(1, 60_000) == 1
+    assert replica.call("DBSIZE") == 1
+    assert b"unexpected_error_replies:0" in replica.call("INFO", "stats")
+    assert b"cluster_stats_messages_module_received" not in replica.call("CLUSTER", "INFO")

@@ -10,6 +10,7 @@ from redis import Redis
 from redis.cluster import RedisCluster
 
 from gossip.slots import key_slot
+from shoal.testing import Cluster
 from waiting import wait_until
 
 SLOT = key_slot(b"c")
@@ -118,8 +119,7 @@ def test_a_missing_shard_is_an_error_until_its_replica_takes_over(start_cluster)
     fill(writer)
     add_rule(writer)
     wait_until(lambda: len({cluster.admins[n].ask("DEBUG", "DIGEST") for n in (1, 3)}) == 1)
-    cluster.nodes[1].process.kill()
-    cluster.nodes[1].process.wait()
+    cluster.nodes[1].kill()
     client.ask("CONFIG", "SET", "cluster-proxy-timeout", 1)
     assert client.ask(*QUERIES[0]).startswith("-CLUSTERDOWN")
     client.ask("CONFIG", "SET", "cluster-proxy-timeout", 60_000)
@@ -163,12 +163,8 @@ def test_redis_py_works_on_one_node_and_on_a_cluster_without_proxy_ports(ready_n
     options = {"host": "127.0.0.1", "protocol": protocol, "decode_responses": True}
     with Redis(port=ready_node().port, **options) as single:
         use_redis_py(single)
-    nodes = [ready_node("--cluster-enabled", "yes") for _ in range(2)]
-    with Redis(port=nodes[0].port, **options) as first, Redis(port=nodes[1].port, **options) as second:
-        first.execute_command("CLUSTER ADDSLOTSRANGE", 0, 8000)
-        second.execute_command("CLUSTER ADDSLOTSRANGE", 8001, 16383)
-        first.execute_command("CLUSTER MEET", "127.0.0.1", nodes[1].port)
-        for each in (first, second):
-            wait_until(lambda each=each: each.execute_command("CLUSTER INFO")["cluster_state"] == "ok")
-    with RedisCluster(port=nodes[0].port, **options) as clustered:
+    with (
+        Cluster(shards=2, replicas=0, config={"cluster-node-timeout": 15_000}) as pair,
+        RedisCluster(port=pair.nodes[0].port, **options) as clustered,
+    ):
         use_redis_py(clustered)

@@ -7,6 +7,7 @@ import socket
 import pytest
 import redis
 
+from shoal.testing import Cluster
 from waiting import wait_until
 
 
@@ -39,29 +40,23 @@ def test_a_password_that_another_node_refuses_ends_the_connection(start_cluster)
     assert cluster.admins[1].ask("DBSIZE") == 0
 
 
-def test_clients_and_links_use_tls(starter, free_port, tls_arguments, certificates):
-    ports = [(free_port(), free_port()) for _ in range(2)]
-    options = (
-        *tls_arguments,
-        "--cluster-enabled",
-        "yes",
-        "--tls-replication",
-        "yes",
-        "--requirepass",
-        "secret",
-    )
-    nodes = [
-        starter.start_ready(*options, "--tls-port", str(port), "--cluster-proxy-tls-port", str(proxy_port))
-        for port, proxy_port in ports
-    ]
-    for node, slots in zip(nodes, ((0, 8191), (8192, 16383)), strict=True):
-        admin = node.connect()
-        admin.call("AUTH", "secret")
-        admin.call("CLUSTER", "ADDSLOTSRANGE", *slots)
-        admin.call("CLUSTER", "MEET", "127.0.0.1", nodes[0].port)
+def test_clients_and_links_use_tls(free_port, tls_arguments, certificates):
+    ports = [{"tls-port": free_port(), "cluster-proxy-tls-port": free_port()} for _ in range(2)]
+    config = {
+        "tls-replication": "yes",
+        "requirepass": "secret",
+        "masterauth": "",
+        "cluster-node-timeout": 15_000,
+    }
+    config.update(zip(tls_arguments[::2], tls_arguments[1::2], strict=True))
     files = {"ssl_ca_certs": "ca.crt", "ssl_certfile": "client.crt", "ssl_keyfile": "client.key"}
     tls = {name: str(certificates / file) for name, file in files.items()}
-    with redis.Redis("127.0.0.1", ports[0][1], password="secret", ssl=True, **tls) as client:
+    with (
+        Cluster(shards=2, replicas=0, config=config, node_config=ports) as pair,
+        redis.Redis(
+            "127.0.0.1", ports[0]["cluster-proxy-tls-port"], password="secret", ssl=True, **tls
+        ) as client,
+    ):
         value = b"x" * 3_000_000
         assert wait_until(lambda: client.mset({"a": value, "b": 2}), not_yet=redis.ConnectionError)
         assert [client.get("a"), client.get("b")] == [value, b"2"]
@@ -69,28 +64,20 @@ def test_clients_and_links_use_tls(starter, free_port, tls_arguments, certificat
         assert [client.hset(key, "t", "x") for key in ("{a}", "{b}")] == [1, 1]
         assert client.execute_command("FT.DROPINDEX", "i", "DD") == b"OK"
         assert client.exists("{a}", "{b}") == 0
-    links = [line for line in admin.call("CLIENT", "LIST").splitlines() if b"name=shoal-proxy" in line]
+        clients = pair.nodes[1].call("CLIENT", "LIST")
+    links = [line for line in clients.splitlines() if b"name=shoal-proxy" in line]
     assert links
-    assert all(b"laddr=127.0.0.1:%d " % ports[1][0] in line for line in links)
+    assert all(b"laddr=127.0.0.1:%d " % ports[1]["tls-port"] in line for line in links)
 
 
-def test_a_node_takes_connections_only_while_it_knows_a_cluster(starter, free_port):
-    port = free_port()
-    options = (
-        "--cluster-enabled",
-        "yes",
-        "--cluster-proxy-port",
-        str(port),
-        "--cluster-proxy-reuse-port",
-        "yes",
-    )
-    member, _stranger = (starter.start_ready(*options).connect() for _ in range(2))
-    with pytest.raises(ConnectionRefusedError):
-        socket.create_connection(("127.0.0.1", port))
-    assert member.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
-    for count in range(1, 21):
-        with redis.Redis(port=port) as client:
-            assert wait_until(lambda: client.incr("k"), not_yet=redis.ConnectionError) == count
+def test_a_node_takes_connections_only_while_it_knows_a_cluster():
+    with Cluster(shards=2, replicas=0, proxy=True, joined=False) as pair:
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection(("127.0.0.1", pair.proxy_port))
+        pair.form(pair.nodes[0])
+        for count in range(1, 21):
+            with redis.Redis(port=pair.proxy_port) as client:
+                assert wait_until(lambda: client.incr("k"), not_yet=redis.ConnectionError) == count
 
 
 def test_a_port_that_cannot_be_used_stops_the_start(starter, free_port):

@@ -57,8 +57,8 @@ def test_the_links_of_a_subscriber_end_with_it(cluster):
     wait_until(lambda: cluster.admins[2].ask(*count)[1] == 0)
 
 
-def test_a_shard_channel_follows_its_slot(start_cluster, at):
-    cluster = start_cluster()
+def test_a_shard_channel_follows_its_slot(cluster, at):
+    wait_until(lambda: not any(admin.ask("PUBSUB", "SHARDCHANNELS") for admin in cluster.admins))
     subscriber, publisher = cluster.connect(at, ("SSUBSCRIBE", "c"), ("SSUBSCRIBE", "a")), cluster.connect(0)
     for channel in (b"c", b"a"):
         assert publisher.ask("SPUBLISH", channel, "one") == 1

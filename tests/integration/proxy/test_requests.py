@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import signal
 import socket
 
 import pytest
 import redis
 
-from waiting import freeze, wait_until
+from waiting import wait_until
 
 CROSS = (
     "-CROSSSLOT 'a' and 'b' are in different slots, so nothing was done. Give the keys the same hash tag, "
@@ -288,7 +287,7 @@ def test_a_stopped_shard_delays_only_its_own_requests(start_cluster):
     """Its client's input is no longer read, so the memory stays bounded."""
     cluster = start_cluster("--cluster-node-timeout", "600000")
     stuck, other = cluster.connect(0, ("GET", "a")), cluster.connect(0)
-    freeze(cluster.nodes[2].process.pid)
+    cluster.nodes[2].pause()
     try:
         stuck.socket.settimeout(1)
         with pytest.raises(TimeoutError):
@@ -296,5 +295,5 @@ def test_a_stopped_shard_delays_only_its_own_requests(start_cluster):
         assert other.pipeline(("INCR", "b"), ("INCR", "c")) == [1, 1]
         assert int(cluster.admins[0].info("memory")["used_memory"]) < 40_000_000
     finally:
-        cluster.nodes[2].process.send_signal(signal.SIGCONT)
+        cluster.nodes[2].resume()
     assert other.ask("SET", "{a}2", 1) == b"OK"
