@@ -11,7 +11,7 @@ from array import array
 from collections.abc import Iterator
 from dataclasses import replace
 
-from gossip.slots import SLOT_COUNT
+from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.steps import Steps, at_once
@@ -58,8 +58,8 @@ class Index:
         self._clock = clock
         self._text_fields: list[Field] = []
         self._weights: dict[tuple[frozenset[bytes] | None, bool], bytes] = {}
-        self._unscanned: set[int] = set()
-        self._scanning: list[int] = []
+        self._unscanned = SlotSet()
+        self._slots_left = 0  # of the scan's current pass
         self._lacks_keys = False  # if not, the scan is only for `_added`
         self._lacks_all = False  # the scan is of all slots, not only of some that have moved
         self._added: set[bytes] = set()  # fields
@@ -81,7 +81,7 @@ class Index:
             self._add_field(field)
             self._added.add(field.name)
         if added:
-            self._unscanned.update(range(SLOT_COUNT))
+            self._unscanned = SlotSet.all()
         return True
 
     def _add_field(self, field: Field) -> None:
@@ -174,7 +174,7 @@ class Index:
             "numbers_bytes": sum(each.memory_bytes() for each in self.numbers.values()),
             "vectors_bytes": sum(each.memory_bytes() for each in self.vectors.values()),
             "documents_bytes": self.documents.memory_bytes(),
-            "unscanned_slots": min(len(self._unscanned) + len(self._scanning), SLOT_COUNT),
+            "unscanned_slots": min(len(self._unscanned) + self._slots_left, SLOT_COUNT),
         }
 
     def _fields_of(self, tree: Node) -> set[bytes]:
@@ -207,14 +207,20 @@ class Index:
     # Background work
 
     def rescan(self, slots: list[int] | None) -> None:
-        self._unscanned.update(range(SLOT_COUNT) if slots is None else slots)
+        self._unscanned |= SlotSet.all() if slots is None else SlotSet(slots)
         self._lacks_keys = bool(self._unscanned) or self._lacks_keys
         self._lacks_all |= slots is None
 
-    def has_work(self) -> bool:
+    @property
+    def is_scanning(self) -> bool:
+        return self._scan is not None
+
+    def has_work(self, *, may_begin_scan: bool = True) -> bool:
         if self.is_dropped:
             return not self.documents.has_readers
-        return bool(self._unscanned or self._scan or self._upkeep) or self.documents.needs_purge()
+        if self._unscanned and not self._scan:
+            return may_begin_scan
+        return bool(self._scan or self._upkeep) or self.documents.needs_purge()
 
     def work(self) -> None:
         """One step."""
@@ -247,19 +253,20 @@ class Index:
 
     def _scan_all(self) -> Steps[None]:
         while self._unscanned:
-            self._scanning, self._unscanned = list(self._unscanned), set()
-            marks = bytearray(SLOT_COUNT)
-            for slot in self._scanning:
+            scanning, self._unscanned = self._unscanned, SlotSet()
+            self._slots_left, marks = len(scanning), bytearray(SLOT_COUNT)
+            for slot in scanning:
                 marks[slot] = 1
             start, slots = 0, bytes(marks)
             while (keys := self.documents.keys_in(slots, start, 8 * _STEP_KEYS)) is not None:
                 start += 8 * _STEP_KEYS
                 yield from self._update(keys)
-            while self._scanning:
-                keys = []
-                while self._scanning and len(keys) < _STEP_KEYS:
-                    keys += self._database.slots[self._scanning.pop()] or ()
-                yield from self._update(keys)
+            keys = []
+            for slot in scanning:
+                keys += self._database.slots[slot] or ()
+                if len(keys) >= _STEP_KEYS or self._slots_left == 1:
+                    yield from self._update(keys)
+                self._slots_left -= 1
         self._lacks_keys = self._lacks_all = False
         self._added.clear()
         for vectors in list(self.vectors.values()):
@@ -267,6 +274,7 @@ class Index:
                 yield
 
     def _update(self, keys: list[bytes]) -> Steps[None]:
+        """Empties the list."""
         while True:
             self.indexer.update_some(keys)
             yield

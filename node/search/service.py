@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from node.search.index import Index
     from node.search.schema import Schema
 
+_SCANS_MAX = 2  # in the background; each holds a batch of key names, which counts towards maxmemory
 _NOT_READABLE = b"NOPERM User does not have the required permissions to query the index"
 ANY_ENDING = b"\0*?[" * 8  # only a pattern that ends with * matches it
 
@@ -229,7 +230,9 @@ class Search:
         """While a file is loaded, keys arrive without a signal. So a scan waits for its end."""
         if StateFlag.LOADING in self._state:
             return []
-        return [each for each in (*self._dropped, *self.indexes.values()) if each.has_work()]
+        indexes = self.indexes.values()
+        has_room = sum(each.is_scanning for each in indexes) < _SCANS_MAX
+        return [each for each in (*self._dropped, *indexes) if each.has_work(may_begin_scan=has_room)]
 
     def _work(self) -> None:
         self._timer = None
