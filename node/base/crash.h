@@ -270,11 +270,22 @@ static void crash_handle(int number, siginfo_t *info, void *context) {
 
 /* Setting up */
 
+static pthread_key_t crash_stack_key;
+
+static void crash_free_stack(void *start) {
+    stack_t none = {.ss_size = CRASH_STACK_BYTES, .ss_flags = SS_DISABLE};
+    sigaltstack(&none, NULL);
+    munmap(start, CRASH_STACK_BYTES);
+}
+
+/* The stack takes no memory until it is used, and is freed when the thread ends. */
 static void crash_prepare_thread(void) {
     stack_t stack = {.ss_size = CRASH_STACK_BYTES};
     stack.ss_sp = mmap(NULL, stack.ss_size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    if (stack.ss_sp != MAP_FAILED)
+    if (stack.ss_sp != MAP_FAILED) {
         sigaltstack(&stack, NULL);
+        pthread_setspecific(crash_stack_key, stack.ss_sp);
+    }
     for (int each = 0; each < CRASH_SIGNALS; each++)
         crash_unblock(crash_signals[each]);
 }
@@ -282,6 +293,7 @@ static void crash_prepare_thread(void) {
 static void crash_install(void) {
     struct sigaction action = {.sa_sigaction = crash_handle, .sa_flags = SA_SIGINFO | SA_ONSTACK | SA_NODEFER};
     crash_prepare_stacks();
+    pthread_key_create(&crash_stack_key, crash_free_stack);
     crash_prepare_thread();
     sigemptyset(&action.sa_mask);
     for (int each = 0; each < CRASH_SIGNALS; each++)

@@ -7,6 +7,8 @@ crash.h is the signal handler. Forked children inherit it.
 import faulthandler
 import os
 import signal
+import sys
+import threading
 
 
 cdef extern from "platform.h":
@@ -43,6 +45,7 @@ def install(str path not None, str version not None) -> None:
         faulthandler.register(signal.SIGVTALRM, file=2, all_threads=True)
         crash_settings.python_signal = signal.SIGVTALRM
         crash_install()
+        threading.setprofile(_prepare_thread)
 
 
 def enable(bint is_enabled) -> None:
@@ -55,11 +58,12 @@ def segfault() -> None:
     crash_segfault()
 
 
-cdef void prepare_thread() noexcept nogil:
+def _prepare_thread(_frame, _event, _argument):
     """Unblocks the fatal signals in this thread, and gives it a stack on which to report that its own is full.
 
-    The stack is never freed, and takes no memory until it is used.
+    A profile function is the only hook that runs in every new thread, also in those of trio and of modules.
     """
+    sys.setprofile(None)
     crash_prepare_thread()
 
 

@@ -20,11 +20,14 @@ DEBUG = ("--enable-debug-command", "yes")
 SHOWN = ("--hide-user-data-from-log", "no")
 END = "=== CRASH REPORT ENDS ==="
 ENDLESS = "redis.log(redis.LOG_WARNING, 'looping') while true do end"
+RECURSIVE = "local function again() string.gsub('a', 'a', again) end again()"  # 8 KB of C stack a level
 
 MODULE = '''
-import ctypes, os, resource, signal, sys
+import ctypes, os, resource, signal, sys, threading, trio
 from node.engine.core import records
 from node.modules.api import OK, command
+
+threading.stack_size(1 << 19)
 
 @command(b"OVERFLOW", arity=1, group="module", since="1.0.0")
 def overflow(call, argv):
@@ -35,6 +38,12 @@ def overflow(call, argv):
     sys.setrecursionlimit(1_000_000)
     resource.setrlimit(resource.RLIMIT_STACK, (4096, 4096))
     repr(nested)
+
+@command(b"OVERFLOWPOOL", arity=1, group="module", since="1.0.0")
+def overflow_pool(call, argv):
+    """The same in one of the threads that sync files."""
+    trio.lowlevel.start_thread_soon(lambda: overflow(call, argv), print)
+    threading.Event().wait()
 
 @command(b"NULLRECORD", arity=1, group="module", since="1.0.0")
 def null_record(call, argv):
@@ -133,6 +142,15 @@ def test_a_stack_overflow_is_reported(node_with):
     report = crashed_by(node_with(), "OVERFLOW")
     assert section(report, "Commands being run") == "  OVERFLOW"
     assert " in overflow\n" in report
+    assert END in report
+
+
+@pytest.mark.parametrize("line", [("EVAL", RECURSIVE, 1, "key"), ("OVERFLOWPOOL",)], ids=["worker", "pool"])
+def test_a_stack_overflow_in_another_thread_is_reported(node_with, line):
+    node = node_with("--worker-threads", "2")
+    node.connect().call("SCRIPT", "LOAD", RECURSIVE)
+    report = crashed_by(node, *line)
+    assert f"Process: {node.process.pid}, thread " in report
     assert END in report
 
 
