@@ -65,7 +65,7 @@ cdef Thread* thread_at(int number) noexcept nogil:
 cdef void become_worker(int number) noexcept nogil:
     global _thread
     _thread = &_threads[number]
-    _threads[number].number, _threads[number].random = number, <uint64_t> 0x9E3779B97F4A7C15 * number
+    _threads[number].number, _threads[number].random = number, <uint64_t> 0x9E3779B97F4A7C15 * now_ns() | 1
 
 
 def worker_number():

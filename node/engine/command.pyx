@@ -12,6 +12,9 @@ from node.engine.keyspace.database cimport Keyspace
 from node.engine.permissions cimport PermissionCache
 from node.engine.request cimport NOT_REWRITTEN, borrow_db, borrow_permissions
 
+from os import register_at_fork
+from random import getrandbits
+
 from node.base.errors import CommandError
 from node.engine.events import EventClass
 
@@ -19,6 +22,14 @@ from node.engine.events import EventClass
 called = Request()
 called.can_wait = True
 cdef dict _kinds = {kind.value: kind for kind in EventClass}
+
+
+def _reseed():
+    """`called` exists before the fork server forks its nodes. Python has reseeded its own generator by now."""
+    called.random = getrandbits(64)
+
+
+register_at_fork(after_in_child=_reseed)
 
 
 cdef class EngineHandler:

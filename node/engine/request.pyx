@@ -14,7 +14,6 @@ its end, and `run` replaces the reply with an error. Only a handler that reads i
 
 cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
-from cpython.object cimport PyObject
 from libc.math cimport ceil
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 from libc.string cimport memcpy, memmove, memset, strcmp, strlen
@@ -37,6 +36,8 @@ from node.engine.core.table cimport (
     Bucket, bucket_of, find as find_entry, hash_of, insert, home_index, prefetch_entry, put_back, record_at, store_at, take,
 )
 from node.engine.core.values cimport type_name
+
+from random import getrandbits
 
 
 cdef extern from "<string.h>" nogil:
@@ -67,7 +68,7 @@ cdef class Request:
         self.reserve_args(FIRST_ARGS)
         self._changes_capacity = FIRST_CHANGES
         self.changes = <Change*> allocate(FIRST_CHANGES * sizeof(Change))
-        self.random = <uint64_t> <size_t> <PyObject*> self
+        self.random = getrandbits(64)
         self.version = 2
 
     def __dealloc__(self):

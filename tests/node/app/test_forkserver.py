@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+import redis
 
 from waiting import wait_until
 
@@ -91,11 +92,32 @@ def test_no_node_starts_if_the_launcher_exits_first(forking: Forking, files: lis
     assert [(file.parent / "node.log").read_text() for file in files] == ["", ""]
 
 
-def test_forks_choose_differently() -> None:
-    code = (
-        "import os\nfrom node.base.randomness import RNG\n"
-        "if os.fork() == 0: print(RNG.random(), flush=True); os._exit(0)\n"
-        "os.wait(); print(RNG.random())"
-    )
-    reported = subprocess.run([sys.executable, "-c", code], capture_output=True, check=True).stdout.split()
-    assert len(set(reported)) == 2
+POPPING = '''
+from node.modules.api import RW, WRITE, bulks, command, key
+
+@command(b"POP", arity=2, group="module", since="1.0.0", flags=WRITE, keys=[key(1, RW)])
+def pop(call, argv):
+    """Pops from a copy, outside the dispatcher."""
+    members = call.read(argv[1]).copy()
+    return bulks([members.pop(None) for _ in range(20)])
+'''
+
+
+def test_forks_make_different_random_choices(files: list[Path], tmp_path: Path) -> None:
+    (tmp_path / "popping.py").write_text(POPPING)
+    for file in files:
+        file.write_text(file.read_text() + f"loadmodule {tmp_path}/popping.py\n")
+    command = [sys.executable, "-m", "node", "forkserver", *files]
+    pids = subprocess.run(command, input=b"go", stdout=subprocess.PIPE, check=True).stdout.split()
+
+    def choices(file: Path) -> list[object]:
+        wait_until(lambda: answers(file))
+        with redis.Redis(port=int(file.parent.name)) as client:
+            client.sadd("s", *range(100))
+            return [client.execute_command("POP", "s"), [client.spop("s") for _ in range(20)]]
+
+    try:
+        assert [first == second for first, second in zip(*map(choices, files), strict=True)] == [False] * 2
+    finally:
+        for pid in pids:
+            os.kill(int(pid), signal.SIGKILL)
