@@ -96,11 +96,13 @@ class Selector:
                     return Reason.CHANNEL, channel.at
         return None
 
+    def _compiled(self) -> list[tuple[int, Matcher]]:
+        if self._matchers is None:
+            self._matchers = [(access.value, compile_glob(pattern)) for pattern, access in self.keys.items()]
+        return self._matchers
+
     def _allows_key(self, key: bytes, needed: int) -> bool:
-        matchers = self._matchers
-        if matchers is None:
-            matchers = [(access.value, compile_glob(pattern)) for pattern, access in self.keys.items()]
-            self._matchers = matchers
+        matchers = self._matchers or self._compiled()
         for allowed, matches in matchers:  # noqa: SIM110  any() takes twice the time
             if allowed & needed == needed and matches(key):
                 return True
@@ -111,11 +113,23 @@ class Selector:
 
     def reads_key(self, name: bytes, database: int, key: bytes) -> bool:
         """Whether command `name` may read a key that it does not name."""
-        return (
-            self.commands.allows_named(name)
-            and (self.databases is None or database in self.databases)
-            and (self.all_keys or self._allows_key(key, Access.READ.value))
+        return self._runs(name, database) and (self.all_keys or self._allows_key(key, Access.READ.value))
+
+    def covers(self, name: bytes, database: int, prefix: bytes, needed: Access) -> bool:
+        """Whether command `name` has this access to every key that begins with `prefix`.
+
+        One pattern must match the prefix and end with a `*` that matches anything, unlike that of `a\\*`.
+        """
+        return self._runs(name, database) and (
+            self.all_keys
+            or any(
+                needed in access and pattern.endswith(b"*") and matches(prefix) and matches(prefix + b"\0")
+                for (pattern, access), (_, matches) in zip(self.keys.items(), self._compiled(), strict=True)
+            )
         )
+
+    def _runs(self, name: bytes, database: int) -> bool:
+        return self.commands.allows_named(name) and (self.databases is None or database in self.databases)
 
     def reads_every_key(self, name: bytes) -> bool:
         """Whether command `name` may read every key of the selector's databases."""

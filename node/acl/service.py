@@ -27,7 +27,7 @@ from node.acl.logins import INTERNAL_USER, Logins, password_hash
 from node.acl.rules import RuleError, Rules, UnmatchedError, merged, valid_name
 from node.acl.selector import Reason, allows_channel
 from node.acl.user import DEFAULT, User, default_user
-from node.acl.uses import Request
+from node.acl.uses import Access, Request
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.quoting import quote
@@ -256,6 +256,15 @@ class Acl(Logins):
     def may_read(self, client: Client, name: bytes, key: bytes) -> bool:
         """Whether the client's command `name` may read a key that it has found by itself."""
         return any(each.reads_key(name, client.db.index, key) for each in self._user_of(client).selectors)
+
+    def covers(self, client: Client, name: bytes, prefixes: Iterable[bytes], needed: Access) -> bool:
+        """Whether the client's command `name` has this access to all keys that begin with any prefix."""
+        if client.permissions is None or client.from_primary:
+            return True
+        selectors, database = self._user_of(client).selectors, client.db.index
+        return all(
+            any(each.covers(name, database, prefix, needed) for each in selectors) for prefix in prefixes
+        )
 
     def refusal(self, client: Client, command: Command, argv: list[bytes]) -> bytes | None:
         """The error text for a denied request, or None. Adds the denial to the ACL log."""

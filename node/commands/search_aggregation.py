@@ -46,7 +46,7 @@ def ft_cursor(search: Search, client: Client, argv: list[bytes]) -> bytes:
         raise CommandError(b"Unknown subcommand or wrong number of arguments for FT.CURSOR")
     if cursor_id is None:
         raise CommandError(b"Bad cursor ID")
-    schema = search.find(client, argv[0], argv[2]).schema
+    schema = search.find(client, b"FT.CURSOR", argv[2]).schema
     if action == b"READ":
         return search.cursors.read(client, schema, cursor_id, Arguments(argv, 4))
     search.cursors.delete(client, schema, cursor_id)

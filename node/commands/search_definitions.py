@@ -103,14 +103,18 @@ def ft_info(queries: SpanningQueries, search: Search, client: Client, argv: list
 
 @command(
     b"FT.CONFIG", arity=-3, group="module", since="1.0.0", flags=READONLY | Flag.MODULE | Flag.NOSCRIPT,
-    categories=["search", "admin"], needs=Config, complexity="O(1)",
+    categories=["search", "admin"], needs=(Config, Acl), complexity="O(1)",
 )  # fmt: skip
-def ft_config(config: Config, client: Client, argv: list[bytes]) -> bytes:
+def ft_config(config: Config, acl: Acl, client: Client, argv: list[bytes]) -> bytes:
     """Reads or changes a search directive of this node by its older name."""
     action, option = argv[1].upper(), argv[2].upper()
     if (action, len(argv)) == (b"SET", 4):
         if option not in _SETTINGS:
             raise CommandError(b"Invalid option")
+        config_set = acl.catalog.find(b"CONFIG|SET")
+        assert config_set is not None
+        if refusal := acl.refusal(client, config_set, [b"CONFIG", b"SET", _SETTINGS[option], argv[3]]):
+            raise CommandError(refusal)
         config.set_many([(_SETTINGS[option], argv[3])], allow_protected=False, is_loading=False)
         return OK
     if (action, len(argv)) != (b"GET", 3):

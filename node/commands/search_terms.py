@@ -30,7 +30,8 @@ def ft_explaincli(
 def _explanation(search: Search, client: Client, argv: list[bytes], *, in_lines: bool) -> Steps[bytes]:
     from node.search.explain import explain
 
-    text = yield from explain(search.find(client, argv[0], argv[1]).schema, search.config, argv)
+    index = search.find(client, b"FT.EXPLAINCLI" if in_lines else b"FT.EXPLAIN", argv[1])
+    text = yield from explain(index.schema, search.config, argv)
     return bulks(text.split(b"\n")) if in_lines else bulk(text)
 
 

@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any
 
 from node.acl.service import Acl
+from node.acl.uses import Access
 from node.base.errors import CommandError
 from node.base.steps import Steps
 from node.client.blocks import Block
@@ -19,15 +20,16 @@ from node.proxy.query import Scope
 from node.proxy.spanning import PART, SpanningQueries
 from node.resp.encode import OK
 from node.search.catalog import INDEX, Entry
-from node.search.edits import Edit, Editor, schema_named
+from node.search.definitions import parse_definition
+from node.search.edits import COMMANDS, Edit, Editor, schema_named
 from node.search.options import Options
-from node.search.service import ANY_ENDING, Search
+from node.search.service import Search
 from node.search.tree import Everything
 
 ATTEMPTS_MAX = 8
 _DROPPING = (b"FT.DROPINDEX", b"FT.DROP")
-_INDEX_AT = dict.fromkeys((*_DROPPING, b"FT.ALTER", b"FT.SYNUPDATE", b"FT.ALIASDEL"), 1)
-_INDEX_AT |= dict.fromkeys((b"FT.ALIASADD", b"FT.ALIASUPDATE"), 2)
+_INDEX_AT = dict.fromkeys((*_DROPPING, b"FT.ALTER", b"FT.SYNUPDATE", b"FT.ALIASDEL"), slice(1, 2))
+_INDEX_AT |= {b"FT.ALIASADD": slice(2, 3), b"FT.ALIASUPDATE": slice(1, 3)}
 _OF_ANY_DATABASE = (b"FT.DICTADD", b"FT.DICTDEL")
 
 
@@ -60,7 +62,7 @@ class Change:
         if search.exchange is None:
             return self._run_alone()
         if self._name in _DROPPING and self._argv[1] == PART and len(self._argv) > 4:
-            return self._queries.answer(client, self._argv, partial(_Documents, search, client))
+            return self._queries.answer(client, self._argv, partial(_Documents, search, client, self._name))
         if client.from_primary:
             return self._replay()
         if search.exchange().is_in_minority:
@@ -85,18 +87,24 @@ class Change:
         return bool(options) != is_old
 
     def _edit(self, now_ms: int) -> Edit:
-        at = _INDEX_AT.get(self._name)
-        if at is not None and self._search.named(self._argv[at]) is not None:
-            self._search.find(self._client, self._name, self._argv[at])
+        self._check_access()
         return Editor(self._search, now_ms).edit(self._name, self._argv)
+
+    def _check_access(self) -> None:
+        """To every index that the request changes, also one that only loses an alias."""
+        search, client, argv = self._search, self._client, self._argv
+        if self._name in _INDEX_AT:
+            for name in filter(search.named, argv[_INDEX_AT[self._name]]):
+                search.find(client, self._name, name)
+        elif self._name == b"FT.CREATE" and client.permissions is not None:
+            search.check_access(client, self._name, parse_definition(argv[1], argv[2:])[0].prefixes)
+        elif self._name == b"FT._MERGE":  # it can do to any index what any of the others does
+            for command in COMMANDS:
+                search.check_access(client, command, [b""])
 
     def _check_deleting(self) -> None:
         prefixes = schema_named(self._search, self._argv[1]).prefixes
-        delete = self._acl.catalog.find(b"DEL")
-        assert delete is not None
-        if self._acl.denial(
-            self._client, delete, [b"DEL", *prefixes, *(each + ANY_ENDING for each in prefixes)]
-        ):
+        if not self._acl.covers(self._client, b"DEL", prefixes, Access.WRITE):
             raise CommandError(b"NOPERM User does not have the required permissions to delete the documents")
 
     def _run_alone(self) -> bytes:
@@ -134,7 +142,7 @@ class Change:
         if deletes:
             self._check_deleting()
             keys: list[bytes] = []
-            parse = partial(_Documents, self._search, self._client, found=keys)
+            parse = partial(_Documents, self._search, self._client, self._name, found=keys)
             await self._queries.gather(self._client, self._argv, parse)
             await self._queries.delete(self._client, keys)
         for _ in range(ATTEMPTS_MAX):
@@ -162,9 +170,14 @@ class _Documents:
     allows_partial = False
 
     def __init__(
-        self, search: Search, client: Client, argv: list[bytes], found: list[bytes] | None = None
+        self,
+        search: Search,
+        client: Client,
+        command: bytes,
+        argv: list[bytes],
+        found: list[bytes] | None = None,
     ) -> None:
-        self._index = search.find(client, argv[0].upper(), argv[1])
+        self._index = search.find(client, command, argv[1])
         self._options = Options(search.config)
         self._found = [] if found is None else found
 

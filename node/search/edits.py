@@ -35,7 +35,7 @@ class Editor:
 
     def edit(self, name: bytes, argv: list[bytes]) -> Edit:
         """`name` is the command's declared one."""
-        edit = _METHODS[name](self, argv)
+        edit = COMMANDS[name](self, argv)
         self._catalog.check_room(edit.entries)
         return edit
 
@@ -116,7 +116,7 @@ class Editor:
         return [self._catalog.removed(entry, self._now_ms) for entry in entries]
 
 
-_METHODS: dict[bytes, Callable[[Editor, list[bytes]], Edit]] = {
+COMMANDS: dict[bytes, Callable[[Editor, list[bytes]], Edit]] = {
     b"FT.CREATE": Editor.create,
     b"FT.ALTER": Editor.alter,
     b"FT.DROPINDEX": Editor.drop,

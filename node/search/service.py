@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from functools import cached_property, partial
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from node.acl.service import Acl
+from node.acl.uses import Access
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.state import ServerState, StateFlag
@@ -32,7 +33,6 @@ if TYPE_CHECKING:
 
 _SCANS_MAX = 2  # in the background; each holds a batch of key names, which counts towards maxmemory
 _NOT_READABLE = b"NOPERM User does not have the required permissions to query the index"
-ANY_ENDING = b"\0*?[" * 8  # only a pattern that ends with * matches it
 
 
 class Search:
@@ -140,17 +140,23 @@ class Search:
         return self._by_name.get(name)
 
     def find(self, client: Client, command: bytes, name: bytes) -> Index:
-        """For a command that reads documents, all of which the client must be allowed to read."""
+        """For a command that reads documents, all of which the client must be allowed to read.
+
+        `command` is its declared name, which ACL rules use: a request may spell it differently.
+        """
         index = self._by_name.get(name)
         if index is None or client.db is not self._database:
             raise CommandError(b"No such index %b" % name[:128])
         if client.permissions is not None:
-            may_read = partial(self._acl.may_read, client, command)
-            if not all(may_read(each) and may_read(each + ANY_ENDING) for each in index.schema.prefixes):
-                raise CommandError(_NOT_READABLE)
+            self.check_access(client, command, index.schema.prefixes)
         index.uses += 1
         index.used_ms = client.now_ms
         return index
+
+    def check_access(self, client: Client, command: bytes, prefixes: Sequence[bytes]) -> None:
+        """Raises CommandError unless the client's command may read all keys with these prefixes."""
+        if not self._acl.covers(client, command, prefixes, Access.READ):
+            raise CommandError(_NOT_READABLE)
 
     def put(self, schema: Schema, *, scans: bool = True) -> Index:
         """Creates or replaces an index. One of the same identity keeps its content if fields were only added.

@@ -26,8 +26,8 @@ _TERMS_PER_STEP = 1024
 
 
 class _TermsQuery:
-    def __init__(self, search: Search, client: Client, argv: list[bytes]) -> None:
-        self._index = search.find(client, argv[0], argv[1])
+    def __init__(self, search: Search, client: Client, command: bytes, index: bytes) -> None:
+        self._index = search.find(client, command, index)
         self._options = Options(search.config)
 
     @property
@@ -41,7 +41,7 @@ class _TermsQuery:
 
 class TagValuesQuery(_TermsQuery):
     def __init__(self, search: Search, client: Client, argv: list[bytes]) -> None:
-        super().__init__(search, client, argv)
+        super().__init__(search, client, b"FT.TAGVALS", argv[1])
         self._name, args = argv[2], Arguments(argv, 3)
         while args:
             if args.keyword() != b"TIMEOUT":
@@ -67,7 +67,7 @@ class SpellCheckQuery(_TermsQuery):
     """A part is the number of documents, and for each word the similar terms with their documents."""
 
     def __init__(self, search: Search, client: Client, argv: list[bytes]) -> None:
-        super().__init__(search, client, argv)
+        super().__init__(search, client, b"FT.SPELLCHECK", argv[1])
         self._distance = 1
         self._dictionaries: dict[bytes, dict[bytes, set[bytes]]] = {b"INCLUDE": {}, b"EXCLUDE": {}}
         args = Arguments(argv, 3)

@@ -25,8 +25,8 @@ class PipelineQuery:
 
     _plan: Plan
 
-    def __init__(self, search: Search, client: Client, argv: list[bytes]) -> None:
-        self._index = search.find(client, argv[0], argv[1])
+    def __init__(self, search: Search, client: Client, command: bytes, index: bytes) -> None:
+        self._index = search.find(client, command, index)
         self._schema = self._index.schema
         self._options = Options(search.config)
         self._request = Request()
@@ -74,7 +74,7 @@ class AggregateQuery(PipelineQuery):
     """Raises CommandError."""
 
     def __init__(self, search: Search, client: Client, argv: list[bytes]) -> None:
-        super().__init__(search, client, argv)
+        super().__init__(search, client, b"FT.AGGREGATE", argv[1])
         self._search = search
         self._paging: Paging | None = None
         self._adds_scores = self._counts = False

@@ -88,7 +88,7 @@ class HybridQuery(PipelineQuery):
     """Raises CommandError. Pairs of things are for the text query and the vector query, in this order."""
 
     def __init__(self, search: Search, client: Client, argv: list[bytes]) -> None:
-        super().__init__(search, client, argv)
+        super().__init__(search, client, b"FT.HYBRID", argv[1])
         self._started_s = time.monotonic()
         self._options.dialect = max(self._options.dialect, 2)
         self._aliases: list[bytes | None] = [None, None, None]  # the third is for the combined score
