@@ -7,7 +7,7 @@ which stay connected to their keys, and that changes are recorded (`node.modules
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import cached_property
 from typing import Any
 
@@ -16,19 +16,20 @@ from node.client.client import Client
 from node.engine.hashes.common import expire_fields
 from node.keyspace.database import Database, Value
 from node.modules.collection import Collection, Home
+from node.modules.legacy import LegacyDatabase, Session
 from node.modules.values import BY_TYPE_NAME, Hash, Opaque
 from node.modules.writes import WRITES
 from node.values.strings import as_bytes
 
 
-class ModuleDatabase:
+class ModuleDatabase(LegacyDatabase):
     """A database during one command. Within the command, a key always gives the same collection.
 
     A value is `bytes`, an `int` or a collection. `slot` is the key's slot, and times are Unix milliseconds.
     In an unsharded database `slot` is ignored, so that a module works there unchanged.
     """
 
-    __slots__ = ("_collections", "_db")
+    __slots__ = ("_collections",)
 
     def __init__(self, db: Database) -> None:
         self._db = db
@@ -133,7 +134,7 @@ class ModuleDatabase:
             return known
         if stored is None or isinstance(stored, bytes | int):
             return stored
-        return BY_TYPE_NAME[stored.type_name].of(stored)
+        return BY_TYPE_NAME.get(stored.type_name, Opaque).of(stored)
 
     def _let_go(self, key: bytes, known: Collection) -> None:
         known.home = None
@@ -169,9 +170,14 @@ class ModuleDatabase:
         """The same as `value.set_deadline`."""
         value.set_deadline(field, deadline_ms)
 
-    def expire_fields(self, key: bytes, slot: int, now_ms: int, limit: int = sys.maxsize) -> bool:
-        """Removes up to `limit` expired fields of a hash; returns whether the key went with the last one."""
-        expire_fields(self._db, key, now_ms, limit)
+    def expire_fields(
+        self, key: bytes, slot: int, now_ms: int, limit: int = sys.maxsize, named: Iterable[bytes] = ()
+    ) -> bool:
+        """Removes up to `limit` expired fields of a hash; returns whether the key went with the last one.
+
+        If any fields are `named`, all expired ones are removed.
+        """
+        expire_fields(self._db, key, now_ms, sys.maxsize if named else limit)
         return self._db.peek(key, self._own(slot), now_ms) is None
 
 
@@ -188,6 +194,14 @@ class ModuleCall:
     @property
     def db(self) -> ModuleDatabase:
         return self._database(self.client.db)
+
+    @db.setter
+    def db(self, db: ModuleDatabase) -> None:
+        self.client.db = self.client.databases[db.index]
+
+    @property
+    def session(self) -> Session:
+        return Session(self)
 
     @cached_property
     def databases(self) -> list[ModuleDatabase]:

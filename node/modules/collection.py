@@ -51,13 +51,13 @@ class _Workbench:
         policy, changes = Policy(), Changes()
         policy.expires = False  # expired fields are hidden, as on a replica
         self._call = Client(0, [Database(0, changes, policy)], changes, bytearray())
-        self._specs: dict[bytes, Any] = {spec.name: spec for spec in DECLARED}
+        self.specs: dict[bytes, Any] = {spec.name: spec for spec in DECLARED}
 
     def run(
         self, value: Value, name: bytes, arguments: Iterable[bytes | float], limits: Limits, now_ms: int
     ) -> tuple[Any, Value, bool]:
         """The reply, the value afterwards (None: empty), and whether it changed. Raises CommandError."""
-        spec = self._specs[name]
+        spec = self.specs[name]
         argv = [*name.split(b"|"), _KEY, *map(_argument, arguments)]
         if len(argv) < -spec.arity:
             raise TypeError(f"too few arguments for {name.decode()}")
@@ -78,6 +78,14 @@ class _Workbench:
 
 
 _workbench = cache(_Workbench)
+
+
+def random_keys(db: Database, count: int) -> list[bytes]:
+    """With repetitions, and including expired keys; none if the database is empty."""
+    call, reader = Client(0, [db], db.changes, bytearray()), hiredis.Reader()
+    for _ in range(count):
+        reader.feed(_workbench().specs[b"RANDOMKEY"].handler(call, [b"RANDOMKEY"]))
+    return [key for _ in range(count) if (key := reader.gets()) is not None]
 
 
 def _argument(given: bytes | bytearray | float) -> bytes:

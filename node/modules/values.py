@@ -17,7 +17,7 @@ from types import MappingProxyType
 from typing import Any, NamedTuple, Self
 
 from node.base.errors import CommandError
-from node.engine.streams.object import StreamEntry, format_id
+from node.engine.streams.object import Group, StreamEntry, format_id
 from node.modules.collection import Collection
 from node.values.limits import Limits
 
@@ -254,6 +254,15 @@ class Set(Collection):
         following, members = self._ask(b"SSCAN", cursor, b"COUNT", count)
         return int(following), members
 
+    @classmethod
+    def from_ints(cls, ints: Iterable[int], limits: Limits) -> Self:
+        return cls.from_members([b"%d" % each for each in ints], limits)
+
+    @property
+    def ints(self) -> list[int] | None:
+        """The members of an intset, in order; None for another encoding."""
+        return sorted(map(int, self.members())) if self.encoding() == b"intset" else None
+
     def random_member(self, rng: Random) -> bytes:
         """Raises IndexError if the set is empty."""
         return self.sample(rng, 1)[0]
@@ -434,6 +443,13 @@ class Stream(Collection):
         """A read-only snapshot of the consumer groups, by name."""
         return MappingProxyType(self.value.groups)
 
+    def groups_by_name(self) -> list[tuple[bytes, Group]]:
+        return sorted(self.groups.items())
+
+    def lag(self, group: Group) -> int | None:
+        """The entries that the group had yet to read at its snapshot; None if that is unknown."""
+        return group.lag
+
     def __contains__(self, id: int) -> bool:
         return id in self.value
 
@@ -547,6 +563,10 @@ class Vectors(Collection):
     def entries(self) -> Iterator[tuple[bytes, bytes, bytes]]:
         """Each member with its stored vector and its attributes."""
         return iter(list(self.value.entries()))
+
+    def links(self, place: int, layer: int) -> list[int]:
+        """The neighbours of a member in one of its layers. Members are numbered as in `entries`."""
+        return list(self.value.links(range(len(self))[place], layer))
 
 
 class Opaque(Collection):
