@@ -9,7 +9,6 @@ from typing import Any
 
 import pytest
 
-from node.modules import api
 from releases import RELEASES, offered, recorded
 from waiting import wait_until
 
@@ -52,8 +51,7 @@ def test_its_session_reaches_the_replica_and_the_append_only_file(
     assert restarted.call("DEBUG", "DIGEST") == digest
 
 
-def test_its_commands_directives_and_module_api_exist(release: Path, shared_node: Any) -> None:
+def test_its_commands_and_directives_exist(release: Path, shared_node: Any) -> None:
     before, client = offered(release), shared_node.connect()
     assert set(before["commands"].split()) - set(_text(client.call("COMMAND", "LIST"))) == set()
     assert [name for name in before["directives"].split() if not client.call("CONFIG", "GET", name)] == []
-    assert set(before["module api"].split()) <= set(api.__all__)

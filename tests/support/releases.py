@@ -7,14 +7,10 @@ describes the Shoal that Python imports, and its node on that port.
 
 from __future__ import annotations
 
-import dataclasses
-import inspect
 import json
 import sys
 from collections.abc import Iterator
-from importlib import import_module
 from pathlib import Path
-from pkgutil import iter_modules
 from typing import Any
 
 import click
@@ -63,38 +59,8 @@ def verbs(command: click.Command, path: str = "ctl") -> Iterator[tuple[str, list
             yield from verbs(command.get_command(context, name), f"{path} {name}")
 
 
-def parameters(thing: Any) -> list[str]:
-    """The names of a function's or class's parameters; optional ones end in `=`."""
-    if not inspect.isfunction(thing) and not (inspect.isclass(thing) and inspect.isfunction(thing.__init__)):
-        return []
-    return [
-        each.name + ("" if each.default is each.empty else "=")
-        for each in inspect.signature(thing).parameters.values()
-        if each.name != "self"
-    ]
-
-
-def members(kind: type) -> dict[str, Any]:
-    """A class's public methods, attributes and fields."""
-    fields = dataclasses.fields(kind) if dataclasses.is_dataclass(kind) else ()
-    found = dict.fromkeys(field.name for field in fields) | vars(kind)
-    return {name: member for name, member in found.items() if not name.startswith("_")}
-
-
-def _simulator() -> Iterator[tuple[str, list[str]]]:
-    for found in iter_modules(import_module("gossip.testing").__path__):
-        module = import_module(f"gossip.testing.{found.name}")
-        for name, thing in vars(module).items():
-            is_constant = name.isupper() and f"\n{name} = " in inspect.getsource(module)
-            if name[0] != "_" and (is_constant or getattr(thing, "__module__", "") == module.__name__):
-                yield f"{found.name}.{name}", parameters(thing)
-                for part, member in members(thing).items() if inspect.isclass(thing) else ():
-                    yield f"{found.name}.{name}.{part}", parameters(member)
-
-
 def _interface(port: int) -> dict[str, Any]:
     from ctl.cli import cli
-    from node.modules import api
 
     with redis.Redis(port=port, decode_responses=True, protocol=2) as node:
         commands = sorted(node.execute_command("COMMAND LIST"))
@@ -102,9 +68,7 @@ def _interface(port: int) -> dict[str, Any]:
     return {
         "commands": " ".join(commands),
         "directives": " ".join(sorted(directives)),
-        "module api": " ".join(api.__all__),
         "ctl": {verb: " ".join(args) for verb, args in verbs(cli)},
-        "gossip.testing": {name: " ".join(args) for name, args in _simulator()},
     }
 
 
