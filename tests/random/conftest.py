@@ -1,4 +1,4 @@
-"""Counts the random commands that the tests send, and prints the number at the end of the run."""
+"""Servers for a test, and a count of the random commands sent, which is printed at the end of the run."""
 
 from __future__ import annotations
 
@@ -6,7 +6,15 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from random_commands.nodes import Servers
+
 _PROPERTY = "random commands"
+
+
+@pytest.fixture
+def servers() -> Iterator[Servers]:
+    with Servers() as servers:
+        yield servers
 
 
 @pytest.fixture

@@ -9,16 +9,16 @@ from functools import partial
 import pytest
 
 from random_commands.clients import PATIENT, Turn, turns
-from random_commands.copies import REPLICA, CheckError, Nodes, Standalone, Start
+from random_commands.copies import REPLICA, CheckError, Nodes, Standalone
 from random_commands.moving_slot import Cluster, Unsharded, turns_with_migration
-from random_commands.nodes import Node
+from random_commands.nodes import Servers
 from random_commands.search import Search
 from random_commands.seeds import seeds
 from random_commands.table import FAMILIES
-from shoal.testing.forks import Fork
+from shoal.testing.options import Config
 
 COMMANDS_PER_SEED = 4000
-WORKERS = ("--worker-threads", "3")
+WORKERS = {"worker-threads": 3}
 MAX = 2**63 - 1
 MAKE_TURNS = {
     Standalone: turns,
@@ -28,28 +28,15 @@ MAKE_TURNS = {
 
 
 @pytest.fixture(scope="module")
-def start(
-    fork_node: Callable[..., Fork],
-    free_port: Callable[[], int],
-    tmp_path_factory: pytest.TempPathFactory,
-) -> Start:
-    def start(name: str, *arguments: str) -> Node:
-        return Node(name, fork_node, free_port(), tmp_path_factory.mktemp(name), arguments)
-
-    return start
-
-
-@pytest.fixture(scope="module")
-def standalone(start: Start) -> Iterator[Search]:
-    with closing(Search(partial(Standalone, start))) as search:
+def standalone() -> Iterator[Search]:
+    with closing(Search(Standalone, {})) as search:
         yield search
 
 
 @pytest.fixture(scope="module")
-def nodes(start: Start) -> Iterator[Nodes]:
-    with closing(Standalone(start)) as nodes:
-        nodes.connect()
-        yield nodes
+def nodes() -> Iterator[Nodes]:
+    with Servers() as servers:
+        yield Standalone(servers, {})
 
 
 def written(*lines: str) -> list[Turn]:
@@ -57,26 +44,25 @@ def written(*lines: str) -> list[Turn]:
 
 
 @pytest.mark.parametrize(
-    ("kind", "arguments", "commands_by_default", "share"),
+    ("kind", "config", "commands_by_default", "share"),
     [
-        pytest.param(Standalone, (), 28_000, 0.45, id="standalone"),
+        pytest.param(Standalone, {}, 28_000, 0.45, id="standalone"),
         pytest.param(Standalone, WORKERS, 8000, 0.2, id="standalone with workers"),
-        pytest.param(Cluster, (), 8000, 0.2, id="moving slot"),
+        pytest.param(Cluster, {}, 8000, 0.2, id="moving slot"),
         pytest.param(Cluster, WORKERS, 4000, 0.05, id="moving slot with workers"),
-        pytest.param(Unsharded, (), 4000, 0.05, id="unsharded database"),
+        pytest.param(Unsharded, {}, 4000, 0.05, id="unsharded database"),
         pytest.param(Unsharded, WORKERS, 4000, 0.05, id="unsharded database with workers"),
     ],
 )
 def test_copies_are_equal_after_random_commands(
-    start: Start,
     report_count: Callable[[int], None],
     kind: type[Nodes],
-    arguments: tuple[str, ...],
+    config: Config,
     commands_by_default: int,
     share: float,
 ) -> None:
     make_turns = MAKE_TURNS[kind]
-    with closing(Search(partial(kind, start, *arguments))) as search:
+    with closing(Search(kind, config)) as search:
         for seed in seeds(commands_by_default, COMMANDS_PER_SEED, share):
             sent = make_turns(seed, COMMANDS_PER_SEED)
             if failure := search.failure(seed, sent):

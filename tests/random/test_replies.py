@@ -3,22 +3,17 @@
 from __future__ import annotations
 
 import re
-import tempfile
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from random_commands import Generator, Step, duel, shown, shrink, surviving
-from random_commands.nodes import Node
+from random_commands.nodes import Servers
 from random_commands.seeds import seeds
 from random_commands.settings import defragmentation
 from random_commands.table import FAMILIES, SERVER, commands
-from shoal.testing.forks import Fork
-from waiting import wait_until
 from wire import Wire
 
 STEPS_PER_SEED = 2500
@@ -30,27 +25,14 @@ REDIS = (
     *("--hz", "500"),  # it notices a time-out only this often in a second
     *("--vset-force-single-threaded-execution", "yes"),  # with threads, VADD does not count its attributes
 )
-WORKERS = ("--worker-threads", "3")
 
 Start = Callable[..., Any]
 
 
-@pytest.fixture
-def new_node(fork_node: Callable[..., Fork], free_port: Callable[[], int], tmp_path: Path) -> Start:
-    @contextmanager
-    def running(*arguments: str) -> Iterator[Wire]:
-        port = free_port()
-        directory = Path(tempfile.mkdtemp(dir=tmp_path))
-        node = Node("node", fork_node, port, directory, arguments)
-        try:
-            node.connect()
-            wire = Wire(port, node.log)
-            with wire.socket:
-                yield wire
-        finally:
-            node.stop()
-
-    return running
+def new_node(servers: Servers, kind: str = "alone") -> Wire:
+    if kind == "cluster":
+        return servers.wire(servers.cluster({}).nodes[0])
+    return servers.wire(servers.node("node", {"worker-threads": 3} if kind == "workers" else {}).server)
 
 
 def fail(seed: int, turns: list[Any], failure: object, failure_of: Callable[[list[Any]], object]) -> None:
@@ -63,18 +45,17 @@ def fail(seed: int, turns: list[Any], failure: object, failure_of: Callable[[lis
     pytest.fail("\n".join([f"SHOAL_SEED={seed} fails:", *lines[-60:], str(last), *logs]), pytrace=False)
 
 
-class Rivals(ExitStack):
+class Rivals(Servers):
     """A node and Redis. Both are started again after a connection has failed."""
 
-    def __init__(self, new_node: Start, start_peer: Start) -> None:
+    def __init__(self, start_peer: Start) -> None:
         super().__init__()
-        self._new_node = new_node
         self._start_peer = start_peer
         self.seed: int | None = None
         self._start()
 
     def _start(self) -> None:
-        self._ours = self.enter_context(self._new_node())
+        self._ours = new_node(self)
         redis = self._start_peer(*REDIS)
         self.callback(redis.process.kill)
         self._theirs = Wire(redis.port, redis.directory / "server.log")
@@ -96,9 +77,9 @@ def count(steps: Iterator[Step]) -> int:
 
 
 def test_replies_events_and_data_equal_those_of_redis(
-    new_node: Start, start_peer: Start, report_count: Callable[[int], None]
+    start_peer: Start, report_count: Callable[[int], None]
 ) -> None:
-    with Rivals(new_node, start_peer) as rivals:
+    with Rivals(start_peer) as rivals:
         for seed in seeds(66_000, COMMANDS_PER_SEED, share=0.9):
             rivals.seed = seed
             turns = duel.turns_of(seed, STEPS_PER_SEED)
@@ -107,12 +88,10 @@ def test_replies_events_and_data_equal_those_of_redis(
             report_count(count(turn.step for turn in turns))
 
 
-def death(new_node: Start, arguments: tuple[str, ...], turns: list[surviving.Turn]) -> object:
+def death(kind: str, turns: list[surviving.Turn]) -> object:
     """Why a new node is not well after the turns; None if it is."""
-    with new_node(*arguments) as wire:
-        if "--cluster-enabled" in arguments:
-            wire.call(b"CLUSTER", b"ADDSLOTSRANGE", b"0", b"16383")
-            wait_until(lambda: b"cluster_state:ok" in wire.call(b"CLUSTER", b"INFO"), "the cluster is up")
+    with Servers() as servers:
+        wire = new_node(servers, kind)
         try:
             surviving.send(wire, turns)
             last = wire.again()  # CLIENT KILL may have closed the first connection
@@ -125,23 +104,20 @@ def death(new_node: Start, arguments: tuple[str, ...], turns: list[surviving.Tur
         return wire.log_end() if re.search(rb"internal_errors:[1-9]", stats) else None
 
 
-@pytest.mark.parametrize(
-    "arguments", [(), WORKERS, ("--cluster-enabled", "yes")], ids=["alone", "workers", "cluster"]
-)
-def test_no_command_ends_a_node(
-    new_node: Start, arguments: tuple[str, ...], report_count: Callable[[int], None]
-) -> None:
+@pytest.mark.parametrize("kind", ["alone", "workers", "cluster"])
+def test_no_command_ends_a_node(kind: str, report_count: Callable[[int], None]) -> None:
     for seed in seeds(COMMANDS_PER_SEED, COMMANDS_PER_SEED, share=0.1 / 3):
-        turns = surviving.turns_of(seed * 3 + len(arguments), STEPS_PER_SEED, b"{tag}")
-        if why := death(new_node, arguments, turns):
-            fail(seed, turns, why, partial(death, new_node, arguments))
+        turns = surviving.turns_of(seed * 3 + (0 if kind == "alone" else 2), STEPS_PER_SEED, b"{tag}")
+        if why := death(kind, turns):
+            fail(seed, turns, why, partial(death, kind))
         report_count(count(turn.step for turn in turns))
 
 
-def test_every_data_command_succeeds_now_and_then(new_node: Start) -> None:
+def test_every_data_command_succeeds_now_and_then() -> None:
     """One that does not needs values of its own in sources.py."""
     failing = {title for title, each in commands(False).items() if each.group != SERVER}
-    with new_node() as wire:
+    with Servers() as servers:
+        wire = new_node(servers)
         for seed in range(100):
             wire.call(b"CONFIG", b"SET", b"maxmemory-policy", b"allkeys-lfu" if seed % 2 else b"noeviction")
             if seed % 10 == 9:  # some commands need a key that is missing

@@ -7,16 +7,10 @@ shrunk, and its seed may need several runs.
 from __future__ import annotations
 
 import shutil
-import subprocess
-import tempfile
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import closing, contextmanager
 from functools import partial
 from itertools import permutations
-from pathlib import Path
-from typing import Any
-
-import pytest
 
 from programs import program
 from random_commands.clients import SAME_EVERYWHERE
@@ -26,30 +20,16 @@ from random_commands.data_set import DataSet, read_data_set
 from random_commands.generator import Step
 from random_commands.histories import Operation, record, steps_of, violation
 from random_commands.moving_slot import IN_CLUSTER
-from random_commands.nodes import Node
+from random_commands.nodes import Node, Servers
 from random_commands.scripts import unwrapped
 from random_commands.seeds import seeds
 from random_commands.settings import directives
 from random_commands.table import commands
-from shoal.testing.forks import Fork
+from shoal import testing
 
 STEPS_PER_SEED = 2400
-WORKERS = ("--worker-threads", "8", "--min-replicas-acknowledge-timeout", "3600000")
-ONE_THREAD = ("--worker-threads", "1")
-
-Start = Callable[..., Node]
-
-
-@pytest.fixture
-def start(fork_node: Callable[..., Fork], free_port: Callable[[], int], tmp_path: Path) -> Iterator[Start]:
-    def start(name: str, *arguments: str, fork: Callable[..., Any] = fork_node) -> Node:
-        node = Node(name, fork, free_port(), Path(tempfile.mkdtemp(dir=tmp_path)), arguments)
-        stack.callback(node.stop)
-        node.connect()
-        return node
-
-    with ExitStack() as stack:
-        yield start
+WORKERS = {"worker-threads": 8, "min-replicas-acknowledge-timeout": 3_600_000}
+ONE_THREAD = {"worker-threads": 1}
 
 
 @contextmanager
@@ -99,37 +79,32 @@ def data_of(node: Node) -> DataSet:
 
 
 def test_a_replica_and_the_replayed_aof_have_the_data_of_the_workers(
-    start: Start, tmp_path: Path, report_count: Callable[[int], None]
+    servers: Servers, report_count: Callable[[int], None]
 ) -> None:
-    primary, replica = start("primary", *WORKERS), start("replica", *ONE_THREAD)
+    primary, replica = servers.node("primary", WORKERS), servers.node("replica", ONE_THREAD)
+    loader = servers.node("loader", {**ONE_THREAD, "appendonly": "yes", "import-mode": "yes"}).server
     for seed in seeds(11 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.1):
         with naming(seed, primary):
             report_count(run_crowd(primary, replica, seed, lambda _: True))
             original = read_data_set(primary)
             compare(original, data_of(replica))
             replica.check_health()
-            copy = shutil.copytree(primary.log.parent, tmp_path / "copy")
-            loader = start(
-                "loader", *ONE_THREAD, "--dir", str(copy), "--appendonly", "yes", "--import-mode", "yes"
-            )
-            compare(original, data_of(loader))
-            loader.check_health()
-            loader.stop()
-            shutil.rmtree(copy)
+            loader.kill()
+            shutil.rmtree(loader.directory / "appendonlydir")
+            shutil.copytree(primary.server.directory / "appendonlydir", loader.directory / "appendonlydir")
+            loader.restart()
+            with closing(Node("loader", loader)) as loaded:
+                compare(original, data_of(loaded))
+                loaded.check_health()
 
 
 def test_a_replica_in_a_cluster_has_the_data_of_the_workers(
-    start: Start, report_count: Callable[[int], None]
+    servers: Servers, report_count: Callable[[int], None]
 ) -> None:
     """The replica has workers too, which serve reads meanwhile."""
-    arguments = (*WORKERS, *IN_CLUSTER, "--cluster-slot-stats-enabled", "yes")
-    primary, replica = start("primary", *arguments), start("replica", *arguments)
-    primary.ask([[b"CLUSTER", b"ADDSLOTSRANGE", b"0", b"16383"], [b"CLUSTER", b"MEET", *replica.address]])
-    for node in (primary, replica):
-        node.wait_until(
-            lambda node=node: b"cluster_state:ok" in node.call(b"CLUSTER", b"INFO"), "the cluster is up"
-        )
-    replica.ask([[b"CLUSTER", b"REPLICATE", primary.call(b"CLUSTER", b"MYID")], [b"READONLY"]])
+    cluster = servers.cluster({**WORKERS, **IN_CLUSTER, "cluster-slot-stats-enabled": "yes"}, replicas=1)
+    primary, replica = map(servers.control, ("primary", "replica"), cluster.nodes)
+    replica.call(b"READONLY")
     wait_for_replica(primary, replica)
     for seed in seeds(4 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.05):
         with naming(seed, primary):
@@ -144,28 +119,13 @@ def test_a_replica_in_a_cluster_has_the_data_of_the_workers(
             report_count(crowd.count)
 
 
-def start_valkey(arguments: list[str], *, output: int, directory: Path) -> subprocess.Popen[bytes]:
-    """It gets only the port of a node's arguments."""
-    command = [program("valkey-9/valkey-server"), "--port", arguments[arguments.index("--port") + 1]]
-    command += [
-        "--bind",
-        "127.0.0.1",
-        "--save",
-        "",
-        "--enable-debug-command",
-        "yes",
-        "--repl-timeout",
-        "3600",
-    ]
-    command += ["--repl-diskless-load", "swapdb"]  # else each sync takes a second
-    return subprocess.Popen(command, stdout=output, stderr=output, cwd=directory)
-
-
 def test_valkey_as_a_replica_has_the_data_of_the_workers(
-    start: Start, report_count: Callable[[int], None]
+    servers: Servers, report_count: Callable[[int], None]
 ) -> None:
-    valkey = start("Valkey", fork=start_valkey)
-    primary = start("primary", *WORKERS, "--rdb-field-expiry", "valkey")
+    config = {"repl-timeout": 3600, "repl-diskless-load": "swapdb"}  # else each sync takes a second
+    peer = servers.enter_context(testing.Node(server=program("valkey-9/valkey-server"), config=config))
+    valkey = servers.control("Valkey", peer)
+    primary = servers.node("primary", {**WORKERS, "rdb-field-expiry": "valkey"})
     known = {name.upper() for name in valkey.call(b"COMMAND", b"LIST")}
     unknown = {command.name[0] for command in commands(False).values()} - known
 
@@ -198,8 +158,8 @@ def without_redis_fields(data_set: DataSet) -> DataSet:
     return data_set
 
 
-def test_histories_are_linearizable(start: Start, report_count: Callable[[int], None]) -> None:
-    node, model = start("node", *WORKERS), start("model", *ONE_THREAD)
+def test_histories_are_linearizable(servers: Servers, report_count: Callable[[int], None]) -> None:
+    node, model = servers.node("node", WORKERS), servers.node("model", ONE_THREAD)
     for seed in seeds(8 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.1):
         with naming(seed, node):
             order = record(node, seed, steps_of(seed, STEPS_PER_SEED))
@@ -209,8 +169,8 @@ def test_histories_are_linearizable(start: Start, report_count: Callable[[int], 
             report_count(sum(len(operation.step) for operation in order))
 
 
-def test_a_history_that_is_not_linearizable_fails_in_every_order(start: Start) -> None:
-    model = start("model", *ONE_THREAD)
+def test_a_history_that_is_not_linearizable_fails_in_every_order(servers: Servers) -> None:
+    model = servers.node("model", ONE_THREAD)
 
     def is_linearizable(*history: Operation) -> bool:
         return any(violation(order, model) is None for order in permutations(history))

@@ -19,16 +19,15 @@ from typing import Any
 from random_commands.clients import CHECKPOINT, MEMORY, RESYNC, SAME_EVERYWHERE, Clients, Turn
 from random_commands.data_set import NEVER, DataSet, alive_at, differences, read_data_set, read_indexes
 from random_commands.generator import Request
-from random_commands.nodes import Node
+from random_commands.nodes import Node, Servers
 from random_commands.settings import defragmentation, directives
+from shoal.testing.options import Config
 
-Start = Callable[..., Node]
-"""Starts a node with a name and arguments."""
 Check = tuple[str, Callable[[DataSet], None]]
 """The name of a copy, and a function that makes the copy and compares it with the original."""
 
 REPLICA = "the replica"
-WITH_AOF = ("--appendonly", "yes", "--client-output-buffer-limit", "pubsub 64kb 0 0")
+WITH_AOF = {"appendonly": "yes", "client-output-buffer-limit": "pubsub 64kb 0 0"}
 _CHILDREN = ("aof_rewrite_in_progress", "aof_rewrite_scheduled", "rdb_bgsave_in_progress")
 _SHOWN_DIFFERENCES = 5
 
@@ -87,9 +86,10 @@ class Nodes(ABC):
     database = 0
     """The one in which clients start."""
 
-    def __init__(self, primary: Node, replica: Node, other: Node) -> None:
+    def __init__(self, servers: Servers, primary: Node, replica: Node, other: Node) -> None:
         self.primary, self.replica, self.other = self.all = primary, replica, other
         self._clients = Clients(primary, replica, self.database)
+        servers.callback(self._clients.close)
 
     def quick_checks(self) -> Iterator[Check]:
         """The copies that are compared at each checkpoint, and first at the end."""
@@ -102,15 +102,6 @@ class Nodes(ABC):
     @abstractmethod
     def resync(self) -> None:
         """Breaks the replica's link."""
-
-    def connect(self) -> None:
-        for node in self.all:
-            node.connect()
-
-    def close(self) -> None:
-        self._clients.close()
-        for node in self.all:
-            node.stop()
 
     def run(self, seed: int | None, turns: Sequence[Turn], last_check: str = "") -> None:
         """`seed` chooses the directives; None: the defaults. Raises CheckError."""
@@ -138,7 +129,7 @@ class Nodes(ABC):
         except AssertionError as cause:
             raise CheckError(name, str(cause)) from cause
         except OSError as cause:
-            ends = [f"{node.name} has ended:\n{node.log_end()}" for node in self.all if node.process.poll()]
+            ends = [f"{node.name} has ended:\n{node.log_end()}" for node in self.all if node.has_ended()]
             raise CheckError(name, "\n".join([traceback.format_exc(), *ends])) from cause
 
     def reset(self, seed: int | None) -> None:
@@ -189,13 +180,10 @@ class Nodes(ABC):
 class Standalone(Nodes):
     """The third node receives the copies that are not made in place."""
 
-    def __init__(self, start: Start, *arguments: str) -> None:
-        primary, replica = (start(name, *WITH_AOF, *arguments) for name in ("primary", "replica"))
-        super().__init__(primary, replica, start("other", *arguments))
+    def __init__(self, servers: Servers, config: Config) -> None:
+        primary, replica = (servers.node(name, {**WITH_AOF, **config}) for name in ("primary", "replica"))
+        super().__init__(servers, primary, replica, servers.node("other", config))
         self._indexes: dict[bytes, Any] = {}
-
-    def connect(self) -> None:
-        super().connect()
         self.resync()
         self.wait_for_replica()
 

@@ -9,23 +9,24 @@ from __future__ import annotations
 import random
 from collections.abc import Iterator
 from functools import partial
-from itertools import combinations
 
 from gossip.slots import database_slot, key_slot
 from random_commands.clients import Turn, turns
-from random_commands.copies import WITH_AOF, Check, Nodes, Start, compare, compare_replayed, compare_rewritten
+from random_commands.copies import WITH_AOF, Check, Nodes, compare, compare_replayed, compare_rewritten
 from random_commands.data_set import DataSet, read_data_set
 from random_commands.generator import Request
-from random_commands.nodes import Node
+from random_commands.nodes import Node, Servers
+from shoal.testing.options import Config
 
 MIGRATION = "migration"
 """The turn in which the slot starts to move."""
 TAG = b"{moving}"
 
-IN_CLUSTER = (
-    *("--cluster-enabled", "yes", "--cluster-databases", "16", "--cluster-allow-replica-migration", "no"),
-    *("--cluster-node-timeout", "3600000", "--slot-migration-max-pause", "60000"),
-)
+IN_CLUSTER = {
+    "cluster-databases": 16,
+    "cluster-allow-replica-migration": "no",
+    "slot-migration-max-pause": 60_000,
+}
 _ENDS = (b"success", b"failed", b"cancelled")
 _FLUSHES = frozenset((b"FLUSHALL", b"FLUSHDB", b"SWAPDB"))
 
@@ -43,24 +44,15 @@ class Cluster(Nodes):
 
     slot = key_slot(TAG)
 
-    def __init__(self, start: Start, *arguments: str) -> None:
-        arguments = (*WITH_AOF, *IN_CLUSTER, *arguments)
-        super().__init__(*(start(name, *arguments) for name in ("primary", "replica", "other")))
+    def __init__(self, servers: Servers, config: Config) -> None:
+        cluster = servers.cluster({**WITH_AOF, **IN_CLUSTER, **config})
+        primary = cluster.join(cluster.start_node())
+        cluster.join(cluster.start_node(), replica_of=primary)
+        other, *shard = map(servers.control, ("other", "primary", "replica"), cluster.nodes)
+        super().__init__(servers, *shard, other)
+        self.replica.call(b"READONLY")
         self._is_pulled = self._is_moving = False
-        self._owner = self.primary
-
-    def connect(self) -> None:
-        super().connect()
-        self.primary.call(b"CLUSTER", b"ADDSLOTS", b"%d" % self.slot)  # so it refuses keys without the tag
-        self.other.call(
-            b"CLUSTER", b"ADDSLOTSRANGE", *(b"%d" % end for end in (0, self.slot - 1, self.slot + 1, 16_383))
-        )
-        for node, met in combinations(self.all, 2):
-            node.call(b"CLUSTER", b"MEET", *met.address)
-        for node in self.all:
-            node.wait_until(partial(_knows_all, node), "it knows the cluster")
-        self.replica.ask([[b"CLUSTER", b"REPLICATE", self.primary.call(b"CLUSTER", b"MYID")], [b"READONLY"]])
-        self.wait_for_replica()
+        self._owner = other  # `reset` gives the primary only this slot, so it refuses keys without the tag
 
     def reset(self, seed: int | None) -> None:
         if self._is_moving:  # the last run has stopped before some of its checks
@@ -122,14 +114,8 @@ class Unsharded(Cluster):
     database = 1
     slot = database_slot(database)
 
-    def __init__(self, start: Start, *arguments: str) -> None:
-        super().__init__(start, "--cluster-unsharded-databases", "yes", *arguments)
-
-
-def _knows_all(node: Node) -> bool:
-    lines = node.call(b"CLUSTER", b"NODES").splitlines()
-    is_ok = b"cluster_state:ok" in node.call(b"CLUSTER", b"INFO")
-    return is_ok and len(lines) == 3 and not any(b"handshake" in line for line in lines)
+    def __init__(self, servers: Servers, config: Config) -> None:
+        super().__init__(servers, {"cluster-unsharded-databases": "yes", **config})
 
 
 def _knows_owner(node: Node, slot: int, owner: Node) -> bool:

@@ -2,51 +2,43 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
-from pathlib import Path
+from collections.abc import Callable, Iterable
+from contextlib import ExitStack, closing
 from typing import Any
 
 import hiredis
+import psutil
 
 from random_commands.generator import Request
-from shoal.testing.forks import Fork
+from shoal import testing
+from shoal.testing.options import Config
 from waiting import wait_until
 from wire import Wire
 
-_ARGUMENTS = (
-    *("--bind", "127.0.0.1", "--save", "", "--enable-debug-command", "yes", "--appendfsync", "no"),
-    *("--repl-diskless-sync-delay", "0", "--repl-timeout", "3600", "--replica-refuse-empty-primary", "no"),
-    *("--stream-idmp-duration", "86400", "--busy-reply-threshold", "3600000"),
-)
+CONFIG = {
+    "appendfsync": "no", "repl-timeout": 3600, "replica-refuse-empty-primary": "no",
+    "stream-idmp-duration": 86_400, "busy-reply-threshold": 3_600_000, "cluster-node-timeout": 3_600_000,
+}  # fmt: skip
 """No time-out ends anything, however loaded the machine is."""
 _ERROR_COUNTERS = ("internal_errors", "unexpected_error_replies")
 
 
 class Node:
-    """Starts the process; `connect` waits for it. Any error reply on the control connection fails."""
+    """Connects to a running server. Any error reply on this control connection fails."""
 
-    def __init__(
-        self, name: str, fork: Callable[..., Fork], port: int, directory: Path, arguments: Sequence[str]
-    ) -> None:
-        self.name = name
-        self.port = port
-        self.address = [b"127.0.0.1", b"%d" % port]
-        self.log = directory / "output.log"
-        with self.log.open("wb") as output:
-            arguments = [*_ARGUMENTS, "--port", str(port), "--dir", str(directory), *arguments]
-            self.process = fork(arguments, output=output.fileno(), directory=directory)
-        self._wire: Wire | None = None
+    def __init__(self, name: str, server: testing.Server) -> None:
+        self.name, self.server = name, server
+        self.port, self.pid = server.port, server.pid
+        self.address = [b"127.0.0.1", b"%d" % self.port]
+        self.log = server.directory / "node.log"
+        self._wire = Wire(self.port, self.log)
         self._reader = hiredis.Reader()
 
-    def connect(self) -> None:
-        self.wait_until(lambda: "Ready to accept connections" in self.log.read_text(), "it is ready")
-        self._wire = Wire(self.port, self.log)
+    def close(self) -> None:
+        self._wire.socket.close()
 
-    def stop(self) -> None:
-        if self._wire is not None:
-            self._wire.socket.close()
-        self.process.kill()
-        self.process.wait()
+    def has_ended(self) -> bool:
+        return not psutil.pid_exists(self.pid)
 
     def ask(self, requests: Iterable[Request]) -> list[Any]:
         """The replies to a pipeline."""
@@ -58,7 +50,6 @@ class Node:
 
     def ask_unchecked(self, requests: list[Request]) -> list[Any]:
         """Like `ask`, but a reply may be an error."""
-        assert self._wire is not None
         self._wire.send(requests)
         return [self._next_reply(self._wire) for _ in requests]
 
@@ -88,7 +79,7 @@ class Node:
         """Fails at once if the node ends."""
 
         def holds() -> object:
-            assert self.process.poll() is None, f"{self.name} has ended"
+            assert not self.has_ended(), f"{self.name} has ended"
             return condition()
 
         try:
@@ -111,3 +102,22 @@ class Node:
 
     def log_end(self) -> str:
         return self.log.read_text(errors="replace")[-3000:]
+
+
+class Servers(ExitStack):
+    """Starts nodes with CONFIG. Closing it stops them and closes the connections."""
+
+    def node(self, name: str, config: Config) -> Node:
+        return self.control(name, self.enter_context(testing.Node(config={**CONFIG, **config})))
+
+    def cluster(self, config: Config, replicas: int = 0) -> testing.Cluster:
+        """It has one shard."""
+        return self.enter_context(testing.Cluster(shards=1, replicas=replicas, config={**CONFIG, **config}))
+
+    def control(self, name: str, server: testing.Server) -> Node:
+        return self.enter_context(closing(Node(name, server)))
+
+    def wire(self, server: testing.Server, port: int | None = None) -> Wire:
+        wire = Wire(port or server.port, server.directory / "node.log")
+        self.enter_context(wire.socket)
+        return wire

@@ -7,8 +7,10 @@ from collections.abc import Callable, Sequence
 
 from random_commands.clients import Turn
 from random_commands.copies import CheckError, Nodes
+from random_commands.nodes import Servers
 from random_commands.settings import directives
 from random_commands.shrinking import shown, shrink
+from shoal.testing.options import Config
 
 _SHRINKING_S = 180
 _SHOWN_REQUESTS = 60
@@ -17,19 +19,18 @@ _SHOWN_REQUESTS = 60
 class Search:
     """`create` starts nodes: for the first run, and after each failure."""
 
-    def __init__(self, create: Callable[[], Nodes]) -> None:
-        self._create = create
+    def __init__(self, create: Callable[[Servers, Config], Nodes], config: Config) -> None:
+        self._create, self._config = create, config
+        self._servers = Servers()
         self._nodes: Nodes | None = None
 
     def close(self) -> None:
-        if self._nodes is not None:
-            self._nodes.close()
-            self._nodes = None
+        self._servers.close()
+        self._nodes = None
 
     def failure(self, seed: int | None, turns: Sequence[Turn], last_check: str = "") -> CheckError | None:
         if self._nodes is None:
-            self._nodes = self._create()
-            self._nodes.connect()
+            self._nodes = self._create(self._servers, self._config)
         try:
             self._nodes.run(seed, turns, last_check)
         except CheckError as failure:
