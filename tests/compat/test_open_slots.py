@@ -9,20 +9,20 @@ import re
 import shlex
 import socket
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
 import hiredis
 import pytest
 
 from gossip.slots import key_slot
-from shoal.testing.forks import Fork
-from waiting import wait_until
+from programs import program
+from shoal.testing import Cluster
 
 SLOT = key_slot(b"tag")
 OTHER = (SLOT + 1) % 16384
-FOREIGN = (SLOT + 2) % 16384
+FOREIGN = 16383
 NOBODY = "1" * 40
 DEADLINE_S = 20.0
 
@@ -189,9 +189,6 @@ class Connection:
             self._reader.feed(data)
         return reply
 
-    def until_ok(self) -> None:
-        wait_until(lambda: b"cluster_state:ok" in self.call("CLUSTER", "INFO"), "the cluster is well")
-
 
 @dataclass
 class Half:
@@ -226,42 +223,19 @@ def _tag_of(slot: int) -> str:
 
 
 @pytest.fixture
-def shoal_port(free_port: Callable[[], int], tmp_path: Path, fork_node: Callable[..., Fork]) -> Iterator[int]:
-    port = free_port()
-    args = ["--port", str(port), "--bind", "127.0.0.1", "--dir", str(tmp_path), "--cluster-enabled", "yes"]
-    with (tmp_path / "node.log").open("wb") as log:
-        process = fork_node(args, output=log.fileno(), directory=tmp_path)
-
-    def connected() -> Connection:
-        assert process.poll() is None, (tmp_path / "node.log").read_text()
-        return Connection(port)
-
-    wait_until(connected, "the node answers", not_yet=ConnectionRefusedError).socket.close()
-    yield port
-    process.terminate()
-    process.wait(DEADLINE_S)
-
-
-@pytest.fixture
-def halves(shoal_port: int, start_peer: Callable[..., Any]) -> Iterator[list[Half]]:
+def halves() -> Iterator[list[Half]]:
     """A node and a redis-server; each knows a redis-server of its own, which has the slot FOREIGN."""
-    yours = [start_peer("redis-8/redis-server", "--cluster-enabled", "yes") for _ in range(2)]
-    theirs = start_peer("redis-8/redis-server", "--cluster-enabled", "yes")
-    halves, open_ones = [], []
-    for port, your_port in ((shoal_port, yours[0].port), (theirs.port, yours[1].port)):
-        wire, other = Connection(port), Connection(your_port)
-        open_ones += [wire, other]
-        rest = [0, FOREIGN - 1, FOREIGN + 1, 16383]
-        assert wire.call("CLUSTER", "ADDSLOTSRANGE", *rest) == b"OK"
-        assert other.call("CLUSTER", "ADDSLOTSRANGE", FOREIGN, FOREIGN) == b"OK"
-        assert other.call("CLUSTER", "SET-CONFIG-EPOCH", 5) == b"OK"
-        assert wire.call("CLUSTER", "MEET", "127.0.0.1", your_port) == b"OK"
-        wire.until_ok()
-        ids = [each.call("CLUSTER", "MYID").decode() for each in (wire, other)]
-        halves.append(Half(wire.call, *ids))
-    yield halves
-    for each in open_ones:
-        each.socket.close()
+    servers, config = [None, *[program("redis-8/redis-server")] * 3], {"cluster-node-timeout": 15_000}
+    with (
+        Cluster(shards=4, replicas=0, server=servers, config=config, joined=False) as cluster,
+        ExitStack() as stack,
+    ):
+        halves = []
+        for me, you in (cluster.nodes[:2], cluster.nodes[2:]):
+            cluster.form(me, you, slots=[(0, FOREIGN - 1), (FOREIGN, FOREIGN)])
+            stack.enter_context((wire := Connection(me.port)).socket)
+            halves.append(Half(wire.call, me.node_id, you.node_id))
+        yield halves
 
 
 _SCRIPTS = {"setslot": SETSLOT, "migrating": MIGRATING, "importing": IMPORTING, "deleted": DELETED}

@@ -2,51 +2,38 @@
 
 from __future__ import annotations
 
-import signal
 from typing import Any
 
 import pytest
 
-from waiting import freeze
+from shoal.testing import Cluster
+from waiting import wait_until
 
 # {a} is slot 15495, of the third primary
 FILL = [arg for n in range(300) for arg in (f"{{a}}{n}", "x")]
 
 
-def test_in_a_cluster_the_replica_takes_over(lab: Any) -> None:
+def test_in_a_cluster_the_replica_takes_over() -> None:
     """The primary comes back sooner than anybody misses it; it gets its data from who was its replica."""
-    first, second, owner, replica = (lab.server("shoal", "--cluster-enabled", "yes") for _ in range(4))
-    for at, server in enumerate((first, second, owner)):
-        last = 16383 if at == 2 else at * 5461 + 5460
-        server.call("CLUSTER", "ADDSLOTSRANGE", at * 5461, last)
-        server.call("CLUSTER", "SET-CONFIG-EPOCH", at + 1)
-    for server in (second, owner, replica):
-        server.call("CLUSTER", "MEET", "127.0.0.1", first.port)
-
-    def agree() -> bool:
-        return all(
-            server.client.cluster("INFO")["cluster_state"] == "ok"
-            and len(server.client.cluster("NODES")) == 4
-            for server in (first, second, owner, replica)
+    with Cluster(replicas=0, config={"cluster-node-timeout": 15_000}) as cluster:
+        *others, owner = cluster.nodes
+        replica = cluster.join(cluster.start_node(), replica_of=owner)
+        owner.call("MSET", *FILL)
+        digest = owner.call("DEBUG", "DIGEST")
+        wait_until(lambda: replica.call("DEBUG", "DIGEST") == digest, "the replica has the data")
+        for other in others:
+            other.pause()  # or a refused connection is evidence enough for a fail-over
+        owner.kill()
+        owner.restart()
+        for other in others:
+            other.resume()
+        wait_until(lambda: replica.call("ROLE")[0] == b"master", "the replica has taken over")
+        wait_until(
+            lambda: owner.call("ROLE")[3:] == [b"connected", replica.call("ROLE")[1]],
+            "the old primary follows",
         )
-
-    lab.wait_until(agree, "the cluster is up")
-    replica.call("CLUSTER", "REPLICATE", owner.call("CLUSTER", "MYID"))
-    lab.wait_until(replica.is_linked, "the replica is connected")
-    owner.call("MSET", *FILL)
-    lab.in_step(owner, replica)
-    digest = replica.digest()
-    for other in (first, second):
-        freeze(other.process.pid)  # or a refused connection is evidence enough for a fail-over
-    owner.end()
-    owner.begin()
-    for other in (first, second):
-        other.process.send_signal(signal.SIGCONT)
-    lab.wait_until(lambda: replica.call("ROLE")[0] == b"master", "the replica has taken over")
-    lab.wait_until(owner.is_linked, "the old primary follows")
-    lab.in_step(replica, owner)
-    assert owner.digest() == digest
-    assert "was restarted without its data" in replica.logged()
+        assert owner.call("DEBUG", "DIGEST") == replica.call("DEBUG", "DIGEST") == digest
+        assert "was restarted without its data" in replica.log
 
 
 @pytest.mark.slow

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import re
 import subprocess
@@ -13,7 +12,8 @@ from typing import Any
 import pytest
 import redis
 
-from gossip.slots import key_slot
+from programs import program
+from shoal.testing import Cluster, Error
 from waiting import wait_until
 
 VALKEY, REDIS = "valkey-9/valkey-server", "redis-8/redis-server"
@@ -178,37 +178,24 @@ def findings(port: int) -> dict[str, dict[str, Any]]:
     return {each["code"]: each for each in json.loads(run.stdout)["findings"]}
 
 
-def test_a_replica_that_lacks_writes_takes_over_by_order_only(lab: Any, start_primary: Any) -> None:
+def test_a_replica_that_lacks_writes_takes_over_by_order_only() -> None:
     """Valkey 9 with several databases in a cluster, where a node of Shoal has one."""
-    options = ("--cluster-enabled", "yes", "--cluster-node-timeout", "1000")
-    primaries = [start_primary(VALKEY, *options, "--cluster-databases", "4") for _ in range(3)]
-    replica = lab.server("shoal", *options)
-    for index, primary in enumerate(primaries):
-        primary.execute_command("CLUSTER", "SET-CONFIG-EPOCH", index + 1)
-        last = 16383 if index == 2 else index * 5461 + 5460
-        primary.execute_command("CLUSTER", "ADDSLOTSRANGE", index * 5461, last)
-        replica.call("CLUSTER", "MEET", "127.0.0.1", port_of(primary))
-    first = primaries[0]
-    first_id = first.execute_command("CLUSTER", "MYID").decode()
-    wait_until(lambda: b"cluster_state:ok" in replica.call("CLUSTER", "INFO"), "they are a cluster")
-    wait_until(
-        lambda: replica.call("CLUSTER", "REPLICATE", first_id), "it knows", not_yet=redis.ResponseError
-    )
-    wait_until(replica.is_linked, "the replica follows")
-    key = next(f"k{n}" for n in range(100) if key_slot(b"k%d" % n) <= 5460)
-    wait_until(lambda: first.set(key, "of database 0"), "it serves", not_yet=redis.ResponseError)
-    wait_until(lambda: replica.client.dbsize() == 1, "it has the key")
-    redis.Redis(port=port_of(first), db=3).set(key, "of database 3")
-    wait_until(lambda: trouble(replica), "it stops")
-    found = findings(replica.port)["stream-error"]
-    assert found["severity"] == "warning"
-    assert f"127.0.0.1:{replica.port} cannot apply a command of its primary: SELECT" in found["text"]
+    config = {"cluster-node-timeout": 1000, "cluster-databases": 4}
+    with Cluster(replicas=0, server=[program(VALKEY)] * 3, config=config) as cluster:
+        first = cluster.primary_of("k")
+        replica = cluster.join(cluster.start_node(config={"cluster-databases": 1}), replica_of=first)
+        wait_until(lambda: first.call("SET", "k", "of database 0"), "it serves", not_yet=Error)
+        wait_until(lambda: replica.call("DBSIZE") == 1, "it has the key")
+        redis.Redis(port=first.port, db=3).set("k", "of database 3")
+        wait_until(lambda: trouble(redis.Redis(port=replica.port)), "it stops")
+        found = findings(replica.port)["stream-error"]
+        assert found["severity"] == "warning"
+        assert f"{replica.address} cannot apply a command of its primary: SELECT" in found["text"]
 
-    with contextlib.suppress(redis.ConnectionError):
-        first.execute_command("SHUTDOWN", "NOSAVE", "NOW", "FORCE")
-    reason = "Currently unable to failover: This replica could not apply some writes."
-    wait_until(lambda: reason in replica.logged(), "it says why it does not take over")
-    assert replica.call("ROLE")[0] == b"slave"
-    replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
-    wait_until(lambda: replica.call("ROLE")[0] == b"master", "it obeys")
-    wait_until(lambda: replica.client.get(key) == b"of database 0", "it serves", not_yet=redis.ResponseError)
+        first.kill()
+        reason = "Currently unable to failover: This replica could not apply some writes."
+        wait_until(lambda: reason in replica.log, "it says why it does not take over")
+        assert replica.call("ROLE")[0] == b"slave"
+        replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
+        wait_until(lambda: replica.call("ROLE")[0] == b"master", "it obeys")
+        wait_until(lambda: replica.call("GET", "k") == b"of database 0", "it serves", not_yet=Error)

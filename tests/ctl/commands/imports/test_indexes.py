@@ -12,8 +12,8 @@ import pytest
 
 from ctl.execute.importing import live
 from search_data import check, define, fill
+from shoal.testing import Cluster
 from transcripts import RECORDINGS, parsed
-from waiting import wait_until
 from wire import Wire
 
 
@@ -85,15 +85,14 @@ def test_the_forms_in_which_definitions_are_propagated(target: Any, call: Caller
     assert call("FT.SEARCH", "a", "word", "NOCONTENT") == [1, b"k"]
 
 
-def test_the_aof_of_a_cluster_node_brings_its_indexes(target: Any, call: Caller, start: Any) -> None:
-    source = start("shoal", "--cluster-enabled", "yes", "--appendonly", "yes", "--appendfsync", "no")
-    source.execute_command("CLUSTER ADDSLOTSRANGE", 0, 16383)
-    wait_until(lambda: source.execute_command("CLUSTER INFO")["cluster_state"] == "ok")
-    define(source.execute_command)
-    for line in ("FT.CREATE gone SCHEMA t TEXT", "FT.DROPINDEX gone"):
-        source.execute_command(*line.split())
-    fill(source.execute_command)
-    target("import", str(source.directory / "appendonlydir"), "--yes")
+def test_the_aof_of_a_cluster_node_brings_its_indexes(target: Any, call: Caller) -> None:
+    with Cluster(shards=1, replicas=0, config={"appendonly": "yes", "appendfsync": "no"}) as cluster:
+        [source] = cluster.nodes
+        define(source.call)
+        for line in ("FT.CREATE gone SCHEMA t TEXT", "FT.DROPINDEX gone"):
+            source.call(*line.split())
+        fill(source.call)
+        target("import", str(source.directory / "appendonlydir"), "--yes")
     assert call("FT._LIST") == [b"notes"]
     check(call)
 
