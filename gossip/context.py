@@ -80,6 +80,7 @@ class ManualFailoverState:
     paused: bool = False
     replica: Member | None = None
     primary_offset: int | None = None
+    primary_lineage: int | None = None
     may_ask: bool = False
     asked_ms: int = 0
 

@@ -52,7 +52,7 @@ from gossip.heartbeats import PERIOD_MS, Heartbeats
 from gossip.introductions import Introductions
 from gossip.links import Links
 from gossip.lost_claims import LostClaims
-from gossip.member import Link, LinkId, Member
+from gossip.member import Link, LinkId, Member, lineage_from
 from gossip.messages import NOTES, Message, MessageType, Module, NodeFlag, NodeId, Publish
 from gossip.nodes_conf import record_of
 from gossip.presence import Presence
@@ -99,6 +99,7 @@ class Core:
         assert run
         ctx = self._ctx = Context(state, settings, host, rng, now_ms, run)
         self.state = state
+        state.me.lineage = lineage_from(run)
         self._speaker = Speaker(ctx)
         self._links = Links(ctx)
         self._epochs = Epochs(ctx)

@@ -21,6 +21,10 @@ Either side gives up after `manual_failover_timeout_ms`, and the primary release
 at most twice that long, so that a replica that wins at the last moment still finds them waiting. FORCE skips
 the primary and asks for votes at once; TAKEOVER asks nobody and takes a new config epoch on its own.
 
+A primary's headers carry its *lineage*, a random number that lasts for as long as its shard has certainly
+kept every write. A replica that has caught up with its paused primary inherits it. Any other promotion starts
+a new one, and so does a restart.
+
 Source: the page of CLUSTER FAILOVER.
 """
 
@@ -29,7 +33,7 @@ from __future__ import annotations
 from gossip.context import Context, Duty, ManualFailoverState
 from gossip.effects import BecomePrimary, FollowPrimary, LogLevel, PauseWrites, ResumeWrites
 from gossip.enrolment import Enrolment
-from gossip.member import Link, Member
+from gossip.member import Link, Member, lineage_from
 from gossip.messages import Header, ManualFailoverStart
 from gossip.settings import StreamState
 from gossip.speaker import Speaker
@@ -105,6 +109,8 @@ class Roles:
         is_agreed = ctx.manual.primary_offset is not None
         self.step_up(expects_replicas=is_agreed or (ctx.manual.active and has_siblings))
         ctx.me.unproven = False
+        if ctx.manual.may_ask and ctx.manual.primary_lineage:
+            ctx.me.lineage = ctx.manual.primary_lineage
         ctx.state.assign(old.slots, ctx.me)
         self._speaker.announce_role(is_paused=is_agreed)
         self._manual.reset()
@@ -113,6 +119,7 @@ class Roles:
         """Become a primary, with the slots we have (none)."""
         ctx = self._ctx
         ctx.state.make_primary(ctx.me)
+        ctx.me.lineage = lineage_from(ctx.run + ctx.now_ms)
         self._followed = None
         ctx.local.append(BecomePrimary(expects_replicas))
         ctx.save(fsync=True)
@@ -167,6 +174,8 @@ class ManualFailover:
         if not manual.active or sender is not ctx.me.primary or manual.primary_offset is not None:
             return
         manual.primary_offset = header.offset
+        if not manual.may_ask:  # FORCE does not wait for that offset
+            manual.primary_lineage = sender.lineage
         text = f"Received replication offset for paused master manual failover: {header.offset}"
         ctx.log(LogLevel.NOTICE, text)
 

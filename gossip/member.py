@@ -24,6 +24,12 @@ LinkId = int
 NO_SLOTS = SlotSet()
 NOWHERE = Position()
 SILENT_PONGS = 3
+LINEAGE_MAX = (1 << 24) - 1
+
+
+def lineage_from(seed: int) -> int:
+    """A lineage that fits the header; 0 for the run id 0 of Redis and Valkey."""
+    return seed and seed % LINEAGE_MAX + 1
 
 
 @dataclass(eq=False, repr=False, slots=True)
@@ -99,6 +105,7 @@ class Member:
     says_ok: bool = False  # the cluster state that it reports
     unproven: bool = False  # this and the next are as in its last header: `gossip.succession`
     doubts: bool = False
+    lineage: int | None = None  # see `gossip.failover`; None unless its last header was a primary's
     secret: str = field(default="", repr=False)  # Redis nodes authenticate to each other with it
     alone: bool = False  # it reports that it cannot reach a majority
 

@@ -90,7 +90,7 @@ class Header(NamedTuple):
     repeats its primary's). Where writes are confirmed, `history` and `history_epoch` give the sender's
     `Position`, and `replicas` counts its primary's replicas, the sender included. `run` identifies the
     sender's process (0: not sent), see `gossip.copies`. For `unproven` and `doubts`, see
-    `gossip.succession`.
+    `gossip.succession`; for `lineage` (0: not sent), `gossip.failover`.
     """
 
     sender: NodeId
@@ -112,6 +112,7 @@ class Header(NamedTuple):
     replicas: int = 0
     unproven: bool = False
     doubts: bool = False
+    lineage: int = 0
 
 
 class GossipEntry(NamedTuple):

@@ -30,7 +30,7 @@ from gossip.health import Health
 from gossip.introductions import Introductions
 from gossip.links import Links
 from gossip.lost_claims import LostClaims
-from gossip.member import Link, Member
+from gossip.member import Link, Member, lineage_from
 from gossip.messages import (
     NOTES,
     AuthAck,
@@ -138,6 +138,7 @@ class Reception:
         sender.says_ok = header.state_ok
         if sender.run in (None, header.run):  # the process at its address
             sender.unproven, sender.doubts = header.unproven, header.doubts
+            sender.lineage = None if header.replica_of else header.lineage or lineage_from(header.run)
             if header.history:
                 sender.position = Position(header.history_epoch, header.history, header.offset)
         if bool(header.offset) != bool(sender.offset):

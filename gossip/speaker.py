@@ -91,7 +91,7 @@ class Speaker:
             me.node_id, me.flags | UNDERSTOOD, ctx.state.current_epoch, stands_for.config_epoch, offset,
             stands_for.slots, "" if primary is None else primary.node_id,
             settings.announce_ip, me.port, me.bus_port, me.plain_port, ctx.ok, flags,
-            position.history, position.epoch, ctx.run, replicas, me.unproven, me.doubts,
+            position.history, position.epoch, ctx.run, replicas, me.unproven, me.doubts, me.lineage or 0,
         ))  # fmt: skip
 
     def ping(self, link: Link | None, kind: MessageType = MessageType.PING, *, brief: bool = False) -> None:

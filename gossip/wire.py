@@ -4,7 +4,7 @@ All integers are big endian. A frame has one of two shapes, distinguished by the
 
     full header, 2256 bytes:  "RCmb" · length · version · port · type · gossip count · current epoch ·
                               config epoch · offset · sender · slots · replica of · ip · extension count ·
-                              history epoch · history · run · replicas · unproven · doubts · 3 reserved ·
+                              history epoch · history · run · replicas · unproven · doubts · lineage ·
                               plain port · bus port · flags · state · 3 message flags
     light header, 16 bytes:   "RCmb" · length · version · 2 reserved · type · 2 reserved
 
@@ -18,7 +18,7 @@ What follows the full header depends on the type:
     MODULE                module id · payload length · type · payload
     AUTH and MFSTART      nothing
 
-The fields from history epoch to doubts are our additions, in bytes that Redis reserves and zeroes.
+The fields from history epoch to lineage are our additions, in bytes that Redis reserves and zeroes.
 
 Only PUBLISH, PUBLISHSHARD and MODULE have a light form (Valkey); a light message names no sender.
 
@@ -83,7 +83,7 @@ VERSION = 1
 LIGHT_BIT = 0x8000
 
 _PREFIX = Struct("!4sIHHHH")
-_HEADER = Struct("!4sIHHHHQQQ40s2048s40s46sHQQQB??3xHHHBB2x")
+_HEADER = Struct("!4sIHHHHQQQ40s2048s40s46sHQQQB??3sHHHBB2x")
 _GOSSIP = Struct("!40sII46sHHHH2x")
 _EXTENSION = Struct("!IH2x")
 _FORGOTTEN = Struct("!40sQ")
@@ -203,6 +203,7 @@ def _full_frame(
         header.replicas,
         header.unproven,
         header.doubts,
+        header.lineage.to_bytes(3),
         header.plain_port,
         header.bus_port,
         header.flags,
@@ -342,6 +343,7 @@ def _decode_header(frame: bytes) -> tuple[Header, int, int]:
         replicas,
         unproven,
         doubts,
+        lineage,
         plain_port,
         bus_port,
         flags,
@@ -351,7 +353,7 @@ def _decode_header(frame: bytes) -> tuple[Header, int, int]:
     header = _make(Header, (
         _id(sender), flags, current_epoch, config_epoch, offset, _slots(slots),
         "" if replica_of == _NO_ID else _id(replica_of), _ip(ip), port, bus_port, plain_port, state == 0,
-        message_flags, history, history_epoch, run, replicas, unproven, doubts,
+        message_flags, history, history_epoch, run, replicas, unproven, doubts, int.from_bytes(lineage),
     ))  # fmt: skip
     return header, gossip_count, extension_count
 

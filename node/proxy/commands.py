@@ -12,6 +12,7 @@ from node.registry.command import Command
 from node.registry.spec import Flag
 
 GATHERED = gathering.GATHERED | {b"SCAN": scan}
+WAITING = (b"WAIT", b"WAITAOF")
 SUBSCRIBING = {b"SUBSCRIBE": Kind.CHANNEL, b"PSUBSCRIBE": Kind.PATTERN, b"SSUBSCRIBE": Kind.SHARD_CHANNEL}
 UNSUBSCRIBING = (b"UNSUBSCRIBE", b"PUNSUBSCRIBE", b"SUNSUBSCRIBE", b"RESET")
 
@@ -25,7 +26,7 @@ _HARMLESS = (
 _ROUTES = {
     **dict.fromkeys((b"PING", b"ECHO", b"MULTI"), Route.AT_ONCE),
     **dict.fromkeys((b"PUBLISH", b"TIME", b"UNWATCH", b"JSON.DEBUG"), Route.ANYWHERE),
-    **dict.fromkeys((*GATHERED, *SUBSCRIBING, *UNSUBSCRIBING, b"CLIENT|TRACKING"), Route.SESSION),
+    **dict.fromkeys((*GATHERED, *WAITING, *SUBSCRIBING, *UNSUBSCRIBING, b"CLIENT|TRACKING"), Route.SESSION),
     **dict.fromkeys((b"SSUBSCRIBE", b"SUNSUBSCRIBE"), Route.ALWAYS_SESSION),
     **dict.fromkeys((b"DEL", b"UNLINK", b"EXISTS", b"TOUCH"), Route.SPLIT_COUNTS),
     **dict.fromkeys((b"MGET", b"JSON.MGET"), Route.SPLIT_VALUES),

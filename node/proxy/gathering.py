@@ -42,7 +42,7 @@ class Cluster(NamedTuple):
     async def ask_slots(self, requests: dict[int, list[bytes]]) -> list[bytes]:
         """Raises PartFailedError."""
         parcels = [Parcel(slot, command(argv), self.is_write) for slot, argv in requests.items()]
-        return _checked(await self.courier.deliver_all(self.pool, parcels))
+        return checked(await self.courier.deliver_all(self.pool, parcels))
 
     async def ask_shards(self, argv: list[bytes]) -> list[bytes]:
         """Raises PartFailedError."""
@@ -61,7 +61,7 @@ class PartFailedError(Exception):
         self.reply = reply
 
 
-def _checked(replies: list[bytes]) -> list[bytes]:
+def checked(replies: list[bytes]) -> list[bytes]:
     """An error that leaves the outcome open is the one to report."""
     errors = [reply for reply in replies if reply.startswith(b"-")]
     if errors:
@@ -96,7 +96,7 @@ async def _dbsize(cluster: Cluster, argv: list[bytes]) -> bytes:
 async def _union(
     ask: Callable[[Cluster, list[bytes]], Awaitable[list[bytes]]], cluster: Cluster, argv: list[bytes]
 ) -> bytes:
-    replies = _checked(await ask(cluster, argv))
+    replies = checked(await ask(cluster, argv))
     return array(list(dict.fromkeys([name for reply in replies for name in elements(reply)])))
 
 
@@ -108,8 +108,11 @@ async def _randomkey(cluster: Cluster, argv: list[bytes]) -> bytes:
 
 
 async def _least(cluster: Cluster, argv: list[bytes]) -> bytes:
+    return least_of(await cluster.ask_shards(argv))
+
+
+def least_of(replies: list[bytes]) -> bytes:
     """Of numbers, or of each number in arrays."""
-    replies = await cluster.ask_shards(argv)
     if replies[0].startswith(b":"):
         return min(replies, key=_number)
     return array([min(numbers, key=_number) for numbers in zip(*map(elements, replies), strict=True)])
@@ -122,7 +125,7 @@ async def _kill(cluster: Cluster, argv: list[bytes]) -> bytes:
 
 
 async def _numsub(cluster: Cluster, argv: list[bytes]) -> bytes:
-    counts = [elements(reply)[1::2] for reply in _checked(await cluster.try_everyone(argv))]
+    counts = [elements(reply)[1::2] for reply in checked(await cluster.try_everyone(argv))]
     sums = [integer(sum(_number(each[at]) for each in counts)) for at in range(len(argv) - 2)]
     return array([part for name, count in zip(argv[2:], sums, strict=True) for part in (bulk(name), count)])
 
@@ -134,14 +137,14 @@ async def _role(_cluster: Cluster, _argv: list[bytes]) -> bytes:
 async def _info(cluster: Cluster, argv: list[bytes]) -> bytes:
     """This node's, as if it were a single primary. Health checks send it, so it waits for no shard."""
     courier, pool = cluster.courier, cluster.pool
-    own = _checked(await courier.try_all(pool, [SELF], command(argv)) or [b"-ERR Out of descriptors\r\n"])
+    own = checked(await courier.try_all(pool, [SELF], command(argv)) or [b"-ERR Out of descriptors\r\n"])
     report = text(own[0])
     for pattern, replacement in _AS_ONE_SERVER:
         report = pattern.sub(replacement, report)
     if _KEYSPACE.search(report):
         request = command([argv[0], b"keyspace"])
         replies = await courier.try_all(pool, cluster.topology.primaries(), request, INFO_TIMEOUT_S)
-        report = _KEYSPACE.sub(_keyspace([text(reply) for reply in _checked(replies)]), report)
+        report = _KEYSPACE.sub(_keyspace([text(reply) for reply in checked(replies)]), report)
     return cluster.encoder.verbatim(report)
 
 
@@ -173,7 +176,7 @@ GATHERED: dict[bytes, Gather] = {
     b"PUBSUB|CHANNELS": partial(_union, Cluster.try_everyone),
     b"PUBSUB|NUMSUB": _numsub,
     **dict.fromkeys((b"FLUSHDB", b"FLUSHALL"), _first),
-    **dict.fromkeys((b"WAIT", b"WAITAOF", b"SCRIPT|EXISTS"), _least),
+    b"SCRIPT|EXISTS": _least,
     **dict.fromkeys((b"SCRIPT|KILL", b"FUNCTION|KILL"), _kill),
     **dict.fromkeys((b"SCRIPT|SHOW", b"FUNCTION|LIST", b"FUNCTION|DUMP"), _of_one_shard),
     **dict.fromkeys(_DEFINING, _of_one_shard),

@@ -17,6 +17,7 @@ _NOT_NOW = re.compile(
     rb"|CLUSTERDOWN (Hash slot not served|The cluster is down( and only accepts read commands)?)"
     rb"|LOADING \w+ is loading the dataset in memory"
     rb"|READONLY You can't write against a read only replica\."
+    rb"|ERR WAIT(AOF)? cannot be used with replica instances\..* propagated\."
     rb"|UNBLOCKED force unblock from blocking operation.*"
     rb")\r\n"
 )

@@ -7,8 +7,8 @@ which may change what links the client needs, or depend on all that came before.
 """
 
 from cpython.object cimport PyObject
-from libc.stdint cimport uint16_t, uint64_t
-from libc.string cimport strlen
+from libc.stdint cimport uint8_t, uint16_t, uint64_t
+from libc.string cimport memset, strlen
 
 from node.base.atomics cimport peek_int
 from node.base.borrowed cimport bytes_in, item_at, length_of
@@ -44,6 +44,7 @@ cdef enum:
     AWAITED_MAX = 1024  # for one client, like the next
     SENT_BYTES_MAX = 4 << 20
     UNSENT_BYTES_MAX = 16 << 20  # on one link; beyond that each client adds one request at a time
+    BITMAP_BYTES = 2048  # a bit for each slot
     PART_BYTES = 512  # about the memory for each key of a request that is split
 
 cdef const char* _MULTI = b"*1\r\n$5\r\nMULTI\r\n"
@@ -97,6 +98,34 @@ cdef class NumberedLinks:
         return NULL if link is None else <PyObject*> link
 
 
+cdef class WrittenSlots:
+    """The base of `node.proxy.waiting.PendingWrites`. Bitmaps are those of `gossip.slots.SlotSet`."""
+
+    cdef uint8_t[BITMAP_BYTES] _bits
+
+    cdef inline void mark(self, int slot) noexcept nogil:
+        self._bits[slot >> 3] |= 1 << (slot & 7)
+
+    def add(self, int slot):
+        self.mark(slot)
+
+    def add_all(self):
+        memset(self._bits, 255, BITMAP_BYTES)
+
+    def clear(self):
+        memset(self._bits, 0, BITMAP_BYTES)
+
+    def bitmap(self):
+        return (<char*> self._bits)[:BITMAP_BYTES]
+
+    def has_any(self, const uint8_t* bitmap):
+        cdef uint8_t common = 0
+        cdef int at
+        for at in range(BITMAP_BYTES):
+            common |= self._bits[at] & bitmap[at]
+        return common != 0
+
+
 cdef class Routing(ReplyOrder):
     """The base of `Session`, which has the methods that are called with the GIL.
 
@@ -106,14 +135,15 @@ cdef class Routing(ReplyOrder):
     cdef Owners _owners
     cdef uint64_t _version  # of the routes by which the awaited requests left
     cdef public NumberedLinks shared, private
+    cdef readonly WrittenSlots written
     cdef public bint is_stale
     cdef public bint has_hung_up  # the event loop has seen the end of the client's input
     cdef bint _has_opened  # links for the request that is to be split
     cdef public int watched_slot
 
-    def __init__(self, client, clients, Owners owners not None):
+    def __init__(self, client, clients, Owners owners not None, WrittenSlots written not None):
         super().__init__(client, clients)
-        self._owners, self.is_stale, self.client.has_state = owners, True, True
+        self._owners, self.written, self.is_stale, self.client.has_state = owners, written, True, True
 
     @property
     def is_watching(self):
@@ -188,18 +218,23 @@ cdef class Routing(ReplyOrder):
         if blocks and self.has_hung_up and call.command.flags & WRITE:
             return self._drop_rest()
         if is_served and not peek_int(&self.awaited):
-            return ADMITTED
+            return self._run_here(call, slot)
         lock_node()
         if self._must_wait() or (blocks and self.awaited):  # a hang-up ends a blocked client at once
             return self.stall(call)
         if is_served:
-            return ADMITTED
+            return self._run_here(call, slot)
         cdef PyObject* link = self._link_for(slot, blocks)
         if self.awaited and (not _has_room(link) or self._is_full()):
             return self.stall(call)
         self.is_exclusive = self.client.blocks_remotely = blocks
         self.on_links += 1
         return self._send(self._take(call), slot, link)
+
+    cdef inline int _run_here(self, Call call, int slot) noexcept nogil:
+        if _is_write(call):
+            self.written.mark(slot)
+        return ADMITTED
 
     cdef int _drop_rest(self) except -1 nogil:
         """A blocking pop that begins late could take an element that was pushed after its client had gone."""
@@ -233,6 +268,8 @@ cdef class Routing(ReplyOrder):
         self.sent_bytes += sent.request.size
         self._owners.forwarded_count += 1
         if link != NULL:
+            if sent.is_write:
+                self.written.mark(slot)
             (<Link> link).forward(sent)
             return TAKEN
         with gil:
@@ -289,8 +326,7 @@ cdef class Routing(ReplyOrder):
         cdef const Transaction* transaction = self.client.transaction
         cdef Sent* sent = new_sent()
         cdef size_t run = 0
-        cdef int flags = call.command.flags
-        cdef bint has_script = call.command.runs_script and not flags & READONLY
+        sent.is_write, sent.blocks = _is_write(call), call.command.flags & BLOCKING
         if transaction == NULL:
             call.encode(&sent.request)
             sent.reply_count = 1
@@ -303,10 +339,9 @@ cdef class Routing(ReplyOrder):
                     append(&sent.request, queued.start, queued.size)
                 run += 1
             append(&sent.request, _EXEC, strlen(_EXEC))
-            sent.reply_count, flags, has_script = queued_count(transaction) + 2, transaction.any_flags, transaction.has_script
+            sent.reply_count = queued_count(transaction) + 2
             self.client.end_transaction()
         sent.place = self.reserve(call)
-        sent.is_write, sent.blocks = has_script or flags & (WRITE | MAY_REPLICATE), call.command.flags & BLOCKING
         return sent
 
     cdef int _serve_in_session(self, Call call) except -1 with gil:
@@ -324,6 +359,14 @@ cdef class Routing(ReplyOrder):
         place.batch, self.is_exclusive = self.reserve(call), True
         self.start(work, place)
         return 0
+
+
+cdef inline bint _is_write(Call call) noexcept nogil:
+    """For EXEC, whether its transaction may write."""
+    cdef const Transaction* transaction = call.client.transaction
+    if transaction != NULL:
+        return transaction.has_script or transaction.any_flags & (WRITE | MAY_REPLICATE)
+    return call.command.flags & (WRITE | MAY_REPLICATE) or (call.command.runs_script and not call.command.flags & READONLY)
 
 
 cdef inline bint _has_room(PyObject* link) noexcept nogil:

@@ -17,6 +17,7 @@ from node.net.accepting import Admission
 from node.net.loop import EventLoop
 from node.observe.info import Of, Size, Sources
 from node.proxy.commands import route_of
+from node.proxy.lineages import Lineages
 from node.proxy.pool import Links, Login, Pool, PoolLink
 from node.proxy.session import Session, SessionDeps
 from node.proxy.topology import Topology
@@ -47,9 +48,11 @@ class Proxy:
         self._pools: WeakValueDictionary[Login, Pool] = WeakValueDictionary()
         self._spare_pools: list[Pool] = []
         self._lending = trio.Semaphore(LENT_POOLS_MAX)
-        self._deps = SessionDeps(config, clients, self._links, self._shared_pool, self._start, set())
+        self._deps = SessionDeps(
+            config, clients, self._links, self._shared_pool, self._start, set(), Lineages(cluster.core.state)
+        )
         self._nursery: trio.Nursery | None = None
-        cluster.router.on_change.append(self.topology.note_change)
+        cluster.router.on_change.extend((self.topology.note_change, self._deps.lineages.refresh))
         for callbacks in (faults.on_cut, faults.on_healed):
             callbacks.append(lambda _peers: self.topology.note_change())
         clients.on_removed.append(self._removed)
@@ -115,6 +118,7 @@ class Proxy:
             self._nursery = None
 
     def _tend(self) -> None:
+        self._deps.lineages.refresh()  # a restart changes no route
         self._spare_pools[:] = [pool for pool in self._spare_pools if pool.links]
         if self._links.open or self._deps.listeners:
             self._links.close_unreachable()

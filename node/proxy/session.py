@@ -21,10 +21,12 @@ from node.base.errors import CommandError
 from node.client.client import Client
 from node.client.registry import Clients
 from node.client.table import INTERNAL_ERROR
+from node.config import table as directives
 from node.config.config import Config
 from node.proxy import commands
 from node.proxy.courier import ASKING, UNKNOWN, Courier, Parcel, Receipt
 from node.proxy.gathering import ON_PRIVATE_LINKS, Cluster, Gather, PartFailedError
+from node.proxy.lineages import Lineages
 from node.proxy.link import Forwarded
 from node.proxy.order import Place
 from node.proxy.pool import GREETING, Links, Listener, Login, Pool, PoolLink
@@ -32,8 +34,8 @@ from node.proxy.refusals import outcome, refusal_in
 from node.proxy.relay import Relay, is_relayed
 from node.proxy.routing import Route, Routing
 from node.proxy.topology import SELF
+from node.proxy.waiting import PendingWrites
 from node.registry.command import Command
-from node.registry.spec import Flag
 from node.resp.encode import OK, command
 
 Work = Callable[[], Awaitable[bytes]]
@@ -54,14 +56,16 @@ class SessionDeps(NamedTuple):
     shared_pool: Callable[[Login], Pool]
     start: Callable[[Callable[[], Awaitable[None]]], None]  # a task
     listeners: set[Session]  # those that need links to all primaries, and so must `follow` the cluster
+    lineages: Lineages
 
 
 class Session(Routing):
     shared: Pool
     private: Pool
+    written: PendingWrites
 
     def __init__(self, client: Client, deps: SessionDeps) -> None:
-        super().__init__(client, deps.clients, deps.links.topology)
+        super().__init__(client, deps.clients, deps.links.topology, PendingWrites(deps.lineages))
         self._deps = deps
         self._courier = Courier(deps.config, deps.links.topology, client)
         self._login: Login | None = None
@@ -91,6 +95,7 @@ class Session(Routing):
     def close(self) -> None:
         """A request that has begun goes on, unless it needs a private link."""
         self._deps.listeners.discard(self)
+        self.written.close()
         if self._login is not None:
             self.private.close()
         if self._relay is not None:
@@ -111,6 +116,7 @@ class Session(Routing):
         """Makes one attempt to reach their owners."""
         owners = {self._deps.links.topology.owner(slot) for slot in slots}
         await self._courier.try_all(self._pool(is_private=False), list(filter(None, owners)), GREETING)
+        self._deps.lineages.refresh()
         return b""
 
     # Requests for one slot that were not served at the first attempt
@@ -119,7 +125,16 @@ class Session(Routing):
         refusal = request.replies and refusal_in(outcome(request.replies), request.slot)
         parcel = Parcel(request.slot, request.request, request.is_write, request.reply_count)
         receipt = await self._courier.deliver(self._pool(is_private=request.blocks), parcel, refusal or None)
+        self._deps.lineages.refresh()  # a new link may lead to a new process
+        if request.is_write and receipt.link is not None:
+            self._note_write(request.slot, receipt.link)
         return self._unknown(request) if receipt.reply is UNKNOWN else receipt.reply
+
+    def _note_write(self, slot: int, link: PoolLink) -> None:
+        topology = self._deps.links.topology
+        self.written.add(slot)
+        if link.node != topology.owner(slot) and (importer := topology.member_at(link.node)) is not None:
+            self.written.add_importer(slot, importer)
 
     def _unknown(self, request: Forwarded) -> bytes:
         """Job queues wait in blocking commands. They survive a lost connection, but not an error."""
@@ -162,8 +177,13 @@ class Session(Routing):
             return self._begin_watch(argv), False
         if name == b"CONFIG|SET" and {arg.lower() for arg in argv[2::2]} != {b"notify-keyspace-events"}:
             raise CommandError(_ONLY_EVENTS)
+        if name in commands.WAITING:
+            self.client.blocks_remotely = True
+            wait = partial(self.written.wait, self._deps.config[directives.CLUSTER_PROXY_TIMEOUT] / 1000)
+            return partial(self._gather, wait, cmd, argv), False
         if (gather := commands.GATHERED.get(name)) is not None:
-            self.client.blocks_remotely = bool(cmd.flags & Flag.BLOCKING)
+            if cmd.is_write:
+                self.written.add_all()
             return partial(self._gather, gather, cmd, argv), False
         raise commands.across_slots(keys) if cmd.route == Route.HERE else commands.refused(cmd)
 
@@ -212,6 +232,7 @@ class Session(Routing):
         self._watch, aborted = Receipt(b""), self.client.reply.null_array
         if link is None or link.pool is not self._pool(is_private=True) or link.closing:
             return aborted
+        self._note_write(self.watched_slot, link)
         replies = await link.call(ASKING * asks + b"".join(map(command, requests)), asks + len(requests))
         if replies is None:
             return UNKNOWN

@@ -80,6 +80,9 @@ class Topology(Owners):
         member = self._core.state.members.get(node_id)
         return None if member is None else self._address_of(member)
 
+    def member_at(self, node: Address) -> Member | None:
+        return next((m for m in self._core.state.members.values() if self._address_of(m) == node), None)
+
     def named(self, host: str, port: int) -> Address | None:
         """The node that a redirect means, perhaps by its outside name; None if that is unclear."""
         found = [

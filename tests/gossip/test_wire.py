@@ -210,6 +210,7 @@ headers = st.builds(
     message_flags=st.integers(0, 255).map(lambda bits: bits | MessageFlag.EXT_DATA),
     history=u64,
     run=u64,
+    lineage=st.integers(0, 2**24 - 1),
     history_epoch=u64,
     replicas=st.integers(0, 255),
 )
