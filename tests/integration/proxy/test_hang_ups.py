@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import socket
+import ssl
 import struct
 
 import pytest
 
+from shoal.testing import Cluster
 from waiting import wait_until
 
 WRITES = {
@@ -56,6 +58,20 @@ def test_all_requests_run(cluster, kind, ending):
     assert len({subscriber.next()[2] for _ in range(50)}) == 50
 
 
+def test_all_requests_run_over_tls(free_port, tls_arguments, certificates):
+    config = dict(zip(tls_arguments[::2], tls_arguments[1::2], strict=True))
+    config |= {"tls-auth-clients": "no", "cluster-node-timeout": 15_000}
+    port, context = free_port(), ssl.create_default_context(cafile=certificates / "ca.crt")
+    own = [{"tls-port": free_port(), "cluster-proxy-tls-port": port}, {}]
+    with Cluster(shards=2, replicas=0, config=config, node_config=own) as pair:
+        for _ in range(5):
+            plain = wait_until(lambda: socket.create_connection(("127.0.0.1", port)), not_yet=ConnectionError)
+            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            with context.wrap_socket(plain, server_hostname="node.example") as client:
+                client.sendall(b"INCR a\r\nPUBLISH news 1\r\n" * 10)
+        wait_until(lambda: pair.nodes[1].call("GET", "a") == b"50")
+
+
 def test_requests_outlast_a_pause_also_those_still_in_the_socket(cluster, at):
     client, owner = connect(cluster, at), cluster.admins[1]
     pause_writes(owner)
@@ -68,8 +84,7 @@ def test_requests_outlast_a_pause_also_those_still_in_the_socket(cluster, at):
     assert owner.ask("GET", "c") == b"10"
 
 
-def test_requests_follow_a_moving_slot(start_cluster):
-    cluster = start_cluster()
+def test_requests_follow_a_moving_slot(cluster):
     client = connect(cluster, 0)
     pause_writes(cluster.admins[2])
     client.post(("INCR", "c"), ("INCR", "a"), *[("TIME",), ("INCR", "c")] * 9)

@@ -6,8 +6,6 @@ from contextlib import ExitStack
 
 import pytest
 import redis
-from redis.backoff import NoBackoff
-from redis.retry import Retry
 
 from shoal.testing import Cluster
 from waiting import wait_until
@@ -24,8 +22,11 @@ WRITES = [
 
 
 @pytest.fixture(scope="module")
-def shared():
-    with Cluster(proxy=True, config={"appendonly": "yes", "cluster-node-timeout": 15_000}) as cluster:
+def shared(free_port):
+    config = {"appendonly": "yes", "cluster-node-timeout": 15_000}
+    with Cluster(
+        config=config, node_config=[{"cluster-proxy-port": free_port()} for _ in range(6)]
+    ) as cluster:
         yield cluster
 
 
@@ -36,16 +37,14 @@ def cluster(shared):
 
 
 @pytest.fixture
-def connect(cluster):
+def connect():
     """Connects to the proxy port of a node, and sends requests."""
 
-    def attempt(node):
-        client = redis.ConnectionPool.from_url(cluster.proxy_url, socket_timeout=60).make_connection()
-        stack.callback(client.disconnect)
-        return client if b"tcp_port:%d\r" % node.port in ask(client, "INFO server") else None
-
     def connect_to(node, *requests):
-        client = next(filter(None, (attempt(node) for _ in range(300))))
+        port = int(admin(node, "CONFIG GET cluster-proxy-port")[1])
+        client = redis.Connection("127.0.0.1", port, socket_timeout=60)
+        stack.callback(client.disconnect)
+        wait_until(lambda: ask(client, "PING"), not_yet=redis.ConnectionError)
         for request in requests:
             assert not isinstance(ask(client, request), str)
         return client
@@ -68,8 +67,7 @@ def ask(client, request):
 
 
 def admin(node, request):
-    with redis.Redis.from_url(node.url, retry=Retry(NoBackoff(), 0)) as client:
-        return client.execute_command(*request.split())
+    return node.call(*request.split())
 
 
 def take_over(cluster, replica, key="c"):
@@ -84,7 +82,7 @@ def test_a_primary_dies_before_it_has_replicated_the_write(cluster, connect):
     waiting, timed_out = connect(other, "SET {c}lost 1"), connect(other, "SET c 1", "WAIT 1 1")
     writers = [connect(other, *requests) for requests in WRITES]
     waiting.send_command("WAIT", 1, 0)
-    wait_until(lambda: admin(primary, "INFO clients")["blocked_clients"])
+    wait_until(lambda: b"blocked_clients:1" in admin(primary, "INFO clients"))
     primary.kill()
     admin(replica, "CLUSTER FAILOVER TAKEOVER")
     cluster.heal()
@@ -143,10 +141,28 @@ def test_a_write_follows_its_slot(cluster, connect):
     assert ask(second, "WAIT 1 0") == "UNCONFIRMED"
 
 
+def open_slot(slot, source, target):
+    admin(target, f"CLUSTER SETSLOT {slot} IMPORTING {source.node_id}")
+    admin(source, f"CLUSTER SETSLOT {slot} MIGRATING {target.node_id}")
+
+
+def test_a_primary_that_imports_its_first_slot_is_counted(connect, free_port):
+    with Cluster(
+        shards=1,
+        node_config=[{"cluster-proxy-port": free_port()}, {}],
+        config={"cluster-node-timeout": 15_000},
+    ) as cluster:
+        source, target = cluster.primary_of("a"), cluster.join(cluster.start_node())
+        open_slot(cluster.slot_of("a"), source, target)
+        client = connect(source, "WAIT 1 0", "SET a 1")
+        assert ask(client, "WAIT 1 50") == 0
+        target.kill()
+        assert ask(client, "WAIT 1 0") == "UNCONFIRMED"
+
+
 def test_a_write_at_the_target_of_an_open_slot(cluster, connect):
     source, target, slot = cluster.primary_of("a"), cluster.primary_of("c"), cluster.slot_of("a")
-    admin(target, f"CLUSTER SETSLOT {slot} IMPORTING {admin(source, 'CLUSTER MYID').decode()}")
-    admin(source, f"CLUSTER SETSLOT {slot} MIGRATING {admin(target, 'CLUSTER MYID').decode()}")
+    open_slot(slot, source, target)
     client = connect(source, "SET a 1")
     assert [ask(client, "WAIT 1 0"), ask(client, "DEL a")] == [1, 1]
     for node in (source, target):
