@@ -127,6 +127,10 @@ class Claims:
             text = f"Ignore stale message from {sender.label} in shard {sender.shard_id}"
             ctx.log(LogLevel.NOTICE, text)
             return False
+        is_newer = header.config_epoch > sender.config_epoch
+        if primary is not None and primary.is_primary and is_newer and not (shard_mate or primary.myself):
+            # It follows the node that took its last slots, whose own claim has not arrived yet.
+            ctx.state.assign(sender.slots & header.slots, primary)
         if sender.slots:
             successor = primary if shard_mate and primary is not None and not primary.myself else None
             self._bequeath(sender, successor, header.config_epoch)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from ctl.plan.durable import unacknowledged
 from ctl.plan.steps import Await, Plan, PlanError, Stage, first_unmet
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
 from ctl.text import count
@@ -37,6 +38,7 @@ def unmet_condition(snapshot: ClusterSnapshot) -> str | None:
         ]
         + [f"{member.name} is considered failed by others" for member in snapshot.failed]
         + [f"{count(len(snapshot.uncovered), 'slot', 'has')} no owner" if snapshot.uncovered else None]
+        + [unacknowledged(snapshot, view) for view in snapshot.views]
     )
 
 

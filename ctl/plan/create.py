@@ -32,6 +32,7 @@ from itertools import combinations, pairwise, permutations
 
 from ctl.plan.allocate import even_ranges
 from ctl.plan.anti_affinity import assign_replicas, deal
+from ctl.plan.durable import awaits_first_ack
 from ctl.plan.hearing import heard
 from ctl.plan.steps import Await, AwaitEach, Lack, Plan, PlanError, Send, Stage, Step, first_unmet
 from ctl.snapshot import FEW_NODES, ClusterSnapshot, NodeLine, NodeView
@@ -226,11 +227,20 @@ def _informed(layout: Layout) -> AwaitEach:
 
 
 def _synchronised(layout: Layout) -> AwaitEach:
-    return AwaitEach(
-        "every replica is online",
-        tuple(replica.address for shard in layout.shards for replica in shard.replicas),
-        unsynchronised,
-    )
+    replicas = [replica.address for shard in layout.shards for replica in shard.replicas]
+    durable = {
+        shard.primary.address: len(shard.replicas)
+        for shard in layout.shards
+        if "confirmation_state" in shard.primary.info
+    }
+
+    def lack(view: NodeView) -> Lack | None:
+        if view.address not in durable:
+            return unsynchronised(view)
+        waiting = awaits_first_ack(view, durable[view.address])
+        return Lack(waiting) if waiting else None
+
+    return AwaitEach("every replica is online", (*replicas, *durable), lack)
 
 
 def disagreement(layout: Layout, snapshot: ClusterSnapshot) -> str | None:

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from ctl.plan.change import Leave, Move, Restart, Step
 from ctl.plan.steps import PlanError
-from ctl.snapshot import ClusterSnapshot, Member
+from ctl.snapshot import ClusterSnapshot, Member, NodeView
 from ctl.text import count, listed
 
 CONFIRMED = "min-replicas-to-acknowledge"
@@ -55,12 +55,18 @@ def _linked(snapshot: ClusterSnapshot, primary: str) -> set[str]:
     return {each.node_id for each in snapshot.replicas_of(primary) if each.link_state == "up"}
 
 
-def awaits_first_ack(snapshot: ClusterSnapshot, primary: str) -> bool:
-    """Whether the primary is short of replicas, and a linked one does not acknowledge writes yet."""
-    member = snapshot.member(primary)
-    if member is None or member.view is None or confirmation(member) in (None, "ok"):
-        return False
-    return int(member.view.info["confirming_replicas"]) < len(_linked(snapshot, primary))
+def awaits_first_ack(view: NodeView, linked: int) -> str | None:
+    """A message if this node is short of replicas, and not all its `linked` ones acknowledge writes yet."""
+    if view.info.get("confirmation_state", "ok") == "ok" or int(view.info["confirming_replicas"]) >= linked:
+        return None
+    return f"the replicas of {view.address} do not acknowledge writes yet"
+
+
+def unacknowledged(snapshot: ClusterSnapshot, view: NodeView) -> str | None:
+    """`awaits_first_ack` for the replicas that are linked in `snapshot`."""
+    if "confirmation_state" not in view.info:
+        return None
+    return awaits_first_ack(view, len(_linked(snapshot, view.myself.node_id)))
 
 
 def require_writable_targets(

@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from ctl.plan.create import PRIMARY_UNKNOWN, meet_command
-from ctl.plan.durable import awaits_first_ack
+from ctl.plan.durable import unacknowledged
 from ctl.plan.hearing import STEADY_S, Hearing
 from ctl.plan.steps import Await, Plan, Send, Stage, first_unmet
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
@@ -93,8 +93,8 @@ def _unattached(snapshot: ClusterSnapshot, replica: str, primary: str) -> str | 
             unmet.append(f"{view.address} does not know the replica's primary yet")
         if view.myself.node_id == replica and view.info.get("master_link_status") != "up":
             unmet.append(f"{view.address} is still synchronising")
-    if awaits_first_ack(snapshot, primary):
-        unmet.append("the replica does not acknowledge writes yet")
+        if view.myself.node_id == primary and (waiting := unacknowledged(snapshot, view)):
+            unmet.append(waiting)
     return first_unmet(unmet)
 
 

@@ -2,7 +2,8 @@
 
 Replicas are expected back soon in two cases. After a planned failover they must connect to the new primary;
 that period ends as soon as enough have. Before a replica is restarted, ctl announces it with
-`REPLCONF GRACE-PERIOD ms`; that period lasts for the given time, because the replica has yet to leave.
+`REPLCONF GRACE-PERIOD ms`; that period lasts for the given time, because the replica has yet to leave. A
+primary that hands over its last slots announces one to itself, so that writers wait for their redirection.
 
 Paused writes have not run, so they are refused as usual if the period expires.
 """

@@ -132,6 +132,7 @@ class Surroundings(Protocol):
     def throttle(self, slots: SlotSet) -> None: ...
     def unthrottle(self, slots: SlotSet) -> None: ...
     def config_epoch(self) -> int: ...
+    def when_may_grant(self, grant: Callable[[], None]) -> None: ...
     def grants_changed(self) -> None: ...
     async def is_alone_owner(self, export: Export) -> bool: ...
     async def owned_by_target(self, export: Export) -> bool | None: ...
@@ -434,6 +435,8 @@ class Export:
             return
         elif arg == b"REQUEST-PAUSE" and state in (State.STREAMING, State.SNAPSHOTTING):
             self._to(State.WAITING_TO_PAUSE)
+        elif arg == b"REQUEST-FAILOVER" and self._peer_is_ours:
+            self._node.when_may_grant(lambda: self._failover_requested(rest))
         elif arg == b"REQUEST-FAILOVER":
             self._failover_requested(rest)
         elif arg == b"DECLINED" and state is State.GRANTED:
@@ -469,6 +472,7 @@ class Export:
         self._queue_up(protocol.message(*args))
         self._to(State.GRANTED)
         self._node.grants_changed()
+        self._move_on()
 
     def _move_on(self) -> None:
         """Wakes the hand-over's task."""

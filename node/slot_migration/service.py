@@ -104,7 +104,7 @@ class Migrations:
         self.source = Source(
             config, log, cluster, peers, jobs, slot_pause, feed,
             Snapshotter(log, databases, feed, peers, snapshots),
-            flushes.watchers, stats, timers, loop, scripting, self.start,
+            flushes.watchers, stats, timers, loop, scripting, replication, self.start,
         )  # fmt: skip
         self.target = Target(
             config, log, databases, changes, cluster, jobs, slot_pause, cleanup, peers, self.source,

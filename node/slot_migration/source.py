@@ -21,6 +21,8 @@ from node.config.special import BufferLimit
 from node.net.loop import EventLoop
 from node.observe.log import Log
 from node.observe.stats import Stats
+from node.replication.grace import FAILOVER_MS
+from node.replication.service import Replication
 from node.resp.encode import command
 from node.scripting.service import Scripting
 from node.slot_migration.channel import Channel
@@ -59,6 +61,7 @@ class Source:
         timers: Timers,
         loop: EventLoop,
         scripting: Scripting,
+        replication: Replication,
         start: Callable[[Callable[[], Awaitable[None]]], None],
     ) -> None:
         self._config = config
@@ -70,6 +73,7 @@ class Source:
         self._timers = timers
         self._loop = loop
         self._scripting = scripting
+        self._replication = replication
         self._start_task = start
         self._exports: dict[bytes, Export] = {}
         self._introduced: dict[int, str] = {}  # client id → id of the node on that connection
@@ -278,12 +282,27 @@ class Source:
     def config_epoch(self) -> int:
         return self._cluster.core.state.me.config_epoch
 
+    def when_may_grant(self, grant: Callable[[], None]) -> None:
+        """Calls `grant`, usually at once. A primary that gives away its last slots loses its replicas to the
+        target, so the writes that wait for them are confirmed first.
+        """
+        replication, confirmation = self._replication, self._replication.primary.confirmation
+        leaving = SlotSet.joined([each.job.slots for each in self._exports.values()])
+        if confirmation.is_pending and not self._cluster.core.state.me.slots - leaving:
+            offset = replication.stream.data_offset
+            replication.when_acknowledged(offset, confirmation.required, lambda _: grant())
+            self._loop.end_turn()
+        else:
+            grant()
+
     def grants_changed(self) -> None:
         """The set of granted exports has changed. Our config epoch must not change while any is granted."""
         slots = SlotSet()
         for export in self.granted():
             slots |= export.job.slots
         self._cluster.core.hold_epoch(slots)
+        if slots and not self._cluster.core.state.me.slots - slots:
+            self._replication.primary.grace.announce(FAILOVER_MS)  # our replicas may hear the target first
 
     async def owned_by_target(self, export: Export) -> bool | None:
         """Whether the target itself reports owning the slots; None if it does not answer."""

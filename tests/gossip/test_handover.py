@@ -168,3 +168,12 @@ def test_a_late_confirmation_does_not_defend_a_slot_on_its_way_back(
     cluster.order(a, a.core.take_slots, slot, b.me.config_epoch)
     cluster.order(a, a.core.insist_on, slot, source)
     cluster.until(lambda: all(0 in node.sees(a).slots for node in (b, c)), 1_000)
+
+
+def test_slots_stay_covered_if_their_source_is_heard_to_step_down_first(cluster: InstantCluster) -> None:
+    source, target, third = cluster.cluster(3)
+    cluster.cut((target, third))
+    cluster.order(target, target.core.take_slots, source.me.slots, 0)
+    cluster.until(lambda: third.sees(source).is_replica, 1_000)
+    assert third.sees(target).slots == target.me.slots
+    assert third.core.ok

@@ -17,6 +17,7 @@ from ctl.execute.local.proxy_port import proxy_ports_of, require_for_start, wait
 from ctl.execute.local.reservations import reserved_ports
 from ctl.execute.local.versions import record_versions
 from ctl.plan.create import meet_command
+from ctl.plan.durable import unacknowledged
 from ctl.plan.findings.nodes import moved
 from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting, first_unmet
 from ctl.snapshot import ClusterSnapshot, NodeView
@@ -98,4 +99,5 @@ def _unmet(snapshot: ClusterSnapshot) -> str | None:
         [f"{address} does not answer ({reason})" for address, reason in snapshot.unreachable.items()]
         + [f"{view.address} says cluster_state:fail" for view in snapshot.views if not view.state_ok]
         + [f"{view.address} is still synchronising" for view in snapshot.views if _behind(view, running)]
+        + [unacknowledged(snapshot, view) for view in snapshot.views]
     )

@@ -91,3 +91,19 @@ def test_a_primary_steps_down_only_when_its_writes_are_confirmed() -> None:
             assert writer.read_response() == b"OK"
         await_info(candidate, "role", "master")
         assert call(candidate, "SET", "k", "w")
+
+
+def test_a_primary_gives_away_its_last_slots_only_when_its_writes_are_confirmed() -> None:
+    with Cluster(shards=2, config=DURABLE | {"cluster-node-timeout": 60_000}) as cluster:
+        (source, target), [slow] = cluster.primaries, cluster.replicas_of("k")
+        assert call(source, "SET", "k", "old"), "a new cluster accepts writes at once"
+        slow.pause()
+        with sent(source, "SET", "k", "new") as writer:
+            wait_until(lambda: call(source, "GET", "k") == b"new")
+            target_id = call(target, "CLUSTER", "MYID")
+            call(source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, 8191, "NODE", target_id)
+            assert not writer.can_read(1)
+            slow.resume()
+            assert writer.read_response() == b"OK"
+        await_info(source, "role", "slave")
+        assert call(target, "GET", "k") == b"new"

@@ -88,6 +88,9 @@ class FakeNode:
     def config_epoch(self) -> int:
         return 7
 
+    def when_may_grant(self, grant: Callable[[], None]) -> None:
+        grant()
+
     def grants_changed(self) -> None:
         pass
 
