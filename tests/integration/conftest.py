@@ -1,85 +1,32 @@
-"""Shoal nodes as real processes, and a client that sends and receives raw bytes."""
+"""Single nodes that are started with command line arguments. Clusters come from `shoal.testing`."""
 
 from __future__ import annotations
 
 import os
-import socket
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import hiredis
 import pytest
+import redis
 from click.testing import CliRunner
 
+from connections import RawClient
 from ctl.cli import cli
-from migrating import OPTIONS, Node, node_of
+from programs import server_program
 from sanitized import Sanitized
+from shoal.testing import Cluster
 from shoal.testing.forks import Fork
+from shoal.testing.options import Config
+from slot_moves import Node
 from waiting import wait_until
 
 DEADLINE_S = 60.0  # a machine may be shared by many
 ROOT = Path(__file__).parents[2]
-
-
-class RawClient:
-    """One connection. `send` takes bytes as they are, `reply` gives the next reply as a value."""
-
-    def __init__(self, address: tuple[str, int] | str) -> None:
-        family = socket.AF_UNIX if isinstance(address, str) else socket.AF_INET
-        self.socket = socket.socket(family, socket.SOCK_STREAM)
-        self.socket.settimeout(DEADLINE_S)
-        try:
-            self.socket.connect(address)
-        except OSError:
-            self.socket.close()
-            raise
-        self._reader = hiredis.Reader()
-
-    def send(self, data: bytes) -> None:
-        self.socket.sendall(data)
-
-    def reply(self) -> Any:
-        """Errors come as hiredis.ReplyError values. Raises EOFError when the server has closed."""
-        while (value := self._reader.gets()) is False:
-            try:
-                data = self.socket.recv(1 << 20)
-            except ConnectionResetError:
-                data = b""
-            if not data:
-                raise EOFError
-            self._reader.feed(data)
-        return value
-
-    def call(self, *args: bytes | str | int) -> Any:
-        self.send(hiredis.pack_command(tuple(args)))
-        return self.reply()
-
-    def lines(self, data: bytes) -> list[Any]:
-        """Sends, and gives the replies up to the end of the connection."""
-        self.send(data)
-        replies = []
-        while True:
-            try:
-                value = self.reply()
-            except EOFError:
-                return replies
-            replies.append(str(value) if isinstance(value, hiredis.ReplyError) else value)
-
-    def is_closed(self) -> bool:
-        """Waits for the server to close; what it still sends is dropped."""
-        try:
-            while self.socket.recv(1 << 20):
-                pass
-        except ConnectionResetError:
-            return True
-        return True
-
-    def close(self) -> None:
-        self.socket.close()
 
 
 @dataclass
@@ -91,6 +38,7 @@ class NodeProcess:
     log: Path
     process: subprocess.Popen[bytes] | Fork
     clients: list[RawClient]
+    host = "127.0.0.1"
 
     def connect(self, address: str | None = None) -> RawClient:
         client = RawClient(address or ("127.0.0.1", self.port))
@@ -209,12 +157,27 @@ def ready_node(starter: Starter) -> Callable[..., NodeProcess]:
 
 
 @pytest.fixture
-def cluster_node(ready_node: Callable[..., Any], start_peer: Callable[..., Any]) -> Callable[..., Node]:
-    """Starts a node in cluster mode: Shoal, or the peer that `server` names."""
+def new_cluster() -> Iterator[Callable[..., Cluster]]:
+    """Starts a `Cluster` for this test. By default it has no replicas, and the server's own node timeout."""
+    with ExitStack() as running:
 
-    def start(*arguments: str, server: str = "shoal") -> Node:
-        args = (*OPTIONS, "--enable-debug-command", "yes", *arguments)
-        return node_of(ready_node(*args) if server == "shoal" else start_peer(server, *args))
+        def start(shards: int, config: Config | None = None, *, replicas: int = 0, **options: Any) -> Cluster:
+            config = {"cluster-node-timeout": [], **(config or {})}
+            return running.enter_context(Cluster(shards=shards, replicas=replicas, config=config, **options))
+
+        yield start
+
+
+@pytest.fixture
+def cluster_node(new_cluster: Callable[..., Cluster]) -> Callable[..., Node]:
+    """Starts an unjoined node for the functions of `slot_moves`: Shoal, or the peer that `server` names."""
+    cluster = new_cluster(0, {"cluster-node-timeout": 5000}, joined=False)
+
+    def start(config: Config | None = None, *, server: str = "shoal") -> Node:
+        node = cluster.start_node(config=config, server=server_program(server))
+        return Node(
+            cluster, node, redis.Redis(port=node.port, protocol=2, decode_responses=True, socket_timeout=60)
+        )
 
     return start
 

@@ -13,6 +13,8 @@ from typing import Any
 import hiredis
 import pytest
 
+from connections import raw_client
+from shoal.testing import Cluster
 from waiting import wait_until
 
 DEADLINE_S = 60.0
@@ -363,19 +365,16 @@ def replica_is_rewriting(client: Client) -> bool:
     return info["aof_rewrite_in_progress"] == "1" or info["aof_rewrite_scheduled"] == "1"
 
 
-def test_a_cluster_node_finds_its_keys_again(ready_node: Start, tmp_path: Path) -> None:
-    arguments = ["--dir", str(tmp_path), "--save", "", "--appendonly", "yes", "--cluster-enabled", "yes"]
-    node = ready_node(*arguments)
-    client = node.connect()
-    client.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
-    wait_until(lambda: b"cluster_state:ok" in client.call("CLUSTER", "INFO"), "the cluster is whole")
+def test_a_cluster_node_finds_its_keys_again(new_cluster: Callable[..., Cluster]) -> None:
+    cluster = new_cluster(1, {"appendonly": "yes"})
+    [node] = cluster.nodes
+    client = raw_client(node)
     for number in range(100):
         client.call("SET", f"k{number}", number)
     assert client.call("WAITAOF", 1, 0, 0) == [1, 0]
-    node.process.kill()
-    node.process.wait()
-    client = ready_node(*arguments).connect()
-    wait_until(lambda: b"cluster_state:ok" in client.call("CLUSTER", "INFO"), "the cluster is whole")
+    node.kill()
+    cluster.heal()
+    client = raw_client(node)
     assert [client.call("GET", f"k{number}") for number in range(100)] == [b"%d" % n for n in range(100)]
 
 

@@ -9,6 +9,7 @@ import time
 import hiredis
 import pytest
 
+from connections import raw_client
 from waiting import wait_until
 
 DEADLINE_S = 60.0
@@ -146,15 +147,12 @@ def test_clients_that_wait_on_a_primary_that_becomes_a_replica_are_sent_away(rea
     assert client.is_closed()
 
 
-def test_clients_that_wait_for_a_slot_that_moves_away_are_redirected(ready_node):
-    nodes = [ready_node("--cluster-enabled", "yes") for _ in range(2)]
-    first, second = (node.connect() for node in nodes)
-    assert first.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
-    assert first.call("CLUSTER", "MEET", "127.0.0.1", nodes[1].port) == b"OK"
-    for client in (first, second):
-        wait_until(lambda client=client: b"cluster_state:ok" in client.call("CLUSTER", "INFO"))
+def test_clients_that_wait_for_a_slot_that_moves_away_are_redirected(new_cluster):
+    cluster = new_cluster(1)
+    nodes = [cluster.nodes[0], cluster.join(cluster.start_node())]
+    first, second = map(raw_client, nodes)
     slot = first.call("CLUSTER", "KEYSLOT", "l")
-    moved, stays = nodes[0].connect(), nodes[0].connect()
+    moved, stays = raw_client(nodes[0]), raw_client(nodes[0])
     start(moved, "BLPOP", "l", 0)
     start(stays, "BLPOP", "other", 0)
     wait_for_blocked(first, 2)

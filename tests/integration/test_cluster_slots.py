@@ -10,9 +10,11 @@ import pytest
 import redis
 
 from gossip.slots import key_slot
+from programs import program
+from shoal.testing import Cluster
 from waiting import wait_until
 
-CLUSTER = ("--cluster-enabled", "yes", "--cluster-node-timeout", "5000")
+VALKEY = "valkey-9/valkey-server"
 MARK = re.compile(r"^[^-]+-")
 SLOT = key_slot(b"{b}")
 
@@ -27,17 +29,6 @@ def call(client: redis.Redis, *args: object) -> Any:
 
 def connect(server: Any) -> redis.Redis:
     return redis.Redis(port=server.port, protocol=2, decode_responses=True)
-
-
-def join(nodes: list[redis.Redis]) -> None:
-    """Gives them the slots, as many each, and makes them a cluster."""
-    bounds = [16384 * number // len(nodes) for number in range(len(nodes) + 1)]
-    for number, node in enumerate(nodes):
-        call(node, "CLUSTER ADDSLOTSRANGE", bounds[number], bounds[number + 1] - 1)
-        call(node, "CLUSTER SET-CONFIG-EPOCH", number + 1)
-        call(node, "CLUSTER MEET", "127.0.0.1", nodes[0].connection_pool.connection_kwargs["port"])
-    for node in nodes:
-        wait_until(lambda node=node: node.cluster("INFO")["cluster_state"] == "ok", "they are a cluster")
 
 
 def walk(nodes: list[redis.Redis], *options: object) -> list[str]:
@@ -101,12 +92,9 @@ def comparable(reply: Any) -> Any:
     return MARK.sub("-", reply[0]), sorted(reply[1])
 
 
-def test_clusterscan_answers_as_valkey_does(
-    start_peer: Callable[..., Any], ready_node: Callable[..., Any]
-) -> None:
-    servers = [connect(start_peer("valkey-9/valkey-server", *CLUSTER)), connect(ready_node(*CLUSTER))]
+def test_clusterscan_answers_as_valkey_does(new_cluster: Callable[..., Cluster]) -> None:
+    servers = [connect(new_cluster(1, server=server).nodes[0]) for server in (program(VALKEY), None)]
     for server in servers:
-        join([server])
         for number in range(30):
             server.set(f"k{number}", "v")
         server.rpush("{b}l", "1")
@@ -121,13 +109,10 @@ def test_clusterscan_needs_a_cluster(ready_node: Callable[..., Any]) -> None:
     assert "cluster support disabled" in call(connect(ready_node()), "CLUSTERSCAN", "0")
 
 
-def test_a_scan_goes_through_a_mixed_cluster(
-    start_peer: Callable[..., Any], ready_node: Callable[..., Any]
-) -> None:
+def test_a_scan_goes_through_a_mixed_cluster(new_cluster: Callable[..., Cluster]) -> None:
     """A slot moves between two steps: its new owner begins it anew, since it hashes otherwise."""
-    valkey = connect(start_peer("valkey-9/valkey-server", *CLUSTER))
-    nodes = [valkey, connect(ready_node(*CLUSTER)), connect(ready_node(*CLUSTER))]
-    join(nodes)
+    nodes = list(map(connect, new_cluster(3, server=[program(VALKEY), None, None]).nodes))
+    valkey = nodes[0]
     keys = [f"k{number}" for number in range(500)] + [f"{{b}}{number}" for number in range(500)]
     for key in keys:
         node = nodes[key_slot(key.encode()) * 3 // 16384]
@@ -146,13 +131,9 @@ def test_a_scan_goes_through_a_mixed_cluster(
 
 
 @pytest.mark.parametrize("mode", [(), ("SYNC",), ("ASYNC",)])
-def test_a_slot_is_flushed(ready_node: Callable[..., Any], mode: tuple[str, ...]) -> None:
+def test_a_slot_is_flushed(new_cluster: Callable[..., Cluster], mode: tuple[str, ...]) -> None:
     """Replicas and those who watch or cache a key hear of it."""
-    node, replica = connect(ready_node(*CLUSTER)), connect(ready_node(*CLUSTER))
-    join([node])
-    call(replica, "CLUSTER MEET", "127.0.0.1", node.connection_pool.connection_kwargs["port"])
-    name = call(node, "CLUSTER MYID")
-    wait_until(lambda: call(replica, "CLUSTER REPLICATE", name) is True, "the replica knows its primary")
+    node, replica = map(connect, new_cluster(1, replicas=1).nodes)
     for number in range(300):
         node.set(f"{{b}}{number}", "v", ex=1000)
     node.set("other", "v")
@@ -168,10 +149,8 @@ def test_a_slot_is_flushed(ready_node: Callable[..., Any], mode: tuple[str, ...]
     wait_until(lambda: replica.dbsize() == 1, "the replica has followed")
 
 
-def test_flushslot_answers_as_valkey_does(
-    start_peer: Callable[..., Any], ready_node: Callable[..., Any]
-) -> None:
-    servers = [connect(start_peer("valkey-9/valkey-server", *CLUSTER)), connect(ready_node(*CLUSTER))]
+def test_flushslot_answers_as_valkey_does(new_cluster: Callable[..., Cluster]) -> None:
+    servers = list(map(connect, new_cluster(2, server=[program(VALKEY), None], joined=False).nodes))
     for args in ("x", "-1", "16384", "0 FOO", "0 SYNC ASYNC", "0 async", "0"):
         valkey, shoal = (call(server, "CLUSTER FLUSHSLOT", *args.split()) for server in servers)
         assert shoal == valkey, args
@@ -180,13 +159,10 @@ def test_flushslot_answers_as_valkey_does(
         assert shoal == valkey, args
 
 
-def test_a_replica_of_no_one_is_an_empty_primary(ready_node: Callable[..., Any]) -> None:
-    node, replica = connect(ready_node(*CLUSTER)), connect(ready_node(*CLUSTER))
-    join([node])
+def test_a_replica_of_no_one_is_an_empty_primary(new_cluster: Callable[..., Cluster]) -> None:
+    node, replica = map(connect, new_cluster(1, replicas=1).nodes)
     node.set("a", "b")
-    call(replica, "CLUSTER MEET", "127.0.0.1", node.connection_pool.connection_kwargs["port"])
     name = call(node, "CLUSTER MYID")
-    wait_until(lambda: call(replica, "CLUSTER REPLICATE", name) is True, "the replica knows its primary")
     wait_until(lambda: replica.dbsize() == 1, "the replica has the data")
     call(replica, "CLUSTER REPLICATE", "NO", "ONE")
     assert (replica.role()[0], replica.dbsize(), node.dbsize()) == ("master", 0, 1)
@@ -194,9 +170,8 @@ def test_a_replica_of_no_one_is_an_empty_primary(ready_node: Callable[..., Any])
     wait_until(lambda: not call(node, "CLUSTER REPLICAS", name), "its primary of before knows")
 
 
-def test_clusterscan_knows_types_that_have_no_small_encoding(ready_node: Callable[..., Any]) -> None:
-    node = connect(ready_node(*CLUSTER))
-    join([node])
+def test_clusterscan_knows_types_that_have_no_small_encoding(new_cluster: Callable[..., Cluster]) -> None:
+    node = connect(new_cluster(1).nodes[0])
     node.xadd("stream", {"field": "value"})
     call(node, "BF.ADD", "filter", "item")
     assert walk([node], "TYPE", "stream", "COUNT", 100_000) == ["stream"]

@@ -2,26 +2,21 @@
 
 from __future__ import annotations
 
-import json
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from redis.cluster import ClusterNode, RedisCluster
+from redis.cluster import RedisCluster
+
+from connections import cluster_client
+from shoal.testing import Cluster
 
 
 @pytest.fixture(scope="module")
-def client(
-    tmp_path_factory: pytest.TempPathFactory, free_port: Callable[[], int], ctl: Callable[..., str]
-) -> Iterator[RedisCluster]:
-    options = ("--dir", str(tmp_path_factory.mktemp("types") / "cluster"), "--yes")
-    made = json.loads(ctl("create", "--json", "--base-port", str(free_port()), *options))
-    addresses = [node["address"].rsplit(":", 1) for node in made["nodes"]]
-    nodes = [ClusterNode(host, int(port)) for host, port in addresses]
-    with RedisCluster(startup_nodes=nodes, decode_responses=True) as client:
+def client() -> Iterator[RedisCluster]:
+    with Cluster(config={"cluster-node-timeout": 15_000}) as cluster, cluster_client(cluster) as client:
         yield client
-    ctl("destroy", *options)
 
 
 def test_lists(client: RedisCluster) -> None:

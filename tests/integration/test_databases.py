@@ -13,12 +13,13 @@ from redis.cluster import ClusterNode, RedisCluster
 
 from gossip.slots import key_slot
 from programs import program
+from shoal.testing import Cluster, Server
 from waiting import wait_until
 
 DATABASES = (0, 1, 3)
 KEYS = [f"k{number}" for number in range(300)]
-OPTIONS = ("--cluster-enabled", "yes", "--cluster-databases", "4", "--cluster-node-timeout", "10000")
-DEBUG = ("--enable-debug-command", "local")
+CONFIG = {"cluster-databases": 4, "cluster-node-timeout": 10_000}
+VALKEY = "valkey-9/valkey-server"
 SLOT = key_slot(b"{b}")
 eventually = partial(wait_until, not_yet=redis.RedisError)
 
@@ -72,15 +73,13 @@ def is_whole(port: int) -> bool:
 
 
 @pytest.fixture
-def cluster(ready_node: Callable[..., Any], ctl: Callable[..., str]) -> dict[int, Any]:
+def cluster(new_cluster: Callable[..., Cluster]) -> dict[int, Server]:
     """Three primaries, each with a replica."""
-    nodes = [ready_node(*OPTIONS) for _ in range(6)]
-    ctl("create", *(f"127.0.0.1:{node.port}" for node in nodes), "--replicas", "1", "--yes")
-    return {node.port: node for node in nodes}
+    return {node.port: node for node in new_cluster(3, CONFIG, replicas=1).nodes}
 
 
 def test_all_databases_move_fail_over_and_come_back(
-    cluster: dict[int, Any], ctl: Callable[..., str], tmp_path: Any
+    cluster: dict[int, Server], ctl: Callable[..., str], tmp_path: Any
 ) -> None:
     """With the slots, by each way; with the role, when a primary is killed; and from a backup."""
     first = next(iter(cluster))
@@ -95,8 +94,7 @@ def test_all_databases_move_fail_over_and_come_back(
     ctl("backup", str(tmp_path / "backup"), "--addr", f"127.0.0.1:{first}")
     with client(two, 1) as node:
         eventually(partial(node.wait, 1, 1000), "its replica has all")
-    cluster[two].process.kill()
-    cluster[two].process.wait()
+    cluster[two].kill()
     alive = three
     eventually(lambda: order(alive, "INFO")["cluster_state"] == "ok", "the cluster serves again")
     eventually(lambda: two not in owners(alive).values(), "the replica has taken over")
@@ -111,7 +109,7 @@ def test_all_databases_move_fail_over_and_come_back(
     assert is_whole(alive)
 
 
-def test_valkey_cli_moves_all_databases(cluster: dict[int, Any]) -> None:
+def test_valkey_cli_moves_all_databases(cluster: dict[int, Server]) -> None:
     first = next(iter(cluster))
     fill(first)
     one, two, _ = sorted(set(owners(first).values()))
@@ -135,17 +133,15 @@ def test_valkey_cli_moves_all_databases(cluster: dict[int, Any]) -> None:
 
 
 @pytest.fixture
-def pair(start_peer: Callable[..., Any], ready_node: Callable[..., Any]) -> tuple[int, int]:
-    """Two primaries of one cluster: Valkey has the slots up to 8191, Shoal the others."""
-    valkey = start_peer("valkey-9/valkey-server", *OPTIONS, *DEBUG).port
-    shoal = ready_node(*OPTIONS, *DEBUG).port
-    order(valkey, "ADDSLOTSRANGE", 0, 8191)
-    order(shoal, "ADDSLOTSRANGE", 8192, 16383)
-    order(shoal, "SET-CONFIG-EPOCH", 2)
-    order(shoal, "MEET", "127.0.0.1", valkey)
-    for port in (valkey, shoal):
-        wait_until(lambda port=port: order(port, "INFO")["cluster_state"] == "ok", "they are a cluster")
-    return valkey, shoal
+def mixed(new_cluster: Callable[..., Cluster]) -> Cluster:
+    """Two primaries: Valkey has the slots up to 8191, Shoal the others."""
+    return new_cluster(2, CONFIG, server=[program(VALKEY), None])
+
+
+@pytest.fixture
+def pair(mixed: Cluster) -> tuple[int, int]:
+    valkey, shoal = mixed.nodes
+    return valkey.port, shoal.port
 
 
 def contents(port: int) -> dict[int, dict[str, str]]:
@@ -209,30 +205,24 @@ def test_keys_of_an_open_slot_are_looked_for_in_their_database(pair: tuple[int, 
 
 
 @pytest.mark.parametrize("ours_follows", [True, False])
-def test_replicas_of_each_other_have_all_databases(
-    pair: tuple[int, int], start_peer: Callable[..., Any], ready_node: Callable[..., Any], ours_follows: bool
-) -> None:
+def test_replicas_of_each_other_have_all_databases(mixed: Cluster, ours_follows: bool) -> None:
     """From the snapshot and from the stream behind it."""
-    valkey, shoal = pair
+    valkey, shoal = mixed.nodes
     primary, key = (valkey, "{b}") if ours_follows else (shoal, "{a}")
-    start = ready_node if ours_follows else partial(start_peer, "valkey-9/valkey-server")
-    replica = start(*OPTIONS).port
+    replica = mixed.start_node(server=None if ours_follows else program(VALKEY))
     for db in DATABASES:
-        with client(primary, db) as node:
+        with client(primary.port, db) as node:
             node.set(f"{key}{db}", f"of {db}")
-    order(replica, "MEET", "127.0.0.1", primary)
-    eventually(lambda: order(replica, "REPLICATE", order(primary, "MYID")), "it knows its primary")
-    with client(replica) as node:
-        wait_until(lambda: node.info("replication")["master_link_status"] == "up", "it follows")
+    mixed.join(replica, replica_of=primary)
     for db in (3, 0, 2):
-        with client(primary, db) as node:
+        with client(primary.port, db) as node:
             node.set(f"{key}later", f"of {db}")
             node.copy(f"{key}later", f"{key}copy", destination_db=1)
 
     def seen() -> dict[int, dict[str, str]]:
         found = {}
         for db in range(4):
-            with client(replica, db) as node:
+            with client(replica.port, db) as node:
                 node.execute_command("READONLY")
                 with node.pipeline(transaction=False) as pipe:
                     pipe.execute_command("READONLY")
@@ -242,8 +232,8 @@ def test_replicas_of_each_other_have_all_databases(
                     found[db] = dict(zip(names, pipe.execute()[1:], strict=True))
         return {db: there for db, there in found.items() if there}
 
-    eventually(lambda: seen() == contents(primary), "it has the same")
-    assert set(contents(primary)) == {0, 1, 2, 3}
+    eventually(lambda: seen() == contents(primary.port), "it has the same")
+    assert set(contents(primary.port)) == {0, 1, 2, 3}
 
 
 def test_a_file_with_more_databases_than_there_are_is_refused(ready_node: Any, start_node: Any) -> None:

@@ -11,7 +11,9 @@ import hiredis
 import pytest
 import redis
 
+from connections import raw_client
 from programs import find
+from shoal.testing import Cluster
 from waiting import wait_until
 
 Start = Callable[..., Any]
@@ -39,7 +41,7 @@ def send(client: Any, *args: str | int) -> None:
 
 def debugging(node: Any, mode: str, script: str) -> Any:
     """A client whose script has stopped before its first line."""
-    client = node.connect()
+    client = raw_client(node)
     assert client.call("SCRIPT", "DEBUG", mode) == b"OK"
     assert client.call("EVAL", script, 1, "k")[0].startswith(b"* Stopped at 1")
     return client
@@ -85,12 +87,15 @@ def test_others_are_served_and_see_nothing_of_it(ready_node: Start, threads: int
 
 
 @pytest.mark.parametrize("in_cluster", ["no", "yes"])
-def test_with_sync_writers_wait_and_the_changes_stay(ready_node: Start, in_cluster: str) -> None:
-    node = ready_node("--cluster-enabled", in_cluster, "--appendonly", "yes")
-    reader, writer = node.connect(), node.connect()
-    if in_cluster == "yes":
-        reader.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
-        wait_until(lambda: b"cluster_state:ok" in reader.call("CLUSTER", "INFO"), "it serves")
+def test_with_sync_writers_wait_and_the_changes_stay(
+    ready_node: Start, new_cluster: Callable[..., Cluster], in_cluster: str
+) -> None:
+    node = (
+        new_cluster(1, {"appendonly": "yes"}).nodes[0]
+        if in_cluster == "yes"
+        else ready_node("--appendonly", "yes")
+    )
+    reader, writer = raw_client(node), raw_client(node)
     client = debugging(node, "SYNC", "redis.call('PUBLISH', 'c', 'm') " + WRITES)
     client.call("step")
     send(writer, "SADD", "k", "a", "b", "c")

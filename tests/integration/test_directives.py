@@ -176,9 +176,8 @@ def test_a_directive_without_effect_is_reported_unless_it_has_its_default(ready_
     assert sorted(warned) == ["activerehashing", "locale-collate", "tls-session-cache-size"]
 
 
-def test_the_doctor_finds_directives_without_effect(ready_node, ctl):
-    node = ready_node("--cluster-enabled", "yes", "--activerehashing", "no")
-    node.connect().call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+def test_the_doctor_finds_directives_without_effect(new_cluster, ctl):
+    [node] = new_cluster(1, {"activerehashing": "no"}).nodes
     found = json.loads(ctl("doctor", "--addr", f"127.0.0.1:{node.port}", "--json", status=1))["findings"]
     [finding] = [each for each in found if each["code"] == "without-effect"]
     assert finding["severity"] == "warning"

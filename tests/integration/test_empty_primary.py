@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import signal
-from contextlib import suppress
-from pathlib import Path
-from typing import Any
+from collections.abc import Callable
 
 import pytest
 import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
+from connections import wait_for_log
+from shoal.testing import Cluster, Server
 from waiting import freeze, wait_until
 
 DEADLINE_S = 30.0
@@ -76,75 +76,52 @@ def test_data_that_were_deleted_are_gone(ready_node) -> None:
 class Shards:
     """Three primaries, of which the first has a replica with 300 keys; nodes keep nothing on disk."""
 
-    ARGUMENTS = ("--cluster-enabled", "yes", "--save", "", "--cluster-node-timeout", "15000")
     KEYS = [f"{{06S}}{n}" for n in range(300)]  # a tag of the first node's
 
-    def __init__(self, starter: Any, directory: Path) -> None:
-        self._starter = starter
-        self.directories = [directory / f"node{n}" for n in range(4)]
-        self.nodes = []
-        for each in self.directories:
-            each.mkdir()
-            self.nodes.append(starter.start_ready(*self.ARGUMENTS, "--dir", str(each)))
-        self.clients = [client_of(node.port) for node in self.nodes]
-        self._join()
-        self.replica = self.clients[3]
-
-    def _join(self) -> None:
-        clients = self.clients
-        for n, client in enumerate(clients[:3]):
-            low, high = ((0, 5460), (5461, 10922), (10923, 16383))[n]
-            client.execute_command("CLUSTER", "ADDSLOTSRANGE", low, high)
-        for client in clients[1:]:
-            client.execute_command("CLUSTER", "MEET", "127.0.0.1", self.nodes[0].port)
-        wait_until(lambda: all(b"known_nodes:4" in c.execute_command("CLUSTER", "INFO") for c in clients))
-        name = clients[0].execute_command("CLUSTER", "MYID")
-        wait_until(lambda: follows(clients[3], name), "REPLICATE")
-        wait_until(lambda: linked(clients[3]))
-        wait_until(lambda: all(c.cluster("INFO")["cluster_state"] == "ok" for c in clients))
+    def __init__(self, cluster: Cluster) -> None:
+        cluster.join(cluster.start_node(), replica_of=cluster.nodes[0])
+        self.nodes = cluster.nodes
+        self.replica = client_of(self.nodes[3].port)
 
     def fill(self) -> None:
-        self.clients[0].mset(dict.fromkeys(self.KEYS, 1))
+        client_of(self.nodes[0].port).mset(dict.fromkeys(self.KEYS, 1))
         wait_until(lambda: self.replica.dbsize() == 300)
 
-    def restart_first(self) -> Any:
-        """The others sleep meanwhile: nobody can have it voted off. Returns the new process."""
-        others = self.nodes[1:3]
+    def restart_first(self) -> Server:
+        """The other primaries are paused meanwhile, so that they cannot vote it out."""
+        first, *others, _ = self.nodes
         for node in others:
-            freeze(node.process.pid)
-        self.nodes[0].process.kill()
-        self.nodes[0].process.wait()
-        port = self.nodes[0].port
-        again = self._starter.start(*self.ARGUMENTS, "--dir", str(self.directories[0]), port=port)
-        again.wait_for_log("Ready to accept")
+            node.pause()
+        first.kill()
+        first.restart()
         for node in others:
-            node.process.send_signal(signal.SIGCONT)
-        return again
+            node.resume()
+        return first
 
 
-def test_in_a_cluster_its_replica_takes_its_place(starter, tmp_path: Path) -> None:
+def test_in_a_cluster_its_replica_takes_its_place(new_cluster: Callable[..., Cluster]) -> None:
     """Even when it is back before anybody could notice that it was away, and serves no client meanwhile."""
-    shards = Shards(starter, tmp_path)
+    shards = Shards(new_cluster(3))
     shards.fill()
-    sleeper = shards.nodes[3].process
-    freeze(sleeper.pid)
+    sleeper = shards.nodes[3]
+    sleeper.pause()
     again = shards.restart_first()
-    again.wait_for_log("This master was restarted without its data")  # nothing else keeps it from serving
+    wait_for_log(again, "This master was restarted without its data")  # nothing else keeps it from serving
     back = client_of(again.port)
     for args in (("SET", "{06S}7", "lost"), ("GET", "{06S}7")):
         with pytest.raises(redis.exceptions.ClusterDownError):
             back.execute_command(*args)
-    sleeper.send_signal(signal.SIGCONT)
+    sleeper.resume()
     wait_until(lambda: shards.replica.execute_command("ROLE")[0] == b"master", "the replica takes over")
-    assert "was restarted without its data: it has" in shards.nodes[3].logged()
+    assert "was restarted without its data: it has" in shards.nodes[3].log
     wait_until(lambda: linked(back) and back.dbsize() == 300, "the data are back")
     assert shards.replica.get("{06S}7") == b"1"
 
 
-def test_a_replica_that_has_nothing_either_lets_it_serve(starter, tmp_path: Path) -> None:
-    shards = Shards(starter, tmp_path)
+def test_a_replica_that_has_nothing_either_lets_it_serve(new_cluster: Callable[..., Cluster]) -> None:
+    shards = Shards(new_cluster(3))
     again = shards.restart_first()
-    again.wait_for_log("No replica has more data than this master")
+    wait_for_log(again, "No replica has more data than this master")
     back = client_of(again.port)
     wait_until(lambda: back.cluster("INFO")["cluster_state"] == "ok")
     back.set("{06S}7", "new")
@@ -152,21 +129,12 @@ def test_a_replica_that_has_nothing_either_lets_it_serve(starter, tmp_path: Path
 
 
 @pytest.mark.slow
-def test_not_so_if_replicas_are_to_copy_the_loss(starter, tmp_path: Path) -> None:
+def test_not_so_if_replicas_are_to_copy_the_loss(new_cluster: Callable[..., Cluster]) -> None:
     """replica-refuse-empty-primary no: what Redis does."""
-    shards = Shards(starter, tmp_path)
-    shards.ARGUMENTS = (*shards.ARGUMENTS, "--replica-refuse-empty-primary", "no")
+    shards = Shards(new_cluster(3, {"replica-refuse-empty-primary": "no"}))
     shards.fill()
-    shards.replica.config_set("replica-refuse-empty-primary", "no")
     again = shards.restart_first()
     back = client_of(again.port)
     wait_until(lambda: back.cluster("INFO")["cluster_state"] == "ok")
     wait_until(lambda: linked(shards.replica) and shards.replica.dbsize() == 0)
-    assert "restarted without its data" not in again.logged()
-
-
-def follows(client: redis.Redis, name: object) -> bool:
-    with suppress(redis.ResponseError):
-        client.execute_command("CLUSTER", "REPLICATE", name)
-        return True
-    return False
+    assert "restarted without its data" not in again.log

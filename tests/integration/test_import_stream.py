@@ -7,8 +7,9 @@ from collections.abc import Callable
 import pytest
 import redis
 
-from migrating import REDIS, SHOAL, VALKEY, Node, fill, form, moving, outcome, standing_still, start_move
-from waiting import wait_until
+from connections import raw_client
+from slot_moves import REDIS, SHOAL, VALKEY, Node, fill, form, moving, outcome, start_move
+from waiting import standing_still, wait_until
 
 Start = Callable[..., Node]
 BOTH_PROTOCOLS = pytest.mark.parametrize("pulled", [False, True], ids=["sent", "pulled"])
@@ -78,7 +79,7 @@ def test_the_sources_limits_for_clients_do_not_apply(cluster_node: Start) -> Non
 
 
 def test_the_sources_user_needs_no_permissions_to_keys(cluster_node: Start) -> None:
-    source = cluster_node("--masteruser", "mover", "--masterauth", "secret")
+    source = cluster_node({"masteruser": "mover", "masterauth": "secret"})
     target = cluster_node()
     target.order("ACL", "SETUSER", "mover", "on", ">secret", "+cluster")
     form(source, target)
@@ -94,7 +95,7 @@ def test_the_sources_user_needs_no_permissions_to_keys(cluster_node: Start) -> N
 def test_keys_and_fields_expire_only_when_the_source_says_so(cluster_node: Start, pulled: bool) -> None:
     source, target = cluster_node(), cluster_node()
     form(source, target)
-    with moving(source, target, pulled=pulled), standing_still(target.server.process.pid):
+    with moving(source, target, pulled=pulled), standing_still(target.server.pid):
         with source.client.pipeline() as transaction:
             transaction.set("{b}k", "v", px=50).append("{b}k", "w").persist("{b}k")
             transaction.hset("{b}h", "f", 1).hpexpire("{b}h", 50, "f").hincrby("{b}h", "f", 1)
@@ -107,7 +108,7 @@ def test_keys_and_fields_expire_only_when_the_source_says_so(cluster_node: Start
 
 @BOTH_PROTOCOLS
 def test_a_target_that_holds_back_writes_of_clients_imports(cluster_node: Start, pulled: bool) -> None:
-    source, target = cluster_node(), cluster_node("--min-replicas-to-write", "1")
+    source, target = cluster_node(), cluster_node({"min-replicas-to-write": "1"})
     form(source, target)
     target.order("CLIENT", "PAUSE", 60_000, "WRITE")
     with moving(source, target, pulled=pulled):
@@ -121,7 +122,7 @@ def test_a_target_that_is_late_for_the_handover_gets_the_slot(cluster_node: Star
     source, target = cluster_node(), cluster_node(server=server)
     form(source, target)
     source.client.set("{b}k", "v")
-    with moving(source, target, pulled=False), standing_still(target.server.process.pid):
+    with moving(source, target, pulled=False), standing_still(target.server.pid):
         source.order("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 0)
         late_ms = now_ms(source) + 500
         wait_until(lambda: now_ms(source) > late_ms, "the target is late")
@@ -130,8 +131,8 @@ def test_a_target_that_is_late_for_the_handover_gets_the_slot(cluster_node: Star
 
 
 def test_changes_are_sent_when_their_command_is_disabled_for_clients(cluster_node: Start) -> None:
-    disabled = ("--rename-command", "DEL", "", "--rename-command", "PEXPIREAT", "")
-    source, target = cluster_node(*disabled), cluster_node(*disabled)
+    disabled = {"rename-command": ['DEL ""', 'PEXPIREAT ""']}
+    source, target = cluster_node(disabled), cluster_node(disabled)
     form(source, target)
     source.client.mset({"{b}gone": "v", "{b}timed": "v"})
     with moving(source, target, pulled=False):
@@ -144,9 +145,9 @@ def test_changes_are_sent_when_their_command_is_disabled_for_clients(cluster_nod
 def test_a_silent_source_is_not_closed_as_an_idle_client(cluster_node: Start) -> None:
     source, target = cluster_node(), cluster_node()
     form(source, target)
-    with moving(source, target, pulled=False), standing_still(source.server.process.pid):
+    with moving(source, target, pulled=False), standing_still(source.server.pid):
         target.client.config_set("timeout", 1)
         with pytest.raises(EOFError):
-            target.server.connect().reply()
+            raw_client(target.server).reply()
         target.client.config_set("timeout", 0)
     assert outcome(source)["state"] == "success"

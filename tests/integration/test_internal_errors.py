@@ -7,7 +7,6 @@ Only Python functions can be broken. To make compiled code fail, a test breaks a
 from __future__ import annotations
 
 import os
-import select
 import socket
 import ssl
 import subprocess
@@ -20,6 +19,8 @@ from typing import Any
 import hiredis
 import pytest
 
+from connections import raw_client
+from shoal.testing import Cluster
 from waiting import wait_until
 
 pytestmark = pytest.mark.internal_errors
@@ -381,22 +382,11 @@ def test_closing_a_subscriber_at_its_output_limit_fails(subject: Subject) -> Non
 
 
 def test_delivering_a_message_from_another_node_fails(
-    ready_node: Start, free_port: Callable[[], int]
+    new_cluster: Callable[..., Cluster], free_port: Callable[[], int]
 ) -> None:
-    bus_ports = free_port(), free_port()
-    here, there = (
-        ready_node(*OPTIONS, "--cluster-enabled", "yes", "--cluster-port", str(port)) for port in bus_ports
-    )
-    subscriber, other, publisher = here.connect(), here.connect(), there.connect()
-    assert publisher.call("CLUSTER", "MEET", "127.0.0.1", here.port, bus_ports[0]) == b"OK"
-    probe = here.connect()
-    probe.call("SUBSCRIBE", "probe")
-
-    def is_linked() -> bool:
-        publisher.call("PUBLISH", "probe", "hello")
-        return bool(select.select([probe.socket], [], [], 0)[0])
-
-    wait_until(is_linked, "messages arrive")
+    config = {"loadmodule": HERE / "bugs.py", "appendonly": "yes"}
+    here, there = new_cluster(2, config, node_config=[{"cluster-port": free_port()} for _ in range(2)]).nodes
+    subscriber, other, publisher = map(raw_client, (here, here, there))
     subscriber.call("SUBSCRIBE", "news")
     assert other.call("BUG.BREAK", OUTPUT_LIMIT, 0) == b"OK"
     for message in (LONG, "next"):

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
 
 import hiredis
 import pytest
 
-from waiting import wait_until
+from connections import raw_client
+from shoal.testing import Cluster, Server
 
 LOOKS = [
     "CLUSTER SLOT-STATS SLOTSRANGE 0 16383",
@@ -28,11 +28,9 @@ LOOKS = [
 
 
 @pytest.fixture
-def node(ready_node: Callable[..., Any]) -> Any:
-    node = ready_node("--cluster-enabled", "yes", "--cluster-slot-stats-enabled", "yes")
-    client = node.connect()
-    client.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
-    wait_until(lambda: b"cluster_state:ok" in client.call("CLUSTER", "INFO"))
+def node(new_cluster: Callable[..., Cluster]) -> Server:
+    [node] = new_cluster(1, {"cluster-slot-stats-enabled": "yes"}).nodes
+    client = raw_client(node)
     client.call("CONFIG", "SET", "slowlog-log-slower-than", 0)
     for number in range(100):
         client.call("MSET", *[arg for nth in range(number % 7 + 1) for arg in (f"{{{number}}}{nth}", "v")])
@@ -48,9 +46,9 @@ def request(line: str) -> bytes:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_a_reply_in_slices_equals_that_of_a_transaction(node: Any, protocol: int) -> None:
+def test_a_reply_in_slices_equals_that_of_a_transaction(node: Server, protocol: int) -> None:
     """Requests after it in the pipeline are answered after it."""
-    client, _other = node.connect(), node.connect()
+    client, _other = raw_client(node), raw_client(node)
     client.call("HELLO", protocol)
     for look in LOOKS:
         client.send(request(look) + request("ECHO after"))
@@ -63,9 +61,9 @@ def test_a_reply_in_slices_equals_that_of_a_transaction(node: Any, protocol: int
 
 @pytest.mark.parametrize("metric", ["key-count", "memory-bytes", "operations"])
 @pytest.mark.parametrize("order", ["ASC", "DESC"])
-def test_slots_stay_ordered_while_keys_change(node: Any, metric: str, order: str) -> None:
+def test_slots_stay_ordered_while_keys_change(node: Server, metric: str, order: str) -> None:
     """Equal values are ordered by slot."""
-    client, writer = node.connect(), node.connect()
+    client, writer = raw_client(node), raw_client(node)
     client.send(request(f"CLUSTER SLOT-STATS ORDERBY {metric} {order}"))
     for number in range(200):
         writer.call("SET", f"{{{number}}}new", "v" * number)
@@ -74,8 +72,8 @@ def test_slots_stay_ordered_while_keys_change(node: Any, metric: str, order: str
     assert rows == sorted(rows, key=lambda row: (row[0] if order == "ASC" else -row[0], row[1]))
 
 
-def test_a_filtered_list_of_many_clients(node: Any) -> None:
-    clients = [node.connect() for _ in range(150)]
+def test_a_filtered_list_of_many_clients(node: Server) -> None:
+    clients = [raw_client(node) for _ in range(150)]
     for client in clients[::50]:
         client.call("CLIENT", "SETNAME", "wanted")
     for asking in clients[:2]:
@@ -84,16 +82,16 @@ def test_a_filtered_list_of_many_clients(node: Any) -> None:
     assert clients[0].call("CLIENT", "LIST", "TYPE", "pubsub") == b""
 
 
-def test_a_client_that_leaves_or_wants_no_reply_gets_none(node: Any) -> None:
-    leaving, silent = node.connect(), node.connect()
+def test_a_client_that_leaves_or_wants_no_reply_gets_none(node: Server) -> None:
+    leaving, silent = raw_client(node), raw_client(node)
     leaving.send(request(LOOKS[0]))
     leaving.close()
     silent.send(request("CLIENT REPLY SKIP") + request(LOOKS[0]) + request("ECHO after"))
     assert silent.reply() == b"after"
 
 
-def test_a_message_does_not_cut_into_a_long_reply(node: Any) -> None:
-    client, publisher = node.connect(), node.connect()
+def test_a_message_does_not_cut_into_a_long_reply(node: Server) -> None:
+    client, publisher = raw_client(node), raw_client(node)
     client.call("HELLO", 3)
     client.call("SUBSCRIBE", "news")
     client.send(request(LOOKS[0]))

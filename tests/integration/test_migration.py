@@ -6,16 +6,15 @@ import math
 import threading
 import time
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import pytest
 import redis
-from redis.backoff import NoBackoff
-from redis.cluster import ClusterNode, RedisCluster
-from redis.retry import Retry
+from redis.cluster import RedisCluster
 
+from connections import cluster_client, owned_slots, redis_client
 from gossip.slots import key_slot
+from shoal.testing import Cluster, Server
 from waiting import PACE_S, wait_until
 
 NODE_TIMEOUT_MS = 1500
@@ -27,15 +26,9 @@ MOVED_SLOTS = 2000  # slots 0 to this move in these tests
 class Member:
     """One node of a cluster."""
 
-    def __init__(self, process: Any, home: Path | None = None) -> None:
-        self.process = process
-        self.home = home or process.directory  # where its files are
-        self.port = process.port
-        self.redis = redis.Redis(
-            port=process.port, protocol=2, decode_responses=True, socket_timeout=60,
-            retry=Retry(NoBackoff(), 0),
-        )  # fmt: skip
-        self.id = self.redis.execute_command("CLUSTER MYID")
+    def __init__(self, server: Server) -> None:
+        self.server, self.port, self.id = server, server.port, server.node_id
+        self.redis = redis_client(server, protocol=2)
 
     def jobs(self) -> list[dict[str, Any]]:
         found = self.redis.execute_command("CLUSTER GETSLOTMIGRATIONS")
@@ -59,83 +52,31 @@ class Member:
 
     def slots(self) -> int:
         """How many slots are its own."""
-        ranges = self.redis.execute_command("CLUSTER SLOTS")
-        return sum(last - first + 1 for first, last, owner, *_ in ranges if owner[1] == self.port)
+        return len(owned_slots(self.server))
 
     def digests(self, keys: list[str]) -> list[str]:
         self.redis.execute_command("READONLY")
         return self.redis.execute_command("DEBUG DIGEST-VALUE", *keys)
 
-    def kill(self) -> None:
-        self.process.process.kill()
-        self.process.process.wait()
+    def restart(self) -> None:
+        self.server.restart()
+        self.redis.connection_pool.disconnect()
 
 
-class Cluster:
-    """Primaries with as many replicas each; slots in even parts."""
+def primaries(cluster: Cluster) -> list[Member]:
+    return list(map(Member, cluster.primaries))
 
-    def __init__(self, starter: Any, primaries: int, replicas: int, *more: str) -> None:
-        self._starter = starter
-        options = (
-            "--cluster-enabled", "yes", "--cluster-node-timeout", str(NODE_TIMEOUT_MS),
-            "--enable-debug-command", "yes", "--cluster-require-full-coverage", "no",
-            *more,
-        )  # fmt: skip
-        self._options = options
-        started = [starter.start(*options) for _ in range(primaries * (1 + replicas))]
-        for node in started:
-            node.wait_for_log("Ready to accept connections")
-        self.members = [Member(node) for node in started]
-        self.primaries, spare = self.members[:primaries], self.members[primaries:]
-        self.replicas = {node.port: spare[at::primaries] for at, node in enumerate(self.primaries)}
-        share = 16384 // primaries
-        for number, node in enumerate(self.primaries):
-            last = 16383 if number == primaries - 1 else (number + 1) * share - 1
-            node.redis.execute_command("CLUSTER ADDSLOTSRANGE", number * share, last)
-            node.redis.execute_command("CLUSTER SET-CONFIG-EPOCH", number + 1)
-        for node in self.members[1:]:
-            self.members[0].redis.execute_command("CLUSTER MEET", "127.0.0.1", node.port)
-        wait_until(self._all_linked, "all know each other")
-        for primary in self.primaries:
-            for replica in self.replicas[primary.port]:
-                replica.redis.execute_command("CLUSTER REPLICATE", primary.id)
-        wait_until(self.is_healthy, "healthy")
 
-    def _all_linked(self) -> bool:
-        count = len(self.members)
-        for node in self.members:
-            known = node.redis.execute_command("CLUSTER NODES").values()
-            if sum(each["connected"] and "handshake" not in each["flags"] for each in known) < count:
-                return False
-        return True
-
-    def is_healthy(self) -> bool:
-        for node in self.members:
-            if node.redis.execute_command("CLUSTER INFO")["cluster_state"] != "ok":
-                return False
-            role = node.redis.info("replication")
-            if role.get("master_link_status", "up") != "up":
-                return False
-        return all(
-            node.redis.info("replication")["connected_slaves"] == len(self.replicas[node.port])
-            for node in self.primaries
-        )
-
-    def restart(self, node: Member) -> Member:
-        again = self._starter.start(*self._options, "--dir", str(node.home), port=node.port)
-        again.wait_for_log("Ready to accept connections")
-        return Member(again, node.home)
-
-    def client(self) -> RedisCluster:
-        return RedisCluster(
-            startup_nodes=[ClusterNode("127.0.0.1", node.port) for node in self.members],
-            decode_responses=True,
-        )
+def replica_of(cluster: Cluster, primary: Member) -> Member:
+    """As the cluster was created, with one replica for each primary."""
+    nodes = cluster.nodes
+    return Member(nodes[nodes.index(primary.server) + len(nodes) // 2])
 
 
 @pytest.fixture
-def make_cluster(starter: Any) -> Callable[..., Cluster]:
-    return lambda primaries=2, replicas=0, *more: Cluster(starter, primaries, replicas, *more)
+def make_cluster(new_cluster: Callable[..., Cluster]) -> Callable[..., Cluster]:
+    config = {"cluster-node-timeout": NODE_TIMEOUT_MS, "cluster-require-full-coverage": "no", "save": []}
+    return lambda shards, replicas, more=None: new_cluster(shards, config | (more or {}), replicas=replicas)
 
 
 def moving_keys(count: int, prefix: str = "k") -> list[str]:
@@ -183,7 +124,7 @@ def test_every_type_arrives_as_it_was(make_cluster: Callable[..., Cluster]) -> N
     replica have them no longer; before the hand-over nobody sees anything on the target.
     """
     cluster = make_cluster(2, 1)
-    source, target = cluster.primaries
+    source, target = primaries(cluster)
     keys = fill_with_every_type(source.redis)
     elsewhere = source.redis
     before = source.digests(keys)
@@ -191,7 +132,7 @@ def test_every_type_arrives_as_it_was(make_cluster: Callable[..., Cluster]) -> N
     source.debug("PREVENT-PAUSE", True)
     source.migrate(0, MOVED_SLOTS, target)
     source.reaches("waiting-to-pause")
-    of_source, of_target = cluster.replicas[source.port][0], cluster.replicas[target.port][0]
+    of_source, of_target = replica_of(cluster, source), replica_of(cluster, target)
     wait_until(lambda: of_target.jobs() and of_target.job()["state"] == "occurring-on-primary", "tracked")
     for node in (target, of_target):
         assert node.redis.dbsize() == 0
@@ -230,7 +171,7 @@ class Traffic:
 
     def start(self, name: str, work: Callable[[RedisCluster, int], None]) -> None:
         def run() -> None:
-            client = self._cluster.client()
+            client = cluster_client(self._cluster)
             done = 0
             try:
                 while not self._stop.wait(PACE_S):
@@ -257,7 +198,7 @@ def test_clients_notice_nothing(make_cluster: Callable[..., Cluster]) -> None:
     the slots go there and back again; every acknowledged write is there in the end, and each once.
     """
     cluster = make_cluster(2, 0)
-    first, second = cluster.primaries
+    first, second = primaries(cluster)
     tag = next(key for key in moving_keys(1, "tag"))
     traffic = Traffic(cluster)
 
@@ -306,7 +247,7 @@ def test_clients_notice_nothing(make_cluster: Callable[..., Cluster]) -> None:
 def test_a_cancelled_migration_leaves_everything_as_it_was(make_cluster: Callable[..., Cluster]) -> None:
     """CANCELSLOTMIGRATIONS: the source goes on, the target and its replica keep nothing."""
     cluster = make_cluster(2, 1)
-    source, target = cluster.primaries
+    source, target = primaries(cluster)
     keys = fill_with_every_type(source.redis)
     before = source.digests(keys)
     source.debug("PREVENT-PAUSE", True)
@@ -315,7 +256,7 @@ def test_a_cancelled_migration_leaves_everything_as_it_was(make_cluster: Callabl
     assert source.redis.execute_command("CLUSTER CANCELSLOTMIGRATIONS ALL")
     assert source.job()["state"] == "cancelled"
     target.reaches("failed")
-    of_target = cluster.replicas[target.port][0]
+    of_target = replica_of(cluster, target)
     of_target.reaches("failed")
     assert source.digests(keys) == before
     assert source.redis.incr(moving_keys(1, "new")[0]) == 1
@@ -329,7 +270,7 @@ def test_a_cancelled_migration_leaves_everything_as_it_was(make_cluster: Callabl
 
 def test_cow_size_is_what_the_snapshots_child_cost(make_cluster: Callable[..., Cluster]) -> None:
     """Nothing for few keys, which need no child."""
-    source, target = make_cluster(2, 0).primaries
+    source, target = primaries(make_cluster(2, 0))
     [key] = moving_keys(1)
     source.redis.set(key, "v")
     source.migrate(0, MOVED_SLOTS, target)
@@ -345,7 +286,7 @@ def test_cow_size_is_what_the_snapshots_child_cost(make_cluster: Callable[..., C
 def test_old_keys_in_a_file_do_not_come_back(make_cluster: Callable[..., Cluster]) -> None:
     """The source's snapshot is from before its slots were handed over; it is killed, and starts with that."""
     cluster = make_cluster(2, 0)
-    source, target = cluster.primaries
+    source, target = primaries(cluster)
     keys = moving_keys(20)
     for key in keys:
         source.redis.set(key, "old")
@@ -353,12 +294,13 @@ def test_old_keys_in_a_file_do_not_come_back(make_cluster: Callable[..., Cluster
     source.migrate(0, MOVED_SLOTS, target)
     assert source.reaches("success", "failed")["state"] == "success"
     target.redis.set(keys[0], "new")
-    source.kill()
-    source = cluster.restart(source)
-    wait_until(cluster.is_healthy, "the source is back")
+    source.server.kill()
+    logged = len(source.server.log)
+    source.restart()
+    cluster.settle()
     wait_until(lambda: source.redis.dbsize() == 0, "what it had given away is gone")
-    assert "importing" not in source.process.logged()
-    with cluster.client() as client:
+    assert "importing" not in source.server.log[logged:]
+    with cluster_client(cluster) as client:
         assert [client.get(key) for key in keys] == ["new"] + ["old"] * 19
     source.redis.save()
     target.redis.execute_command("CLUSTER MIGRATESLOTS SLOTSRANGE", 0, MOVED_SLOTS, "NODE", source.id)
@@ -372,8 +314,8 @@ def test_old_keys_are_kept_when_their_new_owner_has_lost_them(
     """All nodes lose power, and the new owner's last snapshot is from the midst of the moves. Keys are in two
     databases.
     """
-    cluster = make_cluster(2, 0, "--cluster-databases", "4")
-    source, target = cluster.primaries
+    cluster = make_cluster(2, 0, {"cluster-databases": 4})
+    source, target = primaries(cluster)
     keys = moving_keys(40)
     with redis.Redis(port=source.port, db=2) as second:
         for key in keys:
@@ -391,8 +333,9 @@ def test_old_keys_are_kept_when_their_new_owner_has_lost_them(
     lost = sum(key_slot(key.encode()) > half for key in keys)
     assert 0 < lost < len(keys)
     for node in (source, target):
-        node.kill()
-    source, target = cluster.restart(source), cluster.restart(target)
+        node.server.kill()
+    source.restart()
+    target.restart()
 
     def sizes() -> list[int]:
         return [reported["keys"] for reported in source.redis.info("keyspace").values()]
@@ -402,7 +345,7 @@ def test_old_keys_are_kept_when_their_new_owner_has_lost_them(
     wait_until(lambda: source.redis.execute_command("CLUSTER INFO")["cluster_state"] == "ok", "healthy")
     assert f"holds {2 * lost} keys" in ctl("check", address, status=1)
     ctl("fix", "--addr", address, "--yes")
-    with cluster.client() as client:
+    with cluster_client(cluster) as client:
         assert [client.get(key) for key in keys] == ["v"] * len(keys)
     found: list[bytes] = []
     for node in (source, target):
@@ -415,7 +358,7 @@ def test_old_keys_are_kept_when_their_new_owner_has_lost_them(
 def test_a_cut_ends_migrations_and_migrate(make_cluster: Callable[..., Cluster]) -> None:
     """DEBUG FAULT CUT-OFF, on either side: links to the peer end, and none is made until it is healed."""
     cluster = make_cluster(2, 0)
-    source, target = cluster.primaries
+    source, target = primaries(cluster)
     keys = fill_with_every_type(source.redis)
     before = source.digests(keys)
     source.debug("PREVENT-PAUSE", True)
@@ -432,7 +375,7 @@ def test_a_cut_ends_migrations_and_migrate(make_cluster: Callable[..., Cluster])
             with pytest.raises(redis.RedisError, match="error or timeout connecting"):
                 source.redis.migrate("127.0.0.1", target.port, keys[0], 0, 1000)
         one.redis.execute_command("DEBUG FAULT HEAL")
-        wait_until(cluster.is_healthy, "healed")
+        cluster.settle()
     assert source.digests(keys) == before
 
 
@@ -440,17 +383,17 @@ def test_a_cut_ends_migrations_and_migrate(make_cluster: Callable[..., Cluster])
 def test_a_target_killed_before_the_handover_changes_nothing(make_cluster: Callable[..., Cluster]) -> None:
     """kill -9 while it imports: the source fails at once and goes on; the target comes back without keys."""
     cluster = make_cluster(3, 0)
-    source, target, _ = cluster.primaries
+    source, target, _ = primaries(cluster)
     keys = fill_with_every_type(source.redis)
     before = source.digests(keys)
     source.debug("PREVENT-PAUSE", True)
     source.migrate(0, MOVED_SLOTS, target)
     source.reaches("waiting-to-pause")
-    target.kill()
+    target.server.kill()
     assert "Connection lost to target" in source.reaches("failed")["message"]
     assert source.digests(keys) == before
-    target = cluster.restart(target)
-    wait_until(cluster.is_healthy, "the target is back")
+    target.restart()
+    cluster.settle()
     assert target.redis.dbsize() == 0
     assert source.slots() == 16384 // 3
 
@@ -461,15 +404,15 @@ def test_a_source_killed_before_the_handover_is_replaced_with_all_data(
 ) -> None:
     """kill -9 of the source while it streams: its replica has everything, the target drops what it had."""
     cluster = make_cluster(3, 1)
-    source, target, _ = cluster.primaries
+    source, target, _ = primaries(cluster)
     keys = fill_with_every_type(source.redis)
     before = source.digests(keys)
-    successor = cluster.replicas[source.port][0]
+    successor = replica_of(cluster, source)
     wait_until(lambda: successor.digests(keys) == before, "replicated")
     source.debug("PREVENT-PAUSE", True)
     source.migrate(0, MOVED_SLOTS, target)
     source.reaches("waiting-to-pause")
-    source.kill()
+    source.server.kill()
     assert "Connection lost to source" in target.reaches("failed")["message"]
     assert target.redis.dbsize() == 0
     wait_until(lambda: successor.redis.info("replication")["role"] == "master", "promoted")
@@ -483,13 +426,13 @@ def test_a_target_killed_after_the_handover_is_replaced_with_all_data(
 ) -> None:
     """What was acknowledged before the hand-over is on the target's replica when the target takes over."""
     cluster = make_cluster(3, 1)
-    source, target, _ = cluster.primaries
+    source, target, _ = primaries(cluster)
     keys = fill_with_every_type(source.redis)
     before = source.digests(keys)
     source.migrate(0, MOVED_SLOTS, target)
     target.reaches("success")
-    target.kill()
-    successor = cluster.replicas[target.port][0]
+    target.server.kill()
+    successor = replica_of(cluster, target)
     wait_until(lambda: successor.redis.info("replication")["role"] == "master", "promoted")
     assert successor.digests(keys) == before
     wait_until(lambda: source.redis.dbsize() == 0, "the source has let go")
@@ -501,20 +444,20 @@ def test_a_target_killed_with_the_grant_in_its_hands(make_cluster: Callable[...,
     no one claims them; then the source goes on, and a target that comes back owns nothing of them.
     """
     # The grant must outlast the kill. The source waits for two node timeouts anyway.
-    cluster = make_cluster(3, 0, "--slot-migration-max-pause", str(2 * NODE_TIMEOUT_MS))
-    source, target, other = cluster.primaries
+    cluster = make_cluster(3, 0, {"slot-migration-max-pause": 2 * NODE_TIMEOUT_MS})
+    source, target, other = primaries(cluster)
     key = moving_keys(1)[0]
     source.redis.set(key, "v")
     target.debug("PREVENT-FAILOVER", True)
     source.migrate(0, MOVED_SLOTS, target)
     target.reaches("failover-granted")
-    target.kill()
+    target.server.kill()
     assert source.job()["state"] == "failover-granted"
     assert source.redis.set(key, "later")  # waits until it is decided
     assert source.job()["state"] == "failed"
     assert "failed before any node saw" in source.job()["message"]
-    cluster.restart(target)
-    wait_until(cluster.is_healthy, "the target is back")
+    target.restart()
+    cluster.settle()
     wait_until(lambda: other.redis.execute_command("CLUSTER SLOTS")[0][2][1] == source.port, "agreed")
     assert source.redis.get(key) == "later"
 
@@ -522,7 +465,7 @@ def test_a_target_killed_with_the_grant_in_its_hands(make_cluster: Callable[...,
 def test_a_grant_that_is_not_used_expires(make_cluster: Callable[..., Cluster]) -> None:
     """A target that does nothing with the grant is asked, and its word that it owns nothing is final."""
     cluster = make_cluster(2, 0)
-    source, target = cluster.primaries
+    source, target = primaries(cluster)
     key = moving_keys(1)[0]
     source.redis.set(key, "v")
     target.debug("PREVENT-FAILOVER", True)
@@ -538,15 +481,15 @@ def test_a_grant_that_is_not_used_expires(make_cluster: Callable[..., Cluster]) 
 def test_a_replica_of_the_target_killed_meanwhile(make_cluster: Callable[..., Cluster]) -> None:
     """The migration goes on without it; when it is back it is given a snapshot once nothing is staged."""
     cluster = make_cluster(2, 1)
-    source, target = cluster.primaries
+    source, target = primaries(cluster)
     keys = fill_with_every_type(source.redis)
     before = source.digests(keys)
-    replica = cluster.replicas[target.port][0]
+    replica = replica_of(cluster, target)
     source.debug("PREVENT-PAUSE", True)
     source.migrate(0, MOVED_SLOTS, target)
     source.reaches("waiting-to-pause")
-    replica.kill()
-    replica = cluster.restart(replica)
+    replica.server.kill()
+    replica.restart()
     wait_until(lambda: "wait_bgsave" in str(target.redis.info("replication")), "it asks for a snapshot")
     source.debug("PREVENT-PAUSE", False)
     assert source.reaches("success", "failed")["state"] == "success"
@@ -559,15 +502,15 @@ def test_a_target_with_an_append_only_file(make_cluster: Callable[..., Cluster])
     """kill -9 while it imports: it comes back with nothing of that, although its file has it. After the
     hand-over it comes back with everything; a rewrite that was asked for meanwhile waits.
     """
-    cluster = make_cluster(2, 0, "--appendonly", "yes", "--appendfsync", "always")
-    source, target = cluster.primaries
+    cluster = make_cluster(2, 0, {"appendonly": "yes", "appendfsync": "always"})
+    source, target = primaries(cluster)
     keys = fill_with_every_type(source.redis)
     before = source.digests(keys)
     source.debug("PREVENT-PAUSE", True)
     source.migrate(0, MOVED_SLOTS, target)
     source.reaches("waiting-to-pause")
-    target.kill()
-    target = cluster.restart(target)
+    target.server.kill()
+    target.restart()
     assert target.redis.dbsize() == 0
     source.reaches("failed")
     wait_until(lambda: source.redis.execute_command("CLUSTER INFO")["cluster_state"] == "ok", "healthy")
@@ -578,8 +521,8 @@ def test_a_target_with_an_append_only_file(make_cluster: Callable[..., Cluster])
     assert (reported["aof_rewrite_in_progress"], reported["aof_rewrite_scheduled"]) == (0, 1)
     source.debug("PREVENT-PAUSE", False)
     assert source.reaches("success", "failed")["state"] == "success"
-    target.kill()
-    target = cluster.restart(target)
+    target.server.kill()
+    target.restart()
     assert target.digests(keys) == before
 
 
@@ -587,14 +530,14 @@ def test_a_target_whose_disk_has_forgotten_the_handover(make_cluster: Callable[.
     """It loses power, and its last writes with it: its own files say that the slots are still to come. The
     source has deleted the keys, and the others know who has them.
     """
-    cluster = make_cluster(3, 0, "--appendonly", "yes", "--appendfsync", "always")
-    source, target, third = cluster.primaries
+    cluster = make_cluster(3, 0, {"appendonly": "yes", "appendfsync": "always"})
+    source, target, third = primaries(cluster)
     keys = fill_with_every_type(source.redis)
     before = source.digests(keys)
     source.debug("PREVENT-PAUSE", True)
     source.migrate(0, MOVED_SLOTS, target)
     source.reaches("waiting-to-pause")
-    map_of_then = (target.home / "nodes.conf").read_bytes()
+    map_of_then = (target.server.directory / "nodes.conf").read_bytes()
     source.debug("PREVENT-PAUSE", False)
     source.reaches("success")
     wait_until(lambda: source.redis.dbsize() == 0, "the source has let go")
@@ -602,13 +545,13 @@ def test_a_target_whose_disk_has_forgotten_the_handover(make_cluster: Callable[.
         lambda: min(third.redis.execute_command("CLUSTER", "SLOTS"))[2][1] == target.port,
         "the third node knows who has the slots",
     )
-    target.kill()
-    (target.home / "nodes.conf").write_bytes(map_of_then)
-    [written] = (target.home / "appendonlydir").glob("*.incr.aof")
+    target.server.kill()
+    (target.server.directory / "nodes.conf").write_bytes(map_of_then)
+    [written] = (target.server.directory / "appendonlydir").glob("*.incr.aof")
     commands = written.read_bytes()
     end = b"$7\r\nCLUSTER\r\n$9\r\nSYNCSLOTS\r\n$6\r\nFINISH"
     written.write_bytes(commands[: commands.rindex(b"*", 0, commands.index(end))])
-    target = cluster.restart(target)
+    target.restart()
     wait_until(
         lambda: target.redis.execute_command("CLUSTER INFO")["cluster_state"] == "ok", "the target serves"
     )
@@ -618,8 +561,8 @@ def test_a_target_whose_disk_has_forgotten_the_handover(make_cluster: Callable[.
 def test_several_at_once_to_several_targets(make_cluster: Callable[..., Cluster]) -> None:
     """One order with two targets, and one from another source at the same time."""
     cluster = make_cluster(3, 0)
-    first, second, third = cluster.primaries
-    client = cluster.client()
+    first, second, third = primaries(cluster)
+    client = cluster_client(cluster)
     keys = [f"key{number}" for number in range(500)]
     for key in keys:
         client.set(key, key)
@@ -634,13 +577,13 @@ def test_several_at_once_to_several_targets(make_cluster: Callable[..., Cluster]
     assert [client.get(key) for key in keys] == keys
     client.close()
     assert first.redis.execute_command("CLUSTER COUNTKEYSINSLOT", 1500) == 0
-    assert sum(node.slots() for node in cluster.primaries) == 16384
+    assert sum(node.slots() for node in (first, second, third)) == 16384
 
 
 def test_a_source_that_gives_all_away_becomes_a_replica(make_cluster: Callable[..., Cluster]) -> None:
     """The last slots are gone with success; then Redis's rule makes it a replica of the new owner."""
     cluster = make_cluster(2, 0)
-    source, target = cluster.primaries
+    source, target = primaries(cluster)
     keys = fill_with_every_type(source.redis)
     before = source.digests(keys)
     source.migrate(0, 8191, target)
@@ -655,8 +598,8 @@ def test_a_source_that_gives_all_away_becomes_a_replica(make_cluster: Callable[.
 def test_what_ends_a_migration_and_what_is_refused(make_cluster: Callable[..., Cluster]) -> None:
     """FLUSHALL on either side ends it; SETSLOT, overlaps and orders that make no sense are refused."""
     cluster = make_cluster(2, 1)
-    source, target = cluster.primaries
-    replica = cluster.replicas[source.port][0]
+    source, target = primaries(cluster)
+    replica = replica_of(cluster, source)
     order = source.redis.execute_command
     for args, text in (
         (("SLOTSRANGE", 5, 1, "NODE", target.id), "Start slot number 5 is greater"),

@@ -9,12 +9,12 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import redis
 
-from migrating import ENDED, REDIS, SHOAL, VALKEY, Node, form, moving, outcome, standing_still
-from waiting import wait_until
+from slot_moves import ENDED, REDIS, SHOAL, VALKEY, Node, form, moving, outcome
+from waiting import standing_still, wait_until
 
 WRITERS = 4
 VALUE = "v" * 100_000
-PATIENT = ("--cluster-node-timeout", "60000")  # the stopped target must not count as failed
+PATIENT = {"cluster-node-timeout": 60_000}  # the stopped target must not count as failed
 
 
 def write(source: Node, name: str, stop: threading.Event) -> int:
@@ -40,7 +40,7 @@ def test_a_slot_moves_under_unthrottled_writes_from_four_clients(
     cluster_node: Callable[..., Node], server: str, pulled: bool
 ) -> None:
     """The target stands still for a while, so the writers outrun it on any machine."""
-    source, target = cluster_node(*PATIENT), cluster_node(*PATIENT, server=server)
+    source, target = cluster_node(PATIENT), cluster_node(PATIENT, server=server)
     form(source, target)
     source.client.config_set("client-output-buffer-limit", "replica 32mb 0 0")
     names = [f"{{b}}{number}" for number in range(WRITERS)]
@@ -52,7 +52,7 @@ def test_a_slot_moves_under_unthrottled_writes_from_four_clients(
 
     with ThreadPoolExecutor(WRITERS) as pool:
         try:
-            with moving(source, target, pulled=pulled), standing_still(target.server.process.pid):
+            with moving(source, target, pulled=pulled), standing_still(target.server.pid):
                 writers = [pool.submit(write, source, name, stop) for name in names]
                 wait_until(all_wait, "the writers are held")
             job = outcome(source)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import signal
 from collections.abc import Callable
 from functools import partial
@@ -11,8 +12,8 @@ from typing import Any, NamedTuple
 import pytest
 import redis
 
-from migrating import OPTIONS, SLOT, Node, attach, fill, form, node_of, standing_still
-from waiting import wait_until
+from slot_moves import REDIS, SLOT, Node, attach, fill, form
+from waiting import standing_still, wait_until
 
 GONE = (redis.ConnectionError, redis.TimeoutError)
 
@@ -25,9 +26,9 @@ class Pair(NamedTuple):
 
 
 @pytest.fixture
-def nodes(start_peer: Callable[..., Any], ready_node: Callable[..., Any]) -> list[Node]:
+def nodes(cluster_node: Callable[..., Node]) -> list[Node]:
     """One of Redis and one of Shoal."""
-    return [node_of(start_peer("redis-8/redis-server", *OPTIONS)), node_of(ready_node(*OPTIONS))]
+    return [cluster_node(server=REDIS), cluster_node()]
 
 
 @pytest.fixture(params=["from Redis", "from Shoal"])
@@ -106,7 +107,7 @@ def test_a_migration_is_cancelled(pair: Pair) -> None:
 def test_an_import_is_cancelled_at_once_and_the_next_is_told_of_its_clean_up(nodes: list[Node]) -> None:
     source, target = pair = Pair(*nodes)
     form(source, target)
-    with standing_still(source.server.process.pid):
+    with standing_still(source.server.pid):
         fetch(pair)
         transaction = target.client.pipeline()
         for args in (("CANCEL", "ALL"), ("STATUS", "ALL"), ("IMPORT", SLOT, SLOT)):
@@ -122,8 +123,9 @@ def test_the_source_is_killed(pair: Pair) -> None:
     """The target keeps nothing, says why, and tries again."""
     source, target = pair
     fill(source, 60_000)
+    pid = source.server.pid
     fetch(pair)
-    source.server.process.send_signal(signal.SIGKILL)
+    os.kill(pid, signal.SIGKILL)  # at once, before the slot has moved
     wait_until(lambda: target.task()["last_error"], "the target tells of it")
     wait_until(lambda: target.keys() == 0, "the target has deleted what had come")
     assert target.order("CLUSTER MIGRATION", "CANCEL", "ALL") == 1
@@ -134,9 +136,10 @@ def test_the_target_is_killed(pair: Pair) -> None:
     """The source keeps the slot."""
     source, target = pair
     fill(source, 60_000)
+    pid = target.server.pid
     fetch(pair)
     wait_until(lambda: source.task().get("state"), "the source has been asked")
-    target.server.process.send_signal(signal.SIGKILL)
+    os.kill(pid, signal.SIGKILL)  # at once, before the slot has moved
     wait_until(lambda: source.task()["state"] == "failed", "the source tells of it")
     assert source.keys() == 60_000
 
@@ -151,7 +154,7 @@ def slow_snapshot(source: Node) -> None:
 def test_a_source_that_stands_still_is_abandoned(pair: Pair) -> None:
     source, target = pair
     target.client.config_set("repl-timeout", 1)
-    with standing_still(source.server.process.pid):
+    with standing_still(source.server.pid):
         fetch(pair)
         wait_until(lambda: "in time" in target.task()["last_error"], "the target tells of it")
     wait_until(lambda: target.task()["state"] == "completed", "it has tried again")
@@ -180,18 +183,16 @@ def test_a_target_that_stands_still_during_the_snapshot_is_abandoned(pair: Pair)
     target.client.config_set("key-load-delay", 10_000)
     fetch(pair)
     wait_until(lambda: source.client.info()["slot_migration_fork_in_progress"], "a child writes")
-    with standing_still(target.server.process.pid):
+    with standing_still(target.server.pid):
         wait_until(lambda: "Timed out writing" in source.task()["last_error"], "the source tells of it")
         wait_until(lambda: not source.client.info()["slot_migration_fork_in_progress"], "the child is gone")
     assert source.keys() == 3000
 
 
-def test_a_replica_follows_its_primary_of_redis(
-    nodes: list[Node], start_peer: Callable[..., Any], ready_node: Callable[..., Any]
-) -> None:
+def test_a_replica_follows_its_primary_of_redis(nodes: list[Node], cluster_node: Callable[..., Node]) -> None:
     """Keys that come are those of Redis's replicas only when the slot is; what has left is deleted there."""
     primary, source = nodes
-    replica = node_of(ready_node(*OPTIONS))
+    replica = cluster_node()
     form(source, primary)
     attach(replica, primary)
     fill(source, 500)
@@ -226,7 +227,7 @@ x y
 
 def test_orders_are_answered_as_redis_does(nodes: list[Node]) -> None:
     for node in nodes:
-        node.order("CLUSTER ADDSLOTSRANGE", 0, 16383)
+        form(node)
     for args in ERRORS:
         replies = [call(node.client, "CLUSTER MIGRATION", *args.split()) for node in nodes]
         assert replies[0] == replies[1], args

@@ -8,7 +8,10 @@ from typing import Any
 import pytest
 import redis
 
+from connections import redis_client
 from gossip.slots import key_slot
+from programs import program
+from shoal.testing import Cluster
 from waiting import wait_until
 
 Pair = tuple[redis.Redis, redis.Redis]
@@ -25,26 +28,14 @@ def node_id(client: redis.Redis) -> str:
 
 
 @pytest.fixture
-def pair(start_peer: Callable[..., Any], ready_node: Callable[..., Any]) -> Pair:
+def pair(new_cluster: Callable[..., Cluster]) -> Pair:
     """Two primaries of one cluster: Valkey has the slots up to 8191, Shoal the others.
 
     Valkey has a command that is not known here, as a newer version would.
     """
-    newer = ("--rename-command", "MSET", "MSETNEWER")
-    options = ("--cluster-enabled", "yes", "--cluster-node-timeout", "5000")
-    valkey, shoal = (
-        redis.Redis(port=server.port, protocol=2, decode_responses=True)
-        for server in (
-            start_peer("valkey-9/valkey-server", *options, *newer),
-            ready_node(*options, "--enable-debug-command", "yes"),
-        )
-    )
-    order(valkey, "ADDSLOTSRANGE", 0, 8191)
-    order(shoal, "ADDSLOTSRANGE", 8192, 16383)
-    order(shoal, "SET-CONFIG-EPOCH", 2)
-    order(shoal, "MEET", "127.0.0.1", valkey.connection_pool.connection_kwargs["port"])
-    for client in (valkey, shoal):
-        wait_until(lambda client=client: order(client, "INFO")["cluster_state"] == "ok", "they are a cluster")
+    servers, newer = [program("valkey-9/valkey-server"), None], {"rename-command": "MSET MSETNEWER"}
+    cluster = new_cluster(2, {"cluster-node-timeout": 5000}, server=servers, node_config=[newer, {}])
+    valkey, shoal = (redis_client(node, protocol=2) for node in cluster.nodes)
     return valkey, shoal
 
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import redis
 
-from migrating import REDIS, Node, attach, form, moving, outcome, start_move
+from slot_moves import REDIS, Node, attach, form, moving, outcome, start_move
 from waiting import wait_until
 
 Start = Callable[..., Node]
@@ -81,8 +81,8 @@ def test_a_write_during_a_migration_to_it_fails_the_migration(cluster_node: Star
 
 
 def test_check_reports_a_replica_without_the_module(cluster_node: Start, ctl: Callable[..., str]) -> None:
-    primary, replica = cluster_node("--repl-diskless-sync-delay", "0"), cluster_node(server=REDIS)
-    primary.order("CLUSTER ADDSLOTSRANGE", 0, 16383)
+    primary, replica = cluster_node(), cluster_node(server=REDIS)
+    form(primary)
     attach(replica, primary)
     wait_until(lambda: primary.order("BF.ADD", "k", "a"), "the cluster is up", not_yet=redis.ResponseError)
     assert primary.client.wait(1, 60_000) == 1

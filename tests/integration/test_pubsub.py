@@ -2,67 +2,36 @@
 
 from __future__ import annotations
 
-import json
 import threading
 import time
-from collections.abc import Callable, Iterator
-from functools import partial
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 import pytest
 import redis
-from redis.cluster import ClusterNode, RedisCluster
+from redis.cluster import RedisCluster
 
+from connections import cluster_client, redis_client
 from gossip.slots import key_slot
-from waiting import wait_until
-
-eventually = partial(wait_until, not_yet=redis.RedisError)
-"""A node that comes or goes may answer with errors for a while."""
+from programs import program
+from shoal.testing import Cluster, Server
 
 DEADLINE_S = 20.0
 
 
-class Cluster:
-    """Six nodes made by ctl."""
-
-    def __init__(self, ports: list[int]) -> None:
-        self.ports = ports
-
-    def node(self, port: int) -> redis.Redis:
-        return redis.Redis(port=port, socket_timeout=60)
-
-    def client(self) -> RedisCluster:
-        return RedisCluster(startup_nodes=[ClusterNode("127.0.0.1", port) for port in self.ports])
-
-    def shards(self) -> Iterator[tuple[range, list[int]]]:
-        """Slots, and the ports of their primary and of its replicas as far as they are in sync."""
-        with self.node(self.ports[0]) as node:
-            for first, last, *members in node.execute_command("CLUSTER SLOTS", NEVER_DECODE=True):
-                yield range(first, last + 1), [int(member[1]) for member in members]
-
-    def owner(self, key: bytes) -> tuple[int, int]:
-        """The ports of the primary of a key and of its replica."""
-        [(primary, replica)] = [members for slots, members in self.shards() if key_slot(key) in slots]
-        return primary, replica
-
-
 @pytest.fixture(scope="module")
-def cluster(
-    tmp_path_factory: pytest.TempPathFactory, free_port: Callable[[], int], ctl: Callable[..., str]
-) -> Iterator[Cluster]:
-    options = ("--dir", str(tmp_path_factory.mktemp("pubsub") / "cluster"), "--yes")
-    made = ctl("create", "--json", "--base-port", str(free_port()), *options)
-    cluster = Cluster([int(node["address"].rsplit(":", 1)[1]) for node in json.loads(made)["nodes"]])
-    eventually(
-        lambda: all(len(members) == 2 for _, members in cluster.shards()), "replicas are known to be in sync"
-    )
-    yield cluster
-    ctl("destroy", *options)
+def cluster() -> Iterator[Cluster]:
+    with Cluster(config={"cluster-node-timeout": 15_000}) as cluster:
+        yield cluster
 
 
-def hand_over(cluster: Cluster, slot: int, source: int, target: int) -> None:
+def connect(server: Server) -> redis.Redis:
+    return redis_client(server, decode_responses=False)
+
+
+def hand_over(slot: int, source: Server, target: Server) -> None:
     """Moves a slot that has no keys."""
-    with cluster.node(source) as at_source, cluster.node(target) as at_target:
+    with connect(source) as at_source, connect(target) as at_target:
         ids = {node: node.execute_command("CLUSTER", "MYID") for node in (at_source, at_target)}
         at_target.execute_command("CLUSTER", "SETSLOT", slot, "IMPORTING", ids[at_source])
         at_source.execute_command("CLUSTER", "SETSLOT", slot, "MIGRATING", ids[at_target])
@@ -71,28 +40,13 @@ def hand_over(cluster: Cluster, slot: int, source: int, target: int) -> None:
 
 
 @pytest.fixture
-def redis_node(cluster: Cluster, start_redis: Any) -> Iterator[int]:
-    """The port of a redis-server that has joined the cluster, with no slots."""
-    port: int = start_redis("--cluster-enabled", "yes").port
-    with cluster.node(port) as node:
-        for known in cluster.ports:
-            node.execute_command("CLUSTER", "MEET", "127.0.0.1", known)
-        node_id = node.execute_command("CLUSTER", "MYID")
-        everyone = [*cluster.ports, port]
-        eventually(lambda: all(_knows(cluster, at, len(everyone)) for at in everyone), "all know all")
-        yield port
-    for at in cluster.ports:
-        with cluster.node(at) as node:
-            node.execute_command("CLUSTER", "FORGET", node_id)
-
-
-def _knows(cluster: Cluster, port: int, count: int) -> bool:
-    """Whether the node at `port` is connected to `count - 1` others."""
-    with cluster.node(port) as node:
-        links = node.execute_command("CLUSTER LINKS")
-        known = node.execute_command("CLUSTER NODES")
-    named = [one for one in known.values() if "handshake" not in one["flags"]]
-    return len(named) == count and len(links) >= 2 * (count - 1)
+def redis_node(cluster: Cluster) -> Iterator[Server]:
+    """A redis-server that has joined the cluster, with no slots."""
+    guest = cluster.join(cluster.start_node(server=program("redis-server")))
+    yield guest
+    guest.kill()
+    for node in cluster.nodes[:6]:
+        node.call("CLUSTER", "FORGET", guest.node_id)
 
 
 def next_message(pubsub: Any, **options: Any) -> Any:
@@ -107,62 +61,64 @@ def next_message(pubsub: Any, **options: Any) -> Any:
 
 def test_no_message_is_lost_in_a_cluster_that_has_just_formed(cluster: Cluster) -> None:
     """It comes first: some links have not yet carried a heartbeat from a known node."""
-    publish_everywhere(cluster, cluster.ports)
+    publish_everywhere(cluster.nodes[:6])
 
 
-def test_what_is_published_at_any_node_is_received_at_every_node(cluster: Cluster, redis_node: int) -> None:
+def test_what_is_published_at_any_node_is_received_at_every_node(
+    cluster: Cluster, redis_node: Server
+) -> None:
     """Also at a redis-server, and from one."""
-    publish_everywhere(cluster, [*cluster.ports, redis_node])
+    publish_everywhere([*cluster.nodes[:6], redis_node])
 
 
-def publish_everywhere(cluster: Cluster, everywhere: list[int]) -> None:
+def publish_everywhere(everywhere: Sequence[Server]) -> None:
     """Each node's message must reach a subscriber of each node, by name and by pattern."""
     listeners = []
-    for port in everywhere:
-        listener = cluster.node(port).pubsub()
+    for server in everywhere:
+        listener = connect(server).pubsub()
         listener.subscribe("news")
         listener.psubscribe("n*")
         assert [listener.get_message(timeout=5)["type"] for _ in range(2)] == ["subscribe", "psubscribe"]
         listeners.append(listener)
-    for port in everywhere:
-        with cluster.node(port) as node:
-            assert node.publish("news", f"from {port}") == 2
+    for server in everywhere:
+        with connect(server) as node:
+            assert node.publish("news", f"from {server.port}") == 2
         for listener in listeners:
             heard = [next_message(listener) for _ in range(2)]
             assert [(one["type"], one["data"]) for one in heard] == [
-                ("message", b"from %d" % port), ("pmessage", b"from %d" % port),
+                ("message", b"from %d" % server.port), ("pmessage", b"from %d" % server.port),
             ]  # fmt: skip
     for listener in listeners:
         listener.close()
 
 
 def test_shard_channels_are_received_in_their_shard_alone(cluster: Cluster) -> None:
-    primary, replica = cluster.owner(b"orders")
-    outside = next(port for port in cluster.ports if port not in (primary, replica))
+    primary, [replica] = cluster.primary_of(b"orders"), cluster.replicas_of(b"orders")
+    outside = next(server for server in cluster.nodes[:6] if server not in (primary, replica))
     listeners = []
-    for port in (primary, replica):
-        listener = cluster.node(port).pubsub()
+    for server in (primary, replica):
+        listener = connect(server).pubsub()
         listener.ssubscribe("orders")
         assert listener.get_message(timeout=5)["type"] == "ssubscribe"
         listeners.append(listener)
-    with cluster.node(outside) as node, pytest.raises(redis.ResponseError, match=f":{primary}$"):
+    with connect(outside) as node, pytest.raises(redis.ResponseError, match=f":{primary.port}$"):
         node.execute_command("SPUBLISH", "orders", "x")
-    with cluster.node(outside) as node, pytest.raises(redis.ResponseError, match=f":{primary}$"):
+    with connect(outside) as node, pytest.raises(redis.ResponseError, match=f":{primary.port}$"):
         node.execute_command("SSUBSCRIBE", "orders")
-    for port in (primary, replica):
-        with cluster.node(port) as node:
-            assert node.execute_command("SPUBLISH", "orders", f"from {port}") == 1
+    for server in (primary, replica):
+        with connect(server) as node:
+            assert node.execute_command("SPUBLISH", "orders", f"from {server.port}") == 1
         for listener in listeners:
             message = next_message(listener)
-            assert (message["type"], message["data"]) == ("smessage", b"from %d" % port)
-    with cluster.node(primary) as node, pytest.raises(redis.ResponseError, match="hash to the same slot"):
+            assert (message["type"], message["data"]) == ("smessage", b"from %d" % server.port)
+    with connect(primary) as node, pytest.raises(redis.ResponseError, match="hash to the same slot"):
         node.execute_command("SSUBSCRIBE", "orders", "other")
     for listener in listeners:
         listener.close()
 
 
 def test_redis_pys_cluster_client(cluster: Cluster) -> None:
-    with cluster.client() as client:
+    with cluster_client(cluster, decode_responses=False) as client:
         listener = client.pubsub()
         listener.subscribe("plain")
         listener.ssubscribe("{a}shard")
@@ -189,15 +145,15 @@ def test_subscribers_of_a_slot_that_moves_are_notified(cluster: Cluster) -> None
     """An empty slot is handed to another primary and back."""
     channel = b"moving"
     slot = key_slot(channel)
-    source, replica = cluster.owner(channel)
-    target = next(port for port in (cluster.owner(b"k%d" % n)[0] for n in range(100)) if port != source)
+    source, [replica] = cluster.primary_of(channel), cluster.replicas_of(channel)
+    target = next(node for node in cluster.primaries if node is not source)
     listeners = []
-    for port in (source, replica):
-        listener = cluster.node(port).pubsub()
+    for server in (source, replica):
+        listener = connect(server).pubsub()
         listener.ssubscribe(channel)
         assert listener.get_message(timeout=5)["type"] == "ssubscribe"
         listeners.append(listener)
-    hand_over(cluster, slot, source, target)
+    hand_over(slot, source, target)
     for listener in listeners:
         message = None
         end_s = time.monotonic() + DEADLINE_S
@@ -206,16 +162,18 @@ def test_subscribers_of_a_slot_that_moves_are_notified(cluster: Cluster) -> None
         assert message is not None
         assert (message["type"], message["channel"], message["data"]) == ("sunsubscribe", channel, 0)
         listener.close()
-    eventually(lambda: cluster.owner(channel)[0] == target, "the move is known")
-    hand_over(cluster, slot, target, source)
-    eventually(lambda: cluster.owner(channel)[0] == source, "the move back is known")
+    cluster.settle()
+    assert cluster.primary_of(channel) is target
+    hand_over(slot, target, source)
+    cluster.settle()
+    assert cluster.primary_of(channel) is source
 
 
 # Transactions
 
 
 def test_transactions_through_the_cluster_client(cluster: Cluster) -> None:
-    with cluster.client() as client:
+    with cluster_client(cluster, decode_responses=False) as client:
         with client.pipeline(transaction=True) as pipe:
             pipe.set("{t}a", 1).incr("{t}a").hset("{t}h", "f", "v")
             assert pipe.execute()[1:] == [2, 1]
@@ -237,10 +195,10 @@ def test_transactions_through_the_cluster_client(cluster: Cluster) -> None:
 
 def test_optimistic_increments_lose_none(cluster: Cluster) -> None:
     """Four clients increment by WATCH, GET, MULTI, SET, EXEC, again when another was first."""
-    port, _ = cluster.owner(b"counter")
+    server = cluster.primary_of(b"counter")
 
     def increment() -> None:
-        with cluster.node(port) as client:
+        with connect(server) as client:
             for _ in range(50):
                 client.transaction(
                     lambda pipe: (
@@ -256,29 +214,31 @@ def test_optimistic_increments_lose_none(cluster: Cluster) -> None:
         thread.start()
     for thread in threads:
         thread.join()
-    with cluster.node(port) as client:
+    with connect(server) as client:
         assert client.get("counter") == b"200"
 
 
 def test_a_slot_that_moves_away_before_exec(cluster: Cluster) -> None:
     slot = key_slot(b"{leaving}")
-    source, _ = cluster.owner(b"{leaving}")
-    target = next(port for port in (cluster.owner(b"k%d" % n)[0] for n in range(100)) if port != source)
-    with cluster.node(source) as client:
+    source = cluster.primary_of(b"{leaving}")
+    target = next(node for node in cluster.primaries if node is not source)
+    with connect(source) as client:
         connection = client.connection_pool.get_connection()
         try:
             for args in (["MULTI"], ["SET", "{leaving}", "v"]):
                 connection.send_command(*args)
                 connection.read_response()
-            hand_over(cluster, slot, source, target)
+            hand_over(slot, source, target)
             connection.send_command("EXEC")
-            with pytest.raises(redis.ResponseError, match=f"{slot} 127.0.0.1:{target}"):
+            with pytest.raises(redis.ResponseError, match=f"{slot} 127.0.0.1:{target.port}"):
                 connection.read_response()
             connection.send_command("EXEC")
             with pytest.raises(redis.ResponseError, match="EXEC without MULTI"):
                 connection.read_response()
         finally:
             client.connection_pool.release(connection)
-    eventually(lambda: cluster.owner(b"{leaving}")[0] == target, "the move is known")
-    hand_over(cluster, slot, target, source)
-    eventually(lambda: cluster.owner(b"{leaving}")[0] == source, "the move back is known")
+    cluster.settle()
+    assert cluster.primary_of(b"{leaving}") is target
+    hand_over(slot, target, source)
+    cluster.settle()
+    assert cluster.primary_of(b"{leaving}") is source

@@ -12,7 +12,7 @@ import redis
 from click.testing import CliRunner
 
 from ctl.cli import cli
-from migrating import REDIS, SHOAL, SLOT, VALKEY, Node, attach, fill, form, moving, outcome, start_move
+from slot_moves import REDIS, SHOAL, SLOT, VALKEY, Node, attach, fill, form, moving, outcome, start_move
 from waiting import wait_until
 
 Start = Callable[..., Node]
@@ -43,7 +43,7 @@ def limit(node: Node, room_bytes: int, policy: str = "allkeys-lru") -> None:
 def filled_pair(start: Start, source_server: str = SHOAL, target_server: str = SHOAL) -> tuple[Node, Node]:
     """A source with 16 MB in SLOT, and a target with keys of its own."""
     source = start(server=source_server)
-    target = start("--repl-diskless-sync-delay", "0", server=target_server)
+    target = start(server=target_server)
     form(source, target)
     fill(source, 1600, 10_000)
     fill(target, OWN_KEYS, 10_000, "{a}")
@@ -69,7 +69,7 @@ def test_an_import_fails_rather_than_evict(cluster_node: Start, pulled: bool, sh
         source.client.flushall()
         source.client.set("{b}big", "v" * 16 * MB)
     if shape == "with a replica":
-        replica = cluster_node("--replica-ignore-maxmemory", "no")
+        replica = cluster_node({"replica-ignore-maxmemory": "no"})
         attach(replica, target)
         limit(replica, 5 * MB)
     limit(target, 7 * MB)
@@ -138,9 +138,8 @@ def test_a_saved_plan_is_checked_when_it_is_applied(cluster_node: Start, run: Ct
 
 def test_replicas_need_room_too(cluster_node: Start, run: Ctl) -> None:
     source, target = filled_pair(cluster_node)
-    replica, newcomer = cluster_node(), cluster_node("--maxmemory", "7mb")
+    replica, newcomer = cluster_node(), cluster_node({"maxmemory": "7mb"})
     attach(replica, target)
-    wait_until(lambda: len(source.client.cluster("NODES")) == 3, "the source knows the replica")
     limit(replica, 7 * MB)
     assert run(source, *reshard(target), status=1)["error"].startswith(f"{replica.address} has no room")
     adding = ("add-node", newcomer.address, "--replica-of", source.server.port, "--yes")
@@ -181,16 +180,16 @@ def test_a_move_that_runs_out_of_memory_says_so_and_can_be_resumed(
 
 
 @pytest.mark.parametrize(
-    ("server", "arguments", "cause"),
+    ("server", "config", "cause"),
     [
-        (VALKEY, (), "Failed to process command"),
-        (REDIS, ("--rename-command", "ARMSET", ""), "The target could not run 1 of the commands"),
+        (VALKEY, {}, "Failed to process command"),
+        (REDIS, {"rename-command": 'ARMSET ""'}, "The target could not run 1 of the commands"),
     ],
 )
 def test_ctl_names_why_the_other_end_gave_up(
-    cluster_node: Start, run: Ctl, server: str, arguments: tuple[str, ...], cause: str
+    cluster_node: Start, run: Ctl, server: str, config: dict[str, str], cause: str
 ) -> None:
-    source, target = cluster_node(), cluster_node(*arguments, server=server)
+    source, target = cluster_node(), cluster_node(config, server=server)
     form(source, target)
     source.order("ARSET", "{b}k", 5, "v")
     assert cause in run(source, *reshard(target), status=1)["error"]
@@ -203,10 +202,9 @@ def test_ctl_names_why_the_other_end_gave_up(
 def test_loading_keys_stops_before_a_node_evicts(
     cluster_node: Start, run: Ctl, tmp_path: Path, verb: str
 ) -> None:
-    source, target = cluster_node("--repl-diskless-sync-delay", "0"), cluster_node()
+    source, target = cluster_node(), cluster_node()
     for node in (source, target):
-        node.order("CLUSTER ADDSLOTSRANGE", 0, 16383)
-        wait_until(lambda node=node: node.client.cluster("INFO")["cluster_state"] == "ok", "a cluster")
+        form(node)
     fill(source, 1600, 10_000)
     fill(target, OWN_KEYS, 10_000, "{a}")
     limit(target, 7 * MB)
@@ -228,8 +226,7 @@ def test_an_import_reports_evictions_that_it_could_not_foresee(
     port, target = ready_node().port, cluster_node()
     for number in range(100):
         redis.Redis(port=port).hset(f"h{number}", "f", "v" * 100_000)
-    target.order("CLUSTER ADDSLOTSRANGE", 0, 16383)
-    wait_until(lambda: target.client.cluster("INFO")["cluster_state"] == "ok", "a cluster")
+    form(target)
     fill(target, OWN_KEYS, 10_000, "{a}")
     limit(target, 7 * MB)
     assert "evict" in run(target, "import", f"127.0.0.1:{port}", "--scan", "--yes", status=1)["error"]

@@ -11,7 +11,8 @@ import pytest
 from redis.crc import key_slot
 
 import search_model as model
-from migrating import form
+from connections import raw_client
+from slot_moves import form
 from waiting import wait_until
 
 KEYS = [
@@ -192,4 +193,4 @@ def test_one_node(ready_node: Callable[..., Any], is_json: bool, seed: int) -> N
 def test_cluster(cluster_node: Callable[..., Any], is_json: bool) -> None:
     nodes = [cluster_node(), cluster_node()]
     form(*nodes)
-    Trial(100 + is_json, is_json, [node.server.connect() for node in nodes]).run(rounds=3, queries=30)
+    Trial(100 + is_json, is_json, [raw_client(node.server) for node in nodes]).run(rounds=3, queries=30)

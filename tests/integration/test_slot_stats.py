@@ -2,23 +2,39 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Iterator
 from typing import Any
 
 import hiredis
 import pytest
 
+from connections import raw_client
 from gossip.slots import key_slot
+from shoal.testing import Cluster, Server
 from waiting import wait_until
 
 A, B = key_slot(b"{a}"), key_slot(b"{b}")
 COUNTED = [b"cpu-usec", b"network-bytes-in", b"network-bytes-out", b"operations"]
 
 
+@pytest.fixture(scope="module")
+def node() -> Iterator[Server]:
+    with Cluster(
+        shards=1, replicas=0, config={"cluster-require-full-coverage": "no"}, joined=False
+    ) as cluster:
+        yield cluster.nodes[0]
+
+
 @pytest.fixture
-def client(ready_node: Callable[..., Any]) -> Any:
-    node = ready_node("--cluster-enabled", "yes", "--cluster-require-full-coverage", "no")
-    client = node.connect()
+def client(node: Server) -> Any:
+    client = raw_client(node)
+    for request in (
+        "FLUSHALL",
+        "CLUSTER FLUSHSLOTS",
+        "CONFIG SET cluster-slot-stats-enabled no",
+        "CONFIG RESETSTAT",
+    ):
+        assert client.call(*request.split()) == b"OK"
     assert client.call("CLUSTER", "ADDSLOTS", A, B) == b"OK"
     wait_until(lambda: b"cluster_state:ok" in client.call("CLUSTER", "INFO"))
     return client

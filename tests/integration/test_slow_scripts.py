@@ -8,9 +8,9 @@ from collections.abc import Callable
 from typing import Any
 
 import hiredis
-import pytest
 
-from waiting import wait_until
+from connections import raw_client
+from shoal.testing import Cluster
 
 NODE_TIMEOUT_MS = 1500
 NAP_S = 0.01
@@ -30,39 +30,11 @@ def flags(client: Any) -> list[bytes]:
     return [line.split()[2] for line in client.call("CLUSTER", "NODES").splitlines()]
 
 
-@pytest.fixture
-def three(starter: Any) -> list[Any]:
-    """Primaries that know each other."""
-    options = ("--cluster-enabled", "yes", "--cluster-node-timeout", str(NODE_TIMEOUT_MS), "--save", "")
-    started = [starter.start(*options, *NAPPING) for _ in range(3)]
-    for at, node in enumerate(started):
-        node.wait_for_log("Ready to accept connections")
-        node.admin = node.connect()
-        node.admin.call("CLUSTER", "SET-CONFIG-EPOCH", at + 1)
-        last = 16383 if at == 2 else (at + 1) * 5461 - 1
-        node.admin.call("CLUSTER", "ADDSLOTSRANGE", at * 5461, last)
-    wait_until(lambda: all(_knows_all(node, started) for node in started))
-    return started
-
-
-def _knows_all(node: Any, nodes: list[Any]) -> bool:
-    """Whether it is linked with all, and all is well; else meets them, perhaps once more: a handshake that
-    takes longer than the node time-out is given up.
-    """
-    known = [line.split() for line in node.admin.call("CLUSTER", "NODES").splitlines()]
-    if len(known) < len(nodes):
-        for other in nodes:
-            if other is not node:
-                node.admin.call("CLUSTER", "MEET", "127.0.0.1", other.port)
-        return False
-    sure = all(each[2] in (b"master", b"myself,master") and each[7] == b"connected" for each in known)
-    return sure and b"cluster_state:ok" in node.admin.call("CLUSTER", "INFO")
-
-
-def test_a_node_that_runs_a_script_is_not_taken_for_failed(three: list[Any]) -> None:
+def test_a_node_that_runs_a_script_is_not_taken_for_failed(new_cluster: Callable[..., Cluster]) -> None:
     """Neither by the others, nor they by it."""
-    busy, *others = three
-    runner = busy.connect()
+    three = new_cluster(3, {"cluster-node-timeout": NODE_TIMEOUT_MS, "busy-reply-threshold": 100}).nodes
+    busy, others = three[0], list(map(raw_client, three[1:]))
+    runner = raw_client(busy)
     runner.call("DEBUG", "SET-DISABLE-DENY-SCRIPTS", 1)
     runner.send(hiredis.pack_command(("EVAL", f"{NAPS} return 'done'", "0", str(3 * NODE_TIMEOUT_MS / 1000))))
     replies: list[Any] = []
@@ -71,14 +43,14 @@ def test_a_node_that_runs_a_script_is_not_taken_for_failed(three: list[Any]) -> 
     seen: set[bytes] = set()
     while waiter.is_alive():
         for node in others:
-            seen.update(flags(node.admin))
+            seen.update(flags(node))
         waiter.join(0.02)
     assert replies == [b"done"]
-    seen.update(flags(busy.admin))
+    seen.update(flags(busy))
     assert seen <= {b"master", b"myself,master"}
     for node in three:
-        assert "FAIL" not in node.logged()
-        assert b"cluster_state:ok" in node.admin.call("CLUSTER", "INFO")
+        assert "FAIL" not in node.log
+        assert b"cluster_state:ok" in node.call("CLUSTER", "INFO")
 
 
 def test_a_signal_ends_a_script_that_has_not_written(ready_node: Start) -> None:

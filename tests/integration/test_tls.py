@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import shutil
 import socket
 import ssl
@@ -21,8 +20,10 @@ from redis.backoff import NoBackoff
 from redis.cluster import ClusterNode, RedisCluster
 from redis.retry import Retry
 
+from connections import RawClient
 from gossip.slots import key_slot
 from programs import program
+from shoal.testing import Tls
 from waiting import wait_until
 
 eventually = partial(wait_until, not_yet=redis.RedisError)
@@ -333,37 +334,21 @@ OVER_TLS = ("--tls-cluster", "yes", "--tls-replication", "yes")
 
 
 class TestCluster:
-    def join(self, nodes: list[redis.Redis], ports: list[int]) -> None:
-        """All know each other, and each has its share of the slots."""
-        share = 16384 // len(nodes) + 1
-        for number, node in enumerate(nodes):
-            node.execute_command("CLUSTER SET-CONFIG-EPOCH", number + 1)
-            last = min((number + 1) * share, 16384) - 1
-            node.execute_command("CLUSTER ADDSLOTSRANGE", number * share, last)
-        for port in ports[1:]:
-            nodes[0].execute_command("CLUSTER MEET", "127.0.0.1", port)
-        for node in nodes:
-            eventually(lambda node=node: self.knows(node, len(nodes)))
-
-    def knows(self, node: redis.Redis, count: int) -> bool:
-        info = str(node.execute_command("CLUSTER INFO"))
-        wanted = (r"cluster_state\W+ok", rf"cluster_known_nodes\W+{count}\b")
-        return all(re.search(each, info) for each in wanted)
-
-    def test_ours_and_redis_server_on_one_bus(
-        self, tls_node, tls_arguments, start_redis, free_port, client, certificates
-    ):
+    def test_ours_and_redis_server_on_one_bus(self, new_cluster, free_port, client, certificates):
         """Each kind of client is told ports of its kind; keys move by MIGRATE over TLS, both ways."""
-        ours = [tls_node(*CLUSTER, *OVER_TLS) for _ in range(2)]
-        redis_port = free_port()
-        theirs = start_redis(*tls_arguments, "--tls-port", str(redis_port), *CLUSTER, *OVER_TLS)
-        ports = [ours[0].tls_port, ours[1].tls_port, redis_port]
+        plain = {free_port() for _ in range(3)}
+        servers = new_cluster(
+            3,
+            tls=Tls(certificates / "ca.crt", certificates / "node.crt", certificates / "node.key"),
+            server=[None, None, program("redis-server")],
+            node_config=[{"port": port} for port in sorted(plain)],
+        ).nodes
+        ports = [server.port for server in servers]
         nodes = [client(port) for port in ports]
-        self.join(nodes, ports)
-        plain = {ours[0].port, ours[1].port, theirs.port}
+        ours = [RawClient(("127.0.0.1", port)) for port in sorted(plain)[:2]]
         for node in ours:
-            eventually(lambda node=node: self.reported_ports(node.connect()) == plain)
-            moved = str(node.connect().call("GET", "key:1" if node is ours[0] else "key:3"))
+            eventually(lambda node=node: self.reported_ports(node) == plain)
+            moved = str(node.call("GET", "key:1" if node is ours[0] else "key:3"))
             assert moved.startswith("MOVED") == (int(moved.rpartition(":")[2] or 0) in plain)
         with RedisCluster(
             startup_nodes=[ClusterNode("127.0.0.1", ports[0])],
@@ -404,23 +389,19 @@ class TestCluster:
         node.connection_pool.release(connection)
         return next(primary[1] for first, last, primary, *_ in ranges if first <= slot <= last)
 
-    def test_an_atomic_move(self, tls_node, client):
+    def test_an_atomic_move(self, new_cluster, tls_arguments, free_port, client):
         """With tls-replication; and a node that has only that speaks TLS to its peers' second port."""
-        ours = [tls_node(*CLUSTER, "--tls-replication", "yes") for _ in range(2)]
-        nodes = [client(node.tls_port) for node in ours]
-        for number, node in enumerate(nodes):
-            node.execute_command("CLUSTER SET-CONFIG-EPOCH", number + 1)
-            node.execute_command("CLUSTER ADDSLOTSRANGE", number * 8192, number * 8192 + 8191)
-        nodes[0].execute_command("CLUSTER MEET", "127.0.0.1", ours[1].port)
-        for node in nodes:
-            eventually(lambda node=node: self.knows(node, 2))
+        config = {"tls-replication": "yes", **dict(zip(tls_arguments[::2], tls_arguments[1::2], strict=True))}
+        ports = [free_port(), free_port()]
+        ours = new_cluster(2, config, node_config=[{"tls-port": port} for port in ports]).nodes
+        nodes = [client(port) for port in ports]
         key = next(key for key in map(str, range(100)) if key_slot(key.encode()) < 8192)
         nodes[0].set(key, "moves")
         slot = key_slot(key.encode())
         taker = nodes[1].execute_command("CLUSTER MYID")
         nodes[0].execute_command("CLUSTER MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", taker)
         assert eventually(lambda: nodes[1].get(key)) == b"moves"
-        assert "A client speaks TLS" not in ours[1].logged()
+        assert "A client speaks TLS" not in ours[1].log
 
     def test_an_intruder_without_a_certificate_of_ours(self, tls_node, certificates):
         """Neither plain text nor another authority gets to the bus; the log says so once for each."""

@@ -8,8 +8,8 @@ from contextlib import suppress
 
 import pytest
 
-from migrating import standing_still
 from node.resp.encode import command
+from waiting import standing_still
 from wire import REPLY_DEADLINE_S
 
 

@@ -7,12 +7,13 @@ from typing import Any
 import redis
 from redis.cache import CacheConfig
 
+from connections import raw_client
 from gossip.slots import key_slot
 from waiting import wait_until
 
 
 def tracker(node: Any, *args: str | int) -> Any:
-    client = node.connect()
+    client = raw_client(node)
     client.call("HELLO", 3)
     assert client.call("CLIENT", "TRACKING", "ON", *args) == b"OK"
     return client
@@ -78,17 +79,11 @@ def test_readers_of_a_replica_are_notified(ready_node) -> None:
     assert pushed(listener) is None
 
 
-def test_keys_of_lost_slots_are_invalidated(ready_node) -> None:
+def test_keys_of_lost_slots_are_invalidated(new_cluster) -> None:
     """Of all their keys that were read, and of those that were not there when they were."""
-    one, other = (ready_node("--cluster-enabled", "yes") for _ in range(2))
-    orders, taker = one.connect(), other.connect()
-    orders.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
-    orders.call("CLUSTER", "MEET", "127.0.0.1", other.port)
-    for each in (orders, taker):
-        for sign in (b"cluster_state:ok", b"cluster_known_nodes:2"):
-            wait_until(
-                lambda each=each, sign=sign: sign in each.call("CLUSTER", "INFO"), "they are one cluster"
-            )
+    cluster = new_cluster(1)
+    one, other = cluster.nodes[0], cluster.join(cluster.start_node())
+    orders, taker = raw_client(one), raw_client(other)
     taker_id = taker.call("CLUSTER", "MYID")
     reader = tracker(one)
 

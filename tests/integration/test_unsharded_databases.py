@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 import hiredis
 import pytest
 
+from connections import raw_client
 from gossip.slots import database_slot, key_slot
+from shoal.testing import Cluster, Server
+from shoal.testing.options import Config
 from waiting import wait_until
 
 CLUSTERED = ("--cluster-enabled", "yes", "--cluster-databases", "4", "--cluster-node-timeout", "60000")
@@ -35,26 +39,32 @@ def pipelined(client: Any, *requests: str) -> list[Any]:
 
 
 def in_database(node: Any, index: int) -> Any:
-    client = node.connect()
+    client = raw_client(node)
     assert client.call("SELECT", index) == b"OK"
     return client
 
 
-def join(owner: Any, other: Any) -> None:
-    """`owner` gets the lower 12,000 slots, with those of databases 1 to 3, and `other` the rest."""
-    clients = [owner.connect(), other.connect()]
-    for epoch, (client, slots) in enumerate(zip(clients, ((0, 11_999), (12_000, 16_383)), strict=True), 1):
-        client.call("CLUSTER", "SET-CONFIG-EPOCH", epoch)
-        client.call("CLUSTER", "ADDSLOTSRANGE", *slots)
-    clients[0].call("CLUSTER", "MEET", "127.0.0.1", other.port)
-    wait_until(
-        lambda: all(b"cluster_state:ok" in client.call("CLUSTER", "INFO") for client in clients), "both serve"
-    )
+@contextmanager
+def two_primaries(config: Config | None = None, *, on_both: bool = True) -> Iterator[tuple[Server, ...]]:
+    """The first has the lower 12,000 slots, with those of databases 1 to 3."""
+    config = {"cluster-databases": 4, "cluster-node-timeout": 60_000, **(config or {})}
+    on = {"cluster-unsharded-databases": "yes"}
+    with Cluster(
+        shards=2, replicas=0, config=config, node_config=[on, on if on_both else {}], joined=False
+    ) as cluster:
+        cluster.form(slots=[(0, 11_999), (12_000, 16_383)])
+        yield cluster.nodes
+
+
+@pytest.fixture
+def own_pair() -> Iterator[tuple[Server, ...]]:
+    with two_primaries() as nodes:
+        yield nodes
 
 
 def migrate(source: Any, target: Any) -> dict[bytes, Any]:
     """Moves the slot of database 1 atomically, and returns how that ended."""
-    client, node_id = source.connect(), target.connect().call("CLUSTER", "MYID")
+    client, node_id = raw_client(source), raw_client(target).call("CLUSTER", "MYID")
     assert client.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", node_id) == b"OK"
 
     def ended() -> dict[bytes, Any]:
@@ -65,27 +75,25 @@ def migrate(source: Any, target: Any) -> dict[bytes, Any]:
     return wait_until(ended, "the migration has ended")
 
 
-@pytest.fixture(scope="module", params=[(), ("--worker-threads", "4")], ids=["main thread", "threads"])
+@pytest.fixture(scope="module", params=[{}, {"worker-threads": 4}], ids=["main thread", "threads"])
 def pair(
-    module_starter: Any, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> tuple[Any, Any]:
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[tuple[Server, ...]]:
     module = tmp_path_factory.mktemp("module") / "keep.py"
     module.write_text(MODULE)
-    options = (*CLUSTERED, *ON, "--loadmodule", str(module), "--cluster-slot-stats-enabled", "yes")
-    nodes = [module_starter.start_ready(*options, *request.param) for _ in range(2)]
-    join(*nodes)
-    return nodes[0], nodes[1]
+    with two_primaries({"loadmodule": module, "cluster-slot-stats-enabled": "yes", **request.param}) as nodes:
+        yield nodes
 
 
 @pytest.fixture
-def db(pair: tuple[Any, Any]) -> Iterator[Any]:
+def db(pair: tuple[Server, ...]) -> Iterator[Any]:
     """A client of the owner, in database 1. The keys `a` and `foo` would hash to the other node."""
     yield in_database(pair[0], 1)
     for node in pair:
-        node.connect().call("FLUSHALL")
+        raw_client(node).call("FLUSHALL")
 
 
-def test_all_keys_are_in_the_slot_of_the_databases_number(db: Any, pair: tuple[Any, Any]) -> None:
+def test_all_keys_are_in_the_slot_of_the_databases_number(db: Any, pair: tuple[Server, ...]) -> None:
     assert db.call("CLUSTER", "KEYSLOT", "1") == SLOT
     assert pipelined(db, "MSET a 1 b 2 {c}d 3", "RENAME a foo", "PEXPIRE b 600000") == [b"OK", b"OK", 1]
     assert db.call("CLUSTER", "COUNTKEYSINSLOT", SLOT) == 3
@@ -105,7 +113,7 @@ def test_all_keys_are_in_the_slot_of_the_databases_number(db: Any, pair: tuple[A
 @pytest.mark.parametrize(
     "request_", ["GET a", "MGET a b", "DBSIZE", "SCAN 0", "KEYS *", "RANDOMKEY", "FLUSHDB", "EVAL return 0"]
 )
-def test_another_node_redirects(pair: tuple[Any, Any], request_: str) -> None:
+def test_another_node_redirects(pair: tuple[Server, ...], request_: str) -> None:
     assert pipelined(in_database(pair[1], 1), request_) == [f"{MOVED}127.0.0.1:{pair[0].port}"]
 
 
@@ -132,18 +140,20 @@ def test_a_select_in_a_pipeline_applies_to_the_requests_behind_it(db: Any) -> No
         assert pipelined(db, f"SELECT {index}", f"CLUSTER GETKEYSINSLOT {slot} 9") == [b"OK", [b"b"]]
 
 
-def test_a_transaction_is_routed_by_its_queued_select(db: Any, pair: tuple[Any, Any]) -> None:
-    client = pair[0].connect()
+def test_a_transaction_is_routed_by_its_queued_select(db: Any, pair: tuple[Server, ...]) -> None:
+    client = raw_client(pair[0])
     replies = pipelined(client, "MULTI", "SELECT 1", "SET a 1", "SET foo 2", "DBSIZE", "EXEC", "MGET a foo")
     assert replies[-2:] == [[b"OK", b"OK", b"OK", 2], [b"1", b"2"]]
     assert "CROSSSLOT" in pipelined(db, "MULTI", "DEL a", "SELECT 2", "SET a 1", "EXEC")[-1]
-    assert pipelined(pair[1].connect(), "MULTI", "SELECT 1", "SET a 1", "DISCARD")[2].startswith(MOVED)
+    assert pipelined(raw_client(pair[1]), "MULTI", "SELECT 1", "SET a 1", "DISCARD")[2].startswith(MOVED)
     assert db.call("GET", "a") == b"1"
 
 
-def test_a_transaction_stops_at_a_select_that_is_no_longer_permitted(db: Any, pair: tuple[Any, Any]) -> None:
+def test_a_transaction_stops_at_a_select_that_is_no_longer_permitted(
+    db: Any, pair: tuple[Server, ...]
+) -> None:
     db.call("ACL", "SETUSER", "app", "on", "nopass", "~*", "+@all")
-    client = pair[0].connect()
+    client = raw_client(pair[0])
     pipelined(client, "AUTH app any", "MULTI", "SELECT 1", "SET a 1")
     db.call("ACL", "SETUSER", "app", "-select")
     refused, skipped = map(str, client.call("EXEC"))
@@ -163,7 +173,7 @@ def test_a_key_never_changes_its_slot(db: Any) -> None:
     ]
 
 
-def test_watches_blocked_clients_and_caches_see_changes(db: Any, pair: tuple[Any, Any]) -> None:
+def test_watches_blocked_clients_and_caches_see_changes(db: Any, pair: tuple[Server, ...]) -> None:
     watcher, waiter, cache = (in_database(pair[0], 1) for _ in range(3))
     db.call("SET", "a", 1, "PX", 600_000)
     watcher.call("WATCH", "a", "b")
@@ -176,15 +186,14 @@ def test_watches_blocked_clients_and_caches_see_changes(db: Any, pair: tuple[Any
     assert cache.reply() == [b"invalidate", [b"a"]]
 
 
-def test_a_shard_channel_has_its_own_slot(db: Any, pair: tuple[Any, Any]) -> None:
+def test_a_shard_channel_has_its_own_slot(db: Any, pair: tuple[Server, ...]) -> None:
     there = f"MOVED {key_slot(b'a')} 127.0.0.1:{pair[1].port}"
     assert pipelined(db, *["SPUBLISH a message", "SPUBLISH b message"] * 4) == [there, 0] * 4
     assert in_database(pair[1], 1).call("SSUBSCRIBE", "a") == [b"ssubscribe", b"a", 1]
 
 
-def test_clients_follow_a_database_that_moves(ready_node: Callable[..., Any]) -> None:
-    source, target = ready_node(*CLUSTERED, *ON), ready_node(*CLUSTERED, *ON)
-    join(source, target)
+def test_clients_follow_a_database_that_moves(own_pair: tuple[Server, ...]) -> None:
+    source, target = own_pair
     waiter, cache = in_database(source, 1), in_database(source, 1)
     pipelined(cache, "MSET a 1 b 2", "HELLO 3", "CLIENT TRACKING on", "GET b")
     waiter.send(b"BLPOP b:jobs 0\r\n")
@@ -194,9 +203,8 @@ def test_clients_follow_a_database_that_moves(ready_node: Callable[..., Any]) ->
     assert in_database(target, 1).call("MGET", "a", "b") == [b"1", b"2"]
 
 
-def test_a_database_that_moves_key_by_key_is_not_seen_in_part(ready_node: Callable[..., Any]) -> None:
-    nodes = ready_node(*CLUSTERED, *ON), ready_node(*CLUSTERED, *ON)
-    join(*nodes)
+def test_a_database_that_moves_key_by_key_is_not_seen_in_part(own_pair: tuple[Server, ...]) -> None:
+    nodes = own_pair
     source, target = (in_database(node, 1) for node in nodes)
     source.call("MSET", "a", 1, "b", 2)
     target.call("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.call("CLUSTER", "MYID"))
@@ -209,10 +217,9 @@ def test_a_database_that_moves_key_by_key_is_not_seen_in_part(ready_node: Callab
     assert all(reply.startswith("TRYAGAIN") for reply in (*whole, part))
 
 
-def test_it_does_not_move_to_a_node_without_the_setting(ready_node: Callable[..., Any]) -> None:
-    source, target = ready_node(*CLUSTERED, *ON), ready_node(*CLUSTERED)
-    join(source, target)
-    assert b"holds the unsharded database 1" in migrate(source, target)[b"message"]
+def test_it_does_not_move_to_a_node_without_the_setting() -> None:
+    with two_primaries(on_both=False) as (source, target):
+        assert b"holds the unsharded database 1" in migrate(source, target)[b"message"]
 
 
 @pytest.mark.parametrize("files", [(), ("--appendonly", "yes")], ids=["snapshot", "append-only file"])
@@ -224,7 +231,7 @@ def test_the_setting_changes_only_while_the_databases_are_empty(
 
     def run(setting: tuple[str, ...], *requests: str) -> list[Any]:
         node = starter.start_ready(*common, *setting)
-        client = node.connect()
+        client = raw_client(node)
         client.call("CLUSTER", "ADDSLOTSRANGE", 0, 16_383)
         wait_until(lambda: b"cluster_state:ok" in client.call("CLUSTER", "INFO"), "it serves")
         replies = pipelined(client, *requests)

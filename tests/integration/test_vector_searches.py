@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import signal
 import threading
@@ -13,10 +12,12 @@ from typing import Any
 
 import pytest
 import redis
-from redis.cluster import ClusterNode, RedisCluster
+from redis.cluster import RedisCluster
 
+from connections import cluster_client
 from gossip.slots import key_slot
 from recipes import recipe
+from shoal.testing import Cluster
 from waiting import PACE_S, wait_until
 
 NODE_TIMEOUT_MS = 1500
@@ -26,24 +27,20 @@ eventually = partial(wait_until, not_yet=redis.RedisError)
 
 
 @pytest.fixture(scope="module")
-def manage(tmp_path_factory: pytest.TempPathFactory, ctl: Callable[..., str]) -> Iterator[Callable[..., str]]:
-    """ctl cluster on the cluster of this file."""
-    directory = str(tmp_path_factory.mktemp("vectors") / "cluster")
-
-    def run(*words: str) -> str:
-        return ctl(*words, "--dir", directory, "--yes")
-
-    yield run
-    run("destroy")
+def cluster() -> Iterator[Cluster]:
+    with Cluster(config={"cluster-node-timeout": NODE_TIMEOUT_MS}) as cluster:
+        yield cluster
 
 
 @pytest.fixture(scope="module")
-def client(manage: Callable[..., str], free_port: Callable[[], int]) -> Iterator[RedisCluster]:
-    option = ("--node-option", f"cluster-node-timeout={NODE_TIMEOUT_MS}")
-    made = json.loads(manage("create", "--json", "--base-port", str(free_port()), *option))
-    ports = [int(node["address"].rsplit(":", 1)[1]) for node in made["nodes"]]
-    assert len(ports) == 6
-    with RedisCluster(startup_nodes=[ClusterNode("127.0.0.1", port) for port in ports]) as client:
+def manage(cluster: Cluster, ctl: Callable[..., str]) -> Callable[..., str]:
+    """ctl cluster on the cluster of this file."""
+    return lambda *arguments: ctl(*arguments, "--dir", str(cluster.directory), "--yes")
+
+
+@pytest.fixture(scope="module")
+def client(cluster: Cluster) -> Iterator[RedisCluster]:
+    with cluster_client(cluster, decode_responses=False) as client:
         yield client
 
 

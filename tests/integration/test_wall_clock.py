@@ -11,6 +11,7 @@ from typing import Any
 import hiredis
 import pytest
 
+from connections import raw_client
 from preloaded import preloaded
 from waiting import wait_until
 
@@ -45,7 +46,7 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
 
 @pytest.fixture
 def set_clock(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[int], None]:
-    """Sets the wall clock of the nodes that `command_starter` starts: so many seconds ahead of ours."""
+    """Sets the wall clock of the nodes that the test starts: so many seconds ahead of ours."""
     shift = tmp_path / "shift"
     shift.write_bytes(bytes(8))
     monkeypatch.setenv("LD_PRELOAD", preloaded(SHIFTED_CLOCK, tmp_path))
@@ -177,10 +178,8 @@ def test_replication_does_not_notice_steps(set_clock, command_starter):
     wait_until(lambda: info(client)["master_repl_offset"] != offset, "the primary pings its replica")
 
 
-def test_a_cluster_shows_wall_time_after_a_step(set_clock, command_starter):
-    options = ("--save", "", "--cluster-enabled", "yes")
-    client, other = command_starter.start_ready(*options).connect(), command_starter.start_ready(*options)
-    client.call("CLUSTER", "MEET", "127.0.0.1", other.port)
+def test_a_cluster_shows_wall_time_after_a_step(set_clock, new_cluster):
+    client = raw_client(new_cluster(2).nodes[0])
 
     def pong_s() -> int:
         lines = [line.split() for line in client.call("CLUSTER", "NODES").splitlines()]
@@ -190,6 +189,7 @@ def test_a_cluster_shows_wall_time_after_a_step(set_clock, command_starter):
     wait_until(lambda: client.call("CLUSTER", "LINKS"), "there is a link")
     set_clock(DAY_S)
     now_s = int(client.call("TIME")[0])
+    assert now_s > time.time() + DAY_S / 2
     assert abs(now_s - pong_s()) < HOUR_S
     link = wait_until(lambda: client.call("CLUSTER", "LINKS"), "there is a link")[0]
     assert abs(now_s - link[link.index(b"create-time") + 1] // 1000) < HOUR_S

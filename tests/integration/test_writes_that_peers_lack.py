@@ -15,8 +15,8 @@ import pytest
 import redis
 
 from every_type import contents
-from migrating import REDIS, SLOT, VALKEY, Node, attach, form, moving, outcome, start_move
 from recorded import module_commands
+from slot_moves import REDIS, SLOT, VALKEY, Node, attach, form, moving, outcome, start_move
 from waiting import wait_until
 
 Start = Callable[..., Node]
@@ -173,8 +173,8 @@ def test_the_target_of_a_migration_gets_the_effect(cluster_node: Start, peer: st
 
 
 def test_a_redis_replica_flushes_a_slot(cluster_node: Start) -> None:
-    primary, replica = cluster_node("--repl-diskless-sync-delay", "0"), cluster_node(server=REDIS)
-    primary.order("CLUSTER ADDSLOTSRANGE", 0, 16383)
+    primary, replica = cluster_node(), cluster_node(server=REDIS)
+    form(primary)
     attach(replica, primary)
     wait_until(lambda: primary.client.set("{b}k", "v"), "the cluster is up", not_yet=redis.ResponseError)
     primary.client.set("{a}k", "v")
@@ -216,8 +216,8 @@ def test_a_command_that_a_redis_target_lacks_fails_the_migration(
 ) -> None:
     """The target stands for a Redis before 8.8, which has no arrays."""
     (tmp_path / "touching.py").write_text(MODULE)
-    source = cluster_node("--loadmodule", str(tmp_path / "touching.py"))
-    target = cluster_node("--rename-command", "ARSET", "", server=REDIS)
+    source = cluster_node({"loadmodule": tmp_path / "touching.py"})
+    target = cluster_node({"rename-command": 'ARSET ""'}, server=REDIS)
     form(source, target)
     source.client.set("{b}old", "v")
     with moving(source, target, pulled=True):
@@ -226,7 +226,7 @@ def test_a_command_that_a_redis_target_lacks_fails_the_migration(
 
 
 def test_a_snapshot_that_a_redis_target_cannot_load_fails_the_migration(cluster_node: Start) -> None:
-    source, target = cluster_node(), cluster_node("--rename-command", "ARMSET", "", server=REDIS)
+    source, target = cluster_node(), cluster_node({"rename-command": 'ARMSET ""'}, server=REDIS)
     form(source, target)
     source.order("ARSET", "{b}k", 5, "v")
     start_move(source, target, pulled=True)
@@ -237,8 +237,8 @@ def test_a_snapshot_that_a_redis_target_cannot_load_fails_the_migration(cluster_
 def test_check_reports_a_valkey_replica_that_skipped_a_type_it_lacks(
     cluster_node: Start, ctl: Callable[..., str]
 ) -> None:
-    primary, replica = cluster_node("--repl-diskless-sync-delay", "0"), cluster_node(server=VALKEY)
-    primary.order("CLUSTER ADDSLOTSRANGE", 0, 16383)
+    primary, replica = cluster_node(), cluster_node(server=VALKEY)
+    form(primary)
     attach(replica, primary)
     wait_until(lambda: primary.order("ARSET", "k", 5, "v"), "the cluster is up", not_yet=redis.ResponseError)
     assert primary.client.wait(1, 60_000) == 1

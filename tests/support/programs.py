@@ -61,6 +61,11 @@ def program(name: str) -> str:
     return path
 
 
+def server_program(name: str) -> str | None:
+    """The `server` option of shoal.testing for "shoal", or for the name of a peer."""
+    return None if name == "shoal" else program(name)
+
+
 def lacked(report: Any) -> str:
     """What `missing` said, if that is why a test was skipped; else empty."""
     if not report.skipped or not isinstance(report.longrepr, tuple):

@@ -12,7 +12,8 @@ pytest finds this directory by `pythonpath` in pyproject.toml.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import TypeVar
 
 import psutil
@@ -80,3 +81,13 @@ def freeze(pid: int) -> None:
     process = psutil.Process(pid)
     process.suspend()
     wait_until(lambda: process.status() == psutil.STATUS_STOPPED, "the process is stopped")
+
+
+@contextmanager
+def standing_still(pid: int) -> Iterator[None]:
+    """Freezes the process for the length of the block."""
+    freeze(pid)
+    try:
+        yield
+    finally:
+        psutil.Process(pid).resume()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from functools import partial
 
 import trio
 
@@ -34,7 +33,7 @@ async def form(
         shards = (replace(shard, slots=own) for shard, own in zip(layout.shards, slots, strict=True))
         layout = replace(layout, shards=tuple(shards))
     snapshot = await create.join(layout, fleet.credentials, ignore, timeout_s=None)
-    await wait(fleet, lambda: nodes, _handshake)
+    await wait(fleet, lambda: nodes, lambda now: _handshake(now) or _unknown_role(now))
     return snapshot
 
 
@@ -59,7 +58,7 @@ async def join(fleet: Fleet, intact: Sequence[Address], node: Address, primary: 
     if primary:
         await fleet.call(node, "CLUSTER", "REPLICATE", contact.myself.node_id)
     await _meet(fleet, new, members)  # spreads slots and roles at once: see ctl.plan.create
-    await wait(fleet, lambda: everyone, partial(_unjoined, node))
+    await wait(fleet, lambda: everyone, lambda now: _stranger(now) or unsettled(now))
 
 
 async def wait(
@@ -89,7 +88,8 @@ def unsettled(snapshot: ClusterSnapshot) -> str | None:
     views = tuple(
         replace(view, lines=tuple(line for line in view.lines if line.node_id in ids)) for view in joined
     )
-    return unmet_condition(ClusterSnapshot(views, snapshot.unreachable))
+    among_them = ClusterSnapshot(views, snapshot.unreachable)
+    return unmet_condition(among_them) or _unknown_role(among_them)
 
 
 async def _meet(fleet: Fleet, new: NodeView, members: Sequence[NodeView]) -> None:
@@ -109,9 +109,14 @@ def _stranger(snapshot: ClusterSnapshot) -> str | None:
     return next((f"{view.address} does not know all nodes" for view in behind), _handshake(snapshot))
 
 
-def _unjoined(node: Address, snapshot: ClusterSnapshot) -> str | None:
-    if reason := _stranger(snapshot) or unsettled(snapshot):
-        return reason
-    [own] = [view.myself for view in snapshot.views if view.address == node]
-    behind = (view for view in snapshot.views if view.by_id[own.node_id].primary_id != own.primary_id)
-    return next((f"{view.address} does not know the role of {node}" for view in behind), None)
+def _unknown_role(snapshot: ClusterSnapshot) -> str | None:
+    """Whether all know who replicates whom, and each primary counts its replicas as online."""
+    for view in snapshot.views:
+        for other in snapshot.views:
+            line = view.by_id.get(other.myself.node_id)
+            if line is None or line.primary_id != other.myself.primary_id:
+                return f"{view.address} does not know the role of {other.address}"
+        replicas = sum(other.myself.primary_id == view.myself.node_id for other in snapshot.views)
+        if sum("state=online" in value for value in view.info.values()) < replicas:
+            return f"a replica of {view.address} is not online"
+    return None

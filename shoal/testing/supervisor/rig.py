@@ -42,7 +42,7 @@ from shoal.testing.supervisor.ports import reserve
 STOPPED_EVERY_S = 0.001
 RESET_TIMEOUT_S = 5.0
 """A server that takes longer to answer is replaced: the test may have left it busy."""
-_ALLOWED = ("bind", "cluster-port", "replicaof", "tls-port")
+_ALLOWED = ("bind", "cluster-port", "replicaof")
 """Directives that `ctl cluster create` refuses, and that a test may set."""
 
 Command: TypeAlias = tuple[str | int, ...]
@@ -138,8 +138,9 @@ class Rig(ABC):
 
     def _directives(self, own: NodeOptions) -> tuple[Directive, ...]:
         defaults = {name: [value] for name, value in self._defaults(self._server(own)).items()}
+        allowed = (*_ALLOWED, "port" if self._options.tls else "tls-port")  # a second port, of the other kind
         return tuple(
-            (name, value) if name in _ALLOWED else parse_options([f"{name}={value}"], ())[0]
+            (name, value) if name in allowed else parse_options([f"{name}={value}"], ())[0]
             for name, values in (defaults | self._options.common.config | own.config).items()
             for value in values
         )
