@@ -4,6 +4,8 @@ A module that does not compile ends the installation; a warning does not.
 
 `build_ext --sanitize address` (or `thread`) builds the same C with gcc's sanitizers, into build/sanitized.
 There a warning is an error. tests/support/sanitized.py runs what it has built.
+
+`build_ext --debug` builds without optimisation.
 """
 
 from __future__ import annotations
@@ -90,6 +92,8 @@ class BuildAndTell(build_ext):
     def finalize_options(self) -> None:
         super().finalize_options()
         self.flags = [*FLAGS, *WARNINGS]
+        if self.debug:
+            self.flags = ["-O0", *WARNINGS]
         if self.sanitize:
             self.flags = [*SANITIZED_FLAGS, *SANITIZERS[self.sanitize], *WARNINGS]
             self.build_lib = f"build/sanitized/{self.sanitize}"

@@ -19,6 +19,7 @@ What has been sent to both is counted by command; the run's last lines report it
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 import shutil
@@ -35,6 +36,7 @@ import pytest
 from programs import program
 from random_commands import shown, shrink
 from recorded import recorded_commands
+from shoal.testing.forks import NODE_PYTHON
 from waiting import wait_until
 from wire import SETTLED, SETTLED_REPLY, Wire, replies_in
 
@@ -221,7 +223,8 @@ def server(free_port: Callable[[], int], tmp_path_factory: pytest.TempPathFactor
 
     def find(name: str) -> Server:
         if name not in started:
-            command = [sys.executable, "-m", "node", *WORKER_THREADS] if name == OURS else [program(name)]
+            python = os.environ.get(NODE_PYTHON, sys.executable)
+            command = [python, "-m", "node", *WORKER_THREADS] if name == OURS else [program(name)]
             directory = tmp_path_factory.mktemp("compat")
             port, log = free_port(), directory / "server.log"
             options = ["--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", str(directory)]

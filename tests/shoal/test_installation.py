@@ -1,4 +1,4 @@
-"""A wheel and an sdist, installed as a user would, serve a cluster from a folder that is not the clone."""
+"""A wheel built from the sdist, installed as a user would, serves a cluster outside the clone."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from redis.cluster import RedisCluster
 from programs import program
 
 ROOT = Path(__file__).parents[2]
-DEADLINE_S = 600.0  # a machine may be shared by many
+DEADLINE_S = 1200.0  # a machine may be shared by many
 PIP = ("-m", "pip", "--disable-pip-version-check", "install", "--quiet")
 PACKAGES = ("celery==5.7.0", "django==5.2.20", "redis", "rq==3.1.0")
 NODE_PACKAGES = ("bullmq@6.9.0", "ioredis@6.2.0")
@@ -66,9 +66,11 @@ def run(*args: str | Path, cwd: Path) -> str:
 
 @pytest.fixture(scope="module")
 def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A folder with both; the wheel is made from the sdist, so that has all that is needed."""
+    """A folder with both. pip builds the wheel from the sdist, as it does when it installs the sdist."""
     directory = tmp_path_factory.mktemp("dist")
-    run(sys.executable, "-m", "build", "--outdir", directory, ROOT, cwd=directory)
+    run(sys.executable, "-m", "build", "--sdist", "--outdir", directory, ROOT, cwd=directory)
+    [sdist] = directory.glob("shoal-*.tar.gz")
+    run(sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", sdist, cwd=directory)
     return directory
 
 
@@ -93,11 +95,10 @@ def test_the_wheel_has_the_compiled_modules_and_is_for_this_platform(built: Path
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kind", ["shoal-*.whl", "shoal-*.tar.gz"])
 def test_an_installed_shoal_serves_a_cluster(
-    kind: str, built: Path, scratch: Path, tmp_path: Path, free_port: Callable[[], int]
+    built: Path, scratch: Path, tmp_path: Path, free_port: Callable[[], int]
 ) -> None:
-    [package] = built.glob(kind)
+    [package] = built.glob("shoal-*.whl")
     constraints = ("--constraint", str(ROOT / "constraints.txt"))
     run(scratch / "python", *PIP, *constraints, package, "pytest", "redis", cwd=tmp_path)
     for foreign in ("node", "gossip", "ctl"):  # modules of the user's own, in the folder where they work

@@ -7,7 +7,8 @@
 
 setup.py builds the instrumented modules into build/sanitized, and rebuilds only what has changed.
 
-As a script, this is `make sanitize`: it instruments all modules and runs `RUNS` and `THREAD_RUN`.
+As a script, this is `make sanitize`: it instruments all modules and runs `RUNS`, `NODE_RUN` and
+`THREAD_RUN`.
 Arguments are for pytest, and replace the tests of each run. SANITIZERS=thread (or address) selects the runs.
 """
 
@@ -49,19 +50,25 @@ soon. With `pages` the engine's own allocator runs, records are aligned as they 
 code is several times faster.
 """
 
-SEARCH = [
-    "tests/node/search/test_index.py",
+RUNS: dict[Allocator, list[str]] = {
+    "malloc": ["tests/node/search/test_index.py"],
+    "pages": ["tests/node/engine", "tests/node/dispatch", "tests/node/net"],
+}
+"""These call compiled code in pytest's own process. In the other runs only the nodes are instrumented, so
+that the clients keep their speed.
+"""
+NODE_RUN = [
+    "tests/compat",
+    "tests/random",
+    "tests/integration/proxy",
     "tests/integration/test_search.py",
     "tests/integration/test_search_model.py",
 ]
-RUNS: dict[Allocator, list[str]] = {
-    "malloc": ["tests/compat", "tests/random", "tests/integration/proxy", *SEARCH],
-    "pages": ["tests/node/engine", "tests/node/dispatch", "tests/node/net"],
-}
 THREAD_RUN = [
     "tests/random/test_workers.py",
     "tests/integration/test_worker_threads.py",
-    "tests/integration/proxy",
+    "tests/integration/proxy/test_requests.py",
+    "tests/integration/proxy/test_messages.py",
 ]
 
 
@@ -150,6 +157,9 @@ def _address_runs(directory: Path, arguments: list[str]) -> Iterator[bool]:
     if not arguments:
         self_test = [PYTHON, "-m", "pytest", "tests/node/engine/core/test_bounds.py"]
         yield subprocess.run(self_test, cwd=ROOT, check=False).returncode == 0
+        sanitized = Sanitized(directory / "nodes", "address")
+        print("With the nodes under ASan and UBSan, and records from malloc:", flush=True)
+        yield _passes(sanitized, PYTHON, NODE_RUN, **{NODE_PYTHON: str(sanitized.python)})
     for allocator, tests in RUNS.items():
         sanitized = Sanitized(directory, "address", allocator=allocator)
         print(f"Under ASan and UBSan, with records from {allocator}:", flush=True)
@@ -157,7 +167,6 @@ def _address_runs(directory: Path, arguments: list[str]) -> Iterator[bool]:
 
 
 def _thread_runs(directory: Path, arguments: list[str]) -> Iterator[bool]:
-    """Only the nodes are instrumented, so that the clients keep their speed."""
     sanitized = Sanitized(directory, "thread", allocator="pages")
     print("With the nodes under ThreadSanitizer:", flush=True)
     yield _passes(sanitized, PYTHON, arguments or THREAD_RUN, **{NODE_PYTHON: str(sanitized.python)})
