@@ -13,14 +13,16 @@ SHARE ?= 1/1
 # Which versions pip may install: those that were tested, unless said otherwise.
 VERSIONS ?= --constraint constraints.txt
 
-.PHONY: help up down test quick threaded slow soak sanitize portable macos peers check format bench package wheel newest lowest constraints clean editable extensions
+.PHONY: help up down test quick extended threaded slow soak sanitize portable macos peers check format bench package wheel newest lowest constraints clean editable extensions
 
 help:
 	@echo "make up           install what is missing, start a six-node cluster on this machine, say how to connect;"
 	@echo "                  PROXY_PORT=7380: the port that serves the whole cluster, instead of 7379"
 	@echo "make down         stop that cluster and remove its data"
-	@echo "make test         install what is missing and run the tests on all cores; JOBS=0: one after the other"
-	@echo "make threaded     run the tests of real nodes with four worker threads each; TESTS=tests: all tests"
+	@echo "make test         install what is missing and run the tests on all cores; JOBS=0: one after the other;"
+	@echo "                  TESTS=PATH: only those"
+	@echo "make extended     run the scenarios that take seconds each, which make test leaves out; CI runs both"
+	@echo "make threaded     run the tests that worker threads can affect, with four in each node; TESTS=tests: all tests"
 	@echo "make slow         only the long tests; SHARE=3/8 runs the third of eight shares, as CI does"
 	@echo "make soak         all tests, with new seeds and ten million random commands; SHOAL_SOAK_S=3600 lets the"
 	@echo "                  mixed workload between Shoal and redis-server run for an hour in each direction"
@@ -34,7 +36,7 @@ help:
 	@echo "make format       let ruff format the code"
 	@echo "make bench        one node beside Valkey and Redis: rates, latency, memory, the CPU of every state and command;"
 	@echo "                  then clusters of up to 250 real and 1,000 simulated nodes"
-	@echo "make package      build a wheel and an sdist, install each elsewhere, and use it, also with Celery, RQ,"
+	@echo "make package      build an sdist and from it a wheel, install that elsewhere, and use it, also with Celery, RQ,"
 	@echo "                  BullMQ (npm), Django, RedisVL, LangGraph, LangChain, LlamaIndex and Redis OM"
 	@echo "make wheel        build a wheel with the compiled modules, for machines like this one without a compiler"
 	@echo "make newest       run the tests with the newest release of every dependency"
@@ -110,16 +112,30 @@ down: $(VENV)/installed
 	@if [ -e $(CLUSTER) ]; then $(BIN)/ctl cluster destroy --yes; \
 	else echo "There is no cluster to remove"; fi
 
-test: export PYTHONDONTWRITEBYTECODE =  # tests are compiled once, not in every process of every run
+PYTEST_PARALLEL = $(BIN)/python -m pytest --numprocesses $(JOBS) --no-loadscope-reorder --durations 10
+
+# Tests are compiled once, not in every process of every run.
+test extended threaded slow: export PYTHONDONTWRITEBYTECODE =
+
 test: $(VENV)/installed-for-tests
 	@$(BYTECODE)
-	@$(BIN)/python -m pytest -m "not slow" --numprocesses $(JOBS) --no-loadscope-reorder --durations 10
+	@$(PYTEST_PARALLEL) -m "not slow and not extended" $(TESTS)
 
 quick: test  # scripts may know it by this name
 
+extended: $(VENV)/installed-for-tests
+	@$(PYTEST_PARALLEL) -m "extended and not slow" $(TESTS)
+
+# Left out: sentinels, which have no workers, tests that choose their own number of workers, and those of start-up, file
+# formats and the cluster bus, which are the main thread's work.
+UNTHREADED := sentinel $(patsubst %,test_%.py,worker_threads without_the_gil refusals nodes_conf copies crash_rdb \
+  files_of_modules search_files values_travel empty_primary restarted_replica interrupted_moves mixed_cluster \
+  migration_with_redis migration_with_valkey writes_that_peers_lack)
+THREADED := tests/random/test_copies.py tests/random/test_replies.py tests/integration $(UNTHREADED:%=--ignore tests/integration/%)
+
 threaded: export SHOAL_WORKER_THREADS = 4
 threaded: $(VENV)/installed-for-tests
-	@$(BIN)/python -m pytest -m "not slow" --numprocesses $(JOBS) --no-loadscope-reorder $(or $(TESTS),tests/integration tests/random)
+	@$(PYTEST_PARALLEL) -m "not slow" $(or $(TESTS),$(THREADED))
 
 # The installations are left to make package.
 slow: $(VENV)/installed-for-tests
@@ -193,7 +209,7 @@ wheel: $(VENV)/installed
 NEWEST := build/newest
 newest:
 	@rm -rf $(NEWEST)
-	@$(MAKE) --no-print-directory test VENV=$(NEWEST) VERSIONS=
+	@$(MAKE) --no-print-directory test extended VENV=$(NEWEST) VERSIONS=
 	@touch $(NEWEST)/tested
 
 # The other end: the lowest versions of what Shoal itself needs, beside the tested versions of the test tools.
@@ -201,7 +217,7 @@ LOWEST := build/lowest
 lowest:
 	@rm -rf $(LOWEST) && mkdir -p $(LOWEST)
 	@$(PYTHON) .ci/lowest > $(LOWEST)/constraints.txt
-	@$(MAKE) --no-print-directory test VENV=$(LOWEST)/venv VERSIONS="--constraint $(LOWEST)/constraints.txt"
+	@$(MAKE) --no-print-directory test extended VENV=$(LOWEST)/venv VERSIONS="--constraint $(LOWEST)/constraints.txt"
 
 constraints:
 	@[ -e $(NEWEST)/tested ] || { echo "First run make newest, until its tests pass"; exit 1; }

@@ -125,7 +125,6 @@ def pytest_collection_finish() -> None:
     """What was collected stays to the end, so the garbage collector need not look at it again and again. Nor
     need it look several times while a test makes a node, which is some ten thousand objects.
     """
-    gc.collect()
     gc.freeze()
     gc.set_threshold(20_000, 10, 10)
 

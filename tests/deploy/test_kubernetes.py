@@ -102,6 +102,7 @@ def service_links(manifests: Mapping[str, Any]) -> dict[str, str]:
     return links
 
 
+@pytest.mark.extended
 def test_probes_hooks_and_ctl_work_with_the_variables_of_a_kubelet(
     manifests: Mapping[str, Any], root: Path, tmp_path: Path, private_network: list[str]
 ) -> None:
@@ -252,6 +253,7 @@ def pods(manifests: Mapping[str, Any], root: Path, tmp_path: Path) -> Iterator[P
 
 
 @pytest.mark.needs("ip", "unshare")
+@pytest.mark.extended
 def test_pods_that_end_hand_over_and_all_may_come_back_at_other_addresses(pods: Pods) -> None:
     pods.move(10)
     pods.start()

@@ -99,6 +99,7 @@ def containers(
         process.wait()
 
 
+@pytest.mark.extended
 def test_a_primary_that_was_replaced_comes_back_as_a_replica(containers: Containers) -> None:
     """With a password that has everything in it which a file could misread."""
     for name in ("server-1", "server-2", "server-3"):

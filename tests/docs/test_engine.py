@@ -35,6 +35,7 @@ main()
 """
 
 
+@pytest.mark.extended
 def test_the_file_that_adds_a_command_is_all_that_it_takes(
     free_port: Callable[[], int], tmp_path: Path
 ) -> None:

@@ -7,6 +7,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
 from redis.backoff import ConstantBackoff
 from redis.retry import Retry
 
@@ -30,6 +31,7 @@ done
 """
 
 
+@pytest.mark.extended
 def test_every_line_for_several_machines_works_as_typed(
     typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path, private_network: list[str]
 ) -> None:
@@ -43,6 +45,7 @@ def test_every_line_for_several_machines_works_as_typed(
     assert "10.0.0.1:7000" not in status
 
 
+@pytest.mark.extended
 def test_a_cluster_grows_shrinks_and_is_upgraded_under_load(
     typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path, free_port: Callable[[], int]
 ) -> None:

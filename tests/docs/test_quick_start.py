@@ -16,6 +16,7 @@ REPLACED = (
 
 
 @pytest.mark.needs("redis-cli")
+@pytest.mark.extended
 def test_every_line_works_as_typed(
     typed: Callable[..., str],
     run_typed: Callable[..., str],

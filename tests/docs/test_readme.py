@@ -25,6 +25,7 @@ def clone(tmp_path: Path) -> Path:
     return tmp_path
 
 
+@pytest.mark.extended
 def test_every_line_works_as_typed(
     typed: Callable[..., str], run_typed: Callable[..., str], clone: Path, private_network: list[str]
 ) -> None:

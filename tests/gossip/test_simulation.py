@@ -26,6 +26,7 @@ from gossip.testing import scenarios
 from gossip.testing.chaos import play
 from gossip.testing.checkers import InvariantError, Safety, unsettled
 from gossip.testing.cluster import Cluster
+from seeded import slow_after
 
 SCENARIOS = sorted((Path(__file__).parent / "scenarios").glob("*.txt"))
 FIRST_SEED, END_SEED = map(int, os.environ.get("SHOAL_SEEDS", "0:24").split(":"))
@@ -91,14 +92,14 @@ def owner_of_slot_0(cluster: Cluster) -> int:
 # --- random faults -----------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("seed", range(FIRST_SEED, END_SEED), ids="seed-{}".format)
+@pytest.mark.parametrize("seed", slow_after(6, range(FIRST_SEED, END_SEED)), ids="seed-{}".format)
 def test_random_faults(seed: int) -> None:
     """Six nodes with a replica each, or nine with two: rules hold at all times, and all ends well."""
     node_count, replicas = (9, 2) if seed % 3 == 2 else (6, 1)
     play(seed, node_count, replicas, chaos_ms=30_000)
 
 
-@pytest.mark.parametrize("seed", range(500, 508), ids="seed-{}".format)
+@pytest.mark.parametrize("seed", slow_after(2, range(500, 508)), ids="seed-{}".format)
 def test_random_faults_while_slots_move(seed: int) -> None:
     play(seed, 6, 1, chaos_ms=30_000, moves=True)
 
@@ -116,7 +117,7 @@ def test_many_disks_that_forget_lose_no_confirmed_write(seed: int) -> None:
     play(seed, node_count, replicas, chaos_ms=30_000, moves=True, confirmed_by=1, disks_forget=True)
 
 
-@pytest.mark.parametrize("seed", [1000, 1001], ids="seed-{}".format)
+@pytest.mark.parametrize("seed", slow_after(1, [1000, 1001]), ids="seed-{}".format)
 def test_random_faults_among_thirty_nodes(seed: int) -> None:
     play(seed, 30, 1, chaos_ms=8_000)
 

@@ -11,6 +11,7 @@ from gossip.settings import Settings, StreamState
 from gossip.testing.checkers import unsettled
 from gossip.testing.cluster import Cluster, Life
 from gossip.testing.instant import SETTINGS, InstantCluster
+from seeded import slow_after
 
 TIMEOUT_MS = 2_000
 SEEDS = range(*map(int, os.environ.get("SHOAL_SEEDS", "0:24").split(":")))
@@ -55,7 +56,7 @@ def assert_survives(cluster: Cluster, write: tuple[int, int]) -> None:
     assert owner.host.has(*write), "\n".join(cluster.trace)
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", slow_after(6, SEEDS))
 @pytest.mark.parametrize(("replicas", "confirmed_by"), [(1, 0), (1, 1), (2, 1), (2, 2)])
 def test_no_write_is_lost_to_a_copy(seed: int, replicas: int, confirmed_by: int) -> None:
     """The copy starts before or after the death, some nodes hear of it late, and the replica is slow."""
@@ -77,7 +78,7 @@ def test_no_write_is_lost_to_a_copy(seed: int, replicas: int, confirmed_by: int)
     assert_survives(cluster, write)
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", slow_after(6, SEEDS))
 def test_no_confirmed_write_is_lost_to_a_restart_from_old_files(seed: int) -> None:
     cluster, rng = formed(seed, confirmed_by=1), Random(seed)
     write = replicated(cluster)
@@ -162,7 +163,7 @@ def test_a_replica_that_cannot_be_elected_without_its_sibling_follows_the_moved_
     assert life(cluster, REPLICA).host.stream() is StreamState.UP
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", slow_after(6, SEEDS))
 def test_the_original_comes_back_after_its_copy_was_accepted(seed: int) -> None:
     """Some nodes learn the copy's address from gossip, before they accept its link."""
     cluster, rng = formed(seed, confirmed_by=1), Random(seed)

@@ -6,6 +6,8 @@ shrunk, and its seed may need several runs.
 
 from __future__ import annotations
 
+import pytest
+
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
@@ -98,6 +100,7 @@ def test_a_replica_and_the_replayed_aof_have_the_data_of_the_workers(
                 loaded.check_health()
 
 
+@pytest.mark.extended
 def test_a_replica_in_a_cluster_has_the_data_of_the_workers(
     servers: Servers, report_count: Callable[[int], None]
 ) -> None:
@@ -119,6 +122,7 @@ def test_a_replica_in_a_cluster_has_the_data_of_the_workers(
             report_count(crowd.count)
 
 
+@pytest.mark.extended
 def test_valkey_as_a_replica_has_the_data_of_the_workers(
     servers: Servers, report_count: Callable[[int], None]
 ) -> None:

@@ -51,6 +51,7 @@ def made(directory: Path) -> set[str]:
     return {path.name.partition(".")[0] for path in (directory / "node" / "sample").glob("*.so")}
 
 
+@pytest.mark.extended
 def test_what_a_change_concerns_is_compiled_anew(build: Build) -> None:
     sources = {
         "base": "cdef int twice(int n) noexcept nogil:\n    return 2 * n\n",
@@ -86,6 +87,7 @@ def often(long n):
 """
 
 
+@pytest.mark.extended
 def test_a_function_is_optimised_according_to_who_calls_it(build: Build, tmp_path: Path) -> None:
     """It fails with a Cython whose C is other than .ci/effort.py expects."""
     assert build({"one": CALLERS}).returncode == 0
@@ -149,6 +151,7 @@ cdef class Number:
 """
 
 
+@pytest.mark.extended
 def test_a_module_gets_only_the_inline_functions_that_it_calls(build: Build, tmp_path: Path) -> None:
     user = "from node.sample.base cimport Number\n\ndef answer():\n    return Number().scaled()\n"
     ended = build(
@@ -162,6 +165,7 @@ def test_a_module_gets_only_the_inline_functions_that_it_calls(build: Build, tmp
     assert build({"base.pxd": changed}).stdout.split() == ["node.sample.base"]
 
 
+@pytest.mark.extended
 def test_gcc_takes_the_precompiled_header(build: Build) -> None:
     """It reads the text without a word where the flags do not fit. -H lists what it has taken."""
     ended = build({"one": GOOD}, CC="gcc -H")
@@ -180,6 +184,7 @@ exec gcc "$@"
 """
 
 
+@pytest.mark.extended
 def test_an_interrupted_build_leaves_no_partial_files(build: Build, tmp_path: Path) -> None:
     compiler = tmp_path / "stopped"
     compiler.write_text(STOPPED)
@@ -202,6 +207,7 @@ Translator(others).translate(source, target)
 """
 
 
+@pytest.mark.extended
 def test_declarations_that_were_read_for_others_change_nothing(tmp_path: Path) -> None:
     """The C is the same as when the module reads them itself, but for its order. One that imported what only
     others use might import itself.
@@ -221,6 +227,7 @@ def test_declarations_that_were_read_for_others_change_nothing(tmp_path: Path) -
     [(NO_HEADER, "no_such_header.h: No such file"), (NO_CYTHON, "Expected ')'")],
     ids=["C", "Cython"],
 )
+@pytest.mark.extended
 def test_a_module_that_does_not_compile_ends_the_build(
     build: Build, tmp_path: Path, source: str, reason: str
 ) -> None:
@@ -242,6 +249,7 @@ def test_a_module_that_does_not_compile_ends_the_build(
     ],
     ids=["C", "Cython"],
 )
+@pytest.mark.extended
 def test_a_warning_is_shown_and_fails_only_the_sanitizer_build(
     build: Build, source: str, warning: str
 ) -> None:
@@ -252,6 +260,7 @@ def test_a_warning_is_shown_and_fails_only_the_sanitizer_build(
     assert (sanitized.returncode, warning in sanitized.stderr) == (1, True)
 
 
+@pytest.mark.extended
 def test_the_sanitizer_build_reuses_the_c_and_leaves_the_ordinary_build_alone(
     build: Build, tmp_path: Path
 ) -> None:

@@ -280,6 +280,7 @@ def test_a_clock_that_jumped_delays_no_backup(
     assert new < late
 
 
+@pytest.mark.extended
 def test_backups_can_be_tested_at_the_same_time(source: Any, tmp_path: Path) -> None:
     folders = [tmp_path / name for name in "abc"]
     for folder in folders:
@@ -303,6 +304,7 @@ cli(["cluster", "backup", "--verify", sys.argv[1], "--test-restore"])
 """
 
 
+@pytest.mark.extended
 def test_the_next_test_restore_stops_nodes_left_by_a_killed_ctl(
     source: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

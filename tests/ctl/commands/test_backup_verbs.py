@@ -431,6 +431,7 @@ def test_an_import_error_is_reported_in_one_line(server: Redis, target: Any, tmp
     assert "cannot follow writes" in refused
 
 
+@pytest.mark.extended
 def test_writes_are_followed_until_the_cut_over(
     server: Redis, target: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -54,6 +54,7 @@ def test_an_empty_cluster(pair: Any, nodes: tuple[Redis, Redis]) -> None:
     assert pair("memory").startswith("0B in 0 keys on 2 primaries")
 
 
+@pytest.mark.extended
 def test_one_big_key_is_found_among_many(
     pair: Any, nodes: tuple[Redis, Redis], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -44,6 +44,7 @@ SERVERS = [
 
 
 @pytest.mark.parametrize("server", SERVERS)
+@pytest.mark.extended
 def test_clients_see_no_error_and_a_restart_keeps_the_new_password(
     ctl: Any, free_run: Callable[[int], int], server: str
 ) -> None:
@@ -94,6 +95,7 @@ def role(port: int) -> str:
         return str(client.info("replication")["role"])
 
 
+@pytest.mark.extended
 def test_rotation_is_stopped_resumed_and_rolled_back(ctl: Any, free_run: Callable[[int], int]) -> None:
     ports = create(ctl, free_run(6))
     journals = ctl.directory / "ctl-journal"
@@ -129,6 +131,7 @@ def test_rotation_is_stopped_resumed_and_rolled_back(ctl: Any, free_run: Callabl
     assert "cluster ok" in ctl("status")
 
 
+@pytest.mark.extended
 def test_rotating_an_acl_file_user_leaves_other_users_unchanged(
     ctl: Any, free_run: Callable[[int], int], tmp_path: Path
 ) -> None:
@@ -160,6 +163,7 @@ def test_rotating_an_acl_file_user_leaves_other_users_unchanged(
 
 
 @pytest.mark.needs("redis-8/redis-server")
+@pytest.mark.extended
 def test_a_refused_client_restores_the_old_password_on_servers_without_login_tracking(
     ctl: Any, free_run: Callable[[int], int]
 ) -> None:

@@ -182,10 +182,12 @@ async def killed_everywhere(three: Any, fuse: Fuse, go_on: Callable[..., Any]) -
     raise AssertionError("it never came to its end")
 
 
+@pytest.mark.extended
 async def test_a_ctl_killed_at_any_step_is_finished_by_resume(three: Any, fuse: Fuse) -> None:
     assert await killed_everywhere(three, fuse, resume) in STEPS
 
 
+@pytest.mark.extended
 async def test_a_ctl_killed_at_any_step_is_undone_by_rollback(three: Any, fuse: Fuse) -> None:
     assert await killed_everywhere(three, fuse, rollback) in STEPS
 

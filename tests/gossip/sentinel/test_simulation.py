@@ -12,6 +12,7 @@ import pytest
 from gossip.sentinel.election import Election
 from gossip.testing.checkers import InvariantError
 from gossip.testing.sentinel_chaos import play, replace_primary
+from seeded import slow_after
 
 FIRST_SEED, END_SEED = map(int, os.environ.get("SHOAL_SENTINEL_SEEDS", "0:200").split(":"))
 _PORTION = 25
@@ -22,7 +23,7 @@ def _play_all(seeds: range) -> None:
         play(seed)
 
 
-@pytest.mark.parametrize("first", range(FIRST_SEED, END_SEED, _PORTION))
+@pytest.mark.parametrize("first", slow_after(1, range(FIRST_SEED, END_SEED, _PORTION)))
 def test_one_leader_an_epoch_and_one_primary_at_the_end(first):
     _play_all(range(first, min(first + _PORTION, END_SEED)))
 

@@ -14,6 +14,7 @@ from node.base.errors import CommandError
 from node.config.config import Config
 from node.engine.streams.object import Stream
 from node.keyspace.changes import EventClass
+from seeded import slow_after
 
 STREAM = EventClass.STREAM
 
@@ -542,7 +543,7 @@ def _some_command(rng: random.Random) -> list[str]:
     )
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", slow_after(4, range(12)))
 def test_a_replica_ends_up_with_the_same_stream(client, node, propagated, seed, advance):
     """But for when consumers were seen, and the deliveries of the history, which are not propagated."""
     rng = random.Random(seed)

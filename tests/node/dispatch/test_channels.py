@@ -9,6 +9,7 @@ import pytest
 
 from node.dispatch import pubsub
 from node.resp.encode import command
+from seeded import slow_after
 
 _CHANNELS = [b"a", b"b", b"ab", b"c"]
 
@@ -33,7 +34,7 @@ def _subscription(rng: random.Random) -> list[bytes]:
     return [kind, rng.choice([b"a*", b"*b", b"?", *_CHANNELS])]
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", slow_after(4, range(10)))
 def test_pipelining_changes_nothing(new_peer: Any, seed: int) -> None:
     rng = random.Random(seed)
     peers = [new_peer(), new_peer()]

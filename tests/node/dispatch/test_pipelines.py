@@ -7,6 +7,7 @@ import random
 import pytest
 
 from node.resp.encode import command
+from seeded import slow_after
 
 VALUES = (b"1", b"-0", b"007", b"9223372036854775807", b"9223372036854775808", b"\r\n$3\r\n", b"")
 
@@ -40,7 +41,7 @@ def _request(rng: random.Random) -> list[bytes]:
     )
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", slow_after(5, range(20)))
 def test_pipelining_changes_nothing(compare, seed):
     compare(seed, _request)
 
@@ -66,7 +67,7 @@ def _long_request(rng: random.Random) -> list[bytes]:
 
 
 @pytest.mark.parametrize("has_sink", [False, True])
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", slow_after(4, range(10)))
 def test_long_strings_are_sent_as_they_were_when_read(new_peer, seed, has_sink):
     rng = random.Random(seed)
     pipelined, one_by_one = new_peer(), new_peer()

@@ -12,6 +12,7 @@ import pytest
 from node.keyspace.digest import dataset_digest
 from node.resp.encode import command
 from propagated import on_propagated
+from seeded import slow_after
 
 _ODD = [[b"PING"], [b"BLPOP", b"{t}l", b"0"], [b"GET"], [b"NONE"], [b"MULTI"], [b"DISCARD"]]
 
@@ -52,13 +53,13 @@ def _sent(rng: random.Random) -> bytes:
     return _transaction(rng) if rng.random() < 0.7 else command(_request(rng))
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", slow_after(5, range(20)))
 def test_pipelining_changes_nothing(compare: Any, seed: int) -> None:
     compare(seed, _sent)
 
 
 @pytest.mark.parametrize("has_sink", [False, True])
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", slow_after(4, range(12)))
 def test_it_does_not_matter_how_requests_arrive(new_peer: Any, seed: int, has_sink: bool) -> None:
     """Whole, one by one, or cut anywhere: replies, data, what is counted and what is propagated agree."""
     rng = random.Random(seed)

@@ -12,6 +12,7 @@ from node.engine.lists.object import List
 from node.engine.sets.object import Set
 from node.engine.zsets.object import Zset
 from node.values.limits import DEFAULT
+from seeded import slow_after
 
 KINDS = (b"list", b"hash", b"set", b"ints", b"zset")
 KEYS = [b"%b%d" % (kind, number) for kind in KINDS for number in range(8)]
@@ -118,7 +119,7 @@ def _request(rng: random.Random) -> list[bytes]:
     )
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", slow_after(5, range(20)))
 def test_commands_of_both_kinds_work_on_the_same_keys(compare, seed):
     compare(seed, _request)
 

@@ -28,6 +28,8 @@ from gossip.slots import SLOT_COUNT
 SHARDS = 100
 MARKUP = "<img src=x onerror=document.body.dataset.fooled=1>"
 
+pytestmark = pytest.mark.extended
+
 
 class MadeUp:
     """A cluster that is busy, in which slots wander between the first two shards."""

@@ -10,6 +10,7 @@ import pytest
 from gossip.slots import key_slot
 from node.app.node import Node
 from node.engine.streams.object import Stream, format_id
+from seeded import slow_after
 
 TEXTS = [b"", b"f", b"field", b"12", b"-70000", b"007", b"\xff", b"a\0b", b"v" * 64, b"w" * 5000]
 STEPS = [1, 1, 1, 7, 1 << 24, 1 << 63, 1 << 64, 1 << 64, 5 << 64, (1 << 64) - 3, 1 << 100]
@@ -103,7 +104,7 @@ class Model:
             assert (each.first_id, each.entries_added) == (min(self.entries, default=0), self.added)
 
 
-@pytest.mark.parametrize("seed", range(15))
+@pytest.mark.parametrize("seed", slow_after(4, range(15)))
 def test_random_histories(client: Any, node: Node, seed: int) -> None:
     model = Model(client, node, seed)
     model.add()
@@ -227,7 +228,7 @@ class Deliveries:
             assert each.groups[b"g"].pending == dict(sorted(self.owners.items()))
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", slow_after(4, range(10)))
 def test_groups_have_what_was_delivered(client: Any, node: Node, advance: Any, seed: int) -> None:
     model = Deliveries(client, node, advance, seed)
     model.add()

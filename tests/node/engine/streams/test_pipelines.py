@@ -8,6 +8,7 @@ import pytest
 
 from node.resp.encode import RESP2, RESP3, command
 from peers import NOW_MS
+from seeded import slow_after
 
 IDS = (
     *b"0 0-0 0-1 5-3 5-* 7 -1 - + $ > 1- -5 1-2-3 01-002 9223372036854775807-1 16777216-16777216".split(),
@@ -106,7 +107,7 @@ def _request(rng: random.Random) -> list[bytes]:
     )
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", slow_after(10, range(40)))
 def test_pipelining_changes_nothing(compare, seed):
     compare(seed, _request, (RESP2, RESP3)[seed % 2])
 

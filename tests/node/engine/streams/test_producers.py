@@ -10,6 +10,7 @@ import pytest
 from node.engine.streams.object import Producers, Stream
 from node.persistence.aof.commands import value_commands
 from propagated import on_propagated
+from seeded import slow_after
 
 
 def _stream(client: Any) -> Stream:
@@ -89,7 +90,7 @@ def test_a_redis_primary_propagates_duplicates_too(client: Any) -> None:
     assert client.call("EXISTS", "none") == 0
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", slow_after(4, range(10)))
 def test_replicas_and_files_of_commands_know_as_much(
     client: Any, replica: Any, new_client: Any, advance: Any, seed: int
 ) -> None:

@@ -7,6 +7,7 @@ import random
 import pytest
 
 from node.resp.encode import command
+from seeded import slow_after
 
 ODD = (
     *b"-1 -9223372036854775808 9223372036854775807 9223372036854775808 18446744073709551615".split(),
@@ -69,7 +70,7 @@ def _request(rng: random.Random) -> list[bytes]:
     )
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", slow_after(10, range(40)))
 def test_pipelining_changes_nothing(compare, seed):
     compare(seed, _request)
 

@@ -6,6 +6,8 @@ import random
 
 import pytest
 
+from seeded import slow_after
+
 NUMBERS = (b"1", b"-5", b"9223372036854775807", b"-9223372036854775808", b"1.5", b"07")
 
 
@@ -51,6 +53,6 @@ def _request(rng: random.Random) -> list[bytes]:
     )
 
 
-@pytest.mark.parametrize("seed", range(30))
+@pytest.mark.parametrize("seed", slow_after(7, range(30)))
 def test_pipelining_changes_nothing(compare, seed):
     compare(seed, _request)

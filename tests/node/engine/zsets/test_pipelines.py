@@ -7,6 +7,7 @@ import random
 import pytest
 
 from node.resp.encode import RESP2, RESP3
+from seeded import slow_after
 
 SCORES = (
     *b"0 -0 1 2 -17 000012 0.1 3.25 1e3 1e-9 123456789012345678 inf -inf nan".split(),
@@ -53,6 +54,6 @@ def _request(rng: random.Random) -> list[bytes]:
     )
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", slow_after(5, range(20)))
 def test_pipelining_changes_nothing(compare, seed):
     compare(seed, _request, (RESP2, RESP3)[seed % 2])

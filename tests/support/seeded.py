@@ -1,0 +1,17 @@
+"""Splits a test's seeds between `make test` and the slow shares."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+import pytest
+
+
+def slow_after(count: int, seeds: Iterable[int]) -> list[object]:
+    """The seeds as parameters. All but the first `count` are marked `slow`.
+
+    Where the seed also selects a variant, as in `seed % 3`, `count` must cover every variant.
+    """
+    return [
+        pytest.param(seed, marks=pytest.mark.slow if at >= count else ()) for at, seed in enumerate(seeds)
+    ]
