@@ -4,8 +4,6 @@ A module that does not compile ends the installation; a warning does not.
 
 `build_ext --sanitize address` (or `thread`) builds the same C with gcc's sanitizers, into build/sanitized.
 There a warning is an error. tests/support/sanitized.py runs what it has built.
-
-`build_ext --debug` builds without optimisation.
 """
 
 from __future__ import annotations
@@ -83,17 +81,18 @@ class BuildAndTell(build_ext):
         *build_ext.user_options,
         ("sanitize=", None, f"build with a sanitizer: {' or '.join(SANITIZERS)}"),
         ("only=", None, "build only these modules, separated by commas"),
+        ("unoptimised", None, "build quickly, only to see that everything compiles and links"),
     ]
 
     def initialize_options(self) -> None:
         super().initialize_options()
-        self.sanitize = self.only = None
+        self.sanitize = self.only = self.unoptimised = None
 
     def finalize_options(self) -> None:
         super().finalize_options()
         self.flags = [*FLAGS, *WARNINGS]
-        if self.debug:
-            self.flags = ["-O0", *WARNINGS]
+        if self.unoptimised:
+            self.flags = ["-O0", "-g0", *WARNINGS]
         if self.sanitize:
             self.flags = [*SANITIZED_FLAGS, *SANITIZERS[self.sanitize], *WARNINGS]
             self.build_lib = f"build/sanitized/{self.sanitize}"
