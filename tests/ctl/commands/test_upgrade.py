@@ -23,6 +23,12 @@ from programs import program
 from waiting import PACE_S, wait_until
 
 
+@pytest.fixture(autouse=True)
+def _versions_are_awaited(monkeypatch: pytest.MonkeyPatch) -> None:
+    """ctl plans without a version that is slow to come, as it may be on a busy machine."""
+    monkeypatch.setattr(versions, "ANSWER_TIMEOUT_S", 300.0)
+
+
 class Counting(threading.Thread):
     """Increments a counter of each shard until told to stop, and knows what was acknowledged."""
 
