@@ -419,7 +419,7 @@ cdef bint _outlasts_hang_up(Client client) noexcept nogil:
     if client.blocks_remotely:
         return False
     if client.block == NULL:
-        return client.is_holding()
+        return client.is_holding() or client.is_stopped or client.deferral
     if client.proxy is None or not (<Block> client.block).is_counted:
         return not (<Block> client.block).is_counted
     if (<Block> client.block).may_time_out:
