@@ -21,7 +21,7 @@ help:
 	@echo "make down         stop that cluster and remove its data"
 	@echo "make test         install what is missing and run the tests on all cores; JOBS=0: one after the other;"
 	@echo "                  TESTS=PATH: only those"
-	@echo "make extended     run the scenarios that take seconds each, which make test leaves out; CI runs both"
+	@echo "make extended     run the costly scenarios that make test leaves out; CI runs both"
 	@echo "make threaded     run the tests that worker threads can affect, with four in each node; TESTS=tests: all tests"
 	@echo "make slow         only the long tests; SHARE=3/8 runs the third of eight shares, as CI does"
 	@echo "make soak         all tests, with new seeds and ten million random commands; SHOAL_SOAK_S=3600 lets the"

@@ -21,6 +21,8 @@ from redis.retry import Retry
 
 from waiting import PACE_S, freeze, wait_until
 
+pytestmark = pytest.mark.extended
+
 NODE_TIMEOUT_MS = 1500
 CLIENT_WRITES = 10
 """Then another client begins, which asks for the map of slots."""

@@ -17,6 +17,8 @@ from redis.retry import Retry
 
 from waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 DEADLINE_S = 60.0
 
 

@@ -14,6 +14,8 @@ import redis
 import every_type
 from waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 MB = 1 << 20
 Words = tuple[object, ...]
 measures_pages = pytest.mark.skipif("PYTHONMALLOC" in os.environ, reason="a sanitizer has its own allocator")

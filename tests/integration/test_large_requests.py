@@ -11,6 +11,8 @@ import pytest
 from node.engine.files.crc64 import crc64
 from waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 MB = 1 << 20
 MEMBER = "m" * 1024
 TOO_LARGE = "OOM the reply is too large for the available memory or the output buffer limit"

@@ -12,6 +12,8 @@ import redis
 from slot_moves import ENDED, REDIS, SHOAL, VALKEY, Node, form, moving, outcome
 from waiting import standing_still, wait_until
 
+pytestmark = pytest.mark.extended
+
 WRITERS = 4
 VALUE = "v" * 100_000
 PATIENT = {"cluster-node-timeout": 60_000}  # the stopped target must not count as failed

@@ -15,6 +15,8 @@ import redis
 from slot_moves import REDIS, SLOT, Node, attach, fill, form
 from waiting import standing_still, wait_until
 
+pytestmark = pytest.mark.extended
+
 GONE = (redis.ConnectionError, redis.TimeoutError)
 
 

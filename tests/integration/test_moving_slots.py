@@ -21,6 +21,8 @@ from programs import program
 from shoal.testing import Cluster
 from waiting import PACE_S, wait_until
 
+pytestmark = pytest.mark.extended
+
 eventually = partial(wait_until, not_yet=redis.RedisError)
 """A node that comes or goes may answer with errors for a while."""
 

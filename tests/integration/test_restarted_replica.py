@@ -12,6 +12,8 @@ from connections import redis_client, wait_for_log
 from shoal.testing import Cluster
 from waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 KEYS = [f"{{06S}}{number}" for number in range(300)]  # the first node's
 NODE_TIMEOUT_MS = 1500
 eventually = partial(wait_until, not_yet=redis.RedisError)

@@ -15,6 +15,8 @@ from connections import raw_client
 from preloaded import preloaded
 from waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 HOUR_S = 3600
 HOUR_MS = 1000 * HOUR_S
 DAY_S = 24 * HOUR_S

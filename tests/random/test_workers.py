@@ -6,13 +6,13 @@ shrunk, and its seed may need several runs.
 
 from __future__ import annotations
 
-import pytest
-
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from functools import partial
 from itertools import permutations
+
+import pytest
 
 from programs import program
 from random_commands.clients import SAME_EVERYWHERE

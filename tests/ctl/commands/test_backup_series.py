@@ -26,6 +26,8 @@ from ctl.execute.local import cluster as local
 from ctl.execute.restore import trial as restore_trial
 from waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 PUT = 'mkdir -p "$(dirname "{0}/$BACKUP_NAME")" && cp "$BACKUP_FILE" "{0}/$BACKUP_NAME"'
 GET = 'cp "{0}/$BACKUP_NAME" "$BACKUP_FILE"'
 REMOVE = 'rm "{0}/$BACKUP_NAME"'
@@ -280,7 +282,6 @@ def test_a_clock_that_jumped_delays_no_backup(
     assert new < late
 
 
-@pytest.mark.extended
 def test_backups_can_be_tested_at_the_same_time(source: Any, tmp_path: Path) -> None:
     folders = [tmp_path / name for name in "abc"]
     for folder in folders:
@@ -304,7 +305,6 @@ cli(["cluster", "backup", "--verify", sys.argv[1], "--test-restore"])
 """
 
 
-@pytest.mark.extended
 def test_the_next_test_restore_stops_nodes_left_by_a_killed_ctl(
     source: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

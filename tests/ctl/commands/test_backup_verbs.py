@@ -27,6 +27,8 @@ from gossip.slots import key_slot
 from programs import program
 from waiting import PACE_S, wait_until, wait_until_async
 
+pytestmark = pytest.mark.extended
+
 FAR_MS = 4_000_000_000_000
 CODE = """#!lua name=greetings
 redis.register_function('greet', function(keys) return 'hello ' .. redis.call('GET', keys[1]) end)
@@ -431,7 +433,6 @@ def test_an_import_error_is_reported_in_one_line(server: Redis, target: Any, tmp
     assert "cannot follow writes" in refused
 
 
-@pytest.mark.extended
 def test_writes_are_followed_until_the_cut_over(
     server: Redis, target: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:

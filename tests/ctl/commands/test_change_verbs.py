@@ -99,6 +99,7 @@ def quiet_check(made: Any) -> None:
 
 
 @pytest.mark.parametrize("way", [(), ("--no-atomic",)], ids=["best", "migrate"])
+@pytest.mark.extended
 def test_clients_do_not_notice_a_reshard_and_its_reversal(made: Any, way: tuple[str, ...]) -> None:
     first, *_ = ports(made)
     fill(made, 2000)

@@ -24,6 +24,8 @@ from ctl.execute.drill.history_file import read_history
 from ctl.execute.local import cluster as local
 from waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 NODE_TIMEOUT_MS = 1000
 QUICK = ("--warm-up", "0.2", "--rate", "200", "--keys", "16", "--yes")
 TIMEOUT_S = 60
@@ -131,7 +133,6 @@ def test_kill_reports_the_failover(shoal: Drills, tmp_path: Path) -> None:
     no_trace(shoal)
 
 
-@pytest.mark.extended
 def test_a_later_wait_is_not_taken_for_the_fail_over(shoal: Drills) -> None:
     """The shard takes writes soon after the promotion, and then none for longer."""
     roles = {port: Redis(port=port) for port in shoal.ports}
@@ -162,7 +163,6 @@ def test_a_later_wait_is_not_taken_for_the_fail_over(shoal: Drills) -> None:
     assert [each["at_ms"] for each in report["timeline"] if each["kind"] == "gap"] == [hurt["end_ms"]]
 
 
-@pytest.mark.extended
 def test_sentinels_are_drilled_with_the_same_report(watched: Drills, tmp_path: Path) -> None:
     at = ("--sentinel", "--dir", str(watched.directory))
     report = watched.report("kill", *at, "--duration", "4", "--max-unavailable-ms", "30000")
@@ -179,7 +179,6 @@ def test_sentinels_are_drilled_with_the_same_report(watched: Drills, tmp_path: P
 
 
 @pytest.mark.needs("redis-cli")
-@pytest.mark.extended
 def test_sentinels_are_drilled_by_commands_of_the_operator(watched: Drills, tmp_path: Path) -> None:
     """As for servers of other machines, whose logs nobody reads here."""
     sentinel = str(watched.ports[-1])
@@ -217,7 +216,6 @@ def test_invalid_options_are_rejected_before_the_drill_starts(shoal: Drills) -> 
     assert "--fault-command and --heal-command" in shoal("kill", "--addr", where, "--yes", status=2)
 
 
-@pytest.mark.extended
 def test_ctrl_c_heals_first_and_then_reports(shoal: Drills, tmp_path: Path) -> None:
     history = str(tmp_path / "history")
     args = ["drill", "partition", "--duration", "60", "--history", history, *QUICK]

@@ -11,6 +11,8 @@ from redis import Redis
 from programs import program
 from waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 SERVERS = ["shoal", "redis-8/redis-server", "valkey-9/valkey-server"]
 
 

@@ -31,6 +31,8 @@ from ctl.snapshot import ClusterSnapshot, NodeLine
 from gossip.slots import key_slot
 from waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 
 @dataclass
 class Broken:

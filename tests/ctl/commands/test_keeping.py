@@ -14,6 +14,8 @@ from redis import Redis
 
 from programs import program
 
+pytestmark = pytest.mark.extended
+
 ALICE = ("ACL", "SETUSER", "alice", "on", ">secret", "~a*", "%R~b", "+@read", "(~c +get)")
 SHARD = ("--nodes", "2", "--replicas", "1")
 

@@ -24,6 +24,8 @@ from ctl.execute.gather import gather
 from ctl.plan.memory import MemoryScan, NodeScan, ScannedKey
 from programs import program
 
+pytestmark = pytest.mark.extended
+
 SERVERS = {"redis": "redis-8/redis-server", "valkey": "valkey-9/valkey-server"}
 HOSTILE = b"[red]\x1b[2J\n\xff<b>:{b}"
 ESCAPED = r"[red]\x1b[2J\n\xff<b>:"
@@ -54,7 +56,6 @@ def test_an_empty_cluster(pair: Any, nodes: tuple[Redis, Redis]) -> None:
     assert pair("memory").startswith("0B in 0 keys on 2 primaries")
 
 
-@pytest.mark.extended
 def test_one_big_key_is_found_among_many(
     pair: Any, nodes: tuple[Redis, Redis], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -21,6 +21,8 @@ from verbs import DEADLINE_S, read_until
 from verbs import begun as begun_verb
 from waiting import PACE_S, wait_until
 
+pytestmark = pytest.mark.extended
+
 OLD, NEW = "old secret", "new'secret"
 QUIET = ("--quiet-for", "1", "--yes")
 
@@ -44,7 +46,6 @@ SERVERS = [
 
 
 @pytest.mark.parametrize("server", SERVERS)
-@pytest.mark.extended
 def test_clients_see_no_error_and_a_restart_keeps_the_new_password(
     ctl: Any, free_run: Callable[[int], int], server: str
 ) -> None:
@@ -95,7 +96,6 @@ def role(port: int) -> str:
         return str(client.info("replication")["role"])
 
 
-@pytest.mark.extended
 def test_rotation_is_stopped_resumed_and_rolled_back(ctl: Any, free_run: Callable[[int], int]) -> None:
     ports = create(ctl, free_run(6))
     journals = ctl.directory / "ctl-journal"
@@ -131,7 +131,6 @@ def test_rotation_is_stopped_resumed_and_rolled_back(ctl: Any, free_run: Callabl
     assert "cluster ok" in ctl("status")
 
 
-@pytest.mark.extended
 def test_rotating_an_acl_file_user_leaves_other_users_unchanged(
     ctl: Any, free_run: Callable[[int], int], tmp_path: Path
 ) -> None:
@@ -163,7 +162,6 @@ def test_rotating_an_acl_file_user_leaves_other_users_unchanged(
 
 
 @pytest.mark.needs("redis-8/redis-server")
-@pytest.mark.extended
 def test_a_refused_client_restores_the_old_password_on_servers_without_login_tracking(
     ctl: Any, free_run: Callable[[int], int]
 ) -> None:

@@ -16,6 +16,8 @@ from programs import program
 from verbs import DEADLINE_S, begun, read_until
 from waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 OLD, NEW = "old-secret", "new-secret"
 QUIET = ("--quiet-for", "1", "--yes")
 SERVERS = [
@@ -56,7 +58,6 @@ def epoch(watched: Any) -> int:
 
 
 @pytest.mark.parametrize("server", SERVERS)
-@pytest.mark.extended
 def test_rotation_causes_no_client_error_or_failover_and_survives_a_restart(
     watched: Any, free_run: Callable[[int], int], server: str
 ) -> None:
@@ -83,7 +84,6 @@ def test_rotation_causes_no_client_error_or_failover_and_survives_a_restart(
     assert NEW not in said
 
 
-@pytest.mark.extended
 def test_a_fail_over_and_a_sentinel_that_was_down(watched: Any, free_run: Callable[[int], int]) -> None:
     servers, sentinels = create(watched, free_run)
     watched("stop", str(sentinels[2]))
@@ -111,7 +111,6 @@ def test_a_fail_over_and_a_sentinel_that_was_down(watched: Any, free_run: Callab
 
 
 @pytest.mark.parametrize("server", SERVERS)
-@pytest.mark.extended
 def test_rotation_is_stopped_resumed_and_rolled_back(
     watched: Any, free_run: Callable[[int], int], server: str
 ) -> None:
@@ -145,7 +144,6 @@ def test_rotation_is_stopped_resumed_and_rolled_back(
 
 
 @pytest.mark.parametrize("server", SERVERS)
-@pytest.mark.extended
 def test_only_the_sentinels_password_is_rotated(
     watched: Any, free_run: Callable[[int], int], server: str
 ) -> None:

@@ -18,6 +18,8 @@ from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 DOWN_AFTER_MS = "2000"
 
 
@@ -158,7 +160,6 @@ def lonely_sentinel(redis_server_path: str, free_port: Callable[[], int], tmp_pa
     process.wait()
 
 
-@pytest.mark.extended
 def test_replicas_and_sentinels_are_added_and_removed(
     watched: Any, free_run: Callable[[int], int], start_redis: Callable[..., Any], lonely_sentinel: str
 ) -> None:

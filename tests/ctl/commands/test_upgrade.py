@@ -22,6 +22,8 @@ from ctl.execute.local import versions
 from programs import program
 from waiting import PACE_S, wait_until
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.fixture(autouse=True)
 def _versions_are_awaited(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -72,7 +74,6 @@ def servers(ctl: Any) -> Counter[str]:
     return Counter((node["server"] or "none").split()[0] for node in ctl.json("status")["nodes"])
 
 
-@pytest.mark.extended
 def test_from_redis_to_shoal_and_back(
     ctl: Any, free_run: Callable[[int], int], redis_server_path: str
 ) -> None:
@@ -112,7 +113,6 @@ def tripping(tmp_path: Path, redis_server_path: str) -> Callable[..., str]:
     return write
 
 
-@pytest.mark.extended
 def test_a_node_unheard_on_the_bus_is_reverted_and_the_upgrade_cancelled(
     ctl: Any, free_run: Callable[[int], int], redis_server_path: str, tripping: Callable[..., str]
 ) -> None:
@@ -130,7 +130,6 @@ def test_a_node_unheard_on_the_bus_is_reverted_and_the_upgrade_cancelled(
     assert servers(ctl) == {"shoal": 6}
 
 
-@pytest.mark.extended
 def test_an_upgrade_that_fails_halfway_can_be_resumed_or_rolled_back(
     ctl: Any, free_run: Callable[[int], int], tripping: Callable[..., str]
 ) -> None:
@@ -147,7 +146,6 @@ def test_an_upgrade_that_fails_halfway_can_be_resumed_or_rolled_back(
     assert servers(ctl) == {"shoal": 6}
 
 
-@pytest.mark.extended
 def test_another_node_that_dies_is_named_and_the_new_version_is_not_blamed(
     ctl: Any, free_run: Callable[[int], int], tripping: Callable[..., str]
 ) -> None:
@@ -197,7 +195,6 @@ def test_a_lone_node_loads_its_files_and_a_replica_resyncs(ctl: Any, free_run: C
 
 
 @pytest.mark.parametrize("way", ["resume", "rollback"])
-@pytest.mark.extended
 def test_a_ctl_that_is_killed_with_a_node_down(
     ctl: Any, free_run: Callable[[int], int], redis_server_path: str, way: str
 ) -> None:
@@ -213,7 +210,6 @@ def test_a_ctl_that_is_killed_with_a_node_down(
     assert len(done["upgraded"]) >= 2
 
 
-@pytest.mark.extended
 def test_ctrl_c_waits_for_the_node_being_restarted(
     ctl: Any, free_run: Callable[[int], int], redis_server_path: str
 ) -> None:
@@ -241,7 +237,6 @@ def running(ctl: Any, *args: str) -> Iterator[subprocess.Popen[str]]:
 
 
 @pytest.mark.needs("redis-8/redis-server", "valkey-9/valkey-server")
-@pytest.mark.extended
 def test_from_valkey_9_by_way_of_shoal_to_redis_8_and_back(ctl: Any, free_run: Callable[[int], int]) -> None:
     port = free_run(6)
     ctl("create", "--base-port", str(port), "--server", program("valkey-9/valkey-server"))
@@ -290,7 +285,6 @@ def test_a_command_that_does_not_restart_the_node_stops_the_upgrade(
     assert f"`ctl cluster rollback --addr 127.0.0.1:{port}`" in said
 
 
-@pytest.mark.extended
 def test_a_program_that_is_slow_to_print_its_version_is_not_missing(
     ctl: Any, free_run: Callable[[int], int], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

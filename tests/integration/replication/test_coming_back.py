@@ -8,6 +8,8 @@ from typing import Any
 import pytest
 import redis
 
+pytestmark = pytest.mark.extended
+
 KINDS = ["shoal→shoal", "redis→shoal", "shoal→redis"]
 
 

@@ -9,6 +9,8 @@ from typing import Any
 
 import pytest
 
+pytestmark = pytest.mark.extended
+
 KINDS = ["shoal→shoal", "redis→shoal", "shoal→redis"]
 
 

@@ -6,6 +6,8 @@ from typing import Any
 
 import pytest
 
+pytestmark = pytest.mark.extended
+
 NAME = "mymaster"
 NEVER = "9"
 

@@ -80,11 +80,10 @@ def test_arguments_agree_with_the_arity(command: Command) -> None:
         assert (arity < 0) == any(argument.is_variable() for argument in arguments)
 
 
-@pytest.mark.parametrize("command", SERVED, ids=lambda command: command.title.decode())
-def test_keys_among_the_arguments_have_a_specification(command: Command) -> None:
-    specs = len(command.spec.keys)
-
+def test_keys_among_the_arguments_have_a_specification() -> None:
     def keys(arguments: tuple[Argument, ...]) -> list[int]:
         return [n for a in arguments for n in ([a.key_spec] if a.kind == "key" else keys(a.parts))]
 
-    assert all(0 <= index < specs for index in keys(arguments_of(command.title.decode())))
+    for command in SERVED:
+        indexes = keys(arguments_of(command.title.decode()))
+        assert all(0 <= index < len(command.spec.keys) for index in indexes), command.title

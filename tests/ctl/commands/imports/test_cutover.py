@@ -18,6 +18,8 @@ from redis.exceptions import ResponseError
 from ctl.execute.importing.cutover import SourceWrites
 from waiting import PACE_S, wait_until
 
+pytestmark = pytest.mark.extended
+
 SERVERS = ["redis-server", "redis-8/redis-server", "valkey-9/valkey-server", "shoal"]
 CLUSTERS = ["redis-8/redis-server", "valkey-9/valkey-server", "shoal"]
 
