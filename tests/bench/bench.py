@@ -21,12 +21,14 @@ import csv
 import io
 import json
 import os
+import shlex
 import signal
 import statistics
 import subprocess
 import tempfile
 import time
 from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 
 import memory
@@ -35,6 +37,8 @@ import persistence
 import snapshots
 from lineup import free_port
 from peer import COMMANDS, demand, peer_version
+
+from shoal.testing import Cluster
 
 ROOT = Path(__file__).resolve().parents[2]
 DEPTHS = {1: 60_000, 16: 400_000, 64: 600_000}
@@ -65,34 +69,13 @@ CLIENTS = 50
 VALUE_BYTES = 32
 
 
-class Server:
+@dataclass(eq=False)
+class Measured:
     """A server process with its port; `cpu_s` is what it has used so far, user and system."""
 
-    def __init__(
-        self,
-        name: str,
-        command: list[str],
-        directory: str,
-        cpu: str | None,
-        in_cluster: bool,
-        *options: str,
-    ) -> None:
-        self.name = name
-        self.port = free_port()
-        pinned = ["taskset", "-c", cpu] if cpu is not None else []
-        args = ["--port", str(self.port), "--save", "", "--appendonly", "no", "--dir", directory]
-        args += ["--bind", "127.0.0.1", "--cluster-enabled", "yes" if in_cluster else "no"]
-        args += ["--cluster-config-file", f"nodes-{self.port}.conf", *options]
-        self.process = subprocess.Popen(
-            [*pinned, *command, *args], cwd=ROOT, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
-        )
-        # Somebody else's server may have taken the port meanwhile.
-        wait_for(
-            lambda: f"process_id:{self.process.pid}\n" in self.ask("INFO", "server"), f"{name} answers", 60
-        )
-        if in_cluster:
-            self.ask("CLUSTER", "ADDSLOTSRANGE", "0", "16383")
-            wait_for(lambda: "cluster_state:ok" in self.ask("CLUSTER", "INFO"), f"{name} says ok")
+    name: str
+    port: int
+    pid: int
 
     def ask(self, *args: str) -> str:
         done = subprocess.run(
@@ -102,12 +85,25 @@ class Server:
 
     def cpu_s(self) -> float:
         """By the clock that clock_getcpuclockid names, which also counts threads that have ended."""
-        return time.clock_gettime(~self.process.pid << 3 | 2)
+        return time.clock_gettime(~self.pid << 3 | 2)
 
     def rss_bytes(self) -> int:
-        return int(Path(f"/proc/{self.process.pid}/statm").read_text().split()[1]) * os.sysconf(
-            "SC_PAGE_SIZE"
+        return int(Path(f"/proc/{self.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+
+
+class Server(Measured):
+    """Starts a single server in `directory`."""
+
+    def __init__(self, name: str, command: list[str], directory: str, cpu: str | None, *options: str) -> None:
+        port = free_port()
+        args = ["--port", str(port), "--save", "", "--appendonly", "no", "--dir", directory]
+        args += ["--bind", "127.0.0.1", "--cluster-config-file", f"nodes-{port}.conf", *options]
+        self.process = subprocess.Popen(
+            [*taskset(cpu), *command, *args], cwd=ROOT, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
         )
+        super().__init__(name, port, self.process.pid)
+        # Somebody else's server may have taken the port meanwhile.
+        wait_for(lambda: f"process_id:{self.pid}\n" in self.ask("INFO", "server"), f"{name} answers", 60)
 
     def stop(self) -> None:
         self.process.send_signal(signal.SIGTERM)
@@ -116,6 +112,16 @@ class Server:
         except subprocess.TimeoutExpired:
             self.process.kill()
             self.process.wait()
+
+
+def taskset(cpu: str | None) -> list[str]:
+    return ["taskset", "-c", cpu] if cpu is not None else []
+
+
+def cluster_of(command: list[str], cpu: str | None, *options: str, shards: int = 1) -> Cluster:
+    """Its nodes are fresh processes, not forks. `options` are pairs such as "--maxmemory", "1gb"."""
+    config = {"cluster-node-timeout": 15_000, **dict(zip(options[::2], options[1::2], strict=True))}
+    return Cluster(shards=shards, replicas=0, server=shlex.join([*taskset(cpu), *command]), config=config)
 
 
 def wait_for(condition, what: str, timeout_s: float = 20.0) -> None:
@@ -127,7 +133,7 @@ def wait_for(condition, what: str, timeout_s: float = 20.0) -> None:
 
 
 @contextlib.contextmanager
-def subscriber(server: Server, pinned: list[str]) -> Iterator[None]:
+def subscriber(server: Measured, pinned: list[str]) -> Iterator[None]:
     """A client that is subscribed to what PUBLISH publishes to."""
     channel = TYPES["PUBLISH"][1]
     command = [*pinned, "redis-cli", "-p", str(server.port), "SUBSCRIBE", channel]
@@ -138,10 +144,10 @@ def subscriber(server: Server, pinned: list[str]) -> Iterator[None]:
 
 
 def measure(
-    server: Server, what: list[str], depth: int, requests: int, cpu: str | None
+    server: Measured, what: list[str], depth: int, requests: int, cpu: str | None
 ) -> tuple[float, float]:
     """(requests a second, microseconds of server CPU a request) of one run of redis-benchmark."""
-    pinned = ["taskset", "-c", cpu] if cpu is not None else []
+    pinned = taskset(cpu)
     before_s = server.cpu_s()
     with subscriber(server, pinned) if what[0] == "PUBLISH" else contextlib.nullcontext():
         done = subprocess.run(
@@ -200,30 +206,31 @@ Results = dict[str, dict[str, list[float]]]
 
 
 @contextlib.contextmanager
-def servers(cpu: str | None, in_cluster: bool) -> Iterator[list[Server]]:
+def servers(cpu: str | None, in_cluster: bool) -> Iterator[list[Measured]]:
     """Both servers, fresh."""
-    with tempfile.TemporaryDirectory(prefix="shoal-bench-") as directory:
-        started: list[Server] = []
-        try:
-            for name, command in COMMANDS.items():
-                started.append(Server(name, command, directory, cpu, in_cluster))
-            yield started
-        finally:
-            for server in started:
-                server.stop()
+    with tempfile.TemporaryDirectory(prefix="shoal-bench-") as directory, contextlib.ExitStack() as stack:
+        started: list[Measured] = []
+        for name, command in COMMANDS.items():
+            if in_cluster:
+                [node] = stack.enter_context(cluster_of(command, cpu)).nodes
+                started.append(Measured(name, node.port, node.pid))
+            else:
+                started.append(server := Server(name, command, directory, cpu))
+                stack.callback(server.stop)
+        yield started
 
 
-def run_strings(pair: list[Server], options: argparse.Namespace, cpu: str | None, results: Results) -> None:
+def run_strings(pair: list[Measured], options: argparse.Namespace, cpu: str | None, results: Results) -> None:
     tests = {"SET": ["-t", "set"], "GET": ["-t", "get"]}
     run_rates(pair, options, cpu, results, tests, DEPTHS)
 
 
-def run_types(pair: list[Server], options: argparse.Namespace, cpu: str | None, results: Results) -> None:
+def run_types(pair: list[Measured], options: argparse.Namespace, cpu: str | None, results: Results) -> None:
     run_rates(pair, options, cpu, results, TYPES, TYPE_DEPTHS)
 
 
 def run_rates(
-    pair: list[Server],
+    pair: list[Measured],
     options: argparse.Namespace,
     cpu: str | None,
     results: Results,

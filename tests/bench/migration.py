@@ -17,22 +17,17 @@ from __future__ import annotations
 import argparse
 import socket
 import statistics
-import sys
 import time
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
 from itertools import count, islice
 from multiprocessing import Process, Queue, Value
 from operator import sub
-from pathlib import Path
 from typing import Any, NamedTuple
 
 import hiredis
-from dumps import children_cpu_s, own_cpu_s, running, wait_until
+from bench import Measured, cluster_of
+from dumps import children_cpu_s, wait_until
 from lineup import best_peer, lineup
-from snapshots import Client, Server
-
-sys.path.insert(0, str(Path(__file__).parents[2]))
+from snapshots import Client
 
 from gossip.slots import key_slot
 
@@ -106,33 +101,18 @@ def saturate(ports: list[int], keys: list[bytes], stop: Any, out: Any) -> None:
     out.put(("saturating", rounds, done, client.errors, []))
 
 
-def probe(servers: list[Server], key: bytes, stop: Any, out: Any) -> None:
+def probe(servers: list[Measured], key: bytes, stop: Any, out: Any) -> None:
     """A process: one write at a time; of each its start, its time, and a node's CPU time in it."""
     client = Redirected([server.port for server in servers])
     done = 0
     times: list[tuple[float, float, float]] = []
     while not stop.value:
-        before_s, start_s = list(map(own_cpu_s, servers)), time.monotonic()
+        before_s, start_s = list(map(Measured.cpu_s, servers)), time.monotonic()
         done += client.increment([key])
         took_s = time.monotonic() - start_s
-        times.append((start_s, took_s, max(map(sub, map(own_cpu_s, servers), before_s))))
+        times.append((start_s, took_s, max(map(sub, map(Measured.cpu_s, servers), before_s))))
         time.sleep(0.0005)
     out.put(("probing", done, done, client.errors, times))
-
-
-@contextmanager
-def two_nodes(name: str, command: list[str]) -> Iterator[list[Server]]:
-    """A cluster of two primaries with half of the slots each."""
-    options = ["--cluster-enabled", "yes", "--repl-diskless-sync-delay", "0"]
-    with ExitStack() as stack:
-        servers = [stack.enter_context(running(name, command + options)) for _ in range(2)]
-        nodes = [Connection(server.port) for server in servers]
-        for number, node in enumerate(nodes):
-            node.call("CLUSTER", "SET-CONFIG-EPOCH", number + 1)
-            node.call("CLUSTER", "ADDSLOTSRANGE", number * 8192, number * 8192 + 8191)
-        nodes[0].call("CLUSTER", "MEET", "127.0.0.1", servers[1].port)
-        wait_until(lambda: all(b"cluster_state:ok" in node.call("CLUSTER", "INFO") for node in nodes))
-        yield servers
 
 
 def keys_in(slots: int, prefix: bytes, wanted: int) -> list[bytes]:
@@ -158,13 +138,13 @@ class Migration(NamedTuple):
     cpu_s: float
 
 
-def migrate(source: Server, target: Server, slots: int, probed: bytes) -> Migration:
+def migrate(source: Measured, target: Measured, slots: int, probed: bytes) -> Migration:
     """Until the source sends clients to the target, and that serves them."""
     giver, taker = Connection(source.port), Connection(target.port)
     clients = [Client(source.port), Client(target.port)]
 
     def cpu_s() -> float:
-        return own_cpu_s(source) + own_cpu_s(target) + sum(map(children_cpu_s, clients))
+        return source.cpu_s() + target.cpu_s() + sum(map(children_cpu_s, clients))
 
     def is_served(node: Connection) -> bool:
         return not isinstance(node.pipeline([(b"EXISTS", probed)])[0], hiredis.ReplyError)
@@ -185,7 +165,8 @@ def migrate(source: Server, target: Server, slots: int, probed: bytes) -> Migrat
 
 
 def measure(name: str, command: list[str], options: argparse.Namespace) -> dict[str, float]:
-    with two_nodes(name, command) as servers:
+    with cluster_of(command, None, shards=2) as cluster:
+        servers = [Measured(name, node.port, node.pid) for node in cluster.nodes]
         ports = [server.port for server in servers]
         fill(Connection(ports[0]), options)
         *counters, probed = keys_in(options.slots, b"count", COUNTERS)

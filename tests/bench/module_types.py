@@ -339,7 +339,7 @@ def main() -> None:
     with pinned(options.cpu), ExitStack() as stack:
         directory, clients = stack.enter_context(tempfile.TemporaryDirectory(prefix="shoal-bench-")), {}
         for name, command in {"shoal": SHOAL, REDIS: [find(REDIS)], VALKEY: [find(VALKEY)]}.items():
-            server = Server(name, command, directory, options.cpu, False)
+            server = Server(name, command, directory, options.cpu)
             stack.callback(server.stop)
             clients[name] = Client(server)
         units = [Prepared(case) for case in UNITS]

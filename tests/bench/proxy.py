@@ -9,16 +9,13 @@ from __future__ import annotations
 
 import argparse
 import contextlib
-import copy
 import socket
 import statistics
 import subprocess
-import tempfile
-from pathlib import Path
 
-from bench import Server, free_port, wait_for
+from bench import Measured, cluster_of, free_port, wait_for
 from peer import SHOAL
-from workers import CLIENTS, VALUE, Load, Sender, all_keys, any_key, drive
+from workers import CLIENTS, VALUE, Load, Sender, all_keys, any_key, drive, started
 
 from programs import find
 
@@ -32,12 +29,9 @@ LOADS = {
 PAIRS = (("own slot", "ordinary port"), ("forwarded", "twemproxy"))
 
 
-def at_port(server: Server, port: int) -> Server:
-    """The same process, reached by another port."""
-    view = copy.copy(server)
-    view.port = port
+def at_port(pid: int, port: int) -> Measured:
     wait_for(lambda: is_listening(port), f"port {port} is open")
-    return view
+    return Measured(f"port {port}", port, pid)
 
 
 def is_listening(port: int) -> bool:
@@ -45,48 +39,32 @@ def is_listening(port: int) -> bool:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-def start_all(stack: contextlib.ExitStack) -> dict[str, Server]:
-    directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="shoal-bench-"))
-
-    def node(*options: str, owns_slots: bool = False) -> Server:
-        server = Server("shoal", SHOAL, directory, None, owns_slots, *options)
-        stack.callback(server.stop)
-        return server
-
-    owner = node("--cluster-proxy-port", str(own_port := free_port()), owns_slots=True)
-    setups = {"ordinary port": owner, "own slot": at_port(owner, own_port)}
-    other = node("--cluster-enabled", "yes", "--cluster-proxy-port", str(port := free_port()))
-    other.ask("CLUSTER", "MEET", "127.0.0.1", str(owner.port))
-    setups["forwarded"] = at_port(other, port)
+def start_all(stack: contextlib.ExitStack) -> dict[str, Measured]:
+    cluster = stack.enter_context(cluster_of(SHOAL, None, "--cluster-proxy-port", str(port := free_port())))
+    [owner] = cluster.nodes
+    setups = {"ordinary port": at_port(owner.pid, owner.port), "own slot": at_port(owner.pid, port)}
+    other = cluster.join(cluster.start_node(config={"cluster-proxy-port": (port := free_port())}))
+    setups["forwarded"] = at_port(other.pid, port)
     if program := find("nutcracker"):
-        behind, port, conf = node(), free_port(), Path(directory, "nutcracker.yml")
+        behind, port = stack.enter_context(started(SHOAL)), free_port()
+        conf = cluster.directory / "nutcracker.yml"
         conf.write_text(
             f"pool:\n  listen: 127.0.0.1:{port}\n  redis: true\n  servers:\n   - 127.0.0.1:{behind.port}:1\n"
         )
-        twemproxy = copy.copy(behind)
-        options = (
-            "-c",
-            conf,
-            "-a",
-            "127.0.0.1",
-            "-s",
-            str(free_port()),
-            "-o",
-            Path(directory, "nutcracker.log"),
-        )
-        twemproxy.process = subprocess.Popen([program, *options])
-        stack.callback(twemproxy.stop)
-        setups["twemproxy"] = at_port(twemproxy, port)
+        options = ("-c", conf, "-a", "127.0.0.1", "-s", str(free_port()), "-o", conf.with_suffix(".log"))
+        twemproxy = stack.enter_context(subprocess.Popen([program, *options]))
+        stack.callback(twemproxy.kill)
+        setups["twemproxy"] = at_port(twemproxy.pid, port)
     return setups
 
 
-def cost_us(server: Server, senders: list[Sender], depth: int, seconds: float) -> float:
+def cost_us(server: Measured, senders: list[Sender], depth: int, seconds: float) -> float:
     before_s = server.cpu_s()
     requests = depth * drive(senders, seconds)
     return (server.cpu_s() - before_s) / requests * 1e6
 
 
-def compare(name: str, setups: dict[str, Server], rounds: int, seconds: float) -> None:
+def compare(name: str, setups: dict[str, Measured], rounds: int, seconds: float) -> None:
     load, cells = LOADS[name], []
     for pair in PAIRS:
         if pair[1] not in setups or (name.startswith("mget") and pair[1] == "ordinary port"):

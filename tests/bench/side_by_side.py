@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, TypeVar
 
 import hiredis
-from bench import Server, encode
+from bench import Measured, Server, encode
 from lineup import lineup, peers
 
 Step = TypeVar("Step")
@@ -26,7 +26,7 @@ class RefusedError(Exception):
 
 
 class Client:
-    def __init__(self, server: Server, connected: socket.socket | None = None) -> None:
+    def __init__(self, server: Measured, connected: socket.socket | None = None) -> None:
         self.server = server
         self._socket = connected or socket.create_connection(("127.0.0.1", server.port))
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -77,13 +77,13 @@ def running(cpu: str | None, *options: str) -> Iterator[list[Server]]:
         directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="shoal-bench-"))
         servers = []
         for name, command in lineup().items():
-            servers.append(Server(name, command, directory, cpu, False, *options))
+            servers.append(Server(name, command, directory, cpu, *options))
             stack.callback(servers[-1].stop)
         yield servers
 
 
 def in_turns(
-    servers: Sequence[Server], steps: Sequence[Step], take: Callable[[int, Step], object]
+    servers: Sequence[Measured], steps: Sequence[Step], take: Callable[[int, Step], object]
 ) -> list[float]:
     """Seconds of CPU that each server needs for all steps; `take` has the one with a number take a step."""
     before_s = [server.cpu_s() for server in servers]

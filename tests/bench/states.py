@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import trustme
-from bench import Server, encode, wait_for
+from bench import Measured, Server, cluster_of, encode, wait_for
 from lineup import free_port, lineup
 from side_by_side import Client, RefusedError, against_quicker, in_turns, peers_named, pinned
 
@@ -56,14 +56,17 @@ class Node:
     def __init__(self, name: str, options: str, cpu: str | None, stack: contextlib.ExitStack) -> None:
         self._name, self._options, self._cpu, self._stack = name, options, cpu, stack
         self.directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="shoal-bench-")))
-        self.server = self.measured = self.start(owns_slots=CLUSTER in options)
+        if CLUSTER in options:
+            self.cluster = cluster_of(lineup()[name], cpu, *options.replace(CLUSTER, "").split())
+            [owner] = stack.enter_context(self.cluster).nodes
+            self.server = self.measured = Measured(name, owner.port, owner.pid)
+        else:
+            self.server = self.measured = self.start()
         self.client = self.connect()
 
-    def start(self, *options: str, owns_slots: bool = False) -> Server:
+    def start(self, *options: str) -> Server:
         command, directory = lineup()[self._name], tempfile.mkdtemp(dir=self.directory)
-        server = Server(
-            self._name, command, directory, self._cpu, owns_slots, *self._options.split(), *options
-        )
+        server = Server(self._name, command, directory, self._cpu, *self._options.split(), *options)
         self._stack.callback(server.stop)
         return server
 
@@ -210,13 +213,10 @@ def over_tls(depth: int) -> Callable[[Node], Step]:
     return prepare
 
 
-def _add_stranger(node: Node) -> Server:
+def _add_stranger(node: Node) -> Measured:
     """Introduces a node without slots."""
-    other = node.start()
-    other_id = other.ask("CLUSTER", "MYID")
-    node.client.ask("CLUSTER", "MEET", "127.0.0.1", str(other.port))
-    wait_for(lambda: other_id in node.server.ask("CLUSTER", "NODES"), "the nodes know each other")
-    return other
+    other = node.cluster.join(node.cluster.start_node())
+    return Measured(node.server.name, other.port, other.pid)
 
 
 def in_flight(node: Node) -> Step:
@@ -384,7 +384,7 @@ STATES = [
 
 
 @contextlib.contextmanager
-def prepared(state: State, cpu: str | None) -> Iterator[tuple[list[Server], list[Step]]]:
+def prepared(state: State, cpu: str | None) -> Iterator[tuple[list[Measured], list[Step]]]:
     """The measured process and the step of Shoal, and of each peer that has this state."""
     servers, steps = [], []
     with contextlib.ExitStack() as stack:
@@ -399,7 +399,7 @@ def prepared(state: State, cpu: str | None) -> Iterator[tuple[list[Server], list
         yield servers, steps
 
 
-def cpu_us(servers: list[Server], steps: list[Step], count: int) -> list[float]:
+def cpu_us(servers: list[Measured], steps: list[Step], count: int) -> list[float]:
     done = [0] * len(servers)
 
     def take(number: int, _: int) -> None:

@@ -62,9 +62,7 @@ class Subject:
 
     def start(self, directory: str | None = None) -> float:
         """CPU seconds that it took."""
-        self.server = Server(
-            self.name, COMMANDS[self.name], directory or self.directory, self.options.cpu, False
-        )
+        self.server = Server(self.name, COMMANDS[self.name], directory or self.directory, self.options.cpu)
         self.client = redis.Redis(port=self.server.port, socket_timeout=600)
         return self.server.cpu_s()
 
@@ -142,7 +140,7 @@ class Subject:
     def synchronise(self) -> None:
         self.client.config_set("repl-diskless-sync-delay", 0)
         with tempfile.TemporaryDirectory(prefix="shoal-bench-") as directory:
-            replica = Server(self.name, COMMANDS[self.name], directory, self.options.cpu, False)
+            replica = Server(self.name, COMMANDS[self.name], directory, self.options.cpu)
             before_s = replica.cpu_s(), self.cpu_with_children_s()
             replica.ask("REPLICAOF", "127.0.0.1", str(self.server.port))
             wait_for(lambda: "link_status:up" in replica.ask("INFO", "replication"), "a replica follows", 600)

@@ -91,7 +91,7 @@ def main() -> None:
         servers: list[Server] = []
         try:
             for server, command in COMMANDS.items():
-                servers.append(Server(server, command, directory, options.cpu, False))
+                servers.append(Server(server, command, directory, options.cpu))
             shops = [Shop(server) for server in servers]
             for name in options.names or JOBS:
                 rounds = [

@@ -104,7 +104,7 @@ def setups() -> dict[str, list[list[str]]]:
 @contextlib.contextmanager
 def started(command: list[str], *options: str) -> Iterator[Server]:
     with tempfile.TemporaryDirectory(prefix="shoal-bench-") as directory:
-        server = Server(command[0], command, directory, None, False, *options)
+        server = Server(command[0], command, directory, None, *options)
         try:
             yield server
         finally:
