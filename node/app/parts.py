@@ -342,8 +342,8 @@ class Parts:
         migrations = Migrations(
             self.config, self.log, self.clock, self.stats, self.server_state, self.timers, self.databases,
             self.changes, self.clients, self.propagation, self.watches, self.effects, self.faults, self.tls,
-            self.loop, self.acl, self.snapshots, self.scripting, self.replication, cluster, self.new_client,
-            lambda: self.table,
+            self.loop, self.acl, self.snapshots, self.aof, self.scripting, self.replication, cluster,
+            self.new_client, lambda: self.table,
         )  # fmt: skip
         self.cron.every_second.append(migrations.every_second)
         return migrations

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
+from node.client.blocks import Block
 from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_import import read_slots
@@ -105,17 +106,13 @@ def cancelslotmigrations(access: ClusterAccess, _client: Client, argv: list[byte
     b"CLUSTER|SYNCSLOTS", arity=-3, group="cluster", since="8.4.0", flags=_ADMINISTRATION,
     complexity="Depends on the subcommand", tips=["nondeterministic_output"], needs=ClusterAccess,
 )  # fmt: skip
-def syncslots(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
+def syncslots(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes | Block:
     """An internal command that nodes use during slot migration."""
     migrations, arg = access.migrations, argv[2].upper()
     if arg in _OF_REDIS and not client.from_primary:
         return _of_redis(access, client, argv)
     if arg == b"ESTABLISH":
-        if client.from_primary:
-            migrations.tracking.establish(client, argv)
-        else:
-            migrations.establish(client, argv)
-        return OK
+        return migrations.establish(client, argv)
     if arg == b"FINISH":
         migrations.tracking.finish(client, argv)
         return OK

@@ -99,6 +99,7 @@ class Primary(Sender):
         self._selected_db = selected_db
         self._on_backlog = on_backlog
         self._is_importing = is_importing
+        self.on_urgent_sync: list[Callable[[], None]] = []  # an import holds up a sync that writes need
         state_inputs = (
             directives.MIN_REPLICAS_TO_WRITE,
             directives.MIN_REPLICAS_MAX_LAG,
@@ -210,7 +211,12 @@ class Primary(Sender):
     def start_waiting(self) -> None:
         """Serves the replicas that wait for a snapshot, if it is time."""
         waiting = self.replicas.waiting()
-        if not waiting or self._transfer is not None or self._is_importing():
+        if not waiting or self._transfer is not None:
+            return
+        if self._is_importing():
+            if any(replica in waiting for replica in self.needed_for_writes()):
+                for callback in self.on_urgent_sync:
+                    callback()
             return
         self.flush()  # the snapshot includes what was fed so far, which must not be sent after it
         for replica in waiting:
@@ -225,6 +231,12 @@ class Primary(Sender):
                 return
             for replica in waiting:
                 self._give(replica, whole)
+
+    def needed_for_writes(self) -> list[Replica]:
+        """The replicas that are still syncing while writes are refused for lack of replicas."""
+        if not self.has_too_few:
+            return []
+        return [r for r in self.replicas if r.acknowledges and not r.snapshot_only and not r.has_loaded]
 
     def alike(self, waiting: list[Replica]) -> list[Replica]:
         """The replicas that can read the same snapshot format as the first one."""

@@ -24,7 +24,7 @@ from node.base.errors import CommandError
 from node.base.faults import Faults
 from node.base.state import ServerState
 from node.base.timers import Timers
-from node.client.blocks import Block
+from node.client.blocks import POSTPONED, Block
 from node.client.client import Client
 from node.client.registry import Clients
 from node.cluster.service import Cluster
@@ -38,11 +38,14 @@ from node.net.loop import EventLoop
 from node.observe.info import Sources
 from node.observe.log import Log
 from node.observe.stats import Stats
+from node.persistence.aof.service import Aof
 from node.persistence.snapshot import Snapshots
 from node.registry.command import Command
 from node.registry.registry import Table
 from node.replication.service import Replication
+from node.resp.encode import OK, error
 from node.scripting.service import Scripting
+from node.slot_migration.admission import Admission
 from node.slot_migration.cleanup import SlotCleanup
 from node.slot_migration.feed import Feed
 from node.slot_migration.flushes import Flushes
@@ -82,6 +85,7 @@ class Migrations:
         loop: EventLoop,
         acl: Acl,
         snapshots: Snapshots,
+        aof: Aof,
         scripting: Scripting,
         replication: Replication,
         cluster: Cluster,
@@ -89,6 +93,8 @@ class Migrations:
         table: Callable[[], Table],
     ) -> None:
         self._log = log
+        self._aof = aof
+        self._clients = clients
         self._watches = watches
         self._loop = loop
         self._replication = replication
@@ -106,10 +112,11 @@ class Migrations:
             Snapshotter(log, databases, feed, peers, snapshots),
             flushes.watchers, stats, timers, loop, scripting, replication, self.start,
         )  # fmt: skip
-        self.target = Target(
+        self._admission = Admission(config, log, replication.primary, aof, lambda: self.target.is_cleaning_up)
+        self.target: Target = Target(
             config, log, databases, changes, cluster, jobs, slot_pause, cleanup, peers, self.source,
             flushes.watchers, stats, timers, propagation.propagate_outside_unit, loop, scripting, replication,
-            self.start, table, new_client,
+            self._admission, self.start, table, new_client,
         )  # fmt: skip
         self.orders = Orders(cluster, jobs, self.target)
         self.tracking = Tracking(cluster, jobs, self.target, propagate, timers)
@@ -120,6 +127,7 @@ class Migrations:
         acl.node_secrets = peers.secrets
         replication.on_role_change.append(self.role_changed)
         replication.on_data_replaced.append(self.data_replaced)
+        replication.primary.on_urgent_sync.append(self.target.yield_to_sync)
         replication.on_link_client.append(self.tracking.follow)
         cluster.on_routes_changed.append(self.routes_changed)
         cluster.on_slots_lost.append(self.slots_lost)
@@ -160,7 +168,37 @@ class Migrations:
         """Blocks requests for slots whose owner is about to change."""
         return self._slot_pause.check(client, command, slot)
 
-    def establish(self, client: Client, args: list[bytes]) -> None:
+    def establish(self, client: Client, args: list[bytes]) -> bytes | Block:
+        """ESTABLISH, from a source or from our primary. Raises CommandError."""
+        if not client.is_loader:
+            self._aof.rewrite_if_due()  # the gap between two imports may be too short for the cron
+        if client.from_primary:
+            self.tracking.establish(client, args)
+        elif self._admission.obstacle() and not client.in_unit:
+            return self._postpone_import(client, args)
+        else:
+            self._start_import(client, args)
+        return OK
+
+    def _postpone_import(self, client: Client, args: list[bytes]) -> Block:
+        block = Block(POSTPONED, None, lambda: b"", lambda: None, may_time_out=False)
+
+        async def start_later() -> None:
+            await self._admission.wait()
+            if client.blocked is not block or client.closing:
+                return
+            try:
+                self._start_import(client, args)
+            except CommandError as refused:
+                self._clients.unblock(client, error(refused.text))
+            else:
+                self._clients.unblock(client, OK)
+            self._loop.end_turn()
+
+        self.start(start_later)
+        return block
+
+    def _start_import(self, client: Client, args: list[bytes]) -> None:
         """A source wants to send slots. Raises CommandError, also while imports from before the last restart
         are still unresolved.
         """

@@ -26,6 +26,7 @@ from node.registry.registry import Table
 from node.replication.service import Replication
 from node.scripting.service import Scripting
 from node.slot_migration import protocol
+from node.slot_migration.admission import Admission
 from node.slot_migration.cleanup import SlotCleanup
 from node.slot_migration.flushes import FlushWatch, Watcher
 from node.slot_migration.importing import OUT_OF_MEMORY, Import, deletions
@@ -69,6 +70,7 @@ class Target:
         loop: EventLoop,
         scripting: Scripting,
         replication: Replication,
+        admission: Admission,
         start: Callable[[Callable[[], Awaitable[None]]], None],
         table: Callable[[], Table],
         new_client: Callable[[int], Client],
@@ -87,10 +89,12 @@ class Target:
         self._loop = loop
         self._scripting = scripting
         self._replication = replication
+        self._admission = admission
         self._start_task = start
         self._table = table
         self._new_client = new_client
         self._imports: dict[bytes, Import] = {}  # by name, until clients are served
+        self._postponed: set[Import] = set()  # pulls that wait for admission, unknown to our replicas
         self.longest_changes_bytes = 0  # peak size of the changes buffered during a snapshot
         self._deleting = 0  # imports that failed and whose keys are still being deleted
         self._flushes = FlushWatch(watchers, self._flushed)
@@ -105,7 +109,15 @@ class Target:
     @property
     def is_staging(self) -> bool:
         """Whether anything is staged, or still being deleted."""
-        return bool(self._deleting) or any(not each.job.ended for each in self._imports.values())
+        return bool(self._deleting) or bool(self._running())
+
+    def _running(self) -> list[Import]:
+        return [each for each in self._imports.values() if not each.job.ended and each not in self._postponed]
+
+    @property
+    def is_cleaning_up(self) -> bool:
+        """Whether the keys of a failed import are still being deleted."""
+        return bool(self._deleting)
 
     @property
     def holds_keys(self) -> bool:
@@ -117,6 +129,11 @@ class Target:
         for incoming in list(self._imports.values()):
             if incoming.has_data:
                 incoming.fail(OUT_OF_MEMORY)
+
+    def yield_to_sync(self) -> None:
+        """Fails the running imports, because writes are refused until a replica has had its snapshot."""
+        for incoming in self._running():
+            incoming.fail("A replica of the target needs a full sync before the target can accept writes")
 
     def changes_bytes(self) -> int:
         """The size of the changes that are buffered until their snapshot has been applied."""
@@ -157,9 +174,16 @@ class Target:
         self._make_room(slots)
         job = self._add(name, slots, State.CONNECTING, source)
         incoming = self._imports[name] = Pull(job, self.new_staging(slots), self._new_client(0), self)
-        self._propagate(0, protocol.establish_args(job))
-        self._start_task(incoming.run)
+        self._postponed.add(incoming)
+        self._start_task(partial(self._pull_when_admitted, incoming))
         return job
+
+    async def _pull_when_admitted(self, incoming: Pull) -> None:
+        await self._admission.wait()
+        self._postponed.remove(incoming)
+        if not incoming.job.ended:
+            self._propagate(0, protocol.establish_args(incoming.job))
+            await incoming.run()
 
     def cancel(self, job: Job, why: str) -> int:
         """Cancels an import that this node started; returns 1 if there was one to cancel, else 0."""
@@ -229,15 +253,19 @@ class Target:
                 await trio.sleep(0)
         if self._replication.is_primary:
             self._propagate(0, protocol.finish_args(job, success=False))
-        job.finish(State.CANCELLED if job.cancelled else State.FAILED, job.message)
         self._deleting -= 1
-        self._imports.pop(job.name, None)
-        self._rest()
+        self._end_failed(job)
         self._loop.end_turn()
+
+    def _end_failed(self, job: Job) -> None:
+        job.finish(State.CANCELLED if job.cancelled else State.FAILED, job.message)
+        self._imports.pop(job.name, None)
+        self._timers.after(0, self._rest)
 
     def _rest(self) -> None:
         if not self._imports:
             self._flushes.end()
+        self._replication.primary.start_waiting()
 
     # Events
 
@@ -260,7 +288,9 @@ class Target:
             job = incoming.job
             incoming.close()
             self._slot_pause.open(job.slots)
-            if not job.ended and job.state is not State.CLEANING_UP:
+            if incoming in self._postponed:
+                incoming.fail("A failover occurred during slot import")
+            elif not job.ended and job.state is not State.CLEANING_UP:
                 job.message = "A failover occurred during slot import"
                 job.move(State.ON_PRIMARY)
                 pending.append(incoming)
@@ -324,22 +354,27 @@ class Target:
         return self.is_over_limit()
 
     def when_replicated(self, then: Callable[[], None], within_ms: int) -> None:
-        """Calls `then` when all replicas have caught up, and also after `within_ms`. There is no time-out if
-        writes need the replicas' confirmation: then the source abandons this pause and tries again.
+        """Calls `then` when all replicas have caught up, and also after `within_ms` as soon as those have
+        that a write requires. If they are late, the source abandons this pause and tries again.
         """
-        replication = self._replication
-        required = replication.primary.confirmation.required
-        if not required:
-            self._timers.after(within_ms, then)
-        online = sum(each.acknowledges for each in replication.primary.replicas.online())
-        if count := max(online, required):
-            replication.when_acknowledged(replication.offset(), count, lambda _count: then())
-        else:
-            then()
+        replication, offset = self._replication, self._replication.offset()
+        replicas, confirmation = replication.primary.replicas, replication.primary.confirmation
+
+        def when_acknowledged_by(count: int) -> None:
+            if replicas.count(offset) >= count:
+                then()
+            else:
+                replication.when_acknowledged(offset, count, lambda _count: then())
+
+        self._timers.after(within_ms, lambda: when_acknowledged_by(confirmation.required))
+        when_acknowledged_by(max(sum(each.acknowledges for each in replicas.online()), confirmation.required))
 
     def clean_up(self, incoming: Import) -> None:
         """An import has failed."""
-        self.delete(incoming.job, incoming.staging)
+        if incoming in self._postponed:
+            self._end_failed(incoming.job)
+        else:
+            self.delete(incoming.job, incoming.staging)
 
     def take_over(self, incoming: Import, above_epoch: int) -> bool:
         """The grant has come: see node.slot_migration.importing. False when it cannot be used now."""

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import socket
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Any
 
@@ -15,7 +17,6 @@ from waiting import wait_until
 
 CONFIG = {"appendonly": "yes", "cluster-node-timeout": 60_000}
 SLOT = database_slot(1)
-both_protocols = pytest.mark.parametrize("pulled", [False, True], ids=["pushed", "pulled"])
 
 
 def connect(server: Server, db: int = 0) -> redis.Redis:
@@ -43,24 +44,24 @@ class Move:
         [self.replica] = cluster.replicas_of(self.key)
         call(self.source, "SET", "moved", 0, db=1)
 
-    def start(self, *, pulled: bool = False) -> None:
+    def start(self, *, pulled: bool = False, slot: int = SLOT) -> None:
         if pulled:
-            call(self.target, "CLUSTER MIGRATION", "IMPORT", SLOT, SLOT)
+            call(self.target, "CLUSTER MIGRATION", "IMPORT", slot, slot)
         else:
             target_id = call(self.target, "CLUSTER MYID")
-            call(self.source, "CLUSTER MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target_id)
+            call(self.source, "CLUSTER MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", target_id)
 
     @contextmanager
     def under_way(self, *, pulled: bool = False) -> Iterator[None]:
         """The block runs between the snapshot and the hand-over."""
         call(self.source, "DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 1)
         self.start(pulled=pulled)
-        wait_until(lambda: latest_job(self.source)["state"] == "waiting-to-pause", not_yet=IndexError)
+        self.wait_for("waiting-to-pause")
         yield
         call(self.source, "DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 0)
 
     def wait_for(self, state: str) -> None:
-        wait_until(lambda: latest_job(self.source)["state"] == state, f"the migration's state is {state}")
+        wait_until(lambda: latest_job(self.source)["state"] == state, state, not_yet=IndexError)
 
     def write_at_source(self) -> None:
         """Returns when the target has applied the write."""
@@ -121,3 +122,91 @@ def test_imported_writes_are_not_part_of_a_slow_script(move: Move) -> None:
         connection.read_response()
     move.wait_for("success")
     move.assert_copies_are_equal()
+
+
+def restart_for_full_sync(move: Move) -> None:
+    full_syncs = call(move.target, "INFO")["sync_full"]
+    move.replica.kill()
+    move.replica.restart()
+    wait_until(lambda: call(move.target, "INFO")["sync_full"] > full_syncs, "it asks for a snapshot")
+
+
+@pytest.mark.parametrize(
+    ("pulled", "directive"),
+    [
+        (False, "min-replicas-to-acknowledge"),
+        (True, "min-replicas-to-acknowledge"),
+        (False, "min-replicas-to-write"),
+    ],
+)
+def test_an_import_yields_to_a_replica_that_writes_need(move: Move, pulled: bool, directive: str) -> None:
+    call(move.target, "CONFIG SET", directive, 1)
+    with move.under_way(pulled=pulled):
+        restart_for_full_sync(move)
+        wait_until(lambda: call(move.target, "SET", move.key, 1), not_yet=redis.ResponseError)
+    if not pulled:  # a pulled import is retried by its target
+        move.wait_for("failed")
+        assert "full sync" in latest_job(move.target)["message"]
+        move.start()
+    move.wait_for("success")
+    move.assert_copies_are_equal()
+
+
+def test_a_reshard_survives_the_full_sync(move: Move, ctl: Callable[..., str]) -> None:
+    call(move.target, "CONFIG SET", "min-replicas-to-acknowledge", 1)
+    call(move.source, "DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 1)
+
+    def interrupt() -> None:
+        try:
+            move.wait_for("waiting-to-pause")
+            restart_for_full_sync(move)
+        finally:
+            call(move.source, "DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 0)
+
+    with ThreadPoolExecutor() as pool:
+        interruption, target = pool.submit(interrupt), move.target.address
+        ctl("reshard", "--addr", target, "--slot", str(SLOT), "--to", target, "--yes")
+        interruption.result()
+    assert call(move.target, "GET", "moved", db=1) == "0"
+    move.assert_copies_are_equal()
+
+
+@pytest.mark.parametrize("pulled", [False, True])
+@pytest.mark.parametrize("waiter", ["replica", "rewrite"])
+def test_overlapping_imports_do_not_starve_a_snapshot(move: Move, pulled: bool, waiter: str) -> None:
+    with move.under_way(pulled=True):
+        first = latest_job(move.target)["name"]
+        if waiter == "replica":
+            restart_for_full_sync(move)
+        else:
+            call(move.target, "BGREWRITEAOF")
+        move.start(pulled=pulled, slot=SLOT + 1)
+        wait_until(
+            lambda: latest_job(move.target)["name"] != first or "import is waiting" in move.target.log,
+            "the target has the second request",
+        )
+        call(move.target, "CLUSTER MIGRATION", "CANCEL", "ID", first)
+        wait_until(lambda: call(move.replica, "INFO")["master_link_status"] == "up")
+        wait_until(lambda: not call(move.target, "INFO")["aof_rewrite_scheduled"])
+    move.wait_for("success")
+    move.assert_copies_are_equal()
+
+
+def test_the_sources_replica_syncs_during_the_migration(cluster: Cluster, move: Move) -> None:
+    [replica] = cluster.replicas_of("{1}")
+    call(move.source, "CONFIG SET", "min-replicas-to-acknowledge", 1)
+    with move.under_way():
+        replica.kill()
+        replica.restart()
+        wait_until(lambda: call(move.source, "SET", "moved", 1, db=1), not_yet=redis.ResponseError)
+    move.wait_for("success")
+    assert call(move.target, "GET", "moved", db=1) == "1"
+
+
+def test_a_durable_handover_needs_only_the_required_replicas(move: Move) -> None:
+    call(move.target, "CONFIG SET", "min-replicas-to-acknowledge", 1, "repl-timeout", 600)
+    with socket.create_connection((move.target.host, move.target.port)) as silent_replica:
+        silent_replica.sendall(b"PSYNC ? -1\r\n")
+        wait_until(lambda: call(move.target, "INFO")["slave1"]["state"] == "online", not_yet=KeyError)
+        move.start()
+        move.wait_for("success")

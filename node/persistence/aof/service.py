@@ -155,6 +155,10 @@ class Aof:
     def tick(self) -> None:
         """Called by the cron."""
         self.writer.tick()
+        self.rewrite_if_due()
+
+    def rewrite_if_due(self) -> None:
+        """Starts a scheduled or automatic rewrite, if one can start now."""
         if self._forks.kind or self._in_unit():
             return
         if self.scheduled or self._has_grown():

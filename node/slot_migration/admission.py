@@ -1,0 +1,48 @@
+"""Decides when an import may start, so that imports do not starve full syncs and AOF rewrites.
+
+Staged keys are in no snapshot, so those wait until no import is running. In return, a new import waits for
+the ones that are already pending. The wait is bounded, because a source gives up after repl-timeout.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import trio
+
+from node.config import table as directives
+from node.config.config import Config
+from node.observe.log import Log
+from node.persistence.aof.service import Aof
+from node.replication.primary import Primary
+
+POLL_S = 0.02
+
+
+class Admission:
+    """One per node in cluster mode. `is_cleaning_up` returns whether a failed import is being deleted."""
+
+    def __init__(
+        self, config: Config, log: Log, primary: Primary, aof: Aof, is_cleaning_up: Callable[[], bool]
+    ) -> None:
+        self._config = config
+        self._log = log
+        self._primary = primary
+        self._aof = aof
+        self._is_cleaning_up = is_cleaning_up
+
+    def obstacle(self) -> str | None:
+        """What a new import has to wait for."""
+        if self._primary.replicas.waiting() or self._primary.needed_for_writes():
+            return "a replica's full sync"
+        if self._aof.scheduled:
+            return "an AOF rewrite"
+        return "the cleanup of a failed import" if self._is_cleaning_up() else None
+
+    async def wait(self) -> None:
+        """Returns when an import may start."""
+        if obstacle := self.obstacle():
+            self._log.notice(f"A slot import is waiting for {obstacle}.")
+        with trio.move_on_after(self._config[directives.REPL_TIMEOUT] / 2):
+            while self.obstacle():
+                await trio.sleep(POLL_S)
