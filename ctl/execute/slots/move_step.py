@@ -2,7 +2,9 @@
 
 The journal records each group's slots before it starts, and Ctrl-C takes effect between groups. A primary is
 the source of only one group at a time, since it blocks while it sends. Groups from different sources to one
-target do overlap. At the end of a move, all reachable nodes must agree on the owner of its slots.
+target do overlap, if they use the same method.
+
+At the end of a move, all reachable nodes must agree on the owner of its slots.
 In a large cluster only its two shards are asked then, and the others once, at the end of the change.
 """
 
@@ -23,6 +25,7 @@ from ctl.execute.site import Site, addresses, primary_addresses
 from ctl.execute.slots.atomic_import import IMPORT, ImportMover, mover_class
 from ctl.execute.slots.atomic_move import AtomicMover, knows_atomic
 from ctl.execute.slots.estimate import count_keys
+from ctl.execute.slots.methods import MethodLock
 from ctl.execute.slots.slot_move import GROUP_SLOTS, Moved, Mover, Route, agreed, groups, route_between
 from ctl.plan.capacity import may_evict
 from ctl.plan.change import Move
@@ -115,6 +118,7 @@ class Movers:
         self._resumed = resumed
         self._backward = backward
         self._at_start = ClusterSnapshot(())
+        self._method_lock = MethodLock()
 
     async def run(
         self,
@@ -140,22 +144,30 @@ class Movers:
         running = trio.Semaphore(MOVES_MAX)
         taking: defaultdict[str, trio.Semaphore] = defaultdict(lambda: trio.Semaphore(MOVES_PER_TARGET_MAX))
 
+        async def recover(queue: list[Numbered]) -> None:
+            for each in queue:
+                async with running:
+                    await self._recover(completer, each.move, partial(on_group, each.number))
+
         async def in_turn(queue: list[Numbered]) -> None:
             for each in queue:
                 async with taking[each.move.source if self._backward else each.move.target], running:
-                    await self._one(mover, completer, each.move, partial(on_group, each.number))
+                    await self._one(mover, each.move, partial(on_group, each.number))
                 on_done(each.number)
 
+        if self._resumed:  # first, because one move's open slots would stop another's atomic migration
+            await concurrently(partial(recover, queue) for queue in by_giver.values())
         await concurrently(partial(in_turn, queue) for queue in by_giver.values())
 
-    async def _one(self, mover: Mover, completer: Mover, move: Move, on_group: OnGroup) -> None:
+    async def _recover(self, completer: Mover, move: Move, on_group: OnGroup) -> None:
         snapshot = await self._look_at(move)
-        if self._resumed:
-            unfinished = self._left(snapshot, move)
-            completed = await self._complete(snapshot, completer, move, on_group)
-            snapshot = await self._look_at(move)
-            by_nodes = unfinished - self._left(snapshot, move) - completed
-            self._meter.add(Moved(slots=len(by_nodes)))
+        unfinished = self._left(snapshot, move)
+        completed = await self._complete(snapshot, completer, move, on_group)
+        by_nodes = unfinished - self._left(await self._look_at(move), move) - completed
+        self._meter.add(Moved(slots=len(by_nodes)))
+
+    async def _one(self, mover: Mover, move: Move, on_group: OnGroup) -> None:
+        snapshot = await self._look_at(move)
         giver, taker = (move.target, move.source) if self._backward else (move.source, move.target)
         owner = self._site.primary(snapshot, taker).node_id
         if left := self._left(snapshot, move):
@@ -246,10 +258,10 @@ class Movers:
     ) -> None:
         counts = await count_keys(self._site.fleet, route.source, slots)
         for group in grouped(slots, counts, GROUP_SLOTS, GROUP_KEYS):
-            await trio.lowlevel.checkpoint()
-            with trio.CancelScope(shield=True):
-                on_group(group)
-                await mover.move(route, group, key_bytes=key_bytes)
+            async with self._method_lock.held(route, atomic=False):
+                with trio.CancelScope(shield=True):
+                    on_group(group)
+                    await mover.move(route, group, key_bytes=key_bytes)
 
     async def _atomically(
         self, way: type[AtomicMover], route: Route, slots: SlotSet, on_group: OnGroup, key_bytes: float
@@ -257,10 +269,10 @@ class Movers:
         counts = await count_keys(self._site.fleet, route.source, slots)
         mover = way(self._site.fleet, self._meter.add, check_lock=self._site.check_lock)
         for group in grouped(slots, counts, ATOMIC_GROUP_SLOTS, ATOMIC_GROUP_KEYS):
-            await trio.lowlevel.checkpoint()
-            with trio.CancelScope(shield=True):
-                on_group(group)
-                await mover.move(route, group)
+            async with self._method_lock.held(route, atomic=True):
+                with trio.CancelScope(shield=True):
+                    on_group(group)
+                    await mover.move(route, group)
             self._meter.atomic_slots += len(group)
             # The nodes moved the keys themselves, so report the earlier count and the estimated size.
             keys = sum(counts[slot] for slot in group)
