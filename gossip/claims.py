@@ -10,7 +10,8 @@ like any other claim.
 When a claim takes our shard's last slot, a fail-over has happened or the slots have moved, and we become a
 replica of the claimer. That is how an old primary rejoins, and how the other replicas of a failed primary
 find the new one. If both happened while we were away, we follow our shard's new primary, even if we hear of
-the moved slots last. If we keep slots that it never knew of, we leave its shard (`gossip.split_shard`).
+the moved slots last, and whatever cluster-allow-replica-migration says. If we keep slots that it never knew
+of, we leave its shard (`gossip.split_shard`).
 
 A claim says who serves a slot, not who has its keys. So we delete a lost slot's keys only if the claimer must
 have them: it received them by an atomic migration, which claims nothing until it has all keys. After a
@@ -347,16 +348,14 @@ class Claims:
         ctx = self._ctx
         me, mine = ctx.me, ctx.state.my_primary
         is_replaced = self._is_successor(claimer) and same_shard(claimer, me)
-        whole_shard = ctx.settings.allow_replica_migration or claimed == from_us or is_replaced
+        whole_shard = ctx.settings.allow_replica_migration or claimed == from_us
         gone = from_us - stranded
         unproven = NO_SLOTS if ctx.ok or ctx.served_ms else self._with_keys(gone)
         successor = self._new_primary(claimer) if from_us and mine is not None and not mine.slots else None
-        if successor is not None and whole_shard and self._may_follow(successor, gone - unproven):
-            ctx.log(
-                LogLevel.NOTICE,
-                f"Configuration change detected. Reconfiguring myself as a replica of {successor.label}",
-            )
-            self._roles.follow(successor)
+        if successor is not None and (
+            same_shard(successor, me) or (whole_shard and self._may_leave_shard(gone - unproven))
+        ):
+            self._follow(successor)
         elif from_us and me.is_primary:
             for slot in from_us:
                 ctx.state.migrating.pop(slot, None)
@@ -381,12 +380,24 @@ class Claims:
             text = f"{owner.label} owns slots {left} now. Their keys stay here, because it may not have them"
             ctx.log(LogLevel.WARNING, f"{text}: `ctl cluster fix` moves them there.")
 
-    def _may_follow(self, successor: Member, gone: SlotSet) -> bool:
-        """Whether the successor's data may replace ours: it is in our shard, or all our keys are in slots
-        that are `gone`. A replica leaves the latter to its primary, which may not have propagated the move.
+    def _follow(self, successor: Member) -> None:
+        text = f"Configuration change detected. Reconfiguring myself as a replica of {successor.label}"
+        self._ctx.log(LogLevel.NOTICE, text)
+        self._roles.follow(successor)
+
+    def heard_from_own_shard(self, sender: Member) -> None:
+        """Follow a successor that has passed on all our slots, so that none of its claims concerns us."""
+        me = self._ctx.me
+        is_successor = sender.is_primary and me.is_primary and sender.config_epoch > me.config_epoch
+        if is_successor and not me.slots and self._with_keys(self._lost_claims.stranded):
+            self._follow(sender)
+
+    def _may_leave_shard(self, gone: SlotSet) -> bool:
+        """Whether another shard's data may replace ours, because all our keys are in slots that are `gone`.
+        A replica leaves that to its primary, which may not have propagated the move.
         """
         ctx = self._ctx
-        if same_shard(successor, ctx.me) or not ctx.host.has_keys():
+        if not ctx.host.has_keys():
             return True
         return ctx.me.is_primary and not any(map(ctx.host.count_keys_in_slot, SlotSet.all() - gone))
 

@@ -126,7 +126,7 @@ class Core:
         self._lost_claims = LostClaims(
             ctx, self._speaker, self._roles, self._epochs, self._health, self._data_loss
         )
-        self._split_shard = SplitShard(ctx, self._speaker, self._health)
+        self._split_shard = SplitShard(ctx, self._speaker, self._health, self._lost_claims)
         self._claims = Claims(
             ctx, self._speaker, self._roles, self._epochs, self._health, self._lost_claims, self._split_shard
         )
@@ -420,6 +420,12 @@ class Core:
     def slots_stay(self, slots: SlotSet) -> None:
         """The atomic migration has ended. May be called while effects are being carried out."""
         self._handover.end(slots)
+
+    def inherit_exports(self, slots: SlotSet) -> SlotSet:
+        """The primary that we have replaced was exporting these slots. Returns those that it has handed over,
+        whose keys are stale here. May be called while effects are being carried out.
+        """
+        return self.state.give_up(slots)
 
     def take_slots(self, slots: SlotSet, above_epoch: int, now_ms: int) -> None:
         """Finish an atomic migration: take the slots with a config epoch above `above_epoch` and all known

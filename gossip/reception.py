@@ -215,6 +215,8 @@ class Reception:
         self.gossip_section.listen(sender, ping)
         if sender.is_replica and sender.primary is None:  # the gossip may have introduced its primary
             self.claims.learn_role(sender, header)
+        if ping.extensions.shard_id == self.ctx.me.shard_id:
+            self.claims.heard_from_own_shard(sender)
         self.gossip_section.read_extensions(sender, ping.extensions)
         if ping.type is MessageType.PONG and not link.inbound and sender.node_id in self.ctx.state.members:
             self.confirmation.answered(sender, link, ping)

@@ -6,6 +6,7 @@ shard id, the two primaries would be taken for each other's successors. And the 
 slots, which get no more writes, could be served again.
 
 So the old primary takes a new shard id and deletes those keys, as following its successor would have done.
+That includes the keys of slots that the successor has passed on to other shards.
 It waits first, and until it is in touch with a majority. Usually it hears by then that its other slots have
 moved too, and follows its successor after all.
 
@@ -18,6 +19,7 @@ from __future__ import annotations
 from gossip.context import Context
 from gossip.effects import LogLevel, SlotsLost
 from gossip.health import Health
+from gossip.lost_claims import LostClaims
 from gossip.member import NO_SLOTS, same_shard
 from gossip.slots import SlotSet
 from gossip.speaker import Speaker
@@ -30,10 +32,11 @@ WAIT_TIMEOUTS = 3
 class SplitShard:
     """`lost` holds the slots that our successor has taken, until we have followed it or left its shard."""
 
-    def __init__(self, ctx: Context, speaker: Speaker, health: Health) -> None:
+    def __init__(self, ctx: Context, speaker: Speaker, health: Health, lost_claims: LostClaims) -> None:
         self._ctx = ctx
         self._speaker = speaker
         self._health = health
+        self._lost_claims = lost_claims
         self.lost = NO_SLOTS
         self._lost_ms = 0
 
@@ -49,7 +52,8 @@ class SplitShard:
         elif self._health.in_touch and ctx.now_ms >= due_ms:
             lost, self.lost = self.lost, NO_SLOTS
             if any(same_shard(each, me) for each in state.voters() if not each.myself):
-                self._leave(lost - me.slots - slots_of(state.importing))
+                moved_on = state.give_up(self._lost_claims.stranded)
+                self._leave(moved_on | (lost - me.slots - slots_of(state.importing)))
 
     def _leave(self, lost: SlotSet) -> None:
         ctx, state = self._ctx, self._ctx.state

@@ -270,6 +270,13 @@ class ClusterState:
         """Keep the keys of these slots: others own the slots now, but may not have the keys."""
         self.given = self.given - slots
 
+    def give_up(self, slots: SlotSet) -> SlotSet:
+        """Mark as given, and return, those of these slots that others serve and that are not coming to us."""
+        ours = SlotSet.joined([self.me.slots, slots_of(self.importing), *self.taken.values()])
+        stale = (slots & self.assigned) - self.unclaimed - ours
+        self.given = self.given | stale
+        return stale
+
     def leave_to(self, slots: SlotSet, peer: Member) -> None:
         """Record that an atomic migration starts to copy these slots' keys to `peer`."""
         self.leaving[peer] = self.leaving.get(peer, NO_SLOTS) | slots

@@ -37,6 +37,7 @@ from ctl.text import slots_named
 from gossip.slots import SlotSet
 
 TTL_TOLERANCE_MS = 2000
+_FOREIGN_KEYS = "other nodes hold keys in them"
 
 
 @dataclass(frozen=True, slots=True)
@@ -352,10 +353,7 @@ class _Planner:
                     "--keep source | target | newer",
                     SlotSet([collision.slot]),
                 )
-        return [
-            self._settle(owner, sorted(slots), "other nodes hold keys in them")
-            for owner, slots in groups.items()
-        ]
+        return [self._settle(owner, sorted(slots), _FOREIGN_KEYS) for owner, slots in groups.items()]
 
     def _collides(self, slot: int, owner: Member, code: str) -> bool:
         """Whether the slot has keys with two values, which need a decision. If so, records a `Left`."""
@@ -396,6 +394,11 @@ class _Planner:
             yield (
                 "Slots with no known keys become writable. If their old owner returns, its keys in them"
                 " are unreachable, and redis-server and valkey-server delete them."
+            )
+        if any(step.reason == _FOREIGN_KEYS for step in settles):
+            yield (
+                "Keys that a slot's owner lacks are taken to be the only copy. If clients have deleted them"
+                " there, they come back."
             )
         colliding_keys = sum(1 for each in self._collisions if not each.same)
         if colliding_keys and self._wishes.keep:

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable
 
 import trio
 
+from gossip.slots import SlotSet
 from node.keyspace.database import Database, Partition
 
 DELETE_BATCH = 128
@@ -31,6 +32,11 @@ class SlotCleanup:
         self._partition: Partition | None = None
         self.wanted = trio.Event()
         self.count = 0
+
+    @property
+    def slots(self) -> SlotSet:
+        """The slots that still have keys to delete."""
+        return SlotSet(self._slots)
 
     def take(self, slots: Iterable[int]) -> int:
         """Removes the slots from the databases; returns how many keys they have."""

@@ -55,9 +55,17 @@ def message(*args: bytes) -> bytes:
 
 def establish_args(job: Job) -> list[bytes]:
     """The command that starts an import."""
-    bounds = [b"%d" % bound for pair in job.slots.ranges() for bound in pair]
     source = job.source.encode()
-    return [*_PREFIX, b"ESTABLISH", b"SOURCE", source, b"NAME", job.name, b"SLOTSRANGE", *bounds]
+    return [*_PREFIX, b"ESTABLISH", b"SOURCE", source, b"NAME", job.name, b"SLOTSRANGE", *_bounds(job.slots)]
+
+
+def leaving_args(slots: SlotSet) -> list[bytes]:
+    """See `node.slot_migration.departures`."""
+    return [*_PREFIX, b"LEAVING", *_bounds(slots)]
+
+
+def _bounds(slots: SlotSet) -> list[bytes]:
+    return [b"%d" % bound for pair in slots.ranges() for bound in pair]
 
 
 def finish_args(job: Job, *, success: bool) -> list[bytes]:

@@ -47,6 +47,7 @@ from node.resp.encode import OK, error
 from node.scripting.service import Scripting
 from node.slot_migration.admission import Admission
 from node.slot_migration.cleanup import SlotCleanup
+from node.slot_migration.departures import Departures
 from node.slot_migration.feed import Feed
 from node.slot_migration.flushes import Flushes
 from node.slot_migration.jobs import Jobs
@@ -107,10 +108,12 @@ class Migrations:
         feed = Feed(propagation.sinks, table, databases)
         flushes = Flushes(effects.slot_watchers)
         peers = Peers(config, cluster, tls, faults)
+        self.departures = Departures(cluster, replication, cleanup)
         self.source = Source(
             config, log, cluster, peers, jobs, slot_pause, feed,
             Snapshotter(log, databases, feed, peers, snapshots),
             flushes.watchers, stats, timers, loop, scripting, replication, self.start,
+            self.departures.announce,
         )  # fmt: skip
         self._admission = Admission(config, log, replication.primary, aof, lambda: self.target.is_cleaning_up)
         self.target: Target = Target(
@@ -145,6 +148,7 @@ class Migrations:
                 while self._slot_cleanup.work(SLICE_S):
                     self._loop.end_turn()
                     await trio.sleep(0)
+                self.departures.announce()
                 self._loop.end_turn()
 
     def start(self, task: Callable[[], Awaitable[None]]) -> None:
@@ -244,6 +248,7 @@ class Migrations:
         """This node has become a replica or a primary."""
         if self._replication.is_primary:
             self.tracking.promoted()
+            self.slots_lost(self._cluster.core.inherit_exports(self.departures.slots))
             return
         self.routes_changed()  # giving away its last slots is what makes a source a replica
         self._slot_cleanup.abandon()
@@ -255,6 +260,7 @@ class Migrations:
     def data_replaced(self) -> None:
         """A full sync has replaced the data."""
         self.tracking.data_replaced()
+        self.departures.slots = SlotSet()
         self._slot_cleanup.drop()
         self.old_keys.forget()
 
@@ -266,4 +272,5 @@ class Migrations:
     def every_second(self) -> None:
         self.target.every_second()
         self.orders.every_second()
+        self.departures.announce()
         self.jobs.trim()

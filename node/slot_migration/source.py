@@ -44,7 +44,7 @@ def _begin(slots: SlotSet, target: str, core: Core, now_ms: int) -> None:
 
 
 class Source:
-    """One per node in cluster mode. `start` starts a task."""
+    """One per node in cluster mode. `start` starts a task. `on_change` follows an export's start and end."""
 
     def __init__(
         self,
@@ -63,6 +63,7 @@ class Source:
         scripting: Scripting,
         replication: Replication,
         start: Callable[[Callable[[], Awaitable[None]]], None],
+        on_change: Callable[[], None],
     ) -> None:
         self._config = config
         self._log = log
@@ -75,6 +76,7 @@ class Source:
         self._scripting = scripting
         self._replication = replication
         self._start_task = start
+        self._on_change = on_change
         self._exports: dict[bytes, Export] = {}
         self._introduced: dict[int, str] = {}  # client id → id of the node on that connection
         self._flushes = FlushWatch(watchers, lambda: self._end_all("Data was flushed"))
@@ -155,6 +157,7 @@ class Source:
         job = export.job
         self._exports[job.name] = export
         self._cluster.order(partial(_begin, job.slots, job.target))
+        self._on_change()
         self._flushes.begin()
         self._log.notice(f"Slot migration initiated: {job.label}")
         self._start_task(export.run)
@@ -255,6 +258,7 @@ class Source:
         self._timers.after(0, self._rest)  # the timer also resumes the waiting clients
 
     def _rest(self) -> None:
+        self._on_change()
         self._feed.rest()
         if not self._exports:
             self._flushes.end()

@@ -80,6 +80,38 @@ def test_without_replica_migration_a_successor_with_more_slots_is_followed(clust
     cluster.until(lambda: b.me.primary is b.sees(of_b), 10_000)
 
 
+@pytest.mark.parametrize("successor_first", [False, True])
+def test_without_replica_migration_a_successor_with_fewer_slots_is_followed(
+    cluster: InstantCluster, successor_first: bool
+) -> None:
+    a, b, c, _, of_b, _ = cluster.cluster(3, 1, SETTINGS.replace(allow_replica_migration=False))
+    moved = SlotSet([b.me.slots.last()])
+    b.host.keys = {moved.last(): 1}
+    updates = [
+        Update(c.header(), of_b.id, 9, b.me.slots - moved),
+        Update(c.header(), a.id, 10, a.me.slots | moved),
+    ]
+    for update in updates if successor_first else reversed(updates):
+        cluster.say(c, b, update)
+    assert b.me.primary is b.sees(of_b)
+
+
+def test_a_primary_that_leaves_the_shard_deletes_the_keys_of_slots_that_moved_on(
+    cluster: InstantCluster,
+) -> None:
+    a, b, c, _, of_b, _ = cluster.cluster(3, 1)
+    moved, shard_id = SlotSet([b.me.slots.last()]), b.me.shard_id
+    import_unheard(cluster, a, b)
+    b.host.keys = {SLOT: 1, moved.last(): 1}
+    cluster.until(lambda: of_b.me.is_primary, 10_000)
+    cluster.order(c, c.core.take_slots, moved, 0)
+    cluster.heal()
+    cluster.until(lambda: b.me.shard_id != shard_id, 10_000)
+    deleted = SlotSet.joined(each.slots for each in b.effects(SlotsLost))
+    assert moved.last() in deleted
+    assert SLOT not in deleted
+
+
 def test_a_former_successor_does_not_win_slots_back_with_an_equal_epoch(cluster: InstantCluster) -> None:
     """Both would give up their slots to each other."""
     a, b, _, _, of_b, _ = cluster.cluster(3, 1)
