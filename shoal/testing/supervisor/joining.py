@@ -11,8 +11,10 @@ from ctl.errors import CtlError
 from ctl.execute import create
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather_only, some_are_silent
+from ctl.execute.runner import run
 from ctl.plan.convergence import unmet_condition
 from ctl.plan.create import in_cluster, meet_command, plan_layout
+from ctl.plan.steps import Plan, Send, Stage
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
 from shoal.testing.setups import TIMEOUT_S
 from shoal.testing.supervisor.rig import ignore
@@ -93,9 +95,10 @@ def unsettled(snapshot: ClusterSnapshot) -> str | None:
 
 
 async def _meet(fleet: Fleet, new: NodeView, members: Sequence[NodeView]) -> None:
-    for member in members:
-        await fleet.call(new.address, *meet_command(member))
-        await fleet.call(member.address, *meet_command(new))
+    """A replica refuses MEET while it is loading, and ctl's runner retries it then."""
+    pairs = (pair for member in members for pair in ((new, member), (member, new)))
+    meets = tuple(Send(one.address, meet_command(other)) for one, other in pairs)
+    await run(Plan("join", (Stage("meet", meets),)), fleet, ignore, timeout_s=TIMEOUT_S)
 
 
 def _handshake(snapshot: ClusterSnapshot) -> str | None:
