@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from gossip.effects import CloseLink, OpenLink, Send
 from gossip.messages import Fail, GossipEntry, MessageType, NodeFlag, Ping, Publish
 from gossip.speaker import ROUND_MEMBERS_MAX
@@ -43,6 +45,7 @@ def test_one_heartbeat_round_covers_all_members_due_soon(cluster: InstantCluster
     assert len(set(map(id, pings))) <= len(pings) / 2
 
 
+@pytest.mark.extended
 def test_a_round_of_heartbeats_has_an_end(cluster: InstantCluster) -> None:
     """The answers come at once, and clients wait for them."""
     cluster.form(30, 0, SETTINGS.replace(node_timeout_ms=3_000))

@@ -20,7 +20,6 @@ from gossip.speaker import SHARD_FIRST_MS
 from gossip.testing.chaos import play
 from gossip.testing.checkers import unsettled
 from gossip.testing.cluster import BUS_PORT, PORT, Cluster, Life
-from seeded import slow_after
 
 pytestmark = pytest.mark.slow
 
@@ -330,14 +329,14 @@ def test_news_of_other_shards_is_saved_together(large: Cluster) -> None:
     }
 
 
-@pytest.mark.parametrize("seed", slow_after(4, range(40_000, 40_020)), ids="seed-{}".format)
+@pytest.mark.parametrize("seed", range(40_000, 40_020), ids="seed-{}".format)
 def test_news_that_waits_loses_no_confirmed_write(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Six nodes put off their saves for as long as a thousand would, and follow the other rules for many."""
     monkeypatch.setattr(context, "SMALL_MEMBERS_MAX", -1_000)
     play(seed, 6, 1, chaos_ms=30_000, moves=True, confirmed_by=1)
 
 
-@pytest.mark.parametrize("seed", slow_after(1, range(500, 504)), ids="seed-{}".format)
+@pytest.mark.parametrize("seed", range(500, 504), ids="seed-{}".format)
 def test_nothing_changes_without_a_new_version(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Replies are cached by the version, and the lines of nodes.conf by their facts."""
     drain = Core.drain

@@ -105,6 +105,7 @@ def test_random_faults_while_slots_move(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", [105, 112, 123], ids="seed-{}".format)
+@pytest.mark.extended
 def test_disks_that_forget_lose_no_confirmed_write(seed: int) -> None:
     """After a power failure nodes.conf may be some versions old: what nodes have claimed, others know."""
     play(seed, 6, 1, chaos_ms=30_000, moves=True, confirmed_by=1, disks_forget=True)
@@ -118,6 +119,7 @@ def test_many_disks_that_forget_lose_no_confirmed_write(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", slow_after(1, [1000, 1001]), ids="seed-{}".format)
+@pytest.mark.extended
 def test_random_faults_among_thirty_nodes(seed: int) -> None:
     play(seed, 30, 1, chaos_ms=8_000)
 

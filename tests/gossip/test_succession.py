@@ -58,6 +58,7 @@ def assert_survives(cluster: Cluster, write: tuple[int, int]) -> None:
 
 @pytest.mark.parametrize("seed", slow_after(6, SEEDS))
 @pytest.mark.parametrize(("replicas", "confirmed_by"), [(1, 0), (1, 1), (2, 1), (2, 2)])
+@pytest.mark.extended
 def test_no_write_is_lost_to_a_copy(seed: int, replicas: int, confirmed_by: int) -> None:
     """The copy starts before or after the death, some nodes hear of it late, and the replica is slow."""
     cluster, rng = formed(seed, replicas, confirmed_by), Random(seed)

@@ -162,7 +162,7 @@ def test_a_table_makes_the_commands_of_its_keys() -> None:
     for key, expire_at_ms in expiries.items():
         table.set_expiry(key, expire_at_ms)
     pieces = list(commands.slot_commands(table, expiries))
-    expected = b""
+    expected = bytearray()
     for key, value in table.items():
         requests = _commands_of(key, value)
         if key in expiries:

@@ -138,6 +138,7 @@ class Model:
 
 
 @pytest.mark.parametrize(("seed", "depth"), list(enumerate([0] * 24 + [1] * 8 + [2] * 4)))
+@pytest.mark.extended
 def test_random_histories(client: Any, node: Node, seed: int, depth: int) -> None:
     client.call(b"CONFIG", b"SET", b"list-compress-depth", depth)
     model = Model(client, node, seed)
@@ -206,6 +207,7 @@ def test_a_limit_of_elements(client: Any) -> None:
     assert client.call(b"OBJECT", b"ENCODING", b"long") == b"quicklist"
 
 
+@pytest.mark.extended
 def test_a_quicklist_shrinks_to_a_listpack_at_half_the_limit(client: Any) -> None:
     items = [b"element:%04d" % number for number in range(2000)]
     client.call(b"RPUSH", b"l", *items)

@@ -44,6 +44,7 @@ def check(node: Node, key: bytes = b"v") -> None:
 
 @pytest.mark.parametrize("options", [["NOQUANT"], ["Q8"], ["BIN"], ["M", 4, "EF", 3], ["NOQUANT", "M", 5]])
 @pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.extended
 def test_a_long_history(client: Any, node: Node, options: list[Any], seed: int) -> None:
     rng = random.Random(seed)
     names = [b"member:%d" % number for number in range(rng.choice([3, 40, 400]))]
@@ -93,6 +94,7 @@ def test_a_vector_comes_back(client: Any) -> None:
 
 
 @pytest.mark.parametrize(("options", "wanted"), [(["NOQUANT"], 0.85), (["Q8"], 0.85)])
+@pytest.mark.extended
 def test_the_nearest_are_found(client: Any, node: Node, options: list[str], wanted: float) -> None:
     """Also after two thirds of the members have gone, in a graph too large to be looked at whole."""
     rng = random.Random(3)
