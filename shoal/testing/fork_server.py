@@ -63,7 +63,7 @@ def _load_node() -> Program:
 
     preload()
     load_for_sentinels()
-    for module in ("node.app.run_sentinel", "node.sentinel.service"):
+    for module in ("node.app.run_sentinel", "node.proxy.service", "node.sentinel.service"):
         import_module(module)
     Node(Config())  # fills caches
     trio.run(trio.sleep, 0)

@@ -17,6 +17,7 @@ from ctl.execute.local.growth import end_node
 from ctl.execute.local.limits import read_limits
 from ctl.execute.local.node_conf import render, shifted
 from ctl.execute.local.ports import CLUSTER, is_free
+from ctl.execute.local.proxy_port import wait_listening
 from ctl.execute.local.versions import servers_of
 from ctl.plan.failover import plan_failover
 from ctl.plan.footprint import require_room
@@ -70,6 +71,7 @@ class ClusterRig(Rig):
         await self._start_again(ports)
         if options.joined:
             await self.form(ports, options.replicas, ())
+            await wait_listening(record)
 
     def _lay_out(self, record: LocalCluster, port: int, own: NodeOptions) -> LocalNode:
         """Writes a new node's configuration. Ports in directives for all nodes are shifted, as ctl does."""
