@@ -1,4 +1,4 @@
-"""`python -m shoal.testing.fork_server node|supervisor`: imports a program once, and forks it on request.
+"""`python -m shoal.testing.fork_server node|supervisor|ctl`: imports a program once, and forks it on request.
 
 Standard input is the socket for the requests; `forks.py` describes them.
 """
@@ -36,13 +36,13 @@ def main(name: str) -> NoReturn:
     from node.base.ending import run_to_the_end
 
     gc.disable()
-    program = _load_node() if name == "node" else _load_supervisor()
+    program = {"node": _load_node, "supervisor": _load_supervisor, "ctl": _load_ctl}[name]()
     for module in _IMPORTED_ON_DEMAND:
         import_module(module)
     gc.collect()
     gc.freeze()  # a collection in a fork would write to the shared pages
     gc.enable()
-    channel, output, errors, *more = _serve(kills_forks=name == "node")
+    channel, output, errors, *more = _serve(kills_forks=name != "supervisor")
     arguments = _set_up_fork(channel, output, errors)
     run_to_the_end(lambda: sys.exit(program(arguments, more)))
 
@@ -74,6 +74,16 @@ def _load_supervisor() -> Program:
     from shoal.testing.supervisor.serve import supervise
 
     return supervise
+
+
+def _load_ctl() -> Program:
+    import pkgutil
+
+    from ctl import cli, commands
+
+    for module in pkgutil.iter_modules(commands.__path__, "ctl.commands."):
+        import_module(module.name)
+    return lambda arguments, _descriptors: int(cli.cli(arguments, prog_name="ctl"))
 
 
 def _serve(*, kills_forks: bool) -> list[int]:

@@ -1,7 +1,7 @@
-"""Starts supervisors and nodes as forks of processes that have already imported their modules.
+"""Starts supervisors, nodes and ctl as forks of processes that have already imported their modules.
 
 Imports are most of the cost of a start. So a test process keeps a fork server (`fork_server.py`) for each of
-the two programs, and shares those for nodes with its supervisors. A server exits when all have closed its
+these programs, and shares those for nodes with its supervisors. A server exits when all have closed its
 socket.
 
 A request is a single byte, so that requests of several processes cannot interleave. It carries a channel and
@@ -102,6 +102,10 @@ def socket_pair() -> tuple[socket.socket, socket.socket]:
 
 def supervisor_server() -> socket.socket:
     return _server(sys.executable, "supervisor", 0)
+
+
+def ctl_server() -> socket.socket:
+    return _server(sys.executable, "ctl", 0)
 
 
 def node_servers() -> list[socket.socket]:
