@@ -46,7 +46,7 @@ def compare(original: Mapping[Any, Any], copy: Mapping[Any, Any]) -> None:
     )
 
 
-def _compare_alive(original: DataSet, copy: DataSet) -> None:
+def compare_alive(original: DataSet, copy: DataSet) -> None:
     now_ms = _now_ms()
     compare(alive_at(original, now_ms), alive_at(copy, now_ms))
 
@@ -231,7 +231,7 @@ class Standalone(Nodes):
             requests.append([b"SELECT", b"%d" % index])
             requests.append([b"RESTORE", name, b"%d" % max(key.expires_ms, 0), payload, b"ABSTTL"])
         self.other.ask(requests)
-        _compare_alive(original, read_data_set(self.other))
+        compare_alive(original, read_data_set(self.other))
 
     def _save_and_compare_replayed(self, original: DataSet) -> None:
         """The RDB is loaded later, because that drops expired keys, but it is written from the original."""
@@ -241,7 +241,7 @@ class Standalone(Nodes):
 
     def _compare_reloaded(self, original: DataSet) -> None:
         self.primary.call(b"DEBUG", b"RELOAD", b"NOSAVE")
-        _compare_alive(original, read_data_set(self.primary))
+        compare_alive(original, read_data_set(self.primary))
 
     def _compare_migrated(self, original: DataSet) -> None:
         """MIGRATE sends times to live, so an expiry time may shift by as long as the transfer took."""
@@ -256,5 +256,5 @@ class Standalone(Nodes):
             times_ms = original[location].expires_ms, copy[location].expires_ms
             if NEVER not in times_ms and max(times_ms) - min(times_ms) <= took_ms:
                 copy[location] = copy[location]._replace(expires_ms=times_ms[0])
-        _compare_alive(original, copy)
-        _compare_alive({}, read_data_set(self.primary))
+        compare_alive(original, copy)
+        compare_alive({}, read_data_set(self.primary))

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import math
-from types import ModuleType
 from typing import Any
 
 import pytest
 
+from whole_cluster import history
+
 NEVER = math.inf
 
 
-def made(history: ModuleType, *operations: tuple[Any, ...]) -> list[Any]:
+def made(*operations: tuple[Any, ...]) -> list[Any]:
     """`(word, argument, begin, end, result)` each."""
     return [history.Operation(*each) for each in operations]
 
@@ -64,13 +65,13 @@ WRONG = {
 
 
 @pytest.mark.parametrize("name", FINE)
-def test_a_register_that_one_copy_explains(history: ModuleType, name: str) -> None:
-    assert not list(history.register_faults(made(history, *FINE[name])))
+def test_a_register_that_one_copy_explains(name: str) -> None:
+    assert not list(history.register_faults(made(*FINE[name])))
 
 
 @pytest.mark.parametrize("name", WRONG)
-def test_a_register_that_none_explains(history: ModuleType, name: str) -> None:
-    assert list(history.register_faults(made(history, *WRONG[name])))
+def test_a_register_that_none_explains(name: str) -> None:
+    assert list(history.register_faults(made(*WRONG[name])))
 
 
 @pytest.mark.parametrize(
@@ -83,8 +84,8 @@ def test_a_register_that_none_explains(history: ModuleType, name: str) -> None:
         ((1, 3, 2), 3, "time runs backwards"),
     ],
 )
-def test_a_counter(history: ModuleType, results: tuple[int, ...], final: int, fault: str) -> None:
-    operations = made(history, *(("INCR", None, 2 * at, 2 * at + 1, n) for at, n in enumerate(results)))
+def test_a_counter(results: tuple[int, ...], final: int, fault: str) -> None:
+    operations = made(*(("INCR", None, 2 * at, 2 * at + 1, n) for at, n in enumerate(results)))
     assert fault in "".join(history.counter_faults(operations, final))
     assert bool(fault) == bool(list(history.counter_faults(operations, final)))
 
@@ -100,10 +101,8 @@ def test_a_counter(history: ModuleType, results: tuple[int, ...], final: int, fa
         ([b"a", b"b", b"x"], "nobody has pushed"),
     ],
 )
-def test_a_list(history: ModuleType, final: list[bytes], fault: str) -> None:
-    operations = made(
-        history, ("RPUSH", b"a", 0, 1, 1), ("RPUSH", b"b", 2, 3, 2), ("RPUSH", b"c", 4, NEVER, None)
-    )
+def test_a_list(final: list[bytes], fault: str) -> None:
+    operations = made(("RPUSH", b"a", 0, 1, 1), ("RPUSH", b"b", 2, 3, 2), ("RPUSH", b"c", 4, NEVER, None))
     found = list(history.list_faults(operations, final))
     assert fault in "".join(found)
     assert bool(fault) == bool(found)

@@ -1,0 +1,64 @@
+"""The scenario of a seed. It fixes what happens and in which order, but not how the processes interleave."""
+
+from __future__ import annotations
+
+from random import Random
+
+from whole_cluster.events import EVENTS
+from whole_cluster.probes import PROBES
+from whole_cluster.scenario import Client, Event, Scenario, Setup
+from whole_cluster.workloads import WORKLOADS
+
+_RENAMEABLE = (
+    *("BLPOP", "DBSIZE", "FLUSHDB", "FT.SEARCH", "HSET", "KEYS", "MGET", "MSET", "PSUBSCRIBE", "PUBLISH"),
+    *("RPUSH", "SCAN", "SSUBSCRIBE", "UNLINK", "UNWATCH", "WATCH"),
+)
+"""Not the commands that ctl needs."""
+
+
+def scenario_of(seed: int, rounds: int = 8) -> Scenario:
+    rng = Random(seed)
+    setup = _setup(rng)
+    clients = [_client(rng, name) for name in ("mirror", "registers", *rng.sample(sorted(WORKLOADS), 6))]
+    probes = tuple(rng.sample(sorted(PROBES), 2))
+    return Scenario(setup, clients, [_round(rng, setup) for _ in range(rounds)], probes)
+
+
+def _setup(rng: Random) -> Setup:
+    shards, replicas = rng.choice(((3, 1), (3, 1), (3, 1), (3, 1), (3, 2), (4, 1), (3, 0), (2, 1), (1, 2)))
+    return Setup(
+        shards=shards,
+        replicas=replicas,
+        workers=rng.choice((1, 1, 3)),
+        durable=replicas > 0 and rng.random() < 0.65,
+        aof=rng.choice(("", "", "everysec", "always")),
+        tls=rng.random() < 0.25,
+        restricted=rng.random() < 0.4,
+        renamed=tuple(rng.sample(_RENAMEABLE, rng.choice((0, 0, 0, 5)))),
+        limits=rng.random() < 0.5,
+        indexes=rng.choice((0, 0, 0, 0, 2, 2, 150)),
+        replica_migration=rng.random() < 0.6,
+    )
+
+
+def _client(rng: Random, workload: str) -> Client:
+    return Client(workload, rng.random() < 0.6, rng.random() < 0.4, rng.choice((2, 3)), rng.randrange(10_000))
+
+
+def _round(rng: Random, setup: Setup) -> list[Event]:
+    """Most events of a round concern one shard, because that is where they get in each other's way."""
+    has_faults, focus = rng.random() < 0.65, rng.randrange(setup.shards)
+    weights = {name: kind.weight for name, kind in EVENTS.items() if has_faults or not kind.effects.is_fault}
+    kinds = rng.choices(list(weights), list(weights.values()), k=rng.choice((1, 1, 2, 2, 3, 4)))
+    if "kill-and-reshard" in kinds:  # it is an overlap in itself
+        kinds = ["kill-and-reshard"]
+    return [
+        Event(
+            kind,
+            shard=focus if rng.random() < 0.7 else rng.randrange(setup.shards),
+            after_s=round(rng.random() ** 2, 2) if position else 0,
+            for_s=rng.choice((0, 0.3, 1, 2, 5)) if EVENTS[kind].effects.is_fault else 0,
+            seed=rng.randrange(100),
+        )
+        for position, kind in enumerate(kinds)
+    ]

@@ -1,0 +1,108 @@
+"""Checks of a cluster at rest: each key is at its owner, all copies are equal, and memory is bounded."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+
+from ctl.snapshot import keys_by_database, parse_info
+from gossip.slots import database_slot, key_slot
+from random_commands.copies import compare, compare_alive
+from random_commands.data_set import DataSet, read_data_set
+from waiting import wait_until
+from whole_cluster.connection import Connection
+from whole_cluster.deployment import MAXMEMORY_BYTES, Deployment, Shard
+
+_ZERO_COUNTERS = ("evicted_keys", "internal_errors", "unexpected_error_replies")
+_CHILDREN = ("aof_rewrite_in_progress", "aof_rewrite_scheduled", "rdb_bgsave_in_progress")
+_RESIDENT_BYTES_MAX = 4 * MAXMEMORY_BYTES
+_CONNECTIONS_MAX = 300
+
+
+class Inspector:
+    """Reads a node for `read_data_set`."""
+
+    def __init__(self, connection: Connection) -> None:
+        self.name = f"port {connection.port}"
+        self.ask, self.call = connection.ask, connection.call
+
+    def info(self, *sections: str) -> dict[str, str]:
+        return parse_info(self.call("INFO", *sections).decode())
+
+    def key_counts(self) -> dict[int, int]:
+        return keys_by_database(self.info("keyspace"))
+
+    def offset(self) -> int:
+        return int(self.info("replication")["master_repl_offset"])
+
+
+@contextmanager
+def _about(what: str) -> Iterator[None]:
+    try:
+        yield
+    except AssertionError as failed:
+        raise AssertionError(f"{what}: {failed}") from failed
+
+
+@contextmanager
+def _frozen(deployment: Deployment, port: int) -> Iterator[Inspector]:
+    """Meanwhile no key expires, and the inspector sees expired keys too."""
+    freeze = ("CONFIG", "SET", "import-mode", "yes"), ("CLIENT", "IMPORT-SOURCE", "ON"), ("READONLY",)
+    with deployment.connect(port, *freeze) as connection:
+        yield Inspector(connection)
+        connection.call("CONFIG", "SET", "import-mode", "no")
+
+
+def read_cluster(deployment: Deployment, *, reload: bool = False) -> DataSet:
+    """The keys of all primaries, once the checks have passed. With `reload`, each node loads its files."""
+    data: DataSet = {}
+    for shard in deployment.shards():
+        with ExitStack() as stack:
+            servers = shard.primary, *shard.replicas
+            nodes = [stack.enter_context(_frozen(deployment, server.port)) for server in servers]
+            data |= (original := _read_shard(shard, *nodes))
+            for node in reversed(nodes):
+                if reload:
+                    _compare_files(node, original)
+                _check_statistics(node)
+    return data
+
+
+def _read_shard(shard: Shard, primary: Inspector, *replicas: Inspector) -> DataSet:
+    """Writes are paused, because those of a client that has hung up may still be on their way."""
+    primary.call("CLIENT", "PAUSE", 60_000, "WRITE")
+    with _about(f"the primary at {primary.name}"):
+        original, offset = read_data_set(primary), primary.offset()
+        for database, key in original:
+            slot = database_slot(database) if database else key_slot(key)
+            assert slot in shard.slots, f"it has {key!r} in database {database}, but not slot {slot}"
+    for replica in replicas:
+        with _about(f"the replica at {replica.name}"):
+            wait_until(lambda replica=replica: replica.offset() >= offset, "it has caught up")
+            compare(original, read_data_set(replica))
+    primary.call("CLIENT", "UNPAUSE")
+    return original
+
+
+def _compare_files(node: Inspector, original: DataSet) -> None:
+    wait_until(lambda: {*map(node.info("persistence").get, _CHILDREN)} == {"0"}, "no child is at work")
+    node.call("SAVE")
+    if node.info("persistence")["aof_enabled"] == "1":
+        with _about(f"the AOF of {node.name}"):
+            node.call("DEBUG", "LOADAOF")
+            compare_alive(original, read_data_set(node))
+    with _about(f"the RDB of {node.name}"):
+        node.call("DEBUG", "RELOAD", "NOSAVE")
+        compare_alive(original, read_data_set(node))
+
+
+def _check_statistics(node: Inspector) -> None:
+    """The data of all workloads is a small part of `maxmemory`."""
+    info = node.info("stats", "memory", "clients")
+    limits = dict.fromkeys(_ZERO_COUNTERS, 0) | {
+        "used_memory_peak": MAXMEMORY_BYTES,
+        "used_memory_rss": _RESIDENT_BYTES_MAX,
+        "connected_clients": _CONNECTIONS_MAX,
+    }
+    excess = {name: info[name] for name, limit in limits.items() if int(info[name]) > limit}
+    assert not excess, f"{node.name} reports {excess}"

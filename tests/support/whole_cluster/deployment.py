@@ -1,0 +1,183 @@
+"""The cluster under test, the single server that it is compared with, and how clients reach both."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from datetime import datetime
+from itertools import count
+from pathlib import Path
+from typing import NamedTuple
+
+from ctl.snapshot import parse_cluster_nodes
+from gossip.slots import SLOT_COUNT, SlotSet, key_slot
+from shoal.testing import Cluster, Node, Server, Tls
+from waiting import wait_until
+from whole_cluster.connection import Connection, Request
+from whole_cluster.effects import Effects, Outages
+from whole_cluster.scenario import Setup
+from wire import REPLY_DEADLINE_S
+
+MAXMEMORY_BYTES = 100 << 20
+OUTPUT_LIMIT_BYTES = 8 << 20
+FIRST_PASSWORD = "first"
+GLANCE_S = 1.0
+"""How long to wait for a node that may be paused, if another one would do."""
+
+_USERS = {
+    "app": "~* &* +@all -@admin",
+    "tenant": "~*tenant* &a &b +@all -@admin -@dangerous -function -script",
+}
+
+
+class Shard(NamedTuple):
+    primary: Server
+    replicas: list[Server]
+    slots: SlotSet
+
+
+class Deployment:
+    """`planned_effects` are those of all events to come, `effects` those of the current round."""
+
+    def __init__(self, setup: Setup, planned_effects: Effects, certificates: Path, log: Path) -> None:
+        self.setup = setup
+        self.planned_effects = planned_effects
+        self.effects = Effects.NONE
+        self.outages = Outages()
+        self._log = log
+        self.user = "app" if setup.restricted else "default"
+        self.passwords = dict.fromkeys([self.user, *_USERS], FIRST_PASSWORD)
+        self.passwords["default"] = FIRST_PASSWORD if setup.restricted else ""
+        self._names = {name.encode(): f"RENAMED-{name}".encode() for name in setup.renamed}
+        files = [certificates / name for name in ("ca.crt", "node.crt", "node.key")]
+        self._tls = _context(*files) if setup.tls else None
+        self.single = Node(config=self._common_config())
+        self.cluster = Cluster(
+            shards=setup.shards,
+            replicas=setup.replicas,
+            proxy=True,
+            tls=Tls(*files) if setup.tls else None,
+            config=self._common_config() | self._cluster_config(),
+        )
+        self.servers: dict[int, Server] = {}
+        self.proxy_port = 0
+
+    def _common_config(self) -> dict:
+        config = {
+            "rename-command": [f"{old.decode()} {new.decode()}" for old, new in self._names.items()],
+            "user": [f"{name} on >{FIRST_PASSWORD} {rules}" for name, rules in _USERS.items()],
+            "notify-keyspace-events": "K$",
+            "stream-idmp-duration": 86400,
+        }
+        if self.setup.limits:
+            config["maxmemory"], config["maxmemory-policy"] = MAXMEMORY_BYTES, "allkeys-lru"
+            config["client-output-buffer-limit"] = f"normal {OUTPUT_LIMIT_BYTES} 0 0"
+        return config
+
+    def _cluster_config(self) -> dict:
+        """Timeouts are short only if an event needs that, since a busy machine can make them expire."""
+        setup = self.setup
+        config = {
+            "worker-threads": setup.workers,
+            "cluster-node-timeout": 3000 if Effects.ISOLATES in self.planned_effects else 8000,
+            "cluster-allow-replica-migration": "yes" if setup.replica_migration else "no",
+        }
+        if setup.restricted:
+            config["requirepass"] = self.passwords["default"]
+        if setup.aof or setup.durable:
+            config |= {"appendonly": "yes", "appendfsync": setup.aof or "no"}
+        if setup.durable:
+            config |= {"min-replicas-to-acknowledge": 1, "min-replicas-acknowledge-timeout": 4000}
+        return config
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        with self.single, self.cluster:
+            self.proxy_port = self.cluster.proxy_port
+            self.find_servers()
+            yield
+
+    def find_servers(self) -> None:
+        self.servers = {server.port: server for server in self.cluster.nodes}
+
+    def note(self, text: str) -> None:
+        with self._log.open("a") as log:
+            log.write(f"{datetime.now().time().isoformat('milliseconds')} {text}\n")
+
+    # Connections
+
+    def login(self, user: str) -> list[Request]:
+        return [("AUTH", user, self.passwords[user])] if self.passwords[user] else []
+
+    def dial(self, port: int, timeout_s: float = REPLY_DEADLINE_S) -> Connection:
+        return Connection(port, self._tls, self._names, timeout_s)
+
+    def connect(
+        self, port: int, *greeting: Request, user: str = "default", timeout_s: float = REPLY_DEADLINE_S
+    ) -> Connection:
+        connection = self.dial(port, timeout_s)
+        try:
+            connection.ask([*self.login(user), *greeting])
+        except BaseException:
+            connection.close()
+            raise
+        return connection
+
+    def connect_single(self, *greeting: Request) -> Connection:
+        connection = Connection(self.single.port, None, self._names, REPLY_DEADLINE_S)
+        connection.ask(greeting)
+        return connection
+
+    def call(self, server: Server, *request: bytes | str | int, timeout_s: float = REPLY_DEADLINE_S):
+        with self.connect(server.port, timeout_s=timeout_s) as connection:
+            return connection.call(*request)
+
+    # Topology
+
+    def shards(self) -> list[Shard]:
+        """As the first node that answers sees them, which during a round may be out of date."""
+        lines = parse_cluster_nodes(wait_until(self._node_table, "any node answers").decode())
+        servers = self.servers
+        known = [(line, servers[line.address.port]) for line in lines if _port(line) in servers]
+        known.sort(key=lambda each: each[1].port)
+        return [
+            Shard(primary, [server for each, server in known if each.primary_id == line.node_id], line.slots)
+            for line, primary in known
+            if line.is_primary
+        ]
+
+    def _node_table(self) -> bytes | None:
+        for port in self.servers:
+            with suppress(OSError), self.connect(port, timeout_s=GLANCE_S) as connection:
+                [reply] = connection.exchange(("CLUSTER", "NODES"))
+                if reply.startswith(b"$") and reply.count(b"@") > 1:
+                    return reply.split(b"\r\n")[1]
+        return None
+
+    def owner(self, slot: int) -> Shard:
+        found = wait_until(lambda: [each for each in self.shards() if slot in each.slots], "an owner")
+        return found[0]
+
+    def anchors(self) -> list[int]:
+        """A slot of each original shard. These never move, so they identify the shards."""
+        shards = self.setup.shards
+        return [(2 * number + 1) * SLOT_COUNT // (2 * shards) for number in range(shards)]
+
+    def shard(self, number: int) -> Shard:
+        return self.owner(self.anchors()[number % self.setup.shards])
+
+    def key_of_each_shard(self) -> list[bytes]:
+        keys = (b"key:%d" % number for number in count())
+        owners = [shard for shard in self.shards() if shard.slots]
+        return [next(key for key in keys if key_slot(key) in shard.slots) for shard in owners]
+
+
+def _port(line) -> int | None:
+    return line.address and line.address.port
+
+
+def _context(authority: Path, certificate: Path, key: Path) -> ssl.SSLContext:
+    context = ssl.create_default_context(cafile=authority)
+    context.load_cert_chain(certificate, key)
+    return context

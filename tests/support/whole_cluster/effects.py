@@ -1,0 +1,53 @@
+"""How a cluster may differ from one server during a round. Outside these cases it may not differ at all."""
+
+from __future__ import annotations
+
+import time
+from enum import Flag, auto
+
+
+class Effects(Flag):
+    NONE = 0
+    DISCONNECTS = auto()
+    """A node exits, so its clients lose their connections and the replies that they were waiting for."""
+    REROUTES = auto()
+    """A slot gets another primary. Messages may be lost meanwhile, and a watched transaction may abort."""
+    SPLITS_SLOTS = auto()
+    """Keys move one by one. A request for several keys may get TRYAGAIN."""
+    REFUSES = auto()
+    """A fault: requests may be refused, or be left unconfirmed."""
+    ISOLATES = auto()
+    """A primary may be replaced without knowing it, and then serves stale reads."""
+    LOSES = auto()
+    """Acknowledged writes may be lost. Never in the durable mode."""
+    LOSES_REPLICATED = auto()
+    """So may writes that WAIT has confirmed. Never in the durable mode."""
+
+    FAULT = DISCONNECTS | REROUTES | REFUSES
+    ANY_LOSS = LOSES | LOSES_REPLICATED
+
+    @property
+    def is_fault(self) -> bool:
+        return Effects.REFUSES in self
+
+    def allow_refusal(self, code: bytes) -> bool:
+        return self.is_fault or (code == b"TRYAGAIN" and Effects.SPLITS_SLOTS in self)
+
+
+class Outages:
+    """The causes for which requests may currently have to wait."""
+
+    def __init__(self) -> None:
+        self._causes: set[object] = set()
+        self._ended_s = time.monotonic()
+
+    def begin(self, cause: object) -> None:
+        self._causes.add(cause)
+
+    def end(self, cause: object) -> None:
+        if cause in self._causes:
+            self._ended_s = time.monotonic()
+            self._causes.remove(cause)
+
+    def since_last_s(self) -> float:
+        return 0 if self._causes else time.monotonic() - self._ended_s

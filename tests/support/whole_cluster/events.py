@@ -1,0 +1,283 @@
+"""What happens to the cluster. Each event runs in its own thread, and a fault ends before its event does."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from functools import partial, reduce
+from operator import or_
+from random import Random
+from typing import NamedTuple
+
+from gossip.slots import SLOT_COUNT
+from shoal.testing import Server
+from waiting import wait_until
+from whole_cluster.effects import Effects
+from whole_cluster.operator import Operator
+from whole_cluster.scenario import Event, Setup
+from whole_cluster.session import RESUME_S
+
+_ADDED_NODES_MAX = 3
+
+
+class NotApplicableError(Exception):
+    """The cluster lacks what the event needs, such as a replica."""
+
+
+def _require(condition: object) -> None:
+    if not condition:
+        raise NotApplicableError
+
+
+class Action:
+    """Carries out one event. `is_alone`: no other event overlaps it."""
+
+    def __init__(self, operator: Operator, event: Event, is_alone: bool) -> None:
+        self._operator, self._event, self._is_alone = operator, event, is_alone
+        self._deployment = operator.deployment
+        self._rng = Random(event.seed)
+
+    def _primary(self) -> Server:
+        return self._deployment.shard(self._event.shard).primary
+
+    def _replica(self) -> Server:
+        _require(replicas := self._deployment.shard(self._event.shard).replicas)
+        return self._rng.choice(replicas)
+
+    def _members(self) -> list[Server]:
+        shard = self._deployment.shard(self._event.shard)
+        return [shard.primary, *shard.replicas]
+
+    # Planned changes
+
+    def reshard(self, *options: str, back: bool = False, kill_after_s: float = math.inf) -> None:
+        with self._operator.changing:
+            before = self._deployment.shards()
+            slots = self._move(self._some_slots(), self._primary(), *options, kill_after_s=kill_after_s)
+            if back:
+                source = next(shard for shard in before if slots[0] in shard.slots)
+                self._move([slot for slot in slots if slot in source.slots], source.primary, *options)
+
+    def kill_ctl(self) -> None:
+        self.reshard(*self._rng.choice(((), ("--no-atomic",))), kill_after_s=self._rng.uniform(0.1, 0.5))
+
+    def _some_slots(self) -> list[int]:
+        first = self._rng.randrange(SLOT_COUNT - 20)
+        hot = [slot for slot in self._operator.hot_slots if self._rng.random() < 0.9]
+        return [*hot, *range(first, first + 20)]
+
+    def _move(
+        self, slots: list[int], target: Server, *options: str, kill_after_s: float = math.inf
+    ) -> list[int]:
+        owned = next((shard.slots for shard in self._deployment.shards() if shard.primary == target), ())
+        anchors = self._deployment.anchors()
+        _require(
+            slots := [slot for slot in dict.fromkeys(slots) if slot not in owned and slot not in anchors]
+        )
+        listed = ",".join(map(str, slots))
+        self._operator.change(
+            "reshard", "--slot", listed, "--to", target.port, *options, kill_after_s=kill_after_s
+        )
+        return slots
+
+    def failover(self) -> None:
+        self._operator.change("failover", self._replica().port)
+
+    def add_replica(self) -> None:
+        with self._operator.changing, self._operator.starting:
+            self._add("--replica-of", self._primary().port)
+
+    def add_shard(self) -> None:
+        with self._operator.changing, self._operator.starting:
+            _require(self._operator.added_nodes + 2 <= _ADDED_NODES_MAX)
+            primary = self._add()
+            if self._deployment.setup.replicas:
+                self._add("--replica-of", primary.port)
+            self._move(self._some_slots(), primary)
+
+    def _add(self, *options: object) -> Server:
+        _require(self._operator.added_nodes < _ADDED_NODES_MAX)
+        self._operator.added_nodes += 1
+        before = self._deployment.servers
+        self._operator.change("add-node", *options)
+        return next(server for port, server in self._deployment.servers.items() if port not in before)
+
+    def remove_node(self) -> None:
+        """A primary that was added, or a replica that its shard can spare."""
+        with self._operator.changing, self._operator.starting:
+            shards, anchors = self._deployment.shards(), self._deployment.anchors()
+            spare = [shard.primary for shard in shards if not any(slot in shard.slots for slot in anchors)]
+            spare += [replica for shard in shards if len(shard.replicas) > 1 for replica in shard.replicas]
+            _require(spare)
+            self._operator.change("remove-node", spare[0].port)
+
+    def upgrade(self) -> None:
+        with self._operator.changing, self._operator.starting:
+            _require(len(members := self._members()) > 1)
+            self._operator.change("upgrade", *(server.port for server in members))
+
+    def rotate_password(self) -> None:
+        _require(self._deployment.setup.restricted)
+        with self._operator.changing:
+            user = self._rng.choice(("app", "default"))
+            _require(self._operator.new_password is None)
+            (file := self._operator.directory / "password").write_text(self._deployment.passwords[user] + "+")
+            self._operator.new_password = user, file.read_text()
+            options = ("--new-password-file", file, "--quiet-for", 2, "--wait", RESUME_S)
+            self._operator.change("rotate-password", user, *options)
+
+    def backup(self) -> None:
+        options = self._rng.choice(((), ("--from-replicas",))) if self._deployment.setup.replicas else ()
+        self._operator.change("backup", self._operator.directory / f"backup-{time.monotonic_ns()}", *options)
+
+    def save(self) -> None:
+        """A node refuses if it is already saving."""
+        for server in self._members():
+            with self._deployment.connect(server.port) as connection:
+                connection.exchange(self._rng.choice((("BGSAVE",), ("BGREWRITEAOF",))))
+
+    # Faults
+
+    @contextmanager
+    def _killed(self, *servers: Server) -> Iterator[None]:
+        self._deployment.note(f"kill {[server.port for server in servers]}")
+        try:
+            for server in servers:
+                server.kill()
+            yield
+            time.sleep(self._event.for_s)
+        finally:
+            for server in self._rng.sample(servers, len(servers)):
+                self._restart(server)
+
+    def _restart(self, server: Server) -> None:
+        with self._operator.starting:
+            if server.port in self._deployment.servers:
+                self._deployment.note(f"restart {server.port}")
+                server.restart()
+
+    def _wait_for_successor(self, primary: Server) -> None:
+        if self._is_alone and self._deployment.setup.replicas and self._deployment.setup.shards > 2:
+            wait_until(lambda: self._primary() != primary, "a replica takes over", timeout_s=RESUME_S)
+
+    def kill_primary(self) -> None:
+        with self._killed(primary := self._primary()):
+            if self._event.for_s:  # else it may be back before it is replaced
+                self._wait_for_successor(primary)
+
+    def kill_ahead(self) -> None:
+        """The primary dies with writes that it has not replicated."""
+        primary, *replicas = self._members()
+        _require(replicas and self._deployment.setup.shards > 2)
+        for replica in replicas:
+            self._cut(replica, [f"127.0.0.1:{primary.port}"], 1)
+        time.sleep(0.3)
+        with self._killed(primary):
+            self._wait_for_successor(primary)
+
+    def kill_and_reshard(self) -> None:
+        """A primary returns after some of its slots have gone to another shard."""
+        _require(self._is_alone and self._deployment.setup.replicas and self._deployment.setup.shards > 2)
+        with self._killed(primary := self._primary()):
+            self._wait_for_successor(primary)
+            _require(len(self._members()) > 1 or not self._deployment.setup.durable)
+            self._move(self._some_slots(), self._deployment.shard(self._event.shard + 1).primary)
+
+    def kill_replica(self) -> None:
+        with self._killed(self._replica()):
+            pass
+
+    def replace_replica(self) -> None:
+        with self._killed(self._replica()):
+            self.add_replica()
+
+    def kill_shard(self) -> None:
+        with self._killed(*self._members()):
+            pass
+
+    def restart(self) -> None:
+        self._restart(self._rng.choice(self._members()))
+
+    def pause(self) -> None:
+        server = self._rng.choice([self._primary(), *self._members()])
+        self._deployment.note(f"pause {server.port}")
+        server.pause()
+        time.sleep(self._event.for_s)
+        server.resume()
+
+    def partition(self) -> None:
+        side = self._members()[: self._rng.choice((1, 1, 2))]
+        _require(len(side) < len(self._deployment.servers))
+        self._deployment.note(f"cut off {[server.port for server in side]}")
+        try:
+            self._deployment.cluster.partition(*side)
+            time.sleep(self._event.for_s)
+        finally:
+            self._deployment.cluster.reconnect()
+
+    def cut_bus(self) -> None:
+        """From some of the other nodes. Replication goes on."""
+        primary = self._primary()
+        others = [server for server in self._deployment.servers.values() if server != primary]
+        chosen = self._rng.sample(others, self._rng.randint(1, len(others)))
+        self._cut(primary, [server.node_id for server in chosen], self._event.for_s)
+        time.sleep(self._event.for_s)
+
+    def _cut(self, server: Server, peers: list[str], for_s: float) -> None:
+        self._deployment.note(f"cut {server.port} from {peers}")
+        self._deployment.call(server, "DEBUG", "FAULT", "CUT-OFF", int(for_s * 1000) + 1, *peers)
+
+    def slow_disk(self) -> None:
+        fault = ("SLOW-SYNC", self._rng.randint(5, 300), int(self._event.for_s * 1000) + 1)
+        self._deployment.call(self._rng.choice(self._members()), "DEBUG", "FAULT", *fault)
+        time.sleep(self._event.for_s)
+
+
+class Kind(NamedTuple):
+    run: Callable[[Action], None]
+    effects: Effects
+    weight: float = 1
+    may_stop: bool = False  # even if nothing gets in its way
+
+
+_MOVES, _SPLITS = Effects.REROUTES, Effects.REROUTES | Effects.SPLITS_SLOTS
+_EXITS = Effects.REROUTES | Effects.DISCONNECTS
+_LOSES = Effects.FAULT | Effects.ANY_LOSS
+_ISOLATES = _LOSES | Effects.ISOLATES
+EVENTS = {
+    "reshard": Kind(Action.reshard, _MOVES, 3),
+    "reshard-and-back": Kind(partial(Action.reshard, back=True), _MOVES),
+    "reshard-by-key": Kind(lambda action: action.reshard("--no-atomic"), _SPLITS),
+    "reshard-by-key-and-back": Kind(lambda action: action.reshard("--no-atomic", back=True), _SPLITS, 0.5),
+    "kill-ctl": Kind(Action.kill_ctl, _SPLITS, 0.5, may_stop=True),
+    "failover": Kind(Action.failover, _MOVES, 3),
+    "add-replica": Kind(Action.add_replica, Effects.NONE, 0.5),
+    "add-shard": Kind(Action.add_shard, _MOVES, 0.5),
+    "remove-node": Kind(Action.remove_node, _EXITS),
+    "upgrade": Kind(Action.upgrade, _EXITS, 0.7),
+    "rotate-password": Kind(Action.rotate_password, Effects.NONE),
+    "backup": Kind(Action.backup, Effects.NONE),
+    "save": Kind(Action.save, Effects.NONE),
+    "kill-primary": Kind(Action.kill_primary, _LOSES, 4),
+    "kill-ahead": Kind(Action.kill_ahead, Effects.FAULT | Effects.LOSES, 2),
+    "kill-and-reshard": Kind(Action.kill_and_reshard, _LOSES),
+    "kill-replica": Kind(Action.kill_replica, Effects.FAULT, 3),
+    "replace-replica": Kind(Action.replace_replica, Effects.FAULT),
+    "kill-shard": Kind(Action.kill_shard, _LOSES),
+    "restart": Kind(Action.restart, Effects.FAULT, 2),
+    "pause": Kind(Action.pause, _ISOLATES, 2),
+    "partition": Kind(Action.partition, _ISOLATES, 2),
+    "cut-bus": Kind(Action.cut_bus, _ISOLATES),
+    "slow-disk": Kind(Action.slow_disk, Effects.FAULT),
+}
+
+
+def effects_of(events: Iterable[Event], setup: Setup) -> Effects:
+    """Together with another event any fault can lose writes: its node may just have become a primary."""
+    each = [EVENTS[event.kind].effects for event in events]
+    effects = reduce(or_, each, Effects.NONE)
+    if setup.durable:
+        return effects & ~Effects.ANY_LOSS
+    return effects | Effects.ANY_LOSS if effects.is_fault and len(each) > 1 else effects

@@ -1,0 +1,92 @@
+"""Runs ctl as an operator would, and afterwards repairs what a round has left unfinished."""
+
+from __future__ import annotations
+
+import math
+import threading
+import time
+from contextlib import suppress
+from pathlib import Path
+
+import psutil
+
+from shoal.testing.forks import Fork, ctl_server
+from waiting import PAUSE_MAX_S
+from whole_cluster.deployment import GLANCE_S, Deployment
+from whole_cluster.effects import Effects
+
+_DEADLINE_S = 90.0
+
+
+class CtlFailedError(AssertionError):
+    """That is allowed if another event has got in its way."""
+
+
+class Operator:
+    """`hot_slots` are those that clients use. `directory` is for backups."""
+
+    def __init__(self, deployment: Deployment, directory: Path) -> None:
+        self.deployment = deployment
+        self.directory = directory
+        self.hot_slots: list[int] = []
+        self.added_nodes = 0
+        self.changing = threading.Lock()  # ctl refuses a second change while one is running
+        self.starting = threading.Lock()  # held by whoever may start or stop a node's process
+        self.new_password: tuple[str, str] | None = None  # a user's, while it is being rotated
+
+    def ctl(self, *arguments: object, kill_after_s: float = math.inf) -> str:
+        """The output of `ctl cluster …`. Raises CtlFailedError."""
+        deployment, words = self.deployment, list(map(str, arguments))
+        deployment.note(f"ctl {' '.join(words)}")
+        command = ["cluster", *words, "--dir", str(deployment.cluster.directory)]
+        output, start_s = self.directory / f"ctl-{threading.get_ident()}", time.monotonic()
+        with output.open("w") as file:
+            process = Fork(ctl_server(), command, [file.fileno()] * 2, str(self.directory))
+        try:
+            while process.poll() is None and (ran_s := time.monotonic() - start_s) < kill_after_s:
+                assert ran_s < _DEADLINE_S, f"ctl {words[0]} hangs:\n{output.read_text()}"
+                self._hand_out_password()
+                time.sleep(PAUSE_MAX_S)
+        finally:
+            process.kill()
+            process.wait()
+        deployment.find_servers()
+        text = output.read_text()
+        deployment.note(f"ctl {words[0]} exits with {process.returncode}\n{text:.3000}")
+        assert "Traceback" not in text, text
+        if process.returncode:
+            raise CtlFailedError(f"ctl {' '.join(words)} exits with {process.returncode}:\n{text[-1500:]}")
+        return text
+
+    def change(self, *arguments: object, kill_after_s: float = math.inf) -> str:
+        timeout_s = 10 if self.deployment.effects.is_fault else 60
+        return self.ctl(*arguments, "--yes", "--timeout", timeout_s, kill_after_s=kill_after_s)
+
+    def _hand_out_password(self) -> None:
+        """Clients get the new password once every node accepts it."""
+        deployment, login = self.deployment, self.new_password
+        if login is None or login in deployment.passwords.items():
+            return
+        with suppress(OSError):
+            for port in deployment.servers:
+                with deployment.dial(port, GLANCE_S) as connection:
+                    if connection.exchange(("AUTH", *login)) != [b"+OK\r\n"]:
+                        return
+            deployment.passwords.update([login])
+
+    def recover(self, is_unfinished: bool) -> None:
+        """`is_unfinished`: an event has stopped half-way."""
+        deployment = self.deployment
+        if is_unfinished:
+            self.ctl("start")
+            with suppress(CtlFailedError):  # there may be nothing to resume; `check` has the last word
+                self.ctl("resume", "--yes")
+            keep = ("--keep", "target") if Effects.LOSES in deployment.effects else ()
+            with suppress(CtlFailedError):
+                self.ctl("fix", "--yes", *keep)
+        self.new_password = None
+        for server in deployment.servers.values():
+            assert psutil.pid_exists(server.pid), f"the node at {server.port} has exited"
+        deployment.cluster.settle()
+        if is_unfinished:
+            assert "unfinished-change" not in (found := self.ctl("check", "--fail-on", "error")), found

@@ -1,0 +1,227 @@
+"""Plays a scenario. In a round, clients work while the events happen. Then the cluster is checked at rest."""
+
+from __future__ import annotations
+
+import threading
+import time
+import traceback
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, field
+from itertools import chain
+from pathlib import Path
+from random import Random
+from typing import NamedTuple
+
+from random_commands import scripts
+from random_commands.copies import compare_alive
+from shoal.testing import Error
+from waiting import wait_until
+from whole_cluster.copies import read_cluster
+from whole_cluster.deployment import Deployment
+from whole_cluster.effects import Effects
+from whole_cluster.events import EVENTS, Action, NotApplicableError, effects_of
+from whole_cluster.operator import CtlFailedError, Operator
+from whole_cluster.probes import run_probe
+from whole_cluster.scenario import Event, Scenario
+from whole_cluster.session import NotExecutedError, Session, UnknownOutcomeError
+from whole_cluster.workloads import WORKLOADS
+from whole_cluster.workloads.base import Workload
+
+_WARM_UP_S = 0.2
+_DOCUMENTS = 1500
+_UNFINISHED = "an event may have left a node down or a slot open"
+
+
+class Failure(NamedTuple):
+    """`check` names a workload, an event, a probe, or a stage of the run."""
+
+    check: str
+    text: str
+
+
+@dataclass
+class Outcome:
+    directory: Path
+    failures: list[Failure] = field(default_factory=list)
+    rounds: int = 0  # that were begun
+    events: Counter[str] = field(default_factory=Counter)
+    requests: int = 0
+
+
+def play(scenario: Scenario, certificates: Path, directory: Path) -> Outcome:
+    """Stops after the first round with a failure. The logs of the run and the nodes go to `directory`."""
+    directory.mkdir()
+    effects = effects_of(chain(*scenario.rounds), scenario.setup)
+    deployment = Deployment(scenario.setup, effects, certificates, directory / "run.log")
+    deployment.note(repr(scenario))
+    run = _Run(scenario, Operator(deployment, directory))
+    with deployment.running():
+        try:
+            run.play()
+        finally:
+            for server in deployment.cluster.nodes:
+                (directory / f"{server.port}.log").write_text(server.log)
+    return run.outcome
+
+
+class _Run:
+    def __init__(self, scenario: Scenario, operator: Operator) -> None:
+        self.outcome = Outcome(operator.directory)
+        self._scenario, self._operator, self._deployment = scenario, operator, operator.deployment
+        self._steps: dict[Workload, list[Callable[[], None]]] = {}
+        self._is_unfinished = False
+
+    def play(self) -> None:
+        with ExitStack() as stack:
+            stack.callback(self._dismiss_clients)
+            for events in self._scenario.rounds or [[]]:
+                if not self._steps or Effects.LOSES in self._deployment.effects:
+                    self._stage("set-up", self._start_afresh)
+                self._stage("recovery", self._play_round, events)
+                self._stage("copies", self._check_at_rest)
+        self._stage("files", self._check_files)
+        for name in () if self.outcome.failures else self._scenario.probes:
+            with self._checking(name):
+                run_probe(name, self._deployment)
+
+    def _stage(self, check: str, work: Callable[..., None], *arguments: object) -> None:
+        if not self.outcome.failures:
+            with self._checking(check):
+                work(*arguments)
+
+    @contextmanager
+    def _checking(self, check: str) -> Iterator[None]:
+        try:
+            yield
+        except Exception as error:  # noqa: BLE001 - also in a thread, it fails the run
+            text = str(error) if isinstance(error, AssertionError | Error) else traceback.format_exc()
+            self._deployment.note(f"FAILED {check}: {text}")
+            self.outcome.failures.append(Failure(check, text))
+
+    # Clients
+
+    def _start_afresh(self) -> None:
+        """Also after a round that may have lost writes, since no workload knows its data then."""
+        deployment = self._deployment
+        self._dismiss_clients()
+        deployment.effects = Effects.NONE
+        with deployment.connect_single() as single, deployment.connect(deployment.proxy_port) as cluster:
+            for server in (single, cluster):
+                server.ask([("FLUSHALL",), scripts.LOADING[0]])
+            if indexes := deployment.setup.indexes:
+                for number in range(indexes):
+                    cluster.call("FT.CREATE", number, "PREFIX", 1, f"text:{number}:", "SCHEMA", "t", "TEXT")
+                cluster.ask([("HSET", f"text:{n % indexes}:{n}", "t", f"word{n}") for n in range(_DOCUMENTS)])
+        for number, client in enumerate(self._scenario.clients, 1):
+            workload = WORKLOADS[client.workload](deployment, client, number)
+            self._steps[workload] = []
+            with self._checking(client.workload):
+                self._steps[workload] = workload.start()
+        self._operator.hot_slots = sorted({slot for workload in self._steps for slot in workload.slots()})
+
+    def _dismiss_clients(self) -> None:
+        for workload in self._steps:
+            self.outcome.requests += sum(session.served for session in workload.sessions)
+            workload.close()
+        self._steps = {}
+
+    def _repeat(self, workload: Workload, step: Callable[[], None], ended: threading.Event) -> None:
+        """On a busy machine it slows down, which leaves time for the events."""
+        with self._checking(workload.client.workload):
+            took_s = 0.0
+            while not ended.wait(workload.pause_s + min(took_s, _WARM_UP_S)):
+                start_s = time.monotonic()
+                with suppress(UnknownOutcomeError, NotExecutedError):
+                    step()
+                took_s = time.monotonic() - start_s
+
+    # Rounds
+
+    def _play_round(self, events: list[Event]) -> None:
+        deployment, ended = self._deployment, threading.Event()
+        self.outcome.rounds += 1
+        deployment.note(f"ROUND {self.outcome.rounds}: {events}")
+        deployment.effects, self._is_unfinished = effects_of(events, deployment.setup), False
+        clients = [(workload, step, ended) for workload, steps in self._steps.items() for step in steps]
+        with _in_threads(self._repeat, clients):
+            try:
+                with _in_threads(self._cause, [(event, len(events) == 1) for event in events]):
+                    pass
+                self._operator.recover(self._is_unfinished)
+            finally:
+                deployment.outages.end(_UNFINISHED)
+                ended.set()
+        self._write_to_every_shard()
+        deployment.cluster.settle()
+
+    def _cause(self, event: Event, is_alone: bool) -> None:
+        time.sleep(_WARM_UP_S + event.after_s)
+        kind, outages = EVENTS[event.kind], self._deployment.outages
+        action = Action(self._operator, event, is_alone)
+        if kind.effects & (Effects.REFUSES | Effects.SPLITS_SLOTS):
+            outages.begin(action)
+        with self._checking(event.kind), suppress(NotApplicableError):
+            try:
+                kind.run(action)
+            except (CtlFailedError, Error, OSError) as error:
+                self._is_unfinished = True
+                self._deployment.note(f"{event.kind} has stopped: {error!r:.150}")
+                if kind.effects & (Effects.DISCONNECTS | Effects.SPLITS_SLOTS):
+                    outages.begin(_UNFINISHED)
+                if is_alone and not kind.may_stop:
+                    raise
+            finally:
+                outages.end(action)
+            self.outcome.events[event.kind] += 1
+
+    def _write_to_every_shard(self) -> None:
+        session = Session(self._deployment, Random(0), "default", False, 0, 2)
+        try:
+            for key in self._deployment.key_of_each_shard():
+                wait_until(lambda key=key: session.call("INCR", key), not_yet=UnknownOutcomeError)
+        finally:
+            session.close()
+
+    def _check_at_rest(self) -> None:
+        self._deployment.note("at rest")
+        for workload in self._steps:
+            with self._checking(workload.client.workload):
+                for session in workload.sessions:
+                    session.drain()
+                    session.tidy()
+                workload.finish()
+        data = read_cluster(self._deployment)
+        for workload in self._steps:
+            with self._checking(workload.client.workload):
+                workload.verify(data)
+
+    def _check_files(self) -> None:
+        deployment, backup = self._deployment, self._operator.directory / "backup"
+        deployment.note("files")
+        data = read_cluster(deployment, reload=True)
+        if self.outcome.events["backup"]:
+            self._operator.ctl("backup", backup)
+            with deployment.connect(deployment.proxy_port) as cluster:
+                cluster.call("FLUSHALL")
+            self._operator.ctl("restore", backup, "--yes")
+            restored = read_cluster(deployment)
+            compare_alive(
+                *(
+                    {at: key for at, key in each.items() if b"shoal-ctl" not in at[1]}
+                    for each in (data, restored)
+                )
+            )
+
+
+@contextmanager
+def _in_threads(function: Callable[..., None], calls: list[tuple]) -> Iterator[None]:
+    threads = [threading.Thread(target=function, args=arguments, daemon=True) for arguments in calls]
+    for thread in threads:
+        thread.start()
+    try:
+        yield
+    finally:
+        for thread in threads:
+            thread.join()

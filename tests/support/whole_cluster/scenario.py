@@ -1,0 +1,73 @@
+"""What a run does, as plain data: the cluster's set-up, its clients, and rounds of events."""
+
+from __future__ import annotations
+
+from dataclasses import MISSING, dataclass, fields
+from typing import Any
+
+
+def _as_code(self: Any) -> str:
+    """Leaves out the defaults, so that a shrunk scenario can be pasted into a test."""
+    arguments = [
+        f"{value!r}" if field.default is MISSING else f"{field.name}={value!r}"
+        for field in fields(self)
+        if (value := getattr(self, field.name)) != field.default
+    ]
+    return f"{type(self).__name__}({', '.join(arguments)})"
+
+
+@dataclass(frozen=True)
+class Setup:
+    """The defaults are what shrinking tends towards."""
+
+    shards: int = 3
+    replicas: int = 1
+    workers: int = 1
+    durable: bool = False
+    aof: str = ""  # a value of appendfsync; a durable cluster has an AOF in any case
+    tls: bool = False
+    restricted: bool = False  # the default user has a password, and clients log in as a user without @admin
+    renamed: tuple[str, ...] = ()
+    limits: bool = False  # on memory, with eviction, and on clients' output
+    indexes: int = 0
+    replica_migration: bool = True
+
+    __repr__ = _as_code
+
+
+@dataclass(frozen=True)
+class Client:
+    """`workload` is a name in `WORKLOADS`. An `unsharded` client gets a database to itself."""
+
+    workload: str
+    proxy: bool = False
+    unsharded: bool = False
+    protocol: int = 2
+    seed: int = 0
+
+    __repr__ = _as_code
+
+
+@dataclass(frozen=True)
+class Event:
+    """`kind` is a name in `EVENTS`. It begins `after_s` into its round; a fault lasts `for_s`."""
+
+    kind: str
+    shard: int = 0
+    after_s: float = 0
+    for_s: float = 0
+    seed: int = 0
+
+    __repr__ = _as_code
+
+
+@dataclass(frozen=True)
+class Scenario:
+    """The events of a round overlap. The `probes`, names in `PROBES`, run after the last round."""
+
+    setup: Setup
+    clients: list[Client]
+    rounds: list[list[Event]]
+    probes: tuple[str, ...] = ()
+
+    __repr__ = _as_code

@@ -1,0 +1,46 @@
+"""Two clients transfer money between accounts, with WATCH and transactions. The total never changes."""
+
+from __future__ import annotations
+
+from functools import partial
+from itertools import chain
+
+from random_commands.data_set import DataSet
+from whole_cluster.connection import checked
+from whole_cluster.effects import Effects
+from whole_cluster.session import Session
+from whole_cluster.workloads.base import Workload
+
+_ACCOUNTS, _BALANCE = 4, 1000
+
+
+class Bank(Workload):
+    def start(self):
+        self._accounts = [b"%b%d" % (self.prefix, number) for number in range(_ACCOUNTS)]
+        self.session().call("MSET", *chain(*((account, _BALANCE) for account in self._accounts)))
+        self.session()
+        return [partial(self._transfer, session) for session in self.sessions]
+
+    def _transfer(self, session: Session) -> bool:
+        """Returns whether the transaction ran."""
+        payer, payee = self.rng.sample(self._accounts, 2)
+        session.call("WATCH", payer, payee)
+        attempt = partial(session.attempt, payer, on=session.current)
+        read = ("MGET", *self._accounts)
+        balances = dict(zip(self._accounts, self._audited(checked(read, attempt(read)[0])), strict=True))
+        amount = self.rng.randrange(1, 50)
+        writes = ("SET", payer, balances[payer] - amount), ("SET", payee, balances[payee] + amount)
+        return checked(writes, attempt(("MULTI",), *writes, ("EXEC",))[-1]) is not None
+
+    def _audited(self, values: list[bytes | None]) -> list[int]:
+        balances = [int(value or 0) for value in values]
+        assert sum(balances) == _ACCOUNTS * _BALANCE or self.expects(Effects.LOSES), f"balances: {values}"
+        return balances
+
+    def finish(self) -> None:
+        """The first transaction may still watch the keys of a transfer that was interrupted."""
+        session = self.sessions[0]
+        assert self._transfer(session) or self._transfer(session), "EXEC aborts though no key has changed"
+
+    def verify(self, data: DataSet) -> None:
+        self._audited([self.stored(data, account) for account in self._accounts])

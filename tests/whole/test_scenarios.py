@@ -1,0 +1,125 @@
+"""A cluster that changes and suffers behaves as one server does; see README.md."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import time
+from collections import Counter
+from itertools import count
+from pathlib import Path
+
+import pytest
+
+from whole_cluster.choosing import scenario_of
+from whole_cluster.probes import PROBES
+from whole_cluster.run import Outcome, play
+from whole_cluster.scenario import Client, Event, Scenario, Setup
+from whole_cluster.shrinking import shrunk
+from whole_cluster.workloads import WORKLOADS
+
+FIRST_SEED = int(os.environ.get("SHOAL_SEED", "1"))
+SOAK_S = float(os.environ.get("SHOAL_SOAK_S", "600"))
+SHRINK_S = float(os.environ.get("SHOAL_SHRINK_S", "120"))
+IN_MEMORY = "/dev/shm"
+
+EXPECTED_FAILURES = {
+    "client-list": "CLIENT ID, LIST and KILL concern one node",
+    "evalsha-after-eval": "EVAL caches its script on one node",
+    "events-after-restart": "a node forgets notify-keyspace-events when it restarts",
+    "info-counters": "INFO has one node's counters",
+    "info-in-transaction": "INFO is refused in a transaction",
+    "login-outlives-password": "new links log in with a client's old password",
+    "message-order": "messages from different nodes overtake each other",
+    "message-while-blocked": "pushes wait behind a forwarded BLPOP",
+    "neighbour-over-its-limit": "output limits apply to a link that many clients share",
+    "paused-node": "a paused node keeps its share of new connections",
+    "script-kill": "SCRIPT KILL waits on a link behind the script",
+    "script-without-keys": "a script without declared keys sees one shard",
+    "subscriber-counts": "PUBLISH and PUBSUB count one node's subscribers",
+    "transaction-across-shards": "a transaction in database 0 needs one slot",
+    "unread-replies": "forwarded replies pile up, and keys are evicted for them",
+}
+"""Probes that show known faults of the proxy port."""
+
+
+def clients(parity: int) -> list[Client]:
+    """Every second workload, and mirrors on both kinds of port."""
+    names = [*sorted(WORKLOADS)[parity::2], "mirror", "mirror"]
+    return [Client(name, at % 2 == 0, at % 3 == parity, 2 + parity, at) for at, name in enumerate(names)]
+
+
+SCENARIOS = {
+    "planned changes in the durable mode": Scenario(
+        Setup(durable=True, tls=True, restricted=True, limits=True),
+        clients(0),
+        [[Event("reshard")], [Event("failover"), Event("save")], [Event("reshard-by-key", shard=1)]],
+    ),
+    "faults in the durable mode": Scenario(
+        Setup(durable=True, workers=3),
+        [*clients(1), Client("registers")],
+        [[Event("reshard"), Event("kill-replica", for_s=1)], [Event("kill-ahead")], [Event("kill-shard")]],
+    ),
+    "a lost write without the durable mode": Scenario(
+        Setup(limits=True, indexes=2),
+        [Client("waiter", proxy=True), Client("waiter")],
+        [[Event("kill-ahead")]],
+        tuple(sorted(PROBES.keys() - EXPECTED_FAILURES.keys())),
+    ),
+}
+
+
+class Player:
+    def __init__(self, certificates: Path, directory: Path) -> None:
+        self._certificates = certificates
+        self._directories = (directory / f"run-{number}" for number in count())
+
+    def play(self, scenario: Scenario) -> Outcome:
+        return play(scenario, self._certificates, next(self._directories))
+
+    def check(self, scenario: Scenario, title: str) -> Outcome:
+        """After an unexpected failure it shrinks the scenario, for SHOAL_SHRINK_S seconds at most."""
+        outcome = self.play(scenario)
+        if failures := [each for each in outcome.failures if each.check not in EXPECTED_FAILURES]:
+            end_s = time.monotonic() + SHRINK_S
+
+            def fails(smaller: Scenario) -> bool:
+                return time.monotonic() < end_s and failures[0].check in dict(self.play(smaller).failures)
+
+            lines = [f"{title}, round {outcome.rounds}; the logs are in {outcome.directory}"]
+            lines += [f"{check}: {text}" for check, text in failures]
+            lines.append(f"It fails with: {shrunk(scenario, outcome.rounds, fails)}")
+            pytest.fail("\n".join(lines), pytrace=False)
+        return outcome
+
+
+@pytest.fixture
+def player(certificates: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Player:
+    """The nodes' files are in memory if there is room, since a busy disk would be an unplanned fault."""
+    if os.access(IN_MEMORY, os.W_OK) and shutil.disk_usage(IN_MEMORY).free > 2 << 30:
+        monkeypatch.setenv("TMPDIR", IN_MEMORY)
+    return Player(certificates, tmp_path)
+
+
+@pytest.mark.parametrize("title", SCENARIOS)
+def test_scenario(player: Player, title: str) -> None:
+    outcome = player.check(SCENARIOS[title], title)
+    assert outcome.events.total() == sum(map(len, SCENARIOS[title].rounds))
+
+
+@pytest.mark.slow
+def test_expected_failures_still_fail(player: Player) -> None:
+    outcome = player.play(Scenario(Setup(), [], [], tuple(EXPECTED_FAILURES)))
+    assert dict(outcome.failures).keys() == EXPECTED_FAILURES.keys()
+
+
+@pytest.mark.slow
+def test_seeds(player: Player) -> None:
+    events, requests, end_s = Counter(), 0, time.monotonic() + SOAK_S
+    for seed in count(FIRST_SEED):
+        outcome = player.check(scenario_of(seed), f"SHOAL_SEED={seed}")
+        events, requests = events + outcome.events, requests + outcome.requests
+        print(f"seeds {FIRST_SEED} to {seed}: {events.total()} events, {requests} requests", flush=True)
+        if time.monotonic() > end_s:
+            break
+    print(dict(events.most_common()))
