@@ -374,5 +374,10 @@ cdef inline bint _has_room(PyObject* link) noexcept nogil:
 
 
 cdef inline int _slot_of(Call call) noexcept nogil:
-    """After `locate_keys`. Scripts without keys all run at one primary, as a single server has one cache of scripts."""
-    return 0 if call.slot == NO_SLOT and call.command.runs_script else call.slot
+    """After `locate_keys`. Scripts without keys all run at one primary, as a single server has one cache of scripts.
+
+    So does a write that is too malformed to have keys, which a replica would answer with READONLY.
+    """
+    if call.slot == NO_SLOT and (call.command.runs_script or (call.command.has_keys and call.command.flags & WRITE)):
+        return 0
+    return call.slot
