@@ -155,7 +155,7 @@ class Cluster:
             serve_in=self._serve_bus_in,
         )
         self.cut: frozenset[str] = frozenset()  # fault injection: the ids of nodes we are cut off from
-        self.dropped_type = -1  # fault injection: the message type to drop; -1: none
+        self.dropped_type = -1  # fault injection: the message type to drop; -1: none; -2: all
         self.router = Router(self.core, config, count_keys)
         config.on_change_of(FOLLOWED, self._settings_changed)
         config.store(directives.CLUSTER_LAST_BACKUP, state.last_backup or ())
@@ -277,7 +277,8 @@ class Cluster:
         self._after_event()
 
     def received(self, link: LinkId, message: Message) -> None:
-        if (self.cut and self._is_lost(link, message)) or 0 <= self.dropped_type == type_of(message):
+        is_dropped = self.dropped_type == -2 or 0 <= self.dropped_type == type_of(message)
+        if (self.cut and self._is_lost(link, message)) or is_dropped:
             return
         self.core.receive(link, message, self._clock.update_steady())
         self._after_event()

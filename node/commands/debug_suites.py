@@ -58,7 +58,7 @@ def _rewrite_config(deps: DebugDeps, _client: Client, _argv: list[bytes]) -> byt
     arity=3,
     help=(
         "DROP-CLUSTER-PACKET-FILTER <type>",
-        "    Drop every incoming cluster bus message of this type; -1 stops dropping.",
+        "    Drop every incoming cluster bus message of this type; -2 drops all, -1 stops dropping.",
     ),
 )
 def _drop_messages(deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:

@@ -120,18 +120,43 @@ class Peers:
 
     async def slots_of(self, node_id: str) -> SlotSet | None:
         """The slots that the node itself reports as its own; None if it does not answer."""
+        return (await self.slot_map(node_id) or {}).get(node_id)
+
+    async def slot_map(self, node_id: str) -> dict[str, SlotSet] | None:
+        """Each member's slots according to this node; None if it does not answer."""
         text = await self.ask(node_id, b"CLUSTER", b"NODES")
-        return _of_myself(text) if isinstance(text, bytes) else None
+        return _read_map(text, node_id) if isinstance(text, bytes) else None
+
+    async def awaits_claim(self, node_id: str, name: bytes) -> bool | None:
+        """Whether a source has granted this migration's slots and still holds back requests for them; None
+        if it does not answer.
+        """
+        member = self.member(node_id)
+        if member is not None and member.secret:
+            jobs = await self.ask(node_id, b"CLUSTER", b"MIGRATION", b"STATUS", b"ID", name)
+            granted = b"stream-eof"
+        else:
+            jobs = await self.ask(node_id, b"CLUSTER", b"GETSLOTMIGRATIONS")
+            granted = b"failover-granted"
+        if not isinstance(jobs, list):
+            return None
+        return any(isinstance(fields, list) and name in fields and granted in fields for fields in jobs)
 
 
-def _of_myself(text: bytes) -> SlotSet | None:
+def _read_map(text: bytes, node_id: str) -> dict[str, SlotSet] | None:
+    """Parses CLUSTER NODES. A node that was reset, or replaced at its address, stands for `node_id`."""
+    owners = {}
     for line in text.decode("utf-8", "replace").splitlines():
         args = line.split(" ")
-        if len(args) < 8 or "myself" not in args[2].split(","):
+        if len(args) < 8:
             continue
         ranges = [arg.partition("-") for arg in args[8:] if not arg.startswith("[")]
         try:
-            return SlotSet.from_ranges((int(first), int(last or first)) for first, _, last in ranges)
+            slots = SlotSet.from_ranges((int(first), int(last or first)) for first, _, last in ranges)
         except ValueError:
             return None
-    return None
+        if "myself" in args[2].split(","):
+            owners[node_id] = slots
+        elif args[0] != node_id:
+            owners[args[0]] = slots
+    return owners

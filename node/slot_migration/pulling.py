@@ -255,20 +255,12 @@ class Pull(Import):
         replicated = trio.Event()
         self._host.when_replicated(replicated.set, self._host.max_pause_ms() // 2)
         await replicated.wait()
-        if self._host.now_ms() - self._first_ack_ms > SURE_MS and not await self._is_awaited():
+        is_late = self._host.now_ms() - self._first_ack_ms > SURE_MS
+        if is_late and not await self._host.peers.awaits_claim(self.job.source, self.job.name):
             raise Failed("The source stopped waiting before the slots were taken over")
         self.job.move(State.GRANTED)
         if not self._host.take_over(self, 0):
             raise Failed("This node is handing over slots itself")
-
-    async def _is_awaited(self) -> bool:
-        """Whether the source still holds back requests for the slots."""
-        args = (b"CLUSTER", b"MIGRATION", b"STATUS", b"ID", self.job.name)
-        reply = await self._host.peers.ask(self.job.source, *args)
-        if not isinstance(reply, list) or not reply or not isinstance(reply[0], list):
-            return False
-        fields = reply[0]
-        return b"state" in fields and fields[fields.index(b"state") + 1] == b"stream-eof"
 
     def cut_off(self) -> None:
         for stream in self._streams:

@@ -57,6 +57,7 @@ from node.slot_migration.peers import Peers
 from node.slot_migration.slot_pause import SlotPause
 from node.slot_migration.snapshotter import Snapshotter
 from node.slot_migration.source import Source
+from node.slot_migration.succession import Succession
 from node.slot_migration.target import Target
 from node.slot_migration.tracking import Tracking
 from node.tls.contexts import Tls
@@ -122,7 +123,8 @@ class Migrations:
             self._admission, self.start, table, new_client,
         )  # fmt: skip
         self.orders = Orders(cluster, jobs, self.target)
-        self.tracking = Tracking(cluster, jobs, self.target, propagate, timers)
+        succession = Succession(log, cluster, peers, self.start)
+        self.tracking = Tracking(cluster, jobs, self.target, succession, propagate, timers)
         self.old_keys = OldKeys(log, cluster, peers, databases, cleanup, propagate, loop.end_turn)
         changes.on_flush.append(flushes.expect)
         clients.on_removed.extend([self.source.client_closed, self.target.client_closed])

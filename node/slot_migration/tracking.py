@@ -3,9 +3,8 @@
 ESTABLISH and FINISH arrive in the primary's stream (a Redis 8 primary sends ASM-TASK for both). Between them,
 commands for the named slots are staged here, as on the primary. If the replica is promoted with an import
 open, the cluster's map decides. If it now owns the slots, its primary took them over before it died, and the
-staged keys become visible; otherwise they are deleted. If the stream reports success but nobody has claimed
-the slots, the primary died between the two steps of the take-over (`node.slot_migration.export`), and the
-promoted replica makes the claim.
+staged keys become visible; otherwise they are deleted. If the stream reports success but the map still names
+the source as the owner, `node.slot_migration.succession` decides.
 """
 
 from __future__ import annotations
@@ -23,9 +22,9 @@ from node.slot_migration.job import Job, State
 from node.slot_migration.jobs import Jobs
 from node.slot_migration.ownership import owned
 from node.slot_migration.staging import Propagate, Staging, StagingError
+from node.slot_migration.succession import Succession
 from node.slot_migration.target import Target
 
-CLAIM_GOOD_S = 60
 POLL_MS = 50
 
 
@@ -50,12 +49,14 @@ class Tracking:
         cluster: Cluster,
         jobs: Jobs,
         target: Target,
+        succession: Succession,
         propagate: Propagate,
         timers: Timers,
     ) -> None:
         self._cluster = cluster
         self._jobs = jobs
         self._target = target
+        self._succession = succession
         self._propagate = propagate
         self._timers = timers
         self._link: Client | None = None
@@ -170,17 +171,8 @@ class Tracking:
             elif tracked.staging is not None:
                 job.message = "A failover occurred during slot import"
                 self._target.delete(job, tracked.staging)
-            elif not mine and time.monotonic() - tracked.ended_s < CLAIM_GOOD_S:
-                self._make_good(tracked)
-
-    def _make_good(self, tracked: Tracked) -> None:
-        """Claims what our primary would have claimed next."""
-        slots, state = tracked.job.slots, self._cluster.core.state
-        source = state.members.get(tracked.source)
-        if source is not None and owned(slots, source.slots):
-            self._timers.after(
-                0, lambda: self._cluster.order(lambda core, now_ms: core.take_slots(slots, 0, now_ms))
-            )
+            else:
+                self._succession.inherit(job, tracked.source, tracked.ended_s)
 
     def restarted(self) -> None:
         """This node has just started as a primary. Imports that its AOF leaves open were interrupted when the
