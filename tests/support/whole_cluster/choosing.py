@@ -30,13 +30,13 @@ def _setup(rng: Random) -> Setup:
         shards=shards,
         replicas=replicas,
         workers=rng.choice((1, 1, 3)),
-        durable=replicas > 0 and rng.random() < 0.65,
+        durable=(durable := replicas > 0 and rng.random() < 0.65),
         aof=rng.choice(("", "", "everysec", "always")),
         tls=rng.random() < 0.25,
         restricted=rng.random() < 0.4,
         renamed=tuple(rng.sample(_RENAMEABLE, rng.choice((0, 0, 0, 5)))),
         limits=rng.random() < 0.5,
-        indexes=rng.choice((0, 0, 0, 0, 2, 2, 150)),
+        indexes=rng.choice((0, 0, 0, 0, 2, 2, 150 if durable else 2)),  # others create them again and again
         replica_migration=rng.random() < 0.6,
     )
 

@@ -11,9 +11,10 @@ from pathlib import Path
 import psutil
 
 from shoal.testing.forks import Fork, ctl_server
-from waiting import PAUSE_MAX_S
+from waiting import PAUSE_MAX_S, wait_until
 from whole_cluster.deployment import GLANCE_S, Deployment
 from whole_cluster.effects import Effects
+from whole_cluster.session import RESUME_S
 
 _DEADLINE_S = 90.0
 
@@ -74,19 +75,24 @@ class Operator:
                         return
             deployment.passwords.update([login])
 
-    def recover(self, is_unfinished: bool) -> None:
-        """`is_unfinished`: an event has stopped half-way."""
-        deployment = self.deployment
-        if is_unfinished:
-            self.ctl("start")
-            with suppress(CtlFailedError):  # there may be nothing to resume; `check` has the last word
-                self.ctl("resume", "--yes")
-            keep = ("--keep", "target") if Effects.LOSES in deployment.effects else ()
-            with suppress(CtlFailedError):
-                self.ctl("fix", "--yes", *keep)
+    def recover(self, unfinished: list[Effects]) -> None:
+        """`unfinished` has the effects of each event that has stopped half-way."""
+        for server in self.deployment.servers.values():
+            if not psutil.pid_exists(server.pid):
+                assert any(Effects.DISCONNECTS in each for each in unfinished), f"{server.port} has exited"
+                server.restart()
+        if unfinished:
+            keep = ("--keep", "target") if Effects.LOSES in self.deployment.effects else ()
+            self._insist("resume", "--yes")
+            self._insist("fix", "--yes", *keep)
         self.new_password = None
-        for server in deployment.servers.values():
-            assert psutil.pid_exists(server.pid), f"the node at {server.port} has exited"
-        deployment.cluster.settle()
-        if is_unfinished:
-            assert "unfinished-change" not in (found := self.ctl("check", "--fail-on", "error")), found
+        self.deployment.cluster.settle()
+
+    def _insist(self, *arguments: str) -> None:
+        """ctl may refuse while the nodes are still recovering from a fault."""
+        wait_until(
+            lambda: self.ctl(*arguments),
+            f"ctl {arguments[0]} succeeds",
+            timeout_s=RESUME_S,
+            not_yet=CtlFailedError,
+        )

@@ -71,7 +71,7 @@ class _Run:
         self.outcome = Outcome(operator.directory)
         self._scenario, self._operator, self._deployment = scenario, operator, operator.deployment
         self._steps: dict[Workload, list[Callable[[], None]]] = {}
-        self._is_unfinished = False
+        self._unfinished: list[Effects] = []
 
     def play(self) -> None:
         with ExitStack() as stack:
@@ -143,13 +143,13 @@ class _Run:
         deployment, ended = self._deployment, threading.Event()
         self.outcome.rounds += 1
         deployment.note(f"ROUND {self.outcome.rounds}: {events}")
-        deployment.effects, self._is_unfinished = effects_of(events, deployment.setup), False
+        deployment.effects, self._unfinished = effects_of(events, deployment.setup), []
         clients = [(workload, step, ended) for workload, steps in self._steps.items() for step in steps]
         with _in_threads(self._repeat, clients):
             try:
                 with _in_threads(self._cause, [(event, len(events) == 1) for event in events]):
                     pass
-                self._operator.recover(self._is_unfinished)
+                self._operator.recover(self._unfinished)
             finally:
                 deployment.outages.end(_UNFINISHED)
                 ended.set()
@@ -166,7 +166,7 @@ class _Run:
             try:
                 kind.run(action)
             except (CtlFailedError, Error, OSError) as error:
-                self._is_unfinished = True
+                self._unfinished.append(kind.effects)
                 self._deployment.note(f"{event.kind} has stopped: {error!r:.150}")
                 if kind.effects & (Effects.DISCONNECTS | Effects.SPLITS_SLOTS):
                     outages.begin(_UNFINISHED)
