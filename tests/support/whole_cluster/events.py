@@ -105,13 +105,9 @@ class Action:
         return next(server for port, server in self._deployment.servers.items() if port not in before)
 
     def remove_node(self) -> None:
-        """A primary that was added, or a replica that its shard can spare."""
         with self._operator.changing, self._operator.starting:
-            shards, anchors = self._deployment.shards(), self._deployment.anchors()
-            spare = [shard.primary for shard in shards if not any(slot in shard.slots for slot in anchors)]
-            spare += [replica for shard in shards if len(shard.replicas) > 1 for replica in shard.replicas]
-            _require(spare)
-            self._operator.change("remove-node", spare[0].port)
+            _require(self._operator.spare)
+            self._operator.change("remove-node", self._operator.spare.pop().port)
 
     def upgrade(self) -> None:
         with self._operator.changing, self._operator.starting:

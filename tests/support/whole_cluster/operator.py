@@ -10,6 +10,7 @@ from pathlib import Path
 
 import psutil
 
+from shoal.testing import Server
 from shoal.testing.forks import Fork, ctl_server
 from waiting import PAUSE_MAX_S, wait_until
 from whole_cluster.deployment import GLANCE_S, Deployment
@@ -31,9 +32,17 @@ class Operator:
         self.directory = directory
         self.hot_slots: list[int] = []
         self.added_nodes = 0
+        self.spare: list[Server] = []
         self.changing = threading.Lock()  # ctl refuses a second change while one is running
         self.starting = threading.Lock()  # held by whoever may start or stop a node's process
         self.new_password: tuple[str, str] | None = None  # a user's, while it is being rotated
+
+    def choose_spare(self) -> None:
+        """The node that the next round may remove: an added primary, or a replica that has a sibling."""
+        shards, anchors = self.deployment.shards(), self.deployment.anchors()
+        spare = [shard.primary for shard in shards if not any(slot in shard.slots for slot in anchors)]
+        spare += [shard.replicas[0] for shard in shards if len(shard.replicas) > 1]
+        self.spare = spare[:1]
 
     def ctl(self, *arguments: object, kill_after_s: float = math.inf) -> str:
         """The output of `ctl cluster …`. Raises CtlFailedError."""

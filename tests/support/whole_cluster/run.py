@@ -144,6 +144,7 @@ class _Run:
         self.outcome.rounds += 1
         deployment.note(f"ROUND {self.outcome.rounds}: {events}")
         deployment.effects, self._unfinished = effects_of(events, deployment.setup), []
+        self._operator.choose_spare()
         clients = [(workload, step, ended) for workload, steps in self._steps.items() for step in steps]
         with _in_threads(self._repeat, clients):
             try:
