@@ -29,6 +29,7 @@ from node.tls.socket import TlsSocket, take_over
 
 CONNECT_TIMEOUT_S = 2.0
 IDLE_MS = 60_000
+UNUSED_MS = 5_000
 GREETING = command([b"HELLO"])  # every user may send it, and it changes nothing
 _NAME = b"shoal-proxy"
 _NO_PASSWORD = b"-NOAUTH Other nodes cannot check your certificate: log in with AUTH\r\n"
@@ -162,10 +163,14 @@ class Links:
             link.close("the node cannot be reached")
 
     def close_idle(self) -> None:
-        """Before `timeout` makes the other node do it, perhaps just when a write is on its way."""
+        """Before `timeout` makes the other node do it, perhaps just when a write is on its way.
+
+        Links whose clients have all left are closed sooner, since a password rotation waits for them.
+        """
         idle_ms = min(self._config[directives.TIMEOUT] * 500 or IDLE_MS, IDLE_MS)
-        since_ms = self._clients.clock.steady_ms - idle_ms
+        now_ms = self._clients.clock.steady_ms
         for link in list(self.open):
+            since_ms = now_ms - (idle_ms if link.pool.client_ids else min(idle_ms, UNUSED_MS))
             if link.last_seen_ms < since_ms and link.is_idle and link.pool.listener is None:
                 link.close("idle")
 
@@ -187,6 +192,7 @@ class Pool(NumberedLinks):
         self.links: dict[Address, PoolLink] = {}
         self._opening: dict[Address, tuple[trio.Event, list[bytes | None]]] = {}
         self.is_closed = False
+        self.client_ids: set[int] = set()  # of those that share it
 
     def ready_for(self, slot: int) -> PoolLink | None:
         node = self._all.topology.owner(slot)

@@ -79,13 +79,18 @@ class Session(Routing):
         if login == self._login:
             return
         if self._login is not None:
-            self.private.close()
+            self._leave_pools()
             if self._login.tracking and login.tracking:
                 self.client.push(_FORGET_ALL)
         self._login, self.shared = login, self._deps.shared_pool(login._replace(tracking=()))
         self.private = Pool(self._deps.links, login, Listener(self._pushed, self._lost))
+        self.shared.client_ids.add(self.client.id)
         if not self.client.is_connected:
-            self.private.close()
+            self._leave_pools()
+
+    def _leave_pools(self) -> None:
+        self.shared.client_ids.discard(self.client.id)
+        self.private.close()
 
     def _pool(self, *, is_private: bool) -> Pool:
         if self.is_stale:
@@ -97,7 +102,7 @@ class Session(Routing):
         self._deps.listeners.discard(self)
         self.written.close()
         if self._login is not None:
-            self.private.close()
+            self._leave_pools()
         if self._relay is not None:
             self._relay.close()
             self._relay = None

@@ -40,6 +40,18 @@ def test_a_password_that_another_node_refuses_ends_the_connection(start_cluster)
     assert cluster.admins[1].ask("DBSIZE") == 0
 
 
+def test_links_do_not_keep_the_password_of_a_client_that_has_left(start_cluster):
+    """rotate-password waits for every connection that has the old password."""
+    cluster = start_cluster()
+    for admin in cluster.admins:
+        assert admin.ask("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all") == b"OK"
+    staying, leaving = cluster.connect(0), cluster.connect(0, ("AUTH", "app", "secret"))
+    assert staying.ask("SET", "c", 1) == leaving.ask("SET", "c", 1) == b"OK"
+    leaving.socket.close()
+    wait_until(lambda: b"user=app" not in cluster.admins[1].ask("CLIENT", "LIST"), timeout_s=30)
+    assert b"name=shoal-proxy" in cluster.admins[1].ask("CLIENT", "LIST")
+
+
 def test_clients_and_links_use_tls(free_port, tls_arguments, certificates):
     ports = [{"tls-port": free_port(), "cluster-proxy-tls-port": free_port()} for _ in range(2)]
     config = {
