@@ -56,7 +56,12 @@ class PulledExport(Export):
 
     async def _open(self) -> Link:
         with trio.move_on_after(self._node.timeout_s()):
-            await self._second_came.wait()
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._until_failure, self._read, self._channel, nursery.cancel_scope)
+                await self._second_came.wait()
+                nursery.cancel_scope.cancel()
+        if self._failure is not None:
+            raise self._failure
         if self._second is None:
             raise Failed("The target did not ask for the snapshot")
         self._to(State.WAITING_TO_SNAPSHOT)

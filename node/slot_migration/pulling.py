@@ -254,7 +254,10 @@ class Pull(Import):
     async def _take_over(self) -> None:
         replicated = trio.Event()
         self._host.when_replicated(replicated.set, self._host.max_pause_ms() // 2)
-        await replicated.wait()
+        with trio.move_on_after(self._host.timeout_s()):
+            await replicated.wait()
+        if not replicated.is_set():
+            raise Failed("Timed out waiting for replicas to acknowledge the import")
         is_late = self._host.now_ms() - self._first_ack_ms > SURE_MS
         if is_late and not await self._host.peers.awaits_claim(self.job.source, self.job.name):
             raise Failed("The source stopped waiting before the slots were taken over")

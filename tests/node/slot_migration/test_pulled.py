@@ -251,3 +251,11 @@ async def test_the_snapshot_is_not_fetched(source: Source, autojump_clock: Any) 
     assert (source.job.state, source.job.message) == (
         State.FAILED, "The target did not ask for the snapshot",
     )  # fmt: skip
+
+
+async def test_a_target_that_dies_between_its_two_connections(source: Source, autojump_clock: Any) -> None:
+    start_s = trio.current_time()
+    source.main.cut()
+    await source.export.run()
+    assert source.job.message.startswith("Connection lost to target")
+    assert trio.current_time() == start_s

@@ -43,6 +43,12 @@ class FakeNode:
     def out_of_memory(self) -> bool:
         return False
 
+    def max_pause_ms(self) -> int:
+        return 100
+
+    def when_replicated(self, _then: object, _within_ms: int) -> None:
+        """A required replica never acknowledges."""
+
     def end_turn(self) -> None:
         pass
 
@@ -94,3 +100,8 @@ async def test_changes_that_wait_for_the_snapshot_are_no_more_than_allowed(pull:
     assert pull._host.longest_changes_bytes > 1000  # which INFO reports
     (value,) = [partition.get(KEY) for partition in pull.staging.databases[0].partitions()]
     assert value == b"%0100d" % 49
+
+
+async def test_the_wait_for_replicas_times_out(pull: Pull, autojump_clock: trio.testing.MockClock) -> None:
+    with trio.fail_after(TIMEOUT_S + 1), pytest.raises(Failed, match="Timed out waiting for replicas"):
+        await pull._take_over()
