@@ -10,9 +10,9 @@ It works from the nodes' current state, in this order:
        redirects them there;
     4  the slot is made stable wherever it is open, and all nodes must agree.
 
-If a key is on both sides with the same value, it is sent with REPLACE, which leaves one copy. If the values
-differ, `keep` decides; without a decision the key stays on both sides. MIGRATE without REPLACE refuses an
-existing key, so a key that appears meanwhile is never overwritten.
+If a key is on both sides with the same value, the copy that clients use survives, since they may change it
+at any moment. If the values differ, `keep` decides; without a decision the key stays on both sides. A key
+that a client creates on the owner meanwhile is never overwritten: MIGRATE without REPLACE refuses it.
 """
 
 from __future__ import annotations
@@ -156,7 +156,7 @@ class Mender:
             for slot in group:
                 # The target's copy can be read and replaced only while it imports the slot.
                 await self._setslot(route.target, slot, "IMPORTING", source.node_id)
-                if await self._reconcile(route, slot, keep):
+                if await self._reconcile(route, slot, keep, served="source"):
                     waiting |= SlotSet([slot])
                 else:
                     ready.append(slot)
@@ -198,39 +198,47 @@ class Mender:
         for slot in held:
             was_open = slot in holder.line.importing
             await self._setslot(address, slot, "IMPORTING", owner.node_id)
-            left = await self._reconcile(route, slot, keep)
-            await self._send_all(route, slot, set(left))
+            undecided = await self._reconcile(route, slot, keep, served="target")
+            left = await self._send_all(route, slot, keep, undecided)
             if left and was_open:
                 waiting |= SlotSet([slot])
             else:
                 await self._setslot(address, slot, "STABLE")
         return waiting
 
-    async def _reconcile(self, route: Route, slot: int, keep: Keep) -> list[DbKey]:
-        """Reduces each key of `slot` that is on both sides to one copy; returns the undecided keys."""
+    async def _reconcile(self, route: Route, slot: int, keep: Keep, *, served: Keep) -> list[DbKey]:
+        """Reduces each key of `slot` that is on both sides to one copy; returns the undecided keys.
+
+        `served` is the side whose copy clients use.
+        """
         ours = await self._keys(route.source, slot)
         both = sorted(ours & await self._keys(route.target, slot)) if ours else []
         left = []
         for db, key in both:
-            match await self._survivor(route, db, key, keep):
-                case "source":
-                    await self._migrate(route, db, [key], "REPLACE")
-                case "target":
-                    self._site.check_lock()
-                    [reply] = await asking(self._fleet, route.source, [("DEL", key)], db=db)
-                    if isinstance(reply, ReplyError):
-                        raise refused(route.source, "DEL", reply)
-                case _:
-                    left.append((db, key))
-                    where = f"{route.source} and on {route.target}"
-                    self._site.say(f"key {key!r}{of_database(db)} stays on {where}")
+            if not await self._keep_only(route, db, key, await self._survivor(route, db, key, keep, served)):
+                left.append((db, key))
         return left
 
-    async def _survivor(self, route: Route, db: int, key: bytes, keep: Keep) -> Keep:
+    async def _keep_only(self, route: Route, db: int, key: bytes, survivor: Keep) -> bool:
+        """Leaves the surviving copy on the target; False if there is no decision."""
+        match survivor:
+            case "source":
+                await self._migrate(route, db, [key], "REPLACE")
+            case "target":
+                self._site.check_lock()
+                [reply] = await asking(self._fleet, route.source, [("DEL", key)], db=db)
+                if isinstance(reply, ReplyError):
+                    raise refused(route.source, "DEL", reply)
+            case _:
+                self._site.say(f"key {key!r}{of_database(db)} stays on {route.source} and on {route.target}")
+                return False
+        return True
+
+    async def _survivor(self, route: Route, db: int, key: bytes, keep: Keep, served: Keep) -> Keep:
         here = await read_copy(self._fleet, route.source, route.source_id, key, db=db)
         there = await read_copy(self._fleet, route.target, route.target_id, key, db=db)
         if same(here, there):
-            return "source"
+            return served
         if keep != "newer":
             return keep
         if here.idle_s is None or there.idle_s is None or here.idle_s == there.idle_s:
@@ -246,24 +254,36 @@ class Mender:
                 found |= {(db, key) for key in await keys_of(self._fleet, address, slot, counted, db=db)}
         return found
 
-    async def _send_all(self, route: Route, slot: int, but: set[DbKey]) -> None:
-        """Migrates all keys of `slot` except those in `but`."""
+    async def _send_all(self, route: Route, slot: int, keep: Keep, undecided: list[DbKey]) -> set[DbKey]:
+        """Migrates the keys of `slot` to its owner, except the `undecided`; returns all keys that stay."""
+        left = set(undecided)
+        survivor: Keep = "target" if keep in ("target", "newer") else ""  # of a key that was just created
         for db in await filled_databases(self._fleet, route.source):
             while True:
-                listed = await keys_of(self._fleet, route.source, slot, KEYS_AT_ONCE + len(but), db=db)
-                keys = [key for key in listed if (db, key) not in but]
+                listed = await keys_of(self._fleet, route.source, slot, KEYS_AT_ONCE + len(left), db=db)
+                keys = [key for key in listed if (db, key) not in left]
                 if not keys:
                     break
-                await self._migrate(route, db, keys)
+                if await self._migrate(route, db, keys):
+                    continue
+                for key in keys:
+                    is_sent = await self._migrate(route, db, [key])
+                    if not is_sent and not await self._keep_only(route, db, key, survivor):
+                        left.add((db, key))
+        return left
 
-    async def _migrate(self, route: Route, db: int, keys: Sequence[bytes], *options: str) -> None:
+    async def _migrate(self, route: Route, db: int, keys: Sequence[bytes], *options: str) -> bool:
+        """False if the target has refused a key because it exists there."""
         self._site.check_lock()
         where = (route.reach.host, route.reach.port, "", db, MIGRATE_TIMEOUT_MS)
         args: Command = ("MIGRATE", *where, *options, *auth_args(self._site.credentials), "KEYS", *keys)
         try:
             await self._fleet.call(route.source, *args, timeout_s=CALL_TIMEOUT_S, db=db)
         except ReplyError as error:
+            if "BUSYKEY" in error.text:
+                return False
             raise refused(route.source, f"to migrate to {route.reach}", error) from error
+        return True
 
     async def _close(self, snapshot: ClusterSnapshot, slots: SlotSet) -> None:
         for view in snapshot.views:
