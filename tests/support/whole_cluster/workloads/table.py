@@ -24,7 +24,7 @@ _BEYOND_THE_SLOT = (
     rb"KEYS|SCAN|DBSIZE|RANDOMKEY|FLUSHDB|TS\.(MGET|MRANGE|MREVRANGE|QUERY\w+)|SORT\w* .* (BY|GET)"
 )
 _OF_OTHER_WORKLOADS = rb"WATCH|UNWATCH|FT\.(?!SUG)\w+"
-_OF_THE_ENCODING = rb"OBJECT|PFDEBUG|JSON\.DEBUG|TS\.INFO|XINFO STREAM|X(ADD|TRIM) .* ~"
+_OF_THE_ENCODING = rb"OBJECT|PFDEBUG|JSON\.DEBUG|(TS|TDIGEST)\.INFO|XINFO STREAM|X(ADD|TRIM) .* ~"
 """Their replies or effects change when a value is saved and loaded, as they do on one server."""
 _FAR_TIME = rb".* %d\d+" % (FAR_MS.start // 10_000)
 """MIGRATE sends a time to live, so an expiry time may shift by the milliseconds of the transfer."""
