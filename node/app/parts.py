@@ -319,7 +319,13 @@ class Parts:
         self.searches = Searches(self.config, self.clients, self.loop.end_turn)
         core = None if self.cluster is None else self.cluster.core
         self.spanning = SpanningQueries(
-            self.config, self.clients, core, self._started_proxy, self.loop.end_turn, self.search
+            self.config,
+            self.clients,
+            core,
+            self._started_proxy,
+            self.loop.end_turn,
+            self.search,
+            lambda: self.table,
         )
         self.moving = self._make_moving()
         self.cluster_access = ClusterAccess(

@@ -18,13 +18,11 @@ from node.config.config import Config
 from node.proxy.pool import NoLinkError, Pool, PoolLink
 from node.proxy.refusals import Refusal, outcome, refusal_in
 from node.proxy.topology import Address, Topology
-from node.resp.encode import command
 
 UNKNOWN = (
     b"-UNCONFIRMED The connection to the node that serves this request was lost. It may or may not have been "
     b"executed, and was not repeated.\r\n"
 )
-ASKING = command([b"ASKING"])
 PAUSE_S_MIN, PAUSE_S_MAX = 0.002, 0.1
 REDIRECTS_MAX = 2  # in a row; more mean that the nodes disagree
 GIVEN_UP_S = 1.0  # for so long after a request has timed out, the client's next ones do not wait
@@ -75,7 +73,8 @@ class Courier:
                     return Receipt(self._refused_login(failed.reply))
                 refusal, left_s = None, left_s - (trio.current_time() - began_s)
             else:
-                replies = await link.call(ASKING * asks + parcel.request, asks + parcel.reply_count)
+                request = pool.requests.asking * asks + parcel.request
+                replies = await link.call(request, asks + parcel.reply_count)
                 if replies is None and parcel.is_write:
                     return Receipt(UNKNOWN)
                 refusal = None if replies is None else refusal_in(outcome(replies), parcel.slot)

@@ -102,7 +102,8 @@ async def _union(
 
 async def _randomkey(cluster: Cluster, argv: list[bytes]) -> bytes:
     slots = cluster.topology.shard_slots() or [0]
-    sizes = list(map(_number, await cluster.ask_slots({slot: [b"DBSIZE"] for slot in slots})))
+    dbsize = [cluster.pool.requests.name(b"DBSIZE")]
+    sizes = list(map(_number, await cluster.ask_slots(dict.fromkeys(slots, dbsize))))
     slot = random.choices(slots, sizes)[0] if any(sizes) else slots[0]
     return (await cluster.ask_slots({slot: argv}))[0]
 

@@ -247,7 +247,7 @@ async def delete_keys(proxy: Proxy, config: Config, client: Client, keys: list[b
     async with proxy.lend_pool(client) as pool:
         for start in range(0, len(keys), DELETED_AT_ONCE):
             batch = keys[start : start + DELETED_AT_ONCE]
-            parcels = [Parcel(key_slot(key), command([b"DEL", key])) for key in batch]
+            parcels = [Parcel(key_slot(key), pool.requests.encode(b"DEL", key)) for key in batch]
             for reply in await courier.deliver_all(pool, parcels):
                 if reply.startswith(b"-"):
                     raise CommandError(reply[1:-2])

@@ -13,6 +13,7 @@ from typing import NamedTuple
 import trio
 
 from node.acl.user import DEFAULT
+from node.base.errors import CommandError
 from node.client.client import Client
 from node.client.registry import Clients
 from node.config import table as directives
@@ -20,9 +21,9 @@ from node.config.config import Config
 from node.net.accepting import Admission
 from node.net.loop import EventLoop
 from node.proxy.link import Link
+from node.proxy.requests import Requests
 from node.proxy.routing import NumberedLinks
 from node.proxy.topology import SELF, Address, Topology
-from node.resp.encode import command
 from node.resp.stream import LinkError, connect
 from node.tls.contexts import Tls
 from node.tls.socket import TlsSocket, take_over
@@ -30,7 +31,6 @@ from node.tls.socket import TlsSocket, take_over
 CONNECT_TIMEOUT_S = 2.0
 IDLE_MS = 60_000
 UNUSED_MS = 5_000
-GREETING = command([b"HELLO"])  # every user may send it, and it changes nothing
 _NAME = b"shoal-proxy"
 _NO_PASSWORD = b"-NOAUTH Other nodes cannot check your certificate: log in with AUTH\r\n"
 
@@ -106,6 +106,7 @@ class Links:
         admission: Admission,
         tls: Tls,
         topology: Topology,
+        requests: Requests,
     ) -> None:
         self._config = config
         self._loop = loop
@@ -113,6 +114,7 @@ class Links:
         self._admission = admission
         self._tls = tls
         self.topology = topology
+        self.requests = requests
         self.open: set[PoolLink] = set()
 
     async def connect(self, pool: Pool, node: Address, like: Client) -> PoolLink:
@@ -187,6 +189,7 @@ class Pool(NumberedLinks):
 
     def __init__(self, links: Links, login: Login, listener: Listener | None = None) -> None:
         self._all = links
+        self.requests = links.requests
         self.login = login
         self.listener = listener
         self.links: dict[Address, PoolLink] = {}
@@ -221,13 +224,19 @@ class Pool(NumberedLinks):
         return link
 
     async def _open(self, node: Address, client: Client) -> None:
+        try:
+            self.requests.require(b"HELLO")  # the other node's error would quote the password
+        except CommandError as disabled:
+            raise NoLinkError(b"-%b\r\n" % disabled.text) from None
         if self.login.secret is None and self.login.user != DEFAULT:
             raise NoLinkError(_NO_PASSWORD)
         link, requests = await self._all.connect(self, node, client), self.login.requests()
         if (listener := self.listener) is not None:
             link.on_push = lambda frame: listener.pushed(link, frame)
         try:
-            replies = await link.call(b"".join(map(command, requests)), len(requests))
+            replies = await link.call(
+                b"".join(self.requests.encode(*each) for each in requests), len(requests)
+            )
             error = next((reply for reply in replies or () if reply.startswith(b"-")), None)
             if replies is None or error is not None or self.is_closed or link.closing:
                 raise NoLinkError(error)

@@ -15,9 +15,8 @@ from node.client.client import Client
 from node.client.modes import Kind
 from node.engine.core.crc16 import key_slot
 from node.proxy.frames import elements, text
-from node.proxy.pool import GREETING, Links, Listener, Login, NoLinkError, Pool, PoolLink
+from node.proxy.pool import Links, Listener, Login, NoLinkError, Pool, PoolLink
 from node.proxy.topology import Address
-from node.resp.encode import command
 
 Subscription = tuple[Kind, bytes]
 
@@ -82,17 +81,20 @@ class Relay:
         except NoLinkError:
             return
         made, self._made[link] = self._made.get(link, set()), wanted
-        requests = [command([_PREFIXES[kind] + b"UNSUBSCRIBE", name]) for kind, name in made - wanted]
-        requests += [command([_PREFIXES[kind] + b"SUBSCRIBE", name]) for kind, name in wanted - made]
+        encode = self._links.requests.encode
+        requests = [encode(_PREFIXES[kind] + b"UNSUBSCRIBE", name) for kind, name in made - wanted]
+        requests += [encode(_PREFIXES[kind] + b"SUBSCRIBE", name) for kind, name in wanted - made]
         # Subscriptions are confirmed by pushes, so another request has to mark their end.
-        replies = await link.call(b"".join([*requests, GREETING]), 1) if requests else None
+        replies = (
+            await link.call(b"".join([*requests, self._links.requests.greeting]), 1) if requests else None
+        )
         if replies is not None and replies[0].startswith(b"-"):
             self._made.pop(link, None)
             link.close()
 
     def _pushed(self, link: PoolLink, frame: bytes) -> None:
         if not frame.startswith(b">"):
-            return  # the reply to GREETING, after an error
+            return  # the reply to the greeting, after an error
         event, name, *rest = map(text, elements(frame)[:-1])
         kind = _KINDS.get(event)
         if event == b"sunsubscribe" and (Kind.SHARD_CHANNEL, name) in self._made.get(link, ()):

@@ -3,6 +3,7 @@ from enum import IntEnum
 from node.client.client import Client
 from node.client.table import ClientTable
 from node.proxy.order import ReplyOrder
+from node.proxy.requests import Requests
 
 class Route(IntEnum):
     HERE = ...
@@ -38,5 +39,5 @@ class Routing(ReplyOrder):
     is_watching: bool
     is_in_watched_slot: bool
     def __init__(
-        self, client: Client, clients: ClientTable, owners: Owners, written: WrittenSlots
+        self, client: Client, clients: ClientTable, owners: Owners, written: WrittenSlots, requests: Requests
     ) -> None: ...

@@ -11,7 +11,7 @@ from libc.stdint cimport uint8_t, uint16_t, uint64_t
 from libc.string cimport memset, strlen
 
 from node.base.atomics cimport peek_int
-from node.base.borrowed cimport bytes_in, item_at, length_of
+from node.base.borrowed cimport bytes_in, item_at, length_of, size_of, text_of
 from node.base.parallel cimport lock_node
 from node.client.modes cimport NO_SLOT, Transaction, queued_count
 from node.dispatch.call cimport Call, append_bulk, append_length
@@ -47,8 +47,6 @@ cdef enum:
     BITMAP_BYTES = 2048  # a bit for each slot
     PART_BYTES = 512  # about the memory for each key of a request that is split
 
-cdef const char* _MULTI = b"*1\r\n$5\r\nMULTI\r\n"
-cdef const char* _EXEC = b"*1\r\n$4\r\nEXEC\r\n"
 cdef const char* _BROKEN = b"-EXECABORT Transaction discarded because of previous errors.\r\n"
 
 
@@ -133,6 +131,7 @@ cdef class Routing(ReplyOrder):
     """
 
     cdef Owners _owners
+    cdef bytes _multi, _exec  # encoded
     cdef uint64_t _version  # of the routes by which the awaited requests left
     cdef public NumberedLinks shared, private
     cdef readonly WrittenSlots written
@@ -141,8 +140,9 @@ cdef class Routing(ReplyOrder):
     cdef bint _has_opened  # links for the request that is to be split
     cdef public int watched_slot
 
-    def __init__(self, client, clients, Owners owners not None, WrittenSlots written not None):
+    def __init__(self, client, clients, Owners owners not None, WrittenSlots written not None, requests):
         super().__init__(client, clients)
+        self._multi, self._exec = requests.multi, requests.exec
         self._owners, self.written, self.is_stale, self.client.has_state = owners, written, True, True
 
     @property
@@ -332,13 +332,13 @@ cdef class Routing(ReplyOrder):
             sent.reply_count = 1
             sent.key = call.locate(call.keys()[0]).hashed if call.key_count == 1 and not call.command.uses_database else 0
         else:
-            append(&sent.request, _MULTI, strlen(_MULTI))
-            while sent.request.size < strlen(_MULTI) + spliced_bytes(&transaction.encoded):
+            append(&sent.request, text_of(self._multi), size_of(self._multi))
+            while sent.request.size < size_of(self._multi) + spliced_bytes(&transaction.encoded):
                 queued = run_at(&transaction.encoded, run)
                 if queued.size:
                     append(&sent.request, queued.start, queued.size)
                 run += 1
-            append(&sent.request, _EXEC, strlen(_EXEC))
+            append(&sent.request, text_of(self._exec), size_of(self._exec))
             sent.reply_count = queued_count(transaction) + 2
             self.client.end_transaction()
         sent.place = self.reserve(call)

@@ -16,8 +16,9 @@ from node.engine.core.crc16 import key_slot
 from node.proxy.courier import Parcel
 from node.proxy.frames import elements, text
 from node.proxy.gathering import Cluster, PartFailedError
+from node.proxy.requests import DISABLED
 from node.proxy.routing import slot_tag
-from node.resp.encode import array, bulk, command
+from node.resp.encode import array, bulk
 
 _ORDER_BITS, _INSIDE_BITS = 24, 21  # of a table's cursor: which bucket, and where in it
 _ROOM = 10**14 // SLOT_COUNT // (_ORDER_BITS + 1)  # for the index and the checksum
@@ -46,11 +47,13 @@ async def scan(cluster: Cluster, argv: list[bytes]) -> bytes:
 
 async def _step(cluster: Cluster, cursor: bytes, options: list[bytes]) -> tuple[bytes, list[bytes]]:
     """The next cursor and the encoded keys. Raises PartFailedError."""
+    request = cluster.pool.requests.encode(b"CLUSTERSCAN", b"!" + cursor, *options)
     # While a slot moves key by key, neither node has all its keys.
-    parcel = Parcel(key_slot(cursor), command([b"CLUSTERSCAN", b"!" + cursor, *options]), follows_ask=False)
+    parcel = Parcel(key_slot(cursor), request, follows_ask=False)
     reply = (await cluster.courier.deliver(cluster.pool, parcel)).reply
     if reply.startswith(b"-"):
-        raise PartFailedError(_NEEDS_SHOAL if reply.startswith(b"-ERR unknown command") else reply)
+        is_unknown = reply.startswith(b"-ERR unknown command") and DISABLED not in reply
+        raise PartFailedError(_NEEDS_SHOAL if is_unknown else reply)
     following, keys = elements(reply)
     return text(following), elements(keys)
 

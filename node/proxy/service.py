@@ -19,6 +19,7 @@ from node.observe.info import Of, Size, Sources
 from node.proxy.commands import route_of
 from node.proxy.lineages import Lineages
 from node.proxy.pool import Links, Login, Pool, PoolLink
+from node.proxy.requests import Requests
 from node.proxy.session import Session, SessionDeps
 from node.proxy.topology import Topology
 from node.registry.registry import Table
@@ -44,7 +45,7 @@ class Proxy:
         self._loop = loop
         self._table = table
         self.topology = Topology(cluster.core, faults)
-        self._links = Links(config, loop, clients, admission, tls, self.topology)
+        self._links = Links(config, loop, clients, admission, tls, self.topology, Requests(table))
         self._pools: WeakValueDictionary[Login, Pool] = WeakValueDictionary()
         self._spare_pools: list[Pool] = []
         self._lending = trio.Semaphore(LENT_POOLS_MAX)

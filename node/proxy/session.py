@@ -24,12 +24,12 @@ from node.client.table import INTERNAL_ERROR
 from node.config import table as directives
 from node.config.config import Config
 from node.proxy import commands
-from node.proxy.courier import ASKING, UNKNOWN, Courier, Parcel, Receipt
+from node.proxy.courier import UNKNOWN, Courier, Parcel, Receipt
 from node.proxy.gathering import ON_PRIVATE_LINKS, Cluster, Gather, PartFailedError
 from node.proxy.lineages import Lineages
 from node.proxy.link import Forwarded
 from node.proxy.order import Place
-from node.proxy.pool import GREETING, Links, Listener, Login, Pool, PoolLink
+from node.proxy.pool import Links, Listener, Login, Pool, PoolLink
 from node.proxy.refusals import outcome, refusal_in
 from node.proxy.relay import Relay, is_relayed
 from node.proxy.routing import Route, Routing
@@ -65,7 +65,10 @@ class Session(Routing):
     written: PendingWrites
 
     def __init__(self, client: Client, deps: SessionDeps) -> None:
-        super().__init__(client, deps.clients, deps.links.topology, PendingWrites(deps.lineages))
+        self._requests = deps.links.requests
+        super().__init__(
+            client, deps.clients, deps.links.topology, PendingWrites(deps.lineages), self._requests
+        )
         self._deps = deps
         self._courier = Courier(deps.config, deps.links.topology, client)
         self._login: Login | None = None
@@ -120,7 +123,9 @@ class Session(Routing):
     async def open_links(self, slots: set[int]) -> bytes:
         """Makes one attempt to reach their owners."""
         owners = {self._deps.links.topology.owner(slot) for slot in slots}
-        await self._courier.try_all(self._pool(is_private=False), list(filter(None, owners)), GREETING)
+        await self._courier.try_all(
+            self._pool(is_private=False), list(filter(None, owners)), self._requests.greeting
+        )
         self._deps.lineages.refresh()
         return b""
 
@@ -214,7 +219,7 @@ class Session(Routing):
     async def _watch_remotely(self, slot: int, request: bytes) -> bytes:
         pool, is_first = self._pool(is_private=True), not self.client.watches_remotely
         if is_first and self._watch.link is not None:  # DISCARD and UNWATCH are not forwarded
-            await self._watch.link.call(command([b"UNWATCH"]), 1)
+            await self._unwatch(self._watch.link)
         receipt = await self._courier.deliver(pool, Parcel(slot, request))
         if receipt.reply == OK:
             if not is_first and receipt.link is not self._watch.link:
@@ -223,6 +228,10 @@ class Session(Routing):
             self._watch, self.watched_slot, self.client.watches_remotely = receipt, slot, True
         return receipt.reply
 
+    async def _unwatch(self, link: PoolLink) -> None:
+        if await link.call(self._requests.encode(b"UNWATCH"), 1) != [OK]:  # disabled, or not permitted
+            link.close()
+
     def _execute(self) -> Work:
         """For a transaction that spans slots, or whose keys are watched at another node."""
         client, requests = self.client, self.client.queued_requests()
@@ -230,15 +239,16 @@ class Session(Routing):
         if not client.watches_remotely or not self.is_in_watched_slot:
             raise commands.across_slots(keys, self.watched_slot if self.is_watching else None)
         client.discard_transaction()
-        return partial(self._execute_watched, [[b"MULTI"], *[argv for _, argv in requests], [b"EXEC"]])
+        return partial(self._execute_watched, [command(argv) for _, argv in requests])
 
-    async def _execute_watched(self, requests: list[list[bytes]]) -> bytes:
+    async def _execute_watched(self, queued: list[bytes]) -> bytes:
         _, link, asks = self._watch
         self._watch, aborted = Receipt(b""), self.client.reply.null_array
         if link is None or link.pool is not self._pool(is_private=True) or link.closing:
             return aborted
         self._note_write(self.watched_slot, link)
-        replies = await link.call(ASKING * asks + b"".join(map(command, requests)), asks + len(requests))
+        requests = [*[self._requests.asking] * asks, self._requests.multi, *queued, self._requests.exec]
+        replies = await link.call(b"".join(requests), len(requests))
         if replies is None:
             return UNKNOWN
         return aborted if refusal_in(outcome(replies), self.watched_slot) else outcome(replies)
@@ -248,6 +258,7 @@ class Session(Routing):
     def _change_subscriptions(self, name: bytes, names: list[bytes]) -> Work | None:
         kind = commands.SUBSCRIBING.get(name)
         if self._relay is None and kind is not None and any(is_relayed(kind, each) for each in names):
+            self._requests.require(b"HELLO")
             self._relay = Relay(self._deps.links, self.client, self.follow)
         if self._relay is None and self.client.tracked is None:
             return None
@@ -285,7 +296,7 @@ class Session(Routing):
         """Writes at a primary were missed until it has a link."""
         before = set(pool.links)
         missing = [node for node in self._deps.links.topology.primaries() if node not in (SELF, *before)]
-        await self._courier.try_all(pool, missing, GREETING)
+        await self._courier.try_all(pool, missing, self._requests.greeting)
         if before and set(pool.links) - before:
             self.client.push(_FORGET_ALL)
 

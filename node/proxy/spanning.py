@@ -31,6 +31,7 @@ from node.client.registry import QUERYING, Clients
 from node.config import table as directives
 from node.config.config import Config
 from node.proxy.query import Definitions, Query, Scope
+from node.registry.registry import Table
 from node.resp.encode import error
 
 if TYPE_CHECKING:
@@ -58,6 +59,7 @@ class SpanningQueries:
         proxy: Callable[[trio.Nursery], Proxy],
         end_turn: Callable[[], None],
         definitions: Definitions,
+        table: Callable[[], Table],
     ) -> None:
         self._config = config
         self._clients = clients
@@ -65,6 +67,7 @@ class SpanningQueries:
         self._proxy = proxy
         self._end_turn = end_turn
         self._definitions = definitions
+        self._table = table
         self._nursery: trio.Nursery | None = None
         self._next_slice = trio.Lock()
 
@@ -91,11 +94,13 @@ class SpanningQueries:
 
         if argv[1] == PART and len(argv) > 4:
             wanted, version, argv = argv[2], argv[3], [argv[0], *argv[4:]]
-            if version != (self._definitions.version_for(argv) or b""):
+            if version != (self._definitions.version_for(self._declared(argv)) or b""):
                 raise CommandError(_OTHER_DEFINITION)
             query, shard = (
                 parse(argv),
-                parts.Shard(self._core, self._config, partial(self._definitions.indexed, argv)),
+                parts.Shard(
+                    self._core, self._config, partial(self._definitions.indexed, self._declared(argv))
+                ),
             )
             return self.answer_here(client, shard.encoded_part(query, client, wanted, _deadline_s(query)))
         if not client.may_block:
@@ -103,12 +108,18 @@ class SpanningQueries:
             raise CommandError(_IN_UNIT % argv[0].lower())
         return self.block(client, partial(self.gather, client, argv, parse))
 
+    def _declared(self, argv: list[bytes]) -> list[bytes]:
+        """The request with its command's name before rename-command."""
+        command = self._table().lookup(argv[0])
+        return argv if command is None else [command.name, *argv[1:]]
+
     async def gather(self, client: Client, argv: list[bytes], parse: Parse) -> bytes:
         """The reply for the whole cluster. Raises CommandError.
 
         An error may be due to a definition that some node lacks, so it counts only after they have caught up.
         """
-        for attempt in range(CATCH_UPS_MAX if self._definitions.version_for(argv) is not None else 0):
+        uses_definitions = self._definitions.version_for(self._declared(argv)) is not None
+        for attempt in range(CATCH_UPS_MAX if uses_definitions else 0):
             query = None
             try:
                 return await self._gather(client, argv, query := parse(argv))
@@ -126,8 +137,10 @@ class SpanningQueries:
         if self._nursery is None or not self._core.state.voters():
             raise CommandError(parts.INCOMPLETE)
         deadline_s, proxy = _deadline_s(query), self._proxy(self._nursery)
-        request = [argv[0], PART, self._definitions.version_for(argv) or b"", *argv[1:]]
-        shard = parts.Shard(self._core, self._config, partial(self._definitions.indexed, argv))
+        request = [argv[0], PART, self._definitions.version_for(self._declared(argv)) or b"", *argv[1:]]
+        shard = parts.Shard(
+            self._core, self._config, partial(self._definitions.indexed, self._declared(argv))
+        )
         gathering = parts.Gathering(proxy, shard, self._finish, client, query, request)
         wait_s = self._config[directives.CLUSTER_PROXY_TIMEOUT] / 1000
         found, is_partial = await gathering.gather(wait_s, deadline_s)

@@ -56,6 +56,7 @@ class Table:
         self._counts = [command.counts for command in self._all]
         declared = self.commands | self.declared
         self.index, self.declared_index = CommandIndex(self.commands), CommandIndex(declared)
+        self._new_names = {each.name: name for name, each in self.commands.items() if name != each.name}
         self.of_one_key.clear()
         for name, command in declared.items():
             if command.subcommands is not None:
@@ -102,6 +103,11 @@ class Table:
         """Like `lookup`, for callers exempt from rename-command: tries the declared name, then new names."""
         name = name.upper()
         return self.declared.get(name) or self.commands.get(name)
+
+    def current_name(self, declared_name: bytes) -> bytes | None:
+        """The name that clients must use for a command; None if it is disabled."""
+        name = self._new_names.get(declared_name, declared_name)
+        return name if self.commands.get(name) is self.declared[declared_name] else None
 
     def find(self, name: bytes) -> Command | None:
         """Looks up a command by its full name as in COMMAND INFO: `get`, `client|list`."""

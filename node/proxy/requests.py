@@ -1,0 +1,34 @@
+"""The requests that a node composes for its links, as opposed to those that it forwards.
+
+A link is an ordinary client of the other node, so rename-command applies to it. All nodes are assumed to have
+this node's names.
+"""
+
+from __future__ import annotations
+
+from node.base.errors import CommandError
+from node.registry.registry import Table
+from node.resp.encode import command
+
+DISABLED = b" (disabled by rename-command)"
+
+
+class Requests:
+    def __init__(self, table: Table) -> None:
+        self._table = table
+        self.greeting = self.encode(b"HELLO")  # every user may send it, and it changes nothing
+        self.asking = self.encode(b"ASKING")
+        self.multi = self.encode(b"MULTI")
+        self.exec = self.encode(b"EXEC")
+
+    def name(self, declared_name: bytes) -> bytes:
+        """A disabled command gets a name that makes the other node's "unknown command" error say why."""
+        return self._table.current_name(declared_name) or declared_name + DISABLED
+
+    def encode(self, declared_name: bytes, *args: bytes) -> bytes:
+        return command([self.name(declared_name), *args])
+
+    def require(self, declared_name: bytes) -> None:
+        """Raises CommandError if the command is disabled."""
+        if self._table.current_name(declared_name) is None:
+            raise CommandError(b"ERR Links to other nodes need " + declared_name + DISABLED)
