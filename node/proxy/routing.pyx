@@ -193,6 +193,8 @@ cdef class Routing(ReplyOrder):
             if route == AT_ONCE or route == ANYWHERE or (_slot_of(call) != NO_SLOT and not call.is_cross_slot and route <= SESSION):
                 return QUEUED
         lock_node()
+        if not call.command.is_queued and self.awaited and self.is_exclusive:  # the transaction's end must not overtake WATCH
+            return self.stall(call)
         if not call.command.is_queued and call.command.identity != EXEC:
             if self.awaited and route >= SESSION:
                 return self.stall(call)

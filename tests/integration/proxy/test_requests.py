@@ -305,3 +305,10 @@ def test_a_malformed_write_gets_its_own_error_at_a_replica(cluster, start_single
     for write in (("CMS.MERGE", "k", "-", "k"), ("LMPOP", "x"), ("LMPOP", "x", "k", "LEFT")):
         requests = (("SELECT", database), write, ("MULTI",), write, ("EXEC",))
         assert client.pipeline(*requests) == single.pipeline(*requests)
+
+
+@pytest.mark.parametrize("ending", [[("DISCARD",)], [("GET",), ("EXEC",)]], ids=["discarded", "aborted"])
+def test_the_end_of_a_transaction_clears_a_pipelined_watch(cluster, ending):
+    client = cluster.connect(0)
+    client.pipeline(("WATCH", "c"), ("MULTI",), *ending, ("SET", "c", 1))
+    assert client.pipeline(("MULTI",), ("GET", "c"), ("EXEC",))[-1] == [b"1"]
