@@ -433,6 +433,7 @@ class Parts:
         self.proxy = self._make_proxy(self.cluster) if has_proxy and self.cluster is not None else None
         if self.proxy is not None:
             self.server.add_proxy_ports(self.proxy.adopt)
+            self.lifecycle.proxy = self.proxy
 
     def _make_proxy(self, cluster: Cluster) -> Proxy:
         from node.proxy.service import Proxy  # only a node that needs links loads it

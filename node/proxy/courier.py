@@ -48,13 +48,14 @@ class Receipt(NamedTuple):
 
 
 class Courier:
-    """Works for one client."""
+    """Works for one client. Once `is_stopped`, `deliver` sends nothing more."""
 
     def __init__(self, config: Config, topology: Topology, client: Client) -> None:
         self._config = config
         self._topology = topology
         self._client = client
         self._gave_up_s = -GIVEN_UP_S
+        self.is_stopped = False
 
     async def deliver(self, pool: Pool, parcel: Parcel, refusal: Refusal | None = None) -> Receipt:
         """`refusal` is the answer to an earlier attempt."""
@@ -83,7 +84,7 @@ class Courier:
             redirects = redirects + 1 if self._named_by(refusal, parcel) else 0
             if 0 < redirects <= REDIRECTS_MAX:
                 continue
-            if left_s <= 0 or pool.is_closed:
+            if left_s <= 0 or pool.is_closed or self.is_stopped:
                 self._gave_up_s = trio.current_time()
                 return Receipt(_not_served(parcel.slot, refusal))
             began_s = trio.current_time()
@@ -98,7 +99,7 @@ class Courier:
         return self._topology.named(*refusal.node)
 
     async def _link_to(self, pool: Pool, node: Address | None) -> PoolLink:
-        if node is None:
+        if node is None or self.is_stopped:
             raise NoLinkError
         return await pool.link_to(node, self._client)
 

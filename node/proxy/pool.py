@@ -6,8 +6,10 @@ request before that has succeeded.
 
 from __future__ import annotations
 
+import os
 import socket
 from collections.abc import Callable
+from contextlib import suppress
 from typing import NamedTuple
 
 import trio
@@ -93,6 +95,11 @@ class PoolLink(Link):
         self.ask(requests, reply_count, take)
         await answered.wait()
         return outcome[0]
+
+    def hang_up(self) -> None:
+        """Makes the other node end a blocking command. A reply that is already on its way still arrives."""
+        with suppress(OSError), socket.socket(fileno=os.dup(self.fd)) as duplicate:  # unless it is broken
+            duplicate.shutdown(socket.SHUT_WR)
 
 
 class Links:

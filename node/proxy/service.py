@@ -20,13 +20,14 @@ from node.proxy.commands import route_of
 from node.proxy.lineages import Lineages
 from node.proxy.pool import Links, Login, Pool, PoolLink
 from node.proxy.requests import Requests
-from node.proxy.session import Session, SessionDeps
+from node.proxy.session import LEAVING, Session, SessionDeps
 from node.proxy.topology import Topology
 from node.registry.registry import Table
 from node.tls.contexts import Tls
 
 LENT_POOLS_MAX = 64
 TEND_S = 1.0
+DRAIN_S = 3.0
 REST_S = 0.005  # a cluster changes in bursts
 
 
@@ -52,8 +53,11 @@ class Proxy:
         self._deps = SessionDeps(
             config, clients, self._links, self._shared_pool, self._start, set(), Lineages(cluster.core.state)
         )
+        self._sessions: set[Session] = set()
+        self._is_ending = False
         self._nursery: trio.Nursery | None = None
         cluster.router.on_change.extend((self.topology.note_change, self._deps.lineages.refresh))
+        cluster.router.on_change.append(self._drain_if_leaving)
         for callbacks in (faults.on_cut, faults.on_healed):
             callbacks.append(lambda _peers: self.topology.note_change())
         clients.on_removed.append(self._removed)
@@ -66,7 +70,39 @@ class Proxy:
 
     def adopt(self, client: Client) -> None:
         """For a new client of a proxy port."""
-        client.proxy = Session(client, self._deps)
+        client.proxy = session = Session(client, self._deps)
+        self._sessions.add(session)
+        if self._is_leaving:
+            session.drain()
+
+    @property
+    def _is_leaving(self) -> bool:
+        return self._is_ending or not self.topology.has_owners
+
+    async def drain(self) -> None:
+        """Before a shutdown: closes the proxy ports until `resume`, and waits for their clients' replies."""
+        self._is_ending = True
+        self.topology.note_change()
+        self._drain_if_leaving()
+        await self._finish_draining()
+
+    def resume(self) -> None:
+        self._is_ending = False
+        self.topology.note_change()
+
+    def _drain_if_leaving(self) -> None:
+        if self._sessions and self._is_leaving:
+            for session in list(self._sessions):
+                session.drain()
+
+    async def _finish_draining(self) -> None:
+        draining = set(self._sessions)
+        with trio.move_on_after(DRAIN_S):
+            while not draining.isdisjoint(self._sessions):
+                self._loop.end_turn()
+                await trio.sleep(REST_S)
+        for session in draining & self._sessions:
+            session.client.close(LEAVING)
 
     @asynccontextmanager
     async def lend_pool(self, client: Client) -> AsyncIterator[Pool]:
@@ -91,6 +127,7 @@ class Proxy:
         if isinstance(client, PoolLink):
             self._links.removed(client)
         elif client.proxy is not None:
+            self._sessions.discard(client.proxy)
             client.proxy.close()
             client.proxy = None
 
@@ -110,7 +147,9 @@ class Proxy:
             async with trio.open_nursery() as self._nursery:
                 while True:
                     changed = self.topology.changed
-                    accept(self.topology.has_owners)
+                    accept(not self._is_leaving)
+                    if not self.topology.has_owners:
+                        await self._finish_draining()  # before the links to the former cluster are closed
                     self._tend()
                     await trio.sleep(REST_S)
                     with trio.move_on_after(TEND_S):

@@ -40,6 +40,7 @@ from node.resp.encode import OK, command
 
 Work = Callable[[], Awaitable[bytes]]
 
+LEAVING = "the node is shutting down or has left its cluster"
 _OVERTAKEN = b"-TRYAGAIN The request was not executed, and a later one for its key already has been\r\n"
 _FORGET_ALL = b">2\r\n$10\r\ninvalidate\r\n_\r\n"
 _NEEDS_RESP3 = b"ERR On a proxy port, tracking needs RESP3 (HELLO 3) and takes no REDIRECT"
@@ -76,6 +77,7 @@ class Session(Routing):
         self._watch = Receipt(b"")  # of the last WATCH at another node
         self._relay: Relay | None = None
         self._following: trio.Lock | None = None
+        self._is_draining = False
 
     def choose_pools(self) -> None:
         login, self.is_stale = Login.of(self.client), False
@@ -100,8 +102,18 @@ class Session(Routing):
             self.choose_pools()
         return self.private if is_private or self.client.tracked is not None else self.shared
 
+    def drain(self) -> None:
+        """Takes no more requests, and closes the connection after the replies to those under way."""
+        self._is_draining = True
+        self.client.close_after_reply()
+        if self.client.blocks_remotely:
+            self._courier.is_stopped = True
+            for link in self._pool(is_private=True).links.values():
+                link.hang_up()
+
     def close(self) -> None:
-        """A request that has begun goes on, unless it needs a private link."""
+        """A request that has begun goes on, unless it needs a private link or the node is leaving."""
+        self._courier.is_stopped = self._is_draining
         self._deps.listeners.discard(self)
         self.written.close()
         if self._login is not None:
@@ -118,6 +130,8 @@ class Session(Routing):
         reply = INTERNAL_ERROR
         with self._deps.clients.working_for([self.client]):
             reply = await work()
+        if self._is_draining and reply.startswith((b"-CLUSTERDOWN", b"-UNCONFIRMED")):
+            self.client.close(LEAVING)
         place.fill(reply)
 
     async def open_links(self, slots: set[int]) -> bytes:
@@ -245,6 +259,9 @@ class Session(Routing):
         _, link, asks = self._watch
         self._watch, aborted = Receipt(b""), self.client.reply.null_array
         if link is None or link.pool is not self._pool(is_private=True) or link.closing:
+            return aborted
+        if not asks and link.node != self._deps.links.topology.owner(self.watched_slot):
+            link.close()  # a former owner may exit before it has refused the transaction
             return aborted
         self._note_write(self.watched_slot, link)
         requests = [*[self._requests.asking] * asks, self._requests.multi, *queued, self._requests.exec]

@@ -1,9 +1,9 @@
 """Shutdown: requesting it, waiting for replicas, saving, and aborting it.
 
 A shutdown is requested by a signal, by SHUTDOWN, or by a part of the node that cannot continue. Unless it is
-immediate, it first pauses writes and waits for lagging replicas, for at most `shutdown-timeout` seconds;
-SHUTDOWN ABORT can cancel it meanwhile. Then the data set is saved, if required. If that fails, the node keeps
-serving, unless the shutdown is forced.
+immediate, it first drains the proxy ports, and then pauses writes and waits for lagging replicas, for at most
+`shutdown-timeout` seconds; SHUTDOWN ABORT can cancel it meanwhile. Then the data set is saved, if required.
+If that fails, the node keeps serving, unless the shutdown is forced.
 
 An initial append-only file, as after a full sync, holds nothing until it is written, so the shutdown waits
 for it. redis-server refuses to shut down instead, and the sender of the SIGTERM eventually kills it.
@@ -14,7 +14,7 @@ Source: https://redis.io/commands/shutdown/
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 import trio
 
@@ -51,6 +51,12 @@ class ShutdownOptions(NamedTuple):
     failover: bool = False
 
 
+class Drainable(Protocol):
+    async def drain(self) -> None: ...
+
+    def resume(self) -> None: ...
+
+
 class Lifecycle:
     """Drives the shutdown. The `on_failure` callbacks run once when a shutdown is abandoned."""
 
@@ -82,6 +88,7 @@ class Lifecycle:
         self._options = ShutdownOptions()
         self.is_signalled = False  # a signal has arrived, but the loop has not handled it yet
         self.on_failure: list[Callable[[], None]] = []
+        self.proxy: Drainable | None = None
         self.exit_status = 0
 
     @property
@@ -116,6 +123,9 @@ class Lifecycle:
                 continue
             aborted = self._aborted
             await self._wait_for_first_file(aborted)
+            if self.proxy is not None and not self._options.now and not aborted.is_set():
+                self.on_failure.append(self.proxy.resume)
+                await self.proxy.drain()
             await self._wait_for_replicas(aborted)
             if not aborted.is_set() and self._prepare():
                 return
