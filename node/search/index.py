@@ -255,18 +255,23 @@ class Index:
         while self._unscanned:
             scanning, self._unscanned = self._unscanned, SlotSet()
             self._slots_left, marks = len(scanning), bytearray(SLOT_COUNT)
-            for slot in scanning:
-                marks[slot] = 1
+            for first, last in scanning.ranges():
+                marks[first : last + 1] = b"\1" * (last + 1 - first)
             start, slots = 0, bytes(marks)
             while (keys := self.documents.keys_in(slots, start, 8 * _STEP_KEYS)) is not None:
                 start += 8 * _STEP_KEYS
                 yield from self._update(keys)
             keys = []
-            for slot in scanning:
+            if self._database.count < len(scanning) // 2:  # most slots are empty
+                visited = [slot for slot, _ in self._database.slots.filled() if marks[slot]]
+            else:
+                visited = list(scanning)
+            for done, slot in enumerate(visited):
                 keys += self._database.slots[slot] or ()
-                if len(keys) >= _STEP_KEYS or self._slots_left == 1:
+                if len(keys) >= _STEP_KEYS or slot == visited[-1]:
+                    self._slots_left = len(scanning) * (len(visited) - done) // len(visited)
                     yield from self._update(keys)
-                self._slots_left -= 1
+            self._slots_left = 0
         self._lacks_keys = self._lacks_all = False
         self._added.clear()
         for vectors in list(self.vectors.values()):
