@@ -1,6 +1,6 @@
 """The SCAN family: see scan.pyx."""
 
-from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint64_t
 
 from node.engine.request cimport Request
 from node.engine.core.table cimport Table
@@ -30,5 +30,5 @@ cdef bint begin_scan(
     Request request, int there, const Table* table, const char* no_values, Scan* scan, Records* found
 ) noexcept nogil
 cdef uint64_t scan_table(const Table* table, uint64_t cursor, int64_t count, Records* found) noexcept nogil
-cdef uint32_t pack_cursor(uint64_t cursor) noexcept nogil
-cdef uint64_t unpack_cursor(uint32_t packed) noexcept nogil
+cdef uint64_t pack_cursor(Request request, uint64_t cursor, int spare_bits) noexcept nogil
+cdef uint64_t unpack_cursor(Request request, uint64_t packed, int spare_bits) noexcept nogil

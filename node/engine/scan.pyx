@@ -4,20 +4,24 @@
 Buckets are visited in the order of their keys' shared hash bits, lowest bit first. If a bucket is split
 during the scan, its two halves therefore follow each other. Within a bucket, entries are ordered by the
 highest bits of their hashes, and each step returns a range of them. The cursor holds both positions and the
-bucket's depth (the number of shared bits). If two buckets were merged since the last step, the scan restarts
-the merged bucket. So every entry that is present for the whole scan is returned at least once.
+bucket's depth (the number of shared bits). If two buckets were merged since the last step, the next one returns
+the whole merged bucket. So every entry that is present for the whole scan is returned at least once.
 
-Clients keep cursors in doubles, and Lua prints those with 14 digits, so every cursor is below 10 ** 14. A table's
-cursor has 45 bits. SCAN needs room for a slot too, and packs it into 32.
+Clients keep cursors in doubles, and Lua prints those with 14 digits, so they get a packed cursor below 10 ** 14.
+From its lowest digits on, it has the depth, the position, and a checksum in the room that is left.
+
+Each process has its own hash secret, so a position means nothing after a reshard, failover or restart. The
+checksum identifies the secret, and a primary with another one restarts the table. Replicas neither issue nor
+verify checksums: a client that spreads its reads over a shard's nodes would never finish.
 """
 
-from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint64_t
 
 from node.engine.core.glob cimport matches
 from node.engine.core.memory cimport resized
 from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport MISSING, FAILED
-from node.engine.core.table cimport TAG_SHIFT, Bucket, home_index, record_at
+from node.engine.core.table cimport TAG_SHIFT, Bucket, hash_of, home_index, record_at
 from node.engine.core.values cimport is_type_name
 
 cdef enum:
@@ -29,7 +33,14 @@ cdef enum:
     TAG_BITS = 16  # the highest bits of the hash: where to resume within the bucket
     DEPTH_BITS = 5  # of the bucket
     ORDER_BITS = 24  # the bucket's position in scan order; no table is deeper
-    PACKED_BITS = 32 - DEPTH_BITS  # of a packed cursor: the `depth` highest bits of the order, then those of the tag
+
+    # A packed position has the `depth` highest bits of the order, then the highest bits of the tag
+    PACKED_TAG_BITS = 10  # a bucket has up to 1024 entries
+    POSITION_BITS_MAX = 27  # what fits beside a slot
+    DEPTHS = ORDER_BITS + 1
+
+cdef uint64_t _CURSOR_LIMIT = 100_000_000_000_000
+cdef uint64_t _fingerprint = hash_of(b"SCAN", 4)  # of the hash secret
 
 
 # Arguments
@@ -161,9 +172,47 @@ cdef bint begin_scan(
     if there == FAILED or not _read_options(request, 3, scan, no_values, 0):
         return False
     if table != NULL:
-        cursor = scan_table(table, scan.cursor, scan.count, found)
-    reply_cursor(request, cursor)
+        cursor = scan_table(table, unpack_cursor(request, scan.cursor, 0), scan.count, found)
+    reply_cursor(request, pack_cursor(request, cursor, 0))
     return True
+
+
+# Packed cursors
+
+
+cdef inline int _packed_tag_bits(int depth) noexcept nogil:
+    return min(<int> PACKED_TAG_BITS, POSITION_BITS_MAX - depth)
+
+
+cdef uint64_t _checksum(Request request, int used_bits) noexcept nogil:
+    """This node's checksum for a cursor that needs `used_bits` besides its depth; 0 means none."""
+    cdef uint64_t room = _CURSOR_LIMIT // DEPTHS >> used_bits
+    return 0 if request.db.policy.is_replica or room < 2 else 1 + _fingerprint % (room - 1)
+
+
+cdef uint64_t pack_cursor(Request request, uint64_t cursor, int spare_bits) noexcept nogil:
+    """Converts a cursor of `scan_table` for a client; 0 stays 0. The caller may append `spare_bits` bits."""
+    cdef uint64_t tag = cursor & ((1 << TAG_BITS) - 1), order = cursor >> (TAG_BITS + DEPTH_BITS), position
+    cdef int depth = cursor >> TAG_BITS & ((1 << DEPTH_BITS) - 1), tag_bits
+    if not cursor:
+        return 0
+    while order << depth & ((1 << ORDER_BITS) - 1):  # between two buckets, the cursor has no depth
+        depth += 1
+    tag_bits = _packed_tag_bits(depth)
+    position = order >> (ORDER_BITS - depth) << tag_bits | tag >> (TAG_BITS - tag_bits)
+    return (_checksum(request, depth + tag_bits + spare_bits) << (depth + tag_bits) | position) * DEPTHS + depth
+
+
+cdef uint64_t unpack_cursor(Request request, uint64_t packed, int spare_bits) noexcept nogil:
+    """Reverses `pack_cursor`; 0 if the cursor has another node's checksum. Any value is valid."""
+    cdef int depth = packed % DEPTHS, tag_bits = _packed_tag_bits(depth)
+    cdef uint64_t rest = packed // DEPTHS
+    cdef uint64_t tag = rest << (TAG_BITS - tag_bits) & ((1 << TAG_BITS) - 1)
+    cdef uint64_t order = rest >> tag_bits << (ORDER_BITS - depth) & ((1 << ORDER_BITS) - 1)
+    cdef uint64_t theirs = rest >> (depth + tag_bits), ours = _checksum(request, depth + tag_bits + spare_bits)
+    if theirs and ours and theirs != ours:
+        return 0
+    return (order << DEPTH_BITS | <uint64_t> depth) << TAG_BITS | tag
 
 
 # Iteration
@@ -188,22 +237,6 @@ cdef uint64_t scan_table(const Table* table, uint64_t cursor, int64_t count, Rec
     return cursor
 
 
-cdef uint32_t pack_cursor(uint64_t cursor) noexcept nogil:
-    """Shortens a cursor of `scan_table` without loss; 0 stays 0."""
-    cdef uint64_t tag = cursor & ((1 << TAG_BITS) - 1), order = cursor >> (TAG_BITS + DEPTH_BITS)
-    cdef uint64_t depth = cursor >> TAG_BITS & ((1 << DEPTH_BITS) - 1) if tag else <uint64_t> ORDER_BITS
-    cdef uint64_t position = order << (PACKED_BITS - ORDER_BITS) | tag << (PACKED_BITS - depth) >> TAG_BITS
-    return <uint32_t> (position << DEPTH_BITS | (ORDER_BITS - depth))
-
-
-cdef uint64_t unpack_cursor(uint32_t packed) noexcept nogil:
-    cdef uint64_t depth = ORDER_BITS - min(packed & ((1 << DEPTH_BITS) - 1), <uint32_t> ORDER_BITS)
-    cdef uint64_t position = packed >> DEPTH_BITS
-    cdef uint64_t order = position >> (PACKED_BITS - depth) << (ORDER_BITS - depth)
-    cdef uint64_t tag = position << TAG_BITS >> (PACKED_BITS - depth) & ((1 << TAG_BITS) - 1)
-    return (order << DEPTH_BITS | depth) << TAG_BITS | tag
-
-
 cdef size_t _index_of(uint64_t order, int depth) noexcept nogil:
     """A bucket's index in a directory of this depth: the highest bits of its position in scan order, reversed."""
     cdef size_t index = 0
@@ -219,11 +252,11 @@ cdef uint64_t _step(const Table* table, uint64_t cursor, int64_t count, Records*
     cdef uint64_t depth = cursor >> TAG_BITS & ((1 << DEPTH_BITS) - 1)
     cdef uint64_t order = cursor >> (TAG_BITS + DEPTH_BITS) & ((1 << ORDER_BITS) - 1)
     cdef const Bucket* bucket = table.directory[_index_of(order, table.depth)]
-    cdef uint64_t dropped = (end - 1) >> (PACKED_BITS - bucket.depth)  # the bits of a tag that `pack_cursor` has no room for
-    if bucket.depth < depth:
-        tag = 0  # the bucket was merged with the previous or the next one
+    cdef uint64_t dropped = (end - 1) >> _packed_tag_bits(bucket.depth)  # the bits of a tag that `pack_cursor` has no room for
     order &= ~(((<uint64_t> 1 << ORDER_BITS) - 1) >> bucket.depth)
-    if bucket.count > count:
+    if bucket.depth < depth:
+        tag = 0  # merged, or split only on another node; finishing it now guarantees progress
+    elif bucket.count > count:
         end = min(end, ((tag + (<uint64_t> count << TAG_BITS) // bucket.count) | dropped) + 1)
     _add_range(bucket, tag, end, found)
     if end < 1 << TAG_BITS:

@@ -48,9 +48,9 @@ class _Workbench:
     """Runs the engine's commands on a value that need not be in any database."""
 
     def __init__(self) -> None:
-        policy, changes = Policy(), Changes()
-        policy.expires = False  # expired fields are hidden, as on a replica
-        self._call = Client(0, [Database(0, changes, policy)], changes, bytearray())
+        self.policy, changes = Policy(), Changes()
+        self.policy.expires = False  # expired fields are hidden, as on a replica
+        self._call = Client(0, [Database(0, changes, self.policy)], changes, bytearray())
         self.specs: dict[bytes, Any] = {spec.name: spec for spec in DECLARED}
 
     def run(
@@ -165,6 +165,11 @@ class Collection:
     def _ask(self, name: bytes, *arguments: bytes | float, now_ms: int = 0) -> Any:
         """The reply of a command that only reads; its key is left out of `arguments`."""
         return _workbench().run(self.value, name, arguments, DEFAULT, now_ms)[0]
+
+    def _scan(self, name: bytes, cursor: int, count: int, now_ms: int = 0) -> Any:
+        """Like `_ask`. Only the cursors of a primary's keys have checksums: see node.engine.scan."""
+        _workbench().policy.is_replica = self.home is None or self.home.db.policy.is_replica
+        return self._ask(name, cursor, b"COUNT", count, now_ms=now_ms)
 
     def _change(self, limits: Limits | None, name: bytes, *arguments: bytes | float) -> Any:
         """Like `_ask`, for a command that writes. Without `limits`, those of the database apply."""

@@ -91,7 +91,7 @@ class Hash(Collection):
         return [text for _, text in self.pairs(now_ms)]
 
     def scan(self, cursor: int, count: int, now_ms: int = 0) -> tuple[int, list[Pair]]:
-        following, flat = self._ask(b"HSCAN", cursor, b"COUNT", count, now_ms=now_ms)
+        following, flat = self._scan(b"HSCAN", cursor, count, now_ms=now_ms)
         return int(following), _pairs(flat)
 
     def random_pair(self, rng: Random, now_ms: int = 0) -> Pair | None:
@@ -251,7 +251,7 @@ class Set(Collection):
         return list(self._ask(b"SMEMBERS"))
 
     def scan(self, cursor: int, count: int) -> tuple[int, list[bytes]]:
-        following, members = self._ask(b"SSCAN", cursor, b"COUNT", count)
+        following, members = self._scan(b"SSCAN", cursor, count)
         return int(following), members
 
     @classmethod
@@ -378,7 +378,7 @@ class Zset(Collection):
         return start, max(start, len(self) if high is None else below(high, inclusive=not high_open))
 
     def scan(self, cursor: int, count: int) -> tuple[int, list[Entry]]:
-        following, flat = self._ask(b"ZSCAN", cursor, b"COUNT", count)
+        following, flat = self._scan(b"ZSCAN", cursor, count)
         return int(following), _entries(flat)
 
     def random_entry(self, rng: Random) -> Entry:

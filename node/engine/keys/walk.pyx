@@ -1,7 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Generic commands that iterate over a database, which has one table of keys per slot.
 
-A SCAN cursor has a slot in its lowest bits, and above them a packed cursor into that slot's table.
+A SCAN cursor has a slot in its lowest bits, and above them a packed cursor into that slot's table. In an
+unsharded database it omits the slot, which leaves more room for the checksum.
 
 CLUSTERSCAN goes from node to node, with cursors of the form `MARK-{TAG}-CURSOR`. TAG is a key of the next
 slot, so clients and nodes can find the slot's owner. CURSOR is like SCAN's, but not packed. It is valid only on nodes that
@@ -11,7 +12,7 @@ slot that is moving key by key: `node.proxy.scanning` then waits for its keys to
 Source: the pages of these commands; db.c of Redis 7.2 for the order of checks; Valkey 9.1's replies to CLUSTERSCAN.
 """
 
-from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memchr, memcmp, memcpy, strlen
 from libc.string cimport strlen
 from posix.strings cimport strncasecmp
@@ -138,17 +139,18 @@ cdef int _reply_keys(Request request, const Scan* asked, Records* found) noexcep
 cdef int scan(Request request) noexcept nogil:
     cdef Scan asked
     cdef Records found
-    cdef int only
-    cdef uint64_t cursor
+    cdef int only, slot_bits = SLOT_BITS if request.db.only_slot < 0 else 0
+    cdef uint64_t cursor, slot, slot_mask = (1 << slot_bits) - 1
     if not read_cursor(request, 1, &asked) or not read_options_of_keys(request, 2, &asked):
         return 0
     only = _slot_asked(request, &asked)
-    asked.cursor = unpack_cursor(<uint32_t> (asked.cursor >> SLOT_BITS)) << SLOT_BITS | asked.cursor & (SLOTS - 1)
-    if only > <int> (asked.cursor & (SLOTS - 1)):
+    slot = asked.cursor & slot_mask if slot_bits else <uint64_t> only
+    asked.cursor = unpack_cursor(request, asked.cursor >> slot_bits, slot_bits) << SLOT_BITS | slot
+    if only > <int> slot:
         asked.cursor = only
     found.records, found.size, found.capacity = NULL, 0, 0
     cursor = _gather(request, &asked, only + 1 if only >= 0 else SLOTS, &found)
-    reply_cursor(request, <uint64_t> pack_cursor(cursor >> SLOT_BITS) << SLOT_BITS | cursor & (SLOTS - 1))
+    reply_cursor(request, pack_cursor(request, cursor >> SLOT_BITS, slot_bits) << slot_bits | cursor & slot_mask)
     return _reply_keys(request, &asked, &found)
 
 

@@ -1,11 +1,22 @@
-"""Cursors survive clients that keep them in a double, and print that as Lua does."""
+"""Cursors survive clients that keep them in a double, and print that as Lua does, and changes of node."""
 
 from __future__ import annotations
 
+from itertools import cycle, islice
+
 import pytest
+import redis
+
+from gossip.slots import database_slot
+from shoal import testing
+from shoal.testing.forks import HASH_SEEDS
+from waiting import wait_until
 
 NAMES = sorted(b"{c}%d" % number for number in range(5000))
 PAIRS = [arg for name in NAMES for arg in (name, 1)]
+WRITES = (("MSET", *PAIRS), ("HSET", "h", *PAIRS), ("SADD", "s", *NAMES), ("ZADD", "z", *PAIRS[::-1]))
+SCANS = (("SCAN",), ("HSCAN", "h"), ("SSCAN", "s"), ("ZSCAN", "z"))
+UNSHARDED = {"cluster-databases": 2, "cluster-unsharded-databases": "yes", "cluster-node-timeout": 15_000}
 
 
 def scan(client, *request, cursor=b"0", count=50):
@@ -47,8 +58,8 @@ def test_a_cursor_with_another_checksum_restarts_its_slot(cluster):
 
 
 def test_scans_of_collections(cluster):
-    client = cluster.connect(0, ("HSET", "h", *PAIRS), ("SADD", "s", *NAMES), ("ZADD", "z", *PAIRS[::-1]))
-    for request in (("HSCAN", "h"), ("SSCAN", "s"), ("ZSCAN", "z")):
+    client = cluster.connect(0, *WRITES[1:])
+    for request in SCANS[1:]:
         assert [name for name in scan(client, *request) if name != b"1"] == NAMES
 
 
@@ -60,3 +71,60 @@ def test_cursors_of_aggregations(start_single):
     for _ in range(20):
         _, cursor = client.ask("FT.AGGREGATE", "i", "*", "LOAD", 1, "n", "WITHCURSOR", "COUNT", 1)
         assert client.ask("FT.CURSOR", "DEL", "i", b"%.14g" % cursor) == b"OK"
+
+
+@pytest.fixture
+def two_secrets(monkeypatch):
+    """The processes of a new setup alternate between two hash secrets."""
+    monkeypatch.setenv(HASH_SEEDS, "2")
+
+
+class Reconnecting:
+    """Sends each request to database 1, on a new connection to the next of the ports."""
+
+    def __init__(self, *ports):
+        self._ports = islice(cycle(ports), 200)
+
+    def ask(self, *request):
+        port = next(self._ports, None)
+        assert port, "the scan does not end"
+        with redis.Redis("127.0.0.1", port, db=1, protocol=2) as client:
+            client.response_callbacks.clear()
+            return client.execute_command(*request)
+
+
+def assert_scans_survive(port, change):
+    client = Reconnecting(port)
+    for request in WRITES:
+        client.ask(*request)
+    begun = {request: client.ask(*request, 0, "COUNT", 500) for request in SCANS}
+    change()
+    missed = {}
+    for request, (cursor, found) in begun.items():
+        assert client.ask(*request, 0, "COUNT", 500)[1] != found, "the hash secret is the same"
+        missed[request] = len(set(NAMES) - {*found, *scan(client, *request, cursor=cursor, count=500)})
+    assert missed == dict.fromkeys(SCANS, 0)
+
+
+def test_scans_survive_a_reshard(two_secrets):
+    with testing.Cluster(shards=2, replicas=0, proxy=True, config=UNSHARDED) as setup:
+        assert_scans_survive(setup.proxy_port, lambda: setup.reshard([database_slot(1)], to=setup.nodes[0]))
+
+
+def test_scans_survive_a_failover(two_secrets):
+    with testing.Cluster(shards=1, replicas=1, proxy=True, config=UNSHARDED) as setup:
+        assert_scans_survive(setup.proxy_port, lambda: setup.failover(setup.nodes[1]))
+
+
+def test_scans_survive_a_restart(two_secrets):
+    with testing.Node() as node:
+        assert_scans_survive(node.port, node.restart)
+
+
+def test_scans_that_alternate_between_primary_and_replica_end(two_secrets):
+    """With 8,192 members, each node has split about half of its buckets."""
+    with testing.Sentinels(sentinels=1) as setup:
+        primary, replica = (node.port for node in setup.nodes)
+        Reconnecting(primary).ask("SADD", "s", *(b"m%d" % number for number in range(8192)))
+        wait_until(lambda: Reconnecting(replica).ask("EXISTS", "s"), "the replica has the set")
+        assert scan(Reconnecting(primary, replica), "SSCAN", "s", count=200)

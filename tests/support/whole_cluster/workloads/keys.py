@@ -57,31 +57,47 @@ class Keys(Workload):
 
 
 class Scanner(Workload):
-    """Iterates over a large slot. It keeps the cursor in a double, and prints it as Lua does."""
+    """Iterates over a large slot, and over a hash, set or sorted set that has the keys' names as members.
+
+    It keeps each cursor in a double, and prints it as Lua does.
+    """
 
     needs = {"proxy": True}
 
     def start(self):
         self._session = self.session()
-        self._keys = {b"%b%d" % (self.prefix, number) for number in range(5000)}
-        self._session.call("MSET", *chain(*((key, "") for key in self._keys)))
-        self._cursor, self._found = 0.0, set()
+        self._names = {b"%b%d" % (self.prefix, number) for number in range(5000)}
+        key, pairs = self.prefix + b"names", [*chain(*((name, 1) for name in self._names))]
+        scan, *write = (
+            ("HSCAN", "HSET", key, *pairs),
+            ("SSCAN", "SADD", key, *self._names),
+            ("ZSCAN", "ZADD", key, *reversed(pairs)),
+        )[self.client.seed % 3]
+        self._session.call("MSET", *pairs)
+        self._session.call(*write)
+        self._cursors = {("SCAN",): 0.0, (scan, key): 0.0}
+        self._found = {request: set() for request in self._cursors}
         return [self._step]
 
     def _step(self) -> None:
-        options = ("MATCH", self.prefix + b"*", "COUNT", 100)
-        cursor, keys = self._session.call("SCAN", f"{self._cursor:.14g}", *options, key=self.prefix)
-        self._cursor = float(cursor)
-        self._found.update(keys)
-        if not self._cursor:
-            found, self._found = self._found, set()
-            assert found == self._keys or self.expects(Effects.LOSES), f"SCAN has found {len(found)} keys"
+        for request in self._cursors:
+            self._advance(request)
+
+    def _advance(self, request: tuple) -> None:
+        arguments = (f"{self._cursors[request]:.14g}", "MATCH", self.prefix + b"[0-9]*", "COUNT", 100)
+        cursor, items = self._session.call(*request, *arguments, key=self.prefix)
+        self._cursors[request] = float(cursor)
+        self._found[request].update(items[::2] if request[0] in ("HSCAN", "ZSCAN") else items)
+        if not self._cursors[request]:
+            found, self._found[request] = self._found[request], set()
+            assert found == self._names or self.expects(Effects.LOSES), f"{request[0]} has found {len(found)}"
 
     def finish(self) -> None:
-        for _ in self._keys:
-            if self._cursor:
-                self._step()
-        assert not self._cursor, "SCAN does not end"
+        for request in self._cursors:
+            for _ in self._names:
+                if self._cursors[request]:
+                    self._advance(request)
+            assert not self._cursors[request], f"{request[0]} does not end"
 
 
 class Waiter(Workload):
