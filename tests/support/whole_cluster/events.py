@@ -174,12 +174,16 @@ class Action:
             self._wait_for_successor(primary)
 
     def kill_and_reshard(self) -> None:
-        """A primary returns after some of its slots have gone to another shard."""
+        """A primary returns after some of its slots have gone to another shard, and hears of that last."""
         _require(self._is_alone and self._deployment.setup.replicas and self._deployment.setup.shards > 2)
+        target = self._deployment.shard(self._event.shard + 1)
         with self._killed(primary := self._primary()):
             self._wait_for_successor(primary)
             _require(len(self._members()) > 1 or not self._deployment.setup.durable)
-            self._move(self._some_slots(), self._deployment.shard(self._event.shard + 1).primary)
+            self._move(self._some_slots(), target.primary)
+            self._deployment.cluster.partition(primary, *self._members())
+        time.sleep(0.5)
+        self._deployment.cluster.reconnect()
 
     def kill_replica(self) -> None:
         with self._killed(self._replica()):
@@ -258,7 +262,7 @@ EVENTS = {
     "save": Kind(Action.save, Effects.NONE),
     "kill-primary": Kind(Action.kill_primary, _LOSES, 4),
     "kill-ahead": Kind(Action.kill_ahead, Effects.FAULT | Effects.LOSES, 2),
-    "kill-and-reshard": Kind(Action.kill_and_reshard, _LOSES),
+    "kill-and-reshard": Kind(Action.kill_and_reshard, _ISOLATES),
     "kill-replica": Kind(Action.kill_replica, Effects.FAULT, 3),
     "replace-replica": Kind(Action.replace_replica, Effects.FAULT),
     "kill-shard": Kind(Action.kill_shard, _LOSES),

@@ -76,15 +76,12 @@ class Proxied(Single):
             replica.pause()
 
 
-def run_probe(name: str, deployment: Deployment) -> None:
+def observe(name: str, kind: type[Single], deployment: Deployment) -> object:
     deployment.note(f"probe {name}")
-    observed = []
-    for kind in (Single, Proxied):
-        with ExitStack() as stack:
-            server = kind(deployment, stack)
-            server.connect(("FLUSHALL",))
-            observed.append(PROBES[name](server))
-    assert observed[0] == observed[1], f"one server: {observed[0]!r:.300}; the cluster: {observed[1]!r:.300}"
+    with ExitStack() as stack:
+        server = kind(deployment, stack)
+        server.connect(("FLUSHALL",))
+        return PROBES[name](server)
 
 
 def probe(function: Callable[[Single], object]) -> None:

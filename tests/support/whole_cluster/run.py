@@ -23,7 +23,7 @@ from whole_cluster.deployment import Deployment
 from whole_cluster.effects import Effects
 from whole_cluster.events import EVENTS, Action, NotApplicableError, effects_of
 from whole_cluster.operator import CtlFailedError, Operator
-from whole_cluster.probes import run_probe
+from whole_cluster.probes import Proxied, Single, observe
 from whole_cluster.scenario import Event, Scenario
 from whole_cluster.session import NotExecutedError, Session, UnknownOutcomeError
 from whole_cluster.workloads import WORKLOADS
@@ -83,8 +83,11 @@ class _Run:
                 self._stage("copies", self._check_at_rest)
         self._stage("files", self._check_files)
         for name in () if self.outcome.failures else self._scenario.probes:
-            with self._checking(name):
-                run_probe(name, self._deployment)
+            with self._checking(f"{name} on the single server"):
+                expected = observe(name, Single, self._deployment)
+                with self._checking(name):
+                    found = observe(name, Proxied, self._deployment)
+                    assert found == expected, f"one server: {expected!r:.300}; the cluster: {found!r:.300}"
 
     def _stage(self, check: str, work: Callable[..., None], *arguments: object) -> None:
         if not self.outcome.failures:

@@ -52,9 +52,10 @@ class Registers(Workload):
 
     def _run(self, session: Session, request: Request):
         (name, key, *arguments), form = request, self.rng.random()
-        if form < 0.3:
-            return checked(request, session.send(key, ("MULTI",), request, ("EXEC",))[-1])[0]
-        if form < 0.5 and name not in self.deployment.setup.renamed:
+        if form < 0.5:  # with a second write, so that it is also propagated as a transaction
+            transaction = ("MULTI",), request, ("PEXPIRE", key, 3_600_000), ("EXEC",)
+            return checked(request, session.send(key, *transaction)[-1])[0]
+        if form < 0.65 and name not in self.deployment.setup.renamed:
             return session.call("EVAL", _CALL, 1, key, name, *arguments, key=key)
         return session.call(*request)
 
