@@ -192,7 +192,8 @@ class Primary(Sender):
     def _attach(self, replica: Replica, state: State) -> None:
         replica.state = state
         replica.ack_ms = replica.asked_ms = self._clock.steady_ms
-        self._stream.is_for_older |= replica.field_expiry is not FieldExpiry.REDIS
+        if not replica.snapshot_only:
+            self._stream.is_for_older |= replica.field_expiry is not FieldExpiry.REDIS
         replica.client.is_replica = True
 
     def open_backlog(self) -> None:

@@ -171,8 +171,7 @@ async def _open_all(
     takers: dict[int, Taker] = {}
 
     async def ask(number: int, source: Source) -> None:
-        server = source.giver.server
-        version = replica_version(server) if server.startswith("valkey") else ""  # to get its native format
+        version = replica_version(source.giver.server)  # to get its native format
         with naming(source.address):
             link = await open_link(fleet, source.address, timeout_s=timeout_s, version=version)
         stack.push_async_callback(link.aclose)
