@@ -501,9 +501,9 @@ class Cluster:
         self.cut = peers
 
     def join(self, peers: frozenset[str]) -> None:
-        """Ends the cut, and closes the links to these peers, because a link must never skip frames."""
+        """Ends the cut, and closes all links that may be to these peers: a link must never skip frames."""
         self.cut = frozenset()
-        for link in [each.id for each in self.core.links if self.core.peer_of(each.id) in peers]:
+        for link in [each.id for each in self.core.links if self.core.peer_of(each.id) in {*peers, None}]:
             self.bus.close(link)
             self.closed(link)
 
