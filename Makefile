@@ -25,7 +25,7 @@ help:
 	@echo "make threaded     run the tests that worker threads can affect, with four in each node; TESTS=tests: all tests"
 	@echo "make slow         only the long tests; SHARE=3/8 runs the third of eight shares, as CI does"
 	@echo "make soak         all tests, with new seeds and ten million random commands; SHOAL_SOAK_S=3600 lets the"
-	@echo "                  mixed workload between Shoal and redis-server run for an hour in each direction"
+	@echo "                  test of a whole cluster, and each mixed workload with redis-server, run for an hour"
 	@echo "make sanitize     run the tests of compiled code under ASan, UBSan and ThreadSanitizer (gcc);"
 	@echo "                  TESTS=PATH: only those; SANITIZERS=address or thread: only that run"
 	@echo "make portable     run a cluster and the tests of the server on the implementation for systems other than Linux;"
