@@ -135,13 +135,10 @@ class Links:
         self._ctx.timers.cancel(member)
 
     def stale_at_ms(self, member: Member) -> int:
-        """When the member's outbound link counts as dead.
-
-        Messages on its own link excuse a late PONG, but not once it is suspected: only a PONG ends that.
-        """
+        """When the member's outbound link counts as dead."""
         assert member.link is not None
         timeout_ms = self._ctx.settings.node_timeout_ms
-        quiet_since_ms = max(member.ping_sent_ms, 0 if member.unreachable else member.data_received_ms)
+        quiet_since_ms = max(member.ping_sent_ms, member.data_received_ms)
         return max(member.link.created_ms + timeout_ms, quiet_since_ms + timeout_ms // 2) + 1
 
     def _new(self, *, inbound: bool) -> Link:

@@ -218,18 +218,6 @@ def test_a_link_that_went_dead_is_opened_again(cluster: InstantCluster) -> None:
     assert not a.sees(b).unreachable
 
 
-def test_a_suspected_member_that_sends_on_its_own_link_is_pinged_again(cluster: InstantCluster) -> None:
-    """Our link has lost a PING, and nothing but a PONG ends the suspicion."""
-    a, b, _ = cluster.cluster(3)
-    cluster.cut((a, b))
-    cluster.until(lambda: a.sees(b).pfail, 10_000)
-    link = a.sees(b).link
-    for _ in range(20):
-        a.sees(b).data_received_ms = cluster.now_ms
-        cluster.run(SETTINGS.node_timeout_ms // 10)
-    assert a.sees(b).link is not link
-
-
 def test_a_heartbeat_gossips_about_a_third_of_the_members_but_at_least_three(cluster: InstantCluster) -> None:
     """Gossip sections: a third of the nodes, at least three, as far as there are that many."""
     small = cluster.cluster(3)
