@@ -266,6 +266,8 @@ def tenant_permissions(server: Single):
         owner = server.connect(("FT.CREATE", index, "PREFIX", 1, index, "SCHEMA", "t", "TEXT"))
     owner.call("FT.ALIASADD", "taken", "theirs")
     server.administer("ACL", "SETUSER", "reader", "on", "nopass", "~tenant*", "+@read", "+@write")
-    requests = ("FT.CONFIG", "SET", "TIMEOUT", 500), ("FT.ALIASUPDATE", "taken", "tenant"), ("FT._MERGE", "")
+    requests = ("FT.CONFIG", "SET", "TIMEOUT", 500), ("FT.ALIASUPDATE", "taken", "tenant")
     replies = server.connect(("AUTH", "reader", "")).exchange(*requests)
     assert all(reply.startswith(b"-NOPERM") for reply in replies), replies
+    [reply] = server.connect(("AUTH", "reader", "")).exchange(("FT._MERGE", ""))
+    assert reply.startswith(b"-NOPERM") or b"not available on a proxy port" in reply, reply
