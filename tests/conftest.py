@@ -40,6 +40,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    items.sort(key=lambda item: item.nodeid.startswith("tests/node/"))  # short and busy: they fill the end
     if share := config.getoption("--slow-share"):
         chosen, count = map(int, share.split("/"))
         items[:] = [

@@ -17,6 +17,8 @@ from gossip.slots import key_slot
 from shoal.testing import Cluster, Server
 from waiting import PACE_S, wait_until
 
+pytestmark = pytest.mark.extended
+
 NODE_TIMEOUT_MS = 1500
 DEADLINE_S = 60.0
 OVER = ("success", "failed", "cancelled")

@@ -15,6 +15,8 @@ from gossip.slots import database_slot
 from shoal.testing import Cluster, Server
 from waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 CONFIG = {"appendonly": "yes", "cluster-node-timeout": 60_000}
 SLOT = database_slot(1)
 

@@ -29,6 +29,8 @@ from random_commands.settings import directives
 from random_commands.table import commands
 from shoal import testing
 
+pytestmark = pytest.mark.extended
+
 STEPS_PER_SEED = 2400
 WORKERS = {"worker-threads": 8, "min-replicas-acknowledge-timeout": 3_600_000}
 ONE_THREAD = {"worker-threads": 1}
@@ -100,7 +102,6 @@ def test_a_replica_and_the_replayed_aof_have_the_data_of_the_workers(
                 loaded.check_health()
 
 
-@pytest.mark.extended
 def test_a_replica_in_a_cluster_has_the_data_of_the_workers(
     servers: Servers, report_count: Callable[[int], None]
 ) -> None:
@@ -122,7 +123,6 @@ def test_a_replica_in_a_cluster_has_the_data_of_the_workers(
             report_count(crowd.count)
 
 
-@pytest.mark.extended
 def test_valkey_as_a_replica_has_the_data_of_the_workers(
     servers: Servers, report_count: Callable[[int], None]
 ) -> None:

@@ -14,6 +14,8 @@ from ctl.execute.local import cluster as local
 from shoal.testing.forks import Fork
 from waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.fixture(scope="module")
 def original(shared_ctl: Any, free_run: Callable[[int], int]) -> Any:

@@ -14,6 +14,8 @@ from redis.cluster import RedisCluster
 
 from waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 SERVERS = ["redis-server", "redis-8/redis-server", "valkey-9/valkey-server", "shoal"]
 
 

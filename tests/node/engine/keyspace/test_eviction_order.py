@@ -13,6 +13,8 @@ from node.engine.keyspace.victims import Victims
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy
 
+pytestmark = pytest.mark.extended
+
 POLICIES = [
     *(f"{keys}-{order}" for keys in ("allkeys", "volatile") for order in ("lru", "lrm", "lfu", "random")),
     "volatile-ttl",
