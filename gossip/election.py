@@ -192,8 +192,8 @@ class Attempt:
     `awaited` lists the siblings whose offsets are pending. From `ready_ms` on we wait only for our turn, not
     for them or after a collision; it is 0 while we wait for votes. `asked_ms` is when we first asked, `epoch`
     is the last epoch we asked in (0: none yet), and `votes` holds the votes of every such epoch. `informed`
-    holds the links on which we sent a sibling the FAIL before asking for its position. `spare` holds the
-    members that have yet to get the `request`.
+    holds the links on which we sent a sibling the FAIL before asking for its position, and when. `spare`
+    holds the members that have yet to get the `request`.
     """
 
     primary: Member
@@ -202,7 +202,7 @@ class Attempt:
     rank: int = 0
     epoch: int = 0
     asked_ms: int = 0
-    informed: set[LinkId] = field(default_factory=set)
+    informed: dict[LinkId, int] = field(default_factory=dict)
     spare: list[Member] = field(default_factory=list)
     request: AuthRequest | None = None
     votes: dict[int, set[NodeId]] = field(default_factory=dict)
@@ -376,7 +376,8 @@ class Candidate:
     def _may_lack_writes(self, attempt: Attempt) -> bool:
         """Whether we may be missing a confirmed write: see `gossip.completeness`.
 
-        If so, asks again the siblings that have no PING pending.
+        If so, asks again the siblings that have no PING pending. An answer that is not ahead of us stands for
+        a while, because answers arrive one at a time and we may need several.
         """
         ctx = self._ctx
         wanted, siblings = ctx.settings.confirming_replicas, ctx.state.siblings()
@@ -387,10 +388,15 @@ class Candidate:
         positions = [sibling.position for sibling, link in at_rest if link.id in attempt.informed]
         if is_complete(ctx.position(), positions, len(siblings) + 1, wanted):
             return False
-        for _, link in at_rest:
+        recent = {
+            link for link, at_ms in attempt.informed.items() if ctx.now_ms - at_ms < ctx.settings.heartbeat_ms
+        }
+        for sibling, link in at_rest:
+            if link.id in recent and ctx.position().covers(sibling.position):
+                continue
             self._speaker.send(link, Fail(self._speaker.header(), attempt.primary.node_id))
             self._speaker.ping(link)
-            attempt.informed.add(link.id)
+            attempt.informed[link.id] = ctx.now_ms
         return True
 
     def _rivals(self) -> list[Member]:

@@ -190,3 +190,10 @@ def test_a_replica_does_not_doubt_the_process_that_its_data_comes_from(cluster: 
     assert primary.core.ok
     assert replica.me.primary is replica.sees(primary)
     assert not replica.logged("restarted or copied")
+
+
+@pytest.mark.parametrize(("replicas", "confirmed_by"), [(3, 1), (4, 2)])
+def test_a_candidate_collects_the_positions_of_several_siblings(replicas: int, confirmed_by: int) -> None:
+    cluster = formed(0, replicas, confirmed_by)
+    cluster.crash(PRIMARY)
+    assert cluster.advance_until(lambda: bool(serving(cluster)), 2 * TIMEOUT_MS), "\n".join(cluster.trace)
