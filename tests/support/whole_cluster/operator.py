@@ -90,12 +90,15 @@ class Operator:
             if not psutil.pid_exists(server.pid):
                 assert any(Effects.DISCONNECTS in each for each in unfinished), f"{server.port} has exited"
                 server.restart()
+        loses = Effects.LOSES in self.deployment.effects
+        fix = ("fix", "--yes", *(("--keep", "target") if loses else ()))
         if unfinished:
-            keep = ("--keep", "target") if Effects.LOSES in self.deployment.effects else ()
             self._insist("resume", "--yes")
-            self._insist("fix", "--yes", *keep)
+            self._insist(*fix)
         self.new_password = None
         self.deployment.cluster.settle()
+        if loses and not self.deployment.setup.aof:  # an old RDB may have keys of slots that have moved
+            self._insist(*fix)
 
     def _insist(self, *arguments: str) -> None:
         """ctl may refuse while the nodes are still recovering from a fault."""
