@@ -21,6 +21,7 @@ def wire_routes(parts: Parts) -> None:
     if cluster is None:
         return
     cluster.on_routes_changed.append(partial(_follow_routes, parts, cluster))
+    parts.replication.on_demoted.append(partial(_end_lost_waits, parts.blocking, cluster.router))
     if unsharded := {database.only_slot for database in parts.databases if database.is_unsharded}:
         cluster.on_routes_changed.append(partial(_follow_unsharded, parts, cluster, unsharded, set()))
 

@@ -102,6 +102,7 @@ class Replication:
         self._asked_offset = -1  # the offset for which `lagging` last requested acknowledgements
         self._withheld = False  # whether replicas are refused
         self.on_role_change: list[Callable[[], None]] = []
+        self.on_demoted: list[Callable[[], None]] = []  # may redirect blocked clients first
         self.on_data_replaced: list[Callable[[], None]] = []
         self.on_link_client: list[Callable[[Client], None]] = []
         self.stream = stream
@@ -445,6 +446,8 @@ class Replication:
 
     def _end_blocks(self) -> None:
         """Unblocks and closes blocked clients, which would wait for ever on a replica."""
+        for callback in self.on_demoted:
+            callback()
         for client in self._clients:
             if client.blocked is not None and client.blocked.kind not in (POSTPONED, QUERYING):
                 self._clients.redirect(client, UNBLOCKED)

@@ -164,3 +164,15 @@ def test_clients_that_wait_for_a_slot_that_moves_away_are_redirected(new_cluster
     assert str(moved.reply()) == f"MOVED {slot} 127.0.0.1:{nodes[1].port}"
     assert first.call("RPUSH", "other", "x") == 1
     assert stays.reply() == [b"other", b"x"]
+
+
+def test_a_planned_failover_redirects_blocked_clients(new_cluster):
+    cluster = new_cluster(1)
+    primary = cluster.nodes[0]
+    replica = cluster.join(cluster.start_node(), replica_of=primary)
+    client = raw_client(primary)
+    start(client, "BLPOP", "a", 0)
+    wait_for_blocked(raw_client(primary), 1)
+    cluster.failover(replica)
+    assert str(client.reply()) == f"MOVED 15495 127.0.0.1:{replica.port}"
+    assert client.call("PING") == b"PONG"

@@ -62,7 +62,7 @@ SCENARIOS = {
     ),
     "a lost write without the durable mode": Scenario(
         Setup(limits=True, indexes=2),
-        [Client("waiter", proxy=True), Client("waiter")],
+        [Client("waiter"), Client("waiter", unsharded=True)],
         [[Event("kill-ahead")]],
         tuple(sorted(PROBES.keys() - EXPECTED_FAILURES.keys())),
     ),

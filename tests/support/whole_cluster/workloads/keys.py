@@ -101,7 +101,12 @@ class Scanner(Workload):
 
 
 class Waiter(Workload):
-    """Follows each write by WAIT. What that confirms survives the death of the primary."""
+    """Follows each write by WAIT. What that confirms survives the death of the primary.
+
+    On an ordinary port WAIT concerns one node, which refuses it once it is a replica.
+    """
+
+    needs = {"proxy": True}
 
     def start(self):
         self._session = self.session()
