@@ -4,6 +4,7 @@ Replicas are expected back soon in two cases. After a planned failover they must
 that period ends as soon as enough have. Before a replica is restarted, ctl announces it with
 `REPLCONF GRACE-PERIOD ms`; that period lasts for the given time, because the replica has yet to leave. A
 primary that hands over its last slots announces one to itself, so that writers wait for their redirection.
+So do the writers of a primary that is stepping down: its replica leaves before it hears of the election.
 
 Paused writes have not run, so they are refused as usual if the period expires.
 """
@@ -32,11 +33,12 @@ class GracePeriod:
         self._on_change = on_change
         self._timer: Timer | None = None
         self._is_announced = False
+        self.is_stepping_down = False
         self.is_pausing = False
 
     @property
     def is_active(self) -> bool:
-        return self._timer is not None
+        return self._timer is not None or self.is_stepping_down
 
     def announce(self, duration_ms: int) -> None:
         """Replaces the current period; 0 ends it."""
@@ -46,7 +48,7 @@ class GracePeriod:
 
     def role_changed(self, *, expects_replicas: bool) -> None:
         self._set(FAILOVER_MS if expects_replicas else 0)
-        self._is_announced = False
+        self._is_announced = self.is_stepping_down = False
 
     def update(self, *, has_too_few: bool) -> None:
         """Pauses or resumes writes."""

@@ -280,9 +280,14 @@ class Replication:
             self.primary.replicas.ask()
             self.primary.flush()
         self.primary.offset_held_until_ms = until_ms
-        self.choose_expiry()
+        self._offset_hold_changed()
         if until_ms:
-            self._timers.at(until_ms, self.choose_expiry)
+            self._timers.at(until_ms, self._offset_hold_changed)
+
+    def _offset_hold_changed(self) -> None:
+        self.primary.grace.is_stepping_down = self.primary.offset_held
+        self.primary.update_state()
+        self.choose_expiry()
 
     def when_acknowledged(
         self, offset: int, count: int, callback: Callable[[int], None]

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 import redis
 
+from gossip.messages import MessageType
 from shoal.testing import Cluster, Node, Server
 from waiting import TIMEOUT_S, wait_until
 
@@ -107,3 +108,21 @@ def test_a_primary_gives_away_its_last_slots_only_when_its_writes_are_confirmed(
             assert writer.read_response() == b"OK"
         await_info(source, "role", "slave")
         assert call(target, "GET", "k") == b"new"
+
+
+def test_writes_wait_until_a_primary_hears_that_its_replica_has_taken_over() -> None:
+    config = DURABLE | {"cluster-manual-failover-timeout": 60_000, "cluster-node-timeout": 60_000}
+    with Cluster(shards=1, config=config) as cluster:
+        primary, replica = cluster.nodes
+        call(primary, "DEBUG", "DROP-CLUSTER-PACKET-FILTER", int(MessageType.FAILOVER_AUTH_REQUEST))
+        call(replica, "CLUSTER", "FAILOVER")
+        wait_until(lambda: "Manual failover requested" in primary.log)
+        call(primary, "DEBUG", "DROP-CLUSTER-PACKET-FILTER", -2)
+        call(replica, "CLUSTER", "FAILOVER", "TAKEOVER")
+        await_info(primary, "connected_slaves", 0)
+        with sent(primary, "SET", "k", "v") as writer:
+            wait_until(lambda: writer.can_read() or call(primary, "INFO")["blocked_clients"])
+            call(primary, "DEBUG", "DROP-CLUSTER-PACKET-FILTER", -1)
+            call(primary, "CLUSTER", "MEET", replica.host, replica.port)  # a PING may have been dropped
+            with pytest.raises(redis.ResponseError, match=f":{replica.port}"):
+                writer.read_response()
