@@ -15,7 +15,7 @@ from whole_cluster.workloads import WORKLOADS
 
 
 def test_seeds_reach_every_setting_workload_event_and_probe() -> None:
-    chosen = list(map(scenario_of, range(100)))
+    chosen = list(map(scenario_of, range(300)))
     for field in fields(Setup):
         assert len({getattr(each.setup, field.name) for each in chosen}) > 1, field.name
     assert {client.workload for each in chosen for client in each.clients} == WORKLOADS.keys()

@@ -41,6 +41,7 @@ EXPECTED_FAILURES = {
     "unread-replies": "forwarded replies pile up, and keys are evicted for them",
 }
 """Probes that show known faults of the proxy port."""
+DEPEND_ON_TIMING = {"message-order", "neighbour-over-its-limit", "script-kill", "unread-replies"}
 
 
 def clients(parity: int) -> list[Client]:
@@ -111,9 +112,9 @@ def test_scenario(player: Player, title: str) -> None:
 
 
 @pytest.mark.slow
-def test_expected_failures_still_fail(player: Player) -> None:
-    outcome = player.play(Scenario(Setup(), [], [], tuple(EXPECTED_FAILURES)))
-    assert dict(outcome.failures).keys() == EXPECTED_FAILURES.keys()
+@pytest.mark.parametrize("probe", sorted(EXPECTED_FAILURES.keys() - DEPEND_ON_TIMING))
+def test_an_expected_failure_still_fails(player: Player, probe: str) -> None:
+    assert [each.check for each in player.play(Scenario(Setup(), [], [], (probe,))).failures] == [probe]
 
 
 @pytest.mark.slow

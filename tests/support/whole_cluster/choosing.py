@@ -20,7 +20,7 @@ def scenario_of(seed: int, rounds: int = 8) -> Scenario:
     rng = Random(seed)
     setup = _setup(rng)
     clients = [_client(rng, name) for name in ("mirror", "registers", *rng.sample(sorted(WORKLOADS), 6))]
-    probes = tuple(rng.sample(sorted(PROBES), 2))
+    probes = (rng.choice(sorted(PROBES)),)  # one that fails would disturb the next
     return Scenario(setup, clients, [_round(rng, setup) for _ in range(rounds)], probes)
 
 
