@@ -43,7 +43,7 @@ from urllib.parse import quote, unquote_to_bytes
 
 import trio
 
-from ctl.errors import CtlError
+from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import PASSING_ERRORS, Credentials, Fleet
 from ctl.execute.gather import refused
 from ctl.snapshot import Address
@@ -398,6 +398,8 @@ async def locked(
     A shielded task renews the lock until the block ends, so work that finishes under a shield after a
     cancellation still holds the lock.
     """
+    if not seeds:
+        raise UnreachableError("no primary answers", "Start one or promote a replica, and try again.")
     lease_s = LEASE_S * max(1, node_count / LEASE_NODES)
     async with Fleet(credentials) as fleet, trio.open_nursery() as nursery:
         lock = await _acquire(LockKey(fleet, seeds, lease_s), Owner.me(verb), on_wait, lease_s)

@@ -34,6 +34,12 @@ def taking(three: Any, verb: str = "reshard", node_count: int = 3, **options: An
     return locked(Credentials(), tuple(three.addresses), verb, node_count=node_count, **options)
 
 
+async def test_it_is_an_error_if_no_primary_answers() -> None:
+    with pytest.raises(CtlError, match="no primary answers"):
+        async with locked(Credentials(), (), "remove-node", node_count=2):
+            pass
+
+
 async def test_a_large_cluster_has_a_longer_lease(three: Any, mock_clock: Any) -> None:
     mock_clock.rate = 1
     async with taking(three, node_count=1000) as lock:
