@@ -122,10 +122,10 @@ class Lifecycle:
             if self._options.safe and not self._may_end():
                 continue
             aborted = self._aborted
-            await self._wait_for_first_file(aborted)
             if self.proxy is not None and not self._options.now and not aborted.is_set():
                 self.on_failure.append(self.proxy.resume)
                 await self.proxy.drain()
+            await self._wait_for_first_file(aborted)  # after the drain, in which a full sync may end
             await self._wait_for_replicas(aborted)
             if not aborted.is_set() and self._prepare():
                 return
