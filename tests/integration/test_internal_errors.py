@@ -507,6 +507,8 @@ def test_other_tests_fail_on_an_internal_error(tmp_path: Path) -> None:
     """Runs one of the tests above without the mark that exempts it."""
     (tmp_path / "unmarking.py").write_text("def pytest_itemcollected(item): item.parent.own_markers.clear()")
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
+    # It takes its ports from this worker's range.
+    environment |= {name: os.environ[name] for name in os.environ if name.startswith("PYTEST_XDIST_WORKER")}
     run = subprocess.run(
         [sys.executable, "-m", "pytest", "-p", "unmarking", f"{__file__}::test_a_time_out_fails"],
         env={**environment, "PYTHONPATH": str(tmp_path)},
