@@ -55,8 +55,8 @@ class Rivals(Servers):
         self._start()
 
     def _start(self) -> None:
+        redis = self._start_peer(*REDIS)  # first, since it may skip the test
         self._ours = new_node(self)
-        redis = self._start_peer(*REDIS)
         self.callback(redis.process.kill)
         self._theirs = Wire(redis.port, redis.directory / "server.log")
         self.enter_context(self._theirs.socket)
