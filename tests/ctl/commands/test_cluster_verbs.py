@@ -98,6 +98,7 @@ def test_a_graceful_failover_and_back_loses_nothing_and_is_measured(made: Any) -
         assert report["in_place_of"] == f"127.0.0.1:{first}"
         assert 0 < report["writes_refused_ms"] < 10_000
         assert 0 <= report["promoted_ms"] <= report["settled_ms"]
+        wait_until(lambda: not unlinked(made))
         # Named by its primary now: the replica of that is the old primary.
         text = made("failover", f"127.0.0.1:{its_replica}")
         assert f"127.0.0.1:{first} is primary in place of 127.0.0.1:{its_replica}" in text
