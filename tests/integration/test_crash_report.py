@@ -24,6 +24,7 @@ RECURSIVE = "local function again() string.gsub('a', 'a', again) end again()"  #
 
 MODULE = '''
 import ctypes, os, resource, signal, sys, threading, trio
+from lupa import lua51
 from node.engine.core import records
 from node.modules.api import OK, command
 
@@ -39,10 +40,10 @@ def overflow(call, argv):
     resource.setrlimit(resource.RLIMIT_STACK, (4096, 4096))
     repr(nested)
 
-@command(b"OVERFLOWPOOL", arity=1, group="module", since="1.0.0")
+@command(b"OVERFLOWPOOL", arity=2, group="module", since="1.0.0")
 def overflow_pool(call, argv):
-    """The same in one of the threads that sync files."""
-    trio.lowlevel.start_thread_soon(lambda: overflow(call, argv), print)
+    """Runs Lua in one of the threads that sync files. Newer Pythons stop their own recursion in time."""
+    trio.lowlevel.start_thread_soon(lambda: lua51.LuaRuntime().execute(argv[1]), print)
     threading.Event().wait()
 
 @command(b"NULLRECORD", arity=1, group="module", since="1.0.0")
@@ -145,7 +146,9 @@ def test_a_stack_overflow_is_reported(node_with):
     assert END in report
 
 
-@pytest.mark.parametrize("line", [("EVAL", RECURSIVE, 1, "key"), ("OVERFLOWPOOL",)], ids=["worker", "pool"])
+@pytest.mark.parametrize(
+    "line", [("EVAL", RECURSIVE, 1, "key"), ("OVERFLOWPOOL", RECURSIVE)], ids=["worker", "pool"]
+)
 def test_a_stack_overflow_in_another_thread_is_reported(node_with, line):
     node = node_with("--worker-threads", "2")
     node.connect().call("SCRIPT", "LOAD", RECURSIVE)
