@@ -74,6 +74,7 @@ cdef class Client:
     cdef public bint is_loader  # replays a file: its commands are not counted, observed or propagated
     cdef public bint monitors
     cdef readonly bint is_link  # this node forwards requests on it, and its input is replies: see node.proxy.link
+    cdef public int64_t origin_id  # for the far end of a link: the ID of the client whose requests it runs; else 0
     cdef public object proxy  # its `Forwarder` (node.dispatch.checks) if it came by a proxy port; else None
     cdef public bytes secret  # for such a client: its password, with which it logs in at other nodes; or None
     cdef public bint watches_remotely, blocks_remotely  # at another node

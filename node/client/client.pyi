@@ -50,6 +50,7 @@ class Client:
     is_loader: bool
     monitors: bool
     is_link: bool
+    origin_id: int
     is_awaiting: bool
     proxy: Any
     secret: bytes | None

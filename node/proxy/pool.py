@@ -81,6 +81,7 @@ class PoolLink(Link):
     pool: Pool
     node: Address
     was_ready = False
+    is_native = False  # the other node knows it as a link, and takes Shoal's internal requests on it
 
     async def call(self, requests: bytes, reply_count: int) -> list[bytes] | None:
         """None if the link is lost before the last reply."""
