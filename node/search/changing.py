@@ -1,7 +1,8 @@
 """Runs the commands that change definitions. They raise CommandError.
 
-In a cluster a node first catches up with the others, so that it judges the command by the current
-definitions. It replies when they have the change. A transaction or a script cannot wait, and only sends it.
+In a cluster a node first takes the lock of `Exchange`, so that it judges the command by the current
+definitions. It replies when the others have the change. A transaction or a script cannot wait, and only sends
+it. A change that loses against one without the lock is judged again.
 """
 
 from __future__ import annotations
@@ -138,29 +139,33 @@ class Change:
     async def _run_everywhere(self) -> bytes:
         assert self._search.exchange is not None
         exchange, deletes = self._search.exchange(), self._deletes()
-        await exchange.round()
-        if deletes:
-            self._check_deleting()
-            keys: list[bytes] = []
-            parse = partial(_Documents, self._search, self._client, self._name, found=keys)
-            await self._queries.gather(self._client, self._argv, parse)
-            await self._queries.delete(self._client, keys)
-        for _ in range(ATTEMPTS_MAX):
-            edit = self._edit(self._search.now_ms())
-            exchange.apply(edit.entries, scans=edit.scans)
-            await exchange.round(edit.entries, scans=edit.scans)
-            if self._name == b"FT._MERGE" or not any(map(self._has_lost, edit.entries)):
-                return edit.reply
+        async with exchange.lock():
+            if deletes:
+                await self._delete_documents()
+            for _ in range(ATTEMPTS_MAX):
+                edit = self._edit(self._search.now_ms())
+                exchange.apply(edit.entries, scans=edit.scans)
+                await exchange.round(edit.entries, scans=edit.scans)
+                if self._name == b"FT._MERGE" or not any(self._has_lost(edit, each) for each in edit.entries):
+                    return edit.reply
         raise CommandError(b"TRYAGAIN Other clients keep changing this definition")
 
-    def _has_lost(self, entry: Entry) -> bool:
-        """Whether a change that another node made at the same time has replaced this one."""
+    async def _delete_documents(self) -> None:
+        self._check_deleting()
+        keys: list[bytes] = []
+        parse = partial(_Documents, self._search, self._client, self._name, found=keys)
+        await self._queries.gather(self._client, self._argv, parse)
+        await self._queries.delete(self._client, keys)
+
+    def _has_lost(self, edit: Edit, entry: Entry) -> bool:
+        """Whether a simultaneous change has replaced this entry with one that lacks the edit."""
         kept = self._search.open_catalog().get(*entry.key)
         if kept is None or entry.is_removed:
             return False
         if entry.key[0] != INDEX:
             return kept.value != entry.value
-        return kept.identity != entry.identity or kept.value[: len(entry.value)] != entry.value
+        fields = schema_named(self._search, entry.key[1]).fields
+        return kept.identity != entry.identity or not {*edit.added_fields} <= {*fields}
 
 
 class _Documents:

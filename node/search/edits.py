@@ -11,7 +11,7 @@ from node.resp.encode import OK, integer
 from node.search.arguments import Arguments, shown
 from node.search.catalog import ALIAS, INDEX, SYNONYM, WORD, Entry, Key, decode
 from node.search.definitions import arguments_of, parse_definition, with_fields
-from node.search.schema import Schema
+from node.search.schema import Field, Schema
 from node.search.service import Search
 from node.search.tokens import fold
 
@@ -23,6 +23,7 @@ class Edit(NamedTuple):
     entries: list[Entry]
     reply: bytes = OK
     scans: bool = True
+    added_fields: tuple[Field, ...] = ()
 
 
 class Editor:
@@ -58,8 +59,9 @@ class Editor:
             raise CommandError(b"ALTER must be followed by SCHEMA")
         if not args.skips(b"ADD"):
             raise CommandError(b"Unknown action passed to ALTER SCHEMA")
-        arguments = _checked_arguments(with_fields(schema, args))
-        return Edit([self._catalog.changed(self._catalog.parts_of(schema)[0], arguments, self._now_ms)])
+        altered, old = with_fields(schema, args), self._catalog.parts_of(schema)[0]
+        entry = self._catalog.changed(old, _checked_arguments(altered), self._now_ms)
+        return Edit([entry], added_fields=altered.fields[len(schema.fields) :])
 
     def drop(self, argv: list[bytes]) -> Edit:
         return Edit(self._removed(self._catalog.parts_of(schema_named(self._search, argv[1]))))

@@ -14,12 +14,17 @@ in the buckets that differ, and gets the sender's in return:
 
 A *round* does this with all reachable nodes and waits for them. Besides, a node with a catalog sends step 0
 to one random node each second, which answers only if they differ.
+
+Changes run one at a time, under a lock of the whole cluster (the algorithm of Ricart and Agrawala). A node
+takes it with a round whose number is a *ticket*, higher than all that it has seen. A node with a lower ticket
+answers only when it has finished, and says "wait" until then. Older releases answer at once.
 """
 
 from __future__ import annotations
 
 import random
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
 from functools import partial
 from struct import Struct
 from typing import NamedTuple
@@ -41,11 +46,15 @@ RESEND_S = 0.25
 _HEAD = Struct(f"!BQ?{BUCKETS}Q")  # step, round (0: none), whether new indexes scan, digests
 _NO_DIGESTS = (0,) * BUCKETS
 _LAST_STEP = 3
+_WAIT_STEP = 4
+_TICKET = 1 << 63  # below this flag are a counter, and bits that break ties
+_TIE_BITS = 24
 
 
 class _Round(NamedTuple):
     awaited: set[str]
     ended: trio.Event
+    timeout: trio.CancelScope
 
 
 class Exchange:
@@ -69,6 +78,10 @@ class Exchange:
         self._changes = changes
         self._log = log
         self._rounds: dict[int, _Round] = {}
+        self._local_lock = trio.Lock()
+        self._ticket: int | None = None
+        self._highest_ticket = _TICKET
+        self._deferred: dict[str, bytes] = {}  # requests for the lock, by sender
 
     @property
     def is_in_minority(self) -> bool:
@@ -99,6 +112,22 @@ class Exchange:
         self._changes.total += 1
         self._propagation.propagate(0, [b"FT._MERGE", b""], TO_FILES)
 
+    @asynccontextmanager
+    async def lock(self) -> AsyncIterator[None]:
+        """Waits for the changes under way on all nodes that answer, catches up, and holds back later ones."""
+        async with self._local_lock:
+            state = self._cluster.core.state
+            count = (self._highest_ticket >> _TIE_BITS) + 1
+            tie = random.getrandbits(_TIE_BITS)
+            self._ticket = self._highest_ticket = _TICKET | (count << _TIE_BITS) % _TICKET | tie
+            try:
+                await self._round(self._ticket, list(state.others()))
+                yield
+            finally:
+                self._ticket = None
+                while self._deferred:
+                    self.received(*self._deferred.popitem())
+
     async def round(self, entries: Sequence[Entry] = (), *, scans: bool = True) -> None:
         """Afterwards this node and each one that has answered in time have what the other had.
 
@@ -106,11 +135,16 @@ class Exchange:
         just started or joined needs the answers most.
         """
         members = [each for each in self._cluster.core.state.others() if entries or each.is_primary]
-        number, ended = random.getrandbits(63) + 1, trio.Event()
+        await self._round(random.randrange(1, _TICKET), members, entries, scans=scans)
+
+    async def _round(
+        self, number: int, members: list[Member], entries: Sequence[Entry] = (), *, scans: bool = True
+    ) -> None:
+        ended, timeout = trio.Event(), trio.move_on_at(trio.current_time() + WAIT_S_MAX)
         awaited = {each.node_id for each in members if _may_answer(each)}
-        self._rounds[number] = _Round(awaited, ended)
+        self._rounds[number] = _Round(awaited, ended, timeout)
         try:
-            with trio.move_on_after(WAIT_S_MAX):
+            with timeout:
                 while members := [each for each in members if each.node_id in awaited and _may_answer(each)]:
                     self._send([each for each in members if each.run], 0, number, entries, scans=scans)
                     entries = ()
@@ -132,6 +166,15 @@ class Exchange:
         if member is None or len(payload) < _HEAD.size:
             return
         step, number, scans, *digests = _HEAD.unpack_from(payload)
+        if step == _WAIT_STEP:
+            if number in self._rounds:
+                self._rounds[number].timeout.deadline = trio.current_time() + WAIT_S_MAX
+            return
+        self._highest_ticket = max(self._highest_ticket, number)
+        if step == 0 and self._ticket is not None and number > self._ticket:
+            self._deferred[sender] = payload
+            self._send([member], _WAIT_STEP, number, ())
+            return
         is_done = StateFlag.LOADING in self._state
         if not is_done and len(payload) > _HEAD.size:
             try:
