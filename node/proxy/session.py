@@ -11,11 +11,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from itertools import pairwise
 from operator import attrgetter
 from typing import NamedTuple
-
-import trio
 
 from node.base.errors import CommandError
 from node.client.client import Client
@@ -29,11 +26,10 @@ from node.proxy.gathering import ON_PRIVATE_LINKS, Cluster, Gather, PartFailedEr
 from node.proxy.lineages import Lineages
 from node.proxy.link import Forwarded
 from node.proxy.order import Place
-from node.proxy.pool import Links, Listener, Login, Pool, PoolLink
+from node.proxy.pool import Links, Login, Pool, PoolLink
+from node.proxy.pushes import Pushes
 from node.proxy.refusals import outcome, refusal_in
-from node.proxy.relay import Relay, is_relayed
 from node.proxy.routing import Route, Routing
-from node.proxy.topology import SELF
 from node.proxy.waiting import PendingWrites
 from node.registry.command import Command
 from node.resp.encode import OK, command
@@ -42,8 +38,6 @@ Work = Callable[[], Awaitable[bytes]]
 
 LEAVING = "the node is shutting down or has left its cluster"
 _OVERTAKEN = b"-TRYAGAIN The request was not executed, and a later one for its key already has been\r\n"
-_FORGET_ALL = b">2\r\n$10\r\ninvalidate\r\n_\r\n"
-_NEEDS_RESP3 = b"ERR On a proxy port, tracking needs RESP3 (HELLO 3) and takes no REDIRECT"
 _ONLY_EVENTS = (
     b"ERR On a proxy port, CONFIG SET takes only notify-keyspace-events. "
     b"Use 'ctl cluster set-config' for the rest."
@@ -56,7 +50,7 @@ class SessionDeps(NamedTuple):
     links: Links
     shared_pool: Callable[[Login], Pool]
     start: Callable[[Callable[[], Awaitable[None]]], None]  # a task
-    listeners: set[Session]  # those that need links to all primaries, and so must `follow` the cluster
+    listeners: set[Pushes]  # those that need links to all primaries, and so must `follow` the cluster
     lineages: Lineages
 
 
@@ -75,8 +69,7 @@ class Session(Routing):
         self._login: Login | None = None
         self._returned: list[Forwarded] = []
         self._watch = Receipt(b"")  # of the last WATCH at another node
-        self._relay: Relay | None = None
-        self._following: trio.Lock | None = None
+        self.pushes = Pushes(client, deps, self._courier, partial(self._pool, is_private=True))
         self._is_draining = False
 
     def choose_pools(self) -> None:
@@ -86,9 +79,9 @@ class Session(Routing):
         if self._login is not None:
             self._leave_pools()
             if self._login.tracking and login.tracking:
-                self.client.push(_FORGET_ALL)
+                self.pushes.empty_cache()
         self._login, self.shared = login, self._deps.shared_pool(login._replace(tracking=()))
-        self.private = Pool(self._deps.links, login, Listener(self._pushed, self._lost))
+        self.private = Pool(self._deps.links, login, self.pushes.listener)
         self.shared.client_ids.add(self.client.id)
         if not self.client.is_connected:
             self._leave_pools()
@@ -114,13 +107,10 @@ class Session(Routing):
     def close(self) -> None:
         """A request that has begun goes on, unless it needs a private link or the node is leaving."""
         self._courier.is_stopped = self._is_draining
-        self._deps.listeners.discard(self)
+        self.pushes.close()
         self.written.close()
         if self._login is not None:
             self._leave_pools()
-        if self._relay is not None:
-            self._relay.close()
-            self._relay = None
         self._returned.clear()
 
     def start(self, work: Work, place: Place) -> None:
@@ -194,9 +184,9 @@ class Session(Routing):
             is_across = len(keys) > 1 and name not in commands.SUBSCRIBING and name != b"MIGRATE"
             raise commands.across_slots(keys) if is_across else commands.refused_in_transaction(cmd)
         if name in commands.SUBSCRIBING or name in commands.UNSUBSCRIBING:
-            return self._change_subscriptions(name, argv[1:]), True
+            return self.pushes.change_subscriptions(name, argv[1:]), True
         if name == b"CLIENT|TRACKING":
-            return self._change_tracking(argv), True
+            return self.pushes.change_tracking(argv), True
         if name == b"WATCH":
             return self._begin_watch(argv), False
         if name == b"CONFIG|SET" and {arg.lower() for arg in argv[2::2]} != {b"notify-keyspace-events"}:
@@ -269,60 +259,6 @@ class Session(Routing):
         if replies is None:
             return UNKNOWN
         return aborted if refusal_in(outcome(replies), self.watched_slot) else outcome(replies)
-
-    # Messages from other nodes. The confirmation of a subscription waits until they have it.
-
-    def _change_subscriptions(self, name: bytes, names: list[bytes]) -> Work | None:
-        kind = commands.SUBSCRIBING.get(name)
-        if self._relay is None and kind is not None and any(is_relayed(kind, each) for each in names):
-            self._requests.require(b"HELLO")
-            self._relay = Relay(self._deps.links, self.client, self.follow)
-        if self._relay is None and self.client.tracked is None:
-            return None
-        if self._relay is not None:
-            self._relay.expect_change()
-        return self._catch_up
-
-    def _change_tracking(self, argv: list[bytes]) -> Work:
-        options = [arg.upper() for before, arg in pairwise(argv) if before.upper() != b"PREFIX"]
-        if argv[2].upper() == b"ON" and (self.client.protocol == 2 or b"REDIRECT" in options):
-            raise CommandError(_NEEDS_RESP3)
-        return self._catch_up
-
-    def follow(self) -> None:
-        """Catches up with a change of the cluster, or with what failed before."""
-        if self._following is None or not self._following.statistics().tasks_waiting:
-            self.start(self._catch_up, Place())
-
-    async def _catch_up(self) -> bytes:
-        self._following = self._following or trio.Lock()
-        async with self._following:
-            if not self.client.is_connected:
-                return b""
-            pool, tracked = self._pool(is_private=True), self.client.tracked
-            broadcasts = tracked is not None and tracked.broadcasts
-            is_listener = broadcasts or (self._relay is not None and self._relay.wanted())
-            (self._deps.listeners.add if is_listener else self._deps.listeners.discard)(self)
-            if self._relay is not None:
-                await self._relay.catch_up()
-            if broadcasts:
-                await self._hear_all_writes(pool)
-        return b""
-
-    async def _hear_all_writes(self, pool: Pool) -> None:
-        """Writes at a primary were missed until it has a link."""
-        before = set(pool.links)
-        missing = [node for node in self._deps.links.topology.primaries() if node not in (SELF, *before)]
-        await self._courier.try_all(pool, missing, self._requests.greeting)
-        if before and set(pool.links) - before:
-            self.client.push(_FORGET_ALL)
-
-    def _pushed(self, _link: PoolLink, frame: bytes) -> None:
-        if frame.startswith(b">") and self.client.tracked is not None and self.client.protocol == 3:
-            self.client.push(frame)
-
-    def _lost(self, link: PoolLink) -> None:
-        self._pushed(link, _FORGET_ALL)
 
 
 def _keys_of(cmd: Command, argv: list[bytes]) -> list[bytes]:
