@@ -313,6 +313,7 @@ class Parts:
         host = DataHost(self.clock, self.databases, self.replication, self.aof)
         self.cluster = self._make_cluster(host) if self.config[directives.CLUSTER_ENABLED] else None
         if self.cluster is not None:
+            self.clients.use_unique_ids()
             self.migrations = self._make_migrations(self.cluster)
             self.search.exchange = exchange = cache(partial(self._make_exchange, self.cluster))
             self.cluster.on_note.append(lambda sender, payload: exchange().received(sender, payload))

@@ -7,6 +7,7 @@ from node.base.parallel cimport add_count
 from node.registry.command cimport Command
 
 from itertools import count
+from secrets import randbits
 
 INTERNAL_ERROR = b"-ERR Internal error; the server's log has the details\r\n"
 
@@ -20,6 +21,10 @@ cdef class ClientTable:
         """`report` logs and counts an internal error."""
         self.clock, self._timers, self._stats, self._report = clock, timers, stats, report
         self.by_id, self.on_removed, self.next_ids = {}, [], count(1)
+
+    def use_unique_ids(self):
+        """Starts the IDs at a random number, so that no other node of a cluster has them, nor a later process. They fit a double."""
+        self.next_ids = count((1 << 40) + randbits(52))
 
     def __iter__(self):
         return iter(list(self.by_id.values()))
@@ -87,6 +92,12 @@ cdef class ClientTable:
         client.postponed, client.holds_reply = client.blocked.request(), False
         self.stop_block(client)
         client.proceed()
+
+    def retry_as(self, Client client not None, list argv not None):
+        """Ends the client's block, and runs `argv` in place of its request."""
+        client.postponed = argv
+        self.stop_block(client)
+        client.resume()
 
     cdef void finish_block(self, Client client, const char* reply, size_t size) noexcept nogil:
         self.stop_block(client)

@@ -27,7 +27,7 @@ from node.client.queue cimport Queue, dequeue, enqueue, has_items
 from node.client.topics cimport Interest, unpin
 from node.dispatch.blocking cimport make_ready, next_ready
 from node.dispatch.call cimport NOT_LOCATED, Serve, borrow_client, borrow_command
-from node.dispatch.checks cimport ADMITTED, DEFERRED, POSTPONED, REJECTED
+from node.dispatch.checks cimport ADMITTED, DEFERRED, POSTPONED, REJECTED, TAKEN
 from node.dispatch.claims cimport GRANTED, STOPPED, add_to_claim
 from node.dispatch.exclusion cimport COMMAND, is_brief, stop_for_main
 from node.engine.core.blob cimport is_in_blob
@@ -335,6 +335,8 @@ cdef class Dispatcher:
         verdict = self.checks.admit(call)
         if verdict == REJECTED:
             add_count(&call.command.counts.rejected, 1)
+        elif verdict == TAKEN:
+            add_count(&call.command.counts.forwarded, 1)
         self.has_run_python |= verdict == POSTPONED
         return verdict
 

@@ -58,7 +58,7 @@ cdef class Observers:
         cdef int64_t elapsed_ns = 0
         if start_ns:
             elapsed_ns = now_ns() - start_ns
-            call.command.counts.count(elapsed_ns, 1)
+            _count_calls(call.command, call.client, elapsed_ns, 1)
             if not call.client.in_unit:
                 add_count(&self._stats.commands_ns, elapsed_ns)
             if elapsed_ns >= self._slow_ns:
@@ -80,7 +80,7 @@ cdef class Observers:
         cdef int64_t elapsed_ns
         if call.repeats:
             elapsed_ns = now_ns() - call.repeats_since_ns
-            (<Command> call.repeated).counts.count(elapsed_ns, call.repeats)
+            _count_calls(<Command> call.repeated, call.client, elapsed_ns, call.repeats)
             if not call.client.in_unit:
                 add_count(&self._stats.commands_ns, elapsed_ns)
         call.repeated, call.repeats = NULL, 0
@@ -144,6 +144,15 @@ cdef class Observers:
         for at in range(length_of(self.monitors)):
             (<Client> item_at(self.monitors, at)).push_bytes(line.start, line.size)
         clear(line)
+
+
+cdef inline void _count_calls(Command command, Client client, int64_t elapsed_ns, int calls) noexcept nogil:
+    command.counts.count(elapsed_ns, calls)
+    if client.from_primary or client.is_replica or client.moves_slots:
+        add_count(&command.counts.internal, calls)
+        add_count(&command.counts.internal_ns, elapsed_ns)
+    elif client.origin_id and not client.in_unit:  # the commands of a transaction or a script count where they run
+        add_count(&command.counts.internal, calls)
 
 
 cdef list _viewed(Call call):

@@ -52,6 +52,9 @@ cdef class CallCounts:
     """One command's counts: `calls` ran, `failed` of them with an error; `rejected` ones never ran.
 
     For `exclusive_ns` they kept the worker threads stopped.
+
+    A cluster counts each request once, at its client's node. It adds those that a proxy port has `forwarded`, and takes away
+    the `internal` calls, which came from other nodes. Of the time, it takes away only that of replication: `internal_ns`.
     """
 
     def __dealloc__(self):
@@ -60,6 +63,7 @@ cdef class CallCounts:
     def forget(self) -> None:
         cdef int row
         self.calls = self.total_ns = self.failed = self.rejected = self.exclusive_ns = 0
+        self.forwarded = self.internal = self.internal_ns = 0
         if self._rows != NULL:
             for row in range(ROWS):
                 free(self._rows[row])
@@ -128,13 +132,13 @@ cdef class CallCounts:
         return found
 
 
-def those_called(list counts not None, list commands not None):
+def those_called(list counts not None, list commands not None, bint or_forwarded=False):
     """The commands that clients have called. `counts` is parallel to `commands`."""
     cdef CallCounts each
     cdef Py_ssize_t at
     cdef list found = []
     for at in range(PyList_GET_SIZE(counts)):
         each = counts[at]
-        if each.calls or each.rejected or each.failed:
+        if each.calls or each.rejected or each.failed or (or_forwarded and each.forwarded):
             found.append(commands[at])
     return found

@@ -117,9 +117,9 @@ class Table:
             return (command.subcommands or {}).get(sub)
         return command
 
-    def called(self) -> list[Command]:
+    def called(self, *, or_forwarded: bool = False) -> list[Command]:
         """The commands and subcommands that clients have called."""
-        return those_called(self._counts, self._all)
+        return those_called(self._counts, self._all, or_forwarded)
 
     def walk(self) -> Iterable[Command]:
         """Every command and subcommand."""
