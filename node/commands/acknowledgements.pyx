@@ -18,7 +18,7 @@ from node.replication.sender cimport Sender
 
 from node.commands.cluster_access import ClusterAccess
 from node.commands.replication import configure_link
-from node.registry.spec import ADMIN, ALLOW_BUSY, BLOCKING, LOADING, NOSCRIPT, STALE, compiled
+from node.registry.spec import ADMIN, ALLOW_BUSY, BLOCKING, LOADING, NOSCRIPT, STALE, Route, compiled
 from node.replication.primary import Primary
 from node.replication.service import Replication
 
@@ -89,10 +89,10 @@ cdef int _configure(Call call) except -1 with gil:
 compiled(
     server_handler(wait), b"WAIT", "Waits until replicas have acknowledged the writes of this connection; returns how many have.",
     arity=3, group="generic", since="3.0.0", flags=BLOCKING, needs=Primary, categories=["connection"],
-    tips=("request_policy:all_shards", "response_policy:agg_min"), complexity="O(1)",
+    tips=("request_policy:all_shards", "response_policy:agg_min"), complexity="O(1)", route=Route.SESSION,
 )
 compiled(
     server_handler(replconf), b"REPLCONF", "An internal command that configures a replication link.",
     arity=-1, group="server", since="3.0.0", flags=ADMIN | NOSCRIPT | LOADING | STALE | ALLOW_BUSY, complexity="O(1)",
-    needs=(Primary, Replication, ClusterAccess),
+    needs=(Primary, Replication, ClusterAccess), route=Route.ONE_NODE,
 )

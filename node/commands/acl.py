@@ -19,7 +19,7 @@ from node.registry.args import integer
 from node.registry.command import Command
 from node.registry.help import help_reply
 from node.registry.registry import Table
-from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, command, container
+from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, Route, command, container
 from node.resp.encode import OK, Encoder, array, bulk, bulks
 from node.resp.encode import integer as number
 
@@ -47,7 +47,7 @@ def _check_at_most(argv: list[bytes], args: int) -> None:
 
 @command(
     b"ACL|SETUSER", arity=-3, group="server", since="6.0.0", flags=_ADMIN, tips=_EVERYWHERE, needs=Acl,
-    complexity="O(N), N: rules given",
+    complexity="O(N), N: rules given", route=Route.ONE_NODE,
 )  # fmt: skip
 def setuser(acl: Acl, client: Client, argv: list[bytes]) -> bytes:
     """Creates or changes a user, applying all of the rules or none."""
@@ -57,7 +57,7 @@ def setuser(acl: Acl, client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"ACL|DELUSER", arity=-3, group="server", since="6.0.0", flags=_ADMIN, tips=_EVERYWHERE, needs=Acl,
-    complexity="O(N), N: clients",
+    complexity="O(N), N: clients", route=Route.ONE_NODE,
 )  # fmt: skip
 def deluser(acl: Acl, client: Client, argv: list[bytes]) -> bytes:
     """Removes users, and disconnects their clients."""
@@ -66,7 +66,7 @@ def deluser(acl: Acl, client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"ACL|GETUSER", arity=3, group="server", since="6.0.0", flags=_ADMIN, needs=Acl,
-    complexity="O(N), N: rules of the user",
+    complexity="O(N), N: rules of the user", route=Route.HERE,
 )  # fmt: skip
 def getuser(acl: Acl, client: Client, argv: list[bytes]) -> bytes:
     """Describes a user, and which clients have logged in with each of its passwords."""
@@ -123,7 +123,7 @@ def _limits_of(selector: Selector) -> list[tuple[bytes, bytes]]:
 
 @command(
     b"ACL|LIST", arity=2, group="server", since="6.0.0", flags=_ADMIN, needs=(Acl, LongReplies),
-    complexity=_OVER_USERS,
+    complexity=_OVER_USERS, route=Route.HERE,
 )  # fmt: skip
 def list_(acl: Acl, replies: LongReplies, client: Client, _argv: list[bytes]) -> bytes | Block:
     """Describes all users, in the format of the ACL file."""
@@ -132,14 +132,17 @@ def list_(acl: Acl, replies: LongReplies, client: Client, _argv: list[bytes]) ->
 
 @command(
     b"ACL|USERS", arity=2, group="server", since="6.0.0", flags=_ADMIN, needs=(Acl, LongReplies),
-    complexity=_OVER_USERS,
+    complexity=_OVER_USERS, route=Route.HERE,
 )  # fmt: skip
 def users(acl: Acl, replies: LongReplies, client: Client, _argv: list[bytes]) -> bytes | Block:
     """Lists the names of all users."""
     return replies.array(client, acl.sorted_users(), lambda user: bulk(user.name))
 
 
-@command(b"ACL|WHOAMI", arity=2, group="server", since="6.0.0", flags=_FLAGS, complexity="O(1)")
+@command(
+    b"ACL|WHOAMI", arity=2, group="server", since="6.0.0", flags=_FLAGS, complexity="O(1)",
+    route=Route.ANYWHERE,
+)  # fmt: skip
 def whoami(client: Client, _argv: list[bytes]) -> bytes:
     """Returns the user name of this connection."""
     return bulk(client.user)
@@ -147,6 +150,7 @@ def whoami(client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"ACL|LOAD", arity=2, group="server", since="6.0.0", flags=_ADMIN, needs=Acl, complexity=_OVER_USERS,
+    route=Route.ONE_NODE,
 )  # fmt: skip
 def load(acl: Acl, client: Client, _argv: list[bytes]) -> bytes:
     """Replaces all users with those in the ACL file."""
@@ -156,7 +160,7 @@ def load(acl: Acl, client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"ACL|SAVE", arity=2, group="server", since="6.0.0", flags=_ADMIN, needs=Acl, complexity=_OVER_USERS,
-    tips=_EVERYWHERE,
+    tips=_EVERYWHERE, route=Route.ONE_NODE,
 )  # fmt: skip
 def save(acl: Acl, _client: Client, _argv: list[bytes]) -> bytes:
     """Writes the users to the ACL file."""
@@ -169,7 +173,7 @@ def save(acl: Acl, _client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"ACL|CAT", arity=-2, group="server", since="6.0.0", flags=_FLAGS, needs=Acl,
-    complexity="O(N), N: commands",
+    complexity="O(N), N: commands", route=Route.ANYWHERE,
 )  # fmt: skip
 def cat(acl: Acl, _client: Client, argv: list[bytes]) -> bytes:
     """Lists the command categories, or the commands in one category."""
@@ -184,7 +188,7 @@ def cat(acl: Acl, _client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"ACL|DRYRUN", arity=-4, group="server", since="7.0.0", flags=_ADMIN, needs=(Acl, Table),
-    complexity="O(1).",
+    complexity="O(1).", route=Route.HERE,
 )  # fmt: skip
 def dryrun(acl: Acl, table: Table, client: Client, argv: list[bytes]) -> bytes:
     """Checks whether a user may run a command, without running it."""
@@ -209,7 +213,7 @@ def _meant(table: Table, request: list[bytes]) -> Command | None:
 
 @command(
     b"ACL|LOG", arity=-2, group="server", since="6.0.0", flags=_ADMIN, needs=(Acl, LongReplies),
-    complexity="O(N), N: entries returned",
+    complexity="O(N), N: entries returned", route=Route.HERE,
 )  # fmt: skip
 def log(acl: Acl, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns recent denials, or clears the log."""
@@ -237,7 +241,10 @@ def _entry_reply(entry: Entry, client: Client) -> bytes:
     return client.reply.map([(bulk(name), value) for name, value in fields])
 
 
-@command(b"ACL|GENPASS", arity=-2, group="server", since="6.0.0", flags=_FLAGS, complexity="O(1)")
+@command(
+    b"ACL|GENPASS", arity=-2, group="server", since="6.0.0", flags=_FLAGS, complexity="O(1)",
+    route=Route.ANYWHERE,
+)  # fmt: skip
 def genpass(_client: Client, argv: list[bytes]) -> bytes:
     """Generates a random hexadecimal password, of 256 bits by default."""
     _check_at_most(argv, 3)
@@ -253,6 +260,7 @@ def genpass(_client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"ACL|HELP", arity=2, group="server", since="6.0.0", flags=LOADING | STALE, complexity="O(1)",
+    route=Route.ANYWHERE,
 )  # fmt: skip
 def help_(_client: Client, _argv: list[bytes]) -> bytes:
     """Returns helpful text about the subcommands."""

@@ -10,7 +10,7 @@ from node.client.registry import Clients
 from node.persistence.aof.errors import AofError
 from node.persistence.aof.service import Aof
 from node.registry.args import bounded, integer
-from node.registry.spec import ADMIN, BLOCKING, NO_ASYNC_LOADING, NOSCRIPT, command
+from node.registry.spec import ADMIN, BLOCKING, NO_ASYNC_LOADING, NOSCRIPT, Route, command
 from node.replication.service import Replication
 from node.resp.encode import array, error, simple
 from node.resp.encode import integer as number
@@ -24,7 +24,7 @@ _NO_AOF = b"ERR WAITAOF cannot be used when numlocal is set but appendonly is di
 
 @command(
     b"BGREWRITEAOF", arity=1, group="server", since="1.0.0", flags=ADMIN | NOSCRIPT | NO_ASYNC_LOADING,
-    needs=Aof, complexity="O(1)",
+    needs=Aof, complexity="O(1)", route=Route.ONE_NODE,
 )  # fmt: skip
 def bgrewriteaof(aof: Aof, _client: Client, _argv: list[bytes]) -> bytes:
     """Rewrites the append-only file in the background."""
@@ -43,7 +43,7 @@ def bgrewriteaof(aof: Aof, _client: Client, _argv: list[bytes]) -> bytes:
 @command(
     b"WAITAOF", arity=4, group="generic", since="7.2.0", flags=BLOCKING, categories=("connection",),
     needs=(Aof, Replication, Clients), complexity="O(1)",
-    tips=("request_policy:all_shards", "response_policy:agg_min"),
+    tips=("request_policy:all_shards", "response_policy:agg_min"), route=Route.SESSION,
 )  # fmt: skip
 def waitaof(
     aof: Aof, replication: Replication, clients: Clients, client: Client, argv: list[bytes]

@@ -20,7 +20,7 @@ from node.config.config import Config
 from node.config.table import IMPORT_MODE
 from node.registry.args import SYNTAX, integer
 from node.registry.help import help_reply
-from node.registry.spec import ADMIN, ALLOW_BUSY, LOADING, NOSCRIPT, STALE, command, container
+from node.registry.spec import ADMIN, ALLOW_BUSY, LOADING, NOSCRIPT, STALE, Route, command, container
 from node.resp.encode import OK, ONE, ZERO, error
 from node.resp.encode import integer as number
 
@@ -52,7 +52,7 @@ def _too_many_arguments(argv: list[bytes]) -> CommandError:
 
 @command(
     b"CLIENT|INFO", arity=2, group="connection", since="6.2.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)", tips=("nondeterministic_output",), needs=Clients,
+    complexity="O(1)", tips=("nondeterministic_output",), needs=Clients, route=Route.HERE,
 )  # fmt: skip
 def info(clients: Clients, client: Client, argv: list[bytes]) -> bytes:
     """Describes this connection."""
@@ -62,6 +62,7 @@ def info(clients: Clients, client: Client, argv: list[bytes]) -> bytes:
 @command(
     b"CLIENT|LIST", arity=-2, group="connection", since="2.4.0", flags=_ADMIN, categories=_CONNECTION,
     complexity=_OVER_CLIENTS, tips=("nondeterministic_output",), needs=(Clients, Acl, LongReplies),
+    route=Route.HERE,
 )  # fmt: skip
 def list_(
     clients: Clients, acl: Acl, replies: LongReplies, client: Client, argv: list[bytes]
@@ -109,7 +110,7 @@ def _list_in_slices(
 
 @command(
     b"CLIENT|REPLY", arity=3, group="connection", since="3.2.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)",
+    complexity="O(1)", route=Route.HERE,
 )  # fmt: skip
 def reply(client: Client, argv: list[bytes]) -> bytes:
     """Turns replies on or off, or skips the reply to the next command."""
@@ -127,7 +128,7 @@ def reply(client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLIENT|NO-EVICT", arity=3, group="connection", since="7.0.0", flags=_ADMIN, categories=_CONNECTION,
-    complexity="O(1)",
+    complexity="O(1)", route=Route.HERE,
 )  # fmt: skip
 def no_evict(client: Client, argv: list[bytes]) -> bytes:
     """Protects the connection from being closed to free memory."""
@@ -137,7 +138,7 @@ def no_evict(client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLIENT|NO-TOUCH", arity=3, group="connection", since="7.2.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)",
+    complexity="O(1)", route=Route.HERE,
 )  # fmt: skip
 def no_touch(client: Client, argv: list[bytes]) -> bytes:
     """Chooses whether this connection's commands count as uses of their keys."""
@@ -147,7 +148,7 @@ def no_touch(client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLIENT|IMPORT-SOURCE", arity=3, group="connection", since="8.1.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)", needs=Config,
+    complexity="O(1)", needs=Config, route=Route.ONE_NODE,
 )  # fmt: skip
 def import_source(config: Config, client: Client, argv: list[bytes]) -> bytes:
     """Marks this connection as importing data, which lets it see expired keys."""
@@ -159,7 +160,7 @@ def import_source(config: Config, client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLIENT|CAPA", arity=-3, group="connection", since="8.0.0", flags=_FLAGS | ALLOW_BUSY,
-    categories=_CONNECTION, complexity="O(1)",
+    categories=_CONNECTION, complexity="O(1)", route=Route.HERE,
 )  # fmt: skip
 def capa(client: Client, argv: list[bytes]) -> bytes:
     """Declares the client's capabilities.
@@ -177,7 +178,7 @@ def capa(client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLIENT|KILL", arity=-3, group="connection", since="2.4.0", flags=_ADMIN, categories=_CONNECTION,
-    complexity=_OVER_CLIENTS, needs=(Clients, Acl),
+    complexity=_OVER_CLIENTS, needs=(Clients, Acl), route=Route.HERE,
 )  # fmt: skip
 def kill(clients: Clients, acl: Acl, client: Client, argv: list[bytes]) -> bytes:
     """Closes connections."""
@@ -206,7 +207,7 @@ def _kill(clients: list[Client], caller: Client) -> None:
 
 @command(
     b"CLIENT|PAUSE", arity=-3, group="connection", since="3.0.0", flags=_ADMIN, categories=_CONNECTION,
-    complexity="O(1)", needs=Clients,
+    complexity="O(1)", needs=Clients, route=Route.ONE_NODE,
 )  # fmt: skip
 def pause(clients: Clients, client: Client, argv: list[bytes]) -> bytes:
     """Pauses all commands, or only writes, for some milliseconds."""
@@ -226,7 +227,7 @@ def pause(clients: Clients, client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLIENT|UNPAUSE", arity=2, group="connection", since="6.2.0", flags=_ADMIN, categories=_CONNECTION,
-    complexity="O(N), N: blocked clients", needs=Clients,
+    complexity="O(N), N: blocked clients", needs=Clients, route=Route.ONE_NODE,
 )  # fmt: skip
 def unpause(clients: Clients, _client: Client, _argv: list[bytes]) -> bytes:
     """Resumes the commands paused by CLIENT PAUSE."""
@@ -236,7 +237,7 @@ def unpause(clients: Clients, _client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"CLIENT|UNBLOCK", arity=-3, group="connection", since="5.0.0", flags=_ADMIN, categories=_CONNECTION,
-    complexity="O(1)", needs=Clients,
+    complexity="O(1)", needs=Clients, route=Route.ONE_NODE,
 )  # fmt: skip
 def unblock(clients: Clients, _client: Client, argv: list[bytes]) -> bytes:
     """Unblocks a client in a blocking command, with a time-out or an error."""
@@ -254,7 +255,7 @@ def unblock(clients: Clients, _client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLIENT|HELP", arity=2, group="connection", since="5.0.0", flags=LOADING | STALE,
-    categories=_CONNECTION, complexity="O(1)",
+    categories=_CONNECTION, complexity="O(1)", route=Route.ANYWHERE,
 )  # fmt: skip
 def help_(_client: Client, _argv: list[bytes]) -> bytes:
     """Returns helpful text about the subcommands."""

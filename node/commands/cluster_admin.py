@@ -15,7 +15,7 @@ from node.commands.cluster_access import ClusterAccess
 from node.config.table import CLUSTER_LAST_BACKUP
 from node.observe.log import Log
 from node.registry.args import SYNTAX, integer
-from node.registry.spec import ADMIN, NO_ASYNC_LOADING, NOSCRIPT, STALE, command
+from node.registry.spec import ADMIN, NO_ASYNC_LOADING, NOSCRIPT, STALE, Route, command
 from node.resp.encode import OK, simple
 from node.search.service import Search
 
@@ -58,7 +58,7 @@ def read_ranges(argv: list[bytes], start: int) -> list[int]:
 
 @command(
     b"CLUSTER|MEET", arity=-4, group="cluster", since="3.0.0", flags=ADMINISTRATION, complexity="O(1)",
-    needs=ClusterAccess,
+    needs=ClusterAccess, route=Route.CLUSTER_ONLY,
 )  # fmt: skip
 def meet(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Introduces this node to the one at an address."""
@@ -80,7 +80,7 @@ def meet(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLUSTER|FORGET", arity=3, group="cluster", since="3.0.0", flags=ADMINISTRATION, complexity="O(1)",
-    needs=ClusterAccess,
+    needs=ClusterAccess, route=Route.CLUSTER_ONLY,
 )  # fmt: skip
 def forget(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Makes this node forget another node, and ignore it for a while."""
@@ -90,7 +90,7 @@ def forget(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLUSTER|REPLICATE", arity=-3, group="cluster", since="3.0.0", flags=ADMINISTRATION, complexity="O(1)",
-    needs=ClusterAccess,
+    needs=ClusterAccess, route=Route.CLUSTER_ONLY,
 )  # fmt: skip
 def replicate(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Makes this node a replica of a primary, or with NO ONE an empty primary."""
@@ -108,7 +108,7 @@ def replicate(access: ClusterAccess, _client: Client, argv: list[bytes]) -> byte
 
 @command(
     b"CLUSTER|FAILOVER", arity=-2, group="cluster", since="3.0.0", flags=ADMINISTRATION, complexity="O(1)",
-    needs=(ClusterAccess, Log),
+    needs=(ClusterAccess, Log), route=Route.CLUSTER_ONLY,
 )  # fmt: skip
 def failover(access: ClusterAccess, log: Log, client: Client, argv: list[bytes]) -> bytes:
     """Lets this replica take the place of its primary."""
@@ -138,7 +138,7 @@ def failover(access: ClusterAccess, log: Log, client: Client, argv: list[bytes])
 @command(
     b"CLUSTER|RESET", arity=-2, group="cluster", since="3.0.0", flags=ADMIN | STALE | NOSCRIPT,
     complexity="O(N), N: nodes",
-    needs=(ClusterAccess, Search),
+    needs=(ClusterAccess, Search), route=Route.CLUSTER_ONLY,
 )  # fmt: skip
 def reset(access: ClusterAccess, search: Search, _client: Client, argv: list[bytes]) -> bytes:
     """Makes this node forget its cluster, and with HARD its ID and epochs."""
@@ -155,7 +155,7 @@ def reset(access: ClusterAccess, search: Search, _client: Client, argv: list[byt
 
 @command(
     b"CLUSTER|ADDSLOTS", arity=-3, group="cluster", since="3.0.0", flags=ADMINISTRATION,
-    complexity="O(N), N: slots", needs=ClusterAccess,
+    complexity="O(N), N: slots", needs=ClusterAccess, route=Route.CLUSTER_ONLY,
 )  # fmt: skip
 def addslots(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Makes this node the owner of slots that have none."""
@@ -167,7 +167,7 @@ def addslots(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes
 
 @command(
     b"CLUSTER|ADDSLOTSRANGE", arity=-4, group="cluster", since="7.0.0", flags=ADMINISTRATION,
-    complexity=_BY_RANGE, needs=ClusterAccess,
+    complexity=_BY_RANGE, needs=ClusterAccess, route=Route.CLUSTER_ONLY,
 )  # fmt: skip
 def addslotsrange(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Makes this node the owner of ranges of slots that have none."""
@@ -179,7 +179,7 @@ def addslotsrange(access: ClusterAccess, _client: Client, argv: list[bytes]) -> 
 
 @command(
     b"CLUSTER|DELSLOTS", arity=-3, group="cluster", since="3.0.0", flags=ADMINISTRATION,
-    complexity="O(N), N: slots", needs=ClusterAccess,
+    complexity="O(N), N: slots", needs=ClusterAccess, route=Route.CLUSTER_ONLY,
 )  # fmt: skip
 def delslots(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Makes this node forget who owns some slots."""
@@ -191,7 +191,7 @@ def delslots(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes
 
 @command(
     b"CLUSTER|DELSLOTSRANGE", arity=-4, group="cluster", since="7.0.0", flags=ADMINISTRATION,
-    complexity=_BY_RANGE, needs=ClusterAccess,
+    complexity=_BY_RANGE, needs=ClusterAccess, route=Route.CLUSTER_ONLY,
 )  # fmt: skip
 def delslotsrange(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Makes this node forget who owns ranges of slots."""
@@ -203,7 +203,7 @@ def delslotsrange(access: ClusterAccess, _client: Client, argv: list[bytes]) -> 
 
 @command(
     b"CLUSTER|FLUSHSLOTS", arity=2, group="cluster", since="3.0.0", flags=ADMINISTRATION, complexity="O(1)",
-    needs=ClusterAccess,
+    needs=ClusterAccess, route=Route.CLUSTER_ONLY,
 )  # fmt: skip
 def flushslots(access: ClusterAccess, _client: Client, _argv: list[bytes]) -> bytes:
     """Gives up all slots of this node, which must have no keys."""
@@ -213,7 +213,7 @@ def flushslots(access: ClusterAccess, _client: Client, _argv: list[bytes]) -> by
 
 @command(
     b"CLUSTER|BUMPEPOCH", arity=2, group="cluster", since="3.0.0", flags=ADMINISTRATION, complexity="O(1)",
-    tips=["nondeterministic_output"], needs=ClusterAccess,
+    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.CLUSTER_ONLY,
 )  # fmt: skip
 def bumpepoch(access: ClusterAccess, _client: Client, _argv: list[bytes]) -> bytes:
     """Gives this node the highest config epoch, without asking the others."""
@@ -223,7 +223,7 @@ def bumpepoch(access: ClusterAccess, _client: Client, _argv: list[bytes]) -> byt
 
 @command(
     b"CLUSTER|SET-CONFIG-EPOCH", arity=3, group="cluster", since="3.0.0", flags=ADMINISTRATION,
-    complexity="O(1)", needs=ClusterAccess,
+    complexity="O(1)", needs=ClusterAccess, route=Route.CLUSTER_ONLY,
 )  # fmt: skip
 def set_config_epoch(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Gives a node that knows no others its first config epoch."""
@@ -235,7 +235,7 @@ def set_config_epoch(access: ClusterAccess, _client: Client, argv: list[bytes]) 
 
 @command(
     b"CLUSTER|SAVECONFIG", arity=2, group="cluster", since="3.0.0", flags=ADMINISTRATION, complexity="O(1)",
-    needs=ClusterAccess,
+    needs=ClusterAccess, route=Route.CLUSTER_ONLY,
 )  # fmt: skip
 def saveconfig(access: ClusterAccess, _client: Client, _argv: list[bytes]) -> bytes:
     """Writes nodes.conf now."""

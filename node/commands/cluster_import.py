@@ -10,7 +10,7 @@ from node.base.errors import CommandError
 from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_admin import ADMINISTRATION, read_ranges
-from node.registry.spec import command
+from node.registry.spec import Route, command
 from node.resp.encode import array, bulk, integer
 from node.slot_migration.status import fields
 
@@ -30,7 +30,7 @@ def read_slots(argv: list[bytes], start: int) -> SlotSet:
 
 @command(
     b"CLUSTER|MIGRATION", arity=-4, group="cluster", since="8.4.0", flags=ADMINISTRATION,
-    complexity="O(N), N: slots", needs=ClusterAccess,
+    complexity="O(N), N: slots", needs=ClusterAccess, route=Route.CLUSTER_ONLY,
 )  # fmt: skip
 def migration(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
     """Imports slots with their keys from their owner, or reports on or cancels an import."""

@@ -12,7 +12,7 @@ from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_import import read_slots
 from node.registry.args import SYNTAX
-from node.registry.spec import ADMIN, NO_ASYNC_LOADING, STALE, command
+from node.registry.spec import ADMIN, NO_ASYNC_LOADING, STALE, Route, command
 from node.resp.encode import OK, array, bulk, simple
 from node.resp.encode import integer as number
 from node.slot_migration.orders import source_of
@@ -25,7 +25,7 @@ _ADMINISTRATION = ADMIN | STALE | NO_ASYNC_LOADING
 @command(
     b"CLUSTER|MIGRATESLOTS", arity=-7, group="cluster", since="9.0.0", flags=_ADMINISTRATION,
     complexity="O(N), N: slots",
-    needs=ClusterAccess,
+    needs=ClusterAccess, route=Route.CLUSTER_ONLY,
 )  # fmt: skip
 def migrateslots(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Moves slots with their keys to other nodes, each set of slots atomically."""
@@ -75,7 +75,7 @@ def _target(access: ClusterAccess, name: bytes) -> str:
 
 @command(
     b"CLUSTER|GETSLOTMIGRATIONS", arity=2, group="cluster", since="9.0.0", flags=_ADMINISTRATION,
-    complexity="O(N), N: migrations", needs=ClusterAccess,
+    complexity="O(N), N: migrations", needs=ClusterAccess, route=Route.CLUSTER_ONLY,
 )  # fmt: skip
 def getslotmigrations(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Lists ongoing and recent slot migrations from and to this node."""
@@ -92,7 +92,7 @@ def getslotmigrations(access: ClusterAccess, client: Client, _argv: list[bytes])
 @command(
     b"CLUSTER|CANCELSLOTMIGRATIONS", arity=-2, group="cluster", since="9.0.0", flags=_ADMINISTRATION,
     complexity="O(N), N: migrations",
-    needs=ClusterAccess,
+    needs=ClusterAccess, route=Route.CLUSTER_ONLY,
 )  # fmt: skip
 def cancelslotmigrations(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Ends all migrations of slots away from this node."""
@@ -105,6 +105,7 @@ def cancelslotmigrations(access: ClusterAccess, _client: Client, argv: list[byte
 @command(
     b"CLUSTER|SYNCSLOTS", arity=-3, group="cluster", since="8.4.0", flags=_ADMINISTRATION,
     complexity="Depends on the subcommand", tips=["nondeterministic_output"], needs=ClusterAccess,
+    route=Route.CLUSTER_ONLY,
 )  # fmt: skip
 def syncslots(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes | Block:
     """An internal command that nodes use during slot migration."""

@@ -32,7 +32,7 @@ from node.client.registry import Clients
 from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_admin import node_argument, slot_argument
 from node.commands.waiting import deadline_ms
-from node.registry.spec import ADMIN, NO_ASYNC_LOADING, STALE, command
+from node.registry.spec import ADMIN, NO_ASYNC_LOADING, STALE, Route, command
 from node.replication.replicas import Replica
 from node.replication.service import Replication
 from node.resp.encode import OK, bulks
@@ -45,7 +45,7 @@ _NO_REPLICAS = b"-NOREPLICAS Not enough good replicas to write.\r\n"
 
 @command(
     b"CLUSTER|SETSLOT", arity=-4, group="cluster", since="3.0.0", flags=ADMIN | STALE | NO_ASYNC_LOADING,
-    complexity="O(1)", needs=(ClusterAccess, Replication, Clients),
+    complexity="O(1)", needs=(ClusterAccess, Replication, Clients), route=Route.CLUSTER_ONLY,
 )  # fmt: skip
 def setslot(
     access: ClusterAccess,

@@ -22,7 +22,7 @@ from node.engine.keyspace.slots import Slots
 from node.observe.slot_counters import SlotCounters
 from node.observe.slot_stats import Report
 from node.registry.args import SYNTAX, bounded
-from node.registry.spec import LOADING, STALE, command
+from node.registry.spec import LOADING, STALE, Route, command
 
 MAX_LIMIT = 16384
 SLOTS_AT_ONCE = 64
@@ -35,7 +35,7 @@ SAMPLED_KEYS_ALL = 16384
     b"CLUSTER|SLOT-STATS", arity=-4, group="cluster", since="8.2.0", flags=LOADING | STALE,
     complexity="O(N), N: slots; O(N log N) with ORDERBY",
     tips=["nondeterministic_output", "request_policy:all_shards"],
-    needs=(ClusterAccess, SlotCounters, LongReplies),
+    needs=(ClusterAccess, SlotCounters, LongReplies), route=Route.CLUSTER_ONLY,
 )  # fmt: skip
 def slot_stats(
     access: ClusterAccess, counters: SlotCounters, replies: LongReplies, client: Client, argv: list[bytes]

@@ -10,7 +10,7 @@ from node.client.long_replies import LongReplies
 from node.observe.commandlog import CallLog, CommandLog, LoggedCall
 from node.registry.args import within
 from node.registry.help import help_reply
-from node.registry.spec import ADMIN, LOADING, STALE, command, container
+from node.registry.spec import ADMIN, LOADING, STALE, Route, command, container
 from node.resp.encode import OK, bulk, bulks
 from node.resp.encode import integer as number
 
@@ -32,7 +32,7 @@ container(
 
 @command(
     b"SLOWLOG|GET", arity=-2, group="server", since="2.2.12", flags=_FLAGS, needs=(CommandLog, LongReplies),
-    complexity="O(N), N: entries returned", tips=(_ALL_NODES, "nondeterministic_output"),
+    complexity="O(N), N: entries returned", tips=(_ALL_NODES, "nondeterministic_output"), route=Route.HERE,
 )  # fmt: skip
 def get(logs: CommandLog, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the newest entries of the slow log."""
@@ -52,6 +52,7 @@ def _entry(entry: LoggedCall) -> bytes:
 @command(
     b"SLOWLOG|LEN", arity=2, group="server", since="2.2.12", flags=_FLAGS, needs=CommandLog,
     complexity="O(1)", tips=(_ALL_NODES, "response_policy:agg_sum", "nondeterministic_output"),
+    route=Route.HERE,
 )  # fmt: skip
 def len_(logs: CommandLog, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns how many slow requests the log holds."""
@@ -61,7 +62,7 @@ def len_(logs: CommandLog, _client: Client, _argv: list[bytes]) -> bytes:
 @command(
     b"SLOWLOG|RESET", arity=2, group="server", since="2.2.12", flags=_FLAGS, needs=CommandLog,
     complexity="O(N), N: entries",
-    tips=(_ALL_NODES, "response_policy:all_succeeded"),
+    tips=(_ALL_NODES, "response_policy:all_succeeded"), route=Route.HERE,
 )  # fmt: skip
 def reset(logs: CommandLog, _client: Client, _argv: list[bytes]) -> bytes:
     """Clears the slow log."""
@@ -70,7 +71,8 @@ def reset(logs: CommandLog, _client: Client, _argv: list[bytes]) -> bytes:
 
 
 @command(
-    b"SLOWLOG|HELP", arity=2, group="server", since="6.2.0", flags=LOADING | STALE, complexity="O(1)"
+    b"SLOWLOG|HELP", arity=2, group="server", since="6.2.0", flags=LOADING | STALE, complexity="O(1)",
+    route=Route.ANYWHERE,
 )  # fmt: skip
 def help_(_client: Client, _argv: list[bytes]) -> bytes:
     """Returns helpful text about the subcommands."""
@@ -100,7 +102,7 @@ def _log(logs: CommandLog, name: bytes) -> CallLog:
 
 @command(
     b"COMMANDLOG|GET", arity=4, group="server", since="8.1.0", flags=_FLAGS, needs=(CommandLog, LongReplies),
-    complexity="O(N), N: entries returned", tips=(_ALL_NODES, "nondeterministic_output"),
+    complexity="O(N), N: entries returned", tips=(_ALL_NODES, "nondeterministic_output"), route=Route.HERE,
 )  # fmt: skip
 def get_of(logs: CommandLog, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the newest entries of one of the logs."""
@@ -111,6 +113,7 @@ def get_of(logs: CommandLog, replies: LongReplies, client: Client, argv: list[by
 @command(
     b"COMMANDLOG|LEN", arity=3, group="server", since="8.1.0", flags=_FLAGS, needs=CommandLog,
     complexity="O(1)", tips=(_ALL_NODES, "response_policy:agg_sum", "nondeterministic_output"),
+    route=Route.HERE,
 )  # fmt: skip
 def len_of(logs: CommandLog, _client: Client, argv: list[bytes]) -> bytes:
     """Returns the number of entries in one of the logs."""
@@ -120,7 +123,7 @@ def len_of(logs: CommandLog, _client: Client, argv: list[bytes]) -> bytes:
 @command(
     b"COMMANDLOG|RESET", arity=3, group="server", since="8.1.0", flags=_FLAGS, needs=CommandLog,
     complexity="O(N), N: entries",
-    tips=(_ALL_NODES, "response_policy:all_succeeded"),
+    tips=(_ALL_NODES, "response_policy:all_succeeded"), route=Route.HERE,
 )  # fmt: skip
 def reset_of(logs: CommandLog, _client: Client, argv: list[bytes]) -> bytes:
     """Clears one of the logs."""
@@ -129,7 +132,8 @@ def reset_of(logs: CommandLog, _client: Client, argv: list[bytes]) -> bytes:
 
 
 @command(
-    b"COMMANDLOG|HELP", arity=2, group="server", since="8.1.0", flags=LOADING | STALE, complexity="O(1)"
+    b"COMMANDLOG|HELP", arity=2, group="server", since="8.1.0", flags=LOADING | STALE, complexity="O(1)",
+    route=Route.ANYWHERE,
 )  # fmt: skip
 def help_of(_client: Client, _argv: list[bytes]) -> bytes:
     """Returns helpful text about the subcommands."""

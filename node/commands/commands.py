@@ -15,7 +15,7 @@ from node.registry.docs import command_info, docs_pieces, in_category, info_piec
 from node.registry.help import help_reply
 from node.registry.keyspec import KeyFlag
 from node.registry.registry import Table
-from node.registry.spec import LOADING, NO_MANDATORY_KEYS, STALE, command
+from node.registry.spec import LOADING, NO_MANDATORY_KEYS, STALE, Route, command
 from node.registry.variable_flags import flags_of_request
 from node.resp.encode import Encoder, array, bulk, bulks, integer
 from node.values.glob import compile_glob
@@ -27,7 +27,7 @@ _UNORDERED = ("nondeterministic_output_order",)
 
 @command(
     b"COMMAND", arity=-1, group="server", since="2.8.13", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(N), N: commands", tips=_UNORDERED, needs=(Table, LongReplies),
+    complexity="O(N), N: commands", tips=_UNORDERED, needs=(Table, LongReplies), route=Route.ANYWHERE,
 )  # fmt: skip
 def command_(table: Table, replies: LongReplies, client: Client, _argv: list[bytes]) -> bytes | Block:
     """Describes all commands."""
@@ -52,7 +52,7 @@ def _of_all(
 
 @command(
     b"COMMAND|COUNT", arity=2, group="server", since="2.8.13", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)", needs=Table,
+    complexity="O(1)", needs=Table, route=Route.ANYWHERE,
 )  # fmt: skip
 def count(table: Table, _client: Client, _argv: list[bytes]) -> bytes:
     """Counts the commands."""
@@ -62,6 +62,7 @@ def count(table: Table, _client: Client, _argv: list[bytes]) -> bytes:
 @command(
     b"COMMAND|INFO", arity=-2, group="server", since="2.8.13", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(N), N: commands returned", tips=_UNORDERED, needs=(Table, LongReplies),
+    route=Route.ANYWHERE,
 )  # fmt: skip
 def info(table: Table, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Describes the named commands, or all."""
@@ -80,6 +81,7 @@ def _info(table: Table, found: Command | None, encoder: Encoder) -> bytes:
 @command(
     b"COMMAND|DOCS", arity=-2, group="server", since="7.0.0", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(N), N: commands returned", tips=_UNORDERED, needs=(Table, LongReplies),
+    route=Route.ANYWHERE,
 )  # fmt: skip
 def docs(table: Table, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Documents the named commands, or all."""
@@ -91,7 +93,7 @@ def docs(table: Table, replies: LongReplies, client: Client, argv: list[bytes]) 
 
 @command(
     b"COMMAND|LIST", arity=-2, group="server", since="7.0.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(N), N: commands", tips=_UNORDERED, needs=Table,
+    complexity="O(N), N: commands", tips=_UNORDERED, needs=Table, route=Route.ANYWHERE,
 )  # fmt: skip
 def list_(table: Table, _client: Client, argv: list[bytes]) -> bytes:
     """Lists the names of all commands, or of those that match a filter."""
@@ -113,7 +115,7 @@ def list_(table: Table, _client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"COMMAND|GETKEYS", arity=-3, group="server", since="2.8.13", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(N), N: arguments", needs=Table,
+    complexity="O(N), N: arguments", needs=Table, route=Route.ANYWHERE,
 )  # fmt: skip
 def getkeys(table: Table, _client: Client, argv: list[bytes]) -> bytes:
     """Finds the keys in a request."""
@@ -124,7 +126,7 @@ def getkeys(table: Table, _client: Client, argv: list[bytes]) -> bytes:
 @command(
     b"COMMAND|GETKEYSANDFLAGS", arity=-3, group="server", since="7.0.0", flags=_FLAGS,
     categories=_CONNECTION, needs=Table,
-    complexity="O(N), N: arguments",
+    complexity="O(N), N: arguments", route=Route.ANYWHERE,
 )  # fmt: skip
 def getkeysandflags(table: Table, client: Client, argv: list[bytes]) -> bytes:
     """Finds the keys in a request, with flags for how each is accessed."""
@@ -169,7 +171,7 @@ def _meant(table: Table, request: list[bytes]) -> Command | None:
 
 @command(
     b"COMMAND|HELP", arity=2, group="server", since="5.0.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)",
+    complexity="O(1)", route=Route.ANYWHERE,
 )  # fmt: skip
 def help_(_client: Client, _argv: list[bytes]) -> bytes:
     """Returns helpful text about the subcommands."""

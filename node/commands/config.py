@@ -19,7 +19,7 @@ from node.persistence.loading import Loading
 from node.registry.args import SYNTAX
 from node.registry.help import help_reply
 from node.registry.registry import Table
-from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, command, container
+from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, Route, command, container
 from node.resp.encode import OK, bulk
 
 _FLAGS = ADMIN | NOSCRIPT | LOADING | STALE
@@ -34,7 +34,7 @@ container(
 
 @command(
     b"CONFIG|GET", arity=-3, group="server", since="2.0.0", flags=_FLAGS, needs=(Config, LongReplies),
-    complexity="O(N), N: directives",
+    complexity="O(N), N: directives", route=Route.HERE,
 )  # fmt: skip
 def get(config: Config, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the values of the configuration parameters that match any of the patterns."""
@@ -60,7 +60,7 @@ def _new_answer(
 
 @command(
     b"CONFIG|SET", arity=-4, group="server", since="2.0.0", flags=_FLAGS, needs=(Config, Loading),
-    tips=_EVERYWHERE, complexity="O(N), N: directives",
+    tips=_EVERYWHERE, complexity="O(N), N: directives", route=Route.SESSION,
 )  # fmt: skip
 def set_(config: Config, loading: Loading, client: Client, argv: list[bytes]) -> bytes:
     """Changes configuration parameters; if any value is refused, nothing changes."""
@@ -74,7 +74,7 @@ def set_(config: Config, loading: Loading, client: Client, argv: list[bytes]) ->
 
 @command(
     b"CONFIG|REWRITE", arity=2, group="server", since="2.8.0", flags=_FLAGS, needs=Config, tips=_EVERYWHERE,
-    complexity="O(1)",
+    complexity="O(1)", route=Route.ONE_NODE,
 )  # fmt: skip
 def rewrite(config: Config, _client: Client, _argv: list[bytes]) -> bytes:
     """Writes the configuration in effect to the configuration file."""
@@ -84,7 +84,7 @@ def rewrite(config: Config, _client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"CONFIG|RESETSTAT", arity=2, group="server", since="2.0.0", flags=_FLAGS, complexity="O(1)",
-    needs=(Stats, Table, SlotCounters, CommandLog, LazyFree), tips=_EVERYWHERE,
+    needs=(Stats, Table, SlotCounters, CommandLog, LazyFree), tips=_EVERYWHERE, route=Route.ONE_NODE,
 )  # fmt: skip
 def resetstat(
     stats: Stats,
@@ -108,7 +108,8 @@ def resetstat(
 
 
 @command(
-    b"CONFIG|HELP", arity=2, group="server", since="5.0.0", flags=LOADING | STALE, complexity="O(1)"
+    b"CONFIG|HELP", arity=2, group="server", since="5.0.0", flags=LOADING | STALE, complexity="O(1)",
+    route=Route.ANYWHERE,
 )  # fmt: skip
 def help_(_client: Client, _argv: list[bytes]) -> bytes:
     """Returns helpful text about the subcommands."""

@@ -31,7 +31,7 @@ from node.persistence.reload import Reload
 from node.persistence.saving import SaveError, Saving
 from node.rdb.value import dump_payload
 from node.registry.args import NO_SUCH_KEY, SYNTAX, finite_float, within
-from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, command
+from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, Route, command
 from node.resp.encode import OK, array, error, simple
 from node.scripting.service import Scripting
 from node.server.cron import Cron
@@ -56,7 +56,7 @@ SUBCOMMANDS = Subcommands(FAULT_SUBCOMMANDS, SUITE_SUBCOMMANDS)
     complexity="Depends on the subcommand",
     needs=(
         Config, Policy, Log, Saving, Reload, Aof, Faults, Scripting, Cron, ClusterAccess, Defrag, Clock,
-    ),
+    ), route=Route.ONE_NODE,
 )  # fmt: skip
 def debug(
     config: Config,

@@ -9,7 +9,7 @@ from node.scripting.evaluation cimport Evaluation
 
 from node.registry.keyspec import counted_keys
 from node.registry.spec import (
-    ACCESS, MAY_REPLICATE, NO_MANDATORY_KEYS, NOSCRIPT, READONLY, RO, RW, SKIP_MONITOR, STALE, UPDATE, compiled,
+    ACCESS, MAY_REPLICATE, NO_MANDATORY_KEYS, NOSCRIPT, READONLY, RO, RW, SKIP_MONITOR, STALE, UPDATE, Route, compiled,
 )
 from node.scripting.service import Scripting
 
@@ -70,5 +70,5 @@ compiled(server_handler(fcall_ro), b"FCALL_RO", "Runs a function that is declare
 compiled(
     server_handler(script_exists), b"SCRIPT|EXISTS", "Returns for each SHA-1 whether the node knows such a script.",
     since="2.6.0", flags=NOSCRIPT, tips=("request_policy:all_shards", "response_policy:agg_logical_and"),
-    **ALL | {"complexity": "O(N), N: scripts"},
+    route=Route.SESSION, **ALL | {"complexity": "O(N), N: scripts"},
 )

@@ -22,6 +22,7 @@ from node.registry.spec import (
     SKIP_MONITOR,
     STALE,
     WRITE,
+    Route,
     command,
     container,
 )
@@ -49,7 +50,7 @@ container(b"FUNCTION", group="scripting", since="7.0.0", summary="Commands that 
 @command(
     b"FUNCTION|LOAD", arity=-3, group="scripting", since="7.0.0", flags=NOSCRIPT | WRITE | DENYOOM,
     categories=_CATEGORIES, complexity="O(N), N: bytes of the library", tips=_EVERYWHERE,
-    needs=Scripting,
+    needs=Scripting, route=Route.SESSION,
 )  # fmt: skip
 def function_load(scripting: Scripting, client: Client, argv: list[bytes]) -> bytes:
     """Adds a library, or replaces one; returns its name."""
@@ -63,7 +64,7 @@ def function_load(scripting: Scripting, client: Client, argv: list[bytes]) -> by
 
 @command(
     b"FUNCTION|DELETE", arity=3, group="scripting", since="7.0.0", flags=NOSCRIPT | WRITE,
-    categories=_CATEGORIES, complexity="O(1)", tips=_EVERYWHERE, needs=Scripting,
+    categories=_CATEGORIES, complexity="O(1)", tips=_EVERYWHERE, needs=Scripting, route=Route.SESSION,
 )  # fmt: skip
 def function_delete(scripting: Scripting, client: Client, argv: list[bytes]) -> bytes:
     """Removes a library with all of its functions."""
@@ -74,7 +75,7 @@ def function_delete(scripting: Scripting, client: Client, argv: list[bytes]) -> 
 
 @command(
     b"FUNCTION|FLUSH", arity=-2, group="scripting", since="7.0.0", flags=NOSCRIPT | WRITE, tips=_EVERYWHERE,
-    categories=_CATEGORIES, complexity="O(N), N: functions", needs=Scripting,
+    categories=_CATEGORIES, complexity="O(N), N: functions", needs=Scripting, route=Route.SESSION,
 )  # fmt: skip
 def function_flush(scripting: Scripting, client: Client, argv: list[bytes]) -> bytes:
     """Removes every library."""
@@ -92,7 +93,7 @@ def function_flush(scripting: Scripting, client: Client, argv: list[bytes]) -> b
 @command(
     b"FUNCTION|LIST", arity=-2, group="scripting", since="7.0.0", flags=NOSCRIPT, categories=_CATEGORIES,
     complexity="O(N), N: functions", tips=("nondeterministic_output_order",),
-    needs=(Scripting, LongReplies),
+    needs=(Scripting, LongReplies), route=Route.SESSION,
 )  # fmt: skip
 def function_list(
     scripting: Scripting, replies: LongReplies, client: Client, argv: list[bytes]
@@ -144,6 +145,7 @@ def _described(client: Client, library: Library, with_code: bool) -> bytes:
     b"FUNCTION|STATS", arity=2, group="scripting", since="7.0.0", flags=NOSCRIPT | ALLOW_BUSY,
     categories=_CATEGORIES, complexity="O(1)", needs=Scripting,
     tips=("nondeterministic_output", "request_policy:all_shards", "response_policy:special"),
+    route=Route.HERE,
 )  # fmt: skip
 def function_stats(scripting: Scripting, client: Client, _argv: list[bytes]) -> bytes:
     """Returns which function runs now, and how many there are."""
@@ -179,7 +181,7 @@ declare_kill(
 
 @command(
     b"FUNCTION|DUMP", arity=2, group="scripting", since="7.0.0", flags=NOSCRIPT, categories=_CATEGORIES,
-    complexity="O(N), N: functions", needs=Scripting,
+    complexity="O(N), N: functions", needs=Scripting, route=Route.SESSION,
 )  # fmt: skip
 def function_dump(scripting: Scripting, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns all libraries as a payload for FUNCTION RESTORE."""
@@ -189,7 +191,7 @@ def function_dump(scripting: Scripting, _client: Client, _argv: list[bytes]) -> 
 @command(
     b"FUNCTION|RESTORE", arity=-3, group="scripting", since="7.0.0", flags=NOSCRIPT | WRITE | DENYOOM,
     categories=_CATEGORIES, complexity="O(N), N: functions",
-    tips=_EVERYWHERE, needs=Scripting,
+    tips=_EVERYWHERE, needs=Scripting, route=Route.SESSION,
 )  # fmt: skip
 def function_restore(scripting: Scripting, client: Client, argv: list[bytes]) -> bytes:
     """Loads the libraries in a payload of FUNCTION DUMP."""
@@ -207,7 +209,7 @@ def function_restore(scripting: Scripting, client: Client, argv: list[bytes]) ->
 
 @command(
     b"FUNCTION|HELP", arity=2, group="scripting", since="7.0.0", flags=LOADING | STALE,
-    categories=_CATEGORIES, complexity="O(1)",
+    categories=_CATEGORIES, complexity="O(1)", route=Route.ANYWHERE,
 )  # fmt: skip
 def function_help(_client: Client, _argv: list[bytes]) -> bytes:
     """Lists the subcommands."""

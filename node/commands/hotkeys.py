@@ -12,7 +12,7 @@ from node.config.kinds import INT_MAX
 from node.observe.hot_keys import HotKeys, Tracked, Wanted
 from node.registry.args import SYNTAX, within
 from node.registry.help import help_reply
-from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, command, container
+from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, Route, command, container
 from node.resp.encode import OK, array, bulk
 from node.resp.encode import integer as number
 
@@ -38,7 +38,7 @@ container(b"HOTKEYS", group="server", since="8.6.0", summary="A container for co
 
 @command(
     b"HOTKEYS|START", arity=-2, group="server", since="8.6.0", flags=_FLAGS, complexity="O(1)",
-    tips=(_SPECIAL,), needs=(HotKeys, ClusterAccess),
+    tips=(_SPECIAL,), needs=(HotKeys, ClusterAccess), route=Route.ONE_NODE,
 )  # fmt: skip
 def start(hot_keys: HotKeys, access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Starts tracking which keys cost most."""
@@ -120,7 +120,7 @@ def _own_slots(access: ClusterAccess) -> SlotSet:
 
 @command(
     b"HOTKEYS|STOP", arity=2, group="server", since="8.6.0", flags=_FLAGS, complexity="O(1)",
-    tips=(_SPECIAL,), needs=HotKeys,
+    tips=(_SPECIAL,), needs=HotKeys, route=Route.ONE_NODE,
 )  # fmt: skip
 def stop(hot_keys: HotKeys, client: Client, _argv: list[bytes]) -> bytes:
     """Ends the tracking of hot keys, and keeps what was found."""
@@ -132,7 +132,7 @@ def stop(hot_keys: HotKeys, client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"HOTKEYS|RESET", arity=2, group="server", since="8.6.0", flags=_FLAGS, complexity="O(1)",
-    tips=(_SPECIAL,), needs=HotKeys,
+    tips=(_SPECIAL,), needs=HotKeys, route=Route.ONE_NODE,
 )  # fmt: skip
 def reset(hot_keys: HotKeys, _client: Client, _argv: list[bytes]) -> bytes:
     """Forgets which keys were hot."""
@@ -146,6 +146,7 @@ def reset(hot_keys: HotKeys, _client: Client, _argv: list[bytes]) -> bytes:
     b"HOTKEYS|GET", arity=2, group="server", since="8.6.0", flags=_FLAGS,
     complexity="O(N), N: keys returned",
     tips=("nondeterministic_output", _SPECIAL, "response_policy:special"), needs=(HotKeys, ClusterAccess),
+    route=Route.ONE_NODE,
 )  # fmt: skip
 def get(hot_keys: HotKeys, access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns the keys that cost most during tracking, and the totals of all calls."""
@@ -206,7 +207,8 @@ def _keys(costs: list[tuple[bytes, int]]) -> bytes:
 
 
 @command(
-    b"HOTKEYS|HELP", arity=2, group="server", since="8.6.1", flags=LOADING | STALE, complexity="O(1)"
+    b"HOTKEYS|HELP", arity=2, group="server", since="8.6.1", flags=LOADING | STALE, complexity="O(1)",
+    route=Route.ANYWHERE,
 )  # fmt: skip
 def help_(_client: Client, _argv: list[bytes]) -> bytes:
     """Returns helpful text about the subcommands."""

@@ -7,7 +7,7 @@ from node.dispatch.call cimport Call, server_handler
 from node.acl.service import Acl
 from node.acl.user import DEFAULT
 from node.base.errors import CommandError
-from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STALE, compiled
+from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STALE, Route, compiled
 
 WRONGPASS = b"WRONGPASS invalid username-password pair or user is disabled."
 
@@ -67,15 +67,20 @@ EVERYWHERE = ("request_policy:all_nodes", "response_policy:all_succeeded")
 
 compiled(
     server_handler(auth), b"AUTH", "Logs the client in, as the default user or as the one named.", arity=-2, since="1.0.0", needs=Acl,
-    **ALL | {"flags": ALL["flags"] | FAST | NO_AUTH | ALLOW_BUSY, "complexity": "O(N), N: passwords of the user"},
+    route=Route.HERE, **ALL | {"flags": ALL["flags"] | FAST | NO_AUTH | ALLOW_BUSY, "complexity": "O(N), N: passwords of the user"},
 )
-compiled(server_handler(id_), b"CLIENT|ID", "Returns the unique ID of this connection.", arity=2, since="5.0.0", **ALL)
-compiled(server_handler(getname), b"CLIENT|GETNAME", "Returns the name of this connection, or null.", arity=2, since="2.6.9", **ALL)
+compiled(
+    server_handler(id_), b"CLIENT|ID", "Returns the unique ID of this connection.", arity=2, since="5.0.0", route=Route.HERE, **ALL,
+)
+compiled(
+    server_handler(getname), b"CLIENT|GETNAME", "Returns the name of this connection, or null.", arity=2, since="2.6.9",
+    route=Route.HERE, **ALL,
+)
 compiled(
     server_handler(setname), b"CLIENT|SETNAME", "Names the connection; an empty name clears it.",
-    arity=3, since="2.6.9", tips=EVERYWHERE, **ALL,
+    arity=3, since="2.6.9", tips=EVERYWHERE, route=Route.HERE, **ALL,
 )
 compiled(
     server_handler(setinfo), b"CLIENT|SETINFO", "Sets the name or version of the client's library.",
-    arity=4, since="7.2.0", tips=EVERYWHERE, **ALL,
+    arity=4, since="7.2.0", tips=EVERYWHERE, route=Route.HERE, **ALL,
 )

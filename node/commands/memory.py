@@ -10,7 +10,7 @@ from node.memory.defrag import Defrag
 from node.observe import memory
 from node.observe.memory_report import MemoryReport
 from node.registry.help import help_reply
-from node.registry.spec import LOADING, STALE, command, container
+from node.registry.spec import LOADING, STALE, Route, command, container
 from node.resp.encode import OK
 
 container(b"MEMORY", group="server", since="4.0.0", summary="Commands about memory.")
@@ -19,6 +19,7 @@ container(b"MEMORY", group="server", since="4.0.0", summary="Commands about memo
 @command(
     b"MEMORY|STATS", arity=2, group="server", since="4.0.0", complexity="O(1)", needs=MemoryReport,
     tips=["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
+    route=Route.HERE,
 )  # fmt: skip
 def stats(report: MemoryReport, client: Client, _argv: list[bytes]) -> bytes:
     """Returns a breakdown of the server's memory use."""
@@ -28,6 +29,7 @@ def stats(report: MemoryReport, client: Client, _argv: list[bytes]) -> bytes:
 @command(
     b"MEMORY|DOCTOR", arity=2, group="server", since="4.0.0", complexity="O(1)", needs=MemoryReport,
     tips=["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
+    route=Route.HERE,
 )  # fmt: skip
 def doctor(report: MemoryReport, client: Client, _argv: list[bytes]) -> bytes:
     """Looks for problems with memory."""
@@ -38,6 +40,7 @@ def doctor(report: MemoryReport, client: Client, _argv: list[bytes]) -> bytes:
     b"MEMORY|MALLOC-STATS", arity=2, group="server", since="4.0.0",
     complexity="O(N), N: blocks of the allocator",
     tips=["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
+    route=Route.HERE,
 )  # fmt: skip
 def malloc_stats(client: Client, _argv: list[bytes]) -> bytes:
     """Returns the allocators' internal statistics."""
@@ -47,7 +50,7 @@ def malloc_stats(client: Client, _argv: list[bytes]) -> bytes:
 @command(
     b"MEMORY|PURGE", arity=2, group="server", since="4.0.0",
     complexity="O(N), N: blocks of the allocator", needs=Defrag,
-    tips=["request_policy:all_shards", "response_policy:all_succeeded"],
+    tips=["request_policy:all_shards", "response_policy:all_succeeded"], route=Route.HERE,
 )  # fmt: skip
 def purge(defrag: Defrag, _client: Client, _argv: list[bytes]) -> bytes:
     """Gives memory that is free back to the system."""
@@ -58,6 +61,7 @@ def purge(defrag: Defrag, _client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"MEMORY|HELP", arity=2, group="server", since="4.0.0", flags=LOADING | STALE, complexity="O(1)",
+    route=Route.ANYWHERE,
 )  # fmt: skip
 def help_(_client: Client, _argv: list[bytes]) -> bytes:
     """Returns helpful text about the subcommands."""

@@ -19,7 +19,7 @@ from node.engine.core.buffer cimport Buffer, close
 
 from node.dispatch.pubsub import TURN_MESSAGES, PubSub
 from node.registry.keyspec import KeyFlag, key, keys
-from node.registry.spec import DENYOOM, FAST, LOADING, MAY_REPLICATE, NOSCRIPT, PUBSUB, STALE, compiled
+from node.registry.spec import DENYOOM, FAST, LOADING, MAY_REPLICATE, NOSCRIPT, PUBSUB, STALE, Route, compiled
 
 cdef Py_ssize_t _TURN_MESSAGES = TURN_MESSAGES
 
@@ -119,7 +119,7 @@ BOTH = {"arity": 3, "group": "pubsub", "flags": PUBSUB | LOADING | STALE | FAST 
 
 compiled(
     server_handler(publish), b"PUBLISH", "Sends a message to a channel's subscribers; returns how many got it here.",
-    since="2.0.0", complexity="O(N + M), N: subscribers, M: patterns that may match", **BOTH,
+    since="2.0.0", complexity="O(N + M), N: subscribers, M: patterns that may match", route=Route.ANYWHERE, **BOTH,
 )
 compiled(
     server_handler(spublish), b"SPUBLISH", "Sends a message to a channel's subscribers within its shard.",
@@ -130,22 +130,22 @@ COUNTS = {"group": "pubsub", "flags": PUBSUB | LOADING | STALE, "needs": PubSub}
 
 compiled(
     server_handler(numsub), b"PUBSUB|NUMSUB", "Returns how many clients are subscribed to each of the channels.",
-    arity=-2, since="2.8.0", complexity="O(N), N: channels", **COUNTS,
+    arity=-2, since="2.8.0", complexity="O(N), N: channels", route=Route.SESSION, **COUNTS,
 )
 compiled(
     server_handler(shardnumsub), b"PUBSUB|SHARDNUMSUB", "Returns how many clients are subscribed to each of the shard channels.",
-    arity=-2, since="7.0.0", complexity="O(N), N: channels", **COUNTS,
+    arity=-2, since="7.0.0", complexity="O(N), N: channels", route=Route.HERE, **COUNTS,
 )
 compiled(
     server_handler(numpat), b"PUBSUB|NUMPAT", "Returns how many different patterns clients are subscribed to.",
-    arity=2, since="2.8.0", complexity="O(1)", **COUNTS,
+    arity=2, since="2.8.0", complexity="O(1)", route=Route.HERE, **COUNTS,
 )
 
-LEAVES = {"arity": -1, "group": "pubsub", "flags": PUBSUB | NOSCRIPT | LOADING | STALE, "needs": PubSub}
+LEAVES = {"arity": -1, "group": "pubsub", "flags": PUBSUB | NOSCRIPT | LOADING | STALE, "needs": PubSub, "route": Route.SESSION}
 JOINS = LEAVES | {"arity": -2, "flags": LEAVES["flags"] | DENYOOM}
 OF_CHANNELS = {"since": "2.0.0", "complexity": "O(N), N: channels"}
 OF_PATTERNS = {"since": "2.0.0", "complexity": "O(N), N: patterns"}
-OF_SHARD = OF_CHANNELS | {"since": "7.0.0", "keys": [keys(1, KeyFlag.NOT_KEY)]}
+OF_SHARD = OF_CHANNELS | {"since": "7.0.0", "keys": [keys(1, KeyFlag.NOT_KEY)], "route": Route.ALWAYS_SESSION}
 
 for handler, name, summary, declaration in (
     (server_handler(subscribe), b"SUBSCRIBE", "Subscribes to channels.", JOINS | OF_CHANNELS),

@@ -11,7 +11,7 @@ from node.client.client import Client
 from node.key_migration.service import Moving, Order
 from node.registry.args import integer, syntax_error
 from node.registry.keyspec import Index, KeyFlag, KeySpec, Keyword, Range
-from node.registry.spec import ACCESS, DELETE, RW, WRITE, command
+from node.registry.spec import ACCESS, DELETE, RW, WRITE, Route, command
 
 DEFAULT_TIMEOUT_MS = 1000
 _FLAGS = RW | ACCESS | DELETE
@@ -39,7 +39,7 @@ def _find_keys(argv: list[bytes]) -> list[tuple[int, KeyFlag]]:
     ],
     find_keys=_find_keys, categories=["keyspace", "dangerous"], tips=["nondeterministic_output"],
     needs=Moving,
-    complexity="O(N), N: bytes of the values",
+    complexity="O(N), N: bytes of the values", route=Route.ONE_NODE,
 )  # fmt: skip
 def migrate(moving: Moving, client: Client, argv: list[bytes]) -> bytes | Block:
     """Moves keys to another server, or copies them there."""

@@ -14,7 +14,7 @@ from node.config.table import ENABLE_MODULE_COMMAND
 from node.modules.loader import ModuleError
 from node.modules.service import Modules
 from node.registry.help import help_reply
-from node.registry.spec import ADMIN, LOADING, NO_ASYNC_LOADING, NOSCRIPT, STALE, command, container
+from node.registry.spec import ADMIN, LOADING, NO_ASYNC_LOADING, NOSCRIPT, STALE, Route, command, container
 from node.resp.encode import OK
 
 _DENIED = (
@@ -44,7 +44,7 @@ def _load(modules: Modules, path: bytes, args: list[bytes], settings: dict[bytes
 
 @command(
     b"MODULE|LOAD", arity=-3, group="server", since="4.0.0", flags=_CHANGES, complexity="O(1)",
-    needs=(Config, Modules),
+    needs=(Config, Modules), route=Route.ONE_NODE,
 )  # fmt: skip
 def load(config: Config, modules: Modules, client: Client, argv: list[bytes]) -> bytes:
     """Adds the commands of a module's file."""
@@ -54,7 +54,7 @@ def load(config: Config, modules: Modules, client: Client, argv: list[bytes]) ->
 
 @command(
     b"MODULE|LOADEX", arity=-3, group="server", since="7.0.0", flags=_CHANGES, complexity="O(1)",
-    needs=(Config, Modules),
+    needs=(Config, Modules), route=Route.ONE_NODE,
 )  # fmt: skip
 def loadex(config: Config, modules: Modules, client: Client, argv: list[bytes]) -> bytes:
     """Adds the commands of a module's file, with values for its settings."""
@@ -75,7 +75,7 @@ def loadex(config: Config, modules: Modules, client: Client, argv: list[bytes]) 
 
 @command(
     b"MODULE|UNLOAD", arity=3, group="server", since="4.0.0", flags=_CHANGES, complexity="O(1)",
-    needs=(Config, Modules),
+    needs=(Config, Modules), route=Route.ONE_NODE,
 )  # fmt: skip
 def unload(config: Config, modules: Modules, client: Client, argv: list[bytes]) -> bytes:
     """Unloads a module and removes its commands."""
@@ -89,14 +89,17 @@ def unload(config: Config, modules: Modules, client: Client, argv: list[bytes]) 
 
 @command(
     b"MODULE|LIST", arity=2, group="server", since="4.0.0", flags=ADMIN | NOSCRIPT, needs=Modules,
-    complexity="O(N), N: modules", tips=("nondeterministic_output_order",),
+    complexity="O(N), N: modules", tips=("nondeterministic_output_order",), route=Route.ANYWHERE,
 )  # fmt: skip
 def list_(modules: Modules, client: Client, _argv: list[bytes]) -> bytes:
     """Returns the name and version of each module."""
     return modules.listing(client.reply)
 
 
-@command(b"MODULE|HELP", arity=2, group="server", since="5.0.0", flags=LOADING | STALE, complexity="O(1)")
+@command(
+    b"MODULE|HELP", arity=2, group="server", since="5.0.0", flags=LOADING | STALE, complexity="O(1)",
+    route=Route.ANYWHERE,
+)  # fmt: skip
 def help_(_client: Client, _argv: list[bytes]) -> bytes:
     """Lists the subcommands."""
     return help_reply(

@@ -5,13 +5,13 @@ from __future__ import annotations
 from node.base.errors import CommandError
 from node.client.client import Client
 from node.observe.monitor import Monitors
-from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, command
+from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, Route, command
 from node.resp.encode import OK
 
 
 @command(
     b"MONITOR", arity=1, group="server", since="1.0.0", flags=ADMIN | NOSCRIPT | LOADING | STALE,
-    needs=Monitors,
+    needs=Monitors, route=Route.ONE_NODE,
 )  # fmt: skip
 def monitor(monitors: Monitors, client: Client, _argv: list[bytes]) -> bytes:
     """Streams every command that the server runs."""

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from node.client.client import Client
 from node.registry.help import help_reply
-from node.registry.spec import LOADING, STALE, command, container
+from node.registry.spec import LOADING, STALE, Route, command, container
 
 container(b"OBJECT", group="generic", since="2.2.3", summary="Commands that inspect keys.")
 
 
 @command(
     b"OBJECT|HELP", arity=2, group="generic", since="6.2.0", flags=LOADING | STALE, complexity="O(1)",
-    categories=["keyspace"],
+    categories=["keyspace"], route=Route.ANYWHERE,
 )  # fmt: skip
 def help_(_client: Client, _argv: list[bytes]) -> bytes:
     """Returns helpful text about the subcommands."""

@@ -7,7 +7,17 @@ from node.client.client import Client
 from node.persistence.child import Forks
 from node.persistence.saving import SaveError, Saving
 from node.registry.args import SYNTAX
-from node.registry.spec import ADMIN, FAST, LOADING, NO_ASYNC_LOADING, NO_MULTI, NOSCRIPT, STALE, command
+from node.registry.spec import (
+    ADMIN,
+    FAST,
+    LOADING,
+    NO_ASYNC_LOADING,
+    NO_MULTI,
+    NOSCRIPT,
+    STALE,
+    Route,
+    command,
+)
 from node.resp.encode import OK, integer, simple
 
 _IN_PROGRESS = b"ERR Background save already in progress"
@@ -19,7 +29,7 @@ _ANOTHER_CHILD = (
 
 @command(
     b"SAVE", arity=1, group="server", since="1.0.0", flags=ADMIN | NOSCRIPT | NO_ASYNC_LOADING | NO_MULTI,
-    complexity="O(N), N: keys", needs=Saving,
+    complexity="O(N), N: keys", needs=Saving, route=Route.ONE_NODE,
 )  # fmt: skip
 def save(saving: Saving, _client: Client, _argv: list[bytes]) -> bytes:
     """Saves the data set to disk, blocking all clients."""
@@ -34,7 +44,7 @@ def save(saving: Saving, _client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"BGSAVE", arity=-1, group="server", since="1.0.0", flags=ADMIN | NOSCRIPT | NO_ASYNC_LOADING,
-    complexity="O(1)", needs=(Saving, Forks),
+    complexity="O(1)", needs=(Saving, Forks), route=Route.ONE_NODE,
 )  # fmt: skip
 def bgsave(saving: Saving, forks: Forks, client: Client, argv: list[bytes]) -> bytes:
     """Saves the data set to disk in the background."""
@@ -71,6 +81,7 @@ def _cancel(saving: Saving) -> bytes:
 @command(
     b"LASTSAVE", arity=1, group="server", since="1.0.0", flags=LOADING | STALE | FAST,
     categories=("admin", "dangerous"), complexity="O(1)", tips=("nondeterministic_output",), needs=Saving,
+    route=Route.HERE,
 )  # fmt: skip
 def lastsave(saving: Saving, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns the Unix time of the last successful save, in seconds."""

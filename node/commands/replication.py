@@ -19,6 +19,7 @@ from node.registry.spec import (
     NO_MULTI,
     NOSCRIPT,
     STALE,
+    Route,
     command,
 )
 from node.replication.failover import FailoverOptions
@@ -61,7 +62,7 @@ def _client(client: Client) -> str:
 
 @command(
     b"REPLICAOF", arity=3, group="server", since="5.0.0", flags=_FOLLOW, needs=(Replication, Config),
-    complexity="O(1)",
+    complexity="O(1)", route=Route.ONE_NODE,
 )  # fmt: skip
 def replicaof(replication: Replication, config: Config, client: Client, argv: list[bytes]) -> bytes:
     """Makes this node a replica of another one, or with NO ONE a primary."""
@@ -70,7 +71,7 @@ def replicaof(replication: Replication, config: Config, client: Client, argv: li
 
 @command(
     b"SLAVEOF", arity=3, group="server", since="1.0.0", flags=_FOLLOW, needs=(Replication, Config),
-    complexity="O(1)", replaced_by="`REPLICAOF`", deprecated_since="5.0.0",
+    complexity="O(1)", replaced_by="`REPLICAOF`", deprecated_since="5.0.0", route=Route.ONE_NODE,
 )  # fmt: skip
 def slaveof(replication: Replication, config: Config, client: Client, argv: list[bytes]) -> bytes:
     """Makes this node a replica of another one, or with NO ONE a primary."""
@@ -79,7 +80,7 @@ def slaveof(replication: Replication, config: Config, client: Client, argv: list
 
 @command(
     b"FAILOVER", arity=-1, group="server", since="6.2.0", flags=ADMIN | NOSCRIPT | STALE,
-    needs=(Replication, Config), complexity="O(1)",
+    needs=(Replication, Config), complexity="O(1)", route=Route.ONE_NODE,
 )  # fmt: skip
 def failover(replication: Replication, config: Config, _client: Client, argv: list[bytes]) -> bytes:
     """Makes this primary swap roles with one of its replicas."""
@@ -118,14 +119,16 @@ def _failover_options(argv: list[bytes]) -> FailoverOptions:
 
 @command(
     b"ROLE", arity=1, group="server", since="2.8.12", flags=NOSCRIPT | LOADING | STALE | FAST,
-    needs=Replication, categories=["admin", "dangerous"], complexity="O(1)",
+    needs=Replication, categories=["admin", "dangerous"], complexity="O(1)", route=Route.SESSION,
 )  # fmt: skip
 def role(replication: Replication, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns the role of this node in replication."""
     return role_reply(replication)
 
 
-@command(b"PSYNC", arity=-3, group="server", since="2.8.0", flags=_SYNC, needs=Replication)
+@command(
+    b"PSYNC", arity=-3, group="server", since="2.8.0", flags=_SYNC, needs=Replication, route=Route.ONE_NODE,
+)  # fmt: skip
 def psync(replication: Replication, client: Client, argv: list[bytes]) -> bytes:
     """Starts replication to the calling node, from an offset if possible."""
     offset = parse_integer(argv[2])
@@ -137,7 +140,9 @@ def psync(replication: Replication, client: Client, argv: list[bytes]) -> bytes:
     return b""
 
 
-@command(b"SYNC", arity=1, group="server", since="1.0.0", flags=_SYNC, needs=Replication)
+@command(
+    b"SYNC", arity=1, group="server", since="1.0.0", flags=_SYNC, needs=Replication, route=Route.ONE_NODE,
+)  # fmt: skip
 def sync(replication: Replication, client: Client, _argv: list[bytes]) -> bytes:
     """Starts replication to the calling node, as requested by versions before Redis 2.8."""
     replication.serve(client, None, -1)

@@ -8,14 +8,7 @@ from __future__ import annotations
 from node.base.errors import CommandError
 from node.client.client import Client
 from node.registry.help import help_reply
-from node.registry.spec import (
-    ALLOW_BUSY,
-    LOADING,
-    NOSCRIPT,
-    STALE,
-    command,
-    container,
-)
+from node.registry.spec import ALLOW_BUSY, LOADING, NOSCRIPT, STALE, Route, command, container
 from node.resp.encode import OK, bulk
 from node.scripting.service import Scripting
 
@@ -26,7 +19,7 @@ container(b"SCRIPT", group="scripting", since="2.6.0", summary="Commands that ma
 @command(
     b"SCRIPT|LOAD", arity=3, group="scripting", since="2.6.0", flags=NOSCRIPT | STALE, categories=_CATEGORIES,
     complexity="O(N), N: bytes of the script",
-    tips=("request_policy:all_nodes", "response_policy:all_succeeded"), needs=Scripting,
+    tips=("request_policy:all_nodes", "response_policy:all_succeeded"), needs=Scripting, route=Route.SESSION,
 )  # fmt: skip
 def script_load(scripting: Scripting, _client: Client, argv: list[bytes]) -> bytes:
     """Keeps a script without running it; returns its SHA-1."""
@@ -36,7 +29,7 @@ def script_load(scripting: Scripting, _client: Client, argv: list[bytes]) -> byt
 @command(
     b"SCRIPT|FLUSH", arity=-2, group="scripting", since="2.6.0", flags=NOSCRIPT, categories=_CATEGORIES,
     complexity="O(N), N: scripts",
-    tips=("request_policy:all_nodes", "response_policy:all_succeeded"), needs=Scripting,
+    tips=("request_policy:all_nodes", "response_policy:all_succeeded"), needs=Scripting, route=Route.SESSION,
 )  # fmt: skip
 def script_flush(scripting: Scripting, _client: Client, argv: list[bytes]) -> bytes:
     """Makes the node forget all scripts."""
@@ -56,7 +49,7 @@ def declare_kill(name: bytes, since: str, summary: str, *, wants_function: bool)
     kill.__doc__ = summary
     command(
         name, arity=2, group="scripting", since=since, flags=NOSCRIPT | ALLOW_BUSY, categories=_CATEGORIES,
-        complexity="O(1)", needs=Scripting,
+        complexity="O(1)", needs=Scripting, route=Route.SESSION,
         tips=("request_policy:all_shards", "response_policy:one_succeeded"),
     )(kill)  # fmt: skip
 
@@ -68,7 +61,7 @@ declare_kill(
 
 @command(
     b"SCRIPT|SHOW", arity=3, group="scripting", since="8.0.0", flags=NOSCRIPT | STALE, categories=_CATEGORIES,
-    complexity="O(1).", needs=Scripting,
+    complexity="O(1).", needs=Scripting, route=Route.SESSION,
 )  # fmt: skip
 def script_show(scripting: Scripting, _client: Client, argv: list[bytes]) -> bytes:
     """Shows the text of a server-side Lua script in the script cache."""
@@ -80,7 +73,7 @@ def script_show(scripting: Scripting, _client: Client, argv: list[bytes]) -> byt
 
 @command(
     b"SCRIPT|DEBUG", arity=3, group="scripting", since="3.2.0", flags=NOSCRIPT, categories=_CATEGORIES,
-    complexity="O(1)", needs=Scripting,
+    complexity="O(1)", needs=Scripting, route=Route.ONE_NODE,
 )  # fmt: skip
 def script_debug(scripting: Scripting, client: Client, argv: list[bytes]) -> bytes:
     """Chooses whether this client's next script runs under the debugger."""
@@ -96,7 +89,7 @@ def script_debug(scripting: Scripting, client: Client, argv: list[bytes]) -> byt
 
 @command(
     b"SCRIPT|HELP", arity=2, group="scripting", since="5.0.0", flags=LOADING | STALE, categories=_CATEGORIES,
-    complexity="O(1)",
+    complexity="O(1)", route=Route.ANYWHERE,
 )  # fmt: skip
 def script_help(_client: Client, _argv: list[bytes]) -> bytes:
     """Lists the subcommands."""

@@ -9,7 +9,7 @@ from node.client.blocks import Block
 from node.client.client import Client
 from node.proxy.query import Query
 from node.proxy.spanning import SpanningQueries
-from node.registry.spec import READONLY, Flag, HandlerT, command
+from node.registry.spec import READONLY, Flag, HandlerT, Route, command
 from node.search.service import Search
 
 
@@ -19,7 +19,7 @@ def query_command(
     """Declares a command that reads the documents of the whole cluster."""
     return command(
         name, arity=arity, group="module", since=since, flags=READONLY | Flag.MODULE, complexity=complexity,
-        categories=["search", *categories], needs=(SpanningQueries, Search), waits=True,
+        categories=["search", *categories], needs=(SpanningQueries, Search), waits=True, route=Route.FANOUT,
     )  # fmt: skip
 
 

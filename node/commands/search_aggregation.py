@@ -10,7 +10,7 @@ from node.client.blocks import Block
 from node.client.client import Client
 from node.commands.search import query_command
 from node.proxy.spanning import SpanningQueries
-from node.registry.spec import READONLY, Flag, command
+from node.registry.spec import READONLY, Flag, Route, command
 from node.resp.encode import OK
 from node.search.service import Search
 
@@ -35,7 +35,7 @@ def ft_hybrid(queries: SpanningQueries, search: Search, client: Client, argv: li
 
 @command(
     b"FT.CURSOR", arity=-4, group="module", since="1.1.0", flags=READONLY | Flag.MODULE,
-    complexity="O(N), N: rows returned", categories=["search"], needs=Search,
+    complexity="O(N), N: rows returned", categories=["search"], needs=Search, route=Route.FANOUT,
 )  # fmt: skip
 def ft_cursor(search: Search, client: Client, argv: list[bytes]) -> bytes:
     """Reads the next rows of an aggregation, or discards them."""
@@ -55,7 +55,7 @@ def ft_cursor(search: Search, client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"FT.PROFILE", arity=-5, group="module", since="2.2.0", flags=READONLY | Flag.MODULE, complexity="O(1)",
-    categories=["search"],
+    categories=["search"], route=Route.FANOUT,
 )  # fmt: skip
 def ft_profile(_client: Client, _argv: list[bytes]) -> bytes:
     """Is not supported."""

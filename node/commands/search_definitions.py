@@ -12,7 +12,7 @@ from node.client.client import Client
 from node.commands.search import query_command
 from node.config.config import Config
 from node.proxy.spanning import SpanningQueries
-from node.registry.spec import ADMIN, DENYOOM, READONLY, WRITE, Flag, HandlerT, command
+from node.registry.spec import ADMIN, DENYOOM, READONLY, WRITE, Flag, HandlerT, Route, command
 from node.resp.encode import OK, array, bulk, bulks, simple, status
 from node.search.service import Search
 
@@ -41,6 +41,7 @@ def _declare_change(
         name, arity=arity, group="module", since=since, flags=WRITE | Flag.MODULE | flags, waits=True,
         categories=["search", *categories], needs=(SpanningQueries, Search, Acl),
         complexity="O(N), N: size of the definition, and any documents that are deleted",
+        route=Route.ONE_NODE if flags & ADMIN else Route.SESSION,
     )(change)  # fmt: skip
 
 
@@ -65,6 +66,7 @@ def _listing(name: bytes, arity: int, since: str, *categories: str) -> Callable[
     return command(
         name, arity=arity, group="module", since=since, flags=READONLY | Flag.MODULE, waits=True,
         categories=["search", *categories], needs=(SpanningQueries, Search), complexity="O(N), N: items",
+        route=Route.FANOUT,
     )  # fmt: skip
 
 
@@ -103,7 +105,7 @@ def ft_info(queries: SpanningQueries, search: Search, client: Client, argv: list
 
 @command(
     b"FT.CONFIG", arity=-3, group="module", since="1.0.0", flags=READONLY | Flag.MODULE | Flag.NOSCRIPT,
-    categories=["search", "admin"], needs=(Config, Acl), complexity="O(1)",
+    categories=["search", "admin"], needs=(Config, Acl), complexity="O(1)", route=Route.SESSION,
 )  # fmt: skip
 def ft_config(config: Config, acl: Acl, client: Client, argv: list[bytes]) -> bytes:
     """Reads or changes a search directive of this node by its older name."""

@@ -25,6 +25,7 @@ from node.registry.spec import (
     READONLY,
     STALE,
     WRITE,
+    Route,
     command,
 )
 from node.resp.encode import OK, error
@@ -42,7 +43,7 @@ SHUTDOWN_FAILED = b"ERR Errors trying to SHUTDOWN. Check logs."
 
 @command(
     b"FLUSHDB", arity=-1, group="server", since="1.0.0", flags=WRITE, categories=_DESTRUCTIVE, tips=_SHARDS,
-    complexity="O(N), N: keys", needs=(LazyFree, Config, Search),
+    complexity="O(N), N: keys", needs=(LazyFree, Config, Search), route=Route.SESSION,
 )  # fmt: skip
 def flushdb(lazyfree: LazyFree, config: Config, search: Search, client: Client, argv: list[bytes]) -> bytes:
     """Removes all keys from the selected database."""
@@ -52,7 +53,7 @@ def flushdb(lazyfree: LazyFree, config: Config, search: Search, client: Client, 
 
 @command(
     b"FLUSHALL", arity=-1, group="server", since="1.0.0", flags=WRITE, categories=_DESTRUCTIVE, tips=_SHARDS,
-    complexity="O(N), N: keys", needs=(LazyFree, Config, Search, Saving),
+    complexity="O(N), N: keys", needs=(LazyFree, Config, Search, Saving), route=Route.SESSION,
 )  # fmt: skip
 def flushall(
     lazyfree: LazyFree, config: Config, search: Search, saving: Saving, client: Client, argv: list[bytes]
@@ -98,7 +99,7 @@ def _flush(
 @command(
     b"SWAPDB", arity=3, group="server", since="4.0.0", flags=WRITE | FAST, categories=_DESTRUCTIVE,
     complexity="O(N), N: clients that watch keys or are blocked on them",
-    needs=Config,
+    needs=Config, route=Route.ONE_NODE,
 )  # fmt: skip
 def swapdb(config: Config, client: Client, argv: list[bytes]) -> bytes:
     """Exchanges the contents of two databases."""
@@ -119,7 +120,7 @@ def swapdb(config: Config, client: Client, argv: list[bytes]) -> bytes:
     return OK
 
 
-@command(b"LOLWUT", arity=-1, group="server", since="5.0.0", flags=READONLY | FAST)
+@command(b"LOLWUT", arity=-1, group="server", since="5.0.0", flags=READONLY | FAST, route=Route.ANYWHERE)
 def lolwut(client: Client, argv: list[bytes]) -> bytes:
     """Draws a different shoal each time, and shows the version."""
     args = argv[1:]
@@ -136,7 +137,7 @@ def lolwut(client: Client, argv: list[bytes]) -> bytes:
 @command(
     b"SHUTDOWN", arity=-1, group="server", since="1.0.0", needs=(Lifecycle, Clients, Scripting, Config),
     flags=ADMIN | NOSCRIPT | LOADING | STALE | NO_MULTI | ALLOW_BUSY,
-    complexity="O(N), N: keys that are saved",
+    complexity="O(N), N: keys that are saved", route=Route.ONE_NODE,
 )  # fmt: skip
 def shutdown(
     lifecycle: Lifecycle,

@@ -16,7 +16,7 @@ from node.client.client import Client
 from node.engine.timeseries.queries import Shape, find_series, reduced
 from node.proxy.query import REPORTED, Scope
 from node.proxy.spanning import SpanningQueries
-from node.registry.spec import READONLY, Flag, command
+from node.registry.spec import READONLY, Flag, Route, command
 from node.resp.encode import Encoder, array, bulk, bulks
 
 _KEYWORDS = frozenset(
@@ -165,6 +165,7 @@ def _declare(name: bytes, summary: str, arity: int, since: str, complexity: str)
         since=since,
         flags=READONLY | Flag.MODULE,
         complexity=complexity,
+        route=Route.FANOUT,
         categories=["timeseries"],
         needs=(SpanningQueries, Acl),
         waits=True,

@@ -11,7 +11,7 @@ from node.client.modes import Tracked
 from node.client.registry import Clients
 from node.dispatch.tracking import Tracking
 from node.registry.args import SYNTAX, integer
-from node.registry.spec import LOADING, NOSCRIPT, STALE, command
+from node.registry.spec import LOADING, NOSCRIPT, STALE, Route, command
 from node.resp.encode import OK, bulk, bulks
 from node.resp.encode import integer as number
 
@@ -21,7 +21,7 @@ _CONNECTION = ("connection",)
 
 @command(
     b"CLIENT|TRACKING", arity=-3, group="connection", since="6.0.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(N), N: prefixes", needs=(Tracking, Clients),
+    complexity="O(N), N: prefixes", needs=(Tracking, Clients), route=Route.SESSION,
 )  # fmt: skip
 def tracking(tracking: Tracking, clients: Clients, client: Client, argv: list[bytes]) -> bytes:
     """Turns invalidation messages for client-side caching on or off."""
@@ -64,7 +64,7 @@ def _options(clients: Clients, args: list[bytes]) -> Tracked:
 
 @command(
     b"CLIENT|CACHING", arity=3, group="connection", since="6.0.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)",
+    complexity="O(1)", route=Route.HERE,
 )  # fmt: skip
 def caching(client: Client, argv: list[bytes]) -> bytes:
     """Chooses whether the keys read by the next command or transaction are tracked."""
@@ -86,7 +86,7 @@ def caching(client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLIENT|GETREDIR", arity=2, group="connection", since="6.0.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)",
+    complexity="O(1)", route=Route.HERE,
 )  # fmt: skip
 def getredir(client: Client, _argv: list[bytes]) -> bytes:
     """Returns the client ID that invalidations are redirected to: 0 if none, -1 if tracking is off."""
@@ -99,7 +99,7 @@ def _redirect_id(tracked: Tracked | None) -> int:
 
 @command(
     b"CLIENT|TRACKINGINFO", arity=2, group="connection", since="6.2.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)",
+    complexity="O(1)", route=Route.HERE,
 )  # fmt: skip
 def trackinginfo(client: Client, _argv: list[bytes]) -> bytes:
     """Describes how this connection's reads are tracked."""

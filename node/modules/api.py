@@ -33,6 +33,7 @@ from node.registry.spec import (
     STALE,
     UPDATE,
     WRITE,
+    Route,
     command,
     container,
 )
@@ -75,6 +76,7 @@ __all__ = [
     "List",
     "MisuseError",
     "Opaque",
+    "Route",
     "ScoreRange",
     "Set",
     "Stream",

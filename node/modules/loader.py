@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 from node.registry.command import Command
 from node.registry.keyspec import Index, KeyNum, KeySpec, Range
 from node.registry.registry import Table
-from node.registry.spec import DECLARED, CommandSpec, Flag
+from node.registry.spec import DECLARED, CommandSpec, Flag, Route
 
 _numbers = count(1)
 
@@ -165,6 +165,8 @@ def _check_form(spec: CommandSpec, categories: Sequence[str]) -> None:
         raise ModuleError("flags must come from node.modules.api, joined by |")
     if spec.flags & Flag.WRITE and spec.flags & Flag.READONLY:
         raise ModuleError("a command cannot be both WRITE and READONLY")
+    if spec.route not in (None, Route.ANYWHERE, Route.HERE, Route.ONE_NODE):
+        raise ModuleError("its route must be Route.ANYWHERE, Route.HERE or Route.ONE_NODE")
     for category in spec.categories:
         if category not in categories:
             raise ModuleError(f"there is no category {category}")

@@ -1,55 +1,89 @@
-"""What commands mean on a proxy port. Any request with keys of one slot runs at that slot's owner."""
+"""The handlers that serve commands for the whole cluster, and the errors for commands that cannot be served.
+
+A command that declares `route=Route.SESSION` (`node.registry.spec`) has its handler in any file of this
+package:
+
+    @gathers(b"DBSIZE")
+    async def _dbsize(cluster: Cluster, argv: list[bytes]) -> bytes: ...
+
+A handler that needs the session, or lets the command run at this node too, uses `serves` instead.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
+from functools import cache, partial
+from importlib import import_module
+from pkgutil import iter_modules
+from typing import TYPE_CHECKING, TypeVar
+
+from node import proxy
 from node.base.errors import CommandError
-from node.client.modes import Kind
 from node.engine.core.crc16 import key_slot
-from node.proxy import gathering
-from node.proxy.routing import Route
-from node.proxy.scanning import scan
 from node.registry.command import Command
-from node.registry.spec import Flag
+from node.registry.spec import DECLARED, Route
 
-GATHERED = gathering.GATHERED | {b"SCAN": scan}
-WAITING = (b"WAIT", b"WAITAOF")
-SUBSCRIBING = {b"SUBSCRIBE": Kind.CHANNEL, b"PSUBSCRIBE": Kind.PATTERN, b"SSUBSCRIBE": Kind.SHARD_CHANNEL}
-UNSUBSCRIBING = (b"UNSUBSCRIBE", b"PUNSUBSCRIBE", b"SUNSUBSCRIBE", b"RESET")
+if TYPE_CHECKING:
+    from node.proxy.gathering import Gather
+    from node.proxy.session import Session
 
-_OF_CLUSTERS = (b"CLUSTER", b"CLUSTERSCAN", b"READONLY", b"READWRITE", b"ASKING", b"TRIMSLOTS")
-_OF_ONE_NODE = (b"MIGRATE", b"RESTORE-ASKING", b"SWAPDB", b"SCRIPT|DEBUG", b"CLIENT|IMPORT-SOURCE")
-_HARMLESS = (
-    b"CONFIG|GET", b"CLIENT|LIST", b"CLIENT|KILL", b"CLIENT|NO-EVICT", b"MODULE|LIST", b"ACL|GETUSER",
-    b"ACL|LIST", b"ACL|USERS", b"ACL|DRYRUN", b"ACL|LOG", b"SLOWLOG", b"COMMANDLOG", b"LATENCY",
-)  # fmt: skip
-"""The administrative commands that may run at whichever node a client happens to reach."""
-_ROUTES = {
-    **dict.fromkeys((b"PING", b"ECHO", b"MULTI"), Route.AT_ONCE),
-    **dict.fromkeys((b"PUBLISH", b"TIME", b"UNWATCH", b"JSON.DEBUG"), Route.ANYWHERE),
-    **dict.fromkeys((*GATHERED, *WAITING, *SUBSCRIBING, *UNSUBSCRIBING, b"CLIENT|TRACKING"), Route.SESSION),
-    **dict.fromkeys((b"SSUBSCRIBE", b"SUNSUBSCRIBE"), Route.ALWAYS_SESSION),
-    **dict.fromkeys((b"DEL", b"UNLINK", b"EXISTS", b"TOUCH"), Route.SPLIT_COUNTS),
-    **dict.fromkeys((b"MGET", b"JSON.MGET"), Route.SPLIT_VALUES),
-    b"MSET": Route.SPLIT_PAIRS,
-    b"WATCH": Route.WATCH,
-}
+Work = Callable[[], Awaitable[bytes]]
+Plan = tuple[Work | None, bool]
+"""The work that the reply waits for, and whether the command runs at this node first."""
+Serve = Callable[["Session", Command, list[bytes]], Plan]
+ServeT = TypeVar("ServeT", bound=Serve)
+GatherT = TypeVar("GatherT", bound="Gather")
+
+HANDLERS: dict[bytes, Serve] = {}
+WITH_HANDLER = (Route.SESSION, Route.ALWAYS_SESSION, Route.WATCH)
 _SHOWN_BYTES = 64
 
 
-def route_of(command: Command) -> Route:
-    if command.name in _ROUTES:
-        return _ROUTES[command.name]
-    names = (command.name, command.name.partition(b"|")[0])
-    is_admin = (
-        command.flags & Flag.ADMIN and not command.has_keys and not any(name in _HARMLESS for name in names)
-    )
-    is_refused = is_admin or names[1] in _OF_CLUSTERS or names[0] in _OF_ONE_NODE
-    return Route.ALWAYS_SESSION if is_refused else Route.HERE
+def serves(*names: bytes) -> Callable[[ServeT], ServeT]:
+    """Registers the handler of these commands. It may raise CommandError."""
+
+    def register(serve: ServeT) -> ServeT:
+        for name in names:
+            if HANDLERS.setdefault(name, serve) is not serve:
+                raise LookupError(f"{name.decode()} has two handlers for the proxy port")
+        return serve
+
+    return register
+
+
+def gathers(*names: bytes, is_private: bool = False) -> Callable[[GatherT], GatherT]:
+    """Registers a coroutine that asks other nodes and returns the reply. It may raise PartFailedError."""
+
+    def register(gather: GatherT) -> GatherT:
+        @serves(*names)
+        def serve(session: Session, cmd: Command, argv: list[bytes]) -> Plan:
+            if cmd.is_write:
+                session.written.add_all()
+            return partial(session.gather, gather, cmd, argv, is_private=is_private), False
+
+        return gather
+
+    return register
+
+
+@cache
+def load_handlers() -> None:
+    """Imports every file of this package. Raises LookupError if the handlers do not match the routes."""
+    for module in iter_modules(proxy.__path__, f"{proxy.__name__}."):
+        import_module(module.name)
+    if unmatched := HANDLERS.keys() ^ {spec.name for spec in DECLARED if spec.route in WITH_HANDLER}:
+        names = b", ".join(sorted(unmatched)).decode()
+        raise LookupError(f"These commands need both Route.SESSION and a handler in node.proxy: {names}")
 
 
 def refused(command: Command) -> CommandError:
     """Clients that probe for a cluster get the answer of a single server."""
-    if command.name.partition(b"|")[0] in _OF_CLUSTERS:
+    if command.spec.lacks_route:
+        return CommandError(
+            b"ERR '%b' has no keys, so a proxy port cannot tell where to run it. "
+            b"Declare its route in the module, or use a node's own port." % command.title
+        )
+    if command.route == Route.CLUSTER_ONLY:
         return CommandError(b"ERR This instance has cluster support disabled")
     return CommandError(
         b"ERR '%b' concerns a single node, and is not available on a proxy port. "

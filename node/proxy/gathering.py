@@ -9,9 +9,9 @@ import random
 import re
 from collections import Counter
 from collections.abc import Awaitable, Callable
-from functools import partial
 from typing import NamedTuple
 
+from node.proxy.commands import gathers
 from node.proxy.courier import Courier, Parcel
 from node.proxy.frames import elements, text
 from node.proxy.pool import Pool
@@ -73,15 +73,23 @@ def _number(reply: bytes) -> int:
     return int(reply[1:])
 
 
+@gathers(b"FLUSHDB", b"FLUSHALL")
 async def _first(cluster: Cluster, argv: list[bytes]) -> bytes:
     return (await cluster.ask_shards(argv))[0]
 
 
+@gathers(b"SCRIPT|SHOW", b"FUNCTION|LIST", b"FUNCTION|DUMP")
+@gathers(
+    b"FT.CREATE", b"FT.ALTER", b"FT.DROPINDEX", b"FT.DROP", b"FT.ALIASADD", b"FT.ALIASUPDATE", b"FT.ALIASDEL",
+    b"FT.SYNUPDATE", b"FT.DICTADD", b"FT.DICTDEL", is_private=True,
+)  # fmt: skip
 async def _of_one_shard(cluster: Cluster, argv: list[bytes]) -> bytes:
+    """Any primary passes a change of an index on to the others, but this node may be a replica."""
     return (await cluster.ask_slots({0: argv}))[0]
 
 
-async def _everywhere(cluster: Cluster, argv: list[bytes], *, with_replicas: bool) -> bytes:
+@gathers(b"SCRIPT|LOAD", b"SCRIPT|FLUSH", b"FT.CONFIG")
+async def _everywhere(cluster: Cluster, argv: list[bytes], *, with_replicas: bool = True) -> bytes:
     """Nodes without slots may get some later. They are not waited for if they cannot be reached."""
     reply = await _first(cluster, argv)
     others = cluster.topology.others(with_replicas=with_replicas)
@@ -89,17 +97,36 @@ async def _everywhere(cluster: Cluster, argv: list[bytes], *, with_replicas: boo
     return reply
 
 
+@gathers(b"FUNCTION|LOAD", b"FUNCTION|DELETE", b"FUNCTION|FLUSH", b"FUNCTION|RESTORE")
+async def _on_all_primaries(cluster: Cluster, argv: list[bytes]) -> bytes:
+    return await _everywhere(cluster, argv, with_replicas=False)
+
+
+@gathers(b"CONFIG|SET")
+async def _config_set(cluster: Cluster, argv: list[bytes]) -> bytes:
+    if {arg.lower() for arg in argv[2::2]} != {b"notify-keyspace-events"}:
+        return (
+            b"-ERR On a proxy port, CONFIG SET takes only notify-keyspace-events. "
+            b"Use 'ctl cluster set-config' for the rest.\r\n"
+        )
+    return await _everywhere(cluster, argv)
+
+
+@gathers(b"DBSIZE")
 async def _dbsize(cluster: Cluster, argv: list[bytes]) -> bytes:
     return integer(sum(map(_number, await cluster.ask_shards(argv))))
 
 
-async def _union(
-    ask: Callable[[Cluster, list[bytes]], Awaitable[list[bytes]]], cluster: Cluster, argv: list[bytes]
-) -> bytes:
-    replies = checked(await ask(cluster, argv))
+@gathers(b"KEYS")
+async def _keys(cluster: Cluster, argv: list[bytes]) -> bytes:
+    return union_of(await cluster.ask_shards(argv))
+
+
+def union_of(replies: list[bytes]) -> bytes:
     return array(list(dict.fromkeys([name for reply in replies for name in elements(reply)])))
 
 
+@gathers(b"RANDOMKEY")
 async def _randomkey(cluster: Cluster, argv: list[bytes]) -> bytes:
     slots = cluster.topology.shard_slots() or [0]
     dbsize = [cluster.pool.requests.name(b"DBSIZE")]
@@ -108,6 +135,7 @@ async def _randomkey(cluster: Cluster, argv: list[bytes]) -> bytes:
     return (await cluster.ask_slots({slot: argv}))[0]
 
 
+@gathers(b"SCRIPT|EXISTS")
 async def _least(cluster: Cluster, argv: list[bytes]) -> bytes:
     return least_of(await cluster.ask_shards(argv))
 
@@ -119,22 +147,31 @@ def least_of(replies: list[bytes]) -> bytes:
     return array([min(numbers, key=_number) for numbers in zip(*map(elements, replies), strict=True)])
 
 
+@gathers(b"SCRIPT|KILL", b"FUNCTION|KILL", is_private=True)
 async def _kill(cluster: Cluster, argv: list[bytes]) -> bytes:
     """A shared link may be waiting for the script, so this comes with a private pool."""
     replies = await cluster.try_everyone(argv)
     return OK if OK in replies else min(replies, key=lambda reply: reply.startswith(b"-NOTBUSY"), default=OK)
 
 
+@gathers(b"PUBSUB|CHANNELS")
+async def _channels(cluster: Cluster, argv: list[bytes]) -> bytes:
+    return union_of(checked(await cluster.try_everyone(argv)))
+
+
+@gathers(b"PUBSUB|NUMSUB")
 async def _numsub(cluster: Cluster, argv: list[bytes]) -> bytes:
     counts = [elements(reply)[1::2] for reply in checked(await cluster.try_everyone(argv))]
     sums = [integer(sum(_number(each[at]) for each in counts)) for at in range(len(argv) - 2)]
     return array([part for name, count in zip(argv[2:], sums, strict=True) for part in (bulk(name), count)])
 
 
+@gathers(b"ROLE")
 async def _role(_cluster: Cluster, _argv: list[bytes]) -> bytes:
     return array([bulk(b"master"), integer(0), array([])])
 
 
+@gathers(b"INFO")
 async def _info(cluster: Cluster, argv: list[bytes]) -> bytes:
     """This node's, as if it were a single primary. Health checks send it, so it waits for no shard."""
     courier, pool = cluster.courier, cluster.pool
@@ -160,33 +197,3 @@ def _keyspace(reports: list[bytes]) -> bytes:
         total[b"avg_ttl"] //= max(total[b"expires"], 1)
         lines.append(b"db%d:%b\r\n" % (index, b",".join([b"%b=%d" % field for field in total.items()])))
     return b"".join(lines)
-
-
-_DEFINING = (
-    b"FT.CREATE", b"FT.ALTER", b"FT.DROPINDEX", b"FT.DROP", b"FT.ALIASADD", b"FT.ALIASUPDATE", b"FT.ALIASDEL",
-    b"FT.SYNUPDATE", b"FT.DICTADD", b"FT.DICTDEL",
-)  # fmt: skip
-"""Any primary passes these on to the others, but this node may be a replica."""
-ON_PRIVATE_LINKS = (b"WAIT", b"WAITAOF", b"SCRIPT|KILL", b"FUNCTION|KILL", *_DEFINING)
-GATHERED: dict[bytes, Gather] = {
-    b"DBSIZE": _dbsize,
-    b"KEYS": partial(_union, Cluster.ask_shards),
-    b"RANDOMKEY": _randomkey,
-    b"INFO": _info,
-    b"ROLE": _role,
-    b"PUBSUB|CHANNELS": partial(_union, Cluster.try_everyone),
-    b"PUBSUB|NUMSUB": _numsub,
-    **dict.fromkeys((b"FLUSHDB", b"FLUSHALL"), _first),
-    b"SCRIPT|EXISTS": _least,
-    **dict.fromkeys((b"SCRIPT|KILL", b"FUNCTION|KILL"), _kill),
-    **dict.fromkeys((b"SCRIPT|SHOW", b"FUNCTION|LIST", b"FUNCTION|DUMP"), _of_one_shard),
-    **dict.fromkeys(_DEFINING, _of_one_shard),
-    **dict.fromkeys(
-        (b"SCRIPT|LOAD", b"SCRIPT|FLUSH", b"CONFIG|SET", b"FT.CONFIG"),
-        partial(_everywhere, with_replicas=True),
-    ),
-    **dict.fromkeys(
-        (b"FUNCTION|LOAD", b"FUNCTION|DELETE", b"FUNCTION|FLUSH", b"FUNCTION|RESTORE"),
-        partial(_everywhere, with_replicas=False),
-    ),
-}

@@ -13,7 +13,7 @@ import trio
 
 from node.base.errors import CommandError
 from node.client.client import Client
-from node.proxy import commands
+from node.client.modes import Kind
 from node.proxy.courier import Courier
 from node.proxy.order import Place
 from node.proxy.pool import Listener, Pool, PoolLink
@@ -23,6 +23,7 @@ from node.proxy.topology import SELF
 if TYPE_CHECKING:
     from node.proxy.session import SessionDeps, Work
 
+_KINDS = {b"SUBSCRIBE": Kind.CHANNEL, b"PSUBSCRIBE": Kind.PATTERN, b"SSUBSCRIBE": Kind.SHARD_CHANNEL}
 _FORGET_ALL = b">2\r\n$10\r\ninvalidate\r\n_\r\n"
 _NEEDS_RESP3 = b"ERR On a proxy port, tracking needs RESP3 (HELLO 3) and takes no REDIRECT"
 
@@ -49,7 +50,7 @@ class Pushes:
         self._client.push(_FORGET_ALL)
 
     def change_subscriptions(self, name: bytes, names: list[bytes]) -> Work | None:
-        kind = commands.SUBSCRIBING.get(name)
+        kind = _KINDS.get(name)
         if self._relay is None and kind is not None and any(is_relayed(kind, each) for each in names):
             self._deps.links.requests.require(b"HELLO")
             self._relay = Relay(self._deps.links, self._client, self.follow)

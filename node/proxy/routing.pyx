@@ -22,23 +22,14 @@ from node.engine.core.spliced cimport run_at, spliced_bytes
 from node.engine.keyspace.slots cimport SLOTS
 from node.proxy.link cimport Link, Sent, give_back, new_sent
 from node.proxy.order cimport COUNTS, FIRST, VALUES, Join, Place, ReplyOrder
-from node.registry.command cimport BLOCKING, EXEC, MAY_REPLICATE, READONLY, WRITE
+from node.registry.command cimport (
+    ALWAYS_SESSION, ANYWHERE, AT_ONCE, BLOCKING, EXEC, MAY_REPLICATE, READONLY, SESSION, SPLIT_PAIRS, SPLIT_VALUES, WATCH, WRITE,
+)
 
 from functools import partial
 
 from node.base.errors import CommandError
 
-
-cpdef enum Route:  # of a command, for requests that have no single slot
-    HERE  # after all earlier requests
-    AT_ONCE  # here, whatever is awaited
-    ANYWHERE  # like HERE, or in a transaction at its node
-    SPLIT_VALUES  # one request for each key, like the next two: MGET
-    SPLIT_COUNTS  # DEL
-    SPLIT_PAIRS  # MSET
-    SESSION  # `Session.serve` decides
-    ALWAYS_SESSION  # even with a single slot
-    WATCH
 
 cdef enum:
     AWAITED_MAX = 1024  # for one client, like the next

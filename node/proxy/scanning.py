@@ -13,6 +13,7 @@ from zlib import crc32
 
 from gossip.slots import SLOT_COUNT
 from node.engine.core.crc16 import key_slot
+from node.proxy.commands import gathers
 from node.proxy.courier import Parcel
 from node.proxy.frames import elements, text
 from node.proxy.gathering import Cluster, PartFailedError
@@ -27,6 +28,7 @@ _FIRST_COUNT, _COUNT_FACTOR = 100, 4  # for finishing a bucket
 _NEEDS_SHOAL = b"-ERR SCAN on a proxy port needs Shoal on every primary\r\n"
 
 
+@gathers(b"SCAN")
 async def scan(cluster: Cluster, argv: list[bytes]) -> bytes:
     if not argv[1].isdigit() or len(argv[1]) > 20 or int(argv[1]) >= 1 << 64:
         return b"-ERR invalid cursor\r\n"

@@ -16,7 +16,7 @@ from node.config.config import Config
 from node.net.accepting import Admission
 from node.net.loop import EventLoop
 from node.observe.info import Of, Size, Sources
-from node.proxy.commands import route_of
+from node.proxy.commands import load_handlers
 from node.proxy.lineages import Lineages
 from node.proxy.pool import Links, Login, Pool, PoolLink
 from node.proxy.requests import Requests
@@ -44,7 +44,6 @@ class Proxy:
         table: Table,
     ) -> None:
         self._loop = loop
-        self._table = table
         self.topology = Topology(cluster.core, faults)
         self._links = Links(config, loop, clients, admission, tls, self.topology, Requests(table))
         self._pools: WeakValueDictionary[Login, Pool] = WeakValueDictionary()
@@ -61,12 +60,7 @@ class Proxy:
         for callbacks in (faults.on_cut, faults.on_healed):
             callbacks.append(lambda _peers: self.topology.note_change())
         clients.on_removed.append(self._removed)
-        table.on_change.append(self._assign_routes)
-        self._assign_routes()
-
-    def _assign_routes(self) -> None:
-        for command in self._table.walk():
-            command.route = route_of(command)
+        load_handlers()
 
     def adopt(self, client: Client) -> None:
         """For a new client of a proxy port."""

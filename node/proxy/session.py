@@ -14,34 +14,29 @@ from functools import partial
 from operator import attrgetter
 from typing import NamedTuple
 
-from node.base.errors import CommandError
 from node.client.client import Client
 from node.client.registry import Clients
 from node.client.table import INTERNAL_ERROR
 from node.config import table as directives
 from node.config.config import Config
 from node.proxy import commands
+from node.proxy.commands import Plan, Work, serves
 from node.proxy.courier import UNKNOWN, Courier, Parcel, Receipt
-from node.proxy.gathering import ON_PRIVATE_LINKS, Cluster, Gather, PartFailedError
+from node.proxy.gathering import Cluster, Gather, PartFailedError
 from node.proxy.lineages import Lineages
 from node.proxy.link import Forwarded
 from node.proxy.order import Place
 from node.proxy.pool import Links, Login, Pool, PoolLink
 from node.proxy.pushes import Pushes
 from node.proxy.refusals import outcome, refusal_in
-from node.proxy.routing import Route, Routing
+from node.proxy.routing import Routing
 from node.proxy.waiting import PendingWrites
 from node.registry.command import Command
+from node.registry.spec import Route
 from node.resp.encode import OK, command
-
-Work = Callable[[], Awaitable[bytes]]
 
 LEAVING = "the node is shutting down or has left its cluster"
 _OVERTAKEN = b"-TRYAGAIN The request was not executed, and a later one for its key already has been\r\n"
-_ONLY_EVENTS = (
-    b"ERR On a proxy port, CONFIG SET takes only notify-keyspace-events. "
-    b"Use 'ctl cluster set-config' for the rest."
-)
 
 
 class SessionDeps(NamedTuple):
@@ -174,35 +169,37 @@ class Session(Routing):
 
     # Other requests
 
-    def serve(self, cmd: Command, argv: list[bytes]) -> tuple[Work | None, bool]:
-        """The work that the reply waits for, and whether the command runs here first. Raises CommandError."""
-        name, self.is_stale = cmd.name, True
-        if name == b"EXEC":
-            return self._execute(), False
-        keys = _keys_of(cmd, argv)
-        if self.client.in_transaction and cmd.is_queued:
-            is_across = len(keys) > 1 and name not in commands.SUBSCRIBING and name != b"MIGRATE"
-            raise commands.across_slots(keys) if is_across else commands.refused_in_transaction(cmd)
-        if name in commands.SUBSCRIBING or name in commands.UNSUBSCRIBING:
-            return self.pushes.change_subscriptions(name, argv[1:]), True
-        if name == b"CLIENT|TRACKING":
-            return self.pushes.change_tracking(argv), True
-        if name == b"WATCH":
-            return self._begin_watch(argv), False
-        if name == b"CONFIG|SET" and {arg.lower() for arg in argv[2::2]} != {b"notify-keyspace-events"}:
-            raise CommandError(_ONLY_EVENTS)
-        if name in commands.WAITING:
-            self.client.blocks_remotely = True
-            wait = partial(self.written.wait, self._deps.config[directives.CLUSTER_PROXY_TIMEOUT] / 1000)
-            return partial(self._gather, wait, cmd, argv), False
-        if (gather := commands.GATHERED.get(name)) is not None:
-            if cmd.is_write:
-                self.written.add_all()
-            return partial(self._gather, gather, cmd, argv), False
-        raise commands.across_slots(keys) if cmd.route == Route.HERE else commands.refused(cmd)
+    def serve(self, cmd: Command, argv: list[bytes]) -> Plan:
+        """Plans a request that compiled code cannot route. Raises CommandError."""
+        self.is_stale = True
+        if cmd.route in (Route.ONE_NODE, Route.CLUSTER_ONLY):
+            raise commands.refused(cmd)
+        has_handler, keys = cmd.route in commands.WITH_HANDLER, _keys_of(cmd, argv)
+        if self.client.in_transaction and cmd.is_queued and (has_handler or len(keys) < 2):
+            raise commands.refused_in_transaction(cmd)
+        if not has_handler:
+            raise commands.across_slots(keys)
+        return commands.HANDLERS[cmd.name](self, cmd, argv)
 
-    async def _gather(self, gather: Gather, cmd: Command, argv: list[bytes]) -> bytes:
-        pool = self._pool(is_private=cmd.name in ON_PRIVATE_LINKS)
+    @serves(
+        b"SUBSCRIBE", b"PSUBSCRIBE", b"SSUBSCRIBE", b"UNSUBSCRIBE", b"PUNSUBSCRIBE", b"SUNSUBSCRIBE", b"RESET"
+    )
+    def _serve_subscription(self, cmd: Command, argv: list[bytes]) -> Plan:
+        return self.pushes.change_subscriptions(cmd.name, argv[1:]), True
+
+    @serves(b"CLIENT|TRACKING")
+    def _serve_tracking(self, _cmd: Command, argv: list[bytes]) -> Plan:
+        return self.pushes.change_tracking(argv), True
+
+    @serves(b"WAIT", b"WAITAOF")
+    def _serve_wait(self, cmd: Command, argv: list[bytes]) -> Plan:
+        self.client.blocks_remotely = True
+        wait = partial(self.written.wait, self._deps.config[directives.CLUSTER_PROXY_TIMEOUT] / 1000)
+        return partial(self.gather, wait, cmd, argv, is_private=True), False
+
+    async def gather(self, gather: Gather, cmd: Command, argv: list[bytes], *, is_private: bool) -> bytes:
+        """Runs `gather` with this client's links."""
+        pool = self._pool(is_private=is_private)
         try:
             return await gather(
                 Cluster(self._courier, pool, self._deps.links.topology, self.client.reply, cmd.is_write), argv
@@ -211,6 +208,14 @@ class Session(Routing):
             return failed.reply
 
     # WATCH at another node. If its link is lost or the slot moves, EXEC fails as if a key had changed.
+
+    @serves(b"WATCH")
+    def _serve_watch(self, _cmd: Command, argv: list[bytes]) -> Plan:
+        return self._begin_watch(argv), False
+
+    @serves(b"EXEC")
+    def _serve_exec(self, _cmd: Command, _argv: list[bytes]) -> Plan:
+        return (self._execute(), False) if self.client.in_transaction else (None, True)
 
     def _begin_watch(self, argv: list[bytes]) -> Work:
         slots = {self.client.db.key_slot(key) for key in argv[1:]}

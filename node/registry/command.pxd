@@ -22,6 +22,20 @@ cdef enum:  # as in node.registry.spec.Flag
     NO_MULTI = 1 << 24
     ALLOW_BUSY = 1 << 26
 
+cdef enum:  # as in node.registry.spec.Route
+    HERE
+    FANOUT
+    AT_ONCE
+    ANYWHERE
+    SPLIT_VALUES
+    SPLIT_COUNTS
+    SPLIT_PAIRS
+    SESSION
+    ALWAYS_SESSION
+    WATCH
+    ONE_NODE
+    CLUSTER_ONLY
+
 cdef enum Identity:  # the commands that the dispatcher treats specially
     OTHER
     PING
@@ -30,6 +44,7 @@ cdef enum Identity:  # the commands that the dispatcher treats specially
     SELECT
     CLIENT  # any subcommand
     MOVE_OR_COPY
+    EVALSHA  # or EVALSHA_RO
 
 
 cdef struct KeyRange:  # a key specification: see node.registry.keyspec
@@ -69,7 +84,7 @@ cdef class Command:
     cdef readonly bint runs_in_parallel  # it touches no data but the keys that `ranges` find
     cdef readonly bint names_keys  # not just arguments that are routed like keys, such as shard channels
     cdef readonly bint uses_database  # it may touch keys of the selected database without naming any
-    cdef public int route  # for clients of a proxy port: a `Route` of node.proxy.routing
+    cdef readonly int route  # for clients of a proxy port
     cdef readonly bint has_fixed_keys  # their positions depend on nothing but the number of arguments
     cdef public object run, service
     cdef public dict subcommands

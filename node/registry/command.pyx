@@ -18,7 +18,7 @@ from node.registry.spec import SPANNING, Flag
 
 cdef dict _IDENTITIES = {
     b"PING": PING, b"MULTI": MULTI, b"EXEC": EXEC, b"SELECT": SELECT, b"CLIENT": CLIENT, b"MOVE": MOVE_OR_COPY,
-    b"COPY": MOVE_OR_COPY,
+    b"COPY": MOVE_OR_COPY, b"EVALSHA": EVALSHA, b"EVALSHA_RO": EVALSHA,
 }
 cdef tuple _RUN_ALONE = (
     b"RESTORE", b"RESTORE-ASKING",  # they may leave their work to Python
@@ -45,6 +45,7 @@ cdef class Command:
         ) = spec.traits
         self.always_touches = self.name == b"TOUCH"  # even with CLIENT NO-TOUCH
         self.names_keys = spec.names_keys
+        self.route = ONE_NODE if spec.lacks_route else spec.route or HERE  # modules need not declare one
         self.uses_database = self.runs_script or self.name in _OF_DATABASE
         self.identity = _IDENTITIES.get(self.name.partition(b"|")[0], OTHER)
         self.subcommands = {} if spec.handler is None else None

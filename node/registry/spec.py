@@ -1,6 +1,6 @@
 """A command is declared once, by `@command` above its handler; everything else is derived from that line.
 
-    @command( arity=2, group="connection", flags=NOSCRIPT | LOADING | STALE, since="5.0.0")
+    @command(b"CLIENT|ID", arity=2, group="connection", flags=NOSCRIPT, since="5.0.0", route=Route.HERE)
     def client_id(client: Client, argv: list[bytes]) -> bytes:
         \"\"\"Returns the unique ID of this connection.\"\"\"
 
@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from enum import IntEnum
 from functools import cached_property
 from typing import Any, NamedTuple, TypeVar
 
@@ -72,6 +73,28 @@ NO_MANDATORY_KEYS = Flag.NO_MANDATORY_KEYS
 RO, RW, OW, RM = KeyFlag.RO, KeyFlag.RW, KeyFlag.OW, KeyFlag.RM
 ACCESS, UPDATE, INSERT, DELETE = KeyFlag.ACCESS, KeyFlag.UPDATE, KeyFlag.INSERT, KeyFlag.DELETE
 VARIABLE_FLAGS = KeyFlag.VARIABLE_FLAGS
+
+
+class Route(IntEnum):
+    """What a proxy port does with a command. Every command without keys must declare its route.
+
+    Up to SESSION, a request whose keys are in one slot goes to that slot's owner, and the route applies only
+    to other requests. command.pxd has the same numbers.
+    """
+
+    HERE = 0  # runs at the client's node, after its earlier requests
+    FANOUT = 1  # like HERE; its handler asks the other shards, on any port (`node.proxy.spanning`)
+    AT_ONCE = 2  # like ANYWHERE, without waiting for earlier requests
+    ANYWHERE = 3  # like HERE, but every node gives the same reply, so any transaction may contain it
+    SPLIT_VALUES = 4  # is split by key, like the next two: MGET
+    SPLIT_COUNTS = 5  # DEL
+    SPLIT_PAIRS = 6  # MSET
+    SESSION = 7  # has a handler for the whole cluster: see `node.proxy.commands`
+    ALWAYS_SESSION = 8  # even with keys of one slot
+    WATCH = 9
+    ONE_NODE = 10  # is refused, because it concerns a single node
+    CLUSTER_ONLY = 11  # is refused as by a server without cluster support
+
 
 Handler = Callable[..., Any]
 HandlerT = TypeVar("HandlerT", bound=Handler)
@@ -155,6 +178,12 @@ class CommandSpec:
     takes: bytes = (
         b""  # for an engine command that blocks on keys: what it takes from them, see node.dispatch.blocking
     )
+    route: Route | None = None
+
+    @property
+    def lacks_route(self) -> bool:
+        """Whether neither its keys nor its declaration say where it runs. A container never runs."""
+        return self.route is None and self.handler is not None and not self.traits.has_keys
 
     @cached_property
     def names_keys(self) -> bool:
@@ -232,6 +261,7 @@ def command(
     replaced_by: str = "",
     deprecated_since: str = "",
     waits: bool = False,
+    route: Route | None = None,
     among: list[CommandSpec] = DECLARED,
 ) -> Callable[[HandlerT], HandlerT]:
     """Declares the handler below as `name`; its docstring's first line is the command's summary."""
@@ -244,7 +274,7 @@ def command(
             CommandSpec(
                 name, arity, group, flags, tuple(keys), since, complexity, summary, tuple(categories),
                 tuple(tips), handler, services, find_keys, (), replaced_by, deprecated_since,
-                waits,
+                waits, route=route,
             )
         )  # fmt: skip
         return handler
@@ -270,6 +300,7 @@ def compiled(
     replaced_by: str = "",
     deprecated_since: str = "",
     waits: bool = False,
+    route: Route | None = None,
     takes: bytes = b"",
 ) -> None:
     """Declares a compiled command, beside its handler."""
@@ -277,7 +308,7 @@ def compiled(
         CommandSpec(
             name, arity, group, flags, tuple(keys), since, complexity, summary, tuple(categories),
             tuple(tips), handler, needs if isinstance(needs, tuple) else (needs,), find_keys, (),
-            replaced_by, deprecated_since, waits, takes=takes,
+            replaced_by, deprecated_since, waits, takes=takes, route=route,
         )
     )  # fmt: skip
 

@@ -28,7 +28,7 @@ from node.engine.request cimport FAILED, FOUND, MISSING, Request
 
 from node.engine.json.declaring import declare
 from node.registry.keyspec import key as key_at, keys as keys_from
-from node.registry.spec import ACCESS, READONLY, RO
+from node.registry.spec import ACCESS, READONLY, RO, Route
 
 cdef const char* NO_KEY = b"ERR could not perform this operation on a key that doesn't exist"
 cdef const char* NO_PATH = b"ERR Path '&' does not exist"
@@ -340,7 +340,7 @@ cdef int json_debug(Request request) noexcept nogil:
 declare(engine_handler(json_get), b"GET", -2, READONLY, "Returns the values at paths of a JSON document, as JSON text.")
 declare(
     engine_handler(json_mget), b"MGET", -3, READONLY, "Returns the values at one path of several JSON documents.",
-    keys=[keys_from(1, RO | ACCESS, -2)],
+    keys=[keys_from(1, RO | ACCESS, -2)], route=Route.SPLIT_VALUES,
 )
 declare(engine_handler(json_strlen), b"STRLEN", -2, READONLY, "Returns the length in bytes of the strings at a path.")
 declare(engine_handler(json_arrlen), b"ARRLEN", -2, READONLY, "Returns how many elements the arrays at a path have.")
@@ -351,5 +351,5 @@ declare(engine_handler(json_type), b"TYPE", -2, READONLY, "Returns the types of 
 declare(engine_handler(json_arrindex), b"ARRINDEX", -4, READONLY, "Returns where a value first occurs in the arrays at a path, or -1.")
 declare(
     engine_handler(json_debug), b"DEBUG", -2, READONLY, "Returns the memory in bytes of the values at a path, or a help text.",
-    keys=[key_at(2, RO)],
+    keys=[key_at(2, RO)], route=Route.ANYWHERE,
 )

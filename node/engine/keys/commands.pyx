@@ -18,7 +18,7 @@ from node.engine.timeseries.rules cimport leaves_to_main, rename_links
 from node.engine.core.values cimport big_bytes, type_name
 
 from node.registry.keyspec import key as key_at, keys
-from node.registry.spec import ACCESS, DELETE, DENYOOM, FAST, INSERT, OW, READONLY, RM, RO, RW, UPDATE, WRITE, compiled
+from node.registry.spec import ACCESS, DELETE, DENYOOM, FAST, INSERT, OW, READONLY, RM, RO, RW, UPDATE, WRITE, Route, compiled
 
 
 cdef const char* SAME_OBJECT = b"ERR source and destination objects are the same"
@@ -242,19 +242,23 @@ _SUMMED = {"tips": ("request_policy:multi_shard", "response_policy:agg_sum"), **
 
 compiled(
     engine_handler(del_), b"DEL", "Removes keys; returns how many were removed.",
-    arity=-2, since="1.0.0", flags=WRITE, keys=[keys(1, RM | DELETE)], complexity="O(N), N: elements of the values", **_SUMMED,
+    arity=-2, since="1.0.0", flags=WRITE, keys=[keys(1, RM | DELETE)], complexity="O(N), N: elements of the values",
+    route=Route.SPLIT_COUNTS, **_SUMMED,
 )
 compiled(
     engine_handler(unlink), b"UNLINK", "Removes keys; returns how many were removed.",
-    arity=-2, since="4.0.0", flags=WRITE | FAST, keys=[keys(1, RM | DELETE)], complexity="O(N), N: keys", **_SUMMED,
+    arity=-2, since="4.0.0", flags=WRITE | FAST, keys=[keys(1, RM | DELETE)], complexity="O(N), N: keys",
+    route=Route.SPLIT_COUNTS, **_SUMMED,
 )
 compiled(
     engine_handler(exists), b"EXISTS", "Returns how many of the keys exist; a key given twice counts twice.",
-    arity=-2, since="1.0.0", flags=READONLY | FAST, keys=[keys(1, RO)], complexity="O(N), N: keys", **_SUMMED,
+    arity=-2, since="1.0.0", flags=READONLY | FAST, keys=[keys(1, RO)], complexity="O(N), N: keys",
+    route=Route.SPLIT_COUNTS, **_SUMMED,
 )
 compiled(
     engine_handler(exists), b"TOUCH", "Marks keys as accessed; returns how many of them exist.",
-    arity=-2, since="3.2.1", flags=READONLY | FAST, keys=[keys(1, RO)], complexity="O(N), N: keys", **_SUMMED,
+    arity=-2, since="3.2.1", flags=READONLY | FAST, keys=[keys(1, RO)], complexity="O(N), N: keys",
+    route=Route.SPLIT_COUNTS, **_SUMMED,
 )
 compiled(
     engine_handler(type_), b"TYPE", "Returns the type of the value of a key.",

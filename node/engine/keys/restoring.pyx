@@ -39,7 +39,7 @@ from node.engine.timeseries.value cimport stored_as
 from node.engine.core.values cimport FOR_ALL, Held, Loaded, Saving, part_due_ms
 
 from node.registry.keyspec import key as key_at
-from node.registry.spec import ASKING, DENYOOM, OW, UPDATE, WRITE, compiled
+from node.registry.spec import ASKING, DENYOOM, OW, UPDATE, WRITE, Route, compiled
 
 cdef enum:
     BYTES_AT_ONCE = 65536  # the largest collection payload read in one go: takes a few milliseconds
@@ -282,11 +282,12 @@ def last_lru_options():
     return None if _last_options.idle_s < 0 else _last_options.idle_s, None if _last_options.frequency < 0 else _last_options.frequency
 
 
-for _name, _group, _since, _flags in (
-    (b"RESTORE", "generic", "2.6.0", WRITE | DENYOOM), (b"RESTORE-ASKING", "server", "3.0.0", WRITE | DENYOOM | ASKING),
+for _name, _group, _since, _flags, _route in (
+    (b"RESTORE", "generic", "2.6.0", WRITE | DENYOOM, None),
+    (b"RESTORE-ASKING", "server", "3.0.0", WRITE | DENYOOM | ASKING, Route.ONE_NODE),
 ):
     compiled(
         engine_handler(restore), _name, "Creates a key from a DUMP payload.",
         arity=-4, group=_group, since=_since, flags=_flags, keys=[key_at(1, OW | UPDATE)], categories=["keyspace", "dangerous"],
-        complexity="O(N), N: bytes of the payload; O(N log N) for sorted sets", waits=True,
+        complexity="O(N), N: bytes of the payload; O(N log N) for sorted sets", waits=True, route=_route,
     )

@@ -18,9 +18,7 @@ from node.engine.streams.value cimport stream_of
 
 from node.registry.help import help_reply
 from node.registry.keyspec import key as key_at
-from node.registry.spec import (
-    DELETE, DENYOOM, INSERT, LOADING, RW, STALE, UPDATE, WRITE, command, compiled, container,
-)
+from node.registry.spec import DELETE, DENYOOM, INSERT, LOADING, RW, STALE, UPDATE, WRITE, Route, command, compiled, container
 
 
 cdef int _reject_args(Request request) noexcept nogil:
@@ -213,6 +211,7 @@ compiled(
 
 @command(
     b"XGROUP|HELP", arity=2, group="stream", since="5.0.0", flags=LOADING | STALE, complexity="O(1)", categories=["stream"],
+    route=Route.ANYWHERE,
 )
 def help_(_call, _argv):
     """Returns helpful text about the subcommands."""

@@ -22,7 +22,7 @@ from node.engine.streams.value cimport (
 
 from node.registry.help import help_reply
 from node.registry.keyspec import key as key_at
-from node.registry.spec import ACCESS, LOADING, READONLY, RO, STALE, command, compiled, container
+from node.registry.spec import ACCESS, LOADING, READONLY, RO, STALE, Route, command, compiled, container
 
 
 cdef enum:
@@ -330,6 +330,7 @@ compiled(
 
 @command(
     b"XINFO|HELP", arity=2, group="stream", since="5.0.0", flags=LOADING | STALE, complexity="O(1)", categories=["stream"],
+    route=Route.ANYWHERE,
 )
 def help_(_call, _argv):
     """Returns helpful text about the subcommands."""

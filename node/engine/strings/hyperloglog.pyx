@@ -34,7 +34,7 @@ from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
 from node.engine.strings.value cimport Text, edit_string, find_string, read_string
 
 from node.registry.keyspec import key as key_at, keys
-from node.registry.spec import ACCESS, ADMIN, DENYOOM, FAST, INSERT, MAY_REPLICATE, READONLY, RO, RW, WRITE, compiled
+from node.registry.spec import ACCESS, ADMIN, DENYOOM, FAST, INSERT, MAY_REPLICATE, READONLY, RO, RW, WRITE, Route, compiled
 
 
 cdef extern from "../core/processor.h":
@@ -749,5 +749,5 @@ compiled(
 compiled(
     engine_handler(pfselftest), b"PFSELFTEST",
     "Tests HyperLogLogs: registers keep their values, both encodings agree, and estimates are accurate enough.",
-    arity=1, flags=ADMIN, keys=[], complexity="N/A", **OF_HYPERLOGLOGS,
+    arity=1, flags=ADMIN, keys=[], complexity="N/A", route=Route.ONE_NODE, **OF_HYPERLOGLOGS,
 )

@@ -16,7 +16,7 @@ from node.engine.strings.options cimport (
 from node.engine.strings.value cimport Text, string_at, reply_text
 
 from node.registry.keyspec import counted_pairs, keys
-from node.registry.spec import ACCESS, DENYOOM, FAST, INSERT, OW, READONLY, RO, UPDATE, WRITE, compiled
+from node.registry.spec import ACCESS, DENYOOM, FAST, INSERT, OW, READONLY, RO, UPDATE, WRITE, Route, compiled
 
 
 cdef int mget(Request request) noexcept nogil:
@@ -114,13 +114,13 @@ _OF_STRINGS = {"group": "string", "categories": ["string"]}
 compiled(
     engine_handler(mget), b"MGET", "Returns the string values of several keys; null for a key that holds no string.",
     arity=-2, since="1.0.0", flags=READONLY | FAST, keys=[keys(1, RO | ACCESS)],
-    complexity="O(N), N: keys", tips=["request_policy:multi_shard"], **_OF_STRINGS,
+    complexity="O(N), N: keys", tips=["request_policy:multi_shard"], route=Route.SPLIT_VALUES, **_OF_STRINGS,
 )
 compiled(
     engine_handler(mset), b"MSET", "Sets the string values of several keys.",
     arity=-3, since="1.0.1", flags=WRITE | DENYOOM, keys=[keys(1, OW | UPDATE, step=2)],
     complexity="O(N), N: keys",
-    tips=["request_policy:multi_shard", "response_policy:all_succeeded"], **_OF_STRINGS,
+    tips=["request_policy:multi_shard", "response_policy:all_succeeded"], route=Route.SPLIT_PAIRS, **_OF_STRINGS,
 )
 compiled(
     engine_handler(msetnx), b"MSETNX", "Sets the string values of several keys only when none of them exists.",
