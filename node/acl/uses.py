@@ -18,7 +18,7 @@ from typing import NamedTuple
 from node.base.integers import parse_integer
 from node.registry.command import Command
 from node.registry.keyspec import KeyFlag
-from node.registry.spec import Flag
+from node.registry.spec import Flag, Trait
 from node.registry.variable_flags import flags_of_request
 
 
@@ -48,22 +48,6 @@ class ChannelUse(NamedTuple):
 
 _NEEDED: dict[KeyFlag, int] = {}
 _CHANGES = KeyFlag.INSERT | KeyFlag.DELETE | KeyFlag.UPDATE
-_WITHOUT_KEYS = frozenset((b"CLUSTERSCAN", b"EXEC", b"SPUBLISH", b"SSUBSCRIBE", b"SUNSUBSCRIBE"))
-"""The commands that EXEC runs are checked one by one; shard channels are only routed like keys."""
-_ONE_CHANNEL = frozenset((b"PUBLISH", b"SPUBLISH"))
-_CHANNELS = frozenset((b"SUBSCRIBE", b"SSUBSCRIBE"))
-_PATTERNS = b"PSUBSCRIBE"
-_NAMES_DATABASES = {b"SELECT": (1,), b"MOVE": (2,), b"SWAPDB": (1, 2)}
-_ALL_DATABASES = frozenset(
-    (
-        b"FLUSHALL",
-        b"TRIMSLOTS",
-        b"CLUSTER|FLUSHSLOT",
-        b"CLUSTER|MIGRATESLOTS",
-        b"CLUSTER|CANCELSLOTMIGRATIONS",
-    )
-)
-_ONLY_NAMED = frozenset((b"SELECT", b"SWAPDB"))
 _OF_DATA = Flag.READONLY | Flag.WRITE
 
 
@@ -108,7 +92,7 @@ class Request:
 
     def _find_keys(self) -> list[KeyUse]:
         command = self.command
-        if not command.has_keys or command.name in _WITHOUT_KEYS:
+        if not command.names_keys:
             return []
         try:
             found = command.keys_of(self.argv)
@@ -128,16 +112,16 @@ class Request:
         return needed
 
     def _find_databases(self) -> list[DatabaseUse]:
-        name, argv = self.command.name, self.argv
+        spec, argv = self.command.spec, self.argv
         if not uses_database(self.command):
             return []
-        if name in _ALL_DATABASES:
+        if spec.traits & Trait.ALL_DATABASES:
             return [(0, number) for number in range(self._database_count)]
-        positions = _NAMES_DATABASES.get(name, ())
-        if name == b"COPY":
+        positions = spec.database_args
+        if spec.name == b"COPY":
             positions = tuple(at + 1 for at in range(3, len(argv) - 1) if argv[at].upper() == b"DB")
         found = [(at, number) for at in positions for number in self._numbered(at)]
-        return found if name in _ONLY_NAMED else [*found, (0, self._selected)]
+        return found if positions and not spec.names_keys else [*found, (0, self._selected)]
 
     def _numbered(self, at: int) -> list[int]:
         """The database named by argument `at`; empty if that is invalid, which the handler reports."""
@@ -145,30 +129,25 @@ class Request:
         return [] if number is None or not 0 <= number < self._database_count else [number]
 
     def _find_channels(self) -> list[ChannelUse]:
-        name = self.command.name
-        if name in _ONE_CHANNEL:
+        traits = self.command.spec.traits
+        if traits & Trait.ONE_CHANNEL:
             return [ChannelUse(1, False)]
-        if name in _CHANNELS or name == _PATTERNS:
-            return [ChannelUse(at, name == _PATTERNS) for at in range(1, len(self.argv))]
+        if traits & (Trait.CHANNELS | Trait.PATTERNS):
+            return [ChannelUse(at, bool(traits & Trait.PATTERNS)) for at in range(1, len(self.argv))]
         return []
 
 
 def uses_database(command: Command) -> bool:
     """Whether a command needs the right to use a database."""
-    name = command.name
-    if name in _WITHOUT_KEYS:
-        return False
-    return (
-        bool(command.flags & _OF_DATA)
-        or command.has_keys
-        or name in _NAMES_DATABASES
-        or name in _ALL_DATABASES
-    )
+    if command.has_keys:
+        return command.names_keys  # shard channels are only routed like keys
+    return bool(command.flags & _OF_DATA) or names_databases(command)
 
 
 def names_databases(command: Command) -> bool:
     """Whether requests may be for other databases than the selected one."""
-    return command.name in _NAMES_DATABASES or command.name in _ALL_DATABASES or command.name == b"COPY"
+    spec = command.spec
+    return bool(spec.database_args or spec.traits & Trait.ALL_DATABASES) or spec.name == b"COPY"
 
 
 def needed_of(command: Command) -> int:

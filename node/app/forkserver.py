@@ -61,7 +61,7 @@ def preload() -> None:
     import_module("node.slot_migration.service")
     build_id()
     for spec in DECLARED:
-        _ = spec.traits
+        _ = spec.derived
 
 
 def _read_args() -> list[str]:

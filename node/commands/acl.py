@@ -19,7 +19,7 @@ from node.registry.args import integer
 from node.registry.command import Command
 from node.registry.help import help_reply
 from node.registry.registry import Table
-from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, Route, command, container
+from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, Route, Trait, command, container
 from node.resp.encode import OK, Encoder, array, bulk, bulks
 from node.resp.encode import integer as number
 
@@ -141,7 +141,7 @@ def users(acl: Acl, replies: LongReplies, client: Client, _argv: list[bytes]) ->
 
 @command(
     b"ACL|WHOAMI", arity=2, group="server", since="6.0.0", flags=_FLAGS, complexity="O(1)",
-    route=Route.ANYWHERE,
+    route=Route.ANYWHERE, traits=Trait.QUIET,
 )  # fmt: skip
 def whoami(client: Client, _argv: list[bytes]) -> bytes:
     """Returns the user name of this connection."""

@@ -7,7 +7,7 @@ from node.base.borrowed cimport length_of
 from node.base.clock cimport time_of_day, timespec
 from node.dispatch.call cimport Call, server_handler
 
-from node.registry.spec import FAST, LOADING, STALE, Route, compiled
+from node.registry.spec import FAST, LOADING, STALE, Route, Trait, compiled
 
 
 cdef int ping(Call call) except -1 nogil:
@@ -53,12 +53,13 @@ CONNECTION = {"group": "connection", "categories": ["connection"], "since": "1.0
 
 compiled(
     server_handler(ping), b"PING", "Returns the server's liveliness response: PONG, or the argument.",
-    arity=-1, flags=FAST, tips=("request_policy:all_shards", "response_policy:all_succeeded"), route=Route.AT_ONCE, **CONNECTION,
+    arity=-1, flags=FAST, tips=("request_policy:all_shards", "response_policy:all_succeeded"), route=Route.AT_ONCE,
+    traits=Trait.FOR_SUBSCRIBERS, **CONNECTION,
 )
 compiled(server_handler(echo), b"ECHO", "Replies with its argument.", arity=2, flags=ANY_TIME, route=Route.AT_ONCE, **CONNECTION)
 compiled(
     server_handler(select), b"SELECT", "Chooses the database for this client's next requests.", arity=2, flags=ANY_TIME,
-    route=Route.HERE, **CONNECTION,
+    route=Route.HERE, database_args=(1,), **CONNECTION,
 )
 compiled(
     server_handler(time), b"TIME", "Returns the server's time: Unix seconds, and the microseconds of the second.",

@@ -20,7 +20,7 @@ from node.config.config import Config
 from node.config.table import IMPORT_MODE
 from node.registry.args import SYNTAX, integer
 from node.registry.help import help_reply
-from node.registry.spec import ADMIN, ALLOW_BUSY, LOADING, NOSCRIPT, STALE, Route, command, container
+from node.registry.spec import ADMIN, ALLOW_BUSY, LOADING, NOSCRIPT, STALE, Route, Trait, command, container
 from node.resp.encode import OK, ONE, ZERO, error
 from node.resp.encode import integer as number
 
@@ -52,7 +52,7 @@ def _too_many_arguments(argv: list[bytes]) -> CommandError:
 
 @command(
     b"CLIENT|INFO", arity=2, group="connection", since="6.2.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)", tips=("nondeterministic_output",), needs=Clients, route=Route.HERE,
+    complexity="O(1)", tips=("nondeterministic_output",), needs=Clients, route=Route.HERE, traits=Trait.QUIET,
 )  # fmt: skip
 def info(clients: Clients, client: Client, argv: list[bytes]) -> bytes:
     """Describes this connection."""
@@ -62,7 +62,7 @@ def info(clients: Clients, client: Client, argv: list[bytes]) -> bytes:
 @command(
     b"CLIENT|LIST", arity=-2, group="connection", since="2.4.0", flags=_ADMIN, categories=_CONNECTION,
     complexity=_OVER_CLIENTS, tips=("nondeterministic_output",), needs=(Clients, Acl, LongReplies),
-    route=Route.HERE,
+    route=Route.HERE, traits=Trait.QUIET,
 )  # fmt: skip
 def list_(
     clients: Clients, acl: Acl, replies: LongReplies, client: Client, argv: list[bytes]
@@ -110,7 +110,7 @@ def _list_in_slices(
 
 @command(
     b"CLIENT|REPLY", arity=3, group="connection", since="3.2.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)", route=Route.HERE,
+    complexity="O(1)", route=Route.HERE, traits=Trait.QUIET,
 )  # fmt: skip
 def reply(client: Client, argv: list[bytes]) -> bytes:
     """Turns replies on or off, or skips the reply to the next command."""
@@ -138,7 +138,7 @@ def no_evict(client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLIENT|NO-TOUCH", arity=3, group="connection", since="7.2.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)", route=Route.HERE,
+    complexity="O(1)", route=Route.HERE, traits=Trait.QUIET,
 )  # fmt: skip
 def no_touch(client: Client, argv: list[bytes]) -> bytes:
     """Chooses whether this connection's commands count as uses of their keys."""
@@ -160,7 +160,7 @@ def import_source(config: Config, client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLIENT|CAPA", arity=-3, group="connection", since="8.0.0", flags=_FLAGS | ALLOW_BUSY,
-    categories=_CONNECTION, complexity="O(1)", route=Route.HERE,
+    categories=_CONNECTION, complexity="O(1)", route=Route.HERE, traits=Trait.QUIET,
 )  # fmt: skip
 def capa(client: Client, argv: list[bytes]) -> bytes:
     """Declares the client's capabilities.

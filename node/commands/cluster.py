@@ -17,7 +17,7 @@ from node.commands.cluster_access import ClusterAccess
 from node.engine.core.crc16 import key_slot
 from node.registry.args import integer
 from node.registry.help import help_reply
-from node.registry.spec import ADMIN, FAST, LOADING, STALE, Route, command, container
+from node.registry.spec import ADMIN, FAST, LOADING, STALE, Route, Trait, command, container
 from node.resp.encode import OK, array, bulk, bulks
 from node.resp.encode import integer as number
 
@@ -75,7 +75,7 @@ def help_(_client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"CLUSTER|INFO", arity=2, group="cluster", since="3.0.0", flags=ANY_TIME, complexity="O(1)",
-    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.CLUSTER_ONLY,
+    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.QUIET,
 )  # fmt: skip
 def info(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns the state of the cluster and its counters, as this node sees them."""
@@ -89,7 +89,7 @@ def _lines(lines: list[str]) -> bytes:
 @command(
     b"CLUSTER|NODES", arity=2, group="cluster", since="3.0.0", flags=ANY_TIME,
     complexity="O(N), N: nodes",
-    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.CLUSTER_ONLY,
+    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.QUIET,
 )  # fmt: skip
 def nodes(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns a line for each known node: address, role, epoch and slots."""
@@ -107,7 +107,7 @@ def _audience(access: ClusterAccess, client: Client) -> Audience:
 
 @command(
     b"CLUSTER|MYID", arity=2, group="cluster", since="3.0.0", flags=ANY_TIME, complexity="O(1)",
-    needs=ClusterAccess, route=Route.CLUSTER_ONLY,
+    needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.QUIET,
 )  # fmt: skip
 def myid(access: ClusterAccess, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns this node's ID."""
@@ -126,7 +126,7 @@ def myshardid(access: ClusterAccess, _client: Client, _argv: list[bytes]) -> byt
 @command(
     b"CLUSTER|SLOTS", arity=2, group="cluster", since="3.0.0", flags=ANY_TIME,
     complexity="O(N), N: nodes",
-    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.CLUSTER_ONLY,
+    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.QUIET,
 )  # fmt: skip
 def slots(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns each range of slots with the nodes that serve it."""
@@ -165,7 +165,7 @@ def _endpoint(client: Client, endpoint: views.Endpoint) -> bytes:
 @command(
     b"CLUSTER|SHARDS", arity=2, group="cluster", since="7.0.0", flags=ANY_TIME,
     complexity="O(N), N: nodes",
-    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.CLUSTER_ONLY,
+    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.QUIET,
 )  # fmt: skip
 def shards(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns each shard with its slots and its nodes."""
@@ -223,7 +223,7 @@ def _shard_node(client: Client, audience: Audience, member: Member, is_loading: 
 @command(
     b"CLUSTER|LINKS", arity=2, group="cluster", since="7.0.0", flags=LOADING | STALE,
     complexity="O(N), N: nodes",
-    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.CLUSTER_ONLY,
+    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.QUIET,
 )  # fmt: skip
 def links(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns this node's connections on the bus, with their buffers."""
@@ -243,7 +243,7 @@ def links(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"CLUSTER|KEYSLOT", arity=3, group="cluster", since="3.0.0", flags=LOADING | STALE,
-    complexity="O(N), N: bytes of the key", needs=ClusterAccess, route=Route.CLUSTER_ONLY,
+    complexity="O(N), N: bytes of the key", needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.QUIET,
 )  # fmt: skip
 def keyslot(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Returns the slot that a key belongs to."""
@@ -253,7 +253,7 @@ def keyslot(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLUSTER|COUNTKEYSINSLOT", arity=3, group="cluster", since="3.0.0", flags=STALE, complexity="O(1)",
-    needs=ClusterAccess, route=Route.CLUSTER_ONLY,
+    needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.QUIET,
 )  # fmt: skip
 def countkeysinslot(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
     """Returns the number of keys in a hash slot, of the selected database."""
@@ -267,7 +267,7 @@ def countkeysinslot(access: ClusterAccess, client: Client, argv: list[bytes]) ->
 @command(
     b"CLUSTER|GETKEYSINSLOT", arity=4, group="cluster", since="3.0.0", flags=STALE,
     complexity="O(N), N: keys returned",
-    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.CLUSTER_ONLY,
+    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.QUIET,
 )  # fmt: skip
 def getkeysinslot(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
     """Returns the key names in a hash slot, of the selected database."""
@@ -322,7 +322,7 @@ def count_failure_reports(access: ClusterAccess, _client: Client, argv: list[byt
 
 @command(
     b"READONLY", arity=1, group="cluster", since="3.0.0", flags=ANY_TIME | FAST, complexity="O(1)",
-    categories=["connection"], needs=ClusterAccess, route=Route.CLUSTER_ONLY,
+    categories=["connection"], needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.QUIET,
 )  # fmt: skip
 def readonly(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Lets this client read from a replica instead of being redirected."""
@@ -334,7 +334,7 @@ def readonly(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes
 
 @command(
     b"READWRITE", arity=1, group="cluster", since="3.0.0", flags=ANY_TIME | FAST, complexity="O(1)",
-    categories=["connection"], needs=ClusterAccess, route=Route.CLUSTER_ONLY,
+    categories=["connection"], needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.QUIET,
 )  # fmt: skip
 def readwrite(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Enables read-write queries for a connection to a Redis Cluster replica node."""
@@ -351,7 +351,7 @@ def _stands_alone(access: ClusterAccess, client: Client) -> bool:
 
 @command(
     b"ASKING", arity=1, group="cluster", since="3.0.0", flags=FAST, complexity="O(1)",
-    categories=["connection"], needs=ClusterAccess, route=Route.CLUSTER_ONLY,
+    categories=["connection"], needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.QUIET,
 )  # fmt: skip
 def asking(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Lets the next request use a slot that this node is still importing."""

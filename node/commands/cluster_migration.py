@@ -12,7 +12,7 @@ from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_import import read_slots
 from node.registry.args import SYNTAX
-from node.registry.spec import ADMIN, NO_ASYNC_LOADING, STALE, Route, command
+from node.registry.spec import ADMIN, NO_ASYNC_LOADING, STALE, Route, Trait, command
 from node.resp.encode import OK, array, bulk, simple
 from node.resp.encode import integer as number
 from node.slot_migration.orders import source_of
@@ -25,7 +25,7 @@ _ADMINISTRATION = ADMIN | STALE | NO_ASYNC_LOADING
 @command(
     b"CLUSTER|MIGRATESLOTS", arity=-7, group="cluster", since="9.0.0", flags=_ADMINISTRATION,
     complexity="O(N), N: slots",
-    needs=ClusterAccess, route=Route.CLUSTER_ONLY,
+    needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.ALL_DATABASES,
 )  # fmt: skip
 def migrateslots(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Moves slots with their keys to other nodes, each set of slots atomically."""
@@ -92,7 +92,7 @@ def getslotmigrations(access: ClusterAccess, client: Client, _argv: list[bytes])
 @command(
     b"CLUSTER|CANCELSLOTMIGRATIONS", arity=-2, group="cluster", since="9.0.0", flags=_ADMINISTRATION,
     complexity="O(N), N: migrations",
-    needs=ClusterAccess, route=Route.CLUSTER_ONLY,
+    needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.ALL_DATABASES,
 )  # fmt: skip
 def cancelslotmigrations(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
     """Ends all migrations of slots away from this node."""

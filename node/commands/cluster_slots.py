@@ -17,7 +17,7 @@ from node.keyspace.changes import EventClass, Propagated
 from node.keyspace.database import Database
 from node.keyspace.lazyfree import LazyFree
 from node.registry.args import integer
-from node.registry.spec import ADMIN, NO_ASYNC_LOADING, WRITE, Route, command
+from node.registry.spec import ADMIN, NO_ASYNC_LOADING, WRITE, Route, Trait, command
 from node.resp.encode import OK
 
 KEYS_PER_DEL = 128
@@ -40,7 +40,7 @@ def _drop(
 @command(
     b"CLUSTER|FLUSHSLOT", arity=-3, group="cluster", since="9.0.0", flags=WRITE | ADMIN | NO_ASYNC_LOADING,
     categories=("keyspace",), complexity="O(N), N: keys in the slot", needs=(ClusterAccess, LazyFree, Config),
-    route=Route.CLUSTER_ONLY,
+    route=Route.CLUSTER_ONLY, traits=Trait.ALL_DATABASES,
 )  # fmt: skip
 def flushslot(
     access: ClusterAccess, lazyfree: LazyFree, config: Config, client: Client, argv: list[bytes]
@@ -66,6 +66,7 @@ def flushslot(
 @command(
     b"TRIMSLOTS", arity=-5, group="server", since="8.4.0", flags=WRITE, categories=("keyspace", "dangerous"),
     complexity="O(N), N: keys in the slots", needs=(ClusterAccess, LazyFree), route=Route.CLUSTER_ONLY,
+    traits=Trait.ALL_DATABASES,
 )  # fmt: skip
 def trimslots(access: ClusterAccess, lazyfree: LazyFree, client: Client, argv: list[bytes]) -> bytes:
     """Removes leftover keys in slots that other nodes own."""

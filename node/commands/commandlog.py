@@ -10,7 +10,7 @@ from node.client.long_replies import LongReplies
 from node.observe.commandlog import CallLog, CommandLog, LoggedCall
 from node.registry.args import within
 from node.registry.help import help_reply
-from node.registry.spec import ADMIN, LOADING, STALE, Route, command, container
+from node.registry.spec import ADMIN, LOADING, STALE, Route, Trait, command, container
 from node.resp.encode import OK, bulk, bulks
 from node.resp.encode import integer as number
 
@@ -33,6 +33,7 @@ container(
 @command(
     b"SLOWLOG|GET", arity=-2, group="server", since="2.2.12", flags=_FLAGS, needs=(CommandLog, LongReplies),
     complexity="O(N), N: entries returned", tips=(_ALL_NODES, "nondeterministic_output"), route=Route.HERE,
+    traits=Trait.QUIET,
 )  # fmt: skip
 def get(logs: CommandLog, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the newest entries of the slow log."""
@@ -52,7 +53,7 @@ def _entry(entry: LoggedCall) -> bytes:
 @command(
     b"SLOWLOG|LEN", arity=2, group="server", since="2.2.12", flags=_FLAGS, needs=CommandLog,
     complexity="O(1)", tips=(_ALL_NODES, "response_policy:agg_sum", "nondeterministic_output"),
-    route=Route.HERE,
+    route=Route.HERE, traits=Trait.QUIET,
 )  # fmt: skip
 def len_(logs: CommandLog, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns how many slow requests the log holds."""

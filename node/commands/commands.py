@@ -15,7 +15,7 @@ from node.registry.docs import command_info, docs_pieces, in_category, info_piec
 from node.registry.help import help_reply
 from node.registry.keyspec import KeyFlag
 from node.registry.registry import Table
-from node.registry.spec import LOADING, NO_MANDATORY_KEYS, STALE, Route, command
+from node.registry.spec import LOADING, NO_MANDATORY_KEYS, STALE, Route, Trait, command
 from node.registry.variable_flags import flags_of_request
 from node.resp.encode import Encoder, array, bulk, bulks, integer
 from node.values.glob import compile_glob
@@ -28,6 +28,7 @@ _UNORDERED = ("nondeterministic_output_order",)
 @command(
     b"COMMAND", arity=-1, group="server", since="2.8.13", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(N), N: commands", tips=_UNORDERED, needs=(Table, LongReplies), route=Route.ANYWHERE,
+    traits=Trait.QUIET,
 )  # fmt: skip
 def command_(table: Table, replies: LongReplies, client: Client, _argv: list[bytes]) -> bytes | Block:
     """Describes all commands."""
@@ -52,7 +53,7 @@ def _of_all(
 
 @command(
     b"COMMAND|COUNT", arity=2, group="server", since="2.8.13", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)", needs=Table, route=Route.ANYWHERE,
+    complexity="O(1)", needs=Table, route=Route.ANYWHERE, traits=Trait.QUIET,
 )  # fmt: skip
 def count(table: Table, _client: Client, _argv: list[bytes]) -> bytes:
     """Counts the commands."""
@@ -62,7 +63,7 @@ def count(table: Table, _client: Client, _argv: list[bytes]) -> bytes:
 @command(
     b"COMMAND|INFO", arity=-2, group="server", since="2.8.13", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(N), N: commands returned", tips=_UNORDERED, needs=(Table, LongReplies),
-    route=Route.ANYWHERE,
+    route=Route.ANYWHERE, traits=Trait.QUIET,
 )  # fmt: skip
 def info(table: Table, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Describes the named commands, or all."""
@@ -81,7 +82,7 @@ def _info(table: Table, found: Command | None, encoder: Encoder) -> bytes:
 @command(
     b"COMMAND|DOCS", arity=-2, group="server", since="7.0.0", flags=_FLAGS, categories=_CONNECTION,
     complexity="O(N), N: commands returned", tips=_UNORDERED, needs=(Table, LongReplies),
-    route=Route.ANYWHERE,
+    route=Route.ANYWHERE, traits=Trait.QUIET,
 )  # fmt: skip
 def docs(table: Table, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Documents the named commands, or all."""
@@ -115,7 +116,7 @@ def list_(table: Table, _client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"COMMAND|GETKEYS", arity=-3, group="server", since="2.8.13", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(N), N: arguments", needs=Table, route=Route.ANYWHERE,
+    complexity="O(N), N: arguments", needs=Table, route=Route.ANYWHERE, traits=Trait.QUIET,
 )  # fmt: skip
 def getkeys(table: Table, _client: Client, argv: list[bytes]) -> bytes:
     """Finds the keys in a request."""

@@ -19,7 +19,7 @@ from node.persistence.loading import Loading
 from node.registry.args import SYNTAX
 from node.registry.help import help_reply
 from node.registry.registry import Table
-from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, Route, command, container
+from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, Route, Trait, command, container
 from node.resp.encode import OK, bulk
 
 _FLAGS = ADMIN | NOSCRIPT | LOADING | STALE
@@ -34,7 +34,7 @@ container(
 
 @command(
     b"CONFIG|GET", arity=-3, group="server", since="2.0.0", flags=_FLAGS, needs=(Config, LongReplies),
-    complexity="O(N), N: directives", route=Route.HERE,
+    complexity="O(N), N: directives", route=Route.HERE, traits=Trait.QUIET,
 )  # fmt: skip
 def get(config: Config, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the values of the configuration parameters that match any of the patterns."""

@@ -15,7 +15,7 @@ from node.modules.service import Modules
 from node.observe.identity import Identity
 from node.observe.monitor import Monitors
 from node.registry.args import integer
-from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STALE, Route, command
+from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STALE, Route, Trait, command
 from node.resp.encode import OK, RESP2, RESP3, Encoder, bulk, simple
 from node.resp.encode import integer as number
 
@@ -32,6 +32,7 @@ _HELLO_NOAUTH = (
 @command(
     b"QUIT", arity=-1, group="connection", since="1.0.0", flags=_CONNECTION_FLAGS, categories=_CATEGORIES,
     complexity="O(1)", deprecated_since="7.2.0", replaced_by="just closing the connection", route=Route.HERE,
+    traits=Trait.NOT_QUEUED | Trait.FOR_SUBSCRIBERS,
 )  # fmt: skip
 def quit_(client: Client, _argv: list[bytes]) -> bytes:
     """Ends the connection after the reply."""
@@ -42,6 +43,7 @@ def quit_(client: Client, _argv: list[bytes]) -> bytes:
 @command(
     b"RESET", arity=1, group="connection", since="6.2.0", flags=_CONNECTION_FLAGS, categories=_CATEGORIES,
     complexity="O(1)", needs=(Acl, PubSub, Monitors, Tracking), route=Route.SESSION,
+    traits=Trait.NOT_QUEUED | Trait.FOR_SUBSCRIBERS,
 )  # fmt: skip
 def reset(
     acl: Acl,
@@ -69,7 +71,7 @@ def reset(
 
 @command(
     b"HELLO", arity=-1, group="connection", since="6.0.0", flags=_CONNECTION_FLAGS, categories=_CATEGORIES,
-    complexity="O(1)", needs=(Acl, Identity, Modules), route=Route.HERE,
+    complexity="O(1)", needs=(Acl, Identity, Modules), route=Route.HERE, traits=Trait.QUIET,
 )  # fmt: skip
 def hello(acl: Acl, identity: Identity, modules: Modules, client: Client, argv: list[bytes]) -> bytes:
     """Chooses the protocol version, optionally logs in and sets a name, and describes the server."""

@@ -23,6 +23,7 @@ from node.registry.spec import (
     STALE,
     WRITE,
     Route,
+    Trait,
     command,
     container,
 )
@@ -93,7 +94,7 @@ def function_flush(scripting: Scripting, client: Client, argv: list[bytes]) -> b
 @command(
     b"FUNCTION|LIST", arity=-2, group="scripting", since="7.0.0", flags=NOSCRIPT, categories=_CATEGORIES,
     complexity="O(N), N: functions", tips=("nondeterministic_output_order",),
-    needs=(Scripting, LongReplies), route=Route.SESSION,
+    needs=(Scripting, LongReplies), route=Route.SESSION, traits=Trait.QUIET,
 )  # fmt: skip
 def function_list(
     scripting: Scripting, replies: LongReplies, client: Client, argv: list[bytes]

@@ -7,7 +7,7 @@ from node.dispatch.call cimport Call, server_handler
 from node.acl.service import Acl
 from node.acl.user import DEFAULT
 from node.base.errors import CommandError
-from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STALE, Route, compiled
+from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STALE, Route, Trait, compiled
 
 WRONGPASS = b"WRONGPASS invalid username-password pair or user is disabled."
 
@@ -78,7 +78,7 @@ compiled(
 )
 compiled(
     server_handler(setname), b"CLIENT|SETNAME", "Names the connection; an empty name clears it.",
-    arity=3, since="2.6.9", tips=EVERYWHERE, route=Route.HERE, **ALL,
+    arity=3, since="2.6.9", tips=EVERYWHERE, route=Route.HERE, traits=Trait.SHORT, **ALL,
 )
 compiled(
     server_handler(setinfo), b"CLIENT|SETINFO", "Sets the name or version of the client's library.",

@@ -11,7 +11,7 @@ from node.observe.latency import Latency
 from node.registry.command import Command
 from node.registry.help import help_reply
 from node.registry.registry import Table
-from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, Route, command, container
+from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, Route, Trait, command, container
 from node.resp.encode import array, bulk
 from node.resp.encode import integer as number
 
@@ -23,7 +23,7 @@ container(b"LATENCY", group="server", since="2.8.13", summary="Commands that rep
 
 @command(
     b"LATENCY|LATEST", arity=2, group="server", since="2.8.13", flags=_FLAGS, complexity="O(1)", tips=_TIPS,
-    needs=Latency, route=Route.HERE,
+    needs=Latency, route=Route.HERE, traits=Trait.QUIET,
 )  # fmt: skip
 def latest(latency: Latency, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns the latest spike of each event, and its worst."""
@@ -79,7 +79,7 @@ def doctor(latency: Latency, client: Client, _argv: list[bytes]) -> bytes:
 @command(
     b"LATENCY|HISTOGRAM", arity=-2, group="server", since="7.0.0", flags=_FLAGS, tips=_TIPS,
     needs=(Table, Timing, LongReplies),
-    complexity="O(N), N: commands", route=Route.HERE,
+    complexity="O(N), N: commands", route=Route.HERE, traits=Trait.QUIET,
 )  # fmt: skip
 def histogram(
     table: Table, timing: Timing, replies: LongReplies, client: Client, argv: list[bytes]

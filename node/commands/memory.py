@@ -10,7 +10,7 @@ from node.memory.defrag import Defrag
 from node.observe import memory
 from node.observe.memory_report import MemoryReport
 from node.registry.help import help_reply
-from node.registry.spec import LOADING, STALE, Route, command, container
+from node.registry.spec import LOADING, STALE, Route, Trait, command, container
 from node.resp.encode import OK
 
 container(b"MEMORY", group="server", since="4.0.0", summary="Commands about memory.")
@@ -19,7 +19,7 @@ container(b"MEMORY", group="server", since="4.0.0", summary="Commands about memo
 @command(
     b"MEMORY|STATS", arity=2, group="server", since="4.0.0", complexity="O(1)", needs=MemoryReport,
     tips=["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
-    route=Route.HERE,
+    route=Route.HERE, traits=Trait.QUIET,
 )  # fmt: skip
 def stats(report: MemoryReport, client: Client, _argv: list[bytes]) -> bytes:
     """Returns a breakdown of the server's memory use."""

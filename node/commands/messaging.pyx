@@ -19,7 +19,7 @@ from node.engine.core.buffer cimport Buffer, close
 
 from node.dispatch.pubsub import TURN_MESSAGES, PubSub
 from node.registry.keyspec import KeyFlag, key, keys
-from node.registry.spec import DENYOOM, FAST, LOADING, MAY_REPLICATE, NOSCRIPT, PUBSUB, STALE, Route, compiled
+from node.registry.spec import DENYOOM, FAST, LOADING, MAY_REPLICATE, NOSCRIPT, PUBSUB, STALE, Route, Trait, compiled
 
 cdef Py_ssize_t _TURN_MESSAGES = TURN_MESSAGES
 
@@ -119,11 +119,12 @@ BOTH = {"arity": 3, "group": "pubsub", "flags": PUBSUB | LOADING | STALE | FAST 
 
 compiled(
     server_handler(publish), b"PUBLISH", "Sends a message to a channel's subscribers; returns how many got it here.",
-    since="2.0.0", complexity="O(N + M), N: subscribers, M: patterns that may match", route=Route.ANYWHERE, **BOTH,
+    since="2.0.0", complexity="O(N + M), N: subscribers, M: patterns that may match", route=Route.ANYWHERE,
+    traits=Trait.ONE_CHANNEL, **BOTH,
 )
 compiled(
     server_handler(spublish), b"SPUBLISH", "Sends a message to a channel's subscribers within its shard.",
-    since="7.0.0", keys=[key(1, KeyFlag.NOT_KEY)], complexity="O(N), N: subscribers", **BOTH,
+    since="7.0.0", keys=[key(1, KeyFlag.NOT_KEY)], complexity="O(N), N: subscribers", traits=Trait.ONE_CHANNEL, **BOTH,
 )
 
 COUNTS = {"group": "pubsub", "flags": PUBSUB | LOADING | STALE, "needs": PubSub}
@@ -141,15 +142,19 @@ compiled(
     arity=2, since="2.8.0", complexity="O(1)", route=Route.HERE, **COUNTS,
 )
 
-LEAVES = {"arity": -1, "group": "pubsub", "flags": PUBSUB | NOSCRIPT | LOADING | STALE, "needs": PubSub, "route": Route.SESSION}
-JOINS = LEAVES | {"arity": -2, "flags": LEAVES["flags"] | DENYOOM}
+LEAVES = {
+    "arity": -1, "group": "pubsub", "flags": PUBSUB | NOSCRIPT | LOADING | STALE, "needs": PubSub, "route": Route.SESSION,
+    "traits": Trait.FOR_SUBSCRIBERS,
+}
+JOINS = LEAVES | {"arity": -2, "flags": LEAVES["flags"] | DENYOOM, "traits": Trait.FOR_SUBSCRIBERS | Trait.CHANNELS}
 OF_CHANNELS = {"since": "2.0.0", "complexity": "O(N), N: channels"}
 OF_PATTERNS = {"since": "2.0.0", "complexity": "O(N), N: patterns"}
 OF_SHARD = OF_CHANNELS | {"since": "7.0.0", "keys": [keys(1, KeyFlag.NOT_KEY)], "route": Route.ALWAYS_SESSION}
 
 for handler, name, summary, declaration in (
     (server_handler(subscribe), b"SUBSCRIBE", "Subscribes to channels.", JOINS | OF_CHANNELS),
-    (server_handler(psubscribe), b"PSUBSCRIBE", "Subscribes to all channels that match some patterns.", JOINS | OF_PATTERNS),
+    (server_handler(psubscribe), b"PSUBSCRIBE", "Subscribes to all channels that match some patterns.",
+     JOINS | OF_PATTERNS | {"traits": Trait.FOR_SUBSCRIBERS | Trait.PATTERNS}),
     (server_handler(ssubscribe), b"SSUBSCRIBE", "Subscribes to channels of this shard.", JOINS | OF_SHARD),
     (server_handler(unsubscribe), b"UNSUBSCRIBE", "Unsubscribes from the given channels, or from all channels.", LEAVES | OF_CHANNELS),
     (server_handler(punsubscribe), b"PUNSUBSCRIBE", "Unsubscribes from the given patterns, or from all patterns.",

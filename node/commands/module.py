@@ -14,7 +14,17 @@ from node.config.table import ENABLE_MODULE_COMMAND
 from node.modules.loader import ModuleError
 from node.modules.service import Modules
 from node.registry.help import help_reply
-from node.registry.spec import ADMIN, LOADING, NO_ASYNC_LOADING, NOSCRIPT, STALE, Route, command, container
+from node.registry.spec import (
+    ADMIN,
+    LOADING,
+    NO_ASYNC_LOADING,
+    NOSCRIPT,
+    STALE,
+    Route,
+    Trait,
+    command,
+    container,
+)
 from node.resp.encode import OK
 
 _DENIED = (
@@ -90,6 +100,7 @@ def unload(config: Config, modules: Modules, client: Client, argv: list[bytes]) 
 @command(
     b"MODULE|LIST", arity=2, group="server", since="4.0.0", flags=ADMIN | NOSCRIPT, needs=Modules,
     complexity="O(N), N: modules", tips=("nondeterministic_output_order",), route=Route.ANYWHERE,
+    traits=Trait.QUIET,
 )  # fmt: skip
 def list_(modules: Modules, client: Client, _argv: list[bytes]) -> bytes:
     """Returns the name and version of each module."""

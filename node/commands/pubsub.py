@@ -12,7 +12,7 @@ from node.client.client import Client
 from node.client.modes import Kind
 from node.dispatch.pubsub import PubSub
 from node.registry.help import help_reply
-from node.registry.spec import LOADING, PUBSUB, STALE, Route, command, container
+from node.registry.spec import LOADING, PUBSUB, STALE, Route, Trait, command, container
 from node.resp.encode import array, bulk
 from node.values.glob import compile_glob
 
@@ -34,7 +34,7 @@ def _matching(names: Iterable[bytes], argv: list[bytes]) -> bytes:
 
 @command(
     b"PUBSUB|CHANNELS", arity=-2, group="pubsub", since="2.8.0", flags=_INTROSPECTION, needs=PubSub,
-    complexity="O(N), N: channels with subscribers", route=Route.SESSION,
+    complexity="O(N), N: channels with subscribers", route=Route.SESSION, traits=Trait.QUIET,
 )  # fmt: skip
 def channels(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
     """Returns the channels that clients are subscribed to, all or those that match a pattern."""
@@ -43,7 +43,7 @@ def channels(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"PUBSUB|SHARDCHANNELS", arity=-2, group="pubsub", since="7.0.0", flags=_INTROSPECTION, needs=PubSub,
-    complexity="O(N), N: channels with subscribers", route=Route.HERE,
+    complexity="O(N), N: channels with subscribers", route=Route.HERE, traits=Trait.QUIET,
 )  # fmt: skip
 def shardchannels(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
     """Returns the shard channels that clients are subscribed to, all or those that match a pattern."""

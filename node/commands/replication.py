@@ -20,6 +20,7 @@ from node.registry.spec import (
     NOSCRIPT,
     STALE,
     Route,
+    Trait,
     command,
 )
 from node.replication.failover import FailoverOptions
@@ -120,6 +121,7 @@ def _failover_options(argv: list[bytes]) -> FailoverOptions:
 @command(
     b"ROLE", arity=1, group="server", since="2.8.12", flags=NOSCRIPT | LOADING | STALE | FAST,
     needs=Replication, categories=["admin", "dangerous"], complexity="O(1)", route=Route.SESSION,
+    traits=Trait.QUIET,
 )  # fmt: skip
 def role(replication: Replication, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns the role of this node in replication."""

@@ -26,6 +26,7 @@ from node.registry.spec import (
     STALE,
     WRITE,
     Route,
+    Trait,
     command,
 )
 from node.resp.encode import OK, error
@@ -44,6 +45,7 @@ SHUTDOWN_FAILED = b"ERR Errors trying to SHUTDOWN. Check logs."
 @command(
     b"FLUSHDB", arity=-1, group="server", since="1.0.0", flags=WRITE, categories=_DESTRUCTIVE, tips=_SHARDS,
     complexity="O(N), N: keys", needs=(LazyFree, Config, Search), route=Route.SESSION,
+    traits=Trait.WHOLE_DATABASE,
 )  # fmt: skip
 def flushdb(lazyfree: LazyFree, config: Config, search: Search, client: Client, argv: list[bytes]) -> bytes:
     """Removes all keys from the selected database."""
@@ -54,6 +56,7 @@ def flushdb(lazyfree: LazyFree, config: Config, search: Search, client: Client, 
 @command(
     b"FLUSHALL", arity=-1, group="server", since="1.0.0", flags=WRITE, categories=_DESTRUCTIVE, tips=_SHARDS,
     complexity="O(N), N: keys", needs=(LazyFree, Config, Search, Saving), route=Route.SESSION,
+    traits=Trait.ALL_DATABASES,
 )  # fmt: skip
 def flushall(
     lazyfree: LazyFree, config: Config, search: Search, saving: Saving, client: Client, argv: list[bytes]
@@ -99,7 +102,7 @@ def _flush(
 @command(
     b"SWAPDB", arity=3, group="server", since="4.0.0", flags=WRITE | FAST, categories=_DESTRUCTIVE,
     complexity="O(N), N: clients that watch keys or are blocked on them",
-    needs=Config, route=Route.ONE_NODE,
+    needs=Config, route=Route.ONE_NODE, database_args=(1, 2),
 )  # fmt: skip
 def swapdb(config: Config, client: Client, argv: list[bytes]) -> bytes:
     """Exchanges the contents of two databases."""

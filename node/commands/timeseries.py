@@ -16,7 +16,7 @@ from node.client.client import Client
 from node.engine.timeseries.queries import Shape, find_series, reduced
 from node.proxy.query import REPORTED, Scope
 from node.proxy.spanning import SpanningQueries
-from node.registry.spec import READONLY, Flag, Route, command
+from node.registry.spec import READONLY, Flag, Route, Trait, command
 from node.resp.encode import Encoder, array, bulk, bulks
 
 _KEYWORDS = frozenset(
@@ -166,6 +166,7 @@ def _declare(name: bytes, summary: str, arity: int, since: str, complexity: str)
         flags=READONLY | Flag.MODULE,
         complexity=complexity,
         route=Route.FANOUT,
+        traits=Trait.WHOLE_DATABASE,
         categories=["timeseries"],
         needs=(SpanningQueries, Acl),
         waits=True,

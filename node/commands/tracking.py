@@ -11,7 +11,7 @@ from node.client.modes import Tracked
 from node.client.registry import Clients
 from node.dispatch.tracking import Tracking
 from node.registry.args import SYNTAX, integer
-from node.registry.spec import LOADING, NOSCRIPT, STALE, Route, command
+from node.registry.spec import LOADING, NOSCRIPT, STALE, Route, Trait, command
 from node.resp.encode import OK, bulk, bulks
 from node.resp.encode import integer as number
 
@@ -64,7 +64,7 @@ def _options(clients: Clients, args: list[bytes]) -> Tracked:
 
 @command(
     b"CLIENT|CACHING", arity=3, group="connection", since="6.0.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)", route=Route.HERE,
+    complexity="O(1)", route=Route.HERE, traits=Trait.QUIET,
 )  # fmt: skip
 def caching(client: Client, argv: list[bytes]) -> bytes:
     """Chooses whether the keys read by the next command or transaction are tracked."""
@@ -86,7 +86,7 @@ def caching(client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLIENT|GETREDIR", arity=2, group="connection", since="6.0.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)", route=Route.HERE,
+    complexity="O(1)", route=Route.HERE, traits=Trait.QUIET,
 )  # fmt: skip
 def getredir(client: Client, _argv: list[bytes]) -> bytes:
     """Returns the client ID that invalidations are redirected to: 0 if none, -1 if tracking is off."""

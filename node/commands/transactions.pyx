@@ -22,7 +22,7 @@ from node.engine.request cimport LARGE_BYTES, Request
 from node.registry.command cimport SELECT, Command
 
 from node.registry.keyspec import keys
-from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NOSCRIPT, RO, SKIP_SLOWLOG, STALE, Route, compiled
+from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NOSCRIPT, RO, SKIP_SLOWLOG, STALE, Route, Trait, compiled
 
 cdef enum:
     MULTI_BYTES = 15
@@ -146,20 +146,21 @@ GROUP = {"group": "transactions", "categories": ["transaction"]}
 
 compiled(
     server_handler(multi), b"MULTI", "Starts a transaction: requests are queued until EXEC.",
-    arity=1, since="1.2.0", flags=FLAGS, complexity="O(1)", route=Route.AT_ONCE, **GROUP,
+    arity=1, since="1.2.0", flags=FLAGS, complexity="O(1)", route=Route.AT_ONCE, traits=Trait.NOT_QUEUED, **GROUP,
 )
 compiled(
     server_handler(exec_), b"EXEC", "Executes all commands of a transaction.",
     arity=1, since="1.2.0", flags=NOSCRIPT | LOADING | STALE | SKIP_SLOWLOG, complexity="Depends on the queued commands",
-    route=Route.SESSION, **GROUP,
+    route=Route.SESSION, traits=Trait.NOT_QUEUED, **GROUP,
 )
 compiled(
     server_handler(discard), b"DISCARD", "Discards the queued commands of a transaction and unwatches all keys.",
-    arity=1, since="2.0.0", flags=FLAGS, complexity="O(N), N: requests queued", route=Route.HERE, **GROUP,
+    arity=1, since="2.0.0", flags=FLAGS, complexity="O(N), N: requests queued", route=Route.HERE, traits=Trait.NOT_QUEUED, **GROUP,
 )
 compiled(
     server_handler(watch), b"WATCH", "Makes the next transaction abort if any of these keys changes before EXEC.",
-    arity=-2, since="2.2.0", flags=FLAGS, keys=[keys(1, RO)], complexity="O(N), N: keys", route=Route.WATCH, **GROUP,
+    arity=-2, since="2.2.0", flags=FLAGS, keys=[keys(1, RO)], complexity="O(N), N: keys", route=Route.WATCH,
+    traits=Trait.NOT_QUEUED, **GROUP,
 )
 compiled(
     server_handler(unwatch), b"UNWATCH", "Forgets which keys are watched.",

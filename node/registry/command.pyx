@@ -14,17 +14,12 @@ from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer
 
 from node.registry.keyspec import Index, KeyNum, Unknown
-from node.registry.spec import SPANNING, Flag
+from node.registry.spec import Flag, Trait
 
 cdef dict _IDENTITIES = {
     b"PING": PING, b"MULTI": MULTI, b"EXEC": EXEC, b"SELECT": SELECT, b"CLIENT": CLIENT, b"MOVE": MOVE_OR_COPY,
     b"COPY": MOVE_OR_COPY, b"EVALSHA": EVALSHA, b"EVALSHA_RO": EVALSHA,
 }
-cdef tuple _RUN_ALONE = (
-    b"RESTORE", b"RESTORE-ASKING",  # they may leave their work to Python
-    b"OBJECT|IDLETIME",  # its first call makes the node record the use of keys
-)
-cdef tuple _OF_DATABASE = (b"DBSIZE", b"FLUSHDB", b"KEYS", b"RANDOMKEY", b"SCAN", *SPANNING)
 cdef Request _examined = Request()
 
 
@@ -34,19 +29,21 @@ cdef class ServerHandler:
 
 cdef class Command:
     """`run(client, argv)` returns the encoded reply or a Block; a server handler has none, but may have a
-    `service`. `counts` holds the call statistics. See `node.registry.spec.Traits` for the other attributes.
+    `service`. `counts` holds the call statistics. See `node.registry.spec` for the other attributes.
     """
 
     def __init__(self, spec, run):
         self.spec, self.name, self.arity, self.flags, self.run = spec, spec.name, spec.arity, spec.flags, run
         (
             self.title, self.has_keys, self.has_one_key, self.first_key, self.runs_script, self.reads_keys, self.touches_keys,
-            self.is_queued, self.serves_subscribers, self.is_quiet, self.short_args,
-        ) = spec.traits
-        self.always_touches = self.name == b"TOUCH"  # even with CLIENT NO-TOUCH
+            self.short_args,
+        ) = spec.derived
+        traits = spec.traits
+        self.is_queued, self.serves_subscribers = not traits & Trait.NOT_QUEUED, traits & Trait.FOR_SUBSCRIBERS
+        self.is_quiet, self.always_touches = traits & Trait.QUIET, traits & Trait.ALWAYS_TOUCHES
         self.names_keys = spec.names_keys
         self.route = ONE_NODE if spec.lacks_route else spec.route or HERE  # modules need not declare one
-        self.uses_database = self.runs_script or self.name in _OF_DATABASE
+        self.uses_database = self.runs_script or traits & Trait.WHOLE_DATABASE
         self.identity = _IDENTITIES.get(self.name.partition(b"|")[0], OTHER)
         self.subcommands = {} if spec.handler is None else None
         self.counts, self.waits_for = CallCounts(), spec.takes
@@ -60,7 +57,7 @@ cdef class Command:
             _compile_keys(self)
         self.has_fixed_keys = all([self.ranges[at].keyword == NULL and self.ranges[at].count_at < 0 for at in range(self.range_count)])
         self.runs_in_parallel = self.server_handler != NULL or (
-            self.engine_handler != NULL and 0 < self.range_count == len(spec.keys) and self.name not in _RUN_ALONE
+            self.engine_handler != NULL and 0 < self.range_count == len(spec.keys) and not traits & Trait.RUNS_ALONE
         )
 
     def __dealloc__(self):

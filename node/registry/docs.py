@@ -14,7 +14,7 @@ from node.registry.built_in_modules import module_of
 from node.registry.command import Command
 from node.registry.keyspec import KeyFlag, KeySpec, legacy_range
 from node.registry.registry import Table, all_flags, describe_begin, describe_find
-from node.registry.spec import SPANNING, flag_names
+from node.registry.spec import Route, flag_names
 from node.registry.syntax import Argument
 from node.registry.syntaxes import arguments_of
 from node.resp.encode import Encoder, array, bulk, bulks, integer, simple
@@ -34,7 +34,9 @@ def command_info(command: Command, encoder: Encoder) -> bytes:
 
 def _info_pieces(command: Command, encoder: Encoder) -> Iterator[bytes]:
     # redis-py's cluster client refuses a command without keys. Given a position, it chooses a node by that.
-    first, last, step = (1, 1, 1) if command.name in SPANNING else legacy_range(command.spec.keys)
+    # It routes the queries of search, which use only database 0, by their names.
+    is_label_query = command.route == Route.FANOUT and command.uses_database
+    first, last, step = (1, 1, 1) if is_label_query else legacy_range(command.spec.keys)
     spec = command.spec
     yield b"".join(
         [

@@ -75,6 +75,24 @@ ACCESS, UPDATE, INSERT, DELETE = KeyFlag.ACCESS, KeyFlag.UPDATE, KeyFlag.INSERT,
 VARIABLE_FLAGS = KeyFlag.VARIABLE_FLAGS
 
 
+class Trait:
+    """Properties that a declaration may have, but COMMAND INFO does not show. Plain ints, like `Flag`."""
+
+    NOT_QUEUED = 1 << 0  # runs at once inside a transaction
+    FOR_SUBSCRIBERS = 1 << 1  # a subscribed RESP2 client may send it
+    NO_TOUCH = 1 << 2  # does not count as a use of its keys, for LRU and LFU
+    ALWAYS_TOUCHES = 1 << 3  # counts even with CLIENT NO-TOUCH
+    QUIET = 1 << 4  # its handler, in Python, leaves nothing for the end of the turn or of the connection
+    SHORT = 1 << 5  # never takes long, though it is not flagged FAST
+    SHORT_WITHOUT_COUNT = 1 << 6  # takes long only with its last argument, the count
+    RUNS_ALONE = 1 << 7  # an engine command that must not run beside other worker threads
+    WHOLE_DATABASE = 1 << 8  # may touch keys of the selected database without naming any
+    ALL_DATABASES = 1 << 9
+    ONE_CHANNEL = 1 << 10  # ACL rules check its first argument as a channel
+    CHANNELS = 1 << 11  # they check all its arguments as channels
+    PATTERNS = 1 << 12  # they check all its arguments as channel patterns
+
+
 class Route(IntEnum):
     """What a proxy port does with a command. Every command without keys must declare its route.
 
@@ -99,45 +117,10 @@ class Route(IntEnum):
 Handler = Callable[..., Any]
 HandlerT = TypeVar("HandlerT", bound=Handler)
 
-SPANNING = (b"TS.QUERYINDEX", b"TS.MGET", b"TS.MRANGE", b"TS.MREVRANGE")
-"""The queries by label (`node.proxy.spanning`). Those of search are not here: they use only database 0, and
-clients route them by name."""
-
-_AT_ONCE = frozenset((b"EXEC", b"DISCARD", b"MULTI", b"WATCH", b"QUIT", b"RESET"))
-"""Not queued inside a transaction."""
-_FOR_SUBSCRIBERS = frozenset(
-    (
-        b"SUBSCRIBE", b"UNSUBSCRIBE", b"PSUBSCRIBE", b"PUNSUBSCRIBE", b"SSUBSCRIBE", b"SUNSUBSCRIBE",
-        b"PING", b"QUIT", b"RESET",
-    )
-)  # fmt: skip
-_NO_USE = frozenset(
-    (
-        b"RESTORE",  # sets its key's usage itself
-        b"EXISTS", b"TYPE", b"TTL", b"PTTL", b"EXPIRETIME", b"PEXPIRETIME",
-        b"OBJECT|ENCODING", b"OBJECT|FREQ", b"OBJECT|IDLETIME", b"OBJECT|REFCOUNT", b"MEMORY|USAGE",
-    )
-)  # fmt: skip
-_QUIET = frozenset(
-    (
-        b"HELLO", b"ASKING", b"READONLY", b"READWRITE", b"INFO", b"ROLE", b"LASTSAVE", b"CONFIG|GET",
-        b"ACL|WHOAMI", b"MEMORY|STATS", b"MODULE|LIST", b"FUNCTION|LIST", b"SLOWLOG|GET", b"SLOWLOG|LEN",
-        b"LATENCY|LATEST", b"LATENCY|HISTOGRAM", b"PUBSUB|CHANNELS", b"PUBSUB|SHARDCHANNELS",
-        b"COMMAND", b"COMMAND|COUNT", b"COMMAND|DOCS", b"COMMAND|GETKEYS", b"COMMAND|INFO",
-        b"CLIENT|CACHING", b"CLIENT|CAPA", b"CLIENT|GETREDIR", b"CLIENT|INFO", b"CLIENT|LIST",
-        b"CLIENT|NO-TOUCH", b"CLIENT|REPLY", b"CLUSTER|COUNTKEYSINSLOT", b"CLUSTER|GETKEYSINSLOT",
-        b"CLUSTER|INFO", b"CLUSTER|KEYSLOT", b"CLUSTER|LINKS", b"CLUSTER|MYID", b"CLUSTER|NODES",
-        b"CLUSTER|SHARDS", b"CLUSTER|SLOTS",
-    )
-)  # fmt: skip
 _ARGS_OF_MANY = 8
-_COUNTS = frozenset((b"LPOP", b"RPOP", b"SPOP", b"SRANDMEMBER", b"ZPOPMIN", b"ZPOPMAX"))
-"""Fast only without their last argument, the count."""
-_SHORT = frozenset((b"SET", b"LINDEX", b"LSET", b"LMOVE", b"RPOPLPUSH", b"CLIENT|SETNAME"))
-"""Not flagged FAST, but they never take long."""
 
 
-class Traits(NamedTuple):
+class Derived(NamedTuple):
     """Properties derived from a declaration, for `node.registry.command.Command`."""
 
     title: bytes
@@ -147,9 +130,6 @@ class Traits(NamedTuple):
     runs_script: bool
     reads_keys: bool  # and nothing else; a script's own commands do its reading
     touches_keys: bool  # it counts as a use of its keys, for LRU and LFU
-    is_queued: bool  # inside a transaction
-    serves_subscribers: bool  # in RESP2
-    is_quiet: bool  # its handler, in Python, leaves nothing for the end of the turn or of the connection
     short_args: int  # all requests of up to this many arguments take about the same short time
 
 
@@ -179,11 +159,13 @@ class CommandSpec:
         b""  # for an engine command that blocks on keys: what it takes from them, see node.dispatch.blocking
     )
     route: Route | None = None
+    traits: int = 0
+    database_args: tuple[int, ...] = ()  # the arguments that name a database
 
     @property
     def lacks_route(self) -> bool:
         """Whether neither its keys nor its declaration say where it runs. A container never runs."""
-        return self.route is None and self.handler is not None and not self.traits.has_keys
+        return self.route is None and self.handler is not None and not self.derived.has_keys
 
     @cached_property
     def names_keys(self) -> bool:
@@ -208,7 +190,7 @@ class CommandSpec:
         return list(dict.fromkeys(found))
 
     @cached_property
-    def traits(self) -> Traits:
+    def derived(self) -> Derived:
         """Computed once per process, however many nodes the process creates."""
         runs_script = "scripting" in self.categories and bool(self.flags & SKIP_MONITOR)
         _, begin, find, _ = self.keys[0] if self.keys else (None, None, None, None)
@@ -216,24 +198,21 @@ class CommandSpec:
             begin.index + (find.first if isinstance(find, KeyNum) else 0) if isinstance(begin, Index) else 1
         )
         has_one_range = len(self.keys) == 1 and self.find_keys is None and self.names_keys
-        return Traits(
+        return Derived(
             title=self.name.lower(),
             has_keys=bool(self.keys) or self.find_keys is not None,
             has_one_key=has_one_range and first_key == 1 and find == Range(),
             first_key=first_key,
             runs_script=runs_script,
             reads_keys=self.names_keys and self.flags & (READONLY | SKIP_MONITOR | PUBSUB) == READONLY,
-            touches_keys=self.names_keys and not runs_script and self.name not in _NO_USE,
-            is_queued=self.name not in _AT_ONCE,
-            serves_subscribers=self.name in _FOR_SUBSCRIBERS,
-            is_quiet=self.name in _QUIET,
+            touches_keys=self.names_keys and not runs_script and not self.traits & Trait.NO_TOUCH,
             short_args=self._short_args(),
         )
 
     def _short_args(self) -> int:
-        if self.name in _COUNTS:
+        if self.traits & Trait.SHORT_WITHOUT_COUNT:
             return 2
-        if not self.flags & FAST and self.name not in _SHORT:
+        if not self.flags & FAST and not self.traits & Trait.SHORT:
             return 0
         return self.arity if self.arity > 0 else _ARGS_OF_MANY
 
@@ -262,6 +241,8 @@ def command(
     deprecated_since: str = "",
     waits: bool = False,
     route: Route | None = None,
+    traits: int = 0,
+    database_args: tuple[int, ...] = (),
     among: list[CommandSpec] = DECLARED,
 ) -> Callable[[HandlerT], HandlerT]:
     """Declares the handler below as `name`; its docstring's first line is the command's summary."""
@@ -274,7 +255,7 @@ def command(
             CommandSpec(
                 name, arity, group, flags, tuple(keys), since, complexity, summary, tuple(categories),
                 tuple(tips), handler, services, find_keys, (), replaced_by, deprecated_since,
-                waits, route=route,
+                waits, route=route, traits=traits, database_args=database_args,
             )
         )  # fmt: skip
         return handler
@@ -301,6 +282,8 @@ def compiled(
     deprecated_since: str = "",
     waits: bool = False,
     route: Route | None = None,
+    traits: int = 0,
+    database_args: tuple[int, ...] = (),
     takes: bytes = b"",
 ) -> None:
     """Declares a compiled command, beside its handler."""
@@ -308,7 +291,8 @@ def compiled(
         CommandSpec(
             name, arity, group, flags, tuple(keys), since, complexity, summary, tuple(categories),
             tuple(tips), handler, needs if isinstance(needs, tuple) else (needs,), find_keys, (),
-            replaced_by, deprecated_since, waits, takes=takes, route=route,
+            replaced_by, deprecated_since, waits, takes=takes, route=route, traits=traits,
+            database_args=database_args,
         )
     )  # fmt: skip
 

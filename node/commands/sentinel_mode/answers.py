@@ -14,16 +14,7 @@ from node.client.client import Client
 from node.commands.sentinel_mode.shared import bytes_of, find_master, subcommand, text_of
 from node.observe.info import Info
 from node.registry.args import NOT_INTEGER, integer
-from node.registry.spec import (
-    ADMIN,
-    FAST,
-    FOR_SENTINELS,
-    LOADING,
-    PUBSUB,
-    STALE,
-    command,
-    container,
-)
+from node.registry.spec import ADMIN, FAST, FOR_SENTINELS, LOADING, PUBSUB, STALE, Trait, command, container
 from node.resp.encode import ONE, array, bulk, bulks, simple
 from node.resp.encode import integer as number
 from node.sentinel.service import Sentinels
@@ -115,7 +106,7 @@ def myid(sentinels: Sentinels, _client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"PUBLISH", arity=3, group="sentinel", since="2.0.0", among=FOR_SENTINELS, needs=Sentinels,
-    flags=PUBSUB | LOADING | STALE | FAST, complexity="O(1)",
+    flags=PUBSUB | LOADING | STALE | FAST, complexity="O(1)", traits=Trait.ONE_CHANNEL,
 )  # fmt: skip
 def publish(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
     """Takes the hello message of another sentinel."""
@@ -128,7 +119,7 @@ def publish(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
 @command(
     b"ROLE", arity=1, group="sentinel", since="2.8.12", flags=LOADING | STALE | FAST,
     among=FOR_SENTINELS, needs=Sentinels,
-    categories=["admin", "dangerous"], complexity="O(1)",
+    categories=["admin", "dangerous"], complexity="O(1)", traits=Trait.QUIET,
 )  # fmt: skip
 def role(sentinels: Sentinels, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns the word sentinel, and the names of all masters that it watches."""
@@ -138,7 +129,7 @@ def role(sentinels: Sentinels, _client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"INFO", arity=-1, group="sentinel", since="1.0.0", among=FOR_SENTINELS, flags=LOADING | STALE,
-    categories=("dangerous",), complexity="O(1)", needs=Info,
+    categories=("dangerous",), complexity="O(1)", needs=Info, traits=Trait.QUIET,
 )  # fmt: skip
 def info(info: Info, client: Client, argv: list[bytes]) -> bytes:
     """Returns the sentinel's state and statistics, in sections."""

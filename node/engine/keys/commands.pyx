@@ -18,7 +18,7 @@ from node.engine.timeseries.rules cimport leaves_to_main, rename_links
 from node.engine.core.values cimport big_bytes, type_name
 
 from node.registry.keyspec import key as key_at, keys
-from node.registry.spec import ACCESS, DELETE, DENYOOM, FAST, INSERT, OW, READONLY, RM, RO, RW, UPDATE, WRITE, Route, compiled
+from node.registry.spec import ACCESS, DELETE, DENYOOM, FAST, INSERT, OW, READONLY, RM, RO, RW, UPDATE, WRITE, Route, Trait, compiled
 
 
 cdef const char* SAME_OBJECT = b"ERR source and destination objects are the same"
@@ -253,16 +253,16 @@ compiled(
 compiled(
     engine_handler(exists), b"EXISTS", "Returns how many of the keys exist; a key given twice counts twice.",
     arity=-2, since="1.0.0", flags=READONLY | FAST, keys=[keys(1, RO)], complexity="O(N), N: keys",
-    route=Route.SPLIT_COUNTS, **_SUMMED,
+    route=Route.SPLIT_COUNTS, traits=Trait.NO_TOUCH, **_SUMMED,
 )
 compiled(
     engine_handler(exists), b"TOUCH", "Marks keys as accessed; returns how many of them exist.",
     arity=-2, since="3.2.1", flags=READONLY | FAST, keys=[keys(1, RO)], complexity="O(N), N: keys",
-    route=Route.SPLIT_COUNTS, **_SUMMED,
+    route=Route.SPLIT_COUNTS, traits=Trait.ALWAYS_TOUCHES, **_SUMMED,
 )
 compiled(
     engine_handler(type_), b"TYPE", "Returns the type of the value of a key.",
-    arity=2, since="1.0.0", flags=READONLY | FAST, keys=[key_at(1, RO)], complexity="O(1)", **_OF_KEYS,
+    arity=2, since="1.0.0", flags=READONLY | FAST, keys=[key_at(1, RO)], complexity="O(1)", traits=Trait.NO_TOUCH, **_OF_KEYS,
 )
 compiled(
     engine_handler(rename), b"RENAME", "Renames a key, replacing any key that has the new name.",
@@ -276,21 +276,23 @@ compiled(
 )
 compiled(
     engine_handler(move), b"MOVE", "Moves a key to another database, if it does not exist there.",
-    arity=3, since="1.0.0", flags=WRITE | FAST, keys=[key_at(1, RW | ACCESS | UPDATE)], complexity="O(1)", **_OF_KEYS,
+    arity=3, since="1.0.0", flags=WRITE | FAST, keys=[key_at(1, RW | ACCESS | UPDATE)], complexity="O(1)",
+    database_args=(2,), **_OF_KEYS,
 )
 compiled(
     engine_handler(copy), b"COPY", "Copies the value of a key, with its time to live, to another key.",
     arity=-3, since="6.2.0", flags=WRITE | DENYOOM, keys=[key_at(1, RO | ACCESS), key_at(2, OW | UPDATE)],
     complexity="O(N), N: elements of the value", **_OF_KEYS,
 )
-for _handler, _name, _summary, _since in (
-    (engine_handler(encoding), b"OBJECT|ENCODING", "Returns how the value of a key is stored.", "2.2.3"),
-    (engine_handler(refcount), b"OBJECT|REFCOUNT", "Returns the number of references to the value of a key.", "2.2.3"),
-    (engine_handler(idletime), b"OBJECT|IDLETIME", "Returns the number of seconds since a key was last used.", "2.2.3"),
+for _handler, _name, _summary, _since, _traits in (
+    (engine_handler(encoding), b"OBJECT|ENCODING", "Returns how the value of a key is stored.", "2.2.3", 0),
+    (engine_handler(refcount), b"OBJECT|REFCOUNT", "Returns the number of references to the value of a key.", "2.2.3", 0),
+    (engine_handler(idletime), b"OBJECT|IDLETIME", "Returns the number of seconds since a key was last used.", "2.2.3",
+     Trait.RUNS_ALONE),  # its first call makes the node record the use of keys
     (engine_handler(freq), b"OBJECT|FREQ", "Returns how often a key is used, as a logarithmic counter that decays over time.",
-     "4.0.0"),
+     "4.0.0", 0),
 ):
     compiled(
         _handler, _name, _summary, arity=3, since=_since, flags=READONLY, keys=[key_at(2, RO)], complexity="O(1)",
-        tips=["nondeterministic_output"], **_OF_KEYS,
+        tips=["nondeterministic_output"], traits=Trait.NO_TOUCH | _traits, **_OF_KEYS,
     )

@@ -16,7 +16,7 @@ from node.engine.core.records cimport TIMED, expiry_of
 from node.engine.request cimport Key, Request
 
 from node.registry.keyspec import key as key_at
-from node.registry.spec import ACCESS, FAST, READONLY, RO, RW, UPDATE, WRITE, compiled
+from node.registry.spec import ACCESS, FAST, READONLY, RO, RW, UPDATE, WRITE, Trait, compiled
 
 
 cdef enum:  # conditions; several may be given
@@ -141,7 +141,7 @@ cdef int pexpiretime(Request request) noexcept nogil:
 
 _OF_KEYS = {"group": "generic", "categories": ["keyspace"], "complexity": "O(1)"}
 _CHANGES = {"arity": -3, "flags": WRITE | FAST, "keys": [key_at(1, RW | UPDATE)], **_OF_KEYS}
-_READS_EXPIRY = {"arity": 2, "flags": READONLY | FAST, "keys": [key_at(1, RO | ACCESS)], **_OF_KEYS}
+_READS_EXPIRY = {"arity": 2, "flags": READONLY | FAST, "keys": [key_at(1, RO | ACCESS)], "traits": Trait.NO_TOUCH, **_OF_KEYS}
 
 compiled(engine_handler(expire), b"EXPIRE", "Sets the time to live of a key in seconds.", since="1.0.0", **_CHANGES)
 compiled(engine_handler(pexpire), b"PEXPIRE", "Sets the time to live of a key in milliseconds.", since="2.6.0", **_CHANGES)

@@ -39,7 +39,7 @@ from node.engine.timeseries.value cimport stored_as
 from node.engine.core.values cimport FOR_ALL, Held, Loaded, Saving, part_due_ms
 
 from node.registry.keyspec import key as key_at
-from node.registry.spec import ASKING, DENYOOM, OW, UPDATE, WRITE, Route, compiled
+from node.registry.spec import ASKING, DENYOOM, OW, UPDATE, WRITE, Route, Trait, compiled
 
 cdef enum:
     BYTES_AT_ONCE = 65536  # the largest collection payload read in one go: takes a few milliseconds
@@ -290,4 +290,5 @@ for _name, _group, _since, _flags, _route in (
         engine_handler(restore), _name, "Creates a key from a DUMP payload.",
         arity=-4, group=_group, since=_since, flags=_flags, keys=[key_at(1, OW | UPDATE)], categories=["keyspace", "dangerous"],
         complexity="O(N), N: bytes of the payload; O(N log N) for sorted sets", waits=True, route=_route,
+        traits=Trait.RUNS_ALONE | Trait.NO_TOUCH,  # it may leave its work to Python, and sets its key's usage itself
     )

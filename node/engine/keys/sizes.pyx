@@ -14,7 +14,7 @@ from node.engine.request cimport Key, Request
 from node.engine.core.table cimport Table, bucket_of
 
 from node.registry.keyspec import key as key_at
-from node.registry.spec import READONLY, RO, compiled
+from node.registry.spec import READONLY, RO, Trait, compiled
 
 
 cdef enum:
@@ -52,5 +52,5 @@ cdef int usage(Request request) noexcept nogil:
 compiled(
     engine_handler(usage), b"MEMORY|USAGE", "Estimates the memory used by a key and its value, in bytes.",
     arity=-3, group="server", since="4.0.0", flags=READONLY, keys=[key_at(2, RO)], complexity="O(N), N: elements sampled",
-    categories=[],
+    categories=[], traits=Trait.NO_TOUCH,
 )

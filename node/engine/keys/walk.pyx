@@ -35,7 +35,7 @@ from node.engine.core.table cimport Table, following, hash_of, random_record
 from node.engine.core.values cimport type_name
 
 from node.registry.keyspec import KeyFlag, key as key_at
-from node.registry.spec import FAST, READONLY, Route, compiled
+from node.registry.spec import FAST, READONLY, Route, Trait, compiled
 
 
 cdef enum:
@@ -335,7 +335,8 @@ _OF_KEYS = {"group": "generic", "categories": ["keyspace"], "flags": READONLY, "
 compiled(
     engine_handler(scan), b"SCAN", "Returns a batch of keys, and the cursor for the next call.",
     arity=-2, since="2.8.0", complexity="O(1) per call, O(N) for a full scan, N: keys",
-    tips=["nondeterministic_output", "request_policy:special", "response_policy:special"], route=Route.SESSION, **_OF_KEYS,
+    tips=["nondeterministic_output", "request_policy:special", "response_policy:special"], route=Route.SESSION,
+    traits=Trait.WHOLE_DATABASE, **_OF_KEYS,
 )
 compiled(
     engine_handler(clusterscan), b"CLUSTERSCAN",
@@ -348,14 +349,16 @@ compiled(
     engine_handler(keys), b"KEYS", "Returns all keys that match a pattern.",
     arity=2, group="generic", since="1.0.0", flags=READONLY, keys=[], complexity="O(N), N: keys in the database",
     categories=["keyspace", "dangerous"], tips=["request_policy:all_shards", "nondeterministic_output_order"], route=Route.SESSION,
+    traits=Trait.WHOLE_DATABASE,
 )
 compiled(
     engine_handler(randomkey), b"RANDOMKEY", "Returns a random key.",
     arity=1, since="1.0.0", complexity="O(1)",
-    tips=["request_policy:all_shards", "response_policy:special", "nondeterministic_output"], route=Route.SESSION, **_OF_KEYS,
+    tips=["request_policy:all_shards", "response_policy:special", "nondeterministic_output"], route=Route.SESSION,
+    traits=Trait.WHOLE_DATABASE, **_OF_KEYS,
 )
 compiled(
     engine_handler(dbsize), b"DBSIZE", "Returns the number of keys in the selected database.",
     arity=1, group="server", since="1.0.0", flags=READONLY | FAST, keys=[], complexity="O(1)", categories=["keyspace"],
-    tips=["request_policy:all_shards", "response_policy:agg_sum"], route=Route.SESSION,
+    tips=["request_policy:all_shards", "response_policy:agg_sum"], route=Route.SESSION, traits=Trait.WHOLE_DATABASE,
 )

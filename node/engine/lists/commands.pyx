@@ -19,9 +19,7 @@ from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
 
 from node.registry.keyspec import key as key_at
-from node.registry.spec import (
-    ACCESS, DELETE, DENYOOM, FAST, INSERT, READONLY, RO, RW, UPDATE, WRITE, compiled,
-)
+from node.registry.spec import ACCESS, DELETE, DENYOOM, FAST, INSERT, READONLY, RO, RW, UPDATE, WRITE, Trait, compiled
 
 
 cdef enum:
@@ -314,7 +312,7 @@ compiled(
 )
 compiled(
     engine_handler(lindex), b"LINDEX", "Returns the element of a list at an index; negative indices count from the end.",
-    arity=3, since="1.0.0", flags=READONLY, keys=READS, complexity="O(log N)", **OF_LISTS,
+    arity=3, since="1.0.0", flags=READONLY, keys=READS, complexity="O(log N)", traits=Trait.SHORT, **OF_LISTS,
 )
 compiled(
     engine_handler(lrange), b"LRANGE",
@@ -327,7 +325,8 @@ compiled(
 )
 compiled(
     engine_handler(lset), b"LSET", "Replaces the element of a list at an index.",
-    arity=4, since="1.0.0", flags=WRITE | DENYOOM, keys=[key_at(1, RW | UPDATE)], complexity="O(log N)", **OF_LISTS,
+    arity=4, since="1.0.0", flags=WRITE | DENYOOM, keys=[key_at(1, RW | UPDATE)], complexity="O(log N)",
+    traits=Trait.SHORT, **OF_LISTS,
 )
 compiled(
     engine_handler(linsert), b"LINSERT",

@@ -23,7 +23,7 @@ from node.engine.popping cimport Wanted, read_wanted
 from node.engine.request cimport BULK_FRAME_BYTES, FOUND, MISSING, FAILED, Key, Request
 
 from node.registry.keyspec import counted_keys, key as key_at, keys
-from node.registry.spec import ACCESS, BLOCKING, DELETE, DENYOOM, FAST, INSERT, RW, WRITE, compiled
+from node.registry.spec import ACCESS, BLOCKING, DELETE, DENYOOM, FAST, INSERT, RW, WRITE, Trait, compiled
 
 
 cdef Item _end_item(const char* record, bint left) noexcept nogil:
@@ -370,11 +370,13 @@ MOVES = [key_at(1, TAKES), key_at(2, RW | INSERT)]
 
 compiled(
     engine_handler(lpop), b"LPOP", "Removes and returns the first elements of a list.",
-    arity=-2, since="1.0.0", flags=WRITE | FAST, keys=[key_at(1, TAKES)], complexity="O(M), M: elements removed", **OF_LISTS,
+    arity=-2, since="1.0.0", flags=WRITE | FAST, keys=[key_at(1, TAKES)], complexity="O(M), M: elements removed",
+    traits=Trait.SHORT_WITHOUT_COUNT, **OF_LISTS,
 )
 compiled(
     engine_handler(rpop), b"RPOP", "Removes and returns the last elements of a list, the last one first.",
-    arity=-2, since="1.0.0", flags=WRITE | FAST, keys=[key_at(1, TAKES)], complexity="O(M), M: elements removed", **OF_LISTS,
+    arity=-2, since="1.0.0", flags=WRITE | FAST, keys=[key_at(1, TAKES)], complexity="O(M), M: elements removed",
+    traits=Trait.SHORT_WITHOUT_COUNT, **OF_LISTS,
 )
 compiled(
     engine_handler(lmpop), b"LMPOP", "Removes and returns elements from either end of the first non-empty list.",
@@ -384,7 +386,7 @@ compiled(
 compiled(
     engine_handler(lmove), b"LMOVE",
     "Moves an element from either end of a list to either end of another (or the same) list, and returns it.",
-    arity=5, since="6.2.0", flags=WRITE | DENYOOM, keys=MOVES, complexity="O(1)", **OF_LISTS,
+    arity=5, since="6.2.0", flags=WRITE | DENYOOM, keys=MOVES, complexity="O(1)", traits=Trait.SHORT, **OF_LISTS,
 )
 compiled(
     engine_handler(lmovem), b"LMOVEM", "Moves several elements from either end of a list to either end of another, and returns them.",
@@ -394,7 +396,7 @@ compiled(
     engine_handler(rpoplpush), b"RPOPLPUSH",
     "Moves the last element of a list to the head of another (or the same) list, and returns it.",
     arity=3, since="1.2.0", flags=WRITE | DENYOOM, keys=MOVES, complexity="O(1)",
-    deprecated_since="6.2.0", replaced_by="`LMOVE` with the `RIGHT` and `LEFT` arguments", **OF_LISTS,
+    deprecated_since="6.2.0", replaced_by="`LMOVE` with the `RIGHT` and `LEFT` arguments", traits=Trait.SHORT, **OF_LISTS,
 )
 compiled(
     engine_handler(blpop), b"BLPOP", "Removes and returns the first element of the first non-empty list; blocks while all are empty.",

@@ -23,7 +23,7 @@ from node.engine.sets.value cimport (
 )
 
 from node.registry.keyspec import key as key_at
-from node.registry.spec import ACCESS, DELETE, FAST, READONLY, RO, RW, WRITE, compiled
+from node.registry.spec import ACCESS, DELETE, FAST, READONLY, RO, RW, WRITE, Trait, compiled
 
 
 cdef enum:
@@ -249,10 +249,10 @@ OF_SETS = {"group": "set", "categories": ["set"], "tips": ["nondeterministic_out
 compiled(
     engine_handler(spop), b"SPOP", "Removes and returns a random member of a set, or up to a count of members.",
     arity=-2, since="1.0.0", flags=WRITE | FAST, keys=[key_at(1, RW | ACCESS | DELETE)],
-    complexity="O(M), M: members removed", **OF_SETS,
+    complexity="O(M), M: members removed", traits=Trait.SHORT_WITHOUT_COUNT, **OF_SETS,
 )
 compiled(
     engine_handler(srandmember), b"SRANDMEMBER", "Returns random members of a set; they are distinct unless the count is negative.",
     arity=-2, since="1.0.0", flags=READONLY, keys=[key_at(1, RO | ACCESS)], complexity="O(M), M: members returned",
-    **OF_SETS,
+    traits=Trait.SHORT_WITHOUT_COUNT, **OF_SETS,
 )

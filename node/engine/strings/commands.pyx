@@ -25,7 +25,7 @@ from node.engine.strings.value cimport Text, find_string, keep_bytes, keep_integ
 
 from node.registry.keyspec import key as key_at
 from node.registry.spec import (
-    ACCESS, DELETE, DENYOOM, FAST, INSERT, OW, READONLY, RM, RO, RW, UPDATE, VARIABLE_FLAGS, WRITE, compiled,
+    ACCESS, DELETE, DENYOOM, FAST, INSERT, OW, READONLY, RM, RO, RW, UPDATE, VARIABLE_FLAGS, WRITE, Trait, compiled,
 )
 
 
@@ -334,7 +334,7 @@ compiled(
     engine_handler(set_), b"SET", "Sets a key to a string, replacing a value of any type; creates the key if needed.",
     arity=-3, since="1.0.0", flags=WRITE | DENYOOM,
     keys=[key_at(1, RW | ACCESS | UPDATE | VARIABLE_FLAGS, "RW and ACCESS due to the optional `GET` argument")],
-    complexity="O(1)", **OF_STRINGS,
+    complexity="O(1)", traits=Trait.SHORT, **OF_STRINGS,
 )
 compiled(
     engine_handler(setnx), b"SETNX", "Sets the string value of a key only when the key does not exist.",

@@ -33,9 +33,7 @@ from node.engine.zsets.value cimport (
 )
 
 from node.registry.keyspec import counted_keys, key as key_at, keys
-from node.registry.spec import (
-    ACCESS, BLOCKING, DELETE, DENYOOM, FAST, READONLY, RO, RW, UPDATE, WRITE, compiled,
-)
+from node.registry.spec import ACCESS, BLOCKING, DELETE, DENYOOM, FAST, READONLY, RO, RW, UPDATE, WRITE, Trait, compiled
 
 
 cdef enum:
@@ -608,12 +606,12 @@ compiled(
 compiled(
     engine_handler(zpopmin), b"ZPOPMIN", "Removes and returns the members of a sorted set with the lowest scores.",
     arity=-2, since="5.0.0", flags=WRITE | FAST, keys=[key_at(1, TAKES)],
-    complexity="O(M log N), M: members removed", **OF_ZSETS,
+    complexity="O(M log N), M: members removed", traits=Trait.SHORT_WITHOUT_COUNT, **OF_ZSETS,
 )
 compiled(
     engine_handler(zpopmax), b"ZPOPMAX", "Removes and returns the members of a sorted set with the highest scores.",
     arity=-2, since="5.0.0", flags=WRITE | FAST, keys=[key_at(1, TAKES)],
-    complexity="O(M log N), M: members removed", **OF_ZSETS,
+    complexity="O(M log N), M: members removed", traits=Trait.SHORT_WITHOUT_COUNT, **OF_ZSETS,
 )
 compiled(
     engine_handler(zmpop), b"ZMPOP", "Removes and returns members from either end of the first non-empty sorted set.",
