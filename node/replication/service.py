@@ -223,6 +223,7 @@ class Replication:
         """
         if self.is_primary:
             return
+        self.primary.grace.role_changed(expects_replicas=expects_replicas)  # before a shortage is logged
         self.follower.follow(None)
         self.primary.flush()
         self.stream.branch()

@@ -165,6 +165,14 @@ def test_no_error_is_seen_in_a_planned_fail_over(start_cluster):
     assert not errors_of(counters)
 
 
+def test_a_planned_fail_over_in_the_durable_mode_logs_no_refusal(start_cluster):
+    cluster = start_cluster()
+    assert cluster.admins[3].ask("CONFIG", "SET", "min-replicas-to-acknowledge", 1) == b"OK"
+    fail_over(cluster, 3)
+    assert "writes are paused" in cluster.nodes[3].log
+    assert "writes are refused" not in cluster.nodes[3].log
+
+
 @pytest.mark.parametrize("change", ["move", "fail-over"])
 def test_blocked_clients_keep_waiting_at_the_new_owner(start_cluster, change):
     cluster = start_cluster()
