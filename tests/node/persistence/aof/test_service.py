@@ -8,10 +8,12 @@ import resource
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 import trio
+import trio.testing
 
 from node.app.node import Node
 from node.app.run import load_data
@@ -337,6 +339,27 @@ def test_a_rewrite_waits_for_another_child(client: Any) -> None:
     assert client.call("BGREWRITEAOF") == b"Background append only file rewriting scheduled"
     assert client.node.aof.scheduled
     client.node.forks.release()
+
+
+def test_shutdown_waits_for_a_first_base_that_is_due_after_the_drain(client: Any) -> None:
+    node = client.node
+
+    async def drain() -> None:
+        node.aof.start_anew()  # a full sync ends
+
+    async def shut_down() -> None:
+        node.lifecycle.request_shutdown("for a test")
+        with trio.fail_after(60):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(node.lifecycle.wait)
+                await trio.testing.wait_all_tasks_blocked()
+                assert node.lifecycle.is_ending, "the shutdown was abandoned"
+                assert nursery.child_tasks, "the shutdown did not wait"
+                _config(client, "appendonly", "no")
+
+    assert not node.aof.is_starting
+    node.lifecycle.proxy = SimpleNamespace(drain=drain, resume=lambda: None)
+    trio.run(shut_down)
 
 
 def test_shutdown_is_refused_while_the_first_base_is_written(client: Any) -> None:
