@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from random_commands.generator import Request
 from random_commands.indexes import PARAMETERS, QUERIES
-from random_commands.nodes import Node
+from random_commands.nodes import Inspector, Node
 
 NEVER = -1
 Location = tuple[int, bytes]
@@ -59,7 +59,7 @@ class Key(NamedTuple):
 DataSet = dict[Location, Key]
 
 
-def read_data_set(node: Node) -> DataSet:
+def read_data_set(node: Inspector) -> DataSet:
     """The node must be frozen."""
     found = {}
     for database, count in node.key_counts().items():
@@ -91,7 +91,7 @@ def read_indexes(node: Node) -> dict[bytes, Any]:
     return found
 
 
-def _contents(node: Node, keys: list[tuple[bytes, bytes]]) -> list[Any]:
+def _contents(node: Inspector, keys: list[tuple[bytes, bytes]]) -> list[Any]:
     """In two pipelines, because the second one asks about the fields and members that the first returned."""
     firsts = _ask_for_each(node, [_first_reads(name, kind) for name, kind in keys])
     seconds = _ask_for_each(
@@ -100,7 +100,7 @@ def _contents(node: Node, keys: list[tuple[bytes, bytes]]) -> list[Any]:
     return [_content(kind, *replies) for (_, kind), *replies in zip(keys, firsts, seconds, strict=True)]
 
 
-def _ask_for_each(node: Node, groups: list[list[Request]]) -> list[list[Any]]:
+def _ask_for_each(node: Inspector, groups: list[list[Request]]) -> list[list[Any]]:
     replies = iter(node.ask([request for group in groups for request in group]))
     return [[next(replies) for _ in group] for group in groups]
 

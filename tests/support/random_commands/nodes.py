@@ -9,6 +9,7 @@ from typing import Any
 import hiredis
 import psutil
 
+from ctl.snapshot import keys_by_database, parse_info
 from random_commands.generator import Request
 from shoal import testing
 from shoal.testing.options import Config
@@ -23,11 +24,39 @@ CONFIG = {
 _ERROR_COUNTERS = ("internal_errors", "unexpected_error_replies")
 
 
-class Node:
+class Inspector:
+    """Reads a node through `ask`, which gives the replies to a pipeline and fails at any error."""
+
+    def __init__(self, name: str, ask: Callable[[Any], list[Any]]) -> None:
+        self.name, self.ask = name, ask
+
+    def call(self, *arguments: bytes | str | int) -> Any:
+        return self.ask([list(arguments)])[0]
+
+    def info(self, *sections: bytes | str) -> dict[str, str]:
+        return parse_info(self.call(b"INFO", *sections).decode())
+
+    def key_counts(self) -> dict[int, int]:
+        """By database, for those that have keys."""
+        return keys_by_database(self.info(b"keyspace"))
+
+    def offset(self) -> int:
+        return int(self.info(b"replication")["master_repl_offset"])
+
+    def freeze(self) -> None:
+        """Until `thaw`, nothing expires or is evicted, and the control connection sees expired keys too."""
+        self.ask([[b"CONFIG", b"SET", b"import-mode", b"yes"], [b"CLIENT", b"IMPORT-SOURCE", b"ON"]])
+
+    def thaw(self) -> None:
+        self.ask([[b"CLIENT", b"IMPORT-SOURCE", b"OFF"], [b"CONFIG", b"SET", b"import-mode", b"no"]])
+
+
+class Node(Inspector):
     """Connects to a running server. Any error reply on this control connection fails."""
 
     def __init__(self, name: str, server: testing.Server) -> None:
-        self.name, self.server = name, server
+        super().__init__(name, self._ask_checked)
+        self.server = server
         self.port, self.pid = server.port, server.pid
         self.address = [b"127.0.0.1", b"%d" % self.port]
         self.log = server.directory / "node.log"
@@ -40,8 +69,7 @@ class Node:
     def has_ended(self) -> bool:
         return not psutil.pid_exists(self.pid)
 
-    def ask(self, requests: Iterable[Request]) -> list[Any]:
-        """The replies to a pipeline."""
+    def _ask_checked(self, requests: Iterable[Request]) -> list[Any]:
         requests = list(requests)
         replies = self.ask_unchecked(requests)
         for request, reply in zip(requests, replies, strict=True):
@@ -60,20 +88,8 @@ class Node:
             self._reader.feed(data)
         return reply
 
-    def call(self, *arguments: bytes) -> Any:
-        return self.ask([list(arguments)])[0]
-
     def configure(self, settings: Iterable[tuple[bytes, bytes]]) -> None:
         self.ask([b"CONFIG", b"SET", *setting] for setting in settings)
-
-    def info(self, section: bytes) -> dict[str, str]:
-        lines = self.call(b"INFO", section).decode().splitlines()
-        return dict(line.split(":", 1) for line in lines if ":" in line)
-
-    def key_counts(self) -> dict[int, int]:
-        """By database, for those that have keys."""
-        lines = self.info(b"keyspace").items()
-        return {int(name[2:]): int(text.split(",")[0].removeprefix("keys=")) for name, text in lines}
 
     def wait_until(self, condition: Callable[[], object], what: str) -> None:
         """Fails at once if the node ends."""
@@ -86,13 +102,6 @@ class Node:
             wait_until(holds, f"{self.name}: {what}")
         except AssertionError as failed:
             raise AssertionError(f"{failed}\n{self.log_end()}") from failed
-
-    def freeze(self) -> None:
-        """Until `thaw`, nothing expires or is evicted, and the control connection sees expired keys too."""
-        self.ask([[b"CONFIG", b"SET", b"import-mode", b"yes"], [b"CLIENT", b"IMPORT-SOURCE", b"ON"]])
-
-    def thaw(self) -> None:
-        self.ask([[b"CLIENT", b"IMPORT-SOURCE", b"OFF"], [b"CONFIG", b"SET", b"import-mode", b"no"]])
 
     def check_health(self) -> None:
         """No request raised an exception, and no command of a primary or of a file failed."""

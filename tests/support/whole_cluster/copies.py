@@ -5,35 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
-from ctl.snapshot import keys_by_database, parse_info
 from gossip.slots import database_slot, key_slot
 from random_commands.copies import compare, compare_alive
 from random_commands.data_set import DataSet, read_data_set
+from random_commands.nodes import Inspector
 from waiting import wait_until
-from whole_cluster.connection import Connection
 from whole_cluster.deployment import MAXMEMORY_BYTES, Deployment, Shard
 
 _ZERO_COUNTERS = ("evicted_keys", "internal_errors", "unexpected_error_replies")
 _CHILDREN = ("aof_rewrite_in_progress", "aof_rewrite_scheduled", "rdb_bgsave_in_progress")
 _RESIDENT_BYTES_MAX = 4 * MAXMEMORY_BYTES
 _CONNECTIONS_MAX = 300
-
-
-class Inspector:
-    """Reads a node for `read_data_set`."""
-
-    def __init__(self, connection: Connection) -> None:
-        self.name = f"port {connection.port}"
-        self.ask, self.call = connection.ask, connection.call
-
-    def info(self, *sections: str) -> dict[str, str]:
-        return parse_info(self.call("INFO", *sections).decode())
-
-    def key_counts(self) -> dict[int, int]:
-        return keys_by_database(self.info("keyspace"))
-
-    def offset(self) -> int:
-        return int(self.info("replication")["master_repl_offset"])
 
 
 @contextmanager
@@ -46,11 +28,11 @@ def _about(what: str) -> Iterator[None]:
 
 @contextmanager
 def _frozen(deployment: Deployment, port: int) -> Iterator[Inspector]:
-    """Meanwhile no key expires, and the inspector sees expired keys too."""
-    freeze = ("CONFIG", "SET", "import-mode", "yes"), ("CLIENT", "IMPORT-SOURCE", "ON"), ("READONLY",)
-    with deployment.connect(port, *freeze) as connection:
-        yield Inspector(connection)
-        connection.call("CONFIG", "SET", "import-mode", "no")
+    with deployment.connect(port, ("READONLY",)) as connection:
+        node = Inspector(f"port {port}", connection.ask)
+        node.freeze()
+        yield node
+        node.thaw()
 
 
 def read_cluster(deployment: Deployment, *, reload: bool = False) -> DataSet:

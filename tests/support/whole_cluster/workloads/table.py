@@ -12,9 +12,9 @@ from random_commands import Generator, Request, Step, scripts, shown
 from random_commands.comparing import disagreement
 from random_commands.copies import compare
 from random_commands.data_set import DataSet, Key, read_data_set
+from random_commands.nodes import Inspector
 from random_commands.values import APART_MS, FAR_MS
 from whole_cluster.connection import parsed
-from whole_cluster.copies import Inspector
 from whole_cluster.deployment import FIRST_PASSWORD
 from whole_cluster.effects import Effects
 from whole_cluster.workloads.base import Workload
@@ -100,7 +100,8 @@ class Mirror(Workload):
 
     def _expected(self, ours: DataSet) -> DataSet:
         with self.deployment.connect_single() as connection:
-            return _with_times_of(ours, self._own(read_data_set(Inspector(connection))))
+            data = read_data_set(Inspector("the single server", connection.ask))
+        return _with_times_of(ours, self._own(data))
 
     def _own(self, data: DataSet) -> DataSet:
         return {location: key for location, key in data.items() if location[1].startswith(self.prefix)}
