@@ -434,14 +434,16 @@ class Parts:
         self.proxy = self._make_proxy(self.cluster) if has_proxy and self.cluster is not None else None
         if self.proxy is not None:
             self.server.add_proxy_ports(self.proxy.adopt)
+            self.proxy.on_clients_closed.append(self.server.end_proxy_handshakes)
             self.lifecycle.proxy = self.proxy
 
     def _make_proxy(self, cluster: Cluster) -> Proxy:
         from node.proxy.service import Proxy  # only a node that needs links loads it
 
         return Proxy(
-            self.config, self.loop, self.clients, self.admission, self.tls, self.faults, cluster, self.table
-        )
+            self.config, self.loop, self.clients, self.admission, self.tls, self.faults, cluster, self.table,
+            self.server_state,
+        )  # fmt: skip
 
     def _started_proxy(self, nursery: trio.Nursery) -> Proxy:
         """A node without a proxy port gets one for its links, at its first query of the whole cluster."""

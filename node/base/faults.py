@@ -4,7 +4,7 @@ There are two kinds. Peers can be *cut off*: bus frames to and from them vanish,
 (nobody is notified, and connections stay open until one side gives up). Connections to them for replication,
 MIGRATE and migrations are closed, and no new ones are made. And the disk can be *slow*: each sync of the AOF
 or of nodes.conf is delayed. Every fault ends by itself after its duration, because the client that asked for
-it may have died.
+it may have died. So does the absence from a shared proxy port, which is ordered before a node is paused.
 
 Without faults, the cost is one check of an empty set per frame and nothing per command.
 """
@@ -34,6 +34,8 @@ class Faults:
         self._timers: dict[str, Cancellable] = {}
         self.cut: frozenset[str] = frozenset()
         self.sync_delay_ms = 0
+        self.is_off_port = False
+        self.on_port_change: list[Callable[[], None]] = []
         self.on_cut: list[Callable[[frozenset[str]], None]] = []
         self.on_healed: list[Callable[[frozenset[str]], None]] = []
 
@@ -64,10 +66,20 @@ class Faults:
         self._forget("disk")
         self.sync_delay_ms = 0
 
+    def leave_port(self, for_ms: int) -> None:
+        """Stays off a shared proxy port for `for_ms`, or until healed; 0 returns to it."""
+        self._forget("port")
+        self.is_off_port = for_ms > 0
+        if for_ms:
+            self._timers["port"] = self._after(for_ms, lambda: self.leave_port(0))
+        for callback in self.on_port_change:
+            callback()
+
     def heal(self) -> None:
         """Ends all faults."""
         self.join()
         self.speed_up()
+        self.leave_port(0)
 
     def may_reach(self, host: str, port: int) -> bool:
         """Whether a connection to this client port is allowed."""

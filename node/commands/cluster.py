@@ -42,6 +42,7 @@ _HELP = (
     "GETSLOTMIGRATIONS", "    Atomic migrations of slots from and to this node.",
     "INFO", "    The state of the cluster and counters of the bus.",
     "KEYSLOT <key>", "    The slot of a key.",
+    "LEAVE-PROXY-PORT <ms>", "    Leave a shared proxy port for this time, and close its clients; 0 returns.",
     "LINKS", "    The bus links of this node.",
     "MEET <ip> <port> [<bus-port>]", "    Join this node to another node's cluster.",
     "MIGRATESLOTS SLOTSRANGE <first> <last> [<first> <last> ...] NODE <node-id> [SLOTSRANGE ...]",

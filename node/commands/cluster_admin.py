@@ -9,13 +9,14 @@ from __future__ import annotations
 from gossip.admin import FailoverMode
 from gossip.slots import SLOT_COUNT
 from node.base.errors import CommandError
+from node.base.faults import FOR_MS_MAX, Faults
 from node.base.integers import parse_integer
 from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
 from node.config.table import CLUSTER_LAST_BACKUP
 from node.observe.log import Log
-from node.registry.args import SYNTAX, integer
-from node.registry.spec import ADMIN, NO_ASYNC_LOADING, NOSCRIPT, STALE, Route, command
+from node.registry.args import SYNTAX, integer, within
+from node.registry.spec import ADMIN, LOADING, NO_ASYNC_LOADING, NOSCRIPT, STALE, Route, command
 from node.resp.encode import OK, simple
 from node.search.service import Search
 
@@ -240,4 +241,15 @@ def set_config_epoch(access: ClusterAccess, _client: Client, argv: list[bytes]) 
 def saveconfig(access: ClusterAccess, _client: Client, _argv: list[bytes]) -> bytes:
     """Writes nodes.conf now."""
     access.cluster.order(lambda core, now_ms: core.save_config(now_ms))
+    return OK
+
+
+@command(
+    b"CLUSTER|LEAVE-PROXY-PORT", arity=3, group="cluster", since="9.0.0", route=Route.CLUSTER_ONLY,
+    flags=ADMIN | NOSCRIPT | LOADING | STALE, complexity="O(N), N: clients", needs=(ClusterAccess, Faults),
+)  # fmt: skip
+def leave_proxy_port(access: ClusterAccess, faults: Faults, _client: Client, argv: list[bytes]) -> bytes:
+    """Takes this node off a shared proxy port for a time, and closes its clients there."""
+    access.require()
+    faults.leave_port(within(argv[2], 0, FOR_MS_MAX, b"ERR the time must be 0 to %d ms" % FOR_MS_MAX))
     return OK

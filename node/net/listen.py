@@ -174,15 +174,18 @@ class Listener:
 
     def readable(self) -> bool:
         """Accepts new connections. This needs no `end_turn`."""
+        self.accept(self._accepts_per_turn())
+        return True
+
+    def accept(self, most: int) -> None:
         try:
-            accept(self.socket.fileno(), self._address, self._accepts_per_turn(), self._accepted)
+            accept(self.socket.fileno(), self._address, most, self._accepted)
         except OSError as failed:
             if time.monotonic() - self._warned_s >= _WARNING_PERIOD_S:
                 self._warned_s = time.monotonic()
                 self._deps.warn(f"Accepting client connection: {failed.strerror}")
             if failed.errno not in _OUT_OF_DESCRIPTORS or not self._turn_away():
                 self.pause()
-        return True
 
     def _turn_away(self) -> bool:
         """Accepts and closes the next connection; False if even that fails."""

@@ -62,6 +62,11 @@ class TcpPort:
         for each in tcp_listeners(self._config[directives.BIND], port, None, is_shared=self._is_shared):
             each.close()
 
+    def accept_queued(self) -> None:
+        """Accepts the connections that `close` would reset."""
+        for listener in self._listeners:
+            listener.accept(self._config[directives.TCP_BACKLOG])
+
     def close(self) -> None:
         self._is_wanted = False
         for listener in self._listeners:

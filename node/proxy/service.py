@@ -9,6 +9,7 @@ from weakref import WeakValueDictionary
 import trio
 
 from node.base.faults import Faults
+from node.base.state import ServerState
 from node.client.client import Client
 from node.client.registry import Clients
 from node.cluster.service import Cluster
@@ -21,12 +22,14 @@ from node.proxy.lineages import Lineages
 from node.proxy.pool import Links, Login, Pool, PoolLink
 from node.proxy.requests import Requests
 from node.proxy.session import LEAVING, Session, SessionDeps
+from node.proxy.shared_port import Absence, SharedPort
 from node.proxy.topology import Topology
 from node.registry.registry import Table
 from node.tls.contexts import Tls
 
 LENT_POOLS_MAX = 64
 TEND_S = 1.0
+TEND_UNABLE_S = 0.1  # the last node that can serve may leave a shared port at any time
 DRAIN_S = 3.0
 REST_S = 0.005  # a cluster changes in bursts
 
@@ -42,6 +45,7 @@ class Proxy:
         faults: Faults,
         cluster: Cluster,
         table: Table,
+        state: ServerState,
     ) -> None:
         self._loop = loop
         self.topology = Topology(cluster.core, faults)
@@ -54,6 +58,11 @@ class Proxy:
         )
         self._sessions: set[Session] = set()
         self._is_ending = False
+        self._port = SharedPort(config, state, faults, cluster.core)
+        self._accept: Callable[[bool], None] | None = None
+        self.on_clients_closed: list[Callable[[], None]] = []
+        faults.on_cut.append(lambda _peers: self._update_ports())
+        faults.on_port_change.append(self._update_ports)
         self._nursery: trio.Nursery | None = None
         cluster.router.on_change.extend((self.topology.note_change, self._deps.lineages.refresh))
         cluster.router.on_change.append(self._drain_if_leaving)
@@ -66,7 +75,7 @@ class Proxy:
         """For a new client of a proxy port."""
         client.proxy = session = Session(client, self._deps)
         self._sessions.add(session)
-        if self._is_leaving:
+        if self._is_leaving or self._port.absence in (Absence.CUT_OFF, Absence.ORDERED):
             session.drain()
 
     @property
@@ -84,8 +93,22 @@ class Proxy:
         self._is_ending = False
         self.topology.note_change()
 
+    def _update_ports(self) -> None:
+        if self._accept is None:
+            return
+        before = self._port.absence
+        self._port.update(is_leaving=self._is_leaving)
+        self._accept(not self._is_leaving and self._port.absence is None)
+        if self._port.absence is not before:
+            self._drain_if_leaving()
+        if self._port.absence is Absence.ORDERED:
+            for session in list(self._sessions):
+                session.client.close(LEAVING)
+            for callback in self.on_clients_closed:
+                callback()
+
     def _drain_if_leaving(self) -> None:
-        if self._sessions and self._is_leaving:
+        if self._sessions and (self._is_leaving or self._port.absence is Absence.CUT_OFF):
             for session in list(self._sessions):
                 session.drain()
 
@@ -95,8 +118,10 @@ class Proxy:
             while not draining.isdisjoint(self._sessions):
                 self._loop.end_turn()
                 await trio.sleep(REST_S)
+                self._update_ports()
         for session in draining & self._sessions:
             session.client.close(LEAVING)
+        self._loop.end_turn()
 
     @asynccontextmanager
     async def lend_pool(self, client: Client) -> AsyncIterator[Pool]:
@@ -137,19 +162,21 @@ class Proxy:
 
     async def run(self, accept: Callable[[bool], None]) -> None:
         """The task; runs until cancelled. `accept` is told whether this node can serve new clients."""
+        self._accept = accept
         try:
             async with trio.open_nursery() as self._nursery:
                 while True:
                     changed = self.topology.changed
-                    accept(not self._is_leaving)
-                    if not self.topology.has_owners:
+                    self._update_ports()
+                    if not self.topology.has_owners or self._port.absence is Absence.CUT_OFF:
                         await self._finish_draining()  # before the links to the former cluster are closed
                     self._tend()
                     await trio.sleep(REST_S)
-                    with trio.move_on_after(TEND_S):
+                    with trio.move_on_after(TEND_UNABLE_S if self._port.is_unable else TEND_S):
                         await changed.wait()
         finally:
-            self._nursery = None
+            self._nursery = self._accept = None
+            self._port.release()
 
     def _tend(self) -> None:
         self._deps.lineages.refresh()  # a restart changes no route

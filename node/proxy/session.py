@@ -35,7 +35,7 @@ from node.registry.command import Command
 from node.registry.spec import Route
 from node.resp.encode import OK, command
 
-LEAVING = "the node is shutting down or has left its cluster"
+LEAVING = "the node has left the proxy port"
 _OVERTAKEN = b"-TRYAGAIN The request was not executed, and a later one for its key already has been\r\n"
 
 

@@ -124,6 +124,7 @@ CLUSTER|FLUSHSLOT slot:i [flush-type=<ASYNC | SYNC>]
 CLUSTER|FORGET node-id
 CLUSTER|GETKEYSINSLOT slot:i count:i
 CLUSTER|KEYSLOT key
+CLUSTER|LEAVE-PROXY-PORT milliseconds:i
 CLUSTER|MEET ip port:i [cluster-bus-port:i]
 CLUSTER|MIGRATESLOTS migration-group=(slotsrange-token=SLOTSRANGE range=(start-slot:i end-slot:i)...
     node-token='NODE' node-id)...

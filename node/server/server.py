@@ -119,15 +119,21 @@ class Server:
         ]
 
     def accept_on_proxy_ports(self, is_able: bool) -> None:
-        """A node that knows no cluster must not take connections from the others."""
+        """A node that cannot serve must not take connections from the others."""
         for port in self._proxy_ports:
             if not is_able:
+                port.accept_queued()
                 port.close()
             elif not port.is_open:
                 try:
                     port.open()
                 except ListenError as failed:
                     self._log.warning(str(failed))
+
+    def end_proxy_handshakes(self) -> None:
+        port = b":%d" % self._config[directives.CLUSTER_PROXY_TLS_PORT]
+        for handshake in [each for each in self._handshakes if each.local_address.endswith(port)]:
+            handshake.end("the node has left the proxy port")
 
     def listen(self) -> None:
         """Opens the listening sockets. Raises ListenError if one cannot be opened."""

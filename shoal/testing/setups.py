@@ -174,7 +174,10 @@ class Server:
         self._do("kill")
 
     def pause(self) -> None:
-        """Sends SIGSTOP: connections stay open, and nothing answers."""
+        """Sends SIGSTOP: connections stay open, and nothing answers.
+
+        A node that shares a proxy port first leaves it, and closes its connections there.
+        """
         self._do("pause")
 
     def resume(self) -> None:

@@ -33,7 +33,6 @@ EXPECTED_FAILURES = {
     "message-order": "messages from different nodes overtake each other",
     "message-while-blocked": "pushes wait behind a forwarded BLPOP",
     "neighbour-over-its-limit": "output limits apply to a link that many clients share",
-    "paused-node": "a paused node keeps its share of new connections",
     "script-kill": "SCRIPT KILL waits on a link behind the script",
     "script-without-keys": "a script without declared keys sees one shard",
     "subscriber-counts": "PUBLISH and PUBSUB count one node's subscribers",

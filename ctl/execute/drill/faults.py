@@ -17,6 +17,7 @@ from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.keep import keep
 from ctl.execute.local.processes import send_signal
+from ctl.execute.local.proxy_port import leave_shared_port
 from ctl.execute.restart import local_node, run_command, start_again
 from ctl.plan.drill import Drill
 from ctl.snapshot import Address, Member
@@ -61,17 +62,23 @@ class Kill:
 class Pause:
     """Suspends a node with SIGSTOP; healing sends SIGCONT."""
 
-    def __init__(self, cluster: LocalCluster, member: Member) -> None:
-        self._cluster, self._member = cluster, member
+    def __init__(self, cluster: LocalCluster, member: Member, fleet: Fleet) -> None:
+        self._cluster, self._member, self._fleet = cluster, member, fleet
 
     async def check(self) -> None:
         local_node(self._cluster, self._member)
 
     async def inject(self) -> None:
+        await leave_shared_port(self._fleet, self._address)
         self._send(signal.SIGSTOP)
 
     async def heal(self) -> None:
         self._send(signal.SIGCONT)
+        await leave_shared_port(self._fleet, self._address, 0)
+
+    @property
+    def _address(self) -> Address:
+        return self._cluster.address(local_node(self._cluster, self._member))
 
     def _send(self, number: signal.Signals) -> None:
         process = local_node(self._cluster, self._member).process
@@ -183,6 +190,4 @@ def fault_for(
             f"ctl did not start these nodes, so it cannot run {drill.kind} by itself",
             "Give --fault-command and --heal-command; they find the node in $DRILL_NODE.",
         )
-    return (
-        Kill(cluster, drill.victims[0], fleet) if drill.kind == "kill" else Pause(cluster, drill.victims[0])
-    )
+    return (Kill if drill.kind == "kill" else Pause)(cluster, drill.victims[0], fleet)

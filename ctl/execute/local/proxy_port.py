@@ -7,18 +7,24 @@ reach either cluster at random. So the port must be free whenever a cluster's fi
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
+from contextlib import suppress
 from pathlib import Path
 
 import trio
 
 from ctl.errors import CtlError, UsageError
+from ctl.execute.fleet import Fleet
 from ctl.execute.local.cluster import READY_EVERY_S, LocalCluster
 from ctl.execute.local.node_conf import Directive
 from ctl.execute.local.node_files import read_directives
 from ctl.execute.local.ports import BUS_OFFSET, is_free
 from ctl.plan.proxy import PORT, TLS_PORT
+from ctl.snapshot import Address
+from node.resp.client import LinkError, ReplyError
 
 LISTEN_WITHIN_S = 5.0
+LEAVE_S = 5.0
+PAUSE_WITHIN_MS = 30_000  # a paused node cannot return, however long the pause lasts
 
 
 def proxy_ports(directives: Iterable[Directive]) -> list[int]:
@@ -85,3 +91,12 @@ def ports_for_copy(cluster: LocalCluster, host: str, node_ports: Collection[int]
 
 def _belongs_to_node(port: int, node_ports: Collection[int]) -> bool:
     return port in node_ports or port - BUS_OFFSET in node_ports
+
+
+async def leave_shared_port(fleet: Fleet, node: Address, for_ms: int = PAUSE_WITHIN_MS) -> None:
+    """Takes a node off the port before it is paused, or the kernel would still give it connections.
+
+    0 brings it back. It does nothing to a node that is busy or lacks the command.
+    """
+    with suppress(LinkError, ReplyError):
+        await fleet.call(node, "CLUSTER", "LEAVE-PROXY-PORT", for_ms, timeout_s=LEAVE_S)

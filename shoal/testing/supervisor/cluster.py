@@ -17,7 +17,7 @@ from ctl.execute.local.growth import end_node
 from ctl.execute.local.limits import read_limits
 from ctl.execute.local.node_conf import render, shifted
 from ctl.execute.local.ports import CLUSTER, is_free
-from ctl.execute.local.proxy_port import wait_listening
+from ctl.execute.local.proxy_port import leave_shared_port, wait_listening
 from ctl.execute.local.versions import servers_of
 from ctl.plan.failover import plan_failover
 from ctl.plan.footprint import require_room
@@ -142,6 +142,19 @@ class ClusterRig(Rig):
     async def replicas(self, slot: int) -> list[int]:
         snapshot = await self._look()
         return [self._port(each.address) for each in snapshot.replicas_of(_owner(snapshot, slot).node_id)]
+
+    async def pause(self, port: int) -> None:
+        is_shared = self._options.proxy and len(self._record().nodes) > 1
+        if is_shared and Address(HOST, port) in self._responsive():
+            async with self._fleet() as fleet:
+                await leave_shared_port(fleet, Address(HOST, port))
+        await super().pause(port)
+
+    async def resume(self, port: int) -> None:
+        await super().resume(port)
+        if self._options.proxy:
+            async with self._fleet() as fleet:
+                await leave_shared_port(fleet, Address(HOST, port), 0)
 
     async def partition(self, ports: Sequence[int]) -> None:
         self._pristine, self._cut_off = None, set(ports)

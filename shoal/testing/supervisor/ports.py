@@ -1,7 +1,8 @@
 """Reserves ports against other supervisors, which may start at the same moment.
 
 A TCP port is free between the search and the node's start, and again while a test has killed that node. So a
-supervisor binds the UDP port of the same number for as long as it lives. That needs no file, and no cleaning.
+supervisor binds a UDP port for as long as it lives, which needs no file and no cleaning. It takes the number
+of the bus port, because the nodes bind that of a proxy port themselves.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import socket
 from contextlib import ExitStack
 
 from ctl.errors import CtlError
-from ctl.execute.local.ports import taken
+from ctl.execute.local.ports import BUS_OFFSET, taken
 from shoal.testing.setups import HOST
 
 FIRST = 20_100  # the nodes of `backup --test-restore` take ports from 20,000
@@ -25,7 +26,9 @@ def reserve(count: int, held: ExitStack) -> int:
         with ExitStack() as markers:
             try:
                 for port in range(first, first + count):
-                    markers.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind((HOST, port))
+                    markers.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind(
+                        (HOST, port + BUS_OFFSET)
+                    )
             except OSError:
                 continue
             if not taken(HOST, first, count):

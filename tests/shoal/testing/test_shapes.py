@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -24,6 +25,17 @@ PATIENT = {"cluster-node-timeout": 15_000}
 def ctl(cluster: Cluster, *arguments: str, **variables: str) -> None:
     command = [sys.executable, "-m", "shoal", "cluster", *arguments, "--yes", "--dir", cluster.directory]
     subprocess.run(command, env=os.environ | variables, check=True)
+
+
+def test_a_pause_ends_the_handshakes_on_the_proxy_port(certificates: Path) -> None:
+    tls = Tls(certificates / "ca.crt", certificates / "node.crt", certificates / "node.key")
+    with (
+        Cluster(shards=1, proxy=True, tls=tls, config=PATIENT) as cluster,
+        socket.create_connection(("127.0.0.1", cluster.proxy_port), timeout=60) as silent,
+    ):
+        for node in cluster.nodes:
+            node.pause()
+        assert silent.recv(1) == b""
 
 
 def test_tls_covers_every_port(certificates: Path) -> None:

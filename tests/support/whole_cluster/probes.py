@@ -51,13 +51,10 @@ class Single:
 
 
 class Proxied(Single):
-    _is_node_paused = False
-
     def connect(self, *greeting: Request) -> Connection:
         deployment = self._deployment
-        timeout_s = _PATIENCE_S if self._is_node_paused else 10 * _PATIENCE_S
         return self._stack.enter_context(
-            deployment.connect(deployment.proxy_port, *greeting, timeout_s=timeout_s)
+            deployment.connect(deployment.proxy_port, *greeting, timeout_s=10 * _PATIENCE_S)
         )
 
     def administer(self, *request: str | bytes | int) -> list:
@@ -72,7 +69,6 @@ class Proxied(Single):
     def lose_replica(self) -> None:
         for replica in self._deployment.shard(0).replicas[:1]:
             self._stack.callback(self._deployment.cluster.heal)
-            self._is_node_paused = True
             replica.pause()
 
 

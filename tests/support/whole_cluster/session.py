@@ -99,12 +99,14 @@ class Session:
     def open(self, port: int) -> Connection:
         """A connection that the caller closes. Raises NotExecutedError."""
         effects = self._deployment.effects
-        timeout_s = GLANCE_S if Effects.ISOLATES in effects else REPLY_DEADLINE_S
+        is_shared = port == self._deployment.proxy_port
+        timeout_s = GLANCE_S if Effects.ISOLATES in effects and not is_shared else REPLY_DEADLINE_S
         try:
             connection = self._deployment.connect(port, *self.greeting, user=self._user, timeout_s=timeout_s)
         except OSError as error:
             is_gone = not self._is_proxied and port not in self._deployment.servers
-            if not (is_gone or Effects.DISCONNECTS in effects):
+            hangs = is_shared and isinstance(error, TimeoutError)
+            if hangs or not (is_gone or Effects.DISCONNECTS in effects):
                 raise
             raise NotExecutedError(f"port {port}: {error!r}") from None
         connection.socket.settimeout(REPLY_DEADLINE_S)

@@ -1,0 +1,99 @@
+"""Decides when a node leaves a proxy port that it shares with other nodes.
+
+The kernel gives each listener its share of new connections, so a node that cannot serve must stop listening.
+But if no node can serve, all stay, so that clients get an error that says why. A node that is cut off cannot
+learn over the bus which case it is in. So each node that can serve binds the UDP port of the same number, as
+a shared lock that ends with the process. Nothing is sent to that port or read from it.
+"""
+
+from __future__ import annotations
+
+import socket
+from contextlib import suppress
+from enum import Enum, auto
+
+from gossip.core import Core
+from node.base.faults import Faults
+from node.base.state import ServerState, StateFlag
+from node.config import table as directives
+from node.config.config import Config
+
+_LOOPBACK = {"*": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::*": "::1", "::": "::1"}
+
+
+class Absence(Enum):
+    """Why a node has left the port."""
+
+    SYNCING = auto()  # it still forwards requests, so its clients stay
+    CUT_OFF = auto()  # its clients are drained
+    ORDERED = auto()  # its clients are closed at once, because the process is about to be stopped
+
+
+class SharedPort:
+    """`absence` and `is_unable` are as of the last `update`. A node never leaves a port of its own."""
+
+    def __init__(self, config: Config, state: ServerState, faults: Faults, core: Core) -> None:
+        self._config = config
+        self._state = state
+        self._faults = faults
+        self._core = core
+        self._port = config[directives.CLUSTER_PROXY_PORT] or config[directives.CLUSTER_PROXY_TLS_PORT]
+        self._lock: socket.socket | None = None
+        self.absence: Absence | None = None
+        self.is_unable = False
+        config.on_change_of((directives.BIND,), self.release)
+
+    def update(self, *, is_leaving: bool) -> None:
+        """`is_leaving` if the node shuts down or has no cluster."""
+        config = self._config
+        if not (self._port and config[directives.CLUSTER_PROXY_REUSE_PORT] and config[directives.BIND]):
+            return
+        reason = None if is_leaving else self._reason_to_leave()
+        self.is_unable = reason is not None
+        if is_leaving or self.is_unable:
+            self.release()
+        elif self._lock is None:
+            with suppress(OSError):  # another node is testing the lock; the next update tries again
+                self._lock = self._bind(socket.SO_REUSEPORT)
+        self.absence = reason if reason in (None, Absence.ORDERED) or self._can_another_serve() else None
+
+    def release(self) -> None:
+        if self._lock is not None:
+            self._lock.close()
+            self._lock = None
+
+    def _reason_to_leave(self) -> Absence | None:
+        faults, cluster = self._faults, self._core.state
+        if faults.is_off_port:
+            return Absence.ORDERED
+        missed = (each for each in cluster.voters() if each.unreachable or each.node_id in faults.cut)
+        if cluster.is_alone_without(missed):
+            return Absence.CUT_OFF
+        if StateFlag.LOADING in self._state or StateFlag.STALE in self._state:
+            return Absence.SYNCING
+        return None
+
+    def _can_another_serve(self) -> bool:
+        """Another program's UDP socket fails both tests. SO_REUSEADDR lets nodes test at the same time."""
+        is_held = not self._can_bind(socket.SO_REUSEADDR)
+        return is_held and self._can_bind(socket.SO_REUSEADDR, socket.SO_REUSEPORT)
+
+    def _can_bind(self, *options: int) -> bool:
+        try:
+            self._bind(*options).close()
+        except OSError:
+            return False
+        return True
+
+    def _bind(self, *options: int) -> socket.socket:
+        """Raises OSError."""
+        host = self._config[directives.BIND][0].lstrip("-")
+        bound = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM)
+        try:
+            for option in options:
+                bound.setsockopt(socket.SOL_SOCKET, option, 1)
+            bound.bind((_LOOPBACK.get(host, host), self._port))
+        except OSError:
+            bound.close()
+            raise
+        return bound
