@@ -53,7 +53,7 @@ from gossip.introductions import Introductions
 from gossip.links import Links
 from gossip.lost_claims import LostClaims
 from gossip.member import Link, LinkId, Member, lineage_from
-from gossip.messages import NOTES, Message, MessageType, Module, NodeFlag, NodeId, Publish
+from gossip.messages import NOTES, Header, Message, MessageType, Module, NodeFlag, NodeId, Publish
 from gossip.nodes_conf import record_of
 from gossip.presence import Presence
 from gossip.reception import Reception
@@ -351,6 +351,24 @@ class Core:
         if link is not None and not self._copies.is_copy:
             self._reception.receive(link, message)
         self._apply_consequences()
+
+    # for an adapter that sends and delivers published messages itself, in place of `publish` and `Deliver`
+
+    def identify(self, link_id: LinkId, now_ms: int) -> bool:
+        """Whether a link's messages come from a member. If so, that holds until the link is closed."""
+        with self._input(now_ms) as ctx:
+            link = ctx.links.get(link_id)
+            return link is not None and not self._copies.is_copy and self._reception.identify(link)
+
+    def heard(self, link_id: LinkId, at_ms: int, now_ms: int) -> None:
+        """An identified link delivered its latest message at `at_ms`."""
+        with self._input(now_ms) as ctx:
+            if (link := ctx.links.get(link_id)) is not None and link.member is not None:
+                self._reception.heard(link.member, max(link.member.data_received_ms, min(at_ms, now_ms)))
+
+    def header(self) -> Header:
+        """Our header, for peers that take no light messages."""
+        return self._speaker.header()
 
     # the operator
 

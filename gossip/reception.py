@@ -85,10 +85,7 @@ class Reception:
             if not self._recognize(link, sender, identity, kind):
                 return
         if sender is not None and (link.inbound or sender is link.member):
-            sender.data_received_ms = ctx.now_ms
-            self.health.heard(sender)
-            if sender.link is None and not sender.queued:
-                ctx.timers.by(sender, ctx.now_ms)
+            self.heard(sender, ctx.now_ms)
             if header is not None:
                 self._observe(sender, header)
         if isinstance(message, Ping):
@@ -98,6 +95,19 @@ class Reception:
         elif isinstance(message, Fail):
             text = f"Ignoring FAIL message from unknown node {message.header.sender} about {message.node}"
             ctx.log(LogLevel.NOTICE, text)
+
+    def identify(self, link: Link) -> bool:
+        """Whether the link is tied to a member. Ties it if its stranger has become one."""
+        if link.member is None and link.stranger and (sender := self._sender(link, link.stranger)):
+            self._recognize(link, sender, link.stranger, None)
+        return self._sender(link, None) is not None
+
+    def heard(self, sender: Member, at_ms: int) -> None:
+        """Record that a member was alive at that time."""
+        sender.data_received_ms = at_ms
+        self.health.heard(sender)
+        if sender.link is None and not sender.queued:
+            self.ctx.timers.by(sender, self.ctx.now_ms)
 
     def _sender(self, link: Link, header: Header | None) -> Member | None:
         """The member that sent the message; None for an unknown node."""

@@ -339,8 +339,9 @@ class Parts:
     def _make_cluster(self, host: DataHost) -> Cluster:
         rng = random.Random(secrets.randbits(64))
         return Cluster(
-            self.config, self.log, self.clock, self.databases, self.clients, self.watches, self.pubsub,
-            self.faults, self.tls, self.loop, self.scripting, self.replication, host, rng, self._fail,
+            self.config, self.log, self.clock, self.timers, self.databases, self.clients, self.watches,
+            self.pubsub, self.faults, self.tls, self.loop, self.scripting, self.replication, host, rng,
+            self._fail,
         )  # fmt: skip
 
     def _make_migrations(self, cluster: Cluster) -> Migrations:

@@ -26,5 +26,6 @@ cdef struct Held:  # a client's output from its first held reply on; all zeros: 
 cdef Batch* new_batch() noexcept nogil
 cdef void release_batch(Batch* batch) noexcept nogil
 cdef bint hold_reply(Held* held, Batch* batch, size_t offset, size_t size, bint is_error) noexcept nogil
+cdef void cancel_replacements(Held* held, size_t offset) noexcept nogil
 cdef void release_held(Held* held, Output* output) noexcept nogil
 cdef void drop_held(Held* held) noexcept nogil

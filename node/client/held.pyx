@@ -6,6 +6,7 @@ Requests are still served meanwhile, and their replies queue behind. `node.repli
 when a batch is released, and whether an error replaces its replies.
 
 A forwarded request has a batch of its own with an empty reply, which the real one replaces (`node.proxy.order`).
+So does the count of a PUBLISH (`node.cluster.receipts`), which may lie within the held reply to an EXEC.
 """
 
 from libc.string cimport memmove, memset
@@ -47,12 +48,26 @@ cdef void _let_go(Batch* batch) noexcept nogil:
 cdef bint hold_reply(Held* held, Batch* batch, size_t offset, size_t size, bint is_error) noexcept nogil:
     """Holds the reply that starts `offset` bytes into what is written next; True if it is the client's first of the batch."""
     cdef Write* write = <Write*> reserve(&held.writes, sizeof(Write))
+    cdef uint64_t start = held.output.consumed + held.output.size + offset
     cdef bint is_first = not held.writes.size or (write - 1).batch != batch
-    write[0] = Write(held.output.consumed + held.output.size + offset, size, is_error, batch)
+    while write > <Write*> held.writes.start + held.first and (write - 1).start > start:
+        write[0] = (write - 1)[0]
+        write -= 1
+    write[0] = Write(start, size, is_error, batch)
     held.writes.size += sizeof(Write)
     batch.uses += 1
     batch.writes += not is_error
     return is_first
+
+
+cdef void cancel_replacements(Held* held, size_t offset) noexcept nogil:
+    """Call when what was to be written from `offset` on is dropped, although parts of it may be held."""
+    cdef Write* writes = <Write*> held.writes.start
+    cdef uint64_t start = held.output.consumed + held.output.size + offset
+    cdef size_t at = held.writes.size // sizeof(Write)
+    while at > held.first and writes[at - 1].start + writes[at - 1].size > start:
+        at -= 1
+        writes[at] = Write(start, 0, True, writes[at].batch)
 
 
 cdef void release_held(Held* held, Output* output) noexcept nogil:
@@ -60,7 +75,7 @@ cdef void release_held(Held* held, Output* output) noexcept nogil:
     cdef Write* writes = <Write*> held.writes.start
     cdef size_t at = held.first, count = held.writes.size // sizeof(Write)
     while at < count and writes[at].batch.is_released:
-        if writes[at].batch.replacement.size and not writes[at].is_error:
+        if writes[at].batch.replacement.size and not writes[at].is_error and writes[at].start >= held.output.consumed:
             move_output(&held.output, output, writes[at].start - held.output.consumed)
             move_output(&held.output, NULL, writes[at].size)
             append_output(output, writes[at].batch.replacement.start, writes[at].batch.replacement.size)
@@ -71,7 +86,7 @@ cdef void release_held(Held* held, Output* output) noexcept nogil:
         close(&held.writes)
         at = 0
     elif at > held.first:
-        move_output(&held.output, output, writes[at].start - held.output.consumed)
+        move_output(&held.output, output, max(writes[at].start, held.output.consumed) - held.output.consumed)
         if at > count // 2:
             held.writes.size = (count - at) * sizeof(Write)
             memmove(writes, writes + at, held.writes.size)

@@ -6,6 +6,9 @@ what was read from the ready links, for at most SLICE_S. Frames are gathered per
 takes one system call for each link. Bytes that the socket does not take wait until it is ready, so one slow
 peer delays nobody. A connection attempt has no time-out here: the core closes a link that stays silent.
 
+Published messages bypass the core. A link that carries them becomes *direct* (`node.cluster.link`): the event
+loop reads it, also while the bus rests, and only its other frames wait for a round.
+
 With tls-cluster a link starts with a handshake in which both nodes present certificates. An accepted link is
 reported only after its handshake. At most HANDSHAKES_MAX accepted handshakes are in progress; further
 connections wait in the kernel's queue.
@@ -29,13 +32,13 @@ from gossip.errors import WireError
 from gossip.member import LinkId
 from gossip.messages import Message
 from node.base.platform import new_poller, nonblocking_socket
+from node.cluster.link import BusLink, Traffic
+from node.net.loop import EventLoop
 from node.resp.accepting import ACCEPT_PAUSE_MS
 from node.tls.socket import TlsSocket
 
-READ_BYTES = 64 * 1024
 SLICE_S = 0.002
 """Of CPU time: a node that is preempted must not cut its rounds short, and so have more of them."""
-WRITE_BYTES = 1 << 20
 ACCEPTS_MAX = 128
 HANDSHAKES_MAX = 32
 WARNED_MAX = 1024
@@ -53,6 +56,9 @@ class Events(Protocol):
     def closed(self, link: LinkId) -> None: ...
     def received(self, link: LinkId, message: Message) -> None: ...
     def bad_frame(self, link: LinkId, problem: str) -> None: ...
+    def admits(self, link: LinkId, kind: int | None) -> bool:
+        """Whether a link's messages of this type (None: of every type) may reach subscribers."""
+
     def round(self, serve: Callable[[], None]) -> None:
         """Calls `serve`, which reports any number of events, and then calls `Bus.flush`."""
 
@@ -63,49 +69,34 @@ class Secure(Protocol):
     def __call__(self, plain: socket.socket, /, *, opened: bool) -> TlsSocket | None: ...
 
 
-class BusLink:
-    """One connection. It `is_open` once messages may pass, and is polled for `events` (0: not at all)."""
-
-    __slots__ = ("address", "events", "id", "is_open", "out", "reader", "socket")
-
-    def __init__(self, link_id: LinkId, peer: socket.socket | TlsSocket, address: tuple[str, int]) -> None:
-        self.id = link_id
-        self.socket = peer
-        self.address = address
-        self.reader = wire.FrameReader()
-        self.out = bytearray()
-        self.events = 0
-        self.is_open = False
-
-
 class Bus:
     """All links of this node. `limit_exceeded_count` counts links closed for exceeding the send buffer limit.
     `warn` is called for failed handshakes, once per peer and reason. `rest_s` is how long to leave the links
-    unread after a round. `poll` gets a descriptor (-1: none) whose input must lead to a call of `serve`.
+    unread after a round. The loop's guest must call `serve` when it is readable.
     `serve_in` gets the seconds after which `serve` must be called without any input.
     """
 
     def __init__(
         self,
         events: Events,
+        loop: EventLoop,
+        traffic: Traffic,
         *,
         timeout_s: Callable[[], float],
         rest_s: Callable[[], float],
-        send_limit_bytes: Callable[[], int],
         source_address: Callable[[], str | None],
         secure: Secure,
         warn: Callable[[str], None],
-        poll: Callable[[int], None],
         serve_in: Callable[[float], None],
     ) -> None:
-        self._poll_instead = poll
+        self._loop = loop
+        self._traffic = traffic
         self._is_watched = False
         self._has_new_links = False  # since the links were last polled
         self._serve_in = serve_in
         self._events = events
         self._timeout_s = timeout_s
         self._rest_s = rest_s
-        self._send_limit_bytes = send_limit_bytes
         self._source_address = source_address
         self._secure = secure
         self._warn = warn
@@ -118,7 +109,9 @@ class Bus:
         self._poller = new_poller()
         self._polled: dict[int, BusLink] = {}  # by descriptor
         self._inbox: list[Report] = []  # the next one is last
-        self._unsent: list[BusLink] = []  # with frames since the last `flush`
+        self._direct: set[BusLink] = set()  # polled by the event loop
+        self._unread: set[BusLink] = set()  # for the next round, whatever the poller reports
+        self._unsent: dict[BusLink, None] = {}  # with frames since the last `flush`
         self._encoded: tuple[Message | None, bytes] = (None, b"")
         self.limit_exceeded_count = 0
 
@@ -136,11 +129,12 @@ class Bus:
         finally:
             self._nursery = None
             self._set_watched(False)
+            self.end_direct_delivery()
             self._poller.close()
             for listener in listeners:
                 listener.close()
             for link in self._links.values():
-                link.socket.close()
+                link.close()
             self._links.clear()
 
     # What the core wants
@@ -152,7 +146,7 @@ class Bus:
         except OSError:
             self._events.failed(link_id, refused=False)
             return
-        link = self._links[link_id] = BusLink(link_id, peer, (ip, port))
+        link = self._links[link_id] = BusLink(self._traffic, link_id, peer, (ip, port), wire.FrameReader())
         try:
             peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # after a reset, macOS refuses it
             if source := self._source_address():
@@ -172,17 +166,16 @@ class Bus:
         """Gathers a frame for `flush`."""
         link = self._links.get(link_id)
         if link is not None:
-            if not link.out or link.events & select.POLLOUT:
-                self._unsent.append(link)
-            link.out += self._frame(message)
+            self._unsent[link] = None
+            link.queue(self._frame(message))
 
     def flush(self) -> None:
         """Sends the gathered frames, and closes the links on which too much is left waiting."""
-        unsent, self._unsent = self._unsent, []
+        unsent, self._unsent = self._unsent, {}
         for link in unsent:
-            if link.events == select.POLLIN:
+            if link.is_open and not link.events & select.POLLOUT:
                 self._write(link)
-            if link.out and 0 < self._send_limit_bytes() < len(link.out):
+            if link.is_open and 0 < self._traffic.send_limit_bytes < link.unsent_bytes:
                 self.limit_exceeded_count += 1
                 self._end(link)
 
@@ -190,29 +183,70 @@ class Bus:
         link = self._links.pop(link_id, None)
         if link is None:
             return
-        if link.out:
-            self._write(link)
-            link.out.clear()
+        self._set_direct(link, False)
         if not link.events:
             trio.lowlevel.notify_closing(link.socket)  # its handshake is waiting
         self._poll_for(link, 0)
-        link.is_open = False
-        link.socket.close()
+        link.close()
+
+    def link(self, link_id: LinkId) -> BusLink | None:
+        return self._links.get(link_id)
 
     def send_buffer_bytes(self, link_id: LinkId) -> int:
         """The bytes waiting to be sent on a link (CLUSTER LINKS)."""
         link = self._links.get(link_id)
-        return len(link.out) if link is not None else 0
+        return link.unsent_bytes if link is not None else 0
 
     def unsent_bytes(self) -> int:
         """The bytes waiting to be sent on all links."""
-        return sum([len(link.out) for link in self._links.values()])
+        return sum([link.unsent_bytes for link in self._links.values()])
 
     def _frame(self, message: Message) -> bytes:
         """The message's bytes; one message sent on many links in a row is encoded once."""
         if self._encoded[0] is not message:
             self._encoded = (message, wire.encode(message))
         return self._encoded[1]
+
+    # Published messages
+
+    def serve_flagged(self) -> None:
+        """Takes over what compiled code has left: unsent bytes, and frames for the next round."""
+        while self._traffic.flagged:
+            link = self._traffic.flagged.pop()
+            self._set_direct(link, link.is_direct)
+            self._unread.add(link)
+            self._unsent[link] = None
+        self.flush()
+        if self._is_watched:  # else a round follows the rest
+            self._serve_in(0)
+
+    def include_direct_links(self) -> None:
+        """Has the next round read them too, because the event loop has been held up."""
+        self._unread |= self._direct
+
+    def end_direct_delivery(self) -> None:
+        """Makes each link ask again whether its messages are admitted."""
+        for link in list(self._direct):
+            self._set_direct(link, False)
+
+    def _set_direct(self, link: BusLink, wanted: bool) -> None:
+        link.is_direct = wanted
+        if wanted == (link in self._direct):
+            return
+        if wanted:
+            self._loop.add_to_any(link.socket.fileno(), link)
+            self._direct.add(link)
+        else:
+            self._loop.remove(link.socket.fileno())
+            self._direct.remove(link)
+        self._update_polling(link)
+
+    def _deliver(self, link: BusLink, kind: int, frame: bytes) -> None:
+        link.deliver(frame, self._events.admits(link.id, kind))
+        if link.is_open and not link.has_ended:
+            self._write(link)
+            if not link.undelivered and self._events.admits(link.id, None):
+                self._set_direct(link, True)
 
     # A round
 
@@ -224,13 +258,13 @@ class Bus:
         rest_s = self._rest_s() if self.hear() or had_new_links else 0
         if not self._inbox:
             self._set_watched(not rest_s)
-            if rest_s:
+            if rest_s or self._unread:
                 self._serve_in(0 if self._has_new_links else rest_s)
 
     def _set_watched(self, wanted: bool) -> None:
         if wanted != self._is_watched:
             self._is_watched = wanted
-            self._poll_instead(self._poller.fileno() if wanted else -1)
+            self._loop.poll_guest(self._poller.fileno() if wanted else -1)
 
     def hear(self) -> bool:
         """Serves one round now, if anything has happened; also for a caller that blocks the event loop."""
@@ -272,36 +306,40 @@ class Bus:
                     self._write(link)
                 if events != select.POLLOUT:
                     self._read(link, inbox)
+        while self._unread:
+            self._read(self._unread.pop(), inbox)
         self._inbox = sorted(inbox, key=itemgetter(0))[::-1]
 
     def _read(self, link: BusLink, inbox: list[Report]) -> None:
         """Adds the link's messages, or its end."""
         epoch = 0
+        self._unread.discard(link)
         try:
-            data = link.socket.recv(READ_BYTES)
-            if not data:
+            for kind, data in link.receive():
+                if kind:
+                    inbox.append((epoch, partial(self._deliver, link, kind, data)))
+                    continue
+                for message in link.reader.feed(data):
+                    if message.header is not None:
+                        epoch = max(epoch, message.header.current_epoch)
+                        if link.may_offer_receipts and message.header.run:  # only Shoal sends a run ID
+                            link.offer_receipts()
+                    inbox.append((epoch, partial(self._events.received, link.id, message)))
+            if link.has_ended:
                 link.reader.end()
                 inbox.append((epoch, partial(self._end, link)))
-            for message in link.reader.feed(data):
-                if message.header is not None:
-                    epoch = max(epoch, message.header.current_epoch)
-                inbox.append((epoch, partial(self._events.received, link.id, message)))
-        except BlockingIOError:
-            return
         except WireError as wrong:
             inbox.append((epoch, partial(self._events.bad_frame, link.id, str(wrong))))
-        except OSError:
-            inbox.append((epoch, partial(self._end, link)))
+        if link in self._direct:
+            self._set_direct(link, link.is_direct)
 
     def _write(self, link: BusLink) -> None:
-        try:
-            while link.out:
-                del link.out[: link.socket.send(link.out[:WRITE_BYTES])]
-        except BlockingIOError:
-            pass  # TLS may have sent a part, and must be given the same bytes again
-        except OSError:
-            link.out.clear()  # reading meets the same error, and reports it
-        self._poll_for(link, select.POLLIN | select.POLLOUT if link.out else select.POLLIN)
+        link.write()
+        self._update_polling(link)
+
+    def _update_polling(self, link: BusLink) -> None:
+        reading = 0 if link.is_direct else select.POLLIN
+        self._poll_for(link, reading | select.POLLOUT if link.unsent_bytes else reading)
 
     def _poll_for(self, link: BusLink, events: int) -> None:
         if events == link.events:
@@ -328,12 +366,10 @@ class Bus:
         self._nursery.start_soon(task, *args)
 
     def _begin(self, link: BusLink) -> None:
-        link.is_open = True
+        link.begin()
         self._poll_for(link, select.POLLIN)
         if isinstance(link.socket, TlsSocket) and link.socket.holds_data:
-            reports: list[Report] = []
-            self._read(link, reports)
-            self._inbox[:0] = reports[::-1]
+            self._unread.add(link)
             self._serve_in(0)
 
     def _fail(self, link: BusLink, *, refused: bool) -> None:
@@ -408,7 +444,8 @@ class Bus:
 
     def _accepted(self, peer: socket.socket | TlsSocket, address: tuple[str, int], local_ip: str) -> None:
         link_id = self._events.accepted(address[0], local_ip)
-        link = self._links[link_id] = BusLink(link_id, peer, address)
+        link = self._links[link_id] = BusLink(self._traffic, link_id, peer, address, wire.FrameReader())
+        link.may_offer_receipts = True
         self._has_new_links = True
         self._begin(link)
 

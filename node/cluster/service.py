@@ -13,17 +13,18 @@ each message costs it.
 from __future__ import annotations
 
 import socket
+from collections import Counter
 from collections.abc import Callable, Hashable, Iterator
 from random import Random
 from typing import Any, TypeGuard, TypeVar
 
 import trio
 
+from gossip import wire
 from gossip.admin import FailoverMode
 from gossip.core import Core
 from gossip.effects import (
     BecomePrimary,
-    Deliver,
     DeliverNote,
     Effect,
     FlushAll,
@@ -44,17 +45,20 @@ from gossip.effects import (
 from gossip.errors import ClusterError
 from gossip.health import LATE_MS
 from gossip.member import LinkId
-from gossip.messages import Message, MessageType, Ping, type_of
+from gossip.messages import Message, MessageType, NodeFlag, Ping, Publish, type_of
 from gossip.settings import Host
 from gossip.slots import SlotSet
 from gossip.state import Backup, ClusterState
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.faults import Faults
+from node.base.timers import Timers
 from node.client.registry import Clients
 from node.cluster.bus import Bus
 from node.cluster.host import count_keys, history_of
+from node.cluster.link import BusLink, Traffic
 from node.cluster.nodes_file import NodesFile, NodesFileError
+from node.cluster.publisher import Publisher
 from node.cluster.routing import Router
 from node.cluster.settings import FOLLOWED, bus_port, core_settings
 from node.config import table as directives
@@ -86,6 +90,7 @@ class Cluster:
         config: Config,
         log: NodeLog,
         clock: Clock,
+        timers: Timers,
         databases: list[Database],
         clients: Clients,
         watches: Watches,
@@ -106,7 +111,6 @@ class Cluster:
         self._databases = databases
         self._clients = clients
         self._watches = watches
-        self._pubsub = pubsub
         self._runs = scripting.runs
         self._replication = replication
         self._fatal = fatal
@@ -128,7 +132,6 @@ class Cluster:
         self._views: dict[Hashable, Any] = {}  # see `cached`
         self._views_version = -1
         self._turn_is_open = False  # whether `order_slot` was called in this turn
-        self._published: list[tuple[bytes, bytes, bool]] = []  # this turn's messages for other nodes
         self._written = trio.Event()  # set when nodes.conf has changed
         self._file = NodesFile(config.resolve(config[directives.CLUSTER_CONFIG_FILE]), faults.before_sync)
         now_ms = self._clock.update_steady()
@@ -143,19 +146,23 @@ class Cluster:
         run = rng.getrandbits(64) | 1
         self.core = Core(core_settings(config, self._bus_port), state, host, rng, now_ms, run)
         self._file.save(state, fsync=True)
+        self._traffic = Traffic(loop, pubsub)
+        self._publisher = Publisher(self._traffic, timers, self._recipients)
+        self._set_send_limit(config[directives.CLUSTER_LINK_SENDBUF_LIMIT])
+        config.on_change(directives.CLUSTER_LINK_SENDBUF_LIMIT, self._set_send_limit)
         self.bus = Bus(
             self,
+            loop,
+            self._traffic,
             timeout_s=lambda: self.core.settings.node_timeout_ms / 1000,
             rest_s=lambda: self.core.rest_ms() / 1000,
-            send_limit_bytes=lambda: config[directives.CLUSTER_LINK_SENDBUF_LIMIT],
             source_address=lambda: config[directives.BIND_SOURCE_ADDR],
             secure=tls.for_bus,
             warn=log.warning,
-            poll=loop.poll_guest,
             serve_in=self._serve_bus_in,
         )
         self.cut: frozenset[str] = frozenset()  # fault injection: the ids of nodes we are cut off from
-        self.dropped_type = -1  # fault injection: the message type to drop; -1: none; -2: all
+        self._dropped_type = -1  # see `drop_type`
         self.router = Router(self.core, config, count_keys)
         config.on_change_of(FOLLOWED, self._settings_changed)
         config.store(directives.CLUSTER_LAST_BACKUP, state.last_backup or ())
@@ -163,7 +170,7 @@ class Cluster:
         self._state = state
         loop.now_and_then.append(self.wake)
         loop.before_sleep.append(self.end_of_turn)
-        pubsub.forward = self.publish
+        pubsub.forward = loop.publisher = self._publisher
         replication.follower.cluster = self
 
     async def run(self, listeners: list[socket.socket]) -> None:
@@ -204,18 +211,21 @@ class Cluster:
         """
         if not self._running:
             return
+        self.bus.include_direct_links()
         self.bus.hear()
         self._tick()
 
     def _tick(self) -> None:
         now_ms = self._clock.update_steady()
         if now_ms >= self.core.next_deadline_ms():
+            self._report_heard()
             self.core.tick(now_ms)
             self.carry_out()
 
     def round(self, serve: Callable[[], None]) -> None:
         outer, self._in_round = self._in_round, True
         try:
+            self._report_heard()
             serve()
         finally:
             self._in_round = outer
@@ -252,12 +262,11 @@ class Cluster:
 
     def end_of_turn(self) -> None:
         """Called before replies are sent: finishes the work left by slot commands and published messages."""
-        if self._turn_is_open or self._put_off or self._published:
-            if self._published:
-                published, self._published = self._published, []
-                self.core.publish(published, self._clock.update_steady())
+        if self._turn_is_open or self._put_off:
             self.carry_out()
             self._turn_is_open = False
+        if self._traffic.flagged:
+            self.bus.serve_flagged()
 
     def accepted(self, peer_ip: str, local_ip: str) -> LinkId:
         link = self.core.accepted(peer_ip, local_ip, self._clock.update_steady())
@@ -277,7 +286,7 @@ class Cluster:
         self._after_event()
 
     def received(self, link: LinkId, message: Message) -> None:
-        is_dropped = self.dropped_type == -2 or 0 <= self.dropped_type == type_of(message)
+        is_dropped = self._dropped_type == -2 or 0 <= self._dropped_type == type_of(message)
         if (self.cut and self._is_lost(link, message)) or is_dropped:
             return
         self.core.receive(link, message, self._clock.update_steady())
@@ -291,11 +300,41 @@ class Cluster:
         if not self._in_round or self.core.has_local_effects:
             self.carry_out()
 
-    def publish(self, channel: bytes, message: bytes, sharded: bool) -> None:
-        """Queues a client's message; the end of the turn sends it to all nodes, or (`sharded`) our shard."""
-        me = self._state.me
-        if me.replicas or me.primary or not sharded:
-            self._published.append((channel, message, sharded))
+    # Published messages
+
+    def admits(self, link: LinkId, kind: int | None) -> bool:
+        is_dropped = self._dropped_type != -1 if kind is None else self._dropped_type in (-2, kind)
+        is_member = self.core.identify(link, self._clock.update_steady())
+        self._after_event()
+        return is_member and not is_dropped and not self._is_lost(link, None)
+
+    def _report_heard(self) -> None:
+        """Tells the core of delivered messages: they show that a peer is alive while its heartbeats queue."""
+        while self._traffic.heard:
+            link = self._traffic.heard.pop()
+            self.core.heard(link.id, link.take_heard_ms(), self._clock.update_steady())
+
+    def _recipients(self) -> tuple[dict[BusLink, bool], list[BusLink], bytes]:
+        """See `Publisher`."""
+        links = {
+            member: link
+            for member in self._state.others()
+            if member.link and member.link.is_open and member.node_id not in self.cut
+            if (link := self.bus.link(member.link.id))
+        }
+        light = {
+            link: bool(each.own_flags & NodeFlag.LIGHT_PUBLISH_SUPPORTED) for each, link in links.items()
+        }
+        full = b"" if all(light.values()) else wire.encode(Publish(self.core.header(), b"", b""))
+        return light, [links[member] for member in self._state.shard() if member in links], full
+
+    def message_counts(self) -> dict[str, Counter[MessageType]]:
+        """How many messages of each type were "sent" and "received" (CLUSTER INFO)."""
+        kinds = (MessageType.PUBLISH, MessageType.PUBLISHSHARD)
+        return {
+            "sent": self.core.sent + Counter(dict(zip(kinds, self._traffic.sent, strict=True))),
+            "received": self.core.received + Counter(dict(zip(kinds, self._traffic.received, strict=True))),
+        }
 
     # As the loop's guest
 
@@ -310,6 +349,8 @@ class Cluster:
     def due(self) -> None:
         now_ms = self._clock.update_steady()
         is_late = now_ms - self._due_ms > LATE_MS  # short of CPU: the answers that we wait for may have come
+        if is_late:
+            self.bus.include_direct_links()
         if is_late or 0 < self._bus_due_ms <= now_ms:
             self.readable()
         self._due_ms = 0
@@ -336,6 +377,9 @@ class Cluster:
         self.core.settings = core_settings(self._config, self._bus_port)
         self.carry_out()
 
+    def _set_send_limit(self, limit_bytes: int) -> None:
+        self._traffic.send_limit_bytes = limit_bytes
+
     def _record_backup(self, values: tuple[int, ...]) -> None:
         recorded = self.order(
             lambda core, now_ms: core.note_backup(Backup(*values) if values else None, now_ms)
@@ -361,7 +405,7 @@ class Cluster:
         except NodesFileError as failed:
             self._cannot_keep(failed)
         finally:
-            self._busy = False
+            self._busy, self._publisher.is_stale = False, True
             self.router.check_version()
         if not self._in_round:
             if self.core.slots_concluded:
@@ -416,8 +460,6 @@ class Cluster:
             self._put_off.append(effect)
             return
         match effect:
-            case Deliver(channel=channel, payload=payload, sharded=sharded):
-                self._pubsub.receive(channel, payload, sharded)
             case DeliverNote(sender=sender, payload=payload):
                 for hear in self.on_note:
                     hear(sender, payload)
@@ -498,7 +540,13 @@ class Cluster:
 
     def cut_off(self, peers: frozenset[str]) -> None:
         """From now on frames to and from these node ids vanish."""
-        self.cut = peers
+        self.cut, self._publisher.is_stale = peers, True
+        self.bus.end_direct_delivery()
+
+    def drop_type(self, kind: int) -> None:
+        """From now on incoming messages of this type vanish; -1: none; -2: all."""
+        self._dropped_type = kind
+        self.bus.end_direct_delivery()
 
     def join(self, peers: frozenset[str]) -> None:
         """Ends the cut, and closes all links that may be to these peers: a link must never skip frames."""

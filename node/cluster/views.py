@@ -139,7 +139,7 @@ def info_lines(cluster: Cluster) -> list[str]:
         f"cluster_current_epoch:{state.current_epoch}",
         f"cluster_my_epoch:{mine.config_epoch}",
     ]
-    for direction, counts in (("sent", core.sent), ("received", core.received)):
+    for direction, counts in cluster.message_counts().items():
         for kind, name in _MESSAGE_NAMES.items():
             if counts[kind]:
                 lines.append(f"cluster_stats_messages_{name}_{direction}:{counts[kind]}")

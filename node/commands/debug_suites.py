@@ -64,7 +64,7 @@ def _rewrite_config(deps: DebugDeps, _client: Client, _argv: list[bytes]) -> byt
 def _drop_messages(deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:
     dropped_type = integer(argv[2])
     if deps.cluster.installed is not None:
-        deps.cluster.installed.dropped_type = dropped_type
+        deps.cluster.installed.drop_type(dropped_type)
     return OK
 
 

@@ -11,6 +11,7 @@ from node.base.borrowed cimport length_of
 from node.client.client cimport ON
 from node.client.modes cimport CHANNEL, PATTERN, SHARD_CHANNEL, Kind
 from node.client.topics cimport Topic, Topics, find_topic
+from node.cluster.publisher cimport Publisher
 from node.dispatch.call cimport Call, server_handler
 from node.dispatch.channels cimport Channels, Message
 from node.dispatch.dispatcher cimport Dispatcher
@@ -25,15 +26,16 @@ cdef Py_ssize_t _TURN_MESSAGES = TURN_MESSAGES
 
 
 cdef int _publish(Call call, Dispatcher dispatcher, Channels channels, bint is_sharded) except -1 nogil:
-    call.reply_integer(channels.deliver(Message(call.argv[1], call.sizes[1], call.argv[2], call.sizes[2]), is_sharded))
+    cdef Py_ssize_t count = channels.deliver(Message(call.argv[1], call.sizes[1], call.argv[2], call.sizes[2]), is_sharded)
+    cdef bint is_backed_up = False
     if channels.forward is not None:
-        dispatcher.has_run_python = True
-        with gil:
-            channels.forward(call.argv[1][:call.sizes[1]], call.argv[2][:call.sizes[2]], is_sharded)
-    elif length_of(dispatcher.log.sinks) and not call.client.is_loader:
-        call.share(dispatcher.log.open(call.db.index, TO_REPLICAS, 1))
-        dispatcher.log.close()
-    if channels.queued >= _TURN_MESSAGES:
+        is_backed_up = (<Publisher> channels.forward).publish(call, count, is_sharded)
+    else:
+        call.reply_integer(count)
+        if length_of(dispatcher.log.sinks) and not call.client.is_loader:
+            call.share(dispatcher.log.open(call.db.index, TO_REPLICAS, 1))
+            dispatcher.log.close()
+    if is_backed_up or channels.queued >= _TURN_MESSAGES:
         with gil:
             channels.hold_back(call.client)
     return 0

@@ -12,6 +12,8 @@ from libc.string cimport memmove, strlen
 
 from node.base.borrowed cimport item_at, length_of
 from node.base.parallel cimport lock_node
+from node.client.client cimport ON
+from node.client.held cimport cancel_replacements
 from node.client.modes cimport Cursor, Transaction, free_transaction, new_transaction, queued_command, queued_count, read_queued
 from node.dispatch.call cimport Call, server_handler
 from node.dispatch.dispatcher cimport Dispatcher
@@ -60,9 +62,15 @@ cdef int _run_as_unit(Dispatcher dispatcher, Call call, const Transaction* trans
     cdef Blob* source = call.source
     cdef size_t name_bytes = call.sizes[0], request_bytes = call.size_on_wire()
     cdef bint was_in_unit = dispatcher.enter_unit(call.client)
+    cdef size_t offset = call.reply_end()
+    cdef bint is_answered = False
     try:
-        return _run_all(dispatcher, call, transaction)
+        _run_all(dispatcher, call, transaction)
+        is_answered = call.client.reply_mode == ON
+        return 0
     finally:
+        if not is_answered:
+            _cancel_counts(call, offset)
         dispatcher.observers.end_run(call)
         call.begin_args(1)
         call.source = source
@@ -105,8 +113,15 @@ cdef int _run_all(Dispatcher dispatcher, Call call, const Transaction* transacti
                 granted = call.out_bytes + call.out_bytes // 4
             else:
                 call.drop_reply(start)
+                _cancel_counts(call, call.reply_end())
                 call.reply(_TOO_LARGE, strlen(_TOO_LARGE))
     return 0
+
+
+cdef void _cancel_counts(Call call, size_t offset) noexcept nogil:
+    """The reply is dropped from `offset` on, so no PUBLISH in it may get its count later (`node.cluster.receipts`)."""
+    lock_node()
+    cancel_replacements(&call.client.held, offset)
 
 
 cdef inline bint _has_unsharded(list databases) noexcept nogil:

@@ -33,8 +33,7 @@ cdef const char** _HEADS = [b"*3\r\n$7\r\nmessage\r\n", b"*4\r\n$8\r\npmessage\r
 cdef class Channels:
     """`queued` counts this turn's messages.
 
-    `forward(channel, message, is_sharded)` sends a message that was published here to the other nodes of a
-    cluster; it is None outside one.
+    `forward` is the `node.cluster.publisher.Publisher` of a cluster node, and None outside a cluster.
     """
 
     def __init__(self, ClientTable clients not None):
@@ -120,9 +119,9 @@ cdef class Channels:
 
     # Messages
 
-    def receive(self, bytes channel not None, bytes message not None, bint sharded=False):
-        """Delivers a message from another node."""
-        self.deliver(Message(channel, len(channel), message, len(message)), sharded)
+    def receive(self, bytes channel not None, bytes message not None):
+        """Delivers a message of the server's own."""
+        self.deliver(Message(channel, len(channel), message, len(message)), False)
 
     cdef Py_ssize_t deliver(self, Message message, bint is_sharded) noexcept nogil:
         """Returns the number of receivers."""

@@ -1,5 +1,5 @@
 # cython: language_level=3
-"""What the event loop reads without the GIL, apart from clients: the primary's link."""
+"""What the event loop reads without the GIL, apart from clients: the primary's link, and links of the cluster bus."""
 
 
 cdef class Source:

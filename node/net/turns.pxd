@@ -8,6 +8,7 @@ from node.base.platform cimport Alarm
 from node.client.client cimport Client
 from node.client.held cimport Batch
 from node.client.queue cimport Queue
+from node.dispatch.propagation cimport Writer
 from node.net.connections cimport Connections
 from node.net.system cimport epoll_event
 
@@ -26,6 +27,7 @@ cdef class Holder:
 cdef class Turns(Connections):
     cdef readonly list now_and_then, writers, before_sleep
     cdef public Holder holder
+    cdef public Writer publisher
     cdef readonly bint is_pumping
     cdef epoll_event[EVENTS_MAX] _events
     cdef int _event_count, _next_event

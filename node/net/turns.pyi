@@ -14,6 +14,7 @@ class Turns(Connections):
     writers: list[Writer]
     before_sleep: list[Callable[[], None]]
     holder: Holder
+    publisher: Writer | None
     is_pumping: bool
     is_trio_wanted: bool
     is_guest_ready: bool

@@ -31,7 +31,7 @@ from node.client.client cimport MUTED, READABLE
 from node.client.queue cimport dequeue, enqueue, has_items
 from node.dispatch.dispatcher cimport Dispatcher
 from node.dispatch.exclusion cimport BACKGROUND, COMMAND, REPLICATION, Reason, begin_exclusive, charge_to, end_exclusive
-from node.dispatch.propagation cimport Unwritten, Writer
+from node.dispatch.propagation cimport Unwritten
 from node.engine.core.memory cimport is_exhausted
 from node.net.source cimport Source
 from node.net.system cimport (
@@ -69,7 +69,8 @@ cdef class Turns(Connections):
     - `writers` (`Writer`): before replies are sent, if anything was propagated or Python has run;
     - `before_sleep`: after those, if Python has run.
 
-    `holder` gets the held replies of each turn. `connect_to` must be called before the first turn.
+    `holder` gets the held replies of each turn. In a cluster, `publisher` sends its published messages to the other nodes,
+    after the changes and before the replies. `connect_to` must be called before the first turn.
 
     While the main thread waits for a long command, the other workers go on until `now_and_then` is `patience_ms` old.
     With 0 they never wait for those hooks.
@@ -466,7 +467,7 @@ cdef class Turns(Connections):
         self.dispatcher.effects.invalidation.broadcast()
         while (replica := dequeue(self.all_replicas)) != NULL:
             self._flush(replica)
-        return 0
+        return 0 if self.publisher is None else self.publisher.end_turn()
 
     cdef int _after_python(self) except -1 nogil:
         return _call_each(self.before_sleep)

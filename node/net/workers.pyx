@@ -47,7 +47,7 @@ cdef class Worker(Turns):
         Turns.__init__(self, main.clock)
         self.connect_to(main.dispatcher.for_worker())
         self._main, self.number, self.sources, self.writers, self.holder = main, number, main.sources, main.writers, main.holder
-        self.all_replicas = &main.replicas
+        self.all_replicas, self.publisher = &main.replicas, main.publisher
         self.open_alarm()
 
     def run(self, idleness):

@@ -173,6 +173,17 @@ def test_a_light_message_arrives_on_a_link_that_a_stranger_opened(cluster: Insta
         assert receiver.effects(Deliver) == [Deliver(b"news", b"hello", False)]
 
 
+def test_an_adapter_that_delivers_messages_learns_which_links_are_members(cluster: InstantCluster) -> None:
+    a, b = cluster.add(), cluster.add()
+    cluster.join(a, b)
+    for node in (a, b):
+        assert [node.core.identify(link.id, cluster.now_ms) for link in node.core.links] == [True, True]
+    assert not a.core.identify(a.core.accepted("10.0.0.9", "10.0.0.1", cluster.now_ms), cluster.now_ms)
+    for at_ms in (cluster.now_ms + 5, cluster.now_ms + 1):
+        a.core.heard(a.sees(b).inbound_link.id, at_ms, cluster.now_ms + 9)
+    assert a.sees(b).data_received_ms == cluster.now_ms + 5
+
+
 def test_save_config_is_an_fsync(cluster: InstantCluster) -> None:
     a = cluster.add()
     a.core.save_config(cluster.now_ms)

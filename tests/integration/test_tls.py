@@ -334,6 +334,24 @@ OVER_TLS = ("--tls-cluster", "yes", "--tls-replication", "yes")
 
 
 class TestCluster:
+    def test_published_messages_cross_the_bus(self, new_cluster, client, certificates):
+        """Also those that wait for a node that does not read."""
+        tls = Tls(certificates / "ca.crt", certificates / "node.crt", certificates / "node.key")
+        servers = new_cluster(3, tls=tls, server=[None, None, program("redis-server")]).nodes
+        nodes = [client(server.port) for server in servers]
+        texts = [bytes([number]) * (1_000_000 if number % 2 else number) for number in range(16)]
+        with nodes[1].pubsub() as ours, nodes[2].pubsub() as theirs:
+            for subscriber in (ours, theirs):
+                subscriber.subscribe("news")
+                assert subscriber.get_message(timeout=30)["type"] == "subscribe"
+            for publisher in (nodes[0], nodes[2]):
+                servers[1].pause()
+                for text in texts:
+                    publisher.publish("news", text)
+                servers[1].resume()
+                for subscriber in (ours, theirs):
+                    assert all(subscriber.get_message(timeout=30)["data"] == text for text in texts)
+
     def test_ours_and_redis_server_on_one_bus(self, new_cluster, free_port, client, certificates):
         """Each kind of client is told ports of its kind; keys move by MIGRATE over TLS, both ways."""
         plain = {free_port() for _ in range(3)}

@@ -61,6 +61,7 @@ NODE_RUN = [
     "tests/compat",
     "tests/random",
     "tests/integration/proxy",
+    "tests/integration/test_bus_messages.py",
     "tests/integration/test_search.py",
     "tests/integration/test_search_model.py",
 ]
@@ -69,6 +70,7 @@ THREAD_RUN = [
     "tests/integration/test_worker_threads.py",
     "tests/integration/proxy/test_requests.py",
     "tests/integration/proxy/test_messages.py",
+    "tests/integration/proxy/test_publishing.py",
 ]
 
 

@@ -30,7 +30,6 @@ EXPECTED_FAILURES = {
     "info-counters": "INFO has one node's counters",
     "info-in-transaction": "INFO is refused in a transaction",
     "login-outlives-password": "new links log in with a client's old password",
-    "message-order": "messages from different nodes overtake each other",
     "message-while-blocked": "pushes wait behind a forwarded BLPOP",
     "neighbour-over-its-limit": "output limits apply to a link that many clients share",
     "script-kill": "SCRIPT KILL waits on a link behind the script",
@@ -40,7 +39,7 @@ EXPECTED_FAILURES = {
     "unread-replies": "forwarded replies pile up, and keys are evicted for them",
 }
 """Probes that show known faults of the proxy port."""
-DEPEND_ON_TIMING = {"message-order", "neighbour-over-its-limit", "script-kill", "unread-replies"}
+DEPEND_ON_TIMING = {"neighbour-over-its-limit", "script-kill", "unread-replies"}
 
 
 def clients(parity: int) -> list[Client]:

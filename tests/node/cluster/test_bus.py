@@ -14,15 +14,18 @@ import trio
 import trio.testing
 
 from gossip import wire
-from gossip.messages import AuthRequest, Header, Publish
+from gossip.messages import AuthRequest, Header, Module, Publish
 from gossip.slots import SlotSet
 from node.base.clock import Clock
+from node.client.table import ClientTable
 from node.cluster import bus
 from node.cluster.bus import Bus
+from node.cluster.link import Traffic
+from node.dispatch.channels import Channels
 from node.net.loop import EventLoop
 from waiting import wait_until_async
 
-NEWS = Publish(None, b"news", b"hello")
+NEWS = Module(None, 1, 0, b"hello")
 
 
 async def running(
@@ -35,13 +38,13 @@ async def running(
     loop = EventLoop(Clock())
     made = Bus(
         events,
+        loop,
+        Traffic(loop, Channels(ClientTable.__new__(ClientTable))),
         timeout_s=lambda: 60,
         rest_s=lambda: rest_s,
-        send_limit_bytes=int,
         source_address=str,
         secure=secure,
         warn=events.warn,
-        poll=loop.poll_guest,
         serve_in=loop.call_guest_in,
     )
 
@@ -125,6 +128,16 @@ async def test_links_are_not_read_during_a_rest(nursery: trio.Nursery) -> None:
         peer.sendall(wire.encode(NEWS) * 500)
         await wait_until_async(lambda: events.received.call_count == 501, "the others are reported")
     assert trio.current_time() - start_s >= 0.2
+
+
+async def test_a_published_message_does_not_overtake_the_frames_before_it(nursery: trio.Nursery) -> None:
+    events, listener = Mock(), socket.create_server(("127.0.0.1", 0))
+    events.admits.return_value = False
+    await running(nursery, events, [listener], plain)
+    with socket.create_connection(listener.getsockname()) as peer:
+        peer.sendall(wire.encode(NEWS) + wire.encode(Publish(None, b"news", b"hello")))
+        await wait_until_async(lambda: events.admits.called, "the core is asked")
+    assert [call[0] for call in events.mock_calls[:3]] == ["accepted", "received", "admits"]
 
 
 async def test_a_refused_connection_is_reported_as_such(nursery: trio.Nursery) -> None:

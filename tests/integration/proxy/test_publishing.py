@@ -1,0 +1,97 @@
+"""PUBLISH on a proxy port: its count, and the order of messages through different nodes."""
+
+from __future__ import annotations
+
+from itertools import count
+
+import pytest
+
+from waiting import wait_until
+
+SCRIPT = "redis.call('PUBLISH', ARGV[1], ARGV[2]) return 'done'"
+_numbers = count()
+
+
+@pytest.fixture
+def channel() -> bytes:
+    """One to which no client of an earlier test can still be subscribed."""
+    return b"channel-%d" % next(_numbers)
+
+
+def subscribe_everywhere(cluster, channel: bytes, each: int = 1) -> list:
+    return [cluster.connect(node, ("SUBSCRIBE", channel)) for node in range(4) for _ in range(each)]
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+def test_the_count_covers_the_cluster(cluster, at, channel, protocol):
+    subscribe_everywhere(cluster, channel, 3)
+    cluster.direct(2).ask("PSUBSCRIBE", channel + b"*")
+    client = cluster.connect(at, ("HELLO", protocol))
+    requests = [("PUBLISH", channel, 1), ("GET", "a"), ("PUBLISH", "nobody", 1), ("PING",)]
+    assert client.pipeline(*requests * 50) == [13, None, 0, b"PONG"] * 50
+    assert cluster.direct(at).ask("PUBLISH", channel, 1) == 3
+
+
+def test_suppressed_replies_stay_suppressed(cluster, channel):
+    subscribe_everywhere(cluster, channel)
+    client, publish = cluster.connect(0), ("PUBLISH", channel, 1)
+    client.post(publish, ("CLIENT", "REPLY", "OFF"), publish, ("MULTI",), publish, ("EXEC",))
+    client.post(("CLIENT", "REPLY", "ON"), ("CLIENT", "REPLY", "SKIP"), publish, publish, ("QUIT",))
+    assert [client.next() for _ in range(4)] == [4, b"OK", 4, b"OK"]
+
+
+@pytest.mark.parametrize("way", ["plain"])
+def test_messages_keep_the_order_of_their_replies(cluster, channel, way):
+    subscribers = subscribe_everywhere(cluster, channel)
+    clients = [cluster.connect(node) for node in range(4)]
+    for number in range(400):
+        publish, key = ("PUBLISH", channel, number), "abc"[number % 3]
+        requests = {
+            "plain": [publish],
+            "transaction": [("MULTI",), ("INCR", key), publish, ("EXEC",)],
+            "script": [("EVAL", SCRIPT, 1, key, channel, number)],
+        }
+        clients[number % 4].pipeline(*requests[way])
+    for subscriber in subscribers:
+        assert [int(subscriber.next()[2]) for _ in range(400)] == list(range(400))
+
+
+def test_a_subscriber_finds_what_the_pipeline_wrote_before(cluster, at, channel):
+    subscriber, client = cluster.connect(at, ("SUBSCRIBE", channel)), cluster.connect(at)
+    for number in range(50):
+        client.post(("SET", "c", number), ("PUBLISH", channel, number))
+        assert subscriber.next()[2] == cluster.admins[1].ask("GET", "c")
+        assert [client.next(), client.next()] == [b"OK", 1]
+
+
+def test_a_paused_or_dead_node_is_not_waited_for(start_cluster, channel):
+    """Waiting for it each time, or until it has failed, would exceed the test's time limit."""
+    cluster = start_cluster("--cluster-node-timeout", "600000")
+    *_, behind = subscribe_everywhere(cluster, channel)
+    client, leaving = cluster.connect(0), cluster.connect(0)
+    cluster.nodes[3].pause()
+    leaving.post(("PUBLISH", "nobody", 1))
+    leaving.socket.close()
+    assert [client.ask("PUBLISH", channel, number) for number in range(1000)] == [3] * 1000
+    cluster.nodes[3].resume()
+    assert [int(behind.next()[2]) for _ in range(1000)] == list(range(1000))
+    wait_until(lambda: client.ask("PUBLISH", channel, 1) == 4, "it is counted again")
+    cluster.nodes[3].pause()
+    client.post(("PUBLISH", channel, 1))
+    cluster.nodes[3].kill()
+    assert [client.next(), client.ask("PUBLISH", channel, 1)] == [3, 3]
+
+
+def test_counts_within_replies_that_wait_for_replicas(start_cluster, channel):
+    cluster = start_cluster()
+    subscribe_everywhere(cluster, channel, 3)
+    assert cluster.admins[1].ask("CONFIG", "SET", "min-replicas-to-acknowledge", 1) == b"OK"
+    client, publish = cluster.connect(1), ("PUBLISH", channel, 1)
+    wait_until(lambda: client.ask("SET", "c", 1) == b"OK", "the replica confirms writes")
+    requests = [("MULTI",), publish, ("SET", "c", 1), publish, ("EXEC",), publish]
+    assert client.pipeline(*requests * 20) == [b"OK", *[b"QUEUED"] * 3, [12, b"OK", 12], 12] * 20
+    assert cluster.admins[1].ask("CONFIG", "SET", "min-replicas-acknowledge-timeout", 100) == b"OK"
+    cluster.nodes[3].pause()
+    *_, failed, counted = client.pipeline(*requests)
+    assert (failed.split()[0], counted) == ("-UNCONFIRMED", 9)
+    cluster.nodes[3].resume()
