@@ -79,6 +79,7 @@ from node.persistence.rdb import RdbLoader
 from node.persistence.reload import Reload
 from node.persistence.saving import Saving
 from node.persistence.snapshot import Snapshots, StreamPosition
+from node.proxy.acceptor import LINKS, Acceptor
 from node.proxy.spanning import SpanningQueries
 from node.replication.service import Replication
 from node.replication.stream import Stream
@@ -312,11 +313,18 @@ class Parts:
         """The cluster, and key and slot migration; MIGRATE also works outside a cluster."""
         host = DataHost(self.clock, self.databases, self.replication, self.aof)
         self.cluster = self._make_cluster(host) if self.config[directives.CLUSTER_ENABLED] else None
+        self.acceptor = Acceptor(self.config, self.loop, self.clients, self.acl, self.cluster)
         if self.cluster is not None:
             self.clients.use_unique_ids()
             self.migrations = self._make_migrations(self.cluster)
             self.search.exchange = exchange = cache(partial(self._make_exchange, self.cluster))
-            self.cluster.on_note.append(lambda sender, payload: exchange().received(sender, payload))
+            self.cluster.on_note.append(
+                lambda sender, note: (
+                    self.acceptor.confirm(note)
+                    if note.startswith(LINKS)
+                    else exchange().received(sender, note)
+                )
+            )
         self.searches = Searches(self.config, self.clients, self.loop.end_turn)
         core = None if self.cluster is None else self.cluster.core
         self.spanning = SpanningQueries(
@@ -419,6 +427,7 @@ class Parts:
         )
         follow_import_mode(config, self.server_state, self.policy, self.replication.choose_expiry)
         self.admission = Admission(self.loop, self.databases, self.changes, self.served)
+        self.acceptor.admission = self.admission
         self.server = Server(
             config,
             self.log,
@@ -442,7 +451,7 @@ class Parts:
         from node.proxy.service import Proxy  # only a node that needs links loads it
 
         return Proxy(
-            self.config, self.loop, self.clients, self.admission, self.tls, self.faults, cluster, self.table,
+            self.config, self.loop, self.clients, self.acceptor, self.tls, self.faults, cluster, self.table,
             self.server_state,
         )  # fmt: skip
 
@@ -472,6 +481,7 @@ class Parts:
             self.search,
             self.searches,
             self.spanning,
+            self.acceptor,
             self.replication,
             self.replication.primary,
             self.aof,

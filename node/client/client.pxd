@@ -47,6 +47,7 @@ cdef class Host:
     cdef public size_t query_limit_bytes
     cdef Queue replicas, with_output, with_pushes  # the clients to flush at the end of the turn, in this order
     cdef Queue resumed
+    cdef Queue with_input  # the clients whose streams have events
     cdef Queue deferred  # what the workers have left to the main thread
     cdef Batch* holding  # of this turn, or NULL
     cdef bint is_parked
@@ -120,6 +121,7 @@ cdef class Client:
     cdef readonly bint is_connected
     cdef readonly int fd
     cdef readonly object socket  # None for a plain descriptor
+    cdef bint has_stream  # as its `socket`, and no descriptor: see node.net.streams
     cdef object tls_owner
     cdef void* tls  # NULL unless OpenSSL is called directly
     cdef bint has_encrypted  # OpenSSL holds output that the socket has not accepted
@@ -130,6 +132,7 @@ cdef class Client:
     cdef Held held
     cdef Buffer deferred  # pushes that follow the running command's reply
     cdef list on_sent  # or None
+    cdef list paused_links  # that wait for it to read its replies (node.proxy.link); or None
     cdef bint is_scheduled  # it is in one of the host's queues of clients to flush
     cdef bint is_paced, has_overflowed
     cdef int64_t soft_limit_since_ms

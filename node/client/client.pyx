@@ -17,7 +17,7 @@ Source: https://redis.io/docs/reference/protocol-spec/, "RESP3 Pushes"; redis.co
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 
 from node.base.parallel cimport Thread, is_parallel, this_thread
-from node.client.held cimport drop_held, hold_reply, new_batch, release_batch
+from node.client.held cimport backlog_of, drop_held, hold_reply, new_batch, release_batch
 from node.client.modes cimport Kind, free_transaction, requests_of
 from node.client.output cimport append_output, count_chunks, move_output
 from node.client.queue cimport enqueue
@@ -41,6 +41,7 @@ cdef class Host:
         close_buffer(&self.with_output.items)
         close_buffer(&self.with_pushes.items)
         close_buffer(&self.resumed.items)
+        close_buffer(&self.with_input.items)
         close_buffer(&self.deferred.items)
         if self.holding != NULL:
             release_batch(self.holding)
@@ -338,8 +339,14 @@ cdef class Client:
     # Limits
 
     def output_bytes(self):
-        """The bytes waiting to be sent."""
-        return self.unsent_bytes()
+        """The bytes waiting to be sent, with those that other nodes have replied."""
+        cdef size_t size = self.unsent_bytes()
+        if self.proxy is not None:
+            backlog = backlog_of(&self.held, NULL)
+            size += backlog.ready_bytes + backlog.waiting_bytes
+            for link in self.paused_links or ():
+                size += link.pending_bytes()
+        return size
 
     def shared_output_bytes(self):
         """Those of them that are not copies: see node.engine.core.blob."""
@@ -354,7 +361,7 @@ cdef class Client:
         return self.input.size + (0 if self.postponed is None else <size_t> sum(map(len, self.postponed)))
 
     cdef bint is_over_output_limit(self) except -1 with gil:
-        cdef size_t size = self.unsent_bytes()
+        cdef size_t size = self.unsent_bytes() if self.proxy is None else self.output_bytes()
         cdef int64_t now_ms = self.host.clock.steady()
         limit = self.host.server.output_limit(self)
         if limit.hard_bytes and size > limit.hard_bytes:
@@ -371,9 +378,10 @@ cdef class Client:
         return self.is_connected
 
     cdef int enforce_output_limit(self) except -1 nogil:
-        if not self.unsent_bytes():
+        cdef bint has_output = self.unsent_bytes() or self.is_holding()
+        if not has_output:
             self.soft_limit_since_ms = 0
-        if self.is_connected and (self.has_overflowed or (self.unsent_bytes() and not self.is_link and self.is_over_output_limit())):
+        if self.is_connected and (self.has_overflowed or (has_output and not self.is_link and self.is_over_output_limit())):
             with gil:
                 self.host.server.output_limit_exceeded(self)
                 self.close("the output buffer limit was exceeded")

@@ -23,9 +23,16 @@ cdef struct Held:  # a client's output from its first held reply on; all zeros: 
     size_t first  # of the writes
 
 
+cdef struct Backlog:  # the replacements that have yet to move to a client's output
+    size_t ready_bytes
+    size_t waiting_bytes  # behind a batch that is not released
+    bint is_waiting  # the given batch is behind one too
+
+
 cdef Batch* new_batch() noexcept nogil
 cdef void release_batch(Batch* batch) noexcept nogil
 cdef bint hold_reply(Held* held, Batch* batch, size_t offset, size_t size, bint is_error) noexcept nogil
 cdef void cancel_replacements(Held* held, size_t offset) noexcept nogil
 cdef void release_held(Held* held, Output* output) noexcept nogil
+cdef Backlog backlog_of(const Held* held, const Batch* batch) noexcept nogil
 cdef void drop_held(Held* held) noexcept nogil

@@ -94,6 +94,23 @@ cdef void release_held(Held* held, Output* output) noexcept nogil:
     held.first = at
 
 
+cdef Backlog backlog_of(const Held* held, const Batch* batch) noexcept nogil:
+    cdef Backlog backlog = Backlog(0, 0, False)
+    cdef const Batch* each
+    cdef bint is_waiting = False
+    cdef size_t at
+    for at in range(held.first, held.writes.size // sizeof(Write)):
+        each = (<Write*> held.writes.start)[at].batch
+        if each == batch:
+            backlog.is_waiting = is_waiting
+        is_waiting |= not each.is_released
+        if is_waiting:
+            backlog.waiting_bytes += each.replacement.size
+        else:
+            backlog.ready_bytes += each.replacement.size
+    return backlog
+
+
 cdef void drop_held(Held* held) noexcept nogil:
     cdef size_t at
     for at in range(held.first, held.writes.size // sizeof(Write)):

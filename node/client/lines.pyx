@@ -86,7 +86,8 @@ cdef int _put_flags(Client client) except -1:
 
 cdef int _put_line(Client client, int64_t now_ms, list argv) except -1:
     cdef object tracked = client.tracked
-    cdef int64_t query_bytes = client.pending_bytes(), output_bytes = client.unsent_bytes()
+    cdef int64_t query_bytes = client.pending_bytes()
+    cdef int64_t output_bytes = client.output_bytes() if client.is_holding() else client.unsent_bytes()
     cdef int64_t argument_bytes = 0, list_bytes = 0
     if argv is not None:
         list_bytes = len(argv) * sizeof(void*)
@@ -130,7 +131,10 @@ cdef int _put_line(Client client, int64_t now_ms, list argv) except -1:
 def not_at_rest(clients):
     """Replicas, and clients that may hold input or output. Most are idle; asking each took milliseconds."""
     cdef Client client
-    return [client for client in clients if client.is_replica or client.unsent_bytes() or client.pending_bytes() or client.block]
+    return [
+        client for client in clients
+        if client.is_replica or client.unsent_bytes() or client.is_holding() or client.pending_bytes() or client.block
+    ]
 
 
 def count_seen(clients, int64_t after_ms):

@@ -11,6 +11,7 @@ cdef class ClientTable:
     cdef readonly Clock clock
     cdef readonly dict by_id
     cdef readonly Py_ssize_t blocked_count, deadline_count
+    cdef readonly Py_ssize_t link_count  # of the clients that have an `origin_id`
     cdef readonly object next_ids
     cdef readonly list on_removed
     cdef Timetable _timers

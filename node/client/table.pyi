@@ -10,6 +10,7 @@ INTERNAL_ERROR: bytes
 
 class ClientTable:
     clock: Clock
+    link_count: int
     by_id: dict[int, Client]
     blocked_count: int
     deadline_count: int

@@ -32,10 +32,12 @@ cdef class ClientTable:
     cpdef add(self, Client client):
         client.created_ms = client.last_seen_ms = self.clock.steady()
         self.by_id[client.id] = client
+        self.link_count += client.origin_id != 0
 
     cpdef remove(self, Client client):
         cdef Block block
-        self.by_id.pop(client.id, None)
+        if self.by_id.pop(client.id, None) is not None:
+            self.link_count -= client.origin_id != 0
         self.stop_block(client)
         for block in (client.key_block, client.replica_block):
             if block is not None:

@@ -14,6 +14,7 @@ from node.dispatch.tracking import Tracking
 from node.modules.service import Modules
 from node.observe.identity import Identity
 from node.observe.monitor import Monitors
+from node.proxy.acceptor import LINKS, Acceptor
 from node.registry.args import integer
 from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STALE, Route, Trait, command
 from node.resp.encode import OK, RESP2, RESP3, Encoder, bulk, simple
@@ -71,10 +72,14 @@ def reset(
 
 @command(
     b"HELLO", arity=-1, group="connection", since="6.0.0", flags=_CONNECTION_FLAGS, categories=_CATEGORIES,
-    complexity="O(1)", needs=(Acl, Identity, Modules), route=Route.HERE, traits=Trait.QUIET,
+    complexity="O(1)", needs=(Acl, Identity, Modules, Acceptor), route=Route.HERE, traits=Trait.QUIET,
 )  # fmt: skip
-def hello(acl: Acl, identity: Identity, modules: Modules, client: Client, argv: list[bytes]) -> bytes:
+def hello(
+    acl: Acl, identity: Identity, modules: Modules, acceptor: Acceptor, client: Client, argv: list[bytes]
+) -> bytes:
     """Chooses the protocol version, optionally logs in and sets a name, and describes the server."""
+    if argv[2:] == [LINKS] and (challenge := acceptor.challenge(client)) is not None:
+        return simple(challenge)
     version = 0
     if len(argv) > 1:
         version = integer(argv[1], b"ERR Protocol version is not an integer or out of range")

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable
 from node.client.client import Client
 from node.config.config import Config
 from node.config.table import MAXMEMORY, MAXMEMORY_CLIENTS
+from node.net.streams import note_over_limit
 from node.observe.log import Log
 from node.observe.stats import Stats
 
@@ -51,6 +52,7 @@ class ClientEviction:
             total_bytes -= size
             self._stats.evicted_clients += 1
             self._log.notice(f"Evicting client id={client.id}, which uses {size} bytes")
+            note_over_limit(client)
             client.close()
 
 

@@ -77,12 +77,20 @@ cdef class Admission:
     cpdef bytes refusal(self, bytes address):
         """The error for a client that may not connect, which is counted; None if it may."""
         cdef bytes error = None
-        if len(self._loop.dispatcher.clients.by_id) >= self.max_clients:
+        if len(self._loop.dispatcher.clients.by_id) - self._loop.dispatcher.clients.link_count >= self.max_clients:
             error = AT_MAX_CLIENTS
         elif self.is_protected and not address.startswith(b"127.") and not is_local(address):
             error = PROTECTED
         self._loop.stats.connections_rejected += error is not None
         return error
+
+    def connect_link(self, stream, int64_t origin_id):
+        """Makes the client at the far end of a link between nodes. The caller must log it in."""
+        cdef Client client = Client(next(self._loop.dispatcher.clients.next_ids), self._databases, self._changes, self._served)
+        client.origin_id, client.parser.max_bulk_bytes = origin_id, self.max_bulk_bytes
+        self._loop.attach(client, -1, stream)
+        self._loop.dispatcher.clients.add(client)
+        return client
 
     cpdef Client connect(self, int fd, socket, bytes address, bytes local_address):
         """Makes the client of a connection: see `Connections.attach`."""

@@ -31,6 +31,7 @@ cdef class Connections(Host):
     cdef void sort_queues(self) noexcept nogil
     cdef void free_removed(self, Connections loop) noexcept with gil
     cdef int read(self, Client client) except -1 nogil
+    cdef int _read_ahead(self, Client client) except -1 nogil
     cdef int _read_shared(self, Client client) except -1 nogil
     cdef ssize_t _receive(self, Client client, char* data, size_t size) except -2 nogil
     cdef int hung_up(self, Client client) except -1 nogil

@@ -5,7 +5,8 @@
 left over: an incomplete request, or the requests after one that blocked it. A long request is read straight
 into the client's own buffer, which grows in proportion to what has arrived, and may become the value
 (`node.engine.core.blob`). A blocked client is not read
-from, once it has sent anything; only a hang-up is noticed.
+from, once it has sent anything; only a hang-up is noticed. The exception is one with paused links, which may not read
+its replies before it has written all its requests.
 
 **Output** is sent until the socket is full, and the rest when it is writable again.
 
@@ -31,8 +32,9 @@ from node.client.output cimport move_output, view_output
 from node.client.queue cimport Queue, dequeue, enqueue, queue_length
 from node.dispatch.exclusion cimport BACKGROUND
 from node.engine.core.blob cimport Blob, consume, expect_bytes, lend_buffer
-from node.engine.core.buffer cimport Buffer, append, close as close_buffer
+from node.engine.core.buffer cimport Buffer, append, close as close_buffer, reserve
 from node.engine.core.memory cimport resized
+from node.net.streams cimport Stream, Trunk
 from node.net.system cimport (
     EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, EPOLLEXCLUSIVE, EPOLLIN, EPOLLONESHOT, EPOLLOUT, EPOLLRDHUP,
     close_poller, open_poller, poll_for, receive_bytes, send_corked, send_parts,
@@ -130,7 +132,9 @@ cdef class Connections(Host):
     cdef int move(self, Client client, Connections to) except -1:
         """Gives a client to another worker, unless that cannot poll it. Its old one must then `sort_queues`."""
         cdef Connections old = <Connections> client.worker
-        if client.close_reason is None and not poll_for(to.epoll, EPOLL_CTL_ADD, client.fd, _polled(client.events)):
+        if client.has_stream or client.close_reason is not None:
+            return 0
+        if not poll_for(to.epoll, EPOLL_CTL_ADD, client.fd, _polled(client.events)):
             poll_for(old.epoll, EPOLL_CTL_DEL, client.fd, 0)
             old.forget_events(client.fd)
             client.worker, self._polled_by[client.fd] = to, [to]
@@ -150,6 +154,7 @@ cdef class Connections(Host):
         for _ in range(queue_length(&self.resumed)):
             if (<Client> (client := dequeue(&self.resumed))).is_connected:
                 enqueue(&(<Client> client).worker.resumed, client)
+        _drop_closed(&self.with_input)
 
     cdef void free_removed(self, Connections loop) noexcept with gil:
         """Only when `loop`, which is this one or one of its workers, serves no request."""
@@ -163,30 +168,52 @@ cdef class Connections(Host):
         return self.sources[fd] if 0 <= fd < len(self.sources) else None
 
     cdef int attach(self, Client client, int fd, socket) except -1:
-        """Connects a client. `socket` is None, or an object that reads, writes and closes the descriptor, as for TLS."""
+        """Connects a client. `socket` is None, or an object that reads, writes and closes the descriptor, as for TLS.
+        A `Stream` has no descriptor.
+        """
         cdef SslHandle handle
         cdef Connections worker = self._least_used()
-        if fd >= 0:
+        if isinstance(socket, Stream):
+            client.has_stream, (<Stream> socket).client = True, client
+            if (<Stream> socket).trunk is not None:
+                worker = <Connections> (<Stream> socket).trunk.worker
+        elif fd >= 0:
             self._poll_with([worker], fd, client)
         client.worker = worker
         worker.client_count += 1
         client.host, client.fd, client.socket, client.events, client.is_connected = self, fd, socket, READABLE, True
-        if socket is not None and hasattr(socket, "ssl"):
+        if client.has_stream:
+            (<Stream> socket).notify()
+        elif socket is not None and hasattr(socket, "ssl"):
             client.tls_owner = handle = SslHandle(socket.ssl)
             client.tls = handle.ssl
         return 0
 
+    def hand_over(self, Client client not None, Client successor not None):
+        """Gives a client's socket to another, and removes the first. The thread must run alone. Raises OSError."""
+        self.remove(client.fd)
+        try:
+            self.attach(successor, client.fd, client.socket)
+            successor.address, successor.local_address, successor.over_tls = client.address, client.local_address, client.over_tls
+            client.fd, client.socket, client.tls = -1, None, NULL
+        finally:
+            self.disconnect(client, "the connection now carries links between nodes")
+
     cdef int watch(self, Client client, int events) except -1 nogil:
         if events != client.events and client.is_connected:
             client.events = events
-            poll_for((<Connections> client.worker).epoll, EPOLL_CTL_MOD, client.fd, _polled(events))
+            if client.has_stream:
+                (<Stream> client.socket).notify()
+            else:
+                poll_for((<Connections> client.worker).epoll, EPOLL_CTL_MOD, client.fd, _polled(events))
         return 0
 
     cdef int disconnect(self, Client client, str reason) except -1 with gil:
         """For the main thread's loop. A worker leaves it to the main thread if services have to be told."""
         cdef Connections worker = <Connections> client.worker
         if is_parallel and (client.has_state or worker.number != this_thread().number):
-            poll_for(worker.epoll, EPOLL_CTL_DEL, client.fd, 0)
+            if not client.has_stream:
+                poll_for(worker.epoll, EPOLL_CTL_DEL, client.fd, 0)
             client.closing, client.close_reason = True, client.close_reason or reason
             client.defer(BACKGROUND)
             return 0
@@ -195,12 +222,14 @@ cdef class Connections(Host):
         client.is_connected, client.closing = False, True
         if client.fd >= 0:
             self.remove(client.fd)
-        if client.socket is None:
-            close(client.fd)
-        else:
+        if client.socket is not None:
             client.socket.close()
+        elif client.fd >= 0:
+            close(client.fd)
+        if isinstance(client, Trunk):
+            (<Trunk> client).end_streams()
         client.fd, client.has_encrypted = -1, False
-        client.on_sent = client.postponed = None
+        client.on_sent = client.postponed = client.paused_links = None
         client.deferred.size = 0
         move_output(&client.output, NULL, client.output.size)
         drop_held(&client.held)
@@ -221,6 +250,8 @@ cdef class Connections(Host):
         cdef size_t missing, size, more
         cdef ssize_t got
         if client.block != NULL or client.closing:  # few blocked clients send anything, so only they pay for this
+            if client.paused_links is not None and not client.closing:
+                return self._read_ahead(client)
             return self.watch(client, client.events & WRITABLE)
         if input.size <= READ_BYTES and not self._is_buffer_used:
             return self._read_shared(client)
@@ -236,6 +267,15 @@ cdef class Connections(Host):
             input.size += got
             self.serve_input(client)
         return 0
+
+    cdef int _read_ahead(self, Client client) except -1 nogil:
+        cdef ssize_t got = self._receive(client, reserve(&client.input, READ_BYTES), READ_BYTES)
+        if got > 0:
+            client.input.size += got
+            client.schedule()  # its links resume once it has too much input
+            if client.block == NULL:  # another worker has ended the block meanwhile
+                client.proceed()
+        return self._check_input(client)
 
     cdef int _read_shared(self, Client client) except -1 nogil:
         cdef size_t at = 0, end = client.input.size
@@ -266,12 +306,15 @@ cdef class Connections(Host):
             got = receive_bytes(client.fd, data, size)
         elif client.tls != NULL:
             got = receive_tls(client.tls, client.fd, data, size)
+        elif client.has_stream:
+            got = (<Stream> client.socket).receive(data, size)
         else:
             got = _with_errno(_receive_from_object(client, data, size, &error), &error)
         lock_node()
         if got > 0:
-            self.reads += 1
-            self.stats.received(got)
+            if not client.has_stream:
+                self.reads += 1
+                self.stats.received(got)
             client.last_seen_ms = self.clock.steady()
         elif got == 0 or (errno == ECONNRESET and _outlasts_hang_up(client)):
             self.hung_up(client)
@@ -334,7 +377,9 @@ cdef class Connections(Host):
             release_held(&client.held, &client.output)
         if not client.is_connected or client.close_reason is not None:
             return 0
-        if client.output.size or client.has_encrypted:
+        if client.has_stream:
+            (<Stream> client.socket).flush()
+        elif client.output.size or client.has_encrypted:
             count = view_output(&client.output, 0, parts, 1 if client.is_paced else PARTS_MAX)
             if client.is_paced and count:
                 parts[0].iov_len = min(parts[0].iov_len, <size_t> PACED_BYTES)
@@ -347,6 +392,8 @@ cdef class Connections(Host):
             move_output(&client.output, NULL, sent)
             if client.is_scheduled and <size_t> sent == size:  # another worker has added output meanwhile
                 return 0
+        if client.paused_links is not None:
+            _review_links(client)
         if client.output.size or client.has_encrypted:
             self.watch(client, client.events & ~MUTED | WRITABLE)
             client.enforce_output_limit()
@@ -427,6 +474,11 @@ cdef bint _outlasts_hang_up(Client client) noexcept nogil:
     return (<Block> client.block).retry or client.is_holding() or client.input.size or _has_input(client.fd)
 
 
+cdef int _review_links(Client client) except -1 with gil:
+    client.paused_links = [link for link in client.paused_links if not link.try_resume()] or None
+    return 0
+
+
 cdef bint _has_input(int fd) noexcept nogil:
     cdef int size = 0
     return not ioctl(fd, FIONREAD, &size) and size
@@ -434,7 +486,7 @@ cdef bint _has_input(int fd) noexcept nogil:
 
 cdef inline uint32_t _polled(int events) noexcept nogil:
     if events & MUTED:
-        return EPOLLONESHOT  # errors cannot be masked, but are then reported only once
+        return EPOLLONESHOT | (EPOLLOUT if events & WRITABLE else 0)  # errors cannot be masked, but are then reported only once
     return (EPOLLIN if events & READABLE else EPOLLRDHUP) | (EPOLLOUT if events & WRITABLE else 0)
 
 

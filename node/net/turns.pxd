@@ -59,6 +59,7 @@ cdef class Turns(Connections):
     cdef int take_events(self, Turns loop, int count) except -1 nogil
     cdef int _begin_turn(self, int64_t now, bint is_first) except -1 nogil
     cdef bint _serve_events(self) except -1 nogil
+    cdef int _serve_streams(self) except -1 nogil
     cdef bint _must_pause(self) noexcept nogil
     cdef int _serve(self, int fd, uint32_t events) except -1 nogil
     cdef int _serve_source(self, PyObject* source, uint32_t events) except -1 nogil

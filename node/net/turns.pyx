@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """The turns of the event loop. `node.net.loop` runs them as a task of trio.
 
-A *turn* waits in one `epoll_wait`, serves the ready sockets, and ends in a fixed order: blocked clients
+A *turn* waits in one `epoll_wait`, serves the ready sockets and streams, and ends in a fixed order: blocked clients
 resume, changes go to the append-only file and the replicas, and only then are replies sent. Pushed messages
 follow, for at most `PUSHES_NS` per turn, so that a message to ten thousand subscribers does not make all other
 clients wait for as many system calls.
@@ -28,12 +28,13 @@ from node.base.clock cimport Clock, now_ns
 from node.base.parallel cimport add_count, give_node_lock, is_parallel, lock_node, take_node_lock
 from node.base.platform cimport close_alarm, create_alarm, reset_alarm, ring_alarm
 from node.client.client cimport MUTED, READABLE
-from node.client.queue cimport dequeue, enqueue, has_items
+from node.client.queue cimport dequeue, enqueue, has_items, queue_length
 from node.dispatch.dispatcher cimport Dispatcher
 from node.dispatch.exclusion cimport BACKGROUND, COMMAND, REPLICATION, Reason, begin_exclusive, charge_to, end_exclusive
 from node.dispatch.propagation cimport Unwritten
 from node.engine.core.memory cimport is_exhausted
 from node.net.source cimport Source
+from node.net.streams cimport Stream
 from node.net.system cimport (
     EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP, epoll_wait, list_polled, poll_for,
     poller_descriptor, pollfd,
@@ -205,7 +206,7 @@ cdef class Turns(Connections):
         return (
             self._next_event < self._event_count or has_items(&self.with_pushes) or has_items(&self.resumed)
             or has_items(&self.with_output) or has_items(&self.replicas) or length_of(self.removed) or self._is_alerted
-            or self.holding != NULL
+            or self.holding != NULL or has_items(&self.with_input)
         )
 
     cdef int _poll(self, int timeout_ms) except -1 nogil:
@@ -225,6 +226,7 @@ cdef class Turns(Connections):
             self.take_events(<Turns> item_at(self.workers, at), count)
             self._is_alerted |= has_items(&(<Turns> item_at(self.workers, at)).resumed)
             self._is_alerted |= has_items(&(<Turns> item_at(self.workers, at)).with_pushes)
+            self._is_alerted |= has_items(&(<Turns> item_at(self.workers, at)).with_input)
         return is_wanted
 
     cdef int _wait_beside_workers(self, int timeout_ms) except -2 nogil:
@@ -292,8 +294,31 @@ cdef class Turns(Connections):
             self._next_event += 1
             self._serve(self._events[self._next_event - 1].data.fd, self._events[self._next_event - 1].events)
             if self._next_event < self._event_count and (now_ns() > self._slice_end_ns or self._must_pause()):
-                return True
-        return False
+                break
+        if has_items(&self.with_input) or self._stands_in:
+            self._serve_streams()
+        return self._next_event < self._event_count
+
+    cdef int _serve_streams(self) except -1 nogil:
+        """Serves each stream with events once. They have a slice of their own, so busy sockets cannot starve them."""
+        cdef int64_t end_ns = now_ns() + SLICE_NS
+        cdef Py_ssize_t at
+        cdef Queue* ready
+        cdef void* client
+        cdef void* stream
+        for at in range(length_of(self.workers) + 1 if self._stands_in or self.is_pumping else 1):
+            ready = &(<Turns> self._loop_at(at)).with_input
+            for _ in range(queue_length(ready)):
+                if (client := dequeue(ready)) == NULL:  # a long command has served the rest
+                    break
+                stream = <void*> (<Client> client).socket
+                (<Stream> stream).is_queued = False
+                if (<OfSource> Turns._serve_source)(self, <PyObject*> client, (<Stream> stream).events()) < 0:
+                    self._contain(<PyObject*> client)
+                (<Stream> stream).notify()
+                if has_items(ready) and (now_ns() > end_ns or self._must_pause()):
+                    break
+        return 0
 
     cdef bint _must_pause(self) noexcept nogil:
         """Whether another thread waits for this turn to end."""
@@ -363,6 +388,7 @@ cdef class Turns(Connections):
                 for number in range(epoll_wait(loop.epoll, events, 64, 0)):
                     if events[number].data.fd not in (loop._trio_fd, loop._guest_fd, loop._alarm.fd):
                         self._serve(events[number].data.fd, events[number].events)
+            self._serve_streams()
             self.end_turn()
         finally:
             self.is_pumping = False
@@ -494,6 +520,8 @@ cdef class Turns(Connections):
                 end_ns = end_ns or now_ns() + PUSHES_NS
                 if now_ns() > end_ns:
                     break
+        while self._flush_next(&loop.with_output):  # the trunks of those that have streams
+            pass
         if has_items(&self.with_pushes) and self.is_parked:
             self.wake()
         return 0

@@ -51,7 +51,7 @@ def serves(*names: bytes) -> Callable[[ServeT], ServeT]:
     return register
 
 
-def gathers(*names: bytes, is_private: bool = False) -> Callable[[GatherT], GatherT]:
+def gathers(*names: bytes) -> Callable[[GatherT], GatherT]:
     """Registers a coroutine that asks other nodes and returns the reply. It may raise PartFailedError."""
 
     def register(gather: GatherT) -> GatherT:
@@ -59,7 +59,7 @@ def gathers(*names: bytes, is_private: bool = False) -> Callable[[GatherT], Gath
         def serve(session: Session, cmd: Command, argv: list[bytes]) -> Plan:
             if cmd.is_write:
                 session.written.add_all()
-            return partial(session.gather, gather, cmd, argv, is_private=is_private), False
+            return partial(session.gather, gather, cmd, argv), False
 
         return gather
 

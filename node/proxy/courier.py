@@ -79,6 +79,8 @@ class Courier:
                 if replies is None and parcel.is_write:
                     return Receipt(UNKNOWN)
                 refusal = None if replies is None else refusal_in(outcome(replies), parcel.slot)
+                if link.refusal is not None and refusal is None:
+                    return Receipt(self._refused_login(link.refusal))
                 if replies is not None and refusal is None:
                     return Receipt(outcome(replies), link, asks)
             redirects = redirects + 1 if self._named_by(refusal, parcel) else 0
@@ -104,7 +106,7 @@ class Courier:
         return await pool.link_to(node, self._client)
 
     def _refused_login(self, reply: bytes) -> bytes:
-        """A password that has been changed will never work again, so the client has to log in anew."""
+        """Without its user, or on a plain link its password, the client has to log in anew."""
         if reply.startswith(_LOGIN_REFUSED):
             self._client.close_after_reply()
         return reply

@@ -81,7 +81,7 @@ async def _first(cluster: Cluster, argv: list[bytes]) -> bytes:
 @gathers(b"SCRIPT|SHOW", b"FUNCTION|LIST", b"FUNCTION|DUMP")
 @gathers(
     b"FT.CREATE", b"FT.ALTER", b"FT.DROPINDEX", b"FT.DROP", b"FT.ALIASADD", b"FT.ALIASUPDATE", b"FT.ALIASDEL",
-    b"FT.SYNUPDATE", b"FT.DICTADD", b"FT.DICTDEL", is_private=True,
+    b"FT.SYNUPDATE", b"FT.DICTADD", b"FT.DICTDEL",
 )  # fmt: skip
 async def _of_one_shard(cluster: Cluster, argv: list[bytes]) -> bytes:
     """Any primary passes a change of an index on to the others, but this node may be a replica."""
@@ -147,9 +147,8 @@ def least_of(replies: list[bytes]) -> bytes:
     return array([min(numbers, key=_number) for numbers in zip(*map(elements, replies), strict=True)])
 
 
-@gathers(b"SCRIPT|KILL", b"FUNCTION|KILL", is_private=True)
+@gathers(b"SCRIPT|KILL", b"FUNCTION|KILL")
 async def _kill(cluster: Cluster, argv: list[bytes]) -> bytes:
-    """A shared link may be waiting for the script, so this comes with a private pool."""
     replies = await cluster.try_everyone(argv)
     return OK if OK in replies else min(replies, key=lambda reply: reply.startswith(b"-NOTBUSY"), default=OK)
 

@@ -35,9 +35,15 @@ cdef class Link(Client):
     cdef Buffer _frames  # the replies to the oldest request so far
     cdef size_t _frame_at  # where the last of them begins
     cdef int _frame_count
+    cdef bint _is_paused
+    cdef readonly Client origin
+    cdef public bytes refusal
     cdef public object on_push
 
     cdef void forward(self, Sent* sent) noexcept nogil
+    cdef bint _must_pause(self) noexcept nogil
+    cdef int _pause(self) except -1 with gil
+    cdef int _set_paused(self, bint is_paused) except -1
     cdef int _take_frame(self) except -1 nogil
     cdef int _take_push(self) except -1 with gil
     cdef int _hand_over(self, Sent* sent, bint is_answered) except -1 with gil

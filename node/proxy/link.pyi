@@ -16,8 +16,10 @@ class Forwarded(Place):
 
 class Link(Client):
     on_push: Callable[[bytes], None] | None
+    origin: Client
+    refusal: bytes | None
     is_idle: bool
-    def connect(self, loop: Connections, fd: int, socket: object) -> None: ...
+    def connect(self, loop: Connections, fd: int, socket: object, origin: Client) -> None: ...
     def ask(
         self, requests: bytes, reply_count: int, callback: Callable[[list[bytes] | None], None]
     ) -> None: ...

@@ -1,17 +1,27 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""A connection to another node's client port, which carries the requests of any number of clients.
+"""A connection to a node, which carries the requests of one client: a stream (`node.net.streams`) or a socket.
 
-The event loop reads and writes it like a client, so a turn's requests leave in one system call. Replies come in the order
-of the requests, and go to their places (order.pyx) unchanged. Python only sees a request that may not have been served.
+The event loop reads and writes it like a client. Replies come in the order of the requests, and go to their places
+(order.pyx) unchanged. Python only sees a request that may not have been served.
+
+**Flow control.** At its own node a long reply only refers to the value, whereas here it is a copy. So a link that brings
+long replies *pauses* while its client has a backlog. Short replies are copies anywhere, and are always taken.
+
+A client may write all its requests before it reads. So its input is buffered while a link is paused, even if it is stalled.
+If that input grows too long, the links resume, and only the client's output limit bounds the backlog.
 """
 
 from libc.string cimport memcmp, memset, strlen
 
 from node.base.parallel cimport is_parallel
+from node.client.client cimport READABLE
+from node.client.held cimport backlog_of
 from node.client.queue cimport dequeue, enqueue, has_items
+from node.engine.core.blob cimport SHARED_BYTES_MIN
 from node.engine.core.buffer cimport append, clear, close
 from node.engine.core.memory cimport give_block, take_block
 from node.net.connections cimport Connections
+from node.net.streams cimport Stream
 from node.proxy.frames cimport is_inside, scan, split
 from node.proxy.order cimport ReplyOrder, abandon, fill, order_of
 
@@ -19,6 +29,8 @@ from collections import deque
 
 cdef enum:
     COPIED_BYTES_MAX = 16384  # a longer reply is given away with its buffer
+    BACKLOG_BYTES_MAX = 1 << 18
+    READ_AHEAD_BYTES_MAX = 32 << 20
 
 # How the replies begin among which node.proxy.refusals finds refusals
 cdef const char** _SUSPECT = [
@@ -31,11 +43,14 @@ cdef class Forwarded(Place):
 
 
 cdef class Link(Client):
-    """`on_push` gets each frame that answers no request."""
+    """`origin` is the client that it works for. `on_push` gets each frame that answers no request.
 
-    def connect(self, Connections loop not None, int fd, socket):
+    `refusal` is the error if the other node has refused the link, and so has run none of its requests.
+    """
+
+    def connect(self, Connections loop not None, int fd, socket, Client origin not None):
         """`socket` is as for `Connections.attach`. Raises OSError."""
-        self.is_link, self.has_state, self._callbacks = True, True, deque()
+        self.is_link, self.has_state, self.origin = True, True, origin
         loop.attach(self, fd, socket)
 
     def __dealloc__(self):
@@ -60,7 +75,11 @@ cdef class Link(Client):
         cdef Sent* sent = new_sent()
         sent.reply_count = reply_count
         enqueue(&self._sent, sent)
+        if self._callbacks is None:
+            self._callbacks = deque()
         self._callbacks.append(callback)
+        if self._is_paused:
+            self.origin.schedule()
         self.write(requests, len(requests))
         if not is_parallel and self.host.is_parked:
             self.host.wake()
@@ -72,18 +91,64 @@ cdef class Link(Client):
 
     cdef size_t take_replies(self, const char* data, size_t size) except? 0 nogil:
         cdef size_t at = 0, more
+        cdef bint is_long = False
         self.depth += 1  # `data` stays valid if a callback closes the link
         try:
             while at < size and not self.closing:
                 more = scan(&self._scanner, data + at, size - at)
                 append(&self._frames, data + at, more)
                 at += more
+                is_long |= self._frames.size >= SHARED_BYTES_MIN
                 if is_inside(&self._scanner):
                     break
                 self._take_frame()
         finally:
             self.depth -= 1
+        if is_long and not self._is_paused and self._must_pause():
+            self._pause()
         return at
+
+    cpdef size_t pending_bytes(self) except? 0:
+        return self._frames.size
+
+    cdef bint _must_pause(self) noexcept nogil:
+        """A pause must end once the client reads. So a reply waits for earlier ones only if they cannot depend on it."""
+        cdef void* order = <void*> self.origin.proxy
+        if self.closing or not has_items(&self._sent) or self.origin.proxy is None:
+            return False
+        cdef Batch* place = (<Sent**> (self._sent.items.start + self._sent.first))[0].place
+        if place == NULL and (<ReplyOrder> order).is_exclusive and not (<ReplyOrder> order).is_recovering:
+            return False  # the session's own work may hold something that other clients wait for
+        if self.origin.block != NULL:
+            if self.origin.input.size > min(<size_t> READ_AHEAD_BYTES_MAX, self.host.query_limit_bytes // 2):
+                return False
+        backlog = backlog_of(&self.origin.held, place)
+        if self.origin.output.size + backlog.ready_bytes > BACKLOG_BYTES_MAX:
+            return True
+        if not backlog.is_waiting or backlog.waiting_bytes <= BACKLOG_BYTES_MAX or (<ReplyOrder> order).is_recovering:
+            return False
+        with gil:
+            return not self._callbacks
+
+    cdef int _pause(self) except -1 with gil:
+        cdef Client client = self.origin
+        client.paused_links = [*(client.paused_links or ()), self]
+        if not client.closing and client.block != NULL:
+            self.host.watch(client, client.events | READABLE)
+        return self._set_paused(True)
+
+    def try_resume(self):
+        """For a paused link whose client has been flushed; returns whether the pause has ended."""
+        if not self._must_pause():
+            self._set_paused(False)
+        return not self._is_paused
+
+    cdef int _set_paused(self, bint is_paused) except -1:
+        self._is_paused = is_paused
+        if not self.has_stream:
+            return self.host.watch(self, self.events & ~READABLE if is_paused else self.events | READABLE)
+        (<Stream> self.socket).pause(is_paused)
+        return 0
 
     cdef int _take_frame(self) except -1 nogil:
         cdef const char* frame = self._frames.start + self._frame_at
@@ -120,6 +185,8 @@ cdef class Link(Client):
 
     cdef int _hand_over(self, Sent* sent, bint is_answered) except -1 with gil:
         cdef list replies = split(self._frames.start[:self._frames.size]) if is_answered else None
+        if self.refusal is not None:
+            replies = [self.refusal] * sent.reply_count if sent.place == NULL else []
         if sent.place == NULL:
             _free(sent)
             self._callbacks.popleft()(replies)
@@ -140,6 +207,8 @@ cdef int give_back(Sent* sent, list replies) except -1:
         order = <ReplyOrder> owner
         order.on_links -= 1
         order.is_recovering = order.is_exclusive = True
+        if order.client.paused_links is not None:
+            order.client.schedule()
         order.returned(forwarded, not order.on_links)
     return 0
 

@@ -10,6 +10,10 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
+UNPROVEN_LOGIN = (
+    b"-CLUSTERDOWN Another node cannot verify this user's login: "
+    b"give the user the same password on all nodes, or give them the same masterauth\r\n"
+)
 _REDIRECT = re.compile(rb"-(MOVED|ASK) (\d+) (\S*):(\d+)\r\n")
 _NOT_NOW = re.compile(
     rb"-(EXECABORT Transaction discarded because of: )?("
@@ -47,4 +51,4 @@ def refusal_in(reply: bytes, slot: int) -> Refusal | None:
         return None
     if (found := _REDIRECT.fullmatch(reply)) and int(found[2]) == slot:
         return Refusal(reply, (found[3].decode(errors="replace"), int(found[4])), found[1] == b"ASK")
-    return Refusal(reply) if _NOT_NOW.fullmatch(reply) else None
+    return Refusal(reply) if reply is UNPROVEN_LOGIN or _NOT_NOW.fullmatch(reply) else None

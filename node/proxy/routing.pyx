@@ -2,7 +2,7 @@
 """Decides where a request on a proxy port runs: here, at its slot's owner, or by way of `node.proxy.session`.
 
 A client's requests for one slot must run in order. They do while they use one link. So a request stalls (order.pyx) if
-the routes have changed since the earlier ones left, or if it needs another kind of link. So does one without a slot,
+the routes have changed since the earlier ones left. So does one without a slot,
 which may change what links the client needs, or depend on all that came before.
 """
 
@@ -34,7 +34,6 @@ from node.base.errors import CommandError
 cdef enum:
     AWAITED_MAX = 1024  # for one client, like the next
     SENT_BYTES_MAX = 4 << 20
-    UNSENT_BYTES_MAX = 16 << 20  # on one link; beyond that each client adds one request at a time
     BITMAP_BYTES = 2048  # a bit for each slot
     PART_BYTES = 512  # about the memory for each key of a request that is split
 
@@ -68,6 +67,9 @@ cdef class NumberedLinks:
     cdef uint64_t _version
 
     def __cinit__(self):
+        self._numbered = []
+
+    def clear_cache(self):
         self._numbered = []
 
     cdef PyObject* link_for(self, Owners owners, int slot) except? NULL nogil:
@@ -118,13 +120,13 @@ cdef class WrittenSlots:
 cdef class Routing(ReplyOrder):
     """The base of `Session`, which has the methods that are called with the GIL.
 
-    `shared` and `private` are the pools of links, unless `is_stale`.
+    `pool` has the client's links, unless `is_stale`.
     """
 
     cdef Owners _owners
     cdef bytes _multi, _exec  # encoded
     cdef uint64_t _version  # of the routes by which the awaited requests left
-    cdef public NumberedLinks shared, private
+    cdef public NumberedLinks pool
     cdef readonly WrittenSlots written
     cdef public bint is_stale
     cdef public bint has_hung_up  # the event loop has seen the end of the client's input
@@ -184,8 +186,8 @@ cdef class Routing(ReplyOrder):
             if route == AT_ONCE or route == ANYWHERE or (_slot_of(call) != NO_SLOT and not call.is_cross_slot and route <= SESSION):
                 return QUEUED
         lock_node()
-        if not call.command.is_queued and self.awaited and self.is_exclusive:  # the transaction's end must not overtake WATCH
-            return self.stall(call)
+        if not call.command.is_queued and self.awaited and (self.is_exclusive or self.client.watches_remotely):
+            return self.stall(call)  # the transaction's end must not overtake WATCH, and may close its link
         if not call.command.is_queued and call.command.identity != EXEC:
             if self.awaited and route >= SESSION:
                 return self.stall(call)
@@ -217,8 +219,8 @@ cdef class Routing(ReplyOrder):
             return self.stall(call)
         if is_served:
             return self._run_here(call, slot)
-        cdef PyObject* link = self._link_for(slot, blocks)
-        if self.awaited and (not _has_room(link) or self._is_full()):
+        cdef PyObject* link = self._link_for(slot)
+        if self.awaited and (link == NULL or self._is_full()):
             return self.stall(call)
         self.is_exclusive = self.client.blocks_remotely = blocks
         self.on_links += 1
@@ -242,17 +244,12 @@ cdef class Routing(ReplyOrder):
     cdef inline bint _is_full(self) noexcept nogil:
         return self.awaited >= AWAITED_MAX or self.sent_bytes >= SENT_BYTES_MAX
 
-    cdef PyObject* _link_for(self, int slot, bint blocks) except? NULL nogil:
+    cdef PyObject* _link_for(self, int slot) except? NULL nogil:
         """NULL if none is ready."""
-        cdef PyObject* link
         if self.is_stale:
             with gil:
-                self.choose_pools()
-        if blocks or self.client.tracked is not None:
-            link = self.private.link_for(self._owners, slot)
-        else:
-            link = self.shared.link_for(self._owners, slot)
-        return link
+                self.choose_pool()
+        return self.pool.link_for(self._owners, slot)
 
     cdef int _send(self, Sent* sent, int slot, PyObject* link) except -1 nogil:
         """The caller has counted it among those `on_links`."""
@@ -296,13 +293,13 @@ cdef class Routing(ReplyOrder):
             sent.place, sent.key = self.reserve_part(join, number), call.locate(call.keys()[number]).hashed
             sent.reply_count, sent.is_write = 1, call.command.flags & WRITE
             self.is_exclusive |= self._is_served(slot)
-            self._send(sent, slot, self._link_for(slot, False))
+            self._send(sent, slot, self._link_for(slot))
         return TAKEN
 
     cdef bint _lacks_link(self, Call call) except -1 nogil:
         cdef int number
         for number in range(call.key_count):
-            if not _has_room(self._link_for(call.locate(call.keys()[number]).slot, False)):
+            if self._link_for(call.locate(call.keys()[number]).slot) == NULL:
                 return True
         return False
 
@@ -360,10 +357,6 @@ cdef inline bint _is_write(Call call) noexcept nogil:
     if transaction != NULL:
         return transaction.has_script or transaction.any_flags & (WRITE | MAY_REPLICATE)
     return call.command.flags & (WRITE | MAY_REPLICATE) or (call.command.runs_script and not call.command.flags & READONLY)
-
-
-cdef inline bint _has_room(PyObject* link) noexcept nogil:
-    return link != NULL and (<Link> link).output.size <= UNSENT_BYTES_MAX
 
 
 cdef inline int _slot_of(Call call) noexcept nogil:

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
-from weakref import WeakValueDictionary
+from contextlib import asynccontextmanager, closing
 
 import trio
 
@@ -14,9 +13,9 @@ from node.client.client import Client
 from node.client.registry import Clients
 from node.cluster.service import Cluster
 from node.config.config import Config
-from node.net.accepting import Admission
 from node.net.loop import EventLoop
 from node.observe.info import Of, Size, Sources
+from node.proxy.acceptor import Acceptor
 from node.proxy.commands import load_handlers
 from node.proxy.lineages import Lineages
 from node.proxy.pool import Links, Login, Pool, PoolLink
@@ -40,7 +39,7 @@ class Proxy:
         config: Config,
         loop: EventLoop,
         clients: Clients,
-        admission: Admission,
+        acceptor: Acceptor,
         tls: Tls,
         faults: Faults,
         cluster: Cluster,
@@ -49,12 +48,10 @@ class Proxy:
     ) -> None:
         self._loop = loop
         self.topology = Topology(cluster.core, faults)
-        self._links = Links(config, loop, clients, admission, tls, self.topology, Requests(table))
-        self._pools: WeakValueDictionary[Login, Pool] = WeakValueDictionary()
-        self._spare_pools: list[Pool] = []
+        self._links = Links(config, loop, clients, acceptor, tls, cluster, self.topology, Requests(table))
         self._lending = trio.Semaphore(LENT_POOLS_MAX)
         self._deps = SessionDeps(
-            config, clients, self._links, self._shared_pool, self._start, set(), Lineages(cluster.core.state)
+            config, clients, self._links, self._start, set(), Lineages(cluster.core.state)
         )
         self._sessions: set[Session] = set()
         self._is_ending = False
@@ -125,22 +122,10 @@ class Proxy:
 
     @asynccontextmanager
     async def lend_pool(self, client: Client) -> AsyncIterator[Pool]:
-        """Links that nobody else uses meanwhile, so that a slow request delays no other."""
-        login, spare = Login.of(client)._replace(tracking=()), self._spare_pools
+        """Links for one query. Closing them ends the other nodes' work for it."""
         async with self._lending:
-            pool = next((each for each in reversed(spare) if each.login == login), None)
-            if pool is None:
-                pool = Pool(self._links, login)
-            else:
-                spare.remove(pool)
-            try:
+            with closing(Pool(self._links, Login.of(client)._replace(tracking=()))) as pool:
                 yield pool
-            finally:
-                for link in [link for link in pool.links.values() if not link.is_idle]:
-                    link.close()  # which ends the other node's work
-                spare.append(pool)
-                if len(spare) > LENT_POOLS_MAX:
-                    spare.pop(0).close()
 
     def _removed(self, client: Client) -> None:
         if isinstance(client, PoolLink):
@@ -149,12 +134,6 @@ class Proxy:
             self._sessions.discard(client.proxy)
             client.proxy.close()
             client.proxy = None
-
-    def _shared_pool(self, login: Login) -> Pool:
-        pool = self._pools.get(login)
-        if pool is None:
-            pool = self._pools[login] = Pool(self._links, login)
-        return pool
 
     def _start(self, task: Callable[[], Awaitable[None]]) -> None:
         if self._nursery is not None:  # else the node is ending
@@ -180,8 +159,7 @@ class Proxy:
 
     def _tend(self) -> None:
         self._deps.lineages.refresh()  # a restart changes no route
-        self._spare_pools[:] = [pool for pool in self._spare_pools if pool.links]
-        if self._links.open or self._deps.listeners:
+        if self._links.has_connections or self._deps.listeners:
             self._links.close_unreachable()
             self._links.close_idle()
             for session in self._deps.listeners:

@@ -1,8 +1,5 @@
 """One client of a proxy port: its links, and those of its requests that take more than a link and a reply.
 
-Most requests travel on links that all clients with the same login share. A client has *private* links for
-what belongs to a connection: blocking commands, WATCH, and everything once it has turned on tracking.
-
 Such work runs in a task, which fills the request's place. The client's next request waits for that.
 """
 
@@ -43,15 +40,13 @@ class SessionDeps(NamedTuple):
     config: Config
     clients: Clients
     links: Links
-    shared_pool: Callable[[Login], Pool]
     start: Callable[[Callable[[], Awaitable[None]]], None]  # a task
     listeners: set[Pushes]  # those that need links to all primaries, and so must `follow` the cluster
     lineages: Lineages
 
 
 class Session(Routing):
-    shared: Pool
-    private: Pool
+    pool: Pool
     written: PendingWrites
 
     def __init__(self, client: Client, deps: SessionDeps) -> None:
@@ -64,31 +59,28 @@ class Session(Routing):
         self._login: Login | None = None
         self._returned: list[Forwarded] = []
         self._watch = Receipt(b"")  # of the last WATCH at another node
-        self.pushes = Pushes(client, deps, self._courier, partial(self._pool, is_private=True))
+        self.pushes = Pushes(client, deps, self._courier, self._pool)
         self._is_draining = False
 
-    def choose_pools(self) -> None:
-        login, self.is_stale = Login.of(self.client), False
+    def choose_pool(self) -> None:
+        if (link := self._watch.link) is not None and not self.client.watches_remotely:
+            self._watch = Receipt(b"")  # DISCARD and UNWATCH are not forwarded
+            link.close()
+        login, self.is_stale = Login.of(self.client), self.client.watches_remotely
         if login == self._login:
             return
         if self._login is not None:
-            self._leave_pools()
+            self.pool.close()
             if self._login.tracking and login.tracking:
                 self.pushes.empty_cache()
-        self._login, self.shared = login, self._deps.shared_pool(login._replace(tracking=()))
-        self.private = Pool(self._deps.links, login, self.pushes.listener)
-        self.shared.client_ids.add(self.client.id)
+        self._login, self.pool = login, Pool(self._deps.links, login, self.pushes.listener, self.client)
         if not self.client.is_connected:
-            self._leave_pools()
+            self.pool.close()
 
-    def _leave_pools(self) -> None:
-        self.shared.client_ids.discard(self.client.id)
-        self.private.close()
-
-    def _pool(self, *, is_private: bool) -> Pool:
+    def _pool(self) -> Pool:
         if self.is_stale:
-            self.choose_pools()
-        return self.private if is_private or self.client.tracked is not None else self.shared
+            self.choose_pool()
+        return self.pool
 
     def drain(self) -> None:
         """Takes no more requests, and closes the connection after the replies to those under way."""
@@ -96,16 +88,15 @@ class Session(Routing):
         self.client.close_after_reply()
         if self.client.blocks_remotely:
             self._courier.is_stopped = True
-            for link in self._pool(is_private=True).links.values():
+            for link in self._pool().links.values():
                 link.hang_up()
 
     def close(self) -> None:
-        """A request that has begun goes on, unless it needs a private link or the node is leaving."""
         self._courier.is_stopped = self._is_draining
         self.pushes.close()
         self.written.close()
         if self._login is not None:
-            self._leave_pools()
+            self.pool.close()
         self._returned.clear()
 
     def start(self, work: Work, place: Place) -> None:
@@ -122,9 +113,7 @@ class Session(Routing):
     async def open_links(self, slots: set[int]) -> bytes:
         """Makes one attempt to reach their owners."""
         owners = {self._deps.links.topology.owner(slot) for slot in slots}
-        await self._courier.try_all(
-            self._pool(is_private=False), list(filter(None, owners)), self._requests.greeting
-        )
+        await self._courier.try_all(self._pool(), list(filter(None, owners)), self._requests.greeting)
         self._deps.lineages.refresh()
         return b""
 
@@ -133,7 +122,7 @@ class Session(Routing):
     async def _deliver(self, request: Forwarded) -> bytes:
         refusal = request.replies and refusal_in(outcome(request.replies), request.slot)
         parcel = Parcel(request.slot, request.request, request.is_write, request.reply_count)
-        receipt = await self._courier.deliver(self._pool(is_private=request.blocks), parcel, refusal or None)
+        receipt = await self._courier.deliver(self._pool(), parcel, refusal or None)
         self._deps.lineages.refresh()  # a new link may lead to a new process
         if request.is_write and receipt.link is not None:
             self._note_write(request.slot, receipt.link)
@@ -195,11 +184,11 @@ class Session(Routing):
     def _serve_wait(self, cmd: Command, argv: list[bytes]) -> Plan:
         self.client.blocks_remotely = True
         wait = partial(self.written.wait, self._deps.config[directives.CLUSTER_PROXY_TIMEOUT] / 1000)
-        return partial(self.gather, wait, cmd, argv, is_private=True), False
+        return partial(self.gather, wait, cmd, argv), False
 
-    async def gather(self, gather: Gather, cmd: Command, argv: list[bytes], *, is_private: bool) -> bytes:
+    async def gather(self, gather: Gather, cmd: Command, argv: list[bytes]) -> bytes:
         """Runs `gather` with this client's links."""
-        pool = self._pool(is_private=is_private)
+        pool = self._pool()
         try:
             return await gather(
                 Cluster(self._courier, pool, self._deps.links.topology, self.client.reply, cmd.is_write), argv
@@ -226,20 +215,15 @@ class Session(Routing):
         return partial(self._watch_remotely, slots.pop(), command(argv))
 
     async def _watch_remotely(self, slot: int, request: bytes) -> bytes:
-        pool, is_first = self._pool(is_private=True), not self.client.watches_remotely
-        if is_first and self._watch.link is not None:  # DISCARD and UNWATCH are not forwarded
-            await self._unwatch(self._watch.link)
+        pool, is_first = self._pool(), not self.client.watches_remotely
         receipt = await self._courier.deliver(pool, Parcel(slot, request))
         if receipt.reply == OK:
             if not is_first and receipt.link is not self._watch.link:
                 for link in filter(None, (receipt.link, self._watch.link)):
                     link.close()
             self._watch, self.watched_slot, self.client.watches_remotely = receipt, slot, True
+            self.is_stale = True
         return receipt.reply
-
-    async def _unwatch(self, link: PoolLink) -> None:
-        if await link.call(self._requests.encode(b"UNWATCH"), 1) != [OK]:  # disabled, or not permitted
-            link.close()
 
     def _execute(self) -> Work:
         """For a transaction that spans slots, or whose keys are watched at another node."""
@@ -253,7 +237,7 @@ class Session(Routing):
     async def _execute_watched(self, queued: list[bytes]) -> bytes:
         _, link, asks = self._watch
         self._watch, aborted = Receipt(b""), self.client.reply.null_array
-        if link is None or link.pool is not self._pool(is_private=True) or link.closing:
+        if link is None or link.pool is not self._pool() or link.closing:
             return aborted
         if not asks and link.node != self._deps.links.topology.owner(self.watched_slot):
             link.close()  # a former owner may exit before it has refused the transaction

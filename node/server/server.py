@@ -26,6 +26,7 @@ from node.config.special import BufferLimit
 from node.net.accepting import Admission
 from node.net.listen import Listener, ListenerDeps, ListenError, unix_listener
 from node.net.loop import EventLoop
+from node.net.streams import note_over_limit
 from node.net.tcp_ports import HANDSHAKE_TIMEOUT_S, Handshake, TcpPort
 from node.observe.log import Log
 from node.observe.stats import Stats
@@ -186,7 +187,8 @@ class Server:
         local_address: bytes,
         adopt: Callable[[Client], None] | None = None,
     ) -> None:
-        if len(self._clients.by_id) + len(self._handshakes) >= self._config[directives.MAXCLIENTS]:
+        connections = len(self._clients.by_id) - self._clients.link_count + len(self._handshakes)
+        if connections >= self._config[directives.MAXCLIENTS]:
             self._stats.connections_rejected += 1  # silently: no error can be sent before the handshake
             os.close(descriptor)
             return
@@ -227,11 +229,13 @@ class Server:
 
     def query_limit_exceeded(self, client: Client) -> None:
         self._stats.query_buffer_disconnections += 1
+        note_over_limit(client)
         line = self._line(client)
         self._log.warning(f"Closing client that reached max query buffer length: {line}")
 
     def output_limit_exceeded(self, client: Client) -> None:
         self._stats.output_buffer_disconnections += 1
+        note_over_limit(client)
         line = self._line(client)
         self._log.warning(
             f"Client {line} scheduled to be closed ASAP for overcoming of output buffer limits."
@@ -285,7 +289,9 @@ class Server:
             return
         for client in self._clients:
             waits = client.blocked is not None or client.is_subscribed or client.is_awaiting
-            spared = waits or client.is_replica or client.from_primary or client.moves_slots
+            spared = (
+                waits or client.is_replica or client.from_primary or client.moves_slots or client.origin_id
+            )
             if not spared and self._clock.steady_ms - client.last_seen_ms > timeout_ms:
                 self._log.verbose("Closing idle client")
                 client.close()
