@@ -557,10 +557,10 @@ class Core:
                 members = self.state.shard() if sharded else self.state.others()
                 self._pass_on(members, channel, payload, sharded=sharded)
 
-    def send_note(self, members: Iterable[Member], payload: bytes, now_ms: int) -> None:
+    def send_note(self, members: Iterable[Member], payload: bytes, now_ms: int, topic: int = NOTES) -> None:
         """Send bytes to the adapters of members that are Shoal nodes. A note may be lost."""
         with self._input(now_ms):
-            note = Module(None, NOTES, 0, payload)
+            note = Module(None, topic, 0, payload)
             for member in members:
                 self._speaker.send(member.link if member.run else member.inbound_link, note)
 

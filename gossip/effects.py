@@ -21,7 +21,7 @@ from enum import Enum
 from typing import NamedTuple
 
 from gossip.member import LinkId
-from gossip.messages import Message, NodeId
+from gossip.messages import NOTES, Message, NodeId
 from gossip.slots import SlotSet
 
 
@@ -144,6 +144,7 @@ class DeliverNote(NamedTuple):
 
     sender: NodeId
     payload: bytes
+    topic: int = NOTES
 
 
 class Log(NamedTuple):

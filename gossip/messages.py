@@ -224,11 +224,12 @@ class Publish(NamedTuple):
 
 
 NOTES = int.from_bytes(b"ShoalCat")
-"""The module ID of `Core.send_note`."""
+PROXY_NOTES = int.from_bytes(b"ShoalSrv")
+"""The module IDs of `Core.send_note`. Releases that do not know an ID ignore its notes."""
 
 
 class Module(NamedTuple):
-    """A module's message. Only those with the ID NOTES are delivered."""
+    """A module's message. Only those with the IDs above are delivered."""
 
     header: Header | None
     module_id: int

@@ -96,6 +96,8 @@ if TYPE_CHECKING:
     import trio
 
     from node.proxy.service import Proxy
+    from node.proxy.shared_state import SharedState
+    from node.proxy.survey import ServerDeps
     from node.search.exchange import Exchange
     from node.sentinel.service import Sentinels
     from node.slot_migration.service import Migrations
@@ -315,6 +317,8 @@ class Parts:
         self.cluster = self._make_cluster(host) if self.config[directives.CLUSTER_ENABLED] else None
         self.acceptor = Acceptor(self.config, self.loop, self.clients, self.acl, self.cluster)
         if self.cluster is not None:
+            self._shared_state = shared = cache(partial(self._make_shared_state, self.cluster))
+            self.cluster.on_proxy_note.append(lambda sender, note: shared().received(sender, note))
             self.clients.use_unique_ids()
             self.migrations = self._make_migrations(self.cluster)
             self.search.exchange = exchange = cache(partial(self._make_exchange, self.cluster))
@@ -443,7 +447,7 @@ class Parts:
         has_proxy = config[directives.CLUSTER_PROXY_PORT] or config[directives.CLUSTER_PROXY_TLS_PORT]
         self.proxy = self._make_proxy(self.cluster) if has_proxy and self.cluster is not None else None
         if self.proxy is not None:
-            self.server.add_proxy_ports(self.proxy.adopt)
+            self.server.add_proxy_ports(partial(self.proxy.adopt, self._make_server_deps()))
             self.proxy.on_clients_closed.append(self.server.end_proxy_handshakes)
             self.lifecycle.proxy = self.proxy
 
@@ -454,6 +458,19 @@ class Parts:
             self.config, self.loop, self.clients, self.acceptor, self.tls, self.faults, cluster, self.table,
             self.server_state,
         )  # fmt: skip
+
+    def _make_shared_state(self, cluster: Cluster) -> SharedState:
+        from node.proxy.shared_state import SharedState  # only a cluster with proxy ports needs it
+
+        shared = SharedState(self.config, cluster, self.timers, self.log)
+        self.cron.every_second.append(shared.greet)
+        return shared
+
+    def _make_server_deps(self) -> ServerDeps:
+        from node.proxy.survey import ServerDeps
+
+        assert self.cluster is not None
+        return ServerDeps(self.config, self.clients, self.cluster.core.state, self.info, self._shared_state())
 
     def _started_proxy(self, nursery: trio.Nursery) -> Proxy:
         """A node without a proxy port gets one for its links, at its first query of the whole cluster."""

@@ -16,6 +16,7 @@ from node.observe.metrics import NodeMetrics
 from node.observe.never import add_never
 from node.observe.pause_info import PauseInfo
 from node.observe.sections import Observed, add_sections
+from node.observe.share import Share
 from node.replication.info import add_replication
 
 if TYPE_CHECKING:
@@ -112,6 +113,10 @@ def _add_info(parts: Parts) -> None:
     info.add("cluster", lambda: proxy_info(parts.config))
     _add_cluster_info(info, parts.cluster, parts.migrations)
     add_never(info)
+    if parts.cluster is not None:
+        share = Share(parts.identity, parts.stats, parts.table, parts.clients)
+        share.add_sections(info)
+        parts.cron.every_second.append(share.sample)
     if (sentinels := parts.sentinels) is not None:
         info.add("sentinel", sentinels.info)
         info.restrict_to("server", "clients", "stats", "cpu", "sentinel")

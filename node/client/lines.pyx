@@ -12,6 +12,7 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from libc.stdint cimport int64_t
 from libc.string cimport memcmp, strlen
 
+from node.client.blocks cimport Block
 from node.client.client cimport READABLE, WRITABLE, Client
 from node.client.modes cimport CHANNEL, PATTERN, SHARD_CHANNEL, queued_count
 from node.engine.core.buffer cimport Buffer, append, clear, reserve
@@ -20,6 +21,9 @@ from node.registry.command cimport Command
 
 FLAGS = b"bcdeirtuxABEIMNOPRSTU"
 """The letters that `flags` may contain, here or in Redis and Valkey."""
+
+LINK_NAME = b"shoal-proxy"
+"""The name of the clients by which other nodes forward requests."""
 
 LISTED_AT_ONCE = 128
 """CLIENT LIST of more clients than this is built in slices."""
@@ -69,7 +73,7 @@ cdef int _put_flags(Client client) except -1:
     _put_if(b"M", client.from_primary)
     _put_if(b"P", client.is_subscribed)
     _put_if(b"x", client.transaction != NULL)
-    _put_if(b"b", client.block != NULL)
+    _put_if(b"b", client.block != NULL or client.blocks_remotely)
     _put_if(b"t", tracked is not None)
     _put_if(b"R", tracked is not None and tracked.is_broken)
     _put_if(b"B", tracked is not None and tracked.broadcasts)
@@ -134,6 +138,31 @@ def not_at_rest(clients):
     return [
         client for client in clients
         if client.is_replica or client.unsent_bytes() or client.is_holding() or client.pending_bytes() or client.block
+    ]
+
+
+cpdef bint is_application(Client client) except -1:
+    """Whether the client is not another node. The links of older releases have only their name to show that."""
+    if client.proxy is not None:
+        return True
+    return not (client.origin_id or client.is_replica or client.from_primary or client.moves_slots or client.name == LINK_NAME)
+
+
+def count_applications(clients, int64_t active_after_ms):
+    """Returns fields of INFO clients that count only applications, with the state that they have at other nodes."""
+    cdef Py_ssize_t connected = 0, active = 0, blocked = 0, watching = 0, tracking = 0, subscribed = 0
+    cdef Client client
+    for client in clients:
+        if is_application(client):
+            connected += 1
+            active += client.last_seen_ms > active_after_ms
+            blocked += client.blocks_remotely != 0 or (client.block != NULL and (<Block> client.block).is_counted != 0)
+            watching += client.watches_remotely != 0 or client.watched.count != 0
+            tracking += client.tracked is not None
+            subscribed += client.is_subscribed != 0
+    return [
+        ("connected_clients", connected), ("active_clients", active), ("blocked_clients", blocked),
+        ("watching_clients", watching), ("tracking_clients", tracking), ("pubsub_clients", subscribed),
     ]
 
 

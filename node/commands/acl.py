@@ -213,7 +213,7 @@ def _meant(table: Table, request: list[bytes]) -> Command | None:
 
 @command(
     b"ACL|LOG", arity=-2, group="server", since="6.0.0", flags=_ADMIN, needs=(Acl, LongReplies),
-    complexity="O(N), N: entries returned", route=Route.HERE,
+    complexity="O(N), N: entries returned", route=Route.SESSION,
 )  # fmt: skip
 def log(acl: Acl, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns recent denials, or clears the log."""

@@ -62,14 +62,14 @@ def info(clients: Clients, client: Client, argv: list[bytes]) -> bytes:
 @command(
     b"CLIENT|LIST", arity=-2, group="connection", since="2.4.0", flags=_ADMIN, categories=_CONNECTION,
     complexity=_OVER_CLIENTS, tips=("nondeterministic_output",), needs=(Clients, Acl, LongReplies),
-    route=Route.HERE, traits=Trait.QUIET,
+    route=Route.SESSION, traits=Trait.QUIET,
 )  # fmt: skip
 def list_(
     clients: Clients, acl: Acl, replies: LongReplies, client: Client, argv: list[bytes]
 ) -> bytes | Block:
     """Describes open connections."""
     now_ms = clients.clock.steady_ms
-    if len(argv) == 2:
+    if len(argv) == 2 and not client.origin_id:
         candidates, fits = list(clients.by_id.values()), None
     else:
         asked = Asked(client, acl, now_ms)
@@ -178,7 +178,7 @@ def capa(client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLIENT|KILL", arity=-3, group="connection", since="2.4.0", flags=_ADMIN, categories=_CONNECTION,
-    complexity=_OVER_CLIENTS, needs=(Clients, Acl), route=Route.HERE,
+    complexity=_OVER_CLIENTS, needs=(Clients, Acl), route=Route.SESSION,
 )  # fmt: skip
 def kill(clients: Clients, acl: Acl, client: Client, argv: list[bytes]) -> bytes:
     """Closes connections."""
@@ -199,7 +199,7 @@ def kill(clients: Clients, acl: Acl, client: Client, argv: list[bytes]) -> bytes
 def _kill(clients: list[Client], caller: Client) -> None:
     """Closes the connections; the caller's own is closed after its reply."""
     for client in clients:
-        if client is caller:
+        if client is caller or client.id == caller.origin_id:
             client.close_after_reply()
         else:
             client.close()
@@ -237,18 +237,22 @@ def unpause(clients: Clients, _client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"CLIENT|UNBLOCK", arity=-3, group="connection", since="5.0.0", flags=_ADMIN, categories=_CONNECTION,
-    complexity="O(1)", needs=Clients, route=Route.ONE_NODE,
+    complexity="O(1)", needs=Clients, route=Route.SESSION,
 )  # fmt: skip
-def unblock(clients: Clients, _client: Client, argv: list[bytes]) -> bytes:
+def unblock(clients: Clients, caller: Client, argv: list[bytes]) -> bytes:
     """Unblocks a client in a blocking command, with a time-out or an error."""
     if len(argv) > 4:
         raise _too_many_arguments(argv)
     reason = argv[3].upper() if len(argv) == 4 else b"TIMEOUT"
     if reason not in (b"TIMEOUT", b"ERROR"):
         raise CommandError(b"ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
-    client = clients.by_id.get(integer(argv[2]))
+    wanted = integer(argv[2])
+    client = clients.by_id.get(wanted)
+    if caller.origin_id and wanted:  # for a proxy port: the client may wait here by way of its link
+        client = next((each for each in clients if each.origin_id == wanted and each.blocked), client)
     if client is None or client.blocked is None or not client.blocked.may_time_out:
-        return ZERO
+        is_elsewhere = caller.origin_id and client is not None and client.blocks_remotely
+        return number(-1) if is_elsewhere else ZERO  # see node.proxy.clients
     clients.unblock(client, error(UNBLOCKED) if reason == b"ERROR" else client.blocked.timed_out())
     return ONE
 

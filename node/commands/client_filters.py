@@ -15,7 +15,7 @@ from node.acl.service import Acl
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
 from node.client.client import Client
-from node.client.lines import FLAGS, capabilities, client_flags
+from node.client.lines import FLAGS, capabilities, client_flags, is_application
 from node.client.registry import Clients
 from node.config.kinds import INT_MAX
 from node.registry.args import SYNTAX, integer
@@ -86,10 +86,13 @@ def chosen(clients: Clients, asked: Asked, args: list[bytes], *, skip_me: bool, 
         candidates = [clients.by_id[number] for number in ids[b"ID"] if number in clients.by_id]
     else:
         candidates = list(clients.by_id.values())
+    if asked.caller.origin_id:  # for a proxy port: see node.proxy.clients
+        candidates = list(filter(is_application, candidates))
+    own_id = asked.caller.origin_id or asked.caller.id
     left_out = ids.get(b"NOT-ID", {})
 
     def fits(client: Client) -> bool:
-        if client.id in left_out or (skip_me and client is asked.caller):
+        if client.id in left_out or (skip_me and client.id == own_id):
             return False
         return all(passes(client) for passes in wanted.values())
 

@@ -32,7 +32,7 @@ container(
 
 @command(
     b"SLOWLOG|GET", arity=-2, group="server", since="2.2.12", flags=_FLAGS, needs=(CommandLog, LongReplies),
-    complexity="O(N), N: entries returned", tips=(_ALL_NODES, "nondeterministic_output"), route=Route.HERE,
+    complexity="O(N), N: entries returned", tips=(_ALL_NODES, "nondeterministic_output"), route=Route.SESSION,
     traits=Trait.QUIET,
 )  # fmt: skip
 def get(logs: CommandLog, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
@@ -42,28 +42,36 @@ def get(logs: CommandLog, replies: LongReplies, client: Client, argv: list[bytes
             b"ERR unknown subcommand or wrong number of arguments for '%b'. Try SLOWLOG HELP." % argv[1][:128]
         )
     count = within(argv[2], -1, INT64_MAX, _COUNT_RANGE) if len(argv) == 3 else _DEFAULT_COUNT
-    return replies.array(client, logs.slow.latest(count), _entry)
+    return replies.array(client, _latest(logs.slow, client, count), _entry)
+
+
+def _latest(log: CallLog, client: Client, count: int) -> list[LoggedCall]:
+    return log.share(count) if client.origin_id else log.latest(count)
+
+
+def _length(log: CallLog, client: Client) -> bytes:
+    return number(len(log.share(-1) if client.origin_id else log))
 
 
 def _entry(entry: LoggedCall) -> bytes:
-    numbers = b"*6\r\n:%d\r\n:%d\r\n:%d\r\n" % (entry.id, entry.at_s, entry.cost)
+    numbers = b"*6\r\n:%d\r\n:%d\r\n:%d\r\n" % (entry.id, entry.at_us // 1_000_000, entry.cost)
     return numbers + bulks(entry.argv) + bulk(entry.address) + bulk(entry.name)
 
 
 @command(
     b"SLOWLOG|LEN", arity=2, group="server", since="2.2.12", flags=_FLAGS, needs=CommandLog,
     complexity="O(1)", tips=(_ALL_NODES, "response_policy:agg_sum", "nondeterministic_output"),
-    route=Route.HERE, traits=Trait.QUIET,
+    route=Route.SESSION, traits=Trait.QUIET,
 )  # fmt: skip
-def len_(logs: CommandLog, _client: Client, _argv: list[bytes]) -> bytes:
+def len_(logs: CommandLog, client: Client, _argv: list[bytes]) -> bytes:
     """Returns how many slow requests the log holds."""
-    return number(len(logs.slow))
+    return _length(logs.slow, client)
 
 
 @command(
     b"SLOWLOG|RESET", arity=2, group="server", since="2.2.12", flags=_FLAGS, needs=CommandLog,
     complexity="O(N), N: entries",
-    tips=(_ALL_NODES, "response_policy:all_succeeded"), route=Route.HERE,
+    tips=(_ALL_NODES, "response_policy:all_succeeded"), route=Route.SESSION,
 )  # fmt: skip
 def reset(logs: CommandLog, _client: Client, _argv: list[bytes]) -> bytes:
     """Clears the slow log."""
@@ -103,28 +111,28 @@ def _log(logs: CommandLog, name: bytes) -> CallLog:
 
 @command(
     b"COMMANDLOG|GET", arity=4, group="server", since="8.1.0", flags=_FLAGS, needs=(CommandLog, LongReplies),
-    complexity="O(N), N: entries returned", tips=(_ALL_NODES, "nondeterministic_output"), route=Route.HERE,
+    complexity="O(N), N: entries returned", tips=(_ALL_NODES, "nondeterministic_output"), route=Route.SESSION,
 )  # fmt: skip
 def get_of(logs: CommandLog, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the newest entries of one of the logs."""
     count = within(argv[2], -1, INT64_MAX, _COUNT_RANGE)
-    return replies.array(client, _log(logs, argv[3]).latest(count), _entry)
+    return replies.array(client, _latest(_log(logs, argv[3]), client, count), _entry)
 
 
 @command(
     b"COMMANDLOG|LEN", arity=3, group="server", since="8.1.0", flags=_FLAGS, needs=CommandLog,
     complexity="O(1)", tips=(_ALL_NODES, "response_policy:agg_sum", "nondeterministic_output"),
-    route=Route.HERE,
+    route=Route.SESSION,
 )  # fmt: skip
-def len_of(logs: CommandLog, _client: Client, argv: list[bytes]) -> bytes:
+def len_of(logs: CommandLog, client: Client, argv: list[bytes]) -> bytes:
     """Returns the number of entries in one of the logs."""
-    return number(len(_log(logs, argv[2])))
+    return _length(_log(logs, argv[2]), client)
 
 
 @command(
     b"COMMANDLOG|RESET", arity=3, group="server", since="8.1.0", flags=_FLAGS, needs=CommandLog,
     complexity="O(N), N: entries",
-    tips=(_ALL_NODES, "response_policy:all_succeeded"), route=Route.HERE,
+    tips=(_ALL_NODES, "response_policy:all_succeeded"), route=Route.SESSION,
 )  # fmt: skip
 def reset_of(logs: CommandLog, _client: Client, argv: list[bytes]) -> bytes:
     """Clears one of the logs."""

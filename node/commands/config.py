@@ -34,7 +34,7 @@ container(
 
 @command(
     b"CONFIG|GET", arity=-3, group="server", since="2.0.0", flags=_FLAGS, needs=(Config, LongReplies),
-    complexity="O(N), N: directives", route=Route.HERE, traits=Trait.QUIET,
+    complexity="O(N), N: directives", route=Route.SESSION, traits=Trait.QUIET,
 )  # fmt: skip
 def get(config: Config, replies: LongReplies, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the values of the configuration parameters that match any of the patterns."""
@@ -84,7 +84,7 @@ def rewrite(config: Config, _client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"CONFIG|RESETSTAT", arity=2, group="server", since="2.0.0", flags=_FLAGS, complexity="O(1)",
-    needs=(Stats, Table, SlotCounters, CommandLog, LazyFree), tips=_EVERYWHERE, route=Route.ONE_NODE,
+    needs=(Stats, Table, SlotCounters, CommandLog, LazyFree), tips=_EVERYWHERE, route=Route.SESSION,
 )  # fmt: skip
 def resetstat(
     stats: Stats,

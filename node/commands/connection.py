@@ -8,6 +8,7 @@ from node.acl.service import Acl
 from node.base.errors import CommandError
 from node.base.version import REDIS_VERSION
 from node.client.client import Client, ReplyMode
+from node.client.lines import LINK_NAME
 from node.commands.identity import WRONGPASS, checked_name
 from node.dispatch.pubsub import PubSub
 from node.dispatch.tracking import Tracking
@@ -79,6 +80,7 @@ def hello(
 ) -> bytes:
     """Chooses the protocol version, optionally logs in and sets a name, and describes the server."""
     if argv[2:] == [LINKS] and (challenge := acceptor.challenge(client)) is not None:
+        client.name = LINK_NAME  # so that a proxy port does not take it for an application
         return simple(challenge)
     version = 0
     if len(argv) > 1:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import re
+
 from node.client.blocks import Block
 from node.client.client import Client
+from node.dispatch.checks import SlotMark
 from node.memory.keysizes import KeySizes
-from node.observe.info import Info
+from node.observe.info import GATHERED, Info
 from node.registry.spec import LOADING, STALE, Route, Trait, command
 
 
@@ -18,6 +21,23 @@ from node.registry.spec import LOADING, STALE, Route, Trait, command
 def info(info: Info, key_sizes: KeySizes, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the server's state and statistics, in sections."""
     wanted = argv[1:]
+    if len(argv) > 3 and argv[-2] == GATHERED and client.in_unit:
+        return client.reply.verbatim(_with_current_keys(info, client, argv[-1]))
     if wanted and b"keysizes" in map(bytes.lower, wanted):
         return key_sizes.answer(client, lambda: info.reply(wanted, client.reply))
     return info.reply(wanted, client.reply)
+
+
+def _with_current_keys(info: Info, client: Client, report: bytes) -> bytes:
+    """Updates the line of the client's database if that is all here: its transaction may have written."""
+    if client.db.only_slot < 0 or client.served[client.db.only_slot] != SlotMark.SERVED:
+        return report
+    name = f"db{client.db.index}"
+    own = [f"{name}:{value}\r\n".encode() for each, value in info.fields("keyspace") if each == name]
+
+    def updated(section: re.Match[bytes]) -> bytes:
+        others = [line for line in section[0].splitlines(True) if not line.startswith(f"{name}:".encode())]
+        lines = sorted(others + own, key=lambda line: (line.index(b":"), line))
+        return b"".join(lines)
+
+    return re.sub(rb"(?<=# Keyspace\r\n)(db\d+:\S*\r\n)*", updated, report, count=1)

@@ -23,7 +23,7 @@ container(b"LATENCY", group="server", since="2.8.13", summary="Commands that rep
 
 @command(
     b"LATENCY|LATEST", arity=2, group="server", since="2.8.13", flags=_FLAGS, complexity="O(1)", tips=_TIPS,
-    needs=Latency, route=Route.HERE, traits=Trait.QUIET,
+    needs=Latency, route=Route.SESSION, traits=Trait.QUIET,
 )  # fmt: skip
 def latest(latency: Latency, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns the latest spike of each event, and its worst."""
@@ -38,7 +38,7 @@ def latest(latency: Latency, _client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"LATENCY|HISTORY", arity=3, group="server", since="2.8.13", flags=_FLAGS, complexity="O(1)", tips=_TIPS,
-    needs=Latency, route=Route.HERE,
+    needs=Latency, route=Route.SESSION,
 )  # fmt: skip
 def history(latency: Latency, _client: Client, argv: list[bytes]) -> bytes:
     """Returns the spikes of an event."""
@@ -49,7 +49,7 @@ def history(latency: Latency, _client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"LATENCY|RESET", arity=-2, group="server", since="2.8.13", flags=_FLAGS, complexity="O(1)",
-    tips=("request_policy:all_nodes", "response_policy:agg_sum"), needs=Latency, route=Route.HERE,
+    tips=("request_policy:all_nodes", "response_policy:agg_sum"), needs=Latency, route=Route.SESSION,
 )  # fmt: skip
 def reset(latency: Latency, _client: Client, argv: list[bytes]) -> bytes:
     """Forgets the spikes of events, or all."""
@@ -58,7 +58,7 @@ def reset(latency: Latency, _client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"LATENCY|GRAPH", arity=3, group="server", since="2.8.13", flags=_FLAGS, complexity="O(1)", tips=_TIPS,
-    needs=Latency, route=Route.HERE,
+    needs=Latency, route=Route.SESSION,
 )  # fmt: skip
 def graph(latency: Latency, client: Client, argv: list[bytes]) -> bytes:
     """Draws the spikes of an event."""
@@ -69,7 +69,7 @@ def graph(latency: Latency, client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"LATENCY|DOCTOR", arity=2, group="server", since="2.8.13", flags=_FLAGS, complexity="O(1)", tips=_TIPS,
-    needs=Latency, route=Route.HERE,
+    needs=Latency, route=Route.SESSION,
 )  # fmt: skip
 def doctor(latency: Latency, client: Client, _argv: list[bytes]) -> bytes:
     """Returns a human-readable report on latency spikes."""
@@ -79,7 +79,7 @@ def doctor(latency: Latency, client: Client, _argv: list[bytes]) -> bytes:
 @command(
     b"LATENCY|HISTOGRAM", arity=-2, group="server", since="7.0.0", flags=_FLAGS, tips=_TIPS,
     needs=(Table, Timing, LongReplies),
-    complexity="O(N), N: commands", route=Route.HERE, traits=Trait.QUIET,
+    complexity="O(N), N: commands", route=Route.SESSION, traits=Trait.QUIET,
 )  # fmt: skip
 def histogram(
     table: Table, timing: Timing, replies: LongReplies, client: Client, argv: list[bytes]

@@ -19,7 +19,7 @@ container(b"MEMORY", group="server", since="4.0.0", summary="Commands about memo
 @command(
     b"MEMORY|STATS", arity=2, group="server", since="4.0.0", complexity="O(1)", needs=MemoryReport,
     tips=["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
-    route=Route.HERE, traits=Trait.QUIET,
+    route=Route.SESSION, traits=Trait.QUIET,
 )  # fmt: skip
 def stats(report: MemoryReport, client: Client, _argv: list[bytes]) -> bytes:
     """Returns a breakdown of the server's memory use."""
@@ -29,7 +29,7 @@ def stats(report: MemoryReport, client: Client, _argv: list[bytes]) -> bytes:
 @command(
     b"MEMORY|DOCTOR", arity=2, group="server", since="4.0.0", complexity="O(1)", needs=MemoryReport,
     tips=["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
-    route=Route.HERE,
+    route=Route.SESSION,
 )  # fmt: skip
 def doctor(report: MemoryReport, client: Client, _argv: list[bytes]) -> bytes:
     """Looks for problems with memory."""
@@ -40,7 +40,7 @@ def doctor(report: MemoryReport, client: Client, _argv: list[bytes]) -> bytes:
     b"MEMORY|MALLOC-STATS", arity=2, group="server", since="4.0.0",
     complexity="O(N), N: blocks of the allocator",
     tips=["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
-    route=Route.HERE,
+    route=Route.SESSION,
 )  # fmt: skip
 def malloc_stats(client: Client, _argv: list[bytes]) -> bytes:
     """Returns the allocators' internal statistics."""
@@ -50,7 +50,7 @@ def malloc_stats(client: Client, _argv: list[bytes]) -> bytes:
 @command(
     b"MEMORY|PURGE", arity=2, group="server", since="4.0.0",
     complexity="O(N), N: blocks of the allocator", needs=Defrag,
-    tips=["request_policy:all_shards", "response_policy:all_succeeded"], route=Route.HERE,
+    tips=["request_policy:all_shards", "response_policy:all_succeeded"], route=Route.SESSION,
 )  # fmt: skip
 def purge(defrag: Defrag, _client: Client, _argv: list[bytes]) -> bytes:
     """Gives memory that is free back to the system."""

@@ -82,7 +82,7 @@ def _cancel(saving: Saving) -> bytes:
 @command(
     b"LASTSAVE", arity=1, group="server", since="1.0.0", flags=LOADING | STALE | FAST,
     categories=("admin", "dangerous"), complexity="O(1)", tips=("nondeterministic_output",), needs=Saving,
-    route=Route.HERE, traits=Trait.QUIET,
+    route=Route.SESSION, traits=Trait.QUIET,
 )  # fmt: skip
 def lastsave(saving: Saving, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns the Unix time of the last successful save, in seconds."""

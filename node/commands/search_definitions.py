@@ -11,19 +11,11 @@ from node.client.blocks import Block
 from node.client.client import Client
 from node.commands.search import query_command
 from node.config.config import Config
+from node.config.table import FT_CONFIG_NAMES
 from node.proxy.spanning import SpanningQueries
 from node.registry.spec import ADMIN, DENYOOM, READONLY, WRITE, Flag, HandlerT, Route, command
 from node.resp.encode import OK, array, bulk, bulks, simple, status
 from node.search.service import Search
-
-_SETTINGS = {
-    b"DEFAULT_DIALECT": b"search-default-dialect",
-    b"TIMEOUT": b"search-timeout",
-    b"ON_TIMEOUT": b"search-on-timeout",
-    b"MAXSEARCHRESULTS": b"search-max-search-results",
-    b"MAXEXPANSIONS": b"search-max-prefix-expansions",
-    b"MAXPREFIXEXPANSIONS": b"search-max-prefix-expansions",
-}
 
 
 def _declare_change(
@@ -111,19 +103,19 @@ def ft_config(config: Config, acl: Acl, client: Client, argv: list[bytes]) -> by
     """Reads or changes a search directive of this node by its older name."""
     action, option = argv[1].upper(), argv[2].upper()
     if (action, len(argv)) == (b"SET", 4):
-        if option not in _SETTINGS:
+        if option not in FT_CONFIG_NAMES:
             raise CommandError(b"Invalid option")
         config_set = acl.catalog.find(b"CONFIG|SET")
         assert config_set is not None
-        if refusal := acl.refusal(client, config_set, [b"CONFIG", b"SET", _SETTINGS[option], argv[3]]):
+        if refusal := acl.refusal(client, config_set, [b"CONFIG", b"SET", FT_CONFIG_NAMES[option], argv[3]]):
             raise CommandError(refusal)
-        config.set_many([(_SETTINGS[option], argv[3])], allow_protected=False, is_loading=False)
+        config.set_many([(FT_CONFIG_NAMES[option], argv[3])], allow_protected=False, is_loading=False)
         return OK
     if (action, len(argv)) != (b"GET", 3):
         raise CommandError(b"ERR FT.CONFIG takes GET option, or SET option value")
     pairs = [
         (simple(name), bulk(value))
-        for name, directive in _SETTINGS.items()
+        for name, directive in FT_CONFIG_NAMES.items()
         if option in (name, b"*")
         for _, value in config.get([directive])
     ]

@@ -855,3 +855,13 @@ TABLE: tuple[Directive[Any], ...] = (
 
 BY_NAME: dict[bytes, Directive[Any]] = {directive.name.encode(): directive for directive in TABLE}
 BY_NAME |= {directive.alias.encode(): directive for directive in TABLE if directive.alias}
+
+FT_CONFIG_NAMES = {
+    b"DEFAULT_DIALECT": b"search-default-dialect",
+    b"TIMEOUT": b"search-timeout",
+    b"ON_TIMEOUT": b"search-on-timeout",
+    b"MAXSEARCHRESULTS": b"search-max-search-results",
+    b"MAXEXPANSIONS": b"search-max-prefix-expansions",
+    b"MAXPREFIXEXPANSIONS": b"search-max-prefix-expansions",
+}
+"""The directives of search, by their names in FT.CONFIG."""

@@ -335,7 +335,7 @@ cdef class Dispatcher:
         verdict = self.checks.admit(call)
         if verdict == REJECTED:
             add_count(&call.command.counts.rejected, 1)
-        elif verdict == TAKEN:
+        elif verdict == TAKEN and call.client.block == NULL:  # else it begins again
             add_count(&call.command.counts.forwarded, 1)
         self.has_run_python |= verdict == POSTPONED
         return verdict

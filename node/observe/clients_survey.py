@@ -21,7 +21,7 @@ STEP_CLIENTS = 2048
 _STEPS = 10  # for more clients than that
 _PASS_MS = 900  # just under the period of an idle cron
 _KEPT_MS = 100
-_ACTIVE_MS = 512  # as in redis-server
+ACTIVE_MS = 512  # as in redis-server
 
 
 @dataclass(slots=True, eq=False)
@@ -44,7 +44,7 @@ class Buffers:
         return held_bytes(self.replica_queued, self.replica_shared)
 
     def add(self, clients: Collection[Client], now_ms: int) -> None:
-        self.active += count_seen(clients, now_ms - _ACTIVE_MS)
+        self.active += count_seen(clients, now_ms - ACTIVE_MS)
         for client in not_at_rest(clients):
             output, pending = client.output_bytes(), client.pending_bytes()
             shared = client.shared_output_bytes()

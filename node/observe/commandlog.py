@@ -26,14 +26,15 @@ from node.registry.spec import Flag
 
 
 class LoggedCall(NamedTuple):
-    """`at_s` is Unix time; `cost` is in microseconds or bytes, depending on the log; `argv` is shortened."""
+    """`at_us` is Unix time; `cost` is in microseconds or bytes, depending on the log; `argv` is shortened."""
 
     id: int
-    at_s: int
+    at_us: int
     cost: int
     argv: list[bytes]
     address: bytes
     name: bytes
+    is_replicated: bool
 
 
 class CallLog:
@@ -58,7 +59,8 @@ class CallLog:
             config[directives.SLOWLOG_ENTRY_MAX_ARGC],
             config[directives.SLOWLOG_ENTRY_MAX_STRING_LEN],
         )
-        entry = LoggedCall(self.next_id, int(time.time()), cost, args, client.address, client.name)
+        at_us = time.time_ns() // 1000
+        entry = LoggedCall(self.next_id, at_us, cost, args, client.address, client.name, client.from_primary)
         self._calls.appendleft(entry)
         self.next_id += 1
         while len(self._calls) > config[self._max_len]:
@@ -67,6 +69,11 @@ class CallLog:
     def latest(self, count: int) -> list[LoggedCall]:
         """The newest first; all when `count` is -1."""
         return list(islice(self._calls, None if count < 0 else count))
+
+    def share(self, count: int) -> list[LoggedCall]:
+        """Like `latest`, for the log of the whole cluster. Its IDs are times, so they are ordered."""
+        own = (call._replace(id=call.at_us) for call in self._calls if not call.is_replicated)
+        return list(islice(own, None if count < 0 else count))
 
     def reset(self) -> None:
         self._calls.clear()

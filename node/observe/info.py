@@ -37,6 +37,11 @@ Fields = Iterable[tuple[str, object]]
 Provider = Callable[[], Fields]
 """Produces fields that are not always present. It must not change a list that it has returned."""
 
+SHARE = "shoal-"
+"""How the names of the sections of `node.observe.share` begin."""
+GATHERED = b"SHOAL-GATHERED"
+"""In a transaction of a proxy port, precedes the text that INFO is to return: see `node.proxy.info`."""
+
 _ORDER = (
     "server",
     "tls",
@@ -115,28 +120,30 @@ class Info:
 
     def choose(self, asked: tuple[bytes, ...]) -> list[_Section]:
         """The sections that these arguments select."""
-        chosen = self._chosen({name.lower() for name in asked} or {b"default"})
+        chosen = [(title_of(each), self._groups[each]) for each in self.names(asked)]
         if len(self.choices) >= _CHOICES_MAX:
             self.choices.clear()
         self.choices[asked] = chosen
         return chosen
 
-    def _chosen(self, wanted: set[bytes]) -> list[_Section]:
+    def names(self, asked: Sequence[bytes]) -> list[str]:
+        """The names of the sections that these arguments select."""
+        wanted = {name.lower() for name in asked} or {b"default"}
         others = [section for section in self._groups if section not in _ORDER]
         known = [section for section in (*_ORDER, *others) if section in self._groups]
         if self._only is not None:
             known = [section for section in known if section in self._only]
-        return [(_title(each), self._groups[each]) for each in known if _is_wanted(each, wanted)]
+        return [each for each in known if _is_wanted(each, wanted)]
 
 
-def _title(section: str) -> bytes:
+def title_of(section: str) -> bytes:
     return f"# {_TITLES.get(section, section.capitalize())}\r\n".encode()
 
 
 def _is_wanted(section: str, wanted: set[bytes]) -> bool:
     if section.encode() in wanted:
         return True
-    if section in _ONLY_WHEN_NAMED:
+    if section in _ONLY_WHEN_NAMED or section.startswith(SHARE):
         return False
     if wanted & _EVERYTHING:
         return True

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 from node.acl.service import Acl
 from node.acl.user import DEFAULT, User
 from node.client.client import Client
+from node.client.lines import LINK_NAME
 from node.client.registry import Clients
 from node.config import table as directives
 from node.config.config import Config
@@ -33,7 +34,6 @@ if TYPE_CHECKING:
 
 LINKS = b"SHOAL-LINKS"
 """The option of HELLO, and the beginning of each challenge."""
-LINK_NAME = b"shoal-proxy"
 
 _HEAD = Struct("!qI??I")  # the client's ID, database, RESP3, NO-TOUCH, the length of the user's name
 _PROOF_BYTES = 32

@@ -35,14 +35,16 @@ ServeT = TypeVar("ServeT", bound=Serve)
 GatherT = TypeVar("GatherT", bound="Gather")
 
 HANDLERS: dict[bytes, Serve] = {}
+IN_TRANSACTION: set[bytes] = set()  # the commands whose handlers also get requests that are to be queued
 WITH_HANDLER = (Route.SESSION, Route.ALWAYS_SESSION, Route.WATCH)
 _SHOWN_BYTES = 64
 
 
-def serves(*names: bytes) -> Callable[[ServeT], ServeT]:
+def serves(*names: bytes, in_transaction: bool = False) -> Callable[[ServeT], ServeT]:
     """Registers the handler of these commands. It may raise CommandError."""
 
     def register(serve: ServeT) -> ServeT:
+        IN_TRANSACTION.update(names if in_transaction else ())
         for name in names:
             if HANDLERS.setdefault(name, serve) is not serve:
                 raise LookupError(f"{name.decode()} has two handlers for the proxy port")

@@ -6,28 +6,15 @@ None of them is atomic. If a part fails, its error is the reply.
 from __future__ import annotations
 
 import random
-import re
-from collections import Counter
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
 from node.proxy.commands import gathers
 from node.proxy.courier import Courier, Parcel
-from node.proxy.frames import elements, text
+from node.proxy.frames import elements
 from node.proxy.pool import Pool
-from node.proxy.topology import SELF, Topology
+from node.proxy.topology import Topology
 from node.resp.encode import OK, Encoder, array, bulk, command, integer
-
-INFO_TIMEOUT_S = 1.0
-_AS_ONE_SERVER = (
-    (re.compile(rb"^(redis_mode|server_mode):cluster", re.M), rb"\1:standalone"),
-    (re.compile(rb"^cluster_enabled:1", re.M), b"cluster_enabled:0"),
-    (
-        re.compile(rb"^role:slave\r\n((master|slave|replica|total_disconnect)_.*\n)*", re.M),
-        b"role:master\r\n",
-    ),
-)
-_KEYSPACE = re.compile(rb"(?<=# Keyspace\r\n)(db.*\n)*")
 
 
 class Cluster(NamedTuple):
@@ -88,7 +75,7 @@ async def _of_one_shard(cluster: Cluster, argv: list[bytes]) -> bytes:
     return (await cluster.ask_slots({0: argv}))[0]
 
 
-@gathers(b"SCRIPT|LOAD", b"SCRIPT|FLUSH", b"FT.CONFIG")
+@gathers(b"SCRIPT|LOAD", b"SCRIPT|FLUSH")
 async def _everywhere(cluster: Cluster, argv: list[bytes], *, with_replicas: bool = True) -> bytes:
     """Nodes without slots may get some later. They are not waited for if they cannot be reached."""
     reply = await _first(cluster, argv)
@@ -100,16 +87,6 @@ async def _everywhere(cluster: Cluster, argv: list[bytes], *, with_replicas: boo
 @gathers(b"FUNCTION|LOAD", b"FUNCTION|DELETE", b"FUNCTION|FLUSH", b"FUNCTION|RESTORE")
 async def _on_all_primaries(cluster: Cluster, argv: list[bytes]) -> bytes:
     return await _everywhere(cluster, argv, with_replicas=False)
-
-
-@gathers(b"CONFIG|SET")
-async def _config_set(cluster: Cluster, argv: list[bytes]) -> bytes:
-    if {arg.lower() for arg in argv[2::2]} != {b"notify-keyspace-events"}:
-        return (
-            b"-ERR On a proxy port, CONFIG SET takes only notify-keyspace-events. "
-            b"Use 'ctl cluster set-config' for the rest.\r\n"
-        )
-    return await _everywhere(cluster, argv)
 
 
 @gathers(b"DBSIZE")
@@ -168,31 +145,3 @@ async def _numsub(cluster: Cluster, argv: list[bytes]) -> bytes:
 @gathers(b"ROLE")
 async def _role(_cluster: Cluster, _argv: list[bytes]) -> bytes:
     return array([bulk(b"master"), integer(0), array([])])
-
-
-@gathers(b"INFO")
-async def _info(cluster: Cluster, argv: list[bytes]) -> bytes:
-    """This node's, as if it were a single primary. Health checks send it, so it waits for no shard."""
-    courier, pool = cluster.courier, cluster.pool
-    own = checked(await courier.try_all(pool, [SELF], command(argv)) or [b"-ERR Out of descriptors\r\n"])
-    report = text(own[0])
-    for pattern, replacement in _AS_ONE_SERVER:
-        report = pattern.sub(replacement, report)
-    if _KEYSPACE.search(report):
-        request = command([argv[0], b"keyspace"])
-        replies = await courier.try_all(pool, cluster.topology.primaries(), request, INFO_TIMEOUT_S)
-        report = _KEYSPACE.sub(_keyspace([text(reply) for reply in checked(replies)]), report)
-    return cluster.encoder.verbatim(report)
-
-
-def _keyspace(reports: list[bytes]) -> bytes:
-    totals: dict[int, Counter[bytes]] = {}
-    for index, line in re.findall(rb"^db(\d+):(\S+)", b"".join(reports), re.M):
-        fields = {name: int(value) for name, value in re.findall(rb"(\w+)=(\d+)", line)}
-        fields[b"avg_ttl"] *= fields[b"expires"]
-        totals.setdefault(int(index), Counter()).update(fields)
-    lines = []
-    for index, total in sorted(totals.items()):
-        total[b"avg_ttl"] //= max(total[b"expires"], 1)
-        lines.append(b"db%d:%b\r\n" % (index, b",".join([b"%b=%d" % field for field in total.items()])))
-    return b"".join(lines)

@@ -19,13 +19,14 @@ import trio
 from node.acl.user import DEFAULT
 from node.base.errors import CommandError
 from node.client.client import Client
+from node.client.lines import LINK_NAME
 from node.client.registry import Clients
 from node.cluster.service import Cluster
 from node.config import table as directives
 from node.config.config import Config
 from node.net.loop import EventLoop
 from node.net.streams import CloseCode, Stream, Trunk
-from node.proxy.acceptor import LINK_NAME, LINKS, Acceptor, challenge_prefix
+from node.proxy.acceptor import LINKS, Acceptor, challenge_prefix
 from node.proxy.link import Link
 from node.proxy.refusals import UNPROVEN_LOGIN
 from node.proxy.requests import Requests

@@ -22,6 +22,7 @@ from node.proxy.pool import Links, Login, Pool, PoolLink
 from node.proxy.requests import Requests
 from node.proxy.session import LEAVING, Session, SessionDeps
 from node.proxy.shared_port import Absence, SharedPort
+from node.proxy.survey import ServerDeps
 from node.proxy.topology import Topology
 from node.registry.registry import Table
 from node.tls.contexts import Tls
@@ -68,9 +69,10 @@ class Proxy:
         clients.on_removed.append(self._removed)
         load_handlers()
 
-    def adopt(self, client: Client) -> None:
+    def adopt(self, server: ServerDeps, client: Client) -> None:
         """For a new client of a proxy port."""
         client.proxy = session = Session(client, self._deps)
+        session.server = server
         self._sessions.add(session)
         if self._is_leaving or self._port.absence in (Absence.CUT_OFF, Absence.ORDERED):
             session.drain()

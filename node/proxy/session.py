@@ -27,6 +27,7 @@ from node.proxy.pool import Links, Login, Pool, PoolLink
 from node.proxy.pushes import Pushes
 from node.proxy.refusals import outcome, refusal_in
 from node.proxy.routing import Routing
+from node.proxy.survey import ServerDeps
 from node.proxy.waiting import PendingWrites
 from node.registry.command import Command
 from node.registry.spec import Route
@@ -48,6 +49,7 @@ class SessionDeps(NamedTuple):
 class Session(Routing):
     pool: Pool
     written: PendingWrites
+    server: ServerDeps
 
     def __init__(self, client: Client, deps: SessionDeps) -> None:
         self._requests = deps.links.requests
@@ -164,7 +166,8 @@ class Session(Routing):
         if cmd.route in (Route.ONE_NODE, Route.CLUSTER_ONLY):
             raise commands.refused(cmd)
         has_handler, keys = cmd.route in commands.WITH_HANDLER, _keys_of(cmd, argv)
-        if self.client.in_transaction and cmd.is_queued and (has_handler or len(keys) < 2):
+        is_queued = self.client.in_transaction and cmd.is_queued and cmd.name not in commands.IN_TRANSACTION
+        if is_queued and (has_handler or len(keys) < 2):
             raise commands.refused_in_transaction(cmd)
         if not has_handler:
             raise commands.across_slots(keys)
@@ -183,7 +186,8 @@ class Session(Routing):
     @serves(b"WAIT", b"WAITAOF")
     def _serve_wait(self, cmd: Command, argv: list[bytes]) -> Plan:
         self.client.blocks_remotely = True
-        wait = partial(self.written.wait, self._deps.config[directives.CLUSTER_PROXY_TIMEOUT] / 1000)
+        patience_s = self._deps.config[directives.CLUSTER_PROXY_TIMEOUT] / 1000
+        wait = partial(self.written.wait, patience_s, self.client.db.only_slot)
         return partial(self.gather, wait, cmd, argv), False
 
     async def gather(self, gather: Gather, cmd: Command, argv: list[bytes]) -> bytes:

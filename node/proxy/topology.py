@@ -6,7 +6,7 @@ import trio
 
 from gossip.core import Core
 from gossip.member import Member
-from gossip.slots import SLOT_COUNT
+from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.faults import Faults
 from node.proxy.routing import Owners
 
@@ -59,6 +59,11 @@ class Topology(Owners):
     def shard_slots(self) -> list[int]:
         """One slot of each shard. Requests for it find the shard's primary, also after a fail-over."""
         return [member.slots.last() for member in self._core.state.voters()]
+
+    def shard_slots_among(self, slots: SlotSet) -> list[int]:
+        """One of these slots for each shard that has any, and one of those that have no owner."""
+        parts = [slots & member.slots for member in self._core.state.voters()]
+        return [part.last() for part in (*parts, slots - SlotSet.joined(parts)) if part]
 
     def primaries(self) -> list[Address]:
         """Those with slots that can be reached."""

@@ -1,4 +1,4 @@
-"""WAIT and WAITAOF: the lowest count of all shards, unless one of the client's writes may have been lost.
+"""WAIT and WAITAOF: the lowest count of the shards that the client wrote to, unless a write may be lost.
 
 A primary counts the replicas that have all its data, and cannot know what an earlier primary took with it. So
 each client has the slots that it has written since a replica last confirmed its writes, and hears from
@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import trio
 
-from gossip.member import Member
+from gossip.member import NO_SLOTS, Member
 from gossip.slots import SlotSet
 from node.proxy.frames import elements
 from node.proxy.gathering import Cluster, PartFailedError, checked, least_of
@@ -28,6 +28,7 @@ class PendingWrites(WrittenSlots):
     """One client's writes that no replica is known to have."""
 
     def __init__(self, lineages: Lineages) -> None:
+        self._earlier = NO_SLOTS  # those written before the last WAIT, for one that asks for more replicas
         self._lineages = lineages
         self._imported: dict[int, int] = {}  # by slot: the lineage that took a write without owning the slot
         self._may_be_lost = self._has_moved = self._has_failed = False
@@ -57,13 +58,16 @@ class PendingWrites(WrittenSlots):
             if self._waiting is not None:
                 self._waiting.cancel()
 
-    async def wait(self, patience_s: float, cluster: Cluster, argv: list[bytes]) -> bytes:
-        """A failure is repeated until the client writes again. Raises PartFailedError."""
+    async def wait(self, patience_s: float, db_slot: int, cluster: Cluster, argv: list[bytes]) -> bytes:
+        """A failure is repeated until the client writes again. Raises PartFailedError.
+
+        Without any write, the shards of the client's database count. `db_slot` is negative if it is sharded.
+        """
         self._lineages.refresh()
         if not (self._may_be_lost or (self._has_failed and not self._slots())):
             self._has_failed = False
             with trio.CancelScope() as self._waiting:
-                if (reply := await self._confirm(patience_s, cluster, argv)) is not None:
+                if (reply := await self._confirm(patience_s, db_slot, cluster, argv)) is not None:
                     return reply
             for link in [link for link in cluster.pool.links.values() if not link.is_idle]:
                 link.close()
@@ -71,11 +75,16 @@ class PendingWrites(WrittenSlots):
         self._may_be_lost, self._has_failed = False, True
         return _MAY_BE_LOST
 
-    async def _confirm(self, patience_s: float, cluster: Cluster, argv: list[bytes]) -> bytes | None:
+    async def _confirm(
+        self, patience_s: float, db_slot: int, cluster: Cluster, argv: list[bytes]
+    ) -> bytes | None:
         """None if a write may have been lost. Asks again if one has moved to another shard meanwhile."""
         while True:
             self._has_moved = False
-            reply = least_of(await cluster.ask_shards(argv) + await self._ask_importers(cluster, argv))
+            slots = cluster.topology.shard_slots_among(self._slots() | self._earlier)
+            slots = slots or ([db_slot] if db_slot >= 0 else cluster.topology.shard_slots() or [0])
+            replies = await cluster.ask_slots(dict.fromkeys(slots, argv))
+            reply = least_of(replies + await self._ask_importers(cluster, argv))
             if not await self._have_survived(patience_s):
                 return None
             replicas = int((reply if reply.startswith(b":") else elements(reply)[-1])[1:])
@@ -109,5 +118,6 @@ class PendingWrites(WrittenSlots):
         return not self._may_be_lost and None not in self._importers()
 
     def _forget(self) -> None:
+        self._earlier |= self._slots()
         self.clear()
         self._imported.clear()

@@ -24,11 +24,7 @@ SHRINK_S = float(os.environ.get("SHOAL_SHRINK_S", "120"))
 IN_MEMORY = "/dev/shm"
 
 EXPECTED_FAILURES = {
-    "client-list": "CLIENT ID, LIST and KILL concern one node",
     "evalsha-after-eval": "EVAL caches its script on one node",
-    "events-after-restart": "a node forgets notify-keyspace-events when it restarts",
-    "info-counters": "INFO has one node's counters",
-    "info-in-transaction": "INFO is refused in a transaction",
     "login-outlives-password": "new links log in with a client's old password",
     "message-while-blocked": "pushes wait behind a forwarded BLPOP",
     "neighbour-over-its-limit": "output limits apply to a link that many clients share",

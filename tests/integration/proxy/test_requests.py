@@ -265,7 +265,7 @@ def test_a_blocked_client_that_leaves_takes_nothing(cluster, at):
 
 
 def test_wait_counts_the_replicas_of_the_shard_with_the_fewest(cluster):
-    assert cluster.connect(0).pipeline(("SET", "c", 1), ("WAIT", 1, 10)) == [b"OK", 0]
+    assert cluster.connect(0).pipeline(("MSET", "a", 1, "c", 1), ("WAIT", 1, 10)) == [b"OK", 0]
 
 
 def test_an_unsharded_database_allows_any_keys_together(cluster, at):

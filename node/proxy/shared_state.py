@@ -1,0 +1,201 @@
+"""The state that the cluster has as one server: its run ID, its counters, and what CONFIG SET has changed.
+
+Every node has a copy in memory, so it lasts for as long as any node runs. Copies are merged by notes on the
+bus. A node *greets* each peer once on every new bus link: it sends all it has, and gets all in return. After
+that it sends only changes.
+
+    the run ID    the oldest wins
+    counters      see `node.proxy.ledger`
+    a directive   the latest change wins. A change on a node's own port is not passed on, but that node
+                  then neither accepts nor offers the cluster's earlier value.
+"""
+
+from __future__ import annotations
+
+import json
+import secrets
+import time
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+import trio
+
+from gossip.member import Member
+from gossip.messages import PROXY_NOTES
+from node.base.errors import CommandError
+from node.base.timers import Timers
+from node.cluster.service import Cluster
+from node.config.config import Config
+from node.config.table import BY_NAME, FT_CONFIG_NAMES
+from node.observe.log import Log
+from node.proxy.ledger import Counts, Ledger
+
+EVENTS = b"notify-keyspace-events"
+_DIRECTIVES = {name.decode(): BY_NAME[name] for name in (EVENTS, *FT_CONFIG_NAMES.values())}
+GREETINGS_MAX = 30  # on one link, a second apart; older releases never answer
+WAIT_S = 1.0
+
+
+@dataclass
+class _Greeting:
+    link_id: int
+    number: int = field(default_factory=partial(secrets.randbits, 48))
+    sent: int = 0
+    answered: trio.Event = field(default_factory=trio.Event)
+
+
+class SharedState:
+    """One per node, from its first note on if it has no proxy port."""
+
+    def __init__(self, config: Config, cluster: Cluster, timers: Timers, log: Log) -> None:
+        self._config = config
+        self._cluster = cluster
+        self._timers = timers
+        self._log = log
+        self._forget()
+        for name, directive in _DIRECTIVES.items():
+            config.on_change_of([directive], partial(self._changed_here, name))
+        cluster.on_routes_changed.append(self._follow)
+
+    def _forget(self) -> None:
+        self.ledger = Ledger()
+        self._run: tuple[int, str] | None = None
+        self._settings: dict[str, tuple[int, str | None]] = {}  # by name: time and value; None: its own
+        self._has_heard = trio.Event()
+        self._greetings: dict[str, _Greeting] = {}
+
+    def _follow(self) -> None:
+        state = self._cluster.core.state
+        if len(state.members) == 1 and not state.me.slots:  # it has left its cluster
+            self._forget()
+        elif not self._greetings:  # a primary that has just started needs the directives before it serves
+            self._timers.after(0, self.greet)
+
+    @property
+    def run(self) -> tuple[int, str]:
+        """The start as Unix time in nanoseconds, and the run ID."""
+        self._run = self._run or (time.time_ns(), secrets.token_hex(20))
+        return self._run
+
+    # Changes
+
+    def count(self, sources: dict[str, Counts], *, are_all: bool) -> None:
+        """Records the current counters of some nodes, or of all."""
+        news = self.ledger.merge(sources)
+        if are_all and (compacted := self.ledger.compacted(sources)) is not None:
+            self.replace_ledger(compacted)
+        elif news:
+            self._send(self._peers(), {"generation": self.ledger.generation, "counts": news})
+
+    def replace_ledger(self, sources: dict[str, Counts]) -> None:
+        self.ledger = Ledger(_after(self.ledger.generation))
+        self.ledger.merge(sources)
+        self._greetings.clear()
+        self.greet()
+
+    def publish(self, name: str) -> None:
+        """Gives this node's value of a directive to the cluster."""
+        self._changed_here(name)
+        ((_, value),) = self._config.get([name.encode()])
+        self._settings[name] = self._settings[name][0], value.decode()
+        self._greetings.clear()
+        self.greet(changed=name)
+
+    def _changed_here(self, name: str) -> None:
+        self._settings[name] = _after(self._settings.get(name, (0, None))[0]), None
+
+    # Notes
+
+    def greet(self, changed: str = "") -> None:
+        """Greets the peers that have not answered on their current link. Called every second."""
+        if not self._cluster.core.state.voters():
+            return
+        before, self._greetings, whole = self._greetings, {}, self._whole()
+        for member in self._peers():
+            assert member.link is not None
+            greeting = before.get(member.node_id)
+            if greeting is None or greeting.link_id != member.link.id:
+                greeting = _Greeting(member.link.id)
+            self._greetings[member.node_id] = greeting
+            if not greeting.answered.is_set() and greeting.sent < GREETINGS_MAX:
+                greeting.sent += 1
+                self._send([member], whole | {"greeting": greeting.number, "changed": changed})
+
+    async def catch_up(self, node_ids: Collection[str]) -> None:
+        """Waits briefly until these peers have our state, and we have theirs."""
+        if any(each not in self._greetings for each in node_ids):
+            self.greet()
+        greetings = [each for each in map(self._greetings.get, node_ids) if each is not None]
+        if waiting := [
+            each for each in greetings if not each.answered.is_set() and each.sent < GREETINGS_MAX
+        ]:
+            with trio.move_on_after(WAIT_S):
+                for greeting in waiting:
+                    await greeting.answered.wait()
+
+    async def wait_for_any(self) -> None:
+        """After a start, waits briefly for the state of any peer."""
+        if not self._has_heard.is_set() and len(self._cluster.core.state.members) > 1:
+            with trio.move_on_after(WAIT_S):
+                while not self._has_heard.is_set():
+                    self.greet()
+                    with trio.move_on_after(WAIT_S / 4):
+                        await self._has_heard.wait()
+            self._has_heard.set()
+
+    def _whole(self) -> dict[str, Any]:
+        return {
+            "run": self.run,
+            "generation": self.ledger.generation,
+            "counts": self.ledger.sources,
+            "settings": {name: each for name, each in self._settings.items() if each[1] is not None},
+        }
+
+    def _peers(self) -> list[Member]:
+        """Redis and Valkey send no `run`."""
+        return [each for each in self._cluster.core.state.others() if each.run and not each.unreachable]
+
+    def _send(self, members: Iterable[Member], note: dict[str, Any]) -> None:
+        payload = json.dumps(note).encode()
+        self._cluster.order(lambda core, now_ms: core.send_note(members, payload, now_ms, PROXY_NOTES))
+
+    def received(self, sender: str, payload: bytes) -> None:
+        """The bus is also read in the middle of a long script, where no directive may change."""
+        self._timers.after(0, partial(self._take, sender, payload))
+
+    def _take(self, sender: str, payload: bytes) -> None:
+        if (member := self._cluster.core.state.members.get(sender)) is None:
+            return
+        try:
+            note = json.loads(payload)
+            self._merge(note)
+        except (ValueError, TypeError, LookupError, AttributeError, CommandError) as wrong:
+            self._log.warning(f"Ignoring a malformed message of node {sender}: {wrong!r}")
+            return
+        if "greeting" in note:
+            self._send([member], self._whole() | {"answer": note["greeting"]})
+        elif (greeting := self._greetings.get(sender)) is not None and greeting.number == note.get("answer"):
+            greeting.answered.set()
+
+    def _merge(self, note: dict[str, Any]) -> None:
+        is_whole = "run" in note
+        if is_whole and note["generation"] > self.ledger.generation:
+            self.ledger = Ledger(note["generation"])
+        if note["generation"] == self.ledger.generation:
+            self.ledger.merge(note["counts"])
+        if not is_whole:
+            return
+        self._has_heard.set()
+        self._run = min(self.run, (int(note["run"][0]), bytes.fromhex(note["run"][1]).hex()))
+        for name, (at_ns, value) in note["settings"].items():
+            known_ns, known = self._settings.get(name, (0, None))
+            is_later = at_ns > known_ns or (known is None and name == note.get("changed"))  # clocks differ
+            if is_later and name in _DIRECTIVES:
+                self._config.set_many([(name.encode(), value.encode())], is_loading=False)
+                self._settings[name] = at_ns, value
+
+
+def _after(earlier_ns: int) -> int:
+    return max(time.time_ns(), earlier_ns + 1)
