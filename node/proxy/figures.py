@@ -37,7 +37,7 @@ _COUNTER = re.compile(
     rf"|{_FRACTIONAL.pattern}"
 )
 _HIGHEST = re.compile(
-    r".*_(in_progress|scheduled|running|time|time_sec|age|perc|ratio|pause_ms|usec|max|failures|active)"
+    r".*_(in_progress|scheduled|running|time|time_sec|age|perc|ratio|pause_ms|usec|max|failures|backlog_active|period_active)"
     r"|client_recent_max_.*|paused_timeout_milliseconds|aof_pending_rewrite|loading_eta_seconds"
     r"|number_of_(cached_scripts|functions|libraries)|search_number_of_.*"
 )

@@ -1,7 +1,8 @@
 """INFO for the cluster as one server. `node.proxy.figures` says how the nodes' fields combine.
 
 Libraries send INFO to check a connection. So it asks only the nodes that its sections depend on, waits little
-for them, and names the number of those that are missing instead of failing.
+for them, and names the number of those that are missing instead of failing. When a whole pool connects, INFO
+without arguments is gathered BURST times and then once in INTERVAL_S. The other requests share the result.
 """
 
 from __future__ import annotations
@@ -11,6 +12,8 @@ import time
 from collections import defaultdict
 from functools import partial
 from typing import TYPE_CHECKING
+
+import trio
 
 from gossip.member import Member
 from node.client.blocks import POSTPONED, Block
@@ -29,6 +32,7 @@ from node.registry.command import Command
 if TYPE_CHECKING:
     from node.proxy.session import Session
 
+BURST, INTERVAL_S = 20, 0.1
 _OF_ALL_NODES = ("clients", "threads", "stats", "cpu", "commandstats", "errorstats")
 _OF_PRIMARIES = ("memory", "persistence", "replication", "latencystats", "keyspace", "keysizes", "search")
 _EMPTY = ("cluster_info", "hotkeys")  # their commands are refused
@@ -58,26 +62,41 @@ async def _queue(session: Session, work: Work, argv: list[bytes]) -> bytes:
 
 
 async def _info(survey: Survey, argv: list[bytes]) -> bytes:
-    names = [name for name in survey.deps.info.names(argv[1:]) if not name.startswith(SHARE)]
-    gathering = _Gathering(survey, argv[0], names)
-    await gathering.run()
-    if gathering.missing and "cluster" not in names:
-        names.append("cluster")
-    return survey.encoder.verbatim(b"\r\n".join(map(gathering.section, names)))
+    deps, now_s = survey.deps, trio.current_time()
+    may_share = len(argv) == 1 and not survey.client.in_transaction
+    if may_share and deps.info_due_s > now_s + BURST * INTERVAL_S and (last := deps.last_info) is not None:
+        await last.ended.wait()
+        if last.is_reusable:
+            return survey.encoder.verbatim(last.text())
+    gathering = Gathering(survey, argv)
+    if may_share:
+        deps.last_info = gathering
+        deps.info_due_s = min(max(deps.info_due_s, now_s), now_s + BURST * INTERVAL_S) + INTERVAL_S
+    try:
+        await gathering.run()
+    finally:
+        gathering.ended.set()
+    return survey.encoder.verbatim(gathering.text())
 
 
-class _Gathering:
-    """One request. `missing` has the nodes whose figures it needs and lacks."""
+class Gathering:
+    """The nodes' reports for one request."""
 
-    def __init__(self, survey: Survey, command_name: bytes, names: list[str]) -> None:
+    def __init__(self, survey: Survey, argv: list[bytes]) -> None:
+        self._names = names = [
+            each for each in survey.deps.info.names(argv[1:]) if not each.startswith(SHARE)
+        ]
         self._survey = survey
-        self._command_name = command_name
+        self._command_name = argv[0]
         self._shared = survey.deps.shared
         self._primaries = set(survey.deps.state.voters())
         self._of_all = [name for name in names if name in _OF_ALL_NODES]
         self._of_primaries = [name for name in names if name in _OF_PRIMARIES]
         self._reports: list[tuple[Answer, Report]] = []
-        self.missing: set[Member] = set()
+        self._missing: set[Member] = set()
+        self._text, self._counted = b"", (-1, -1)
+        self.ended = trio.Event()
+        self.is_reusable = False
 
     async def run(self) -> None:
         await self._shared.wait_for_any()
@@ -89,12 +108,16 @@ class _Gathering:
         if me in asked - linked:
             own = survey.deps.info.reply(self._sections(me, is_native=True), survey.encoder)
             answers.append(Answer(me, True, own))
+        is_refused = any(each.reply.startswith(b"-") for each in answers)
         answers = [each for each in answers if not each.reply.startswith(b"-")]
         self._reports = [(each, figures.parse(text(each.reply))) for each in answers]
-        self.missing = asked - {each.member for each in answers}
+        self._missing = asked - {each.member for each in answers}
         await survey.catch_up(answers)
         if ledger is self._shared.ledger:  # else the counters may be from before a reset
             self._shared.count(self._counters(), are_all="cpu" in self._of_all and "stats" in self._of_all)
+        if self._missing and "cluster" not in self._names:
+            self._names.append("cluster")
+        self.is_reusable = survey.client.is_connected and not is_refused
 
     def _is_primary_asked(self, member: Member) -> bool:
         return bool(self._of_primaries) and member in self._primaries
@@ -121,7 +144,14 @@ class _Gathering:
                 sources[answer.member.shard_id or run_id][OFFSET] = int(report["replication"][OFFSET])
         return sources
 
-    def section(self, name: str) -> bytes:
+    def text(self) -> bytes:
+        """Returns the sections, with the latest counters that any node has reported."""
+        ledger = self._shared.ledger
+        if self._counted != (counted := (ledger.generation, ledger.changes)):
+            self._text, self._counted = b"\r\n".join(map(self._section, self._names)), counted
+        return self._text
+
+    def _section(self, name: str) -> bytes:
         if name == "server":
             fields = self._server()
         elif name == "cluster":
@@ -195,7 +225,7 @@ class _Gathering:
         }
 
     def _cluster(self) -> Section:
-        missing = self.missing | {each for each in self._survey.members if each.unreachable}
+        missing = self._missing | {each for each in self._survey.members if each.unreachable}
         return self._own("cluster") | {
             "cluster_enabled": "0",
             "proxy_missing_shards": str(len(missing & self._primaries)),

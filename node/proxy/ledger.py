@@ -21,6 +21,7 @@ class Ledger:
     def __init__(self, generation: int = 0) -> None:
         self.generation = generation
         self.sources: dict[str, Counts] = {}  # those that changed last come last
+        self.changes = 0
         self.totals: Counter[str] = Counter()
 
     def merge(self, sources: Mapping[str, Counts]) -> dict[str, Counts]:
@@ -33,6 +34,7 @@ class Ledger:
                     totals[name] += count - known.get(name, 0)
                 self.sources.pop(source, None)
                 self.sources[source], news[source] = known | higher, higher
+        self.changes += len(news)
         return news
 
     def compacted(self, live: Collection[str]) -> dict[str, Counts] | None:

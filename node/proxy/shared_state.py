@@ -163,7 +163,10 @@ class SharedState:
 
     def received(self, sender: str, payload: bytes) -> None:
         """The bus is also read in the middle of a long script, where no directive may change."""
-        self._timers.after(0, partial(self._take, sender, payload))
+        if payload.startswith(b'{"generation"'):  # only counters
+            self._take(sender, payload)
+        else:
+            self._timers.after(0, partial(self._take, sender, payload))
 
     def _take(self, sender: str, payload: bytes) -> None:
         if (member := self._cluster.core.state.members.get(sender)) is None:

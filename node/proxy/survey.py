@@ -6,6 +6,7 @@ has no clients and no logs, and is left out. One that is up but does not answer 
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 from functools import partial
@@ -28,6 +29,7 @@ from node.registry.command import Command
 from node.resp.encode import command, error
 
 if TYPE_CHECKING:
+    from node.proxy.info import Gathering
     from node.proxy.session import Session
 
 TIMEOUT_S = 5.0
@@ -45,6 +47,8 @@ class ServerDeps:
     info: Info
     shared: SharedState
     silent_until_s: dict[str, float] = field(default_factory=dict)  # by node ID
+    last_info: Gathering | None = None  # for INFO without arguments, like the next
+    info_due_s: float = -math.inf  # when the gatherings so far would end at the permitted rate
 
 
 class Answer(NamedTuple):

@@ -84,6 +84,17 @@ def test_a_request_counts_once(cluster, at):
     assert (counts["keyspace_hits"], counts["errorstat_WRONGTYPE count"]) == (3, 1)
 
 
+def test_a_burst_of_info_is_not_passed_on(cluster):
+    clients = [cluster.connect(0, ("HELLO", 2 + number % 2)) for number in range(100)]
+    cluster.admins[2].ask("CONFIG", "RESETSTAT")
+    cluster.nodes[0].pause()  # so that the requests arrive together
+    for client in clients:
+        client.post(("INFO",))
+    cluster.nodes[0].resume()
+    assert all(b"redis_mode:standalone" in client.next() for client in clients)
+    assert counters(cluster.admins[2])["cmdstat_info calls"] < len(clients)
+
+
 def test_a_reset_of_one_node_changes_no_counter(cluster):
     client = cluster.connect(0, ("SET", "c", 1))
     client.ask("AUTH", "nobody", "wrong")
@@ -128,7 +139,9 @@ def test_logs_are_merged(cluster, at):
     assert sorted(entry[9] for entry in client.ask("ACL", "LOG")) == [b"a", b"b", b"c"]
     client.ask("HELLO", 3)
     assert client.ask("MEMORY", "STATS")[b"keys.count"] == 3
-    assert int(client.info("memory")["used_memory"]) > 3 * 2**20
+    memory = client.info("memory")
+    assert int(memory["used_memory"]) > 3 * 2**20
+    assert float(memory["allocator_frag_ratio"]) >= 1
 
 
 def test_latency_is_merged(cluster):
