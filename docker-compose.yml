@@ -35,6 +35,9 @@ x-node: &node
     - "16"
     - --cluster-unsharded-databases
     - "yes"
+    # Transactions there may span shards. They are isolated, but one can run in part if a node fails.
+    - --cluster-proxy-transactions
+    - "yes"
     # Half of mem_limit: during a background save, changed pages are copied.
     - --maxmemory
     - 50%

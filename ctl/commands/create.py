@@ -204,7 +204,8 @@ def _local_spec(
         parsed = with_durable(parsed, replicas, server)
     if proxy_port is not None:
         _require_shoal("--proxy-port", server)
-        parsed = _with_defaults(proxy_directives(proxy_port, tls=credentials.tls is not None), parsed)
+        defaults = proxy_directives(proxy_port, tls=credentials.tls is not None, durable=durable)
+        parsed = _with_defaults(defaults, parsed)
     return LocalSpec(
         directory=directory,
         host=host,

@@ -8,16 +8,21 @@ from ctl.snapshot import Address, ClusterSnapshot
 
 PORT = "cluster-proxy-port"
 TLS_PORT = "cluster-proxy-tls-port"
+TRANSACTIONS = "cluster-proxy-transactions"
 DATABASES = 16
 
 
-def proxy_directives(port: int, *, tls: bool) -> Mapping[str, str]:
-    """The directives for nodes on one machine, which share `port`."""
+def proxy_directives(port: int, *, tls: bool, durable: bool) -> Mapping[str, str]:
+    """The directives for nodes on one machine, which share `port`.
+
+    A transaction across shards can run in part, which the user of a durable cluster would not expect.
+    """
     return {
         TLS_PORT if tls else PORT: str(port),
         "cluster-proxy-reuse-port": "yes",
         "cluster-databases": str(DATABASES),
         "cluster-unsharded-databases": "yes",
+        **({} if durable else {TRANSACTIONS: "yes"}),
     }
 
 
@@ -29,6 +34,11 @@ def proxy_addresses(snapshot: ClusterSnapshot) -> dict[Address, str]:
         for scheme, field in (("rediss", "cluster_proxy_tls_port"), ("redis", "cluster_proxy_port"))
         if field in view.info
     }
+
+
+def has_transactions(snapshot: ClusterSnapshot) -> bool:
+    """Whether transactions on the proxy port may span shards."""
+    return any("cluster_proxy_transactions" in view.info for view in snapshot.views)
 
 
 def proxy_urls(snapshot: ClusterSnapshot) -> list[str]:

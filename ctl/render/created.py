@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from ctl.plan.create import Layout
-from ctl.plan.proxy import proxy_addresses
+from ctl.plan.proxy import TRANSACTIONS, has_transactions, proxy_addresses
 from ctl.render import machine
 from ctl.render.cluster import print_layout, print_status
 from ctl.render.console import say, stderr, stdout
@@ -27,7 +27,14 @@ def show(snapshot: ClusterSnapshot, notes: Sequence[str] = (), *, as_json: bool)
     if as_json:
         say(machine.text({**machine.cluster(snapshot), "notes": notes}))
         return
+    _print_cluster(snapshot)
+
+
+def _print_cluster(snapshot: ClusterSnapshot) -> None:
     print_status(stdout(), snapshot, label="ok")
+    if has_transactions(snapshot):
+        text = f"transactions may span shards ({TRANSACTIONS}); if a node fails, one can run in part"
+        stdout().print(text, soft_wrap=True)
 
 
 def show_local(
@@ -45,7 +52,7 @@ def show_local(
     if as_json:
         say(machine.text({**machine.cluster(snapshot), "directory": str(directory), "notes": notes}))
         return
-    print_status(stdout(), snapshot, label="ok")
+    _print_cluster(snapshot)
     address = snapshot.primaries[0].address
     assert address is not None, "a local node has an address"
     proxy = next(iter(proxy_addresses(snapshot)), None)

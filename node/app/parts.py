@@ -38,6 +38,7 @@ from node.dispatch.notifications import Notifications
 from node.dispatch.observers import Observers
 from node.dispatch.propagation import PropagationLog
 from node.dispatch.pubsub import PubSub
+from node.dispatch.reservations import Reservations
 from node.dispatch.searches import Searches
 from node.dispatch.tracking import Tracking
 from node.dispatch.watches import Watches
@@ -156,6 +157,7 @@ class Parts:
             route=self.cluster.router.route if self.cluster else None,
             moved=self.cluster.router.moved if self.cluster else [],
             holds=[*([self.migrations.slot_pause] if self.migrations else []), self.moving.flight.hindrance],
+            reservations=self.reservations,
             primary=lambda: self.replication.follower.primary,
             relieve_memory=self.eviction.relieve,
             aof_error=lambda: self.aof.writer.error,
@@ -215,6 +217,7 @@ class Parts:
         self.propagation = PropagationLog(self.changes.sinks)
         self.blocking = Blocking(self.clients)
         self.watches = Watches(self.clock, self.databases)
+        self.reservations = Reservations(self.server_state, self.clients, self.timers)
         self.pubsub = PubSub(self.clients, self.timers)
         self.tracking = Tracking(config, self.clock, self.clients, self.timers)
         self.effects = Effects(
@@ -266,6 +269,7 @@ class Parts:
             self.apply_changes,
             self.loop.end_turn,
             self.lazyfree,
+            self.reservations,
         )
         self.defrag = Defrag(
             config, self.stats, self.server_state, self.databases, self.memory, self.timers, self.forks
@@ -313,7 +317,7 @@ class Parts:
 
     def _make_cluster_side(self) -> None:
         """The cluster, and key and slot migration; MIGRATE also works outside a cluster."""
-        host = DataHost(self.clock, self.databases, self.replication, self.aof)
+        host = DataHost(self.clock, self.databases, self.replication, self.aof, self.reservations)
         self.cluster = self._make_cluster(host) if self.config[directives.CLUSTER_ENABLED] else None
         self.acceptor = Acceptor(self.config, self.loop, self.clients, self.acl, self.cluster)
         if self.cluster is not None:
@@ -363,7 +367,7 @@ class Parts:
             self.config, self.log, self.clock, self.stats, self.server_state, self.timers, self.databases,
             self.changes, self.clients, self.propagation, self.watches, self.effects, self.faults, self.tls,
             self.loop, self.acl, self.snapshots, self.aof, self.scripting, self.replication, cluster,
-            self.new_client, lambda: self.table,
+            self.new_client, lambda: self.table, self.reservations,
         )  # fmt: skip
         self.cron.every_second.append(migrations.every_second)
         return migrations

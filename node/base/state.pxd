@@ -1,6 +1,6 @@
 """See state.pyx."""
 
-from libc.stdint cimport uint32_t
+from libc.stdint cimport int32_t, uint32_t
 
 
 cpdef enum StateFlag:
@@ -20,6 +20,10 @@ cpdef enum StateFlag:
     MAXMEMORY = 0x2000
     ALL_PAUSED = 0x4000  # with PAUSED: not only writes
     REPLICA_BEHIND = 0x8000  # so writes do not run in parallel
+    SLOTS_RESERVED = 0x10000  # see node.dispatch.reservations
+
+cdef enum:
+    RESERVED_FOR_WRITING = -1
 
 
 cdef class ServerState:
@@ -27,3 +31,10 @@ cdef class ServerState:
     cdef public Py_ssize_t memory_limit_bytes, memory_alarm_bytes  # see node.memory.eviction
     cdef uint32_t* holds  # by slot; NULL unless SLOTS_HELD
     cdef Py_ssize_t _hold_count
+    cdef int32_t* reserved  # by slot: RESERVED_FOR_WRITING, or the number of readers; NULL before the first reservation
+
+    cdef int begin_reserving(self) except -1
+
+    cdef inline bint is_reserved(self, int slot, bint writes) noexcept nogil:
+        """Whether a read or a write has to wait for a transaction across shards."""
+        return self.flags & SLOTS_RESERVED and (self.reserved[slot] != 0 if writes else self.reserved[slot] == RESERVED_FOR_WRITING)

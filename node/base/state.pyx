@@ -12,12 +12,21 @@ cdef class ServerState:
 
     def __dealloc__(self):
         free(self.holds)
+        free(self.reserved)
 
     def set(self, int flag, bint is_on):
         self.flags = self.flags | flag if is_on else self.flags & ~flag
 
     def __contains__(self, int flag):
         return self.flags & flag != 0
+
+    cdef int begin_reserving(self) except -1:
+        if self.reserved == NULL:
+            self.reserved = <int32_t*> calloc(SLOTS, sizeof(int32_t))
+            if self.reserved == NULL:
+                raise MemoryError
+        self.flags |= SLOTS_RESERVED
+        return 0
 
     def hold_slot(self, int slot):
         """Holds nest: each needs its own `release_slot`."""

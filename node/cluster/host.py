@@ -9,6 +9,7 @@ from node.base.clock import Clock
 from node.base.platform import boot_id
 from node.client.client import Client
 from node.client.transaction import CombinedCommand
+from node.dispatch.reservations import Reservations
 from node.keyspace.database import Database, count_in_slots
 from node.persistence.aof.service import Aof
 from node.registry.command import Command
@@ -34,7 +35,15 @@ def history_of(replid: bytes) -> int:
 class DataHost:
     """Answers the gossip core's questions about the node's data (gossip.settings.Host)."""
 
-    def __init__(self, clock: Clock, databases: list[Database], replication: Replication, aof: Aof) -> None:
+    def __init__(
+        self,
+        clock: Clock,
+        databases: list[Database],
+        replication: Replication,
+        aof: Aof,
+        reservations: Reservations,
+    ) -> None:
+        self._reservations = reservations
         self._clock = clock
         self._databases = databases
         self._replication = replication
@@ -78,7 +87,7 @@ class DataHost:
         return self._replication.replicas_in_step()
 
     def has_pending_writes(self) -> bool:
-        return self._replication.primary.confirmation.is_pending
+        return self._replication.primary.confirmation.is_pending or self._reservations.has_writes()
 
 
 def count_keys(client: Client, command: Command, keys: list[bytes]) -> int:

@@ -169,11 +169,13 @@ def copies_info(cluster: Cluster) -> Iterator[tuple[str, str]]:
 
 
 def proxy_info(config: Config) -> Iterator[tuple[str, int]]:
-    """Fields of INFO, if they are set: the proxy ports, and how many databases are unsharded."""
+    """Fields of INFO, if they are set: the proxy port's settings, and how many databases are unsharded."""
     if port := config[directives.CLUSTER_PROXY_PORT]:
         yield "cluster_proxy_port", port
     if port := config[directives.CLUSTER_PROXY_TLS_PORT]:
         yield "cluster_proxy_tls_port", port
+    if config[directives.CLUSTER_PROXY_TRANSACTIONS]:
+        yield "cluster_proxy_transactions", 1
     if config[directives.CLUSTER_UNSHARDED_DATABASES]:
         yield "cluster_unsharded_databases", config[directives.DATABASES] - 1
 

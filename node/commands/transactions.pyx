@@ -8,6 +8,7 @@ Source: https://redis.io/docs/interact/transactions/; the cluster specification,
 """
 
 from cpython.object cimport PyObject
+from libc.stdint cimport int64_t
 from libc.string cimport memmove, strlen
 
 from node.base.borrowed cimport item_at, length_of
@@ -17,18 +18,21 @@ from node.client.held cimport cancel_replacements
 from node.client.modes cimport Cursor, Transaction, free_transaction, new_transaction, queued_command, queued_count, read_queued
 from node.dispatch.call cimport Call, server_handler
 from node.dispatch.dispatcher cimport Dispatcher
+from node.dispatch.reservations cimport reserves_for_writing
 from node.engine.core.blob cimport Blob
+from node.engine.core.numbers cimport parse_integer
 from node.engine.core.spliced cimport Run, spliced_bytes
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.request cimport LARGE_BYTES, Request
 from node.registry.command cimport SELECT, Command
 
-from node.registry.keyspec import keys
-from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NOSCRIPT, RO, SKIP_SLOWLOG, STALE, Route, Trait, compiled
+from node.registry.keyspec import KeyFlag, keys
+from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NOSCRIPT, RO, SKIP_MONITOR, SKIP_SLOWLOG, STALE, Route, Trait, compiled
 
 cdef enum:
     MULTI_BYTES = 15
 
+cdef const char* _BROKEN = b"EXECABORT Transaction discarded because of previous errors."
 cdef const char* _TOO_LARGE = b"-OOM the command was executed, but its reply is too large\r\n"
 cdef const char* _MISROUTED = b"-ERR not executed: an earlier SELECT was refused, so the keys may be in another slot\r\n"
 
@@ -49,7 +53,7 @@ cdef int exec_(Call call) except -1 nogil:
     call.client.end_transaction()
     try:
         if transaction.is_broken:
-            return call.reply_error(b"EXECABORT Transaction discarded because of previous errors.")
+            return call.reply_error(_BROKEN)
         return call.reply_null_array() if is_touched else _run_as_unit(<Dispatcher> call.dispatcher, call, transaction)
     finally:
         free_transaction(transaction)
@@ -135,6 +139,22 @@ cdef bint _is_refused(Dispatcher dispatcher, Call call) except -1 with gil:
     return error is not None
 
 
+cdef int reserve(Call call) except -1 with gil:
+    cdef Dispatcher dispatcher = <Dispatcher> call.dispatcher
+    cdef int64_t lease_ms
+    if not call.client.origin_id or call.client.transaction == NULL:
+        return call.reply_error(b"ERR _RESERVE is internal: only another node's proxy may send it")
+    if not (reserves_for_writing(call) or call.arg_is(1, b"read")) or not parse_integer(call.argv[2], call.sizes[2], &lease_ms):
+        return call.reply_error(b"ERR syntax error")
+    if call.client.transaction.is_broken:
+        return call.reply_error(_BROKEN)
+    if dispatcher.effects.watches.is_touched(call.client):
+        return call.reply_null_array()
+    call.client.unwatch()
+    dispatcher.checks.reservations.grant(call, max(lease_ms, 0))
+    return call.reply(b"+OK\r\n", 5)
+
+
 cdef int discard(Call call) except -1 nogil:
     if call.client.transaction == NULL:
         return call.reply_error(b"ERR DISCARD without MULTI")
@@ -166,7 +186,12 @@ compiled(
 compiled(
     server_handler(exec_), b"EXEC", "Executes all commands of a transaction.",
     arity=1, since="1.2.0", flags=NOSCRIPT | LOADING | STALE | SKIP_SLOWLOG, complexity="Depends on the queued commands",
-    route=Route.SESSION, traits=Trait.NOT_QUEUED, **GROUP,
+    route=Route.HERE, traits=Trait.NOT_QUEUED, **GROUP,
+)
+compiled(
+    server_handler(reserve), b"_RESERVE", "Internal: reserves keys for this node's part of a transaction across shards.",
+    arity=-4, since="8.8.0", flags=NOSCRIPT | SKIP_MONITOR | SKIP_SLOWLOG, keys=[keys(3, KeyFlag.NOT_KEY)], complexity="O(N), N: keys",
+    route=Route.ONE_NODE, traits=Trait.NOT_QUEUED | Trait.RUNS_ALONE, **GROUP,
 )
 compiled(
     server_handler(discard), b"DISCARD", "Discards the queued commands of a transaction and unwatches all keys.",

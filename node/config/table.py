@@ -652,6 +652,11 @@ CLUSTER_PROXY_TIMEOUT = integer(
     20000,
     "Milliseconds that a request on a proxy port waits for its slot to be served again.",
 )
+CLUSTER_PROXY_TRANSACTIONS = yes_no(
+    "cluster-proxy-transactions",
+    False,
+    "Transactions on a proxy port may span slots. They are isolated, but may run in part if a node fails.",
+)
 CLUSTER_CONFIG_FILE = text(
     "cluster-config-file",
     "nodes.conf",

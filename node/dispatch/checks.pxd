@@ -4,6 +4,7 @@ from libc.stdint cimport int64_t
 
 from node.base.state cimport ServerState
 from node.dispatch.call cimport Call
+from node.dispatch.reservations cimport Reservations
 
 cdef enum:
     ADMITTED = 0
@@ -24,6 +25,7 @@ cdef class Forwarder:
 
 cdef class Checks:
     cdef ServerState state
+    cdef Reservations reservations
     cdef object deps, _script_flags
     cdef list _moved
     cdef bint is_clustered
@@ -37,6 +39,8 @@ cdef class Checks:
     cdef bint is_permitted(self, Call call) except -1 nogil
     cdef int flags_of(self, Call call) except -1 nogil
     cdef int route(self, Call call, int slot, bint asking) except -1 nogil
+    cdef int _route_slots(self, Call call, bint asking) except -1 nogil
+    cdef int _ask_router_for_each(self, Call call, bint asking) except -1 with gil
     cdef int _ask_router(self, Call call, int slot, bint asking) except -1 with gil
     cdef int _redirect(self, Call call) except -1 with gil
     cdef int _pause(self, Call call, int flags) except -1 with gil

@@ -15,11 +15,12 @@ from node.base.borrowed cimport bytes_in, item_at, length_of, size_of, text_of
 from node.base.parallel cimport is_parallel, lock_node
 from node.base.state cimport (
     ALL_PAUSED, AOF_FAILED, ASYNC_LOADING, BUSY, DURABLE, FEW_REPLICAS, IMPORT_MODE, LOADING as IS_LOADING, MAXMEMORY,
-    OUT_OF_MEMORY, PAUSED, REPLICA, REPLICA_BEHIND, SAVE_FAILED, SLOTS_HELD, STALE as IS_STALE,
+    OUT_OF_MEMORY, PAUSED, REPLICA, REPLICA_BEHIND, SAVE_FAILED, SLOTS_HELD, SLOTS_RESERVED, STALE as IS_STALE,
 )
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT, Transaction
-from node.dispatch.exclusion cimport COMMAND, EVICTION
+from node.dispatch.exclusion cimport COMMAND, EVICTION, MODE
+from node.dispatch.reservations cimport reserves_for_writing
 from node.engine.core.buffer cimport append
 from node.engine.core.memory cimport counted_bytes
 from node.engine.core.records cimport TIMED, expiry_of
@@ -29,7 +30,7 @@ from node.engine.permissions cimport Patterns
 from node.engine.core.table cimport record_at
 from node.registry.command cimport (
     ALLOW_BUSY, DENYOOM, EXEC, LOADING, MAY_REPLICATE, MOVE_OR_COPY, MULTI, NO_ASYNC_LOADING, NO_AUTH, NO_MULTI, PING, PUBSUB,
-    READONLY, STALE, WRITE,
+    READONLY, RESERVE, STALE, WATCH, WRITE,
 )
 
 from node.client.transaction import as_one
@@ -66,7 +67,7 @@ cdef class Checks:
     def __init__(self, ServerState state not None, deps):
         """`deps`: see node.dispatch.deps."""
         self.state, self.deps, self.is_clustered = state, deps, deps.route is not None
-        self._script_flags, self._moved = deps.script_flags, deps.moved
+        self._script_flags, self._moved, self.reservations = deps.script_flags, deps.moved, deps.reservations
 
     cdef int admit(self, Call call) except -1 nogil:
         cdef const Transaction* transaction = call.client.transaction
@@ -77,8 +78,11 @@ cdef class Checks:
             with gil:
                 if self.deps.acl.required:
                     return _reject(call, b"NOAUTH Authentication required.")
-        if transaction != NULL and flags & NO_MULTI:
-            return _reject(call, b"ERR Command not allowed inside a transaction")
+        if transaction != NULL:
+            if transaction.was_reserved and not call.command.is_queued:
+                return _leave_to_main(call) if is_parallel else self.reservations.conclude(call)
+            if flags & NO_MULTI:
+                return _reject(call, b"ERR Command not allowed inside a transaction")
         if call.permissions is not None and not self.is_permitted(call) and self.ask_acl(call) == REJECTED:
             return REJECTED
         if asking and transaction == NULL and call.command.identity != MULTI:
@@ -92,8 +96,9 @@ cdef class Checks:
             call.locate_keys()
             slot = transaction.slot if is_exec else call.slot
             if transaction.is_cross_slot if is_exec else call.is_cross_slot:
-                return _reject(call, b"CROSSSLOT Keys in request don't hash to the same slot")
-            if slot != NO_SLOT and not _is_served(call, slot, is_exec) and self.route(call, slot, asking) == REJECTED:
+                if self._route_slots(call, asking) == REJECTED:
+                    return REJECTED
+            elif slot != NO_SLOT and not _is_served(call, slot, is_exec) and self.route(call, slot, asking) == REJECTED:
                 return REJECTED
         if state & MAXMEMORY and self._lacks_memory(call):
             if is_parallel:
@@ -131,9 +136,15 @@ cdef class Checks:
         if (state & ALL_PAUSED or state & PAUSED and flags & MAY_WRITE) and not call.client.is_replica:
             if self._pause(call, flags) == POSTPONED:
                 return POSTPONED
-        return self._hold(call) if state & SLOTS_HELD and self._may_be_held(call) else ADMITTED
+        if state & SLOTS_HELD and self._may_be_held(call) and self._hold(call) == POSTPONED:
+            return POSTPONED
+        if state & SLOTS_RESERVED and not state & BUSY and self.reservations.concerns(call, flags):
+            return _leave_to_main(call) if is_parallel else POSTPONED if self.reservations.postpones(call, flags) else ADMITTED
+        return ADMITTED
 
     cdef int ask_acl(self, Call call) except -1 nogil:
+        if call.client.origin_id and not call.command.is_queued:  # a link frames even an MGET as a transaction
+            return ADMITTED
         lock_node()
         with gil:
             return _reject_if(call, self.deps.acl.refusal(call.client, call.command, call.arguments()))
@@ -165,7 +176,7 @@ cdef class Checks:
             return not self.state.flags & BUSY
         if not self.state.flags & OUT_OF_MEMORY or self.state.flags & BUSY:
             return False
-        return (call.command.flags & DENYOOM or call.command.runs_script or call.command.identity == EXEC) and (
+        return (call.command.flags & DENYOOM or call.command.runs_script or call.command.identity in (EXEC, RESERVE)) and (
             is_parallel or counted <= self.state.memory_limit_bytes or call.client.changes.total != self._changes_seen
         )
 
@@ -196,8 +207,10 @@ cdef class Checks:
             lock_node()
             with gil:
                 return self._script_flags(call)
-        if call.command.identity != EXEC or transaction == NULL:
+        if call.command.identity not in (EXEC, RESERVE) or transaction == NULL:
             return flags
+        if call.command.identity == RESERVE:
+            return transaction.any_flags & (WRITE | DENYOOM) | MAY_REPLICATE if reserves_for_writing(call) else READONLY
         flags = flags & ~of_all | transaction.all_flags & (flags & of_all | PUBSUB) | transaction.any_flags & (MAY_WRITE | DENYOOM)
         return flags if flags & WRITE else flags | READONLY
 
@@ -211,6 +224,25 @@ cdef class Checks:
         call.error.size = 0
         append(&call.error, text_of(<bytes> moved) + 1, size_of(<bytes> moved) - 3)
         return REJECTED
+
+    cdef int _route_slots(self, Call call, bint asking) except -1 nogil:
+        """Routes a request with keys of several slots, which only another node's proxy may send."""
+        cdef int number
+        if not (call.client.origin_id and (call.command.is_split() or call.command.route == WATCH or call.command.identity == RESERVE)):
+            return _reject(call, b"CROSSSLOT Keys in request don't hash to the same slot")
+        for number in range(call.key_count):
+            if bytes_in(call.client.served)[call.locate(call.keys()[number]).slot] != SERVED:
+                lock_node()
+                return self._ask_router_for_each(call, asking)
+        return ADMITTED
+
+    cdef int _ask_router_for_each(self, Call call, bint asking) except -1 with gil:
+        cdef bytes reply
+        command, arguments = self._as_one(call)
+        for slot, keys in _keys_by_slot(call).items():
+            if call.client.served[slot] != SERVED and (reply := self.deps.route(call.client, command, arguments, slot, keys, asking)):
+                return _reject_with(call, reply[1:len(reply) - 2])
+        return ADMITTED
 
     cdef int _ask_router(self, Call call, int slot, bint asking) except -1 with gil:
         cdef bytes reply
@@ -256,8 +288,9 @@ cdef class Checks:
     cdef int _hold(self, Call call) except -1 with gil:
         cdef bint is_exec = call.command.identity == EXEC and call.client.transaction != NULL
         command, arguments = self._as_one(call)
+        slots = [slot for slot in _keys_by_slot(call) if self.state.holds[slot]] if call.is_cross_slot else [call.slot]
         for hold in self.deps.holds:
-            if (block := hold(call.client, command, arguments, call.client.transaction.slot if is_exec else call.slot)) is not None:
+            if (block := hold(call.client, command, arguments, [call.client.transaction.slot] if is_exec else slots)) is not None:
                 return self._postpone(call, block)
         return ADMITTED
 
@@ -276,6 +309,20 @@ cdef class Checks:
 cpdef int moved_index(Client client, int slot) noexcept nogil:
     """A redirect depends on the slot, and on whether the client uses TLS and IPv6."""
     return SLOTS * (client.over_tls + 2 * (text_of(client.address)[0] == c"[")) + slot
+
+
+cdef dict _keys_by_slot(Call call):
+    cdef dict found = {}
+    cdef list arguments = call.arguments()
+    cdef int number
+    for number in range(call.key_count):
+        found.setdefault(call.locate(call.keys()[number]).slot, []).append(arguments[call.keys()[number]])
+    return found
+
+
+cdef inline int _leave_to_main(Call call) noexcept nogil:
+    call.deferral = MODE
+    return DEFERRED
 
 
 cdef int _learn_permission(Call call) except -1 with gil:

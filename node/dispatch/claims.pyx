@@ -87,7 +87,9 @@ cdef class Claims:
 
     cdef int _claim_keys(self, Call call, bint is_queued) except -2 nogil:
         call.locate_keys()
-        if is_queued and not (self._is_clustered and call.key_count and bytes_in(call.client.served)[call.slot] != SERVED):
+        if is_queued and not (
+            self._is_clustered and call.key_count and (call.is_cross_slot or bytes_in(call.client.served)[call.slot] != SERVED)
+        ):
             return GRANTED  # queueing touches no key, but routing does if the slot is being moved
         if call.command.identity == EXEC and call.client.transaction != NULL:
             return self._claim_transaction(call) or (COMMAND if _has_far_rules(self) else GRANTED)

@@ -9,13 +9,14 @@ from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import Clients
 from node.dispatch.claims import Reach
+from node.dispatch.reservations import Reservations
 from node.registry.command import Command
 
 Route = Callable[[Client, Command, list[bytes], int, list[bytes], bool], bytes | None]
 """(client, command, argv, slot, keys, asking) → None if the slot is served here, else the error reply."""
 
-Hold = Callable[[Client, Command, list[bytes], int], Block | None]
-"""(client, command, argv, slot or -1) → a Block makes a request for a held slot wait and run again."""
+Hold = Callable[[Client, Command, list[bytes], list[int]], Block | None]
+"""(client, command, argv, slots or [-1]) → a Block makes a request for a held slot wait and run again."""
 
 
 class Permissions(Protocol):
@@ -36,6 +37,7 @@ class CheckDeps(NamedTuple):
     route: Route | None  # None outside a cluster
     moved: list[bytes | None]  # cached replies of `route`, by `checks.moved_index`; it may be shorter
     holds: Sequence[Hold]
+    reservations: Reservations
     primary: Callable[[], tuple[str, int] | None]  # the one that this node follows
     relieve_memory: Callable[[int], None]
     aof_error: Callable[[], str]

@@ -170,7 +170,8 @@ cdef class Dispatcher:
     cdef int _process_postponed(self, Call call) except -1 with gil:
         arguments, call.client.postponed = call.client.postponed, None
         call.use_args(arguments)
-        return self.process(call)
+        self.process(call)
+        return self.checks.reservations.retried(call.client)
 
     cdef int _end_for_protocol_error(self, Call call) except -1 with gil:
         call.client.host.server.protocol_error(call.client, call.error.start[:call.error.size])
@@ -394,7 +395,7 @@ cdef class Dispatcher:
         for arg in range(call.argc):
             transaction.size_bytes += call.sizes[arg]
         if call.key_count != NOT_LOCATED and call.slot != NO_SLOT:
-            transaction.is_cross_slot |= transaction.slot != NO_SLOT and transaction.slot != call.slot
+            transaction.is_cross_slot |= call.is_cross_slot or transaction.slot not in (NO_SLOT, call.slot)
             transaction.slot = call.slot
         if call.client.is_connected and transaction.size_bytes > call.client.host.query_limit_bytes:
             lock_node()

@@ -115,8 +115,7 @@ cdef class Effects:
                 clear_spliced(&call.rewritten)
                 self.log.close()
             elif call.rewritten_count == NOT_REWRITTEN and call.command.flags & (WRITE | MAY_REPLICATE):
-                call.share(self.log.open(client.db.index, TO_ALL, 1))
-                self.log.close()
+                _propagate_request(self.log, call, client.db.index)
         return self.log.end_unit() if is_unit else 0
 
     cdef int _propagate_removals(self, const Buffer* removals) except -1 nogil:
@@ -307,3 +306,26 @@ cdef inline int _slot_of(list databases, const Change* change) noexcept nogil:
 cdef inline uint64_t* _entry_of(list databases, const Change* change) noexcept nogil:
     cdef int slot = _slot_of(databases, change)
     return (<Keyspace> item_at(databases, change.db)).entry_of(change.key, change.size, slot, change.hashed)
+
+
+cdef inline int _propagate_request(PropagationLog log, Call call, int db) except -1 nogil:
+    if call.client.origin_id and call.command.is_split():
+        call.locate_keys()
+        if call.is_cross_slot:
+            return _propagate_by_key(log, call, db)
+    call.share(log.open(db, TO_ALL, 1))
+    return log.close()
+
+
+cdef int _propagate_by_key(PropagationLog log, Call call, int db) except -1 nogil:
+    """Slot migrations, and the replicas of other servers, expect each command to have one slot."""
+    cdef int number, arg, step = call.command.ranges[0].step
+    log.depth += 1
+    cdef Buffer* out = &log.open(db, TO_ALL, call.key_count).copied
+    for number in range(call.key_count):
+        append_length(out, c"*", 1 + step)
+        append_bulk(out, call.argv[0], call.sizes[0])
+        for arg in range(call.keys()[number], call.keys()[number] + step):
+            append_bulk(out, call.argv[arg], call.sizes[arg])
+    log.close()
+    return log.end_unit()

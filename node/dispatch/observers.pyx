@@ -100,18 +100,22 @@ cdef class Observers:
         self._costs.add(call.argv, call.sizes, call.keys(), call.key_count, call.slot, elapsed_ns, call.request_bytes + reply_bytes)
 
     cdef void _count_slot(self, Call call, int64_t elapsed_ns, size_t reply_bytes) noexcept nogil:
-        """A transaction counts as one command. A blocking command counts when it is issued."""
+        """A transaction counts as one command, and a blocking command when it is issued. Keys of several slots share the cost."""
+        cdef int number, slot, shares
         call.locate_keys()
         if call.slot == NO_SLOT:
             return
-        add_count(&self._operations[call.slot], 1)
-        if self._cpu_us != NULL:
-            call.carried_ns += elapsed_ns  # most calls take less than the unit
-            add_count(&self._cpu_us[call.slot], call.carried_ns // 1000)
-            call.carried_ns %= 1000
-        if self._bytes_in != NULL:
-            add_count(&self._bytes_in[call.slot], call.size_on_wire() + call.queued_bytes)
-            add_count(&self._bytes_out[call.slot], reply_bytes)
+        shares = max(call.key_count, 1) if call.is_cross_slot else 1
+        for number in range(shares):
+            slot = call.locate(call.keys()[number]).slot if number else call.slot
+            add_count(&self._operations[slot], 1)
+            if self._cpu_us != NULL:
+                call.carried_ns += elapsed_ns // shares  # most calls take less than the unit
+                add_count(&self._cpu_us[slot], call.carried_ns // 1000)
+                call.carried_ns %= 1000
+            if self._bytes_in != NULL:
+                add_count(&self._bytes_in[slot], (call.size_on_wire() + call.queued_bytes) // shares)
+                add_count(&self._bytes_out[slot], reply_bytes // shares)
 
     cdef void feed_monitors(self, Call call) noexcept nogil:
         """See node.observe.monitor."""

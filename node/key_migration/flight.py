@@ -63,11 +63,13 @@ class KeysInFlight:
             self._clients.end_block(client)
             client.resume()
 
-    def hindrance(self, client: Client, command: Command, argv: list[bytes], _slot: int) -> Block | None:
+    def hindrance(
+        self, client: Client, command: Command, argv: list[bytes], _slots: list[int]
+    ) -> Block | None:
         """A Block if the request would write a key in flight: it waits, and is then run again."""
         if not self._waiting or not command.has_keys or command.flags & Flag.READONLY:
             return None
-        if client.in_transaction and command.name != b"EXEC":
+        if client.in_transaction and command.is_queued:
             return None
         try:
             keys = command.keys_of(argv)

@@ -98,7 +98,7 @@ class Eviction:
         self._aof_writer = aof_writer
         self._replication = replication
         self._migrations = migrations
-        self._victims = Victims(databases, random.getrandbits(64))
+        self._victims = Victims(databases, server_state, random.getrandbits(64))
         self.exceeded_s = 0.0  # total time spent above the limit
         self._exceeded_since_s: float | None = None
         self._limit_bytes = self._margin_bytes = 0
@@ -260,9 +260,10 @@ class Eviction:
                 self._slice_s, GROWTH_S if freed_bytes < growth_bytes else 0
             ):
                 break
-        if count and (freed_bytes < over_bytes or not self._lazyfree.is_idle):
+        has_more = count + self._victims.spared > 0
+        if has_more and (freed_bytes < over_bytes or not self._lazyfree.is_idle):
             self._go_on_soon()
-        return count > 0
+        return has_more
 
     def _go_on_soon(self) -> None:
         if not self._goes_on:

@@ -36,7 +36,8 @@ GatherT = TypeVar("GatherT", bound="Gather")
 
 HANDLERS: dict[bytes, Serve] = {}
 IN_TRANSACTION: set[bytes] = set()  # the commands whose handlers also get requests that are to be queued
-WITH_HANDLER = (Route.SESSION, Route.ALWAYS_SESSION, Route.WATCH)
+WITH_HANDLER = (Route.SESSION, Route.ALWAYS_SESSION)
+SPLIT = (Route.SPLIT_VALUES, Route.SPLIT_COUNTS, Route.SPLIT_PAIRS)
 _SHOWN_BYTES = 64
 
 
@@ -98,15 +99,14 @@ def refused_in_transaction(command: Command) -> CommandError:
     return CommandError(b"ERR '%b' is not allowed in a transaction on a proxy port%b" % (command.title, hint))
 
 
-def across_slots(keys: list[bytes], slot: int | None = None) -> CommandError:
-    """For keys of several slots, or not all of `slot`, which has the watched keys."""
-    wanted = key_slot(keys[0]) if slot is None else slot
-    other = next((key for key in keys if key_slot(key) != wanted), None)
+def across_slots(keys: list[bytes], *, needs_directive: bool) -> CommandError:
+    """For keys of several slots. `needs_directive`: cluster-proxy-transactions would allow the request."""
+    other = next((key for key in keys if key_slot(key) != key_slot(keys[0])), None)
     if other is None:
         return CommandError(b"CROSSSLOT The request needs two databases, which are in different slots")
-    first = b"'%b'" % keys[0][:_SHOWN_BYTES] if slot is None else b"the watched keys"
+    remedy = b"Set cluster-proxy-transactions to yes, give" if needs_directive else b"Give"
     return CommandError(
-        b"CROSSSLOT %b and '%b' are in different slots, so nothing was done. "
-        b"Give the keys the same hash tag, as in {user1}:name and {user1}:mail, "
-        b"or use an unsharded database (SELECT 1)." % (first, other[:_SHOWN_BYTES])
+        b"CROSSSLOT '%b' and '%b' are in different slots, so nothing was done. "
+        b"%b the keys the same hash tag, as in {user1}:name and {user1}:mail, "
+        b"or use an unsharded database (SELECT 1)." % (keys[0][:_SHOWN_BYTES], other[:_SHOWN_BYTES], remedy)
     )

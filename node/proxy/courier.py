@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import NamedTuple
 
 import trio
@@ -40,11 +41,19 @@ class Parcel(NamedTuple):
 
 
 class Receipt(NamedTuple):
-    """`link` has given the reply, after ASKING if `has_asked`; None if the reply is the proxy's own error."""
+    """`link` has given the reply; None if the reply is the proxy's own error."""
 
     reply: bytes
     link: PoolLink | None = None
-    has_asked: bool = False
+
+
+@dataclass(slots=True)
+class Patience:
+    """How much longer a request may wait. `changed` is set by a change of the cluster since its last pause."""
+
+    left_s: float
+    changed: trio.Event
+    pause_s: float = PAUSE_S_MIN
 
 
 class Courier:
@@ -59,21 +68,14 @@ class Courier:
 
     async def deliver(self, pool: Pool, parcel: Parcel, refusal: Refusal | None = None) -> Receipt:
         """`refusal` is the answer to an earlier attempt."""
-        left_s = self._config[directives.CLUSTER_PROXY_TIMEOUT] / 1000
-        if trio.current_time() < self._gave_up_s + GIVEN_UP_S:
-            left_s = 0
-        pause_s, redirects = PAUSE_S_MIN, 0
+        patience, redirects = self.patience(), 0
         while True:
-            changed, began_s = self._topology.changed, trio.current_time()
             named = self._named_by(refusal, parcel)
             node, asks = named or self._topology.owner(parcel.slot), bool(named and refusal and refusal.asks)
-            try:
-                link = await self._link_to(pool, node)
-            except NoLinkError as failed:
-                if failed.reply is not None:
-                    return Receipt(self._refused_login(failed.reply))
-                refusal, left_s = None, left_s - (trio.current_time() - began_s)
-            else:
+            link, refusal = await self.reach(pool, node, patience), None
+            if isinstance(link, bytes):
+                return Receipt(link)
+            if link is not None:
                 request = pool.requests.asking * asks + parcel.request
                 replies = await link.call(request, asks + parcel.reply_count)
                 if replies is None and parcel.is_write:
@@ -82,28 +84,47 @@ class Courier:
                 if link.refusal is not None and refusal is None:
                     return Receipt(self._refused_login(link.refusal))
                 if replies is not None and refusal is None:
-                    return Receipt(outcome(replies), link, asks)
+                    return Receipt(outcome(replies), link)
             redirects = redirects + 1 if self._named_by(refusal, parcel) else 0
             if 0 < redirects <= REDIRECTS_MAX:
                 continue
-            if left_s <= 0 or pool.is_closed or self.is_stopped:
-                self._gave_up_s = trio.current_time()
-                return Receipt(_not_served(parcel.slot, refusal))
-            began_s = trio.current_time()
-            with trio.move_on_after(min(pause_s, left_s)):
-                await changed.wait()
-            left_s -= max(trio.current_time() - began_s, PAUSE_S_MIN)
-            pause_s, refusal, redirects = min(2 * pause_s, PAUSE_S_MAX), None, 0
+            if not await self.pause(pool, patience):
+                return Receipt(not_served(parcel.slot, refusal))
+            refusal, redirects = None, 0
+
+    def patience(self) -> Patience:
+        """For a new request."""
+        has_given_up = trio.current_time() < self._gave_up_s + GIVEN_UP_S
+        left_s = 0 if has_given_up else self._config[directives.CLUSTER_PROXY_TIMEOUT] / 1000
+        return Patience(left_s, self._topology.changed)
+
+    async def pause(self, pool: Pool, patience: Patience) -> bool:
+        """Waits a little, or until the cluster changes. False if the request has to give up instead."""
+        began_s = trio.current_time()
+        if patience.left_s <= 0 or pool.is_closed or self.is_stopped:
+            self._gave_up_s = began_s
+            return False
+        with trio.move_on_after(min(patience.pause_s, patience.left_s)):
+            await patience.changed.wait()
+        patience.left_s -= max(trio.current_time() - began_s, PAUSE_S_MIN)
+        patience.pause_s, patience.changed = min(2 * patience.pause_s, PAUSE_S_MAX), self._topology.changed
+        return True
 
     def _named_by(self, refusal: Refusal | None, parcel: Parcel) -> Address | None:
         if refusal is None or refusal.node is None or (refusal.asks and not parcel.follows_ask):
             return None
         return self._topology.named(*refusal.node)
 
-    async def _link_to(self, pool: Pool, node: Address | None) -> PoolLink:
+    async def reach(self, pool: Pool, node: Address | None, patience: Patience) -> PoolLink | bytes | None:
+        """Returns the link, or the error if the node refuses the login, or None if it cannot be reached."""
         if node is None or self.is_stopped:
-            raise NoLinkError
-        return await pool.link_to(node, self._client)
+            return None
+        began_s = trio.current_time()
+        try:
+            return await pool.link_to(node, self._client)
+        except NoLinkError as failed:
+            patience.left_s -= trio.current_time() - began_s
+            return None if failed.reply is None else self._refused_login(failed.reply)
 
     def _refused_login(self, reply: bytes) -> bytes:
         """Without its user, or on a plain link its password, the client has to log in anew."""
@@ -142,7 +163,7 @@ class Courier:
         return replies
 
 
-def _not_served(slot: int, refusal: Refusal | None) -> bytes:
+def not_served(slot: int, refusal: Refusal | None) -> bytes:
     why = (
         b"no node that serves it can be reached"
         if refusal is None

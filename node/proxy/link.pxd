@@ -51,3 +51,5 @@ cdef class Link(Client):
 
 cdef Sent* new_sent() noexcept nogil
 cdef int give_back(Sent* sent, list replies) except -1
+cdef bint has_backlog(Client client) noexcept nogil
+cdef int wait_for_reader(Client client, waiter) except -1

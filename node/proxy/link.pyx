@@ -119,9 +119,8 @@ cdef class Link(Client):
         cdef Batch* place = (<Sent**> (self._sent.items.start + self._sent.first))[0].place
         if place == NULL and (<ReplyOrder> order).is_exclusive and not (<ReplyOrder> order).is_recovering:
             return False  # the session's own work may hold something that other clients wait for
-        if self.origin.block != NULL:
-            if self.origin.input.size > min(<size_t> READ_AHEAD_BYTES_MAX, self.host.query_limit_bytes // 2):
-                return False
+        if self.origin.block != NULL and _has_read_far_ahead(self.origin):
+            return False
         backlog = backlog_of(&self.origin.held, place)
         if self.origin.output.size + backlog.ready_bytes > BACKLOG_BYTES_MAX:
             return True
@@ -131,10 +130,7 @@ cdef class Link(Client):
             return not self._callbacks
 
     cdef int _pause(self) except -1 with gil:
-        cdef Client client = self.origin
-        client.paused_links = [*(client.paused_links or ()), self]
-        if not client.closing and client.block != NULL:
-            self.host.watch(client, client.events | READABLE)
+        wait_for_reader(self.origin, self)
         return self._set_paused(True)
 
     def try_resume(self):
@@ -192,6 +188,23 @@ cdef class Link(Client):
             self._callbacks.popleft()(replies)
             return 0
         return give_back(sent, replies)
+
+
+cdef inline bint _has_read_far_ahead(Client client) noexcept nogil:
+    return client.input.size > min(<size_t> READ_AHEAD_BYTES_MAX, client.host.query_limit_bytes // 2)
+
+
+cdef bint has_backlog(Client client) noexcept nogil:
+    """Whether a request whose replies cannot wait at other nodes should wait for the client to read."""
+    return client.output.size + backlog_of(&client.held, NULL).ready_bytes > BACKLOG_BYTES_MAX and not _has_read_far_ahead(client)
+
+
+cdef int wait_for_reader(Client client, waiter) except -1:
+    """Calls `waiter.try_resume` whenever the client is flushed, until that returns True."""
+    client.paused_links = [*(client.paused_links or ()), waiter]
+    if not client.closing and client.block != NULL:
+        client.host.watch(client, client.events | READABLE)
+    return 0
 
 
 cdef int give_back(Sent* sent, list replies) except -1:

@@ -7,20 +7,6 @@ from node.client.held cimport Batch
 from node.client.table cimport ClientTable
 from node.dispatch.call cimport Call
 from node.dispatch.checks cimport Forwarder
-from node.engine.core.buffer cimport Buffer
-
-
-cdef enum Joining:  # how the replies to the parts of a request make one
-    VALUES  # each is an array of one value
-    COUNTS  # their sum
-    FIRST
-
-
-cdef struct Join:  # each part's place has it as its `next`, and its index as its `offset`
-    Batch* place
-    Joining joining
-    Buffer* replies
-    size_t count, missing
 
 
 cdef class ReplyOrder(Forwarder):
@@ -34,9 +20,8 @@ cdef class ReplyOrder(Forwarder):
     cdef bint is_recovering  # a request was not served: all outcomes go to Python until none is awaited
 
     cdef Batch* reserve(self, Call call) noexcept nogil
-    cdef Join* reserve_join(self, Call call, Joining joining, size_t count) noexcept nogil
-    cdef Batch* reserve_part(self, Join* join, size_t index) noexcept nogil
     cdef int stall(self, Call call) except -1 nogil
+    cdef void end_stall(self) noexcept nogil
     cdef void _answered(self) noexcept nogil
 
 

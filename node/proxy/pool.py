@@ -328,7 +328,10 @@ class Pool(NumberedLinks):
 
     def ready_for(self, slot: int) -> PoolLink | None:
         node = self._all.topology.owner(slot)
-        return None if node is None else self._ready_to(node, self._client)
+        return None if node is None else self.ready_to(node)
+
+    def ready_to(self, node: Address) -> PoolLink | None:
+        return self._ready_to(node, self._client)
 
     def _ready_to(self, node: Address, client: Client | None) -> PoolLink | None:
         link = self.links.get(node)

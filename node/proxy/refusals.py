@@ -29,11 +29,12 @@ _ABORTED = b"-EXECABORT Transaction discarded because of previous errors"
 
 
 class Refusal(NamedTuple):
-    """`node` is the host and port that a redirect names; `asks` if it holds for one request only."""
+    """`node` is the host and port that a redirect names for `slot`; `asks` if it holds for one request."""
 
     reply: bytes
     node: tuple[str, int] | None = None
     asks: bool = False
+    slot: int = 0
 
 
 def outcome(replies: list[bytes]) -> bytes:
@@ -42,13 +43,19 @@ def outcome(replies: list[bytes]) -> bytes:
         cause = next((reply for reply in replies[:-1] if reply.startswith(b"-")), None)
         if cause is not None:
             is_redirect = cause.startswith((b"-MOVED ", b"-ASK "))
-            return cause if is_redirect else b"-EXECABORT Transaction discarded because of: " + cause[1:]
+            return cause if is_redirect else aborted_by(cause)
     return replies[-1]
 
 
-def refusal_in(reply: bytes, slot: int) -> Refusal | None:
+def aborted_by(error: bytes) -> bytes:
+    return b"-EXECABORT Transaction discarded because of: " + error[1:]
+
+
+def refusal_in(reply: bytes, slot: int | None = None) -> Refusal | None:
+    """`slot` is the request's. It may be left out if no script can have run."""
     if not reply.startswith(b"-"):
         return None
-    if (found := _REDIRECT.fullmatch(reply)) and int(found[2]) == slot:
-        return Refusal(reply, (found[3].decode(errors="replace"), int(found[4])), found[1] == b"ASK")
+    if (found := _REDIRECT.fullmatch(reply)) and slot in (None, int(found[2])):
+        node = found[3].decode(errors="replace"), int(found[4])
+        return Refusal(reply, node, found[1] == b"ASK", int(found[2]))
     return Refusal(reply) if reply is UNPROVEN_LOGIN or _NOT_NOW.fullmatch(reply) else None

@@ -20,6 +20,9 @@ class Requests:
         self.asking = self.encode(b"ASKING")
         self.multi = self.encode(b"MULTI")
         self.exec = self.encode(b"EXEC")
+        self.discard = self.encode(b"DISCARD")
+        self.reserve = self.name(b"_RESERVE")
+        self.can_reserve = all(map(table.current_name, (b"MULTI", b"EXEC", b"DISCARD", b"_RESERVE")))
 
     def name(self, declared_name: bytes) -> bytes:
         """A disabled command gets a name that makes the other node's "unknown command" error say why."""

@@ -14,19 +14,17 @@ from node.base.atomics cimport peek_int
 from node.base.borrowed cimport bytes_in, item_at, length_of, size_of, text_of
 from node.base.parallel cimport lock_node
 from node.client.modes cimport NO_SLOT, Transaction, queued_count
-from node.dispatch.call cimport Call, append_bulk, append_length
-from node.dispatch.checks cimport ADMITTED, QUEUED, REJECTED, SERVED, TAKEN
+from node.dispatch.call cimport Call
+from node.dispatch.checks cimport ADMITTED, POSTPONED, QUEUED, REJECTED, SERVED, TAKEN
 from node.engine.core.buffer cimport append
 from node.engine.core.crc16 cimport tag_of
 from node.engine.core.spliced cimport run_at, spliced_bytes
 from node.engine.keyspace.slots cimport SLOTS
-from node.proxy.link cimport Link, Sent, give_back, new_sent
-from node.proxy.order cimport COUNTS, FIRST, VALUES, Join, Place, ReplyOrder
+from node.proxy.link cimport Link, Sent, give_back, has_backlog, new_sent, wait_for_reader
+from node.proxy.order cimport Place, ReplyOrder
 from node.registry.command cimport (
-    ALWAYS_SESSION, ANYWHERE, AT_ONCE, BLOCKING, EXEC, MAY_REPLICATE, READONLY, SESSION, SPLIT_PAIRS, SPLIT_VALUES, WATCH, WRITE,
+    ALWAYS_SESSION, ANYWHERE, AT_ONCE, BLOCKING, EXEC, MAY_REPLICATE, READONLY, ONE_NODE, SESSION, SPLIT_PAIRS, WATCH, WRITE,
 )
-
-from functools import partial
 
 from node.base.errors import CommandError
 
@@ -35,7 +33,8 @@ cdef enum:
     AWAITED_MAX = 1024  # for one client, like the next
     SENT_BYTES_MAX = 4 << 20
     BITMAP_BYTES = 2048  # a bit for each slot
-    PART_BYTES = 512  # about the memory for each key of a request that is split
+    KEY_BYTES = 256  # about the memory for each key of a request that is split
+    COPIES = 3  # of such a request, at most
 
 cdef const char* _BROKEN = b"-EXECABORT Transaction discarded because of previous errors.\r\n"
 
@@ -100,6 +99,10 @@ cdef class WrittenSlots:
     def add(self, int slot):
         self.mark(slot)
 
+    def add_each(self, list slots not None):
+        for slot in slots:
+            self.mark(slot)
+
     def add_all(self):
         memset(self._bits, 255, BITMAP_BYTES)
 
@@ -130,23 +133,21 @@ cdef class Routing(ReplyOrder):
     cdef readonly WrittenSlots written
     cdef public bint is_stale
     cdef public bint has_hung_up  # the event loop has seen the end of the client's input
-    cdef bint _has_opened  # links for the request that is to be split
-    cdef public int watched_slot
+    cdef public object watch  # a `Watch` of node.proxy.coordinator, until its links know that it has ended
 
     def __init__(self, client, clients, Owners owners not None, WrittenSlots written not None, requests):
         super().__init__(client, clients)
         self._multi, self._exec = requests.multi, requests.exec
         self._owners, self.written, self.is_stale, self.client.has_state = owners, written, True, True
 
-    @property
-    def is_watching(self):
-        return self._watches_here() or self.client.watches_remotely
-
-    @property
-    def is_in_watched_slot(self):
-        """Whether the open transaction keeps to it."""
-        cdef const Transaction* transaction = self.client.transaction
-        return not transaction.is_cross_slot and transaction.slot in (NO_SLOT, self.watched_slot)
+    def links_for(self, list slots not None):
+        """The link to each slot's owner; None where none is ready."""
+        cdef PyObject* link
+        cdef list links = []
+        for slot in slots:
+            link = self._link_for(slot)
+            links.append(None if link == NULL else <object> link)
+        return links
 
     cdef int admit(self, Call call) except -1 nogil:
         cdef int slot, route = call.command.route
@@ -159,54 +160,51 @@ cdef class Routing(ReplyOrder):
         if slot != NO_SLOT and not call.is_cross_slot and route < ALWAYS_SESSION:
             return self._route(call, slot)
         lock_node()
-        if call.is_cross_slot and SPLIT_VALUES <= route <= SPLIT_PAIRS:
-            return self._split(call, route)
         if self.awaited:
             return self.stall(call)
-        if route == WATCH and not call.is_cross_slot and self._may_watch_here(slot):
-            self.watched_slot = slot
-            return ADMITTED
+        if route == WATCH or call.command.is_split():
+            return self._coordinate(call)
         self.is_stale = True
         return self._serve_in_session(call) if call.is_cross_slot or route >= SESSION else ADMITTED
 
     cdef inline bint _is_served(self, int slot) noexcept nogil:
         return bytes_in(self.client.served)[slot] == SERVED
 
-    cdef inline bint _watches_here(self) noexcept nogil:
-        return self.client.watched.count or self.client.is_touched
-
-    cdef bint _may_watch_here(self, int slot) noexcept nogil:
-        return self._is_served(slot) and not self.client.watches_remotely and (slot == self.watched_slot or not self._watches_here())
-
     cdef int _admit_in_transaction(self, Call call) except -1 nogil:
         cdef const Transaction* transaction = self.client.transaction
-        cdef int route = call.command.route, slot
+        cdef int route = call.command.route
         if call.command.is_queued:
             call.locate_keys()
             if route == AT_ONCE or route == ANYWHERE or (_slot_of(call) != NO_SLOT and not call.is_cross_slot and route <= SESSION):
                 return QUEUED
         lock_node()
-        if not call.command.is_queued and self.awaited and (self.is_exclusive or self.client.watches_remotely):
-            return self.stall(call)  # the transaction's end must not overtake WATCH, and may close its link
+        if not call.command.is_queued and self.awaited and self.is_exclusive:  # the transaction's end must not overtake WATCH
+            return self.stall(call)
         if not call.command.is_queued and call.command.identity != EXEC:
             if self.awaited and route >= SESSION:
                 return self.stall(call)
-            return self._serve_in_session(call) if route == SESSION else ADMITTED
+            return self._serve_in_session(call) if route in (SESSION, ONE_NODE) else ADMITTED
         if call.command.is_queued:
-            return self._serve_in_session(call)
+            return QUEUED if call.command.is_split() and self._spans_slots() else self._serve_in_session(call)
         if transaction.is_broken:
             call.reply(_BROKEN, strlen(_BROKEN))
             self.client.end_transaction()
             return TAKEN
-        cdef bint watches = self._watches_here() or self.client.watches_remotely
-        slot = transaction.slot if transaction.slot != NO_SLOT else self.watched_slot if watches else 0
-        if self._watches_here() and slot == self.watched_slot and (self.client.watches_remotely or not self._is_served(slot)):
-            call.reply_null_array()  # the slot has moved, and its keys are no longer watched
-            self.client.end_transaction()
-            return TAKEN
-        if transaction.is_cross_slot or self.client.watches_remotely or (watches and slot != self.watched_slot):
-            return self.stall(call) if self.awaited else self._serve_in_session(call)
-        return self._route(call, slot)
+        if transaction.is_cross_slot or self.client.watches_remotely:
+            return self.stall(call) if self.awaited else self._coordinate(call)
+        self._end_watch()
+        return self._route(call, max(transaction.slot, 0))
+
+    cdef bint _spans_slots(self) except -1 with gil:
+        return self.spans_slots()
+
+    cdef int _end_watch(self) except -1 nogil:
+        """UNWATCH and DISCARD run here, and the links learn of them only when it matters."""
+        if self.watch is not None and not self.client.watches_remotely:
+            with gil:
+                self.watch.end()
+                self.watch = None
+        return 0
 
     cdef int _route(self, Call call, int slot) except -1 nogil:
         cdef bint is_served = self._is_served(slot), blocks = call.command.flags & BLOCKING
@@ -266,50 +264,42 @@ cdef class Routing(ReplyOrder):
             give_back(sent, [])
         return TAKEN
 
-    cdef int _split(self, Call call, int route) except -1 nogil:
-        """This node's own keys go by a link too, which no later request for them may overtake."""
-        cdef int number, arg, slot, step = 2 if route == SPLIT_PAIRS else 1
-        cdef int shared = 1 + step * call.key_count  # the arguments from here on go with each key: JSON.MGET's path
-        cdef Sent* sent
-        if (call.argc - 1) % step:
-            call.reply_error(b"ERR wrong number of arguments for 'mset' command")
+    cdef int _coordinate(self, Call call) except -1 with gil:
+        """Passes WATCH, EXEC or a command that is split to `node.proxy.coordinator`. No reply may be awaited."""
+        cdef const Transaction* transaction = self.client.transaction
+        if transaction == NULL and call.command.route == SPLIT_PAIRS and not call.argc % 2:
+            call.fail(b"ERR wrong number of arguments for '%b' command" % call.command.title)
             return REJECTED
-        if self._must_wait() or (self.awaited and self._is_full()):
-            return self.stall(call)
-        if not call.has_memory(<size_t> call.key_count * (PART_BYTES + (call.sizes[shared] if shared < call.argc else 0))):
+        if has_backlog(self.client):
+            self.stall(call)
+            wait_for_reader(self.client, self)
+            return POSTPONED
+        if not call.has_memory(
+            <size_t> call.key_count * KEY_BYTES + COPIES * call.size_on_wire() if transaction == NULL
+            else queued_count(transaction) * KEY_BYTES + COPIES * transaction.size_bytes
+        ):
             return REJECTED
-        if not self._has_opened and self._lacks_link(call):
-            return self.stall(call) if self.awaited else self._open_links(call)
-        cdef Join* join = self.reserve_join(call, VALUES if route == SPLIT_VALUES else FIRST if step == 2 else COUNTS, call.key_count)
-        self._has_opened, self.on_links = False, self.on_links + call.key_count
-        for number in range(call.key_count):
-            sent, slot = new_sent(), call.locate(call.keys()[number]).slot
-            append_length(&sent.request, c"*", 1 + step + call.argc - shared)
-            append_bulk(&sent.request, call.argv[0], call.sizes[0])
-            for arg in range(call.keys()[number], call.keys()[number] + step):
-                append_bulk(&sent.request, call.argv[arg], call.sizes[arg])
-            for arg in range(shared, call.argc):
-                append_bulk(&sent.request, call.argv[arg], call.sizes[arg])
-            sent.place, sent.key = self.reserve_part(join, number), call.locate(call.keys()[number]).hashed
-            sent.reply_count, sent.is_write = 1, call.command.flags & WRITE
-            self.is_exclusive |= self._is_served(slot)
-            self._send(sent, slot, self._link_for(slot))
+        self._end_watch()
+        try:
+            if transaction != NULL:
+                rounds = self.plan_exec(None if transaction.is_cross_slot else transaction.slot, is_write=_is_write(call))
+            else:
+                rounds = (self.plan_watch if call.command.route == WATCH else self.plan_split)(call.command, call.arguments())
+        except CommandError as refused:
+            call.fail(refused.text)
+            return REJECTED
+        self.start_rounds(rounds, self._exclusive_place(call))
         return TAKEN
 
-    cdef bint _lacks_link(self, Call call) except -1 nogil:
-        cdef int number
-        for number in range(call.key_count):
-            if self._link_for(call.locate(call.keys()[number]).slot) == NULL:
-                return True
-        return False
+    def try_resume(self):
+        """Ends the wait for the client to read, as for a paused link."""
+        if has_backlog(self.client):
+            return False
+        self.end_stall()
+        return True
 
-    cdef int _open_links(self, Call call) except -1 with gil:
-        """Parts without a link would be sent one at a time."""
-        cdef int number
-        slots = {call.locate(call.keys()[number]).slot for number in range(call.key_count)}
-        self._has_opened = True
-        self._begin(call, partial(self.open_links, slots))
-        return self.stall(call)
+    def pending_bytes(self):
+        return 0
 
     cdef Sent* _take(self, Call call) noexcept nogil:
         """Encodes the request, or for EXEC the transaction, which it ends."""
@@ -341,14 +331,13 @@ cdef class Routing(ReplyOrder):
             call.fail(refused.text)
             return REJECTED
         if work is not None:
-            self._begin(call, work)
+            self.start(work, self._exclusive_place(call))
         return ADMITTED if runs_here else TAKEN
 
-    cdef int _begin(self, Call call, work) except -1:
+    cdef Place _exclusive_place(self, Call call):
         cdef Place place = Place.__new__(Place)
         place.batch, self.is_exclusive = self.reserve(call), True
-        self.start(work, place)
-        return 0
+        return place
 
 
 cdef inline bint _is_write(Call call) noexcept nogil:

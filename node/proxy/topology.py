@@ -21,7 +21,8 @@ class Topology(Owners):
         self._core = core
         self._faults = faults
         self._addresses: list[Address | None] = []  # by number
-        self._numbered_version = self.version
+        self._ids: dict[Address | None, str] = {}
+        self._numbered_version = self._ids_version = self.version
         self.changed = trio.Event()
         self.version += 1
 
@@ -84,6 +85,13 @@ class Topology(Owners):
         """None if it cannot be reached."""
         member = self._core.state.members.get(node_id)
         return None if member is None else self._address_of(member)
+
+    def node_ids(self) -> dict[Address | None, str]:
+        """The ID of the node at each address."""
+        if self._ids_version != self.version:
+            members = self._core.state.members.values()
+            self._ids_version, self._ids = self.version, {self._address_of(m): m.node_id for m in members}
+        return self._ids
 
     def member_at(self, node: Address) -> Member | None:
         return next((m for m in self._core.state.members.values() if self._address_of(m) == node), None)

@@ -41,6 +41,7 @@ cdef enum Identity:  # the commands that the dispatcher treats specially
     PING
     MULTI
     EXEC
+    RESERVE
     SELECT
     CLIENT  # any subcommand
     MOVE_OR_COPY
@@ -99,6 +100,10 @@ cdef class Command:
     cdef KeyRange* ranges
     cdef int range_count  # -1: the declaration has a function that finds the keys
     cdef list _specs, _keywords
+
+    cdef inline bint is_split(self) noexcept nogil:
+        """Whether a proxy port divides its keys among their owners."""
+        return SPLIT_VALUES <= self.route <= SPLIT_PAIRS
 
     cdef inline bint takes(self, int argc) noexcept nogil:
         """Whether this many arguments, including the name, match the arity."""

@@ -18,7 +18,7 @@ from node.registry.spec import Flag, Trait
 
 cdef dict _IDENTITIES = {
     b"PING": PING, b"MULTI": MULTI, b"EXEC": EXEC, b"SELECT": SELECT, b"CLIENT": CLIENT, b"MOVE": MOVE_OR_COPY,
-    b"COPY": MOVE_OR_COPY, b"EVALSHA": EVALSHA, b"EVALSHA_RO": EVALSHA,
+    b"COPY": MOVE_OR_COPY, b"EVALSHA": EVALSHA, b"EVALSHA_RO": EVALSHA, b"_RESERVE": RESERVE,
 }
 cdef Request _examined = Request()
 
@@ -56,8 +56,8 @@ cdef class Command:
         elif spec.keys:
             _compile_keys(self)
         self.has_fixed_keys = all([self.ranges[at].keyword == NULL and self.ranges[at].count_at < 0 for at in range(self.range_count)])
-        self.runs_in_parallel = self.server_handler != NULL or (
-            self.engine_handler != NULL and 0 < self.range_count == len(spec.keys) and not traits & Trait.RUNS_ALONE
+        self.runs_in_parallel = not traits & Trait.RUNS_ALONE and (
+            self.server_handler != NULL or (self.engine_handler != NULL and 0 < self.range_count == len(spec.keys))
         )
 
     def __dealloc__(self):

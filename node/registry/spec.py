@@ -85,7 +85,7 @@ class Trait:
     QUIET = 1 << 4  # its handler, in Python, leaves nothing for the end of the turn or of the connection
     SHORT = 1 << 5  # never takes long, though it is not flagged FAST
     SHORT_WITHOUT_COUNT = 1 << 6  # takes long only with its last argument, the count
-    RUNS_ALONE = 1 << 7  # an engine command that must not run beside other worker threads
+    RUNS_ALONE = 1 << 7  # a compiled command that must not run beside other worker threads
     WHOLE_DATABASE = 1 << 8  # may touch keys of the selected database without naming any
     ALL_DATABASES = 1 << 9
     ONE_CHANNEL = 1 << 10  # ACL rules check its first argument as a channel

@@ -231,6 +231,8 @@ cdef class ScriptCalls(Commands):
             if call.command.flags & WRITE:  # the script could not wait for a slot that it did not name
                 with gil:
                     return call.fail(_in_script(b"TRYAGAIN", call.command))
+        if self._state.is_reserved(call.slot, call.command.flags & WRITE):
+            return call.reply_error(b"ERR Script attempted to access an undeclared key that a transaction across shards has reserved")
         if bytes_in(run.client.served)[call.slot] != SERVED and self._dispatcher.checks.route(call, call.slot, call.slot == run.slot):
             with gil:
                 return call.fail(_in_script(call.error.start[:call.error.size], call.command))

@@ -20,6 +20,7 @@ from collections.abc import Callable
 import trio
 
 from node.base.clock import Clock
+from node.dispatch.reservations import Reservations
 from node.keyspace.database import Database, Policy
 from node.keyspace.lazyfree import LazyFree
 from node.observe.stats import Stats
@@ -47,8 +48,10 @@ class Cron:
         apply_expired: Callable[[], None],
         end_turn: Callable[[], None],
         lazyfree: LazyFree,
+        reservations: Reservations,
     ) -> None:
         self._lazyfree = lazyfree
+        self._reservations = reservations
         self._clock = clock
         self._stats = stats
         self._databases = databases
@@ -192,8 +195,9 @@ class Cron:
 
     def _expire_until(self, end_s: float) -> bool:
         now_ms = self._clock.update()
+        due_ms = self._reservations.expiry_time_ms(now_ms)
         for database in self._databases:
-            while database.count and _expire_some(database, now_ms):
+            while database.count and _expire_some(database, due_ms):
                 self._gather_until_ms = now_ms + EXPIRE_GATHER_MS
                 self._apply_expired()
                 if time.monotonic() > end_s:

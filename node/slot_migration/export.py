@@ -127,6 +127,7 @@ class Surroundings(Protocol):
     def snapshot(self, export: Export) -> AbstractAsyncContextManager[Snapshot]: ...
     def stop_feeding(self, export: Export) -> None: ...
     def export_ended(self, export: Export) -> None: ...
+    async def wait_for_transactions(self, slots: SlotSet) -> None: ...
     def hold(self, slots: SlotSet, *, reads: bool) -> None: ...
     def release(self, slots: SlotSet) -> None: ...
     def throttle(self, slots: SlotSet) -> None: ...
@@ -517,11 +518,15 @@ class Export:
         return allowed_ms
 
     async def _catch_up(self, allowed_ms: float) -> None:
-        """Waits until a pause can drain the backlog, or the migration has ended. Raises Failed."""
+        """Waits until a pause can drain the backlog, or the migration has ended. Raises Failed.
+
+        The pause must begin at once, before a transaction across shards can reserve the slots.
+        """
         self._probe()
         await self._until(self._has_caught_up, allowed_ms / 1000)
         if not self.job.ended and not self._has_caught_up():
             raise Failed("The target did not catch up with the changes in time")
+        await self._node.wait_for_transactions(self.job.slots)
 
     def _has_caught_up(self) -> bool:
         if self._peer_is_ours and self._throttle.backlog_bytes > PROBE_BYTES:

@@ -31,6 +31,7 @@ from node.cluster.service import Cluster
 from node.config.config import Config
 from node.dispatch.effects import Effects
 from node.dispatch.propagation import PropagationLog
+from node.dispatch.reservations import Reservations
 from node.dispatch.watches import Watches
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database
@@ -93,6 +94,7 @@ class Migrations:
         cluster: Cluster,
         new_client: Callable[[int], Client],
         table: Callable[[], Table],
+        reservations: Reservations,
     ) -> None:
         self._log = log
         self._aof = aof
@@ -114,7 +116,7 @@ class Migrations:
             config, log, cluster, peers, jobs, slot_pause, feed,
             Snapshotter(log, databases, feed, peers, snapshots),
             flushes.watchers, stats, timers, loop, scripting, replication, self.start,
-            self.departures.announce,
+            self.departures.announce, reservations,
         )  # fmt: skip
         self._admission = Admission(config, log, replication.primary, aof, lambda: self.target.is_cleaning_up)
         self.target: Target = Target(
@@ -170,9 +172,11 @@ class Migrations:
         """Whether a slot is changing hands right now, so that its keys must not change."""
         return self._slot_pause.is_on
 
-    def slot_pause(self, client: Client, command: Command, _argv: list[bytes], slot: int) -> Block | None:
+    def slot_pause(
+        self, client: Client, command: Command, _argv: list[bytes], slots: list[int]
+    ) -> Block | None:
         """Blocks requests for slots whose owner is about to change."""
-        return self._slot_pause.check(client, command, slot)
+        return next(filter(None, (self._slot_pause.check(client, command, slot) for slot in slots)), None)
 
     def establish(self, client: Client, args: list[bytes]) -> bytes | Block:
         """ESTABLISH, from a source or from our primary. Raises CommandError."""

@@ -18,6 +18,7 @@ from node.cluster.service import Cluster
 from node.config import table as directives
 from node.config.config import Config
 from node.config.special import BufferLimit
+from node.dispatch.reservations import Reservations
 from node.net.loop import EventLoop
 from node.observe.log import Log
 from node.observe.stats import Stats
@@ -64,6 +65,7 @@ class Source:
         replication: Replication,
         start: Callable[[Callable[[], Awaitable[None]]], None],
         on_change: Callable[[], None],
+        reservations: Reservations,
     ) -> None:
         self._config = config
         self._log = log
@@ -77,6 +79,7 @@ class Source:
         self._replication = replication
         self._start_task = start
         self._on_change = on_change
+        self._reservations = reservations
         self._exports: dict[bytes, Export] = {}
         self._introduced: dict[int, str] = {}  # client id → id of the node on that connection
         self._flushes = FlushWatch(watchers, lambda: self._end_all("Data was flushed"))
@@ -262,6 +265,9 @@ class Source:
         self._feed.rest()
         if not self._exports:
             self._flushes.end()
+
+    async def wait_for_transactions(self, slots: SlotSet) -> None:
+        await self._reservations.wait_until_free(slots)
 
     def hold(self, slots: SlotSet, *, reads: bool) -> None:
         self._slot_pause.close(slots, reads=reads)

@@ -31,7 +31,6 @@ EXPECTED_FAILURES = {
     "script-kill": "SCRIPT KILL waits on a link behind the script",
     "script-without-keys": "a script without declared keys sees one shard",
     "subscriber-counts": "PUBLISH and PUBSUB count one node's subscribers",
-    "transaction-across-shards": "a transaction in database 0 needs one slot",
     "unread-replies": "forwarded replies pile up, and keys are evicted for them",
 }
 """Probes that show known faults of the proxy port."""
@@ -54,6 +53,15 @@ SCENARIOS = {
         Setup(durable=True, workers=3),
         [*clients(1), Client("registers")],
         [[Event("reshard"), Event("kill-replica", for_s=1)], [Event("kill-ahead")], [Event("kill-shard")]],
+    ),
+    "transfers between shards": Scenario(
+        Setup(),
+        [Client("spread-bank"), Client("spread-bank", protocol=3, seed=1)],
+        [
+            [Event("reshard"), Event("failover", shard=2)],
+            [Event("reshard-by-key", shard=1)],
+            [Event("failover"), Event("failover", shard=1)],
+        ],
     ),
     "a lost write without the durable mode": Scenario(
         Setup(limits=True, indexes=2),

@@ -21,6 +21,7 @@ Source: https://redis.io/docs/reference/eviction/, "Approximated LRU algorithm".
 from libc.stdint cimport INT64_MAX, int64_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memmove
 
+from node.base.state cimport ServerState
 from node.engine.core.lazyfree cimport EVICTED
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.keyspace.key_expiry cimport KeyExpiries
@@ -69,9 +70,11 @@ cdef class Lottery:
 
 
 cdef class Victims:
-    """`seed` decides all random choices."""
+    """`seed` decides all random choices. Keys of reserved slots are spared; `spared` counts those of the last call."""
 
     cdef list _databases
+    cdef ServerState _state
+    cdef readonly int spared
     cdef dict _lotteries
     cdef uint64_t _random
     cdef int _order, _samples
@@ -80,8 +83,8 @@ cdef class Victims:
     cdef int _count
     cdef Candidate[POOL_KEYS] _pool  # the best last
 
-    def __init__(self, list databases not None, uint64_t seed):
-        self._databases, self._random, self._lotteries = databases, seed, {}
+    def __init__(self, list databases not None, ServerState state not None, uint64_t seed):
+        self._databases, self._state, self._random, self._lotteries = databases, state, seed, {}
 
     def choose(self, str policy not None):
         """Starts afresh under an evicting value of maxmemory-policy."""
@@ -96,7 +99,8 @@ cdef class Victims:
         cdef int count = 0
         cdef bint has_candidates = len(databases)
         self._now_ms, self._samples = now_ms, 1 if self._order == BY_CHANCE else min(samples, <int> SAMPLES_MAX)
-        while count < most and freed < wanted_bytes and has_candidates:
+        self.spared = 0
+        while count + self.spared < most and freed < wanted_bytes and has_candidates:
             has_candidates = False
             first = below(&self._random, len(databases))  # the order breaks ties
             for number in range(len(databases)):
@@ -119,6 +123,9 @@ cdef class Victims:
         cdef char* record = NULL if table == NULL else find_hashed(table, best.hashed)
         cdef Py_ssize_t size
         if record == NULL or self._volatile and not record[0] & TIMED:
+            return 0
+        if self._state.is_reserved(best.slot, True):
+            self.spared += 1
             return 0
         size = record_bytes(record) + (big_value(record).type.bytes(big_value(record), SIZE_SAMPLES) if is_big(record) else 0)
         db.remove_for(EVICTED, record, best.slot, best.hashed)

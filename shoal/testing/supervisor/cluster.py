@@ -50,7 +50,8 @@ class ClusterRig(Rig):
     def _defaults(self, server: tuple[str, ...]) -> dict[str, str]:
         defaults = {**super()._defaults(server), "cluster-node-timeout": "2000"}
         if self._options.proxy and Path(server[0]).name not in _PEERS:
-            defaults |= proxy_directives(self._proxy_port, tls=self._options.tls is not None)
+            durable = "min-replicas-to-acknowledge" in self._options.common.config
+            defaults |= proxy_directives(self._proxy_port, tls=self._options.tls is not None, durable=durable)
         return defaults
 
     def _port_count(self) -> int:

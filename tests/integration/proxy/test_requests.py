@@ -13,6 +13,7 @@ CROSS = (
     "-CROSSSLOT 'a' and 'b' are in different slots, so nothing was done. Give the keys the same hash tag, "
     "as in {user1}:name and {user1}:mail, or use an unsharded database (SELECT 1)."
 )
+NEEDS_DIRECTIVE = CROSS.replace("Give", "Set cluster-proxy-transactions to yes, give")
 
 
 def test_a_client_that_knows_no_cluster_reaches_every_key(cluster, at):
@@ -128,6 +129,37 @@ def test_commands_on_many_keys_are_split(cluster, at):
     assert client.ask("MSET", "a", 1, "b") == "-ERR wrong number of arguments for 'mset' command"
 
 
+def test_a_split_command_is_one_request_for_each_node_and_propagated_by_key(cluster):
+    keys = [f"key{number}" for number in range(100)]
+    for admin in cluster.admins:
+        admin.ask("CONFIG", "RESETSTAT")
+    client = cluster.connect(0, ("MSET", *[arg for key in keys for arg in (key, 1)]), ("MGET", *keys))
+    count = cluster.admins[1].ask("DBSIZE")
+    assert client.ask("DEL", *keys) == 100
+    for command in ("mset", "mget", "del"):
+        assert cluster.admins[1].info("commandstats")[f"cmdstat_{command}"].startswith("calls=1,")
+    replayed = wait_until(lambda: cluster.admins[3].info("commandstats").get("cmdstat_del"))
+    assert replayed.startswith(f"calls={count},")
+
+
+def test_an_error_says_if_a_part_of_a_split_write_has_run(cluster):
+    cluster.admins[2].ask("CONFIG", "SET", "min-replicas-to-write", 1)
+    reply = cluster.connect(0).ask("MSET", "a", 1, "b", 1)
+    cluster.admins[2].ask("CONFIG", "SET", "min-replicas-to-write", 0)
+    assert reply == "-NOREPLICAS Not enough good replicas to write. (but some of the keys were changed)"
+
+
+def test_split_requests_wait_for_a_client_that_reads_late(cluster):
+    value = bytes(100_000)
+    client = cluster.connect(3, ("MSET", "a", value, "b", value))
+    before = int(cluster.admins[3].info("memory")["used_memory"])
+    client.post(*[("MGET", "a", "b")] * 500, ("SET", "c", bytes(10_000_000)))
+    cluster.connect(3, *[("MGET", "x", "y")] * 500)
+    assert int(cluster.admins[3].info("memory")["used_memory"]) < before + 30_000_000
+    assert all(client.next() == [value, value] for _ in range(500))
+    assert client.next() == b"OK"
+
+
 def test_json_mget_is_split(cluster, at):
     client = cluster.connect(at)
     client.pipeline(*(("JSON.SET", key, "$", f'{{"name":"{key}"}}') for key in "abc"))
@@ -141,9 +173,7 @@ def test_a_transaction_may_ask_for_json_debug_with_or_without_a_key(cluster):
     assert client.pipeline(("MULTI",), *requests, ("EXEC",))[-1] == cluster.admins[1].pipeline(*requests)
 
 
-@pytest.mark.parametrize(
-    "request_", ["RENAME a b", "MSETNX a 1 b 2", "SUNION a b", "BLPOP a b 0", "WATCH a b"]
-)
+@pytest.mark.parametrize("request_", ["RENAME a b", "MSETNX a 1 b 2", "SUNION a b", "BLPOP a b 0"])
 def test_what_cannot_be_split_names_the_keys_and_the_remedies(cluster, request_):
     client = cluster.connect(0)
     assert client.pipeline(request_.split(), ("DBSIZE",)) == [CROSS, 0]
@@ -214,9 +244,10 @@ def test_a_transaction_runs_at_its_slot(cluster, at):
 def test_a_transaction_across_slots_does_nothing(cluster, at):
     client = cluster.connect(at)
     assert client.pipeline(("MULTI",), ("SET", "a", 1), ("SET", "b", 1), ("EXEC",), ("DBSIZE",))[3:] == [
-        CROSS,
+        NEEDS_DIRECTIVE,
         0,
     ]
+    assert client.ask("WATCH", "a", "b") == NEEDS_DIRECTIVE
     for wrong in ("MGET a b", "SELECT 1", "CLIENT SETNAME x", "DBSIZE", "NOTHING"):
         _, _, error, abort, size = client.pipeline(
             ("MULTI",), ("SET", "c", 1), wrong.split(), ("EXEC",), ("DBSIZE",)
@@ -236,10 +267,8 @@ def test_watch_aborts_a_transaction_only_after_a_change(cluster, at):
         assert client.ask("WATCH", "c") == b"OK"
         assert other.ask("SET", "c", 5) == b"OK"
         assert client.pipeline(ending, ("WATCH", "{c}2"), *transaction)[-1] == expected
-    assert client.pipeline(("WATCH", "a"), *transaction)[-1].startswith("-CROSSSLOT the watched keys and 'c'")
-    assert client.pipeline(("WATCH", "c"), ("WATCH", "a"))[-1].startswith(
-        "-CROSSSLOT the watched keys and 'a'"
-    )
+    assert client.pipeline(("WATCH", "a"), *transaction)[-1].startswith("-CROSSSLOT 'a' and 'c'")
+    assert client.pipeline(("WATCH", "c"), ("WATCH", "a"))[-1].startswith("-CROSSSLOT 'c' and 'a'")
 
 
 def blocked_at(cluster, number: int) -> int:

@@ -92,10 +92,7 @@ def django(url: str) -> Iterator[Double]:
 
     def double(numbers: list[int]) -> list[int]:
         names = {f"number:{number}": number for number in numbers}
-        if url.endswith("/0"):  # set_many is a transaction
-            assert all(cache.add(name, number) for name, number in names.items())
-        else:
-            cache.set_many(names)
+        cache.set_many(names)
         for name, number in names.items():
             cache.incr(name, number)
         found = cache.get_many(names)

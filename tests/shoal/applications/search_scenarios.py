@@ -282,7 +282,7 @@ def redis_om(client: Redis) -> Iterator[Job]:
 SETUPS = {
     redisvl_indexes: ("cluster", "proxy"),
     redisvl_extensions: ("cluster",),
-    langgraph: ("cluster",),  # with any other client it sends transactions across slots
+    langgraph: ("cluster", "proxy"),
     langchain: ("proxy",),
     redis_om: ("proxy",),
 }

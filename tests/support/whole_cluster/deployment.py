@@ -82,6 +82,7 @@ class Deployment:
             "worker-threads": setup.workers,
             "cluster-node-timeout": 3000 if Effects.ISOLATES in self.planned_effects else 8000,
             "cluster-allow-replica-migration": "yes" if setup.replica_migration else "no",
+            "cluster-proxy-transactions": "yes" if setup.transactions else "no",
         }
         if setup.restricted:
             config["requirepass"] = self.passwords["default"]

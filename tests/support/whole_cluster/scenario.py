@@ -31,6 +31,7 @@ class Setup:
     limits: bool = False  # on memory, with eviction, and on clients' output
     indexes: int = 0
     replica_migration: bool = True
+    transactions: bool = True  # across shards, on the proxy port
 
     __repr__ = _as_code
 

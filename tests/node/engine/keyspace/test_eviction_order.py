@@ -8,6 +8,7 @@ from collections import Counter
 import pytest
 
 from gossip.slots import key_slot
+from node.base.state import ServerState
 from node.engine.keyspace.use_clock import FREQUENCIES, TIMES
 from node.engine.keyspace.victims import Victims
 from node.keyspace.changes import Changes
@@ -34,7 +35,7 @@ class Dataset:
         for database, count in zip(self.databases, counts, strict=True):
             for number in range(count):
                 add(database, b"%bk%d" % (tag, number), number, 255 - number * 255 // count)
-        self.victims = Victims(self.databases, seed)
+        self.victims = Victims(self.databases, ServerState(), seed)
         self.victims.choose(policy)
 
     def keys(self) -> set[tuple[int, bytes]]:

@@ -8,6 +8,7 @@ from collections import Counter
 import pytest
 
 from gossip.slots import key_slot
+from node.base.state import ServerState
 from node.engine.keyspace.victims import Victims
 from node.keyspace.database import Database
 
@@ -25,7 +26,7 @@ def fill(database: Database, names: list[bytes] = NAMES) -> None:
 
 
 def victims_of(node, policy: str, seed: int = 1) -> Victims:
-    victims = Victims(node.databases, seed)
+    victims = Victims(node.databases, ServerState(), seed)
     victims.choose(policy)
     return victims
 

@@ -1,6 +1,6 @@
 """What clients do. Each workload knows which replies one server could have given it."""
 
-from whole_cluster.workloads.bank import Bank
+from whole_cluster.workloads.bank import Bank, SpreadBank
 from whole_cluster.workloads.cache import Cache
 from whole_cluster.workloads.careless import HangUp, LateReader, Visitor
 from whole_cluster.workloads.keys import Keys, Scanner, Waiter
@@ -24,6 +24,7 @@ WORKLOADS = {
     "scanner": Scanner,
     "search": Search,
     "shard-channel": ShardChannel,
+    "spread-bank": SpreadBank,
     "tenant": Tenant,
     "visitor": Visitor,
     "waiter": Waiter,

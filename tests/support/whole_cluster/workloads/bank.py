@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from itertools import chain
 
+from gossip.slots import key_slot
 from random_commands.data_set import DataSet
 from whole_cluster.connection import checked
 from whole_cluster.effects import Effects
@@ -17,9 +18,15 @@ _ACCOUNTS, _BALANCE = 4, 1000
 class Bank(Workload):
     def start(self):
         self._accounts = [b"%b%d" % (self.prefix, number) for number in range(_ACCOUNTS)]
-        self.session().call("MSET", *chain(*((account, _BALANCE) for account in self._accounts)))
+        self._open_accounts(self.session())
         self.session()
         return [partial(self._transfer, session) for session in self.sessions]
+
+    def _open_accounts(self, session: Session) -> None:
+        session.call("MSET", *chain(*((account, _BALANCE) for account in self._accounts)))
+
+    def _is_exact(self) -> bool:
+        return not self.expects(Effects.LOSES)
 
     def _transfer(self, session: Session) -> bool:
         """Returns whether the transaction ran."""
@@ -34,7 +41,7 @@ class Bank(Workload):
 
     def _audited(self, values: list[bytes | None]) -> list[int]:
         balances = [int(value or 0) for value in values]
-        assert sum(balances) == _ACCOUNTS * _BALANCE or self.expects(Effects.LOSES), f"balances: {values}"
+        assert sum(balances) == _ACCOUNTS * _BALANCE or not self._is_exact(), f"balances: {values}"
         return balances
 
     def finish(self) -> None:
@@ -44,3 +51,33 @@ class Bank(Workload):
 
     def verify(self, data: DataSet) -> None:
         self._audited([self.stored(data, account) for account in self._accounts])
+
+
+class SpreadBank(Bank):
+    """The accounts are on different shards, if the setup allows it. Two more clients need no WATCH."""
+
+    needs = {"proxy": True, "unsharded": False}
+    pause_s = 0.005
+
+    def start(self):
+        if self.deployment.setup.transactions:
+            self.prefix = self.name + b":"
+        return [*super().start(), *(partial(self._transfer_and_audit, self.session()) for _ in range(2))]
+
+    def _transfer_and_audit(self, session: Session) -> None:
+        payer, payee = self.rng.sample(self._accounts, 2)
+        writes = self.rng.choice(([("DECRBY", payer, 7), ("INCRBY", payee, 7)], []))
+        requests = ("MULTI",), *writes, *(("GET", account) for account in self._accounts), ("EXEC",)
+        self._audited(checked(requests, session.send(payer, *requests)[-1])[len(writes) :])
+
+    def _is_exact(self) -> bool:
+        """During a fault a transaction may run in part."""
+        return not self.deployment.effects.is_fault
+
+    def finish(self) -> None:
+        if not self._is_exact():
+            self._open_accounts(self.sessions[-1])
+        super().finish()
+
+    def slots(self) -> set[int]:
+        return set(map(key_slot, self._accounts))

@@ -1,0 +1,26 @@
+"""See reservations.pyx."""
+
+from node.base.state cimport ServerState
+from node.client.table cimport ClientTable
+from node.dispatch.call cimport Call
+
+
+cdef class Reservations:
+    cdef ServerState _state
+    cdef ClientTable _clients
+    cdef object _timers
+    cdef dict _granted, _waiting  # by client, oldest first
+    cdef list _interrupted  # clients whose EXEC waits for the end of a slow script
+    cdef bint _is_ticking
+
+    cdef bint concerns(self, Call call, int flags) except -1 nogil
+    cdef bint postpones(self, Call call, int flags) except -1 with gil
+    cdef int retried(self, client) except -1
+    cdef int grant(self, Call call, long lease_ms) except -1
+    cdef int conclude(self, Call call) except -1 with gil
+    cdef int _release(self, client) except -1
+    cdef int _wake(self) except -1
+
+
+cdef inline bint reserves_for_writing(Call call) noexcept nogil:
+    return call.arg_is(1, b"write")

@@ -1,0 +1,237 @@
+"""With cluster-proxy-transactions, a transaction may span shards, and no client sees half of it."""
+
+from __future__ import annotations
+
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import pytest
+import redis
+
+from gossip.slots import key_slot
+from waiting import wait_until
+
+from .conftest import running
+
+ON = ("--cluster-proxy-transactions", "yes", "--cluster-proxy-timeout", "600000")  # so leases are long
+KEYS = "bca"  # of the primaries 0, 1 and 2
+ABORTED = "-EXECABORT Transaction discarded because of"
+
+
+@pytest.fixture(scope="module")
+def shared_cluster(free_port):
+    with running(free_port, *ON) as cluster:
+        yield cluster
+
+
+def transaction(*requests):
+    return [("MULTI",), *[each.split() if isinstance(each, str) else each for each in requests], ("EXEC",)]
+
+
+INCREMENTS = transaction("INCR a", "INCR b", "INCR c")
+
+
+def calls(admin, command):
+    return int(admin.info("commandstats").get(f"cmdstat_{command}", "calls=0").split(",")[0][6:])
+
+
+def in_order(cluster):
+    """The primaries, in the order of their reservations."""
+    return sorted(range(3), key=cluster.ids.__getitem__)
+
+
+@contextmanager
+def held_up(cluster, client, requests):
+    """The last owner is paused, so the others keep their reservations. Afterwards EXEC's reply is next."""
+    _, second, last = (cluster.admins[number] for number in in_order(cluster))
+    before = calls(second, "_reserve")
+    last.ask("CLIENT", "PAUSE", 600_000, "WRITE")
+    try:
+        client.pipeline(*requests[:-1])
+        client.post(requests[-1])
+        wait_until(lambda: calls(second, "_reserve") > before)
+        yield
+    finally:
+        last.ask("CLIENT", "UNPAUSE")
+
+
+def test_the_default_pipeline_of_redis_py_works(cluster, at):
+    cluster.connect(at)
+    with redis.Redis(port=cluster.proxy_ports[at]) as client:
+        assert client.pipeline().set("a", 1).set("b", 2).execute() == [True, True]
+        assert client.transaction(lambda pipe: (pipe.multi(), pipe.incr("a"), pipe.incr("b")), "a", "c") == [
+            2,
+            3,
+        ]
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+def test_the_replies_are_those_of_one_server(cluster, start_single, at, protocol):
+    requests = transaction(
+        "PING", "MSET a 1 b 2 c 3 d 4 a 5", "INCR c", "LPOP a", "MGET d none c b a", "MSET a 1 b", "ECHO x",
+        "HSET h f v", "HGETALL h", "BLPOP q 0", "EXISTS a b a none", "JSON.MGET a b $[", "DEL a b none",
+        ("EVAL", "return redis.call('INCR', KEYS[1])", 1, "a"), "LMPOP x", "RENAME {a}x {a}y", "UNWATCH",
+    )  # fmt: skip
+    replies = []
+    for client in (cluster.connect(at), start_single()()):
+        client.ask("HELLO", protocol)
+        replies.append([client.raw(*request) for request in [*requests, ("MGET", *"abcd")]])
+    assert replies[0] == replies[1]
+
+
+def test_a_long_transaction_runs_whole(cluster):
+    requests = transaction(*[("INCRBY", f"key{number}", number) for number in range(20_000)])
+    assert cluster.connect(0).pipeline(*requests)[-1] == list(range(20_000))
+
+
+@pytest.mark.parametrize("request_", ["RENAME a b", "SUNION a d", "MSETNX a 1 b 2", "EVAL return 2 a b"])
+def test_a_command_that_combines_slots_stays_refused(cluster, request_):
+    """The keys a and d have the same owner."""
+    client = cluster.connect(0)
+    assert client.ask(*request_.split()).startswith("-CROSSSLOT")
+    *_, error, abort, size = client.pipeline(*transaction("SET c 1", request_), ("DBSIZE",))
+    assert (error[:10], abort, size) == ("-CROSSSLOT", f"{ABORTED} previous errors.", 0)
+
+
+def test_the_ordinary_port_keeps_to_one_slot(cluster):
+    client = cluster.direct(2)
+    assert client.ask("MGET", "a", "d").startswith("-CROSSSLOT")
+    assert client.pipeline(*transaction("GET a", "GET d"))[-1].startswith("-CROSSSLOT")
+    assert "internal" in client.pipeline(("MULTI",), ("_RESERVE", "WRITE", 1000, "a"))[-1]
+    assert "not available" in cluster.connect(0).pipeline(("MULTI",), ("_RESERVE", "WRITE", 1000, "a"))[-1]
+
+
+@pytest.mark.parametrize("changed", ["a", "b", "c", "other"])
+def test_watch_covers_every_shard(cluster, at, changed):
+    client = cluster.connect(at, ("WATCH", "a", "b"), ("WATCH", "c"))
+    cluster.connect(2, ("SET", changed, 0))
+    requests = transaction("INCR {a}n", "INCR {b}n")
+    assert client.pipeline(*requests)[-1] == ([1, 1] if changed == "other" else None)
+    cluster.connect(2, ("MSET", "a", 1, "b", 1, "c", 1))
+    assert client.pipeline(*requests)[-1] == ([2, 2] if changed == "other" else [1, 1])
+    assert client.pipeline(*transaction("GET c"))[-1] == [b"1"]
+
+
+def test_a_watched_slot_that_moves_aborts_the_transaction(cluster):
+    client = cluster.connect(0, ("WATCH", "c"))
+    cluster.move(b"c", 1, 2)
+    assert client.pipeline(*transaction("INCR a", "INCR b"), ("DBSIZE",))[-2:] == [None, 0]
+
+
+@pytest.mark.parametrize("owner", range(3))
+@pytest.mark.parametrize(("name", "error"), [("maxmemory", "OOM"), ("min-replicas-to-write", "NOREPLICAS")])
+def test_a_refusal_by_one_owner_runs_nothing(cluster, owner, name, error):
+    client = cluster.connect(3)
+    cluster.admins[owner].ask("CONFIG", "SET", name, 5)
+    *_, executed, split = client.pipeline(*INCREMENTS, ("MSET", "a", 1, "b", 1, "c", 1))
+    cluster.admins[owner].ask("CONFIG", "SET", name, 0)
+    assert executed.startswith(f"{ABORTED}: {error}")
+    assert split.startswith(f"-{error}")
+    assert client.ask("EXISTS", *KEYS) == 0
+
+
+def test_permissions_are_checked_before_anything_runs(cluster):
+    for admin in cluster.admins:
+        admin.ask("ACL", "SETUSER", "teller", "reset", "on", ">pw", "~*", "+multi", "+exec", "+incr")
+        admin.ask("ACL", "SETUSER", "reader", "reset", "on", ">pw", "~*", "+mget")
+    client = cluster.connect(0, ("AUTH", "teller", "pw"), *INCREMENTS, *INCREMENTS[:-1])
+    cluster.admins[2].ask("ACL", "SETUSER", "teller", "resetkeys")
+    assert client.ask("EXEC").startswith(f"{ABORTED}: NOPERM")
+    assert cluster.connect(0, ("AUTH", "reader", "pw")).ask("MGET", *KEYS) == [b"1"] * 3
+
+
+def test_no_client_sees_half(cluster):
+    """Neither by MGET, nor in a transaction, nor by reading one key after the other."""
+
+    def write(number):
+        client = clients[number]
+        return [client.pipeline(*INCREMENTS)[-1] for _ in range(150)]
+
+    clients, owners = [cluster.connect(number % 4) for number in range(5)], cluster.admins[:3]
+    clients[4].pipeline(*INCREMENTS)
+    with ThreadPoolExecutor(4) as pool:
+        writers, seen = [pool.submit(write, number) for number in range(4)], []
+        while not all(writer.done() for writer in writers):
+            seen += [clients[4].ask("MGET", *KEYS), clients[4].pipeline(*transaction("GET a", "GET b"))[-1]]
+            counts = [int(owner.ask("GET", key)) for owner, key in zip(owners * 2, KEYS * 2, strict=True)]
+            assert counts == sorted(counts)
+    assert all(len(set(values)) == 1 for values in seen)
+    assert sorted(reply for writer in writers for reply in writer.result()) == [
+        [n] * 3 for n in range(2, 602)
+    ]
+
+
+def test_a_reservation_expires_and_the_transaction_is_repeated(cluster):
+    client, first = cluster.connect(3), in_order(cluster)[0]
+    cluster.admins[3].ask("CONFIG", "SET", "cluster-proxy-timeout", 5000)
+    with held_up(cluster, client, INCREMENTS):
+        cluster.admins[3].ask("CONFIG", "SET", "cluster-proxy-timeout", 600_000)
+        assert cluster.direct(first).ask("INCRBY", KEYS[first], 10) == 10
+    assert sorted(client.next()) == [1, 1, 11]
+
+
+def test_a_dead_coordinator_leaves_nothing_behind(start_cluster):
+    cluster = start_cluster(*ON)
+    with held_up(cluster, cluster.connect(3), INCREMENTS):
+        cluster.nodes[3].kill()
+    assert cluster.connect(0).pipeline(*INCREMENTS)[-1] == [1, 1, 1]
+
+
+def test_a_client_that_is_killed_leaves_all_or_nothing(cluster):
+    killer = cluster.connect(0)
+    for _ in range(100):
+        client = cluster.connect(0)
+        client_id = client.ask("CLIENT", "ID")
+        client.post(*INCREMENTS * 20)
+        client.next()
+        cluster.admins[0].ask("CLIENT", "KILL", "ID", client_id)
+        assert len(set(killer.ask("MGET", *KEYS))) == 1
+
+
+def test_a_watched_key_does_not_expire_while_it_is_reserved(cluster):
+    key = KEYS[in_order(cluster)[0]]
+    client = cluster.connect(3, ("MGET", *KEYS), ("SET", key, 10, "EX", 2), ("WATCH", key))
+    expiry_ms = client.ask("PEXPIRETIME", key)
+    with held_up(cluster, client, INCREMENTS):
+        wait_until(lambda: time.time() * 1000 > expiry_ms + 200)
+    assert sorted(client.next()) == [1, 1, 11]
+    assert client.ask("EXISTS", key) == 0
+
+
+def test_an_owner_that_is_busy_after_reserving_runs_its_part_later(cluster):
+    client, first = cluster.connect(3), in_order(cluster)[0]
+    owner, looper = cluster.admins[first], cluster.direct(first)
+    other = next(key for key in "defghk" if owner.ask("GET", key) is None)
+    owner.ask("CONFIG", "SET", "busy-reply-threshold", 10)
+    with held_up(cluster, client, INCREMENTS):
+        looper.post(("EVAL", "while true do end", 1, other))
+        wait_until(lambda: owner.ask("PING") != b"PONG")
+    last = cluster.admins[in_order(cluster)[2]]
+    wait_until(lambda: last.ask("DBSIZE"))
+    assert owner.ask("SCRIPT", "KILL") == b"OK"
+    assert client.next() == [1, 1, 1]
+    owner.ask("CONFIG", "SET", "busy-reply-threshold", 5000)
+
+
+def test_an_owner_that_dies_after_reserving_leaves_the_outcome_open(start_cluster):
+    cluster = start_cluster(*ON)
+    client, (first, _, last) = cluster.connect(3), in_order(cluster)
+    with held_up(cluster, client, INCREMENTS):
+        cluster.nodes[first].pause()
+    wait_until(lambda: cluster.admins[last].ask("DBSIZE"))
+    cluster.nodes[first].kill()
+    assert client.next().startswith("-UNCONFIRMED A node failed while this request ran on several shards.")
+
+
+def test_keys_on_both_ends_of_a_migration_are_reserved_where_they_are(start_cluster):
+    cluster, slot = start_cluster(*ON), key_slot(b"c")
+    client = cluster.connect(0, ("SET", "c", 5))
+    cluster.admins[2].ask("CLUSTER", "SETSLOT", slot, "IMPORTING", cluster.ids[1])
+    cluster.admins[1].ask("CLUSTER", "SETSLOT", slot, "MIGRATING", cluster.ids[2])
+    assert client.pipeline(*INCREMENTS)[-1] == [1, 1, 6]
+    assert client.pipeline(("WATCH", "{c}new"), *transaction("INCR {c}new", "INCR b"))[-1] == [1, 2]
+    assert client.pipeline(("WATCH", "{c}new"), *transaction("INCR c"))[-1] is None
+    client.post(("MGET", "c", "{c}new", "b"))
+    cluster.admins[1].ask("MIGRATE", "127.0.0.1", cluster.nodes[2].port, "c", 0, 60_000)
+    assert client.next() == [b"6", b"1", b"2"]
