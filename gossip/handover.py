@@ -92,7 +92,7 @@ class Handover:
         """
         state = self._ctx.state
         peer = state.members.get(source)
-        leaving = SlotSet.joined([SlotSet(state.migrating), *state.leaving.values()])
+        leaving = SlotSet(state.migrating) | SlotSet.joined(state.leaving.values())
         if peer is not None and (still_ours := (slots & state.me.slots) - leaving):
             state.take_from(still_ours, peer)
             self._ctx.save()

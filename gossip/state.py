@@ -272,7 +272,7 @@ class ClusterState:
 
     def give_up(self, slots: SlotSet) -> SlotSet:
         """Mark as given, and return, those of these slots that others serve and that are not coming to us."""
-        ours = SlotSet.joined([self.me.slots, slots_of(self.importing), *self.taken.values()])
+        ours = self.me.slots | slots_of(self.importing) | SlotSet.joined(self.taken.values())
         stale = (slots & self.assigned) - self.unclaimed - ours
         self.given = self.given | stale
         return stale

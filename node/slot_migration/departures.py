@@ -38,7 +38,7 @@ class Departures:
             return
         replicas = [each for each in replication.replicas if not each.snapshot_only]
         is_understood = bool(replicas) and all(each.version == REPLICA_VERSION for each in replicas)
-        slots = SlotSet.joined([self._cleanup.slots, *leaving.values()]) if is_understood else SlotSet()
+        slots = self._cleanup.slots | SlotSet.joined(leaving.values()) if is_understood else SlotSet()
         if slots or self.slots:  # an earlier announcement is withdrawn whoever is listening
             self.slots = slots
             replication.stream.feed_bare(protocol.leaving_args(slots))

@@ -483,3 +483,10 @@ def test_keys_of_a_slot_that_is_marked_as_importing_never_count_as_stale(cluster
     assert state.given
     assert SLOT not in state.given
     state.check()
+
+
+def test_a_promoted_replica_may_own_a_slot_that_it_still_records_as_taken(cluster: InstantCluster) -> None:
+    a, b, *_ = cluster.cluster(2, 1)
+    taken = SlotSet([min(b.me.slots)])
+    b.core.state.take_from(taken, b.sees(a))
+    assert b.core.inherit_exports(taken | a.me.slots) == a.me.slots
