@@ -193,7 +193,7 @@ cdef class Routing(ReplyOrder):
         if transaction.is_cross_slot or self.client.watches_remotely:
             return self.stall(call) if self.awaited else self._coordinate(call)
         self._end_watch()
-        return self._route(call, max(transaction.slot, 0))
+        return self._route(call, transaction.slot if transaction.slot != NO_SLOT else max(self.client.db.only_slot, 0))
 
     cdef bint _spans_slots(self) except -1 with gil:
         return self.spans_slots()

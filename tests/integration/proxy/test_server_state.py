@@ -118,6 +118,15 @@ def test_info_in_a_transaction(cluster, at, protocol):
     ]  # fmt: skip
 
 
+def test_an_unsharded_database_needs_no_other_shard(cluster):
+    client = cluster.connect(2, ("SELECT", 1), ("CONFIG", "RESETSTAT"))
+    assert client.ask("WAIT", 1, 0) == 1
+    for watching in ([], [("WATCH", "n")]):
+        (report,) = client.pipeline(*watching, ("MULTI",), ("INFO", "server"), ("EXEC",))[-1]
+        assert b"redis_mode:standalone" in report
+    assert not {"cmdstat_exec", "cmdstat_wait"} & cluster.admins[0].info("commandstats").keys()
+
+
 def test_wait_asks_only_the_shards_that_were_written(cluster, at):
     client = cluster.connect(at, ("GET", "a"), ("SET", "c", 1))
     assert client.pipeline(("WAIT", 1, 0), ("WAIT", 1, 0), ("SET", "a", 1), ("WAIT", 1, 1)) == [
