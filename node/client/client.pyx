@@ -7,6 +7,7 @@ All output to such a client is dropped. The sockets themselves belong to the eve
 **Output** is queued here and sent at the end of the turn. A push (a published message, an invalidation) must
 not land in the middle of a reply, so one for a client whose command is running is deferred until that reply
 is complete. Other pushes are sent after all the turn's replies, so that even very many delay no reply.
+They wait behind held replies, except for that of a command that is blocked at another node.
 
 Clients are *borrowed* (`node.base.borrowed`) wherever C keeps one. A client leaves its topics when it is removed,
 and the event loop keeps it until it is in none of its queues.
@@ -17,7 +18,7 @@ Source: https://redis.io/docs/reference/protocol-spec/, "RESP3 Pushes"; redis.co
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 
 from node.base.parallel cimport Thread, is_parallel, this_thread
-from node.client.held cimport backlog_of, drop_held, hold_reply, new_batch, release_batch
+from node.client.held cimport backlog_of, drop_held, hold_reply, insert_before_last, new_batch, release_batch
 from node.client.modes cimport Kind, free_transaction, requests_of
 from node.client.output cimport append_output, count_chunks, move_output
 from node.client.queue cimport enqueue
@@ -282,7 +283,12 @@ cdef class Client:
         if self.depth:
             append(&self.deferred, data, size)
             return
-        append_output(&self.held.output if self.is_holding() else &self.output, data, size)
+        if not self.is_holding():
+            append_output(&self.output, data, size)
+        elif self.blocks_remotely:
+            insert_before_last(&self.held, data, size)
+        else:
+            append_output(&self.held.output, data, size)
         if not self.is_scheduled:
             self.is_scheduled = True
             enqueue(&self.worker.with_pushes, <void*> self)

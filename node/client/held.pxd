@@ -33,6 +33,7 @@ cdef Batch* new_batch() noexcept nogil
 cdef void release_batch(Batch* batch) noexcept nogil
 cdef bint hold_reply(Held* held, Batch* batch, size_t offset, size_t size, bint is_error) noexcept nogil
 cdef void cancel_replacements(Held* held, size_t offset) noexcept nogil
+cdef void insert_before_last(Held* held, const char* data, size_t size) noexcept nogil
 cdef void release_held(Held* held, Output* output) noexcept nogil
 cdef Backlog backlog_of(const Held* held, const Batch* batch) noexcept nogil
 cdef void drop_held(Held* held) noexcept nogil

@@ -13,8 +13,11 @@ from libc.string cimport memmove, memset
 
 from node.client.output cimport append_output, move_output
 from node.client.topics cimport drop_interests
-from node.engine.core.buffer cimport close, reserve
+from node.engine.core.buffer cimport append, close, reserve
 from node.engine.core.memory cimport give_block, take_block
+
+cdef enum:
+    INSERTED = -1  # as the `writes` of a batch: its replacement is from `insert_before_last`
 
 
 cdef struct Write:  # its reply in the held output
@@ -68,6 +71,19 @@ cdef void cancel_replacements(Held* held, size_t offset) noexcept nogil:
     while at > held.first and writes[at - 1].start + writes[at - 1].size > start:
         at -= 1
         writes[at] = Write(start, 0, True, writes[at].batch)
+
+
+cdef void insert_before_last(Held* held, const char* data, size_t size) noexcept nogil:
+    """Adds output right before the last held reply. It does not wait for that reply, nor does any output before it."""
+    cdef Write* last = <Write*> (held.writes.start + held.writes.size) - 1
+    if last == <Write*> held.writes.start + held.first or (last - 1).start != last.start or (last - 1).batch.writes != INSERTED:
+        last = <Write*> reserve(&held.writes, sizeof(Write))
+        held.writes.size += sizeof(Write)
+        last[0] = (last - 1)[0]
+        (last - 1)[0] = Write(last.start, 0, False, new_batch())
+        (last - 1).batch.is_released, (last - 1).batch.writes = True, INSERTED
+    if size:
+        append(&(last - 1).batch.replacement, data, size)
 
 
 cdef void release_held(Held* held, Output* output) noexcept nogil:

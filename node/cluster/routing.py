@@ -150,11 +150,14 @@ class Router:
         return reply
 
     def _route_channel(self, client: Client, slot: int, owner: Member, asking: bool) -> bytes | None:
-        """Every node of the shard that owns the slot serves its shard channels, wherever its keys are."""
+        """Every node of the shard that owns the slot serves its shard channels, wherever its keys are.
+
+        A proxy link is sent to the primary, which alone counts the subscribers of proxy ports.
+        """
         if not (self._core.ok or self._config[directives.CLUSTER_ALLOW_PUBSUBSHARD_WHEN_DOWN]):
             return DOWN
         state = self._core.state
-        if owner is state.my_primary or (asking and slot in state.importing):
+        if owner is (state.me if client.origin_id else state.my_primary) or (asking and slot in state.importing):
             return None
         return self._redirect(b"MOVED", client, slot, owner)
 

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""The commands that clients send all the time, and that touch no data: PING, ECHO, SELECT, TIME."""
+"""The commands that clients send all the time, and that touch no data: PING, ECHO, SELECT, TIME, CLIENT CACHING."""
 
 from libc.stdint cimport INT32_MAX, INT32_MIN, int64_t
 
@@ -7,7 +7,7 @@ from node.base.borrowed cimport length_of
 from node.base.clock cimport time_of_day, timespec
 from node.dispatch.call cimport Call, server_handler
 
-from node.registry.spec import FAST, LOADING, STALE, Route, Trait, compiled
+from node.registry.spec import FAST, LOADING, NOSCRIPT, STALE, Route, Trait, compiled
 
 
 cdef int ping(Call call) except -1 nogil:
@@ -48,6 +48,22 @@ cdef int time(Call call) except -1 nogil:
     return call.reply_integer_bulk(now.tv_nsec // 1000)
 
 
+cdef int caching(Call call) except -1 nogil:
+    if call.client.tracked is None:
+        return call.reply_error(
+            b"ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled"
+        )
+    if call.arg_is(2, b"yes"):
+        if not call.client.tracked.opts_in:
+            return call.reply_error(b"ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.")
+    elif not call.arg_is(2, b"no"):
+        return call.reply_error(b"ERR syntax error")
+    elif not call.client.tracked.opts_out:
+        return call.reply_error(b"ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.")
+    call.client.tracked.caching = True
+    return call.reply(b"+OK\r\n", 5)
+
+
 ANY_TIME = LOADING | STALE | FAST
 CONNECTION = {"group": "connection", "categories": ["connection"], "since": "1.0.0", "complexity": "O(1)"}
 
@@ -64,4 +80,8 @@ compiled(
 compiled(
     server_handler(time), b"TIME", "Returns the server's time: Unix seconds, and the microseconds of the second.",
     arity=1, group="server", since="2.6.0", flags=ANY_TIME, complexity="O(1)", tips=("nondeterministic_output",), route=Route.ANYWHERE,
+)
+compiled(
+    server_handler(caching), b"CLIENT|CACHING", "Chooses whether the keys read by the next command or transaction are tracked.",
+    arity=3, flags=NOSCRIPT | LOADING | STALE, route=Route.HERE, **CONNECTION | {"since": "6.0.0"},
 )

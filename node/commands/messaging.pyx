@@ -10,7 +10,7 @@ Source: https://redis.io/commands/?group=pubsub
 from node.base.borrowed cimport length_of
 from node.client.client cimport ON
 from node.client.modes cimport CHANNEL, PATTERN, SHARD_CHANNEL, Kind
-from node.client.topics cimport Topic, Topics, find_topic
+from node.client.topics cimport Topic, Topics, Walk, find_topic, next_topic
 from node.cluster.publisher cimport Publisher
 from node.dispatch.call cimport Call, server_handler
 from node.dispatch.channels cimport Channels, Message
@@ -18,11 +18,15 @@ from node.dispatch.dispatcher cimport Dispatcher
 from node.dispatch.propagation cimport TO_REPLICAS
 from node.engine.core.buffer cimport Buffer, close
 
+from functools import partial
+
+from node.client import modes
 from node.dispatch.pubsub import TURN_MESSAGES, PubSub
 from node.registry.keyspec import KeyFlag, key, keys
 from node.registry.spec import DENYOOM, FAST, LOADING, MAY_REPLICATE, NOSCRIPT, PUBSUB, STALE, Route, Trait, compiled
 
 cdef Py_ssize_t _TURN_MESSAGES = TURN_MESSAGES
+cdef tuple _KINDS = tuple([modes.Kind(number) for number in range(3)])
 
 
 cdef int _publish(Call call, Dispatcher dispatcher, Channels channels, bint is_sharded) except -1 nogil:
@@ -49,10 +53,21 @@ cdef int spublish(Call call) except -1 nogil:
     return _publish(call, <Dispatcher> call.dispatcher, <Channels> call.command.service, True)
 
 
+cdef int _relay(Call call, Kind kind, bint subscribes) except -1 with gil:
+    session = call.client.proxy
+    change = session.relays.subscribe if subscribes else session.relays.unsubscribe
+    change(_KINDS[<int> kind], call.arguments()[1:], partial(session.exclusive_place, call))
+    return 0
+
+
 cdef int _change(Call call, Kind kind, bint subscribes) except -1 nogil:
     cdef void* channels = <void*> call.command.service
     cdef Buffer confirmations = Buffer(NULL, 0, 0)
     cdef int arg
+    if call.client.proxy is not None and not call.in_unit:
+        _relay(call, kind, subscribes)
+    if call.client.origin_id:
+        channels = <void*> (<Channels> channels).relays
     if call.argc == 1:
         (<Channels> channels).unsubscribe_all(call.client, kind, &confirmations)
     for arg in range(1, call.argc):
@@ -60,7 +75,9 @@ cdef int _change(Call call, Kind kind, bint subscribes) except -1 nogil:
             (<Channels> channels).subscribe(call.client, kind, call.argv[arg], call.sizes[arg], &confirmations)
         else:
             (<Channels> channels).unsubscribe(call.client, kind, call.argv[arg], call.sizes[arg], &confirmations)
-    if call.client.reply_mode == ON or call.in_unit:
+    if call.client.origin_id:  # a relay needs a reply, not pushes
+        call.reply(b"+OK\r\n", 5)
+    elif call.client.reply_mode == ON or call.in_unit:
         call.reply(confirmations.start, confirmations.size)
     else:
         call.client.push_bytes(confirmations.start, confirmations.size)
@@ -114,7 +131,15 @@ cdef int shardnumsub(Call call) except -1 nogil:
 
 
 cdef int numpat(Call call) except -1 nogil:
-    return call.reply_integer((<Channels> call.command.service).topics(PATTERN).count)
+    """A proxy link gets the patterns, because other nodes may have the same ones."""
+    cdef const Topics* patterns = (<Channels> call.command.service).topics(PATTERN)
+    cdef Walk walk = Walk(0, 0, NULL)
+    if not call.client.origin_id or call.in_unit:
+        return call.reply_integer(patterns.count)
+    call.reply_length(c"*", patterns.count)
+    while next_topic(patterns, &walk) != NULL:
+        call.reply_bulk(walk.topic.name, walk.topic.size)
+    return 0
 
 
 BOTH = {"arity": 3, "group": "pubsub", "flags": PUBSUB | LOADING | STALE | FAST | MAY_REPLICATE, "needs": PubSub}
@@ -137,21 +162,21 @@ compiled(
 )
 compiled(
     server_handler(shardnumsub), b"PUBSUB|SHARDNUMSUB", "Returns how many clients are subscribed to each of the shard channels.",
-    arity=-2, since="7.0.0", complexity="O(N), N: channels", route=Route.HERE, **COUNTS,
+    arity=-2, since="7.0.0", complexity="O(N), N: channels", route=Route.SESSION, **COUNTS,
 )
 compiled(
     server_handler(numpat), b"PUBSUB|NUMPAT", "Returns how many different patterns clients are subscribed to.",
-    arity=2, since="2.8.0", complexity="O(1)", route=Route.HERE, **COUNTS,
+    arity=2, since="2.8.0", complexity="O(1)", route=Route.SESSION, **COUNTS,
 )
 
 LEAVES = {
-    "arity": -1, "group": "pubsub", "flags": PUBSUB | NOSCRIPT | LOADING | STALE, "needs": PubSub, "route": Route.SESSION,
+    "arity": -1, "group": "pubsub", "flags": PUBSUB | NOSCRIPT | LOADING | STALE, "needs": PubSub, "route": Route.SUBSCRIPTION,
     "traits": Trait.FOR_SUBSCRIBERS,
 }
 JOINS = LEAVES | {"arity": -2, "flags": LEAVES["flags"] | DENYOOM, "traits": Trait.FOR_SUBSCRIBERS | Trait.CHANNELS}
 OF_CHANNELS = {"since": "2.0.0", "complexity": "O(N), N: channels"}
 OF_PATTERNS = {"since": "2.0.0", "complexity": "O(N), N: patterns"}
-OF_SHARD = OF_CHANNELS | {"since": "7.0.0", "keys": [keys(1, KeyFlag.NOT_KEY)], "route": Route.ALWAYS_SESSION}
+OF_SHARD = OF_CHANNELS | {"since": "7.0.0", "keys": [keys(1, KeyFlag.NOT_KEY)]}
 
 for handler, name, summary, declaration in (
     (server_handler(subscribe), b"SUBSCRIBE", "Subscribes to channels.", JOINS | OF_CHANNELS),

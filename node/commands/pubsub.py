@@ -43,7 +43,7 @@ def channels(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"PUBSUB|SHARDCHANNELS", arity=-2, group="pubsub", since="7.0.0", flags=_INTROSPECTION, needs=PubSub,
-    complexity="O(N), N: channels with subscribers", route=Route.HERE, traits=Trait.QUIET,
+    complexity="O(N), N: channels with subscribers", route=Route.SESSION, traits=Trait.QUIET,
 )  # fmt: skip
 def shardchannels(pubsub: PubSub, _client: Client, argv: list[bytes]) -> bytes:
     """Returns the shard channels that clients are subscribed to, all or those that match a pattern."""

@@ -1,5 +1,7 @@
 """CLIENT TRACKING and related subcommands, for client-side caching: see node.dispatch.tracking.
 
+CLIENT CACHING is in basics.pyx.
+
 Source: https://redis.io/commands/client-tracking/ and its neighbours.
 """
 
@@ -60,28 +62,6 @@ def _options(clients: Clients, args: list[bytes]) -> Tracked:
             if wanted.redirect_id not in clients.by_id:
                 raise CommandError(b"ERR The client ID you want redirect to does not exist")
     return wanted
-
-
-@command(
-    b"CLIENT|CACHING", arity=3, group="connection", since="6.0.0", flags=_FLAGS, categories=_CONNECTION,
-    complexity="O(1)", route=Route.HERE, traits=Trait.QUIET,
-)  # fmt: skip
-def caching(client: Client, argv: list[bytes]) -> bytes:
-    """Chooses whether the keys read by the next command or transaction are tracked."""
-    tracked, mode = client.tracked, argv[2].upper()
-    if tracked is None:
-        raise CommandError(
-            b"ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT "
-            b"mode enabled"
-        )
-    if mode not in (b"YES", b"NO"):
-        raise CommandError(SYNTAX)
-    if mode == b"YES" and not tracked.opts_in:
-        raise CommandError(b"ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.")
-    if mode == b"NO" and not tracked.opts_out:
-        raise CommandError(b"ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.")
-    tracked.caching = True
-    return OK
 
 
 @command(

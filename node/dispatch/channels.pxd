@@ -22,6 +22,7 @@ cdef class Channels:
     cdef Patterns _patterns
     cdef readonly ClientTable clients
     cdef public object forward
+    cdef public Channels relays
     cdef public Py_ssize_t queued
     cdef readonly Py_ssize_t subscriber_count
     cdef int64_t _queued_ms
@@ -33,8 +34,18 @@ cdef class Channels:
     cdef void unsubscribe_all(self, Client client, Kind kind, Buffer* confirmations) noexcept nogil
     cdef void _leave(self, Client client, Kind kind, Interest* interest, Buffer* confirmations) noexcept nogil
     cdef Py_ssize_t deliver(self, Message message, bint is_sharded) noexcept nogil
-    cdef Py_ssize_t _send(self, const Topic* audience, Kind kind, const Message* message) noexcept nogil
+    cdef void deliver_event(self, Message message) noexcept nogil
+    cdef Py_ssize_t _deliver(self, const Message* message, Kind kind, bint is_relayed) noexcept nogil
+    cdef Py_ssize_t _send(self, const Topic* audience, Kind kind, const Message* message, bint is_relayed) noexcept nogil
 
     cdef inline bint has_listeners(self) noexcept nogil:
         """Whether anybody is subscribed to a channel or a pattern."""
-        return has_topics(&self._channels) or has_topics(&self._patterns.all)
+        return (
+            has_topics(&self._channels) or has_topics(&self._patterns.all)
+            or has_topics(&self.relays._channels) or has_topics(&self.relays._patterns.all)
+        )
+
+
+cdef inline bint hears_from_primary(Client client) noexcept nogil:
+    """Whether this is a replica, and the client gets its shard's events from the primary by way of a proxy link."""
+    return (client.proxy is not None or client.origin_id) and client.db.policy.is_replica

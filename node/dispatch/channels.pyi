@@ -7,6 +7,7 @@ from node.client.table import ClientTable
 class Channels:
     clients: ClientTable
     forward: object
+    relays: Channels
     queued: int
     subscriber_count: int
     def __init__(self, clients: ClientTable) -> None: ...

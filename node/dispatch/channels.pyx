@@ -7,10 +7,11 @@ message is encoded once, and queued for the whole audience at once.
 Shard channels belong to slots. When this node loses a slot, the subscribers of its shard channels are
 unsubscribed and notified (`leave_slots`).
 
-Clients of a proxy port get shard channels and keyspace events from all primaries by `node.proxy.relay`, and not from here.
+Shard messages and keyspace events are *relayed* to the clients of other nodes' proxy ports (`node.proxy.relay`). Every node of
+a shard has them, so only its primary delivers them to relays and to clients of the proxy port.
 """
 
-from libc.string cimport memcmp, strlen
+from libc.string cimport strlen
 
 from node.client.modes cimport CHANNEL, PATTERN, SHARD_CHANNEL
 from node.client.topics cimport (
@@ -33,6 +34,7 @@ cdef const char** _HEADS = [b"*3\r\n$7\r\nmessage\r\n", b"*4\r\n$8\r\npmessage\r
 cdef class Channels:
     """`queued` counts this turn's messages.
 
+    `relays` has the subscriptions of relays, which PUBLISH, PUBSUB and INFO must not see.
     `forward` is the `node.cluster.publisher.Publisher` of a cluster node, and None outside a cluster.
     """
 
@@ -92,9 +94,10 @@ cdef class Channels:
 
     def forget(self, Client client not None):
         """Ends all subscriptions of a client without confirmations, on RESET or disconnect."""
-        self.unsubscribe_all(client, CHANNEL, NULL)
-        self.unsubscribe_all(client, PATTERN, NULL)
-        self.unsubscribe_all(client, SHARD_CHANNEL, NULL)
+        cdef Channels owner = self.relays if client.origin_id else self
+        owner.unsubscribe_all(client, CHANNEL, NULL)
+        owner.unsubscribe_all(client, PATTERN, NULL)
+        owner.unsubscribe_all(client, SHARD_CHANNEL, NULL)
 
     def leave_slots(self, is_ours):
         """Ends subscriptions to shard channels in slots that we do not own, and notifies the clients."""
@@ -125,20 +128,27 @@ cdef class Channels:
 
     cdef Py_ssize_t deliver(self, Message message, bint is_sharded) noexcept nogil:
         """Returns the number of receivers."""
-        cdef Kind kind = SHARD_CHANNEL if is_sharded else CHANNEL
-        cdef Py_ssize_t count = self._send(find_topic(self.topics(kind), message.channel, message.channel_size), kind, &message)
+        return self._deliver(&message, SHARD_CHANNEL if is_sharded else CHANNEL, is_sharded)
+
+    cdef void deliver_event(self, Message message) noexcept nogil:
+        self._deliver(&message, CHANNEL, True)
+
+    cdef Py_ssize_t _deliver(self, const Message* message, Kind kind, bint is_relayed) noexcept nogil:
+        cdef Py_ssize_t count = self._send(find_topic(self.topics(kind), message.channel, message.channel_size), kind, message, is_relayed)
         cdef size_t at
-        if self._patterns.all.count and not is_sharded:
+        if self._patterns.all.count and kind == CHANNEL:
             match_patterns(&self._patterns, message.channel, message.channel_size, &self._matching)
             for at in range(self._matching.size // sizeof(Topic*)):
-                count += self._send((<Topic**> self._matching.start)[at], PATTERN, &message)
+                count += self._send((<Topic**> self._matching.start)[at], PATTERN, message, is_relayed)
             clear(&self._matching)
+        if is_relayed and self.relays is not None and self.relays.subscriber_count:
+            count += self.relays._deliver(message, kind, True)
         if self._queued_ms != self.clients.clock.now_ms:
             self.queued, self._queued_ms = 0, self.clients.clock.now_ms
         self.queued += count
         return count
 
-    cdef Py_ssize_t _send(self, const Topic* audience, Kind kind, const Message* message) noexcept nogil:
+    cdef Py_ssize_t _send(self, const Topic* audience, Kind kind, const Message* message, bint is_relayed) noexcept nogil:
         cdef Buffer* out = &self._encoded
         cdef const Interest* each
         if audience == NULL:
@@ -152,7 +162,7 @@ cdef class Channels:
         append_bulk(out, message.text, message.size)
         each = audience.interests.first
         while each != NULL:
-            if (<Client> each.holder).proxy is not None and (kind == SHARD_CHANNEL or _is_event(message)):
+            if is_relayed and hears_from_primary(<Client> each.holder):
                 count -= 1
             else:
                 out.start[0] = c"*" if (<Client> each.holder).protocol == 2 else c">"
@@ -173,14 +183,6 @@ cdef class Channels:
         while next_topic(self.topics(kind), &walk) != NULL:
             names.append(walk.topic.name[:walk.topic.size])
         return names
-
-
-cdef inline bint _is_event(const Message* message) noexcept nogil:
-    return _begins_with(message, b"__keyspace@") or _begins_with(message, b"__keyevent@") or _begins_with(message, b"__subkey")
-
-
-cdef inline bint _begins_with(const Message* message, const char* start) noexcept nogil:
-    return message.channel_size >= strlen(start) and not memcmp(message.channel, start, strlen(start))
 
 
 cdef void _confirm(Buffer* out, Client client, Kind kind, const char* event, const char* name, size_t size) noexcept nogil:

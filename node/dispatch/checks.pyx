@@ -30,7 +30,7 @@ from node.engine.permissions cimport Patterns
 from node.engine.core.table cimport record_at
 from node.registry.command cimport (
     ALLOW_BUSY, DENYOOM, EXEC, LOADING, MAY_REPLICATE, MOVE_OR_COPY, MULTI, NO_ASYNC_LOADING, NO_AUTH, NO_MULTI, PING, PUBSUB,
-    READONLY, RESERVE, STALE, WATCH, WRITE,
+    READONLY, RESERVE, STALE, SUBSCRIPTION, WATCH, WRITE,
 )
 
 from node.client.transaction import as_one
@@ -92,6 +92,8 @@ cdef class Checks:
                 return _reject_for_subscriber(call)
             if (verdict := (<Forwarder> call.client.proxy).admit(call)) != ADMITTED:
                 return ADMITTED if verdict == QUEUED else verdict
+        elif call.client.origin_id and call.command.route == SUBSCRIPTION:
+            pass  # a relay subscribes to shard channels at every node
         elif self.is_clustered and (is_exec or call.command.has_keys or call.command.uses_database) and not call.from_primary:
             call.locate_keys()
             slot = transaction.slot if is_exec else call.slot

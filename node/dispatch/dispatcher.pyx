@@ -293,6 +293,8 @@ cdef class Dispatcher:
     cdef inline void _pass_deferred(self, Call call) noexcept nogil:
         """Between two replies: appends the pushes that came meanwhile. A worker does so whenever it has the node's lock."""
         if (not is_parallel or self.claims.thread.holds_lock) and call.client.deferred.size and call.client.depth == 1:
+            if call.client.blocks_remotely:
+                return  # `leave` puts them before the awaited reply
             call.reply(call.client.deferred.start, call.client.deferred.size)
             close(&call.client.deferred)
 

@@ -225,7 +225,7 @@ cdef class Effects:
             self._notifications.publish(change, fields, field_count)
         if count_in(self.invalidation.clients):
             lock_node()
-            self.invalidation.changed(change, 0 if client is None else client.id)
+            self.invalidation.changed(change, 0 if client is None else client.origin_id or client.id)
         if self._uses.counts_only_writes and client is not None:
             self._record_modification(change, client)
 

@@ -13,10 +13,12 @@ from node.client.topics cimport (
     Interest, Length, add_interest, add_topic, close_topics, drop_interest, find_interest, find_topic, length_at, open_topics,
 )
 from node.dispatch.call cimport append_bulk, append_length
+from node.dispatch.channels cimport hears_from_primary
 from node.dispatch.tracked_keys cimport holder_at
 from node.engine.core.buffer cimport append, clear, close
 from node.engine.core.records cimport INTEGER, free_record, integer_of, key_bytes, key_of
 from node.engine.core.table cimport close_table, find, following, open_table, store_at
+from node.registry.command cimport BLOCKING
 
 cdef const char* _PUSH = b">2\r\n$10\r\ninvalidate\r\n"
 cdef const char* _MESSAGE = b"*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n"  # for a RESP2 client
@@ -53,13 +55,20 @@ cdef class Invalidation:
     # Reads and changes
 
     cdef int remember(self, Call call) except -1 nogil:
-        """Records that a tracking client has read the request's keys."""
+        """Records that a tracking client has read the request's keys.
+
+        A proxy link within this node reads in its client's name, so that a key is invalidated once. A blocking command is
+        the exception, since a push to that client could overtake its reply.
+        """
         cdef int number, arg
+        cdef int64_t reader = call.client.id
         call.locate_keys()
         lock_node()
+        if call.client.origin_id and not call.command.flags & BLOCKING and self._find(call.client.origin_id) != NULL:
+            reader = call.client.origin_id
         for number in range(call.key_count):
             arg = call.keys()[number]
-            self.keys.hold(call.argv[arg], call.sizes[arg], call.client.id)
+            self.keys.hold(call.argv[arg], call.sizes[arg], reader)
         if self.keys_max and self.keys._table.count > self.keys_max:
             with gil:
                 self.on_too_many()
@@ -97,7 +106,7 @@ cdef class Invalidation:
             position += 1
             client = self._find(id)
             if client != NULL and (<Client> client).tracked is not None and not (<Client> client).tracked.broadcasts:
-                if id != <uint64_t> writer or not (<Client> client).tracked.no_loop:
+                if _writer_id(<Client> client) != writer or not (<Client> client).tracked.no_loop:
                     self._notify(<Client> client, 1)
         free_record(record)
 
@@ -105,7 +114,10 @@ cdef class Invalidation:
         """Invalidates all keys: a database was flushed or swapped, or another data set was loaded."""
         self.keys.clear()
         for client in self.clients:
-            self._notify(client, ALL_KEYS)
+            if client.proxy is None or client.proxy.tracker is None:
+                self._notify(client, ALL_KEYS)
+            else:
+                client.proxy.tracker.flushed()
 
     cdef void _notify(self, Client client, size_t count) noexcept nogil:
         """Sends the `count` keys in `_names` to a client or to its redirect target."""
@@ -185,10 +197,10 @@ cdef class Invalidation:
         cdef int64_t not_by, encoded_for = -2
         cdef size_t encoded = 0
         while each != NULL:
-            not_by = (<Client> each.holder).id if (<Client> each.holder).tracked.no_loop else -1
+            not_by = _writer_id(<Client> each.holder) if (<Client> each.holder).tracked.no_loop else -1
             if not_by != encoded_for:
                 encoded, encoded_for = self._encode(records, count, not_by), not_by
-            if encoded:
+            if encoded and not hears_from_primary(<Client> each.holder):
                 self._notify(<Client> each.holder, encoded)
             each = each.next
 
@@ -201,6 +213,11 @@ cdef class Invalidation:
                 append_bulk(&self._names, key_of(records[at]), key_bytes(records[at]))
                 encoded += 1
         return encoded
+
+
+cdef inline int64_t _writer_id(Client client) noexcept nogil:
+    """For NOLOOP, a client of a proxy port and all its links are one writer."""
+    return client.origin_id or client.id
 
 
 cdef bint _is_silent(const char* event) noexcept nogil:

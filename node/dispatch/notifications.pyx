@@ -100,7 +100,7 @@ cdef class Notifications:
         append(&self._name, name, size)
 
     cdef void _deliver(self, const char* text, size_t size) noexcept nogil:
-        self.channels.deliver(Message(self._name.start, self._name.size, text, size), False)
+        self.channels.deliver_event(Message(self._name.start, self._name.size, text, size))
         clear(&self._name)
 
     cdef void _deliver_fields(self, const Part* fields, int count) noexcept nogil:

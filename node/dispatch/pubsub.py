@@ -26,6 +26,7 @@ class PubSub(Channels):
 
     def __init__(self, clients: Clients, timers: Timers) -> None:
         super().__init__(clients)
+        self.relays = Channels(clients)
         self._timers = timers
         self._held_back: list[Client] = []
         clients.on_removed.append(self.forget)

@@ -36,7 +36,6 @@ GatherT = TypeVar("GatherT", bound="Gather")
 
 HANDLERS: dict[bytes, Serve] = {}
 IN_TRANSACTION: set[bytes] = set()  # the commands whose handlers also get requests that are to be queued
-WITH_HANDLER = (Route.SESSION, Route.ALWAYS_SESSION)
 SPLIT = (Route.SPLIT_VALUES, Route.SPLIT_COUNTS, Route.SPLIT_PAIRS)
 _SHOWN_BYTES = 64
 
@@ -74,7 +73,7 @@ def load_handlers() -> None:
     """Imports every file of this package. Raises LookupError if the handlers do not match the routes."""
     for module in iter_modules(proxy.__path__, f"{proxy.__name__}."):
         import_module(module.name)
-    if unmatched := HANDLERS.keys() ^ {spec.name for spec in DECLARED if spec.route in WITH_HANDLER}:
+    if unmatched := HANDLERS.keys() ^ {spec.name for spec in DECLARED if spec.route == Route.SESSION}:
         names = b", ".join(sorted(unmatched)).decode()
         raise LookupError(f"These commands need both Route.SESSION and a handler in node.proxy: {names}")
 

@@ -76,6 +76,9 @@ class Courier:
             if isinstance(link, bytes):
                 return Receipt(link)
             if link is not None:
+                if asks and parcel.request.startswith(pool.requests.untracked):  # each would cancel the other
+                    request = parcel.request.removeprefix(pool.requests.untracked)
+                    parcel = parcel._replace(request=request, reply_count=parcel.reply_count - 1)
                 request = pool.requests.asking * asks + parcel.request
                 replies = await link.call(request, asks + parcel.reply_count)
                 if replies is None and parcel.is_write:

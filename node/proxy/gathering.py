@@ -130,18 +130,6 @@ async def _kill(cluster: Cluster, argv: list[bytes]) -> bytes:
     return OK if OK in replies else min(replies, key=lambda reply: reply.startswith(b"-NOTBUSY"), default=OK)
 
 
-@gathers(b"PUBSUB|CHANNELS")
-async def _channels(cluster: Cluster, argv: list[bytes]) -> bytes:
-    return union_of(checked(await cluster.try_everyone(argv)))
-
-
-@gathers(b"PUBSUB|NUMSUB")
-async def _numsub(cluster: Cluster, argv: list[bytes]) -> bytes:
-    counts = [elements(reply)[1::2] for reply in checked(await cluster.try_everyone(argv))]
-    sums = [integer(sum(_number(each[at]) for each in counts)) for at in range(len(argv) - 2)]
-    return array([part for name, count in zip(argv[2:], sums, strict=True) for part in (bulk(name), count)])
-
-
 @gathers(b"ROLE")
 async def _role(_cluster: Cluster, _argv: list[bytes]) -> bytes:
     return array([bulk(b"master"), integer(0), array([])])

@@ -12,7 +12,7 @@ from node.base.atomics cimport poke_int
 from node.base.parallel cimport is_parallel
 from node.client.blocks cimport Block
 from node.client.client cimport ON
-from node.client.held cimport hold_reply, new_batch, release_batch
+from node.client.held cimport hold_reply, insert_before_last, new_batch, release_batch
 from node.client.topics cimport add_interest, drop_interests
 from node.dispatch.checks cimport POSTPONED
 from node.engine.core.buffer cimport append
@@ -33,6 +33,8 @@ cdef class ReplyOrder(Forwarder):
         add_interest(&place.clients, &self.client.interests, <void*> self)
         poke_int(&self.awaited, self.awaited + 1)
         hold_reply(&self.client.held, place, call.reply_end(), 0, self.client.reply_mode != ON)
+        if self.client.blocks_remotely:
+            insert_before_last(&self.client.held, NULL, 0)  # so that the earlier replies leave
         return place
 
     cdef int stall(self, Call call) except -1 nogil:

@@ -71,6 +71,7 @@ class Login(NamedTuple):
         tracked, tracking = client.tracked, []
         if tracked is not None:
             tracking = [b"ON", *[b"NOLOOP"] * tracked.no_loop, *[b"BCAST"] * tracked.broadcasts]
+            tracking += [b"OPTOUT"] * (tracked.opts_in or tracked.opts_out)
             tracking += [arg for prefix in tracked.prefixes if prefix for arg in (b"PREFIX", prefix)]
         return cls(
             client.user, client.secret, client.protocol, client.db.index, client.no_touch, tuple(tracking)
@@ -94,6 +95,7 @@ class Login(NamedTuple):
 class PoolLink(Link):
     pool: Pool
     node: Address
+    _awaited: trio.Event | None = None
     was_ready = False
     is_native = False  # the other node knows it as a link, and takes Shoal's internal requests on it
 
@@ -108,8 +110,17 @@ class PoolLink(Link):
             answered.set()
 
         self.ask(requests, reply_count, take)
-        await answered.wait()
+        self._awaited = answered
+        try:
+            await answered.wait()
+        finally:
+            self._awaited = None
         return outcome[0]
+
+    @property
+    def has_unclaimed_reply(self) -> bool:
+        """Whether the last `call` has been answered, but has yet to return."""
+        return self._awaited is not None and self._awaited.is_set()
 
     def hang_up(self) -> None:
         """Makes the other node end a blocking command. A reply that is already on its way still arrives."""

@@ -18,6 +18,7 @@ class Requests:
         self._table = table
         self.greeting = self.encode(b"HELLO")  # every user may send it, and it changes nothing
         self.asking = self.encode(b"ASKING")
+        self.untracked = self.encode(b"CLIENT", b"CACHING", b"NO")
         self.multi = self.encode(b"MULTI")
         self.exec = self.encode(b"EXEC")
         self.discard = self.encode(b"DISCARD")

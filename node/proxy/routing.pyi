@@ -26,6 +26,7 @@ class WrittenSlots:
 
 class Routing(ReplyOrder):
     is_stale: bool
+    skips_tracking: bool
     watch: Watch | None
     def __init__(
         self, client: Client, clients: ClientTable, owners: Owners, written: WrittenSlots, requests: Requests

@@ -13,6 +13,7 @@ from libc.string cimport memset, strlen
 from node.base.atomics cimport peek_int
 from node.base.borrowed cimport bytes_in, item_at, length_of, size_of, text_of
 from node.base.parallel cimport lock_node
+from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT, Transaction, queued_count
 from node.dispatch.call cimport Call
 from node.dispatch.checks cimport ADMITTED, POSTPONED, QUEUED, REJECTED, SERVED, TAKEN
@@ -23,7 +24,7 @@ from node.engine.keyspace.slots cimport SLOTS
 from node.proxy.link cimport Link, Sent, give_back, has_backlog, new_sent, wait_for_reader
 from node.proxy.order cimport Place, ReplyOrder
 from node.registry.command cimport (
-    ALWAYS_SESSION, ANYWHERE, AT_ONCE, BLOCKING, EXEC, MAY_REPLICATE, READONLY, ONE_NODE, SESSION, SPLIT_PAIRS, WATCH, WRITE,
+    ANYWHERE, AT_ONCE, BLOCKING, EXEC, MAY_REPLICATE, READONLY, ONE_NODE, SESSION, SPLIT_PAIRS, SUBSCRIPTION, WATCH, WRITE,
 )
 
 from node.base.errors import CommandError
@@ -127,7 +128,7 @@ cdef class Routing(ReplyOrder):
     """
 
     cdef Owners _owners
-    cdef bytes _multi, _exec  # encoded
+    cdef bytes _multi, _exec, _untracked  # encoded
     cdef uint64_t _version  # of the routes by which the awaited requests left
     cdef public NumberedLinks pool
     cdef readonly WrittenSlots written
@@ -137,8 +138,12 @@ cdef class Routing(ReplyOrder):
 
     def __init__(self, client, clients, Owners owners not None, WrittenSlots written not None, requests):
         super().__init__(client, clients)
-        self._multi, self._exec = requests.multi, requests.exec
+        self._multi, self._exec, self._untracked = requests.multi, requests.exec, requests.untracked
         self._owners, self.written, self.is_stale, self.client.has_state = owners, written, True, True
+
+    @property
+    def skips_tracking(self):
+        return _skips_tracking(self.client)
 
     def links_for(self, list slots not None):
         """The link to each slot's owner; None where none is ready."""
@@ -157,15 +162,20 @@ cdef class Routing(ReplyOrder):
             return ADMITTED
         call.locate_keys()
         slot = _slot_of(call)
-        if slot != NO_SLOT and not call.is_cross_slot and route < ALWAYS_SESSION:
+        if slot != NO_SLOT and not call.is_cross_slot and route < SUBSCRIPTION:
             return self._route(call, slot)
         lock_node()
+        if route == SUBSCRIPTION:
+            return self.stall(call) if self.awaited and not self._is_subscribing() else ADMITTED
         if self.awaited:
             return self.stall(call)
         if route == WATCH or call.command.is_split():
             return self._coordinate(call)
         self.is_stale = True
         return self._serve_in_session(call) if call.is_cross_slot or route >= SESSION else ADMITTED
+
+    cdef bint _is_subscribing(self) except -1 with gil:
+        return self.relays.are_changing()
 
     cdef inline bint _is_served(self, int slot) noexcept nogil:
         return bytes_in(self.client.served)[slot] == SERVED
@@ -288,7 +298,7 @@ cdef class Routing(ReplyOrder):
         except CommandError as refused:
             call.fail(refused.text)
             return REJECTED
-        self.start_rounds(rounds, self._exclusive_place(call))
+        self.start_rounds(rounds, self.exclusive_place(call))
         return TAKEN
 
     def try_resume(self):
@@ -305,21 +315,25 @@ cdef class Routing(ReplyOrder):
         """Encodes the request, or for EXEC the transaction, which it ends."""
         cdef const Transaction* transaction = self.client.transaction
         cdef Sent* sent = new_sent()
-        cdef size_t run = 0
+        cdef size_t end, run = 0
         sent.is_write, sent.blocks = _is_write(call), call.command.flags & BLOCKING
+        if _skips_tracking(self.client) and not call.command.flags & WRITE:
+            append(&sent.request, text_of(self._untracked), size_of(self._untracked))
+            sent.reply_count = 1
         if transaction == NULL:
             call.encode(&sent.request)
-            sent.reply_count = 1
+            sent.reply_count += 1
             sent.key = call.locate(call.keys()[0]).hashed if call.key_count == 1 and not call.command.uses_database else 0
         else:
             append(&sent.request, text_of(self._multi), size_of(self._multi))
-            while sent.request.size < size_of(self._multi) + spliced_bytes(&transaction.encoded):
+            end = sent.request.size + spliced_bytes(&transaction.encoded)
+            while sent.request.size < end:
                 queued = run_at(&transaction.encoded, run)
                 if queued.size:
                     append(&sent.request, queued.start, queued.size)
                 run += 1
             append(&sent.request, text_of(self._exec), size_of(self._exec))
-            sent.reply_count = queued_count(transaction) + 2
+            sent.reply_count += queued_count(transaction) + 2
             self.client.end_transaction()
         sent.place = self.reserve(call)
         return sent
@@ -331,13 +345,18 @@ cdef class Routing(ReplyOrder):
             call.fail(refused.text)
             return REJECTED
         if work is not None:
-            self.start(work, self._exclusive_place(call))
+            self.start(work, self.exclusive_place(call))
         return ADMITTED if runs_here else TAKEN
 
-    cdef Place _exclusive_place(self, Call call):
+    def exclusive_place(self, Call call not None):
         cdef Place place = Place.__new__(Place)
         place.batch, self.is_exclusive = self.reserve(call), True
         return place
+
+
+cdef inline bint _skips_tracking(Client client) noexcept nogil:
+    """Whether CLIENT CACHING NO must precede the current request on a link: see `node.proxy.tracking`."""
+    return client.tracked is not None and not client.tracked.broadcasts and not client.tracked.tracks_reads()
 
 
 cdef inline bint _is_write(Call call) noexcept nogil:

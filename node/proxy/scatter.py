@@ -49,6 +49,7 @@ class Scatter:
         self._session, self._is_write = session, is_write
         self._requests, self._topology = session.deps.links.requests, session.deps.links.topology
         self.redirects: dict[int, Address] = {}  # by slot
+        self._is_untracked = session.skips_tracking
 
     def links_for(self, slots: list[int]) -> list[PoolLink | None]:
         """The link to each slot's node, if one is ready."""
@@ -100,6 +101,12 @@ class Scatter:
             for slot in self.redirects.keys() & part.slots if self.redirects else ():
                 self._session.note_write(slot, part.link)
 
+    def _prefix(self) -> tuple[bytes, int]:
+        """What precedes each part, and the number of its replies."""
+        if self.asks:
+            return self._requests.asking, 1
+        return (self._requests.untracked, 1) if self._is_untracked else (b"", 0)
+
     # Apart
 
     def run_apart(self, parts: list[Part], done: list[Part] | None = None) -> Rounds[list[Piece]]:
@@ -108,8 +115,8 @@ class Scatter:
         If the caller wants to know where they ran, `done` gets the parts, and they are not split further.
         """
         self.note_writes(parts)
-        asking, failed = self._requests.asking * self.asks, []
-        answers = yield [(part.link, part.encode(asking), 1 + self.asks) for part in parts]
+        (prefix, count), failed = self._prefix(), []
+        answers = yield [(part.link, part.encode(prefix), count + 1) for part in parts]
         for part, replies in zip(parts, answers, strict=True):
             if replies is None or replies[-1].startswith(b"-"):
                 failed.append((part, replies[-1] if replies else UNKNOWN if self._is_write else b""))
@@ -139,8 +146,8 @@ class Scatter:
 
     def queue(self, part: Part) -> Ask:
         """MULTI and the part's requests."""
-        queued = part.encode(self._requests.asking * self.asks + self._requests.multi)
-        return part.link, queued, self.asks + 1 + len(part.pieces)
+        prefix, count = self._prefix()
+        return part.link, part.encode(prefix + self._requests.multi), count + 1 + len(part.pieces)
 
     def run_isolated(self, parts: list[Part]) -> Rounds[bool]:
         """Makes one attempt; False if nothing has changed, and it may be repeated."""

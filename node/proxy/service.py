@@ -17,6 +17,7 @@ from node.net.loop import EventLoop
 from node.observe.info import Of, Size, Sources
 from node.proxy.acceptor import Acceptor
 from node.proxy.commands import load_handlers
+from node.proxy.followers import Followers
 from node.proxy.lineages import Lineages
 from node.proxy.pool import Links, Login, Pool, PoolLink
 from node.proxy.requests import Requests
@@ -52,7 +53,7 @@ class Proxy:
         self._links = Links(config, loop, clients, acceptor, tls, cluster, self.topology, Requests(table))
         self._lending = trio.Semaphore(LENT_POOLS_MAX)
         self._deps = SessionDeps(
-            config, clients, self._links, self._start, set(), Lineages(cluster.core.state)
+            config, clients, self._links, self._start, Followers(self.topology), Lineages(cluster.core.state)
         )
         self._sessions: set[Session] = set()
         self._is_ending = False
@@ -161,12 +162,11 @@ class Proxy:
 
     def _tend(self) -> None:
         self._deps.lineages.refresh()  # a restart changes no route
-        if self._links.has_connections or self._deps.listeners:
+        if self._links.has_connections:
             self._links.close_unreachable()
             self._links.close_idle()
-            for session in self._deps.listeners:
-                session.follow()
-            self._loop.end_turn()
+        self._deps.followers.tend()
+        self._loop.end_turn()
 
     def info(self) -> Sources:
         """Fields of INFO stats."""

@@ -18,17 +18,19 @@ from node.config.config import Config
 from node.proxy import commands, coordinator
 from node.proxy.commands import Plan, Work, serves
 from node.proxy.courier import UNKNOWN, Courier, Parcel
+from node.proxy.followers import Followers
 from node.proxy.gathering import Cluster, Gather, PartFailedError
 from node.proxy.lineages import Lineages
 from node.proxy.link import Forwarded
 from node.proxy.order import Place
 from node.proxy.pieces import keys_of
 from node.proxy.pool import Links, Login, Pool, PoolLink
-from node.proxy.pushes import Pushes
 from node.proxy.refusals import Refusal, outcome, refusal_in
+from node.proxy.relay import Relays
 from node.proxy.rounds import RoundRunner, Rounds
 from node.proxy.routing import Routing
 from node.proxy.survey import ServerDeps
+from node.proxy.tracking import Tracker
 from node.proxy.waiting import PendingWrites
 from node.registry.command import Command
 from node.registry.spec import Route
@@ -42,7 +44,7 @@ class SessionDeps(NamedTuple):
     clients: Clients
     links: Links
     start: Callable[[Callable[[], Awaitable[None]]], None]  # a task
-    listeners: set[Pushes]  # those that need links to all primaries, and so must `follow` the cluster
+    followers: Followers
     lineages: Lineages
 
 
@@ -61,19 +63,30 @@ class Session(Routing):
         self._login: Login | None = None
         self._returned: list[Forwarded] = []
         self._is_in_rounds = False
-        self.pushes = Pushes(client, deps, self.courier, self._pool)
+        self.relays = Relays(client, deps)
+        self.tracker: Tracker | None = None
         self._is_draining = False
 
     def choose_pool(self) -> None:
         login, self.is_stale = Login.of(self.client), False
         if login == self._login:
             return
-        if self._login is not None:
-            self.pool.close()
-            if self._login.tracking and login.tracking:
-                self.pushes.empty_cache()
-        self._login, self.pool = login, Pool(self.deps.links, login, self.pushes.listener, self.client)
+        if self.tracker is None or not self.tracker.suits(login):
+            self._close_pools()
+            self.tracker = Tracker(self, login) if login.tracking else None
+        self._login = login
+        if self.tracker is None:
+            self.pool = Pool(self.deps.links, login, client=self.client)
+        else:
+            self.pool = self.tracker.pool_for(login)
         if not self.client.is_connected:
+            self._close_pools()
+
+    def _close_pools(self) -> None:
+        if self.tracker is not None:
+            self.tracker.close()
+            self.tracker = None
+        elif self._login is not None:
             self.pool.close()
 
     def _pool(self) -> Pool:
@@ -92,11 +105,11 @@ class Session(Routing):
 
     def close(self) -> None:
         self.courier.is_stopped = self._is_draining
-        self.pushes.close()
+        self.relays.close()
         self.written.close()
         self.watch = None
-        if self._login is not None and not self._is_in_rounds:  # a transaction must not end halfway
-            self.pool.close()
+        if not self._is_in_rounds:  # a transaction must not end halfway
+            self._close_pools()
         self._returned.clear()
 
     def start(self, work: Work, place: Place) -> None:
@@ -164,23 +177,25 @@ class Session(Routing):
         self.is_stale = True
         if cmd.route in (Route.ONE_NODE, Route.CLUSTER_ONLY):
             raise commands.refused(cmd)
-        has_handler, keys = cmd.route in commands.WITH_HANDLER, keys_of(cmd, argv)
+        has_handler, keys = cmd.route == Route.SESSION, keys_of(cmd, argv)
         is_queued = self.client.in_transaction and cmd.is_queued and cmd.name not in commands.IN_TRANSACTION
-        if is_queued and (has_handler or len(keys) < 2):
+        if is_queued and (cmd.route >= Route.SESSION or len(keys) < 2):
             raise commands.refused_in_transaction(cmd)
         if not has_handler:
             raise commands.across_slots(keys, needs_directive=cmd.route in commands.SPLIT)
         return commands.HANDLERS[cmd.name](self, cmd, argv)
 
-    @serves(
-        b"SUBSCRIBE", b"PSUBSCRIBE", b"SSUBSCRIBE", b"UNSUBSCRIBE", b"PUNSUBSCRIBE", b"SUNSUBSCRIBE", b"RESET"
-    )
-    def _serve_subscription(self, cmd: Command, argv: list[bytes]) -> Plan:
-        return self.pushes.change_subscriptions(cmd.name, argv[1:]), True
+    @serves(b"RESET")
+    def _serve_reset(self, _cmd: Command, _argv: list[bytes]) -> Plan:
+        self.relays.close()
+        return None if self.tracker is None else self.apply_tracking, True
 
-    @serves(b"CLIENT|TRACKING")
-    def _serve_tracking(self, _cmd: Command, argv: list[bytes]) -> Plan:
-        return self.pushes.change_tracking(argv), True
+    async def apply_tracking(self) -> bytes:
+        """Brings the links in line with a change of the client's tracking."""
+        self.choose_pool()
+        if self.tracker is not None:
+            await self.tracker.connect()
+        return b""
 
     @serves(b"WAIT", b"WAITAOF")
     def _serve_wait(self, cmd: Command, argv: list[bytes]) -> Plan:
@@ -212,7 +227,7 @@ class Session(Routing):
         self._is_in_rounds = False
         self._answer(place, reply)
         if not self.client.is_connected:
-            self.pool.close()
+            self._close_pools()
 
 
 def _final_reply(request: Forwarded) -> bytes | None:

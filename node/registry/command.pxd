@@ -31,7 +31,7 @@ cdef enum:  # as in node.registry.spec.Route
     SPLIT_COUNTS
     SPLIT_PAIRS
     SESSION
-    ALWAYS_SESSION
+    SUBSCRIPTION
     WATCH
     ONE_NODE
     CLUSTER_ONLY

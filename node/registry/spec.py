@@ -108,7 +108,7 @@ class Route(IntEnum):
     SPLIT_COUNTS = 5  # DEL
     SPLIT_PAIRS = 6  # MSET
     SESSION = 7  # has a handler for the whole cluster: see `node.proxy.commands`
-    ALWAYS_SESSION = 8  # even with keys of one slot
+    SUBSCRIPTION = 8  # like HERE, even with keys; `node.proxy.relay` repeats it at other nodes
     WATCH = 9
     ONE_NODE = 10  # is refused, because it concerns a single node
     CLUSTER_ONLY = 11  # is refused as by a server without cluster support

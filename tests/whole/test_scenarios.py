@@ -26,11 +26,9 @@ IN_MEMORY = "/dev/shm"
 EXPECTED_FAILURES = {
     "evalsha-after-eval": "EVAL caches its script on one node",
     "login-outlives-password": "new links log in with a client's old password",
-    "message-while-blocked": "pushes wait behind a forwarded BLPOP",
     "neighbour-over-its-limit": "output limits apply to a link that many clients share",
     "script-kill": "SCRIPT KILL waits on a link behind the script",
     "script-without-keys": "a script without declared keys sees one shard",
-    "subscriber-counts": "PUBLISH and PUBSUB count one node's subscribers",
     "unread-replies": "forwarded replies pile up, and keys are evicted for them",
 }
 """Probes that show known faults of the proxy port."""

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 
+from gossip.slots import key_slot
 from waiting import wait_until
 
 
@@ -13,9 +16,8 @@ def until_marker(subscriber, publisher) -> list:
     return list(iter(subscriber.next, [b"message", b"marker", b"1"]))
 
 
-@pytest.mark.parametrize("channel", [b"news", b"__keys"])
+@pytest.mark.parametrize("channel", [b"news", b"__keys", b"__keyspace@0__:c"])
 def test_a_published_message_arrives_once(cluster, at, channel):
-    """The pattern may match keyspace events, so the primaries send all that it matches."""
     subscriber, publisher = cluster.connect(at, ("PSUBSCRIBE", "*")), cluster.connect(2)
     for number in range(3):
         publisher.ask("PUBLISH", channel, number)
@@ -25,12 +27,25 @@ def test_a_published_message_arrives_once(cluster, at, channel):
     assert subscriber.ask("GET", "c").startswith("-ERR Can't execute 'get'")
 
 
-def test_subscribers_are_counted_at_all_nodes(cluster):
+def test_each_subscriber_is_counted_once(cluster, at):
+    client, events = cluster.connect(at), b"__keyevent@0__:counted"
+    wait_until(lambda: not any(admin.ask("CLIENT", "LIST", "TYPE", "pubsub") for admin in cluster.admins))
     for number in range(4):
-        cluster.connect(number, ("SUBSCRIBE", "counted"))
-    client = cluster.connect(0)
-    assert client.ask("PUBSUB", "NUMSUB", "counted", "none") == [b"counted", 4, b"none", 0]
-    assert client.ask("PUBSUB", "CHANNELS", "count*") == [b"counted"]
+        requests = ("SUBSCRIBE", events), ("SSUBSCRIBE", "c"), ("PSUBSCRIBE", "*"), ("PSUBSCRIBE", number)
+        cluster.connect(number, *requests)
+    cluster.direct(1).ask("SSUBSCRIBE", "c")
+    assert client.ask("PUBSUB", "NUMSUB", events, "none") == [events, 4, b"none", 0]
+    assert client.ask("PUBSUB", "SHARDNUMSUB", "c", "a") == [b"c", 5, b"a", 0]
+    assert client.pipeline(("PUBSUB", "CHANNELS", "*count*"), ("PUBSUB", "SHARDCHANNELS")) == [
+        [events],
+        [b"c"],
+    ]
+    assert client.ask("PUBSUB", "NUMPAT") == 5
+    assert client.pipeline(("PUBLISH", events, ""), ("PUBLISH", "news", ""), ("SPUBLISH", "c", "")) == [
+        8,
+        4,
+        5,
+    ]
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
@@ -50,22 +65,102 @@ def test_keyspace_events_come_from_every_shard_once(cluster, at, protocol):
 
 
 def test_the_links_of_a_subscriber_end_with_it(cluster):
-    subscriber = cluster.connect(0, ("SUBSCRIBE", "__keyspace@0__:gone"))
-    count = ("PUBSUB", "NUMSUB", "__keyspace@0__:gone")
-    assert cluster.admins[2].ask(*count)[1] == 1
+    subscriber = cluster.connect(0, ("SSUBSCRIBE", "{a}gone"))
+    assert cluster.admins[2].ask("SPUBLISH", "{a}gone", "") == 1
     subscriber.socket.close()
-    wait_until(lambda: cluster.admins[2].ask(*count)[1] == 0)
+    wait_until(lambda: cluster.admins[2].ask("SPUBLISH", "{a}gone", "") == 0)
 
 
-def test_a_shard_channel_follows_its_slot(cluster, at):
-    wait_until(lambda: not any(admin.ask("PUBSUB", "SHARDCHANNELS") for admin in cluster.admins))
-    subscriber, publisher = cluster.connect(at, ("SSUBSCRIBE", "c"), ("SSUBSCRIBE", "a")), cluster.connect(0)
-    for channel in (b"c", b"a"):
-        assert publisher.ask("SPUBLISH", channel, "one") == 1
-        assert subscriber.next() == [b"smessage", channel, b"one"]
-    cluster.move(b"c", 1, 2)
-    wait_until(lambda: publisher.ask("SPUBLISH", "c", "two") == 1)
-    assert subscriber.next() == [b"smessage", b"c", b"two"]
+def test_pipelined_subscriptions_share_their_requests_to_other_nodes(cluster):
+    subscriber, names = cluster.connect(0), [b"{a}%d" % number for number in range(1000)]
+    before = int(cluster.admins[2].info("stats")["total_commands_processed"])
+    for name, count in (("SSUBSCRIBE", 1), ("SUNSUBSCRIBE", 0)):
+        assert [reply[1] for reply in subscriber.pipeline(*[(name, each) for each in names])] == names
+        assert cluster.admins[2].ask("SPUBLISH", names[-1], "") == count
+        assert not count or subscriber.next() == [b"smessage", names[-1], b""]
+    assert int(cluster.admins[2].info("stats")["total_commands_processed"]) < before + 100
+
+
+def test_no_message_is_lost_in_a_planned_failover_or_an_atomic_move(start_cluster):
+    cluster = start_cluster("--notify-keyspace-events", "E$")
+    subscribers = [
+        cluster.connect(at, ("SSUBSCRIBE", "c"), ("PSUBSCRIBE", "__keyevent@*")) for at in range(4)
+    ]
+    publisher, sent, slot = cluster.connect(0), [], key_slot(b"c")
+
+    def publish_until_served_by(number):
+        is_served = cluster.admins[number].ask("TYPE", "c") == b"none"
+        for _ in range(20):
+            sent.append(b"{c}%d" % len(sent))
+            assert publisher.pipeline(("SPUBLISH", "c", sent[-1]), ("SET", sent[-1], "")) == [4, b"OK"]
+        return is_served
+
+    publish_until_served_by(1)
+    assert cluster.admins[3].ask("CLUSTER", "FAILOVER") == b"OK"
+    wait_until(partial(publish_until_served_by, 3))
+    move = ("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", cluster.ids[2])
+    wait_until(lambda: cluster.admins[3].ask(*move) == b"OK")
+    wait_until(partial(publish_until_served_by, 2))
+    for subscriber in subscribers:
+        assert sorted(subscriber.next()[-1] for _ in sent * 2) == sorted(sent * 2)
+
+    cluster.admins[0].ask("CONFIG", "SET", "cluster-proxy-timeout", 100)
+    cluster.nodes[2].kill()
+    assert cluster.connect(0).ask("SSUBSCRIBE", "c").startswith("-CLUSTERDOWN")
+    with pytest.raises(ConnectionError):  # it is not left deaf
+        subscribers[0].receive()
+
+
+def test_a_subscriber_that_may_have_missed_messages_is_disconnected(cluster):
+    subscriber = cluster.connect(0, ("SSUBSCRIBE", "a"))
+    cluster.admins[2].ask("CLIENT", "KILL", "TYPE", "pubsub")
+    with pytest.raises(ConnectionError):
+        subscriber.receive()
+
+
+@pytest.mark.parametrize("blocking", ["BLPOP {c}list 0", "XREAD BLOCK 0 STREAMS {c}log $", "WAIT 5 0"])
+def test_pushes_arrive_during_a_blocking_command(cluster, at, blocking):
+    client = cluster.connect(at, ("HELLO", 3), ("CLIENT", "TRACKING", "ON"), ("SET", "c", 0))
+    client.pipeline(("MGET", "a", "b", "c"), ("SSUBSCRIBE", "a"))
+    client.post(("SUBSCRIBE", "news"), blocking.split(), ("PING",))
+    assert client.next() == [b"subscribe", b"news", 1]
+    other = cluster.connect(2, ("PUBLISH", "news", 1))
+    assert client.next() == [b"message", b"news", b"1"]
+    other.ask("SPUBLISH", "a", 2)
+    assert client.next() == [b"smessage", b"a", b"2"]
+    for key in (b"a", b"b", b"c"):
+        other.ask("SET", key, 1)
+        assert client.next() == [b"invalidate", [key]]
+
+
+def test_an_invalidation_follows_the_blocking_read_that_it_concerns(cluster, at):
+    client, owner = cluster.connect(at, ("HELLO", 3), ("CLIENT", "TRACKING", "ON")), cluster.admins[1]
+    for _ in range(2):  # with a new link, and with one that is open
+        wait_until(lambda: owner.info("clients")["blocked_clients"] == "0")
+        client.post(("XREAD", "BLOCK", 0, "STREAMS", "c", "$"))
+        wait_until(lambda: owner.info("clients")["blocked_clients"] == "1")
+        owner.pipeline(*[("XADD", "c", "*", "field", 1)] * 2)
+        while client.receive().startswith(b">"):
+            pass
+        assert client.next() == [b"invalidate", [b"c"]]
+
+
+def test_a_push_follows_a_held_write_but_not_the_blocking_command_after_it(start_cluster):
+    cluster = start_cluster("--min-replicas-acknowledge-timeout", "60000")
+    client = cluster.connect(1, ("HELLO", 3), ("SUBSCRIBE", "news"))
+    assert cluster.admins[1].ask("CONFIG", "SET", "min-replicas-to-acknowledge", 1) == b"OK"
+    cluster.nodes[3].pause()
+    client.post(("SET", "c", 1), ("BLPOP", "a", 0), ("PING",))
+    wait_until(lambda: cluster.admins[2].info("clients")["blocked_clients"] == "1")
+    cluster.admins[1].pipeline(("PUBLISH", "news", 1), ("PUBLISH", "news", 2))
+    cluster.nodes[3].resume()
+    assert [client.next() for _ in range(3)] == [
+        b"OK",
+        [b"message", b"news", b"1"],
+        [b"message", b"news", b"2"],
+    ]
+    cluster.admins[2].ask("RPUSH", "a", "job")
+    assert [client.next(), client.next()] == [[b"a", b"job"], b"PONG"]
 
 
 def test_a_cached_key_is_invalidated(cluster, at):
@@ -80,10 +175,13 @@ def test_a_cached_key_is_invalidated(cluster, at):
     assert reader.pipeline(("GET", "c"), ("INCR", "c"), ("GET", "c")) == [b"1", 2, b"2"]
 
 
-def test_a_read_at_another_node_is_tracked_without_opting_in(cluster):
-    reader = cluster.connect(0, ("HELLO", 3), ("CLIENT", "TRACKING", "ON", "OPTIN"), ("GET", "a"))
-    cluster.connect(2).ask("SET", "a", 1)
-    assert reader.next() == [b"invalidate", [b"a"]]
+def test_an_untracked_read_follows_a_key_that_has_moved(cluster):
+    reader, slot = cluster.connect(0, ("HELLO", 3), ("CLIENT", "TRACKING", "ON", "OPTIN")), key_slot(b"a")
+    cluster.admins[1].ask("CLUSTER", "SETSLOT", slot, "IMPORTING", cluster.ids[2])
+    cluster.admins[2].ask("CLUSTER", "SETSLOT", slot, "MIGRATING", cluster.ids[1])
+    assert reader.pipeline(("GET", "a"), ("ECHO", 1)) == [None, b"1"]
+    for admin in cluster.admins[1:3]:
+        admin.ask("CLUSTER", "SETSLOT", slot, "STABLE")
 
 
 def test_a_broadcasting_client_hears_every_shard(cluster):
