@@ -32,8 +32,7 @@ from gossip.links import Links
 from gossip.lost_claims import LostClaims
 from gossip.member import Link, Member, lineage_from
 from gossip.messages import (
-    NOTES,
-    PROXY_NOTES,
+    NOTE_TOPICS,
     AuthAck,
     AuthRequest,
     Fail,
@@ -251,7 +250,7 @@ class Reception:
                 self.manual.requested(link, sender)
             case Publish(channel=channel, payload=payload, sharded=sharded):
                 self.ctx.local.append(Deliver(channel, payload, sharded))
-            case Module(module_id=module_id, payload=payload) if module_id in (NOTES, PROXY_NOTES):
+            case Module(module_id=module_id, payload=payload) if module_id in NOTE_TOPICS:
                 self.ctx.local.append(DeliverNote(sender.node_id, payload, module_id))
             case Module() | Ping():
                 pass

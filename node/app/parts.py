@@ -13,6 +13,7 @@ from collections.abc import Mapping, Sequence
 from functools import cache, partial
 from typing import TYPE_CHECKING
 
+from gossip.messages import NOTES, PROXY_NOTES, SCRIPT_NOTES
 from gossip.slots import SLOT_COUNT
 from node.acl.service import Acl
 from node.app.command_table import command_table
@@ -153,6 +154,7 @@ class Parts:
             clients=self.clients,
             script_flags=self.scripting.flags_of,
             script_reach=self.scripting.reach_of,
+            script_exchange=self.scripting.exchange_for,
             busy_text=self.scripting.runs.busy_text,
             route=self.cluster.router.route if self.cluster else None,
             moved=self.cluster.router.moved if self.cluster else [],
@@ -322,16 +324,13 @@ class Parts:
         self.acceptor = Acceptor(self.config, self.loop, self.clients, self.acl, self.cluster)
         if self.cluster is not None:
             self._shared_state = shared = cache(partial(self._make_shared_state, self.cluster))
-            self.cluster.on_proxy_note.append(lambda sender, note: shared().received(sender, note))
+            self.cluster.on_note[PROXY_NOTES] = lambda sender, note: shared().received(sender, note)
             self.clients.use_unique_ids()
             self.migrations = self._make_migrations(self.cluster)
+            self._share_scripts(self.cluster, self.migrations)
             self.search.exchange = exchange = cache(partial(self._make_exchange, self.cluster))
-            self.cluster.on_note.append(
-                lambda sender, note: (
-                    self.acceptor.confirm(note)
-                    if note.startswith(LINKS)
-                    else exchange().received(sender, note)
-                )
+            self.cluster.on_note[NOTES] = lambda sender, note: (
+                self.acceptor.confirm(note) if note.startswith(LINKS) else exchange().received(sender, note)
             )
         self.searches = Searches(self.config, self.clients, self.loop.end_turn)
         core = None if self.cluster is None else self.cluster.core
@@ -371,6 +370,16 @@ class Parts:
         )  # fmt: skip
         self.cron.every_second.append(migrations.every_second)
         return migrations
+
+    def _share_scripts(self, cluster: Cluster, migrations: Migrations) -> None:
+        from node.cluster.script_exchange import ScriptExchange
+
+        self.scripting.exchange = exchange = ScriptExchange(
+            self.scripting, cluster, self.clients, self.server_state, self.timers, self.log,
+            migrations.target.restore_functions,
+        )  # fmt: skip
+        cluster.on_note[SCRIPT_NOTES] = exchange.received
+        self.cron.every_second.append(exchange.every_second)
 
     def _make_exchange(self, cluster: Cluster) -> Exchange:
         from node.search.exchange import Exchange  # only a cluster that uses search loads it
@@ -474,7 +483,14 @@ class Parts:
         from node.proxy.survey import ServerDeps
 
         assert self.cluster is not None
-        return ServerDeps(self.config, self.clients, self.cluster.core.state, self.info, self._shared_state())
+        return ServerDeps(
+            self.config,
+            self.clients,
+            self.cluster.core.state,
+            self.info,
+            self._shared_state(),
+            self.scripting.runs,
+        )
 
     def _started_proxy(self, nursery: trio.Nursery) -> Proxy:
         """A node without a proxy port gets one for its links, at its first query of the whole cluster."""

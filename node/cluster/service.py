@@ -45,7 +45,7 @@ from gossip.effects import (
 from gossip.errors import ClusterError
 from gossip.health import LATE_MS
 from gossip.member import LinkId
-from gossip.messages import NOTES, Message, MessageType, NodeFlag, Ping, Publish, type_of
+from gossip.messages import Message, MessageType, NodeFlag, Ping, Publish, type_of
 from gossip.settings import Host
 from gossip.slots import SlotSet
 from gossip.state import Backup, ClusterState
@@ -82,7 +82,7 @@ class Cluster:
     """One per node in cluster mode. Raises NodesFileError at construction when nodes.conf cannot be used.
 
     `fatal` shuts the node down with a reason. The services above register callbacks in `on_routes_changed`,
-    `on_slots_lost`, `on_old_keys`, `on_note` and `on_proxy_note`.
+    `on_slots_lost`, `on_old_keys` and `on_note`.
     """
 
     def __init__(
@@ -117,8 +117,7 @@ class Cluster:
         self.on_routes_changed: list[Callable[[], None]] = []
         self.on_slots_lost: list[Callable[[SlotSet], None]] = []
         self.on_old_keys: list[Callable[[SlotSet], None]] = []
-        self.on_note: list[Callable[[str, bytes], None]] = []
-        self.on_proxy_note: list[Callable[[str, bytes], None]] = []
+        self.on_note: dict[int, Callable[[str, bytes], None]] = {}  # by topic
         self._loop = loop
         self._due_ms = 0  # when the loop calls `due`; 0: not set
         self._bus_due_ms = 0  # when the bus must be served without input; 0: never
@@ -462,8 +461,7 @@ class Cluster:
             return
         match effect:
             case DeliverNote(sender=sender, payload=payload, topic=topic):
-                for hear in self.on_note if topic == NOTES else self.on_proxy_note:
-                    hear(sender, payload)
+                self.on_note[topic](sender, payload)
             case Persist(fsync=fsync):
                 self._save = effect if fsync else self._save or effect
             case PersistSlots(slots=slots):

@@ -146,7 +146,7 @@ def _described(client: Client, library: Library, with_code: bool) -> bytes:
     b"FUNCTION|STATS", arity=2, group="scripting", since="7.0.0", flags=NOSCRIPT | ALLOW_BUSY,
     categories=_CATEGORIES, complexity="O(1)", needs=Scripting,
     tips=("nondeterministic_output", "request_policy:all_shards", "response_policy:special"),
-    route=Route.HERE,
+    route=Route.SESSION,
 )  # fmt: skip
 def function_stats(scripting: Scripting, client: Client, _argv: list[bytes]) -> bytes:
     """Returns which function runs now, and how many there are."""

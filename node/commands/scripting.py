@@ -21,9 +21,12 @@ container(b"SCRIPT", group="scripting", since="2.6.0", summary="Commands that ma
     complexity="O(N), N: bytes of the script",
     tips=("request_policy:all_nodes", "response_policy:all_succeeded"), needs=Scripting, route=Route.SESSION,
 )  # fmt: skip
-def script_load(scripting: Scripting, _client: Client, argv: list[bytes]) -> bytes:
+def script_load(scripting: Scripting, client: Client, argv: list[bytes]) -> bytes:
     """Keeps a script without running it; returns its SHA-1."""
-    return bulk(scripting.load_script(argv[2]))
+    name = scripting.load_script(argv[2])
+    if client.origin_id:  # a proxy loads it on every node
+        scripting.scripts.by_name[name].is_shared = True
+    return bulk(name)
 
 
 @command(

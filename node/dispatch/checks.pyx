@@ -19,7 +19,7 @@ from node.base.state cimport (
 )
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT, Transaction
-from node.dispatch.exclusion cimport COMMAND, EVICTION, MODE
+from node.dispatch.exclusion cimport COMMAND, EVICTION, MODE, SCRIPT
 from node.dispatch.reservations cimport reserves_for_writing
 from node.engine.core.buffer cimport append
 from node.engine.core.memory cimport counted_bytes
@@ -30,7 +30,7 @@ from node.engine.permissions cimport Patterns
 from node.engine.core.table cimport record_at
 from node.registry.command cimport (
     ALLOW_BUSY, DENYOOM, EXEC, LOADING, MAY_REPLICATE, MOVE_OR_COPY, MULTI, NO_ASYNC_LOADING, NO_AUTH, NO_MULTI, PING, PUBSUB,
-    READONLY, RESERVE, STALE, SUBSCRIPTION, WATCH, WRITE,
+    READONLY, RESERVE, SCRIPTING, STALE, SUBSCRIPTION, WATCH, WRITE,
 )
 
 from node.client.transaction import as_one
@@ -87,6 +87,10 @@ cdef class Checks:
             return REJECTED
         if asking and transaction == NULL and call.command.identity != MULTI:
             call.client.asking = False  # it applies to one command or one transaction
+        if call.command.identity == SCRIPTING and (call.client.proxy is not None or call.client.origin_id):
+            lock_node()
+            if (verdict := _exchange_scripts(self, call)) != ADMITTED:
+                return verdict
         if call.client.proxy is not None:
             if _is_barred_by_subscription(call):
                 return _reject_for_subscriber(call)
@@ -325,6 +329,18 @@ cdef dict _keys_by_slot(Call call):
 cdef inline int _leave_to_main(Call call) noexcept nogil:
     call.deferral = MODE
     return DEFERRED
+
+
+cdef int _exchange_scripts(Checks checks, Call call) except -1 with gil:
+    """Gives a client of a proxy port the scripts of the whole cluster: see node.cluster.script_exchange."""
+    exchange = checks.deps.script_exchange(call)
+    if exchange is None:
+        return ADMITTED
+    if is_parallel:
+        call.deferral = SCRIPT
+        return DEFERRED
+    block = exchange.prepare(call.client, call.command, call.arguments())
+    return ADMITTED if block is None else checks._postpone(call, block)
 
 
 cdef int _learn_permission(Call call) except -1 with gil:

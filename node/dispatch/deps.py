@@ -28,11 +28,20 @@ class Permissions(Protocol):
     def refusal_in_exec(self, client: Client, command: Command, argv: list[bytes]) -> bytes | None: ...
 
 
+class ScriptSource(Protocol):
+    """The part of `node.cluster.script_exchange.ScriptExchange` that the layers below it call."""
+
+    def prepare(self, client: Client, command: Command, argv: list[bytes]) -> Block | None: ...
+    def share(self, script: Any) -> None: ...
+    def flushed(self) -> None: ...
+
+
 class CheckDeps(NamedTuple):
     acl: Permissions
     clients: Clients
     script_flags: Callable[[Any], int]  # those of a `Call` that runs a script
     script_reach: Callable[[Any], Reach]  # likewise
+    script_exchange: Callable[[Any], ScriptSource | None]  # None if it need not see the `Call`
     busy_text: Callable[[], bytes]
     route: Route | None  # None outside a cluster
     moved: list[bytes | None]  # cached replies of `route`, by `checks.moved_index`; it may be shorter

@@ -94,8 +94,11 @@ def refused(command: Command) -> CommandError:
 
 
 def refused_in_transaction(command: Command) -> CommandError:
-    hint = b", except in an unsharded database" if command.uses_database else b""
-    return CommandError(b"ERR '%b' is not allowed in a transaction on a proxy port%b" % (command.title, hint))
+    hint = b", or use an unsharded database (SELECT 1)" if command.uses_database else b""
+    return CommandError(
+        b"ERR '%b' is not allowed in a transaction on a proxy port. Send it outside MULTI%b."
+        % (command.title, hint)
+    )
 
 
 def across_slots(keys: list[bytes], *, needs_directive: bool) -> CommandError:

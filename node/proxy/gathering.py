@@ -5,16 +5,17 @@ None of them is atomic. If a part fails, its error is the reply.
 
 from __future__ import annotations
 
-import random
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
+
+import trio
 
 from node.proxy.commands import gathers
 from node.proxy.courier import Courier, Parcel
 from node.proxy.frames import elements
 from node.proxy.pool import Pool
 from node.proxy.topology import Topology
-from node.resp.encode import OK, Encoder, array, bulk, command, integer
+from node.resp.encode import Encoder, array, bulk, command, integer
 
 
 class Cluster(NamedTuple):
@@ -36,7 +37,16 @@ class Cluster(NamedTuple):
         return await self.ask_slots(dict.fromkeys(self.topology.shard_slots() or [0], argv))
 
     async def try_everyone(self, argv: list[bytes]) -> list[bytes]:
-        return await self.courier.try_all(self.pool, self.topology.everyone(), command(argv))
+        """The replies of all nodes that are not known to be down. Raises PartFailedError."""
+        patience = self.courier.patience()
+        while True:
+            nodes, began_s = self.topology.everyone(), trio.current_time()
+            replies = await self.courier.try_all(self.pool, nodes, command(argv))
+            if len(replies) == len(nodes):
+                return replies
+            patience.left_s -= trio.current_time() - began_s
+            if not await self.courier.pause(self.pool, patience):
+                raise PartFailedError(b"-CLUSTERDOWN Not every node has answered. Try again later.\r\n")
 
 
 Gather = Callable[[Cluster, list[bytes]], Awaitable[bytes]]
@@ -60,61 +70,17 @@ def _number(reply: bytes) -> int:
     return int(reply[1:])
 
 
-@gathers(b"FLUSHDB", b"FLUSHALL")
-async def _first(cluster: Cluster, argv: list[bytes]) -> bytes:
-    return (await cluster.ask_shards(argv))[0]
-
-
-@gathers(b"SCRIPT|SHOW", b"FUNCTION|LIST", b"FUNCTION|DUMP")
 @gathers(
     b"FT.CREATE", b"FT.ALTER", b"FT.DROPINDEX", b"FT.DROP", b"FT.ALIASADD", b"FT.ALIASUPDATE", b"FT.ALIASDEL",
     b"FT.SYNUPDATE", b"FT.DICTADD", b"FT.DICTDEL",
 )  # fmt: skip
-async def _of_one_shard(cluster: Cluster, argv: list[bytes]) -> bytes:
+async def _change_index(cluster: Cluster, argv: list[bytes]) -> bytes:
     """Any primary passes a change of an index on to the others, but this node may be a replica."""
     return (await cluster.ask_slots({0: argv}))[0]
 
 
-@gathers(b"SCRIPT|LOAD", b"SCRIPT|FLUSH")
-async def _everywhere(cluster: Cluster, argv: list[bytes], *, with_replicas: bool = True) -> bytes:
-    """Nodes without slots may get some later. They are not waited for if they cannot be reached."""
-    reply = await _first(cluster, argv)
-    others = cluster.topology.others(with_replicas=with_replicas)
-    await cluster.courier.try_all(cluster.pool, others, command(argv))
-    return reply
-
-
-@gathers(b"FUNCTION|LOAD", b"FUNCTION|DELETE", b"FUNCTION|FLUSH", b"FUNCTION|RESTORE")
-async def _on_all_primaries(cluster: Cluster, argv: list[bytes]) -> bytes:
-    return await _everywhere(cluster, argv, with_replicas=False)
-
-
-@gathers(b"DBSIZE")
-async def _dbsize(cluster: Cluster, argv: list[bytes]) -> bytes:
-    return integer(sum(map(_number, await cluster.ask_shards(argv))))
-
-
-@gathers(b"KEYS")
-async def _keys(cluster: Cluster, argv: list[bytes]) -> bytes:
-    return union_of(await cluster.ask_shards(argv))
-
-
 def union_of(replies: list[bytes]) -> bytes:
     return array(list(dict.fromkeys([name for reply in replies for name in elements(reply)])))
-
-
-@gathers(b"RANDOMKEY")
-async def _randomkey(cluster: Cluster, argv: list[bytes]) -> bytes:
-    slots = cluster.topology.shard_slots() or [0]
-    dbsize = [cluster.pool.requests.name(b"DBSIZE")]
-    sizes = list(map(_number, await cluster.ask_slots(dict.fromkeys(slots, dbsize))))
-    slot = random.choices(slots, sizes)[0] if any(sizes) else slots[0]
-    return (await cluster.ask_slots({slot: argv}))[0]
-
-
-@gathers(b"SCRIPT|EXISTS")
-async def _least(cluster: Cluster, argv: list[bytes]) -> bytes:
-    return least_of(await cluster.ask_shards(argv))
 
 
 def least_of(replies: list[bytes]) -> bytes:
@@ -122,12 +88,6 @@ def least_of(replies: list[bytes]) -> bytes:
     if replies[0].startswith(b":"):
         return min(replies, key=_number)
     return array([min(numbers, key=_number) for numbers in zip(*map(elements, replies), strict=True)])
-
-
-@gathers(b"SCRIPT|KILL", b"FUNCTION|KILL")
-async def _kill(cluster: Cluster, argv: list[bytes]) -> bytes:
-    replies = await cluster.try_everyone(argv)
-    return OK if OK in replies else min(replies, key=lambda reply: reply.startswith(b"-NOTBUSY"), default=OK)
 
 
 @gathers(b"ROLE")

@@ -10,6 +10,7 @@ from functools import partial
 from operator import attrgetter
 from typing import NamedTuple
 
+from node.base.errors import CommandError
 from node.client.client import Client
 from node.client.registry import Clients
 from node.client.table import INTERNAL_ERROR
@@ -33,7 +34,7 @@ from node.proxy.survey import ServerDeps
 from node.proxy.tracking import Tracker
 from node.proxy.waiting import PendingWrites
 from node.registry.command import Command
-from node.registry.spec import Route
+from node.registry.spec import Flag, Route
 
 LEAVING = "the node has left the proxy port"
 _OVERTAKEN = b"-TRYAGAIN The request was not executed, and a later one for its key already has been\r\n"
@@ -52,6 +53,7 @@ class Session(Routing):
     pool: Pool
     written: PendingWrites
     server: ServerDeps
+    place: Place  # of the latest work
 
     def __init__(self, client: Client, deps: SessionDeps) -> None:
         self._requests = deps.links.requests
@@ -113,6 +115,7 @@ class Session(Routing):
         self._returned.clear()
 
     def start(self, work: Work, place: Place) -> None:
+        self.place = place
         self.deps.start(partial(self._fill, place, work))
 
     async def _fill(self, place: Place, work: Work) -> None:
@@ -183,6 +186,8 @@ class Session(Routing):
             raise commands.refused_in_transaction(cmd)
         if not has_handler:
             raise commands.across_slots(keys, needs_directive=cmd.route in commands.SPLIT)
+        if self.server.runs.is_busy and not cmd.flags & Flag.ALLOW_BUSY:  # no task runs until the script ends
+            raise CommandError(self.server.runs.busy_text())
         return commands.HANDLERS[cmd.name](self, cmd, argv)
 
     @serves(b"RESET")

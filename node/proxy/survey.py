@@ -27,6 +27,7 @@ from node.proxy.pool import NoLinkError, PoolLink
 from node.proxy.shared_state import SharedState
 from node.registry.command import Command
 from node.resp.encode import command, error
+from node.scripting.supervision import Runs
 
 if TYPE_CHECKING:
     from node.proxy.info import Gathering
@@ -46,6 +47,7 @@ class ServerDeps:
     state: ClusterState
     info: Info
     shared: SharedState
+    runs: Runs
     silent_until_s: dict[str, float] = field(default_factory=dict)  # by node ID
     last_info: Gathering | None = None  # for INFO without arguments, like the next
     info_due_s: float = -math.inf  # when the gatherings so far would end at the permitted rate

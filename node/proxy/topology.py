@@ -57,6 +57,9 @@ class Topology(Owners):
     def has_owners(self) -> bool:
         return bool(self._core.state.voters())
 
+    def assigned_slots(self) -> SlotSet:
+        return SlotSet.joined(member.slots for member in self._core.state.voters())
+
     def shard_slots(self) -> list[int]:
         """One slot of each shard. Requests for it find the shard's primary, also after a fail-over."""
         return [member.slots.last() for member in self._core.state.voters()]

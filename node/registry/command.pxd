@@ -45,7 +45,7 @@ cdef enum Identity:  # the commands that the dispatcher treats specially
     SELECT
     CLIENT  # any subcommand
     MOVE_OR_COPY
-    EVALSHA  # or EVALSHA_RO
+    SCRIPTING  # any command of that group
 
 
 cdef struct KeyRange:  # a key specification: see node.registry.keyspec

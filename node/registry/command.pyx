@@ -18,7 +18,7 @@ from node.registry.spec import Flag, Trait
 
 cdef dict _IDENTITIES = {
     b"PING": PING, b"MULTI": MULTI, b"EXEC": EXEC, b"SELECT": SELECT, b"CLIENT": CLIENT, b"MOVE": MOVE_OR_COPY,
-    b"COPY": MOVE_OR_COPY, b"EVALSHA": EVALSHA, b"EVALSHA_RO": EVALSHA, b"_RESERVE": RESERVE,
+    b"COPY": MOVE_OR_COPY, b"_RESERVE": RESERVE,
 }
 cdef Request _examined = Request()
 
@@ -44,7 +44,7 @@ cdef class Command:
         self.names_keys = spec.names_keys
         self.route = ONE_NODE if spec.lacks_route else spec.route or HERE  # modules need not declare one
         self.uses_database = self.runs_script or traits & Trait.WHOLE_DATABASE
-        self.identity = _IDENTITIES.get(self.name.partition(b"|")[0], OTHER)
+        self.identity = _IDENTITIES.get(self.name.partition(b"|")[0], SCRIPTING if spec.group == "scripting" else OTHER)
         self.subcommands = {} if spec.handler is None else None
         self.counts, self.waits_for = CallCounts(), spec.takes
         if type(spec.handler) is EngineHandler:

@@ -592,6 +592,7 @@ ZUNION numkeys:i key:k... [WEIGHTS weight:i...] [AGGREGATE aggregate=<SUM | MIN 
     [WITHSCORES]
 ZUNIONSTORE destination:k numkeys:i key:k... [WEIGHTS weight:i...] [AGGREGATE aggregate=<SUM | MIN | MAX
     | COUNT>]
+_COVERAGE [digests=(DIGESTS [slot:i...])]
 """
 
 _SYNTAX = {

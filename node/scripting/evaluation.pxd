@@ -9,8 +9,8 @@ from node.scripting.runs cimport ScriptCalls
 cdef class Evaluation:
     cdef readonly ScriptCalls runs
     cdef readonly object scripts
-    cdef public object loaded
-    cdef public set debugged
+    cdef public object loaded, exchange
+    cdef public set debugged, resumed
     cdef public int64_t one_at_a_time_ns
     cdef dict _by_text, _by_name
 

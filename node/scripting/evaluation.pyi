@@ -1,4 +1,6 @@
+from node.client.client import Client
 from node.dispatch.claims import Reach
+from node.dispatch.deps import ScriptSource
 from node.scripting.libraries import FunctionLibraries
 from node.scripting.scripts import Scripts
 from node.scripting.supervision import Runs
@@ -10,7 +12,10 @@ class Evaluation:
     scripts: Scripts
     loaded: FunctionLibraries | None
     debugged: set[int]
+    exchange: ScriptSource | None
+    resumed: set[Client]
     one_at_a_time_ns: int
     def __init__(self, runs: Runs, scripts: Scripts) -> None: ...
+    def exchange_for(self, call: object) -> ScriptSource | None: ...
     def reach_of(self, call: object) -> Reach: ...
     def flags_of(self, call: object) -> int: ...

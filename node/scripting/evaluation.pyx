@@ -25,11 +25,14 @@ cdef enum:
 cdef class Evaluation:
     """`loaded` has the function libraries, or is None. `debugged` has the ids of the clients that want the debugger.
 
+    `exchange` is None outside a cluster. `resumed` has the clients whose next request has already waited for it.
+
     For `one_at_a_time_ns`, worker threads have run scripts that may touch any key.
     """
 
     def __init__(self, ScriptCalls runs not None, scripts):
         self.runs, self.scripts, self._by_text, self._by_name = runs, scripts, scripts.by_text, scripts.by_name
+        self.resumed = set()
 
     cdef int eval(self, Call call, bint by_name, bint read_only) except -1:
         cdef int key_count = _key_count(call, b"ERR value is not an integer or out of range")
@@ -46,8 +49,10 @@ cdef class Evaluation:
         if is_parallel and not (<Dispatcher> call.dispatcher).claims.locks.has_token:
             interpreter = self.compile_for_worker(script)
         else:
-            if script is None or script.interpreter.broken:
+            if script is None or script.interpreter is None or script.interpreter.broken:
                 script = self.compile(given, by_name)
+                if not is_parallel and (call.client.proxy is not None or call.client.origin_id):
+                    self.exchange.share(script)
             interpreter = script.interpreter
         self._perform(call, script.name, script.flags, NO_LIBRARY, interpreter, key_count, read_only)
         if not script.is_kept and script is not self.scripts.last:
@@ -101,6 +106,16 @@ cdef class Evaluation:
         if call.out[start] == c"-" and not job.is_counted:
             (<Dispatcher> call.dispatcher).stats.count_error(call.out + start + 1, call.out_bytes - start - 3)
         return 0
+
+    def exchange_for(self, Call call not None):
+        """The exchange; None for the usual request, which runs a known function or a script that all nodes have."""
+        if self.resumed or not call.command.runs_script:
+            return self.exchange
+        cdef bytes given = call.argv[1][:call.sizes[1]]
+        if call.command.name.startswith(b"FCALL"):
+            return None if self.loaded is not None and self.loaded.functions else self.exchange
+        script = (self._by_name if call.command.name.startswith(b"EVALSHA") else self._by_text).get(given)
+        return None if script is not None and script.is_shared else self.exchange
 
     def reach_of(self, Call call not None):
         """Which keys a request that runs a script may touch."""

@@ -26,7 +26,7 @@ from node.dispatch.exclusion cimport SCRIPT, begin_exclusive, end_exclusive
 from node.dispatch.propagation cimport TO_ALL
 from node.engine.core.buffer cimport close, reserve
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX
-from node.registry.command cimport DENYOOM, MAY_REPLICATE, NOSCRIPT, STALE, WRITE, Command
+from node.registry.command cimport DENYOOM, FANOUT, MAY_REPLICATE, NOSCRIPT, SESSION, STALE, WRITE, Command
 from node.scripting.lua.api cimport State, lua
 from node.scripting.lua.replies cimport argument_at
 
@@ -205,6 +205,8 @@ cdef class ScriptCalls(Commands):
                 call.fail(self.deps.forbidden(run.client, call.command, call.arguments()) or b"")
         if run.read_only and flags & (WRITE | MAY_REPLICATE):
             call.reply_error(b"ERR Write commands are not allowed from read-only scripts.")
+        if not call.error.size and (run.client.proxy is not None or run.client.origin_id):
+            _confine(run, call)
         if call.error.size or run.client.from_primary:
             return 0
         if state & IS_STALE and not flags & STALE:
@@ -241,6 +243,34 @@ cdef class ScriptCalls(Commands):
                 return call.reply_error(b"ERR Script attempted to access keys that do not hash to the same slot")
             run.slot = call.slot
         return 0
+
+
+cdef int _confine(Run run, Call call) except -1 nogil:
+    """Keeps the script of a proxy port's client to its own slot, so that its result never depends on where the others are."""
+    cdef int route = call.command.route
+    if (route == FANOUT or route >= SESSION) and not (call.command.uses_database and call.db.only_slot >= 0):
+        with gil:
+            return call.fail(
+                b"ERR A script runs on one shard, so it cannot call '%b' on a proxy port. %b"
+                % (call.command.title, _remedy(call.command))
+            )
+    if not call.command.has_keys:
+        return 0
+    call.locate_keys()
+    if call.is_cross_slot or call.slot not in (NO_SLOT, run.slot):
+        with gil:
+            return call.fail(
+                b"ERR Script attempted to use '%b' outside the slot of its declared keys. Pass the keys in KEYS and give them "
+                b"the same hash tag, as in {user1}:name and {user1}:mail, or use an unsharded database (SELECT 1)."
+                % call.command.title
+            )
+    return 0
+
+
+cdef bytes _remedy(Command command):
+    if command.uses_database:
+        return b"Send it outside the script, or use an unsharded database (SELECT 1)."
+    return b"Send it outside the script." if command.route <= SESSION else b"Use a node's own port."
 
 
 cdef bytes _in_script(bytes refusal, Command command):

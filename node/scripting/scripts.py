@@ -21,13 +21,14 @@ def sha1hex(text: bytes) -> bytes:
 
 
 class Script:
-    __slots__ = ("copies", "flags", "interpreter", "is_confined", "is_kept", "name", "text")
+    __slots__ = ("copies", "flags", "interpreter", "is_confined", "is_kept", "is_shared", "name", "text")
 
     def __init__(self, name: bytes, text: bytes, flags: ScriptFlag | None) -> None:
         self.name = name
         self.text = text
         self.flags = flags
         self.is_kept = False
+        self.is_shared = False  # the cluster's other nodes have it too
         self.interpreter: Interpreter | None = None  # in which it is compiled
         self.is_confined: bool | None = None  # to its declared keys; None until a worker thread asks
         self.copies: set[Interpreter] = set()  # those of the worker threads in which it is compiled too
@@ -59,10 +60,24 @@ class Scripts:
             self._add(script)
         elif script.interpreter is not interpreter:
             self._compile(script, shebang(text)[1], interpreter)
-        if keep and not script.is_kept:
-            script.is_kept = True
-            self._passing.pop(script.name, None)
+        if keep:
+            self._keep(script)
         return script
+
+    def adopt(self, text: bytes, keep: bool) -> None:
+        """Adds a script that another node has compiled. Raises CommandError."""
+        script = self.by_text.get(text)
+        if script is None:
+            self._add(script := Script(sha1hex(text), text, shebang(text)[0]))
+        else:
+            self.used(script)
+        script.is_shared = True
+        if keep:
+            self._keep(script)
+
+    def _keep(self, script: Script) -> None:
+        script.is_kept = True
+        self._passing.pop(script.name, None)
 
     def of_name(self, name: bytes, interpreter: Interpreter) -> Script:
         """Raises CommandError, ScriptMemoryError."""
@@ -86,10 +101,14 @@ class Scripts:
         while len(self._passing) >= EVAL_SCRIPTS_MAX:
             oldest = next(iter(self._passing))
             self._remove(self.by_name[oldest])
+            if not self.evicted % (EVAL_SCRIPTS_MAX // 2):  # other nodes may evict what is in use here
+                for name in self._passing:
+                    self.by_name[name].is_shared = False
             self.evicted += 1
         self.by_name[script.name] = script
         self.by_text[script.text] = script
         self._passing[script.name] = None
+        self.last = None
         self.text_bytes += len(script.text)
 
     def _remove(self, script: Script) -> None:

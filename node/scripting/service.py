@@ -145,6 +145,8 @@ class Scripting(Evaluation):
 
     def flush_scripts(self) -> None:
         self.scripts.clear()
+        if self.exchange is not None:
+            self.exchange.flushed()
         while self._for_workers:
             self._for_workers.popitem()[1].close()
         if self._for_scripts is not None:

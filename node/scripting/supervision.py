@@ -76,12 +76,17 @@ class Runs(ScriptCalls):
         self._load_until_s = 0.0
         self.of_workers: list[Runs] = []
         self._main: Runs | None = None
+        self.on_busy: set[Callable[[], None]] = set()  # each is called once, during the next slow run
 
     def for_worker(self, dispatcher: Dispatcher) -> Runs:
         runs = Runs(self._config, self._log, self._server_state, dispatcher.log, self._loop, self._acl)
         runs.connect(dispatcher, self.deps)
-        runs._main = self
+        runs._main, runs.on_busy = self, self.on_busy
         return runs
+
+    @property
+    def is_busy(self) -> bool:
+        return StateFlag.BUSY in self._server_state
 
     @property
     def running(self) -> Run | None:
@@ -130,6 +135,8 @@ class Runs(ScriptCalls):
                 f"killing the script using the {_kill_command(run)} command. Script name is: "
                 f"{run.name.decode('utf-8', 'backslashreplace')}."
             )
+        while self.on_busy:
+            self.on_busy.pop()()
         self._loop.pump()
         if self.deps.is_ending():
             run.end = ENDED

@@ -24,15 +24,12 @@ SHRINK_S = float(os.environ.get("SHOAL_SHRINK_S", "120"))
 IN_MEMORY = "/dev/shm"
 
 EXPECTED_FAILURES = {
-    "evalsha-after-eval": "EVAL caches its script on one node",
     "login-outlives-password": "new links log in with a client's old password",
     "neighbour-over-its-limit": "output limits apply to a link that many clients share",
-    "script-kill": "SCRIPT KILL waits on a link behind the script",
-    "script-without-keys": "a script without declared keys sees one shard",
     "unread-replies": "forwarded replies pile up, and keys are evicted for them",
 }
 """Probes that show known faults of the proxy port."""
-DEPEND_ON_TIMING = {"neighbour-over-its-limit", "script-kill", "unread-replies"}
+DEPEND_ON_TIMING = {"neighbour-over-its-limit", "unread-replies"}
 
 
 def clients(parity: int) -> list[Client]:

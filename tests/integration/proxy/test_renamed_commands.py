@@ -49,7 +49,7 @@ def test_a_disabled_command_is_named_in_the_error(start_cluster):
     cluster = start_cluster("--rename-command", disabled)
     client = cluster.connect(0, ("FT.CREATE", "index", "SCHEMA", "n", "NUMERIC"), ("HSET", "c", "n", 1))
     assert "CLUSTERSCAN (disabled by rename-command)" in client.ask("SCAN", 0)
-    assert "DBSIZE (disabled by rename-command)" in client.ask("RANDOMKEY")
+    assert client.ask("RANDOMKEY") == b"c"
     assert "DEL (disabled by rename-command)" in client.ask("FT.DROPINDEX", "index", "DD")
     assert_unwatched_key_is_ignored(client, "")
 

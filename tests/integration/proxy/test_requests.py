@@ -211,7 +211,7 @@ def test_scripts_and_functions_are_loaded_everywhere(cluster, at):
     assert [client.ask("EVALSHA", sha, 1, key) for key in "abc"] == [1, 1, 1]
     assert cluster.admins[3].ask("SCRIPT", "EXISTS", sha) == [1]
     assert cluster.admins[2].ask("SCRIPT", "FLUSH") == b"OK"
-    assert client.ask("SCRIPT", "EXISTS", sha) == [0]
+    assert client.ask("SCRIPT", "EXISTS", sha) == cluster.admins[2].ask("SCRIPT", "EXISTS", sha) == [1]
     code = "#!lua name=lib\nredis.register_function('up', function(k) return redis.call('INCR', k[1]) end)"
     assert client.ask("FUNCTION", "LOAD", code) == b"lib"
     assert [client.ask("FCALL", "up", 1, key) for key in "abc"] == [2, 2, 2]

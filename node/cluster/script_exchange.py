@@ -1,0 +1,295 @@
+"""Makes the nodes' script caches act as one for the clients of proxy ports, by notes on the bus.
+
+    push    A node that compiles a script for such a client sends it to all others, so that it outlives the
+            node. They keep the text, and compile it at its first use. A flood of scripts is sent in batches.
+    fetch   A request that names an unknown script waits while its node asks all others.
+    offer   A node that has started or joined is sent the names of the shared scripts, and fetches them.
+
+An EVALSHA can overtake the EVAL before it, on its way to another shard. So the client's node remembers the
+texts that it has forwarded, and answers fetches from those too.
+
+Function libraries are data, and are replicated. Only a primary that has none fetches them, and only once.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import count
+from typing import NamedTuple
+
+from gossip.member import Member
+from gossip.messages import SCRIPT_NOTES
+from node.base.errors import CommandError
+from node.base.state import ServerState, StateFlag
+from node.base.timers import Timers
+from node.client.blocks import POSTPONED, Block
+from node.client.client import Client
+from node.client.registry import Clients
+from node.cluster.service import Cluster
+from node.observe.log import Log
+from node.registry.command import Command
+from node.registry.spec import Flag
+from node.scripting.scripts import EVAL_SCRIPTS_MAX, Script, sha1hex
+from node.scripting.service import Scripting
+
+FETCH_TIMEOUT_MS, RESEND_MS = 2000, 250
+PUSHES_PER_S, BATCH_MS = 50, 100
+BATCH_SCRIPTS_MAX = EVAL_SCRIPTS_MAX // 10  # a batch must not evict the scripts that are in use
+OFFERS_MAX = 30  # to one process, a second apart; older releases never answer
+FORWARDED_BYTES_MAX = 8 << 20
+_NAME_BYTES = 40
+_SCRIPTS, _FETCH, _OFFER, _LIBRARIES, _FETCH_LIBRARIES = range(5)
+_HEAD = struct.Struct("!BQ")  # the kind, and the number of the fetch (0: none); items follow
+_LENGTH = struct.Struct("!I")  # precedes each item
+_KEPT, _EVICTABLE = b"k", b"e"  # precede a script's text
+
+
+class _Fetch(NamedTuple):
+    """`names` are those of the missing scripts. `awaited` has the nodes that are yet to answer, by ID."""
+
+    client: Client
+    kind: int
+    names: list[bytes]
+    awaited: set[str]
+
+
+class ScriptExchange:
+    """One per node of a cluster. `restore_libraries` loads and propagates a payload of FUNCTION DUMP."""
+
+    def __init__(
+        self,
+        scripting: Scripting,
+        cluster: Cluster,
+        clients: Clients,
+        state: ServerState,
+        timers: Timers,
+        log: Log,
+        restore_libraries: Callable[[bytes], None],
+    ) -> None:
+        self._scripting = scripting
+        self._scripts = scripting.scripts
+        self._cluster = cluster
+        self._clients = clients
+        self._state = state
+        self._timers = timers
+        self._log = log
+        self._restore_libraries = restore_libraries
+        self._inbox: list[tuple[str, bytes]] = []
+        self._unsent: list[Script] = []
+        self._pushes_left = PUSHES_PER_S
+        self._forwarded: dict[bytes, bytes] = {}  # text to name, oldest first
+        self._forwarded_bytes = 0
+        self._numbers = count(1)
+        self._fetches: dict[int, _Fetch] = {}
+        self._resumed = scripting.resumed
+        self._silent: set[int | None] = set()  # the runs of the nodes that have let a fetch time out
+        self._offers_left: dict[int | None, int] = {}  # by run
+        self._ignores_offers_s = 0
+        self._has_fetched_libraries = False
+
+    # Requests
+
+    def prepare(self, client: Client, command: Command, argv: list[bytes]) -> Block | None:
+        """Sees a scripting request before it is run, queued or forwarded. A Block makes it wait."""
+        if client in self._resumed:
+            self._resumed.remove(client)
+            return None
+        if command.flags & Flag.ALLOW_BUSY or StateFlag.BUSY in self._state:
+            return None
+        match command.name:
+            case b"EVAL" | b"EVAL_RO":
+                if (script := self._scripts.by_text.get(argv[1])) is not None:
+                    self.share(script)
+                elif client.proxy is not None:
+                    self._remember(argv[1])
+            case b"EVALSHA" | b"EVALSHA_RO":
+                return self._require(client, argv[1:2])
+            case b"SCRIPT|EXISTS" | b"SCRIPT|SHOW" if client.origin_id:
+                return self._require(client, argv[2:])
+            case b"SCRIPT|FLUSH" if client.origin_id:  # the pushes under way arrive before the answers
+                self._ignores_offers_s = 2
+                self._push()
+                return self._fetch(client, _FETCH, [], self._peers())
+            case name if name.startswith((b"FCALL", b"FUNCTION")) and self._lacks_libraries():
+                return self._fetch(client, _FETCH_LIBRARIES, [], [p for p in self._peers() if p.slots])
+        return None
+
+    def share(self, script: Script) -> None:
+        """Sends a script to the other nodes, unless they have it."""
+        if script.is_shared:
+            return
+        script.is_shared = True
+        self._unsent.append(script)
+        self._pushes_left -= 1
+        if self._pushes_left >= 0 or len(self._unsent) >= BATCH_SCRIPTS_MAX:
+            self._push()
+        elif len(self._unsent) == 1:
+            self._timers.after(BATCH_MS, self._push)
+
+    def flushed(self) -> None:
+        self._unsent.clear()
+        self._forwarded.clear()
+        self._forwarded_bytes = 0
+
+    def _push(self) -> None:
+        scripts, self._unsent = self._unsent, []
+        if scripts:
+            self._send(self._peers(), _SCRIPTS, 0, map(_item_of, scripts))
+
+    def _remember(self, text: bytes) -> None:
+        forwarded = self._forwarded
+        if text not in forwarded:
+            while len(forwarded) >= EVAL_SCRIPTS_MAX or self._forwarded_bytes > FORWARDED_BYTES_MAX:
+                del forwarded[oldest := next(iter(forwarded))]
+                self._forwarded_bytes -= len(oldest)
+            forwarded[text] = b""  # the name is computed on demand
+            self._forwarded_bytes += len(text)
+
+    def _find(self, names: list[bytes]) -> list[Script]:
+        """Those of the scripts that this node has cached or forwarded."""
+        known = self._scripts.by_name
+        if missing := {name for name in names if name not in known}:
+            for text, name in self._forwarded.items():
+                self._forwarded[text] = name or sha1hex(text)
+                if self._forwarded[text] in missing:
+                    with suppress(CommandError):  # its EVAL fails too
+                        self._scripting.compile(text, by_name=False)
+        return [known[name] for name in names if name in known]
+
+    def _require(self, client: Client, given: list[bytes]) -> Block | None:
+        names = [name.lower() for name in given if len(name) == _NAME_BYTES]
+        for script in self._find(names):
+            self.share(script)
+        missing = self._missing(names)
+        return self._fetch(client, _FETCH, missing, self._peers()) if missing else None
+
+    def _missing(self, names: list[bytes]) -> list[bytes]:
+        return [name for name in names if name not in self._scripts.by_name]
+
+    def _lacks_libraries(self) -> bool:
+        """Whether this node should fetch the libraries, and may write them now."""
+        if self._scripting.function_counts()[0]:
+            self._has_fetched_libraries = True
+        may_write = not self._state.flags & (StateFlag.PAUSED | StateFlag.LOADING | StateFlag.REPLICA)
+        state = self._cluster.core.state
+        return not self._has_fetched_libraries and may_write and bool(state.me.slots or state.importing)
+
+    # Fetches
+
+    def _fetch(self, client: Client, kind: int, names: list[bytes], peers: list[Member]) -> Block | None:
+        """Silent nodes are asked too, but not waited for."""
+        number = next(self._numbers)
+        self._send(peers, kind, number, names)
+        awaited = {peer.node_id for peer in peers if peer.run not in self._silent}
+        if not awaited:
+            return None
+        self._fetches[number] = _Fetch(client, kind, names, awaited)
+        self._timers.after(RESEND_MS, partial(self._resend, number, RESEND_MS))
+        cancel = partial(self._fetches.__delitem__, number)
+        return Block(POSTPONED, None, lambda: b"", cancel, retry=True, may_time_out=False)
+
+    def _resend(self, number: int, waited_ms: int) -> None:
+        if (fetch := self._fetches.get(number)) is None:
+            return
+        peers = [peer for peer in self._peers() if peer.node_id in fetch.awaited]
+        if peers and waited_ms < FETCH_TIMEOUT_MS:
+            self._send(peers, fetch.kind, number, fetch.names)
+            self._timers.after(RESEND_MS, partial(self._resend, number, waited_ms + RESEND_MS))
+        else:
+            self._silent.update(peer.run for peer in peers)
+            self._resume(fetch)
+
+    def _answered(self, peer: Member, number: int) -> None:
+        if (fetch := self._fetches.get(number)) is not None:
+            fetch.awaited.discard(peer.node_id)
+            if not fetch.awaited or (fetch.names and not self._missing(fetch.names)):
+                if fetch.kind == _FETCH_LIBRARIES and self._lacks_libraries():
+                    self._has_fetched_libraries = True  # no shard has any
+                self._resume(fetch)
+
+    def _resume(self, fetch: _Fetch) -> None:
+        self._resumed.add(fetch.client)
+        self._clients.end_block(fetch.client)
+        fetch.client.resume()
+
+    # The bus
+
+    def every_second(self) -> None:
+        self._pushes_left, self._ignores_offers_s = PUSHES_PER_S, max(self._ignores_offers_s - 1, 0)
+        if self._resumed:
+            self._resumed -= {client for client in self._resumed if not client.is_connected}
+        if self._scripts.by_name:
+            self._offer()
+
+    def _offer(self) -> None:
+        """A node that has been unreachable may have missed pushes, so it counts as new."""
+        peers = self._peers()
+        left = self._offers_left = {peer.run: self._offers_left.get(peer.run, OFFERS_MAX) for peer in peers}
+        if new := [peer for peer in peers if left[peer.run] > 0]:
+            for peer in new:
+                left[peer.run] -= 1
+            if names := [name for name, script in self._scripts.by_name.items() if script.is_shared]:
+                self._send(new, _OFFER, 0, names)
+
+    def received(self, sender: str, payload: bytes) -> None:
+        """The bus is also read in the middle of a long script, where the cache must not change."""
+        self._inbox.append((sender, payload))
+        if len(self._inbox) == 1:
+            self._timers.after(0, self._read_inbox)
+
+    def _read_inbox(self) -> None:
+        notes, self._inbox = self._inbox, []
+        for sender, payload in notes:
+            if (peer := self._cluster.core.state.members.get(sender)) is not None:
+                self._silent.discard(peer.run)
+                try:
+                    self._handle(peer, *_decode(payload))
+                except (struct.error, CommandError) as wrong:
+                    self._log.warning(f"Ignoring scripts or functions from node {sender}: {wrong}")
+
+    def _handle(self, peer: Member, kind: int, number: int, items: list[bytes]) -> None:
+        if kind == _SCRIPTS:
+            for item in items:
+                self._scripts.adopt(item[1:], keep=item.startswith(_KEPT))
+            self._answered(peer, number)
+        elif kind == _FETCH:
+            if not number:  # it answers an offer
+                self._offers_left[peer.run] = 0
+            self._push()
+            self._send([peer], _SCRIPTS, number, map(_item_of, self._find(items)))
+        elif kind == _OFFER and not self._ignores_offers_s:
+            self._send([peer], _FETCH, 0, self._missing(items))
+        elif kind == _FETCH_LIBRARIES:
+            self._send(
+                [peer], _LIBRARIES, number, [self._scripting.dump()] if self._scripting.texts() else []
+            )
+        elif kind == _LIBRARIES and number in self._fetches:
+            if items and peer.slots and self._lacks_libraries():
+                self._restore_libraries(items[0])
+            self._answered(peer, number)
+
+    def _peers(self) -> list[Member]:
+        """Redis and Valkey send no `run`."""
+        return [each for each in self._cluster.core.state.others() if each.run and not each.unreachable]
+
+    def _send(self, peers: Sequence[Member], kind: int, number: int, items: Iterable[bytes]) -> None:
+        payload = b"".join([_HEAD.pack(kind, number), *[_LENGTH.pack(len(item)) + item for item in items]])
+        self._cluster.order(lambda core, now_ms: core.send_note(peers, payload, now_ms, SCRIPT_NOTES))
+
+
+def _item_of(script: Script) -> bytes:
+    return (_KEPT if script.is_kept else _EVICTABLE) + script.text
+
+
+def _decode(payload: bytes) -> tuple[int, int, list[bytes]]:
+    """Raises struct.error."""
+    kind, number = _HEAD.unpack_from(payload)
+    items, end = [], _HEAD.size
+    while end < len(payload):
+        start = end + _LENGTH.size
+        end = start + _LENGTH.unpack_from(payload, end)[0]
+        items.append(payload[start:end])
+    return kind, number, items

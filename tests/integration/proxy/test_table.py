@@ -1,0 +1,137 @@
+"""Every command without keys gives a single server's reply on a proxy port, or an error with a remedy."""
+
+from __future__ import annotations
+
+import shlex
+from hashlib import sha1
+
+import pytest
+
+from node.commands import load_all
+from node.registry.spec import DECLARED, Route
+
+load_all()
+KEYLESS = {spec.name.decode(): spec for spec in DECLARED if spec.handler and not spec.derived.has_keys}
+SHA = sha1(b"return 1").hexdigest()
+LIBRARY = '"#!lua name={0}\nredis.register_function([[{0}]], function() return 1 end)"'
+SETUP = [
+    "FT.CREATE index SCHEMA t TEXT g TAG n NUMERIC",
+    "FT.DICTADD words one two",
+    *[f"HSET {tag} t word g {tag} n {ord(tag)}" for tag in "abc"],
+    *[f"TS.ADD {{{tag}}}series 1 1 LABELS kind any" for tag in "abc"],
+    "EVAL 'return 1' 1 a",
+    "FUNCTION LOAD " + LIBRARY.format("first"),
+]
+# These run last, in this order. All others get as many arguments "1" as they need.
+ARGUMENTS = {
+    "KEYS": "*",
+    "SCRIPT|EXISTS": f"{SHA} {'0' * 40}",
+    "SCRIPT|SHOW": SHA,
+    "SCRIPT|LOAD": "'return 2'",
+    "FUNCTION|LOAD": LIBRARY.format("second"),
+    "FUNCTION|DELETE": "first",
+    "COMMAND|DOCS": "get",
+    "COMMAND|INFO": "get",
+    "COMMAND|GETKEYS": "MGET a b",
+    "CONFIG|GET": "maxmemory-policy",
+    "CONFIG|SET": "notify-keyspace-events ''",
+    "ACL|GETUSER": "default",
+    "ACL|DRYRUN": "default MGET a b",
+    "WAIT": "0 1",
+    "WAITAOF": "0 0 1",
+    "TS.QUERYINDEX": "kind=any",
+    "TS.MGET": "FILTER kind=any",
+    "TS.MRANGE": "- + FILTER kind=any",
+    "TS.MREVRANGE": "- + FILTER kind=any",
+    "FT.SEARCH": "index word SORTBY n",
+    "FT.AGGREGATE": "index * GROUPBY 0 REDUCE SUM 1 @n",
+    "FT.TAGVALS": "index g",
+    "FT.SPELLCHECK": "index ward",
+    "FT.EXPLAIN": "index word",
+    "FT.EXPLAINCLI": "index word",
+    "FT.CONFIG": "GET TIMEOUT",
+    "FT.DICTDEL": "words one",
+    "FT.DICTDUMP": "words",
+    "FT.SYNUPDATE": "index group one two",
+    "FT.SYNDUMP": "index",
+    "FT.ALTER": "index SCHEMA ADD m NUMERIC",
+    "FT.ALIASADD": "alias index",
+    "FT.ALIASUPDATE": "alias index",
+    "FT.ALIASDEL": "alias",
+    "FT.DROPINDEX": "index",
+    **dict.fromkeys(("SCRIPT|FLUSH", "FUNCTION|FLUSH", "FLUSHDB", "FLUSHALL"), ""),
+}
+UNORDERED = {"KEYS", "TS.QUERYINDEX", "TS.MGET", "TS.MRANGE", "TS.MREVRANGE"}
+# Two single servers would differ too, so only the types of the replies are compared.
+OF_ONE_SERVER = (
+    "ACL|GENPASS", "CLIENT|ID", "CLIENT|INFO", "CLIENT|LIST", "HELLO", "INFO", "LASTSAVE", "LATENCY|",
+    "LOLWUT", "MEMORY|", "RANDOMKEY", "SCAN", "SLOWLOG|", "TIME",
+)  # fmt: skip
+
+
+def request_of(name):
+    words = name.split("|")
+    if name in ARGUMENTS:
+        return words + shlex.split(ARGUMENTS[name])
+    return words + ["1"] * (abs(KEYLESS[name].arity) - len(words))
+
+
+def comparable(name, reply):
+    if name.startswith(OF_ONE_SERVER):
+        return type(reply)
+    return sorted(reply) if name in UNORDERED else reply
+
+
+def alone(connection, request):
+    return connection.ask(*request)
+
+
+def in_transaction(connection, request):
+    _, queued, replies = connection.pipeline(("MULTI",), request, ("EXEC",))
+    return replies[0] if queued == b"QUEUED" and isinstance(replies, list) else queued
+
+
+@pytest.mark.parametrize(("node", "protocol", "run"), [(0, 2, alone), (3, 3, alone), (2, 2, in_transaction)])
+def test_every_command_is_whole_or_refused(cluster, start_single, node, protocol, run):
+    connect_single, wrong = start_single(), {}
+    for client in (cluster.connect(node, ("FUNCTION", "FLUSH")), connect_single()):
+        assert not [reply for reply in client.pipeline(*map(shlex.split, SETUP)) if isinstance(reply, str)]
+
+    def ask(connection, name):
+        with connection.socket:
+            connection.ask("HELLO", protocol)
+            if name == "QUIT":
+                return connection.ask(name)
+            reply = run(connection, request_of(name))
+            connection.ask("RESET")
+            return reply
+
+    for name in [*sorted(KEYLESS.keys() - ARGUMENTS.keys()), *ARGUMENTS]:
+        reply, route = ask(cluster.connect(node), name), KEYLESS[name].route
+        if reply == "-ERR Command not allowed inside a transaction":
+            is_right = ask(connect_single(), name) == reply
+        elif route == Route.ONE_NODE:
+            is_right = "Use ctl, or the node's own port" in reply
+        elif route == Route.CLUSTER_ONLY:
+            is_right = reply == "-ERR This instance has cluster support disabled"
+        elif run is in_transaction and isinstance(reply, str) and "Send it outside MULTI" in reply:
+            is_right = route not in (Route.AT_ONCE, Route.ANYWHERE)
+        else:
+            is_right = comparable(name, reply) == comparable(name, ask(connect_single(), name))
+        if not is_right:
+            wrong[name] = reply
+    assert not wrong
+
+
+def test_a_module_must_declare_the_route_of_a_command_without_keys(start_cluster, tmp_path):
+    (tmp_path / "routed.py").write_text(
+        "from node.modules.api import OK, Route, command\n"
+        "command(b'OLD', arity=1, group='module', since='1')(lambda call, argv: OK)\n"
+        "command(b'NEW', arity=1, group='module', since='1', route=Route.ANYWHERE)(lambda call, argv: OK)\n"
+    )
+    cluster = start_cluster("--loadmodule", str(tmp_path / "routed.py"))
+    client = cluster.connect(0)
+    assert cluster.admins[0].ask("OLD") == client.ask("NEW") == b"OK"
+    assert "Declare its route" in client.ask("OLD")
+    assert "cannot call 'old'" in client.ask("EVAL", "return redis.call('OLD')", 1, "a")
+    assert client.pipeline(("MULTI",), ("INCR", "a"), ("NEW",), ("EXEC",))[-1] == [1, b"OK"]
