@@ -246,7 +246,8 @@ cdef class Checks:
         cdef bytes reply
         command, arguments = self._as_one(call)
         for slot, keys in _keys_by_slot(call).items():
-            if call.client.served[slot] != SERVED and (reply := self.deps.route(call.client, command, arguments, slot, keys, asking)):
+            reply = self.deps.route(call.client, command, arguments, slot, keys, asking)
+            if reply is not None:
                 return _reject_with(call, reply[1:len(reply) - 2])
         return ADMITTED
 

@@ -49,7 +49,7 @@ class Receipt(NamedTuple):
 
 @dataclass(slots=True)
 class Patience:
-    """How much longer a request may wait. `changed` is set by a change of the cluster since its last pause."""
+    """How much longer a request may wait. `changed` is the topology's event as of its last pause."""
 
     left_s: float
     changed: trio.Event

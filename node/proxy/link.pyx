@@ -180,7 +180,8 @@ cdef class Link(Client):
         return 0
 
     cdef int _hand_over(self, Sent* sent, bint is_answered) except -1 with gil:
-        cdef list replies = split(self._frames.start[:self._frames.size]) if is_answered else None
+        cdef bytes frames = self._frames.start[:self._frames.size] if is_answered else None
+        cdef list replies = None if frames is None else [frames] if sent.reply_count == 1 else split(frames)
         if self.refusal is not None:
             replies = [self.refusal] * sent.reply_count if sent.place == NULL else []
         if sent.place == NULL:

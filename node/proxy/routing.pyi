@@ -1,9 +1,8 @@
 from node.client.client import Client
 from node.client.table import ClientTable
-from node.proxy.coordinator import Watch
 from node.proxy.order import ReplyOrder
-from node.proxy.pool import PoolLink
 from node.proxy.requests import Requests
+from node.proxy.transactions import Watch
 
 def slot_tag(slot: int) -> bytes: ...
 
@@ -18,7 +17,6 @@ class NumberedLinks:
 
 class WrittenSlots:
     def add(self, slot: int) -> None: ...
-    def add_each(self, slots: list[int]) -> None: ...
     def add_all(self) -> None: ...
     def clear(self) -> None: ...
     def bitmap(self) -> bytes: ...
@@ -27,8 +25,8 @@ class WrittenSlots:
 class Routing(ReplyOrder):
     is_stale: bool
     skips_tracking: bool
+    is_in_rounds: bool
     watch: Watch | None
     def __init__(
         self, client: Client, clients: ClientTable, owners: Owners, written: WrittenSlots, requests: Requests
     ) -> None: ...
-    def links_for(self, slots: list[int]) -> list[PoolLink | None]: ...

@@ -23,18 +23,20 @@ from node.engine.core.spliced cimport run_at, spliced_bytes
 from node.engine.keyspace.slots cimport SLOTS
 from node.proxy.link cimport Link, Sent, give_back, has_backlog, new_sent, wait_for_reader
 from node.proxy.order cimport Place, ReplyOrder
+from node.proxy.pieces cimport Part, Pieces
 from node.registry.command cimport (
     ANYWHERE, AT_ONCE, BLOCKING, EXEC, MAY_REPLICATE, READONLY, ONE_NODE, SESSION, SPLIT_PAIRS, SUBSCRIPTION, WATCH, WRITE,
 )
 
 from node.base.errors import CommandError
+from node.proxy.rounds import run_rounds
 
 
 cdef enum:
     AWAITED_MAX = 1024  # for one client, like the next
     SENT_BYTES_MAX = 4 << 20
     BITMAP_BYTES = 2048  # a bit for each slot
-    KEY_BYTES = 256  # about the memory for each key of a request that is split
+    KEY_BYTES = 128  # about the memory for each key of a request that is split
     COPIES = 3  # of such a request, at most
 
 cdef const char* _BROKEN = b"-EXECABORT Transaction discarded because of previous errors.\r\n"
@@ -100,9 +102,9 @@ cdef class WrittenSlots:
     def add(self, int slot):
         self.mark(slot)
 
-    def add_each(self, list slots not None):
-        for slot in slots:
-            self.mark(slot)
+    def add_part(self, Part part not None):
+        for number in range(part.count()):
+            self.mark(part.piece(number).slot)
 
     def add_all(self):
         memset(self._bits, 255, BITMAP_BYTES)
@@ -134,7 +136,8 @@ cdef class Routing(ReplyOrder):
     cdef readonly WrittenSlots written
     cdef public bint is_stale
     cdef public bint has_hung_up  # the event loop has seen the end of the client's input
-    cdef public object watch  # a `Watch` of node.proxy.coordinator, until its links know that it has ended
+    cdef public object watch  # a `Watch` of node.proxy.transactions, until its links know that it has ended
+    cdef public bint is_in_rounds
 
     def __init__(self, client, clients, Owners owners not None, WrittenSlots written not None, requests):
         super().__init__(client, clients)
@@ -144,15 +147,6 @@ cdef class Routing(ReplyOrder):
     @property
     def skips_tracking(self):
         return _skips_tracking(self.client)
-
-    def links_for(self, list slots not None):
-        """The link to each slot's owner; None where none is ready."""
-        cdef PyObject* link
-        cdef list links = []
-        for slot in slots:
-            link = self._link_for(slot)
-            links.append(None if link == NULL else <object> link)
-        return links
 
     cdef int admit(self, Call call) except -1 nogil:
         cdef int slot, route = call.command.route
@@ -275,7 +269,7 @@ cdef class Routing(ReplyOrder):
         return TAKEN
 
     cdef int _coordinate(self, Call call) except -1 with gil:
-        """Passes WATCH, EXEC or a command that is split to `node.proxy.coordinator`. No reply may be awaited."""
+        """Passes WATCH, EXEC or a command that is split to `node.proxy.scatter`. No reply may be awaited."""
         cdef const Transaction* transaction = self.client.transaction
         if transaction == NULL and call.command.route == SPLIT_PAIRS and not call.argc % 2:
             call.fail(b"ERR wrong number of arguments for '%b' command" % call.command.title)
@@ -290,16 +284,40 @@ cdef class Routing(ReplyOrder):
         ):
             return REJECTED
         self._end_watch()
+        cdef Pieces pieces = Pieces.__new__(Pieces)
         try:
-            if transaction != NULL:
-                rounds = self.plan_exec(None if transaction.is_cross_slot else transaction.slot, is_write=_is_write(call))
+            if transaction == NULL:
+                pieces.add_request(call)
+                rounds = self.plan_watch(pieces) if call.command.route == WATCH else self.plan_split(self, pieces, _is_write(call))
             else:
-                rounds = (self.plan_watch if call.command.route == WATCH else self.plan_split)(call.command, call.arguments())
+                pieces.add_transaction(call)
+                rounds = self.plan_exec(pieces, None if transaction.is_cross_slot else transaction.slot, _is_write(call))
+                self.client.end_transaction()
         except CommandError as refused:
             call.fail(refused.text)
             return REJECTED
-        self.start_rounds(rounds, self.exclusive_place(call))
+        self.is_in_rounds = True
+        run_rounds(self, rounds, self.exclusive_place(call))
         return TAKEN
+
+    def divide(self, Pieces pieces not None, dict redirects not None):
+        """Returns the parts for the pieces that are left, or else a slot whose link is not ready."""
+        cdef int slot
+        pieces.begin_division()
+        for index in range(pieces.count()):
+            if (slot := pieces.slot_to_assign(index)) == NO_SLOT:
+                continue
+            found = self._link_for(slot)
+            link = None if found == NULL else <object> found
+            if redirects and slot in redirects:
+                link = self.pool.ready_to(redirects[slot])
+            if link is None:
+                pieces.end_division()
+                return slot
+            pieces.assign(index, link)
+        cdef list parts = pieces.end_division()
+        self._owners.forwarded_count += len(parts)
+        return parts
 
     def try_resume(self):
         """Ends the wait for the client to read, as for a paused link."""

@@ -6,6 +6,7 @@ Such work runs in a task, which fills the request's place. The client's next req
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from operator import attrgetter
 from typing import NamedTuple
@@ -16,7 +17,7 @@ from node.client.registry import Clients
 from node.client.table import INTERNAL_ERROR
 from node.config import table as directives
 from node.config.config import Config
-from node.proxy import commands, coordinator
+from node.proxy import commands, transactions
 from node.proxy.commands import Plan, Work, serves
 from node.proxy.courier import UNKNOWN, Courier, Parcel
 from node.proxy.followers import Followers
@@ -24,12 +25,11 @@ from node.proxy.gathering import Cluster, Gather, PartFailedError
 from node.proxy.lineages import Lineages
 from node.proxy.link import Forwarded
 from node.proxy.order import Place
-from node.proxy.pieces import keys_of
 from node.proxy.pool import Links, Login, Pool, PoolLink
 from node.proxy.refusals import Refusal, outcome, refusal_in
 from node.proxy.relay import Relays
-from node.proxy.rounds import RoundRunner, Rounds
 from node.proxy.routing import Routing
+from node.proxy.scatter import plan_split
 from node.proxy.survey import ServerDeps
 from node.proxy.tracking import Tracker
 from node.proxy.waiting import PendingWrites
@@ -56,15 +56,14 @@ class Session(Routing):
     place: Place  # of the latest work
 
     def __init__(self, client: Client, deps: SessionDeps) -> None:
-        self._requests = deps.links.requests
+        self.requests = deps.links.requests
         super().__init__(
-            client, deps.clients, deps.links.topology, PendingWrites(deps.lineages), self._requests
+            client, deps.clients, deps.links.topology, PendingWrites(deps.lineages), self.requests
         )
         self.deps = deps
         self.courier = Courier(deps.config, deps.links.topology, client)
         self._login: Login | None = None
         self._returned: list[Forwarded] = []
-        self._is_in_rounds = False
         self.relays = Relays(client, deps)
         self.tracker: Tracker | None = None
         self._is_draining = False
@@ -110,7 +109,7 @@ class Session(Routing):
         self.relays.close()
         self.written.close()
         self.watch = None
-        if not self._is_in_rounds:  # a transaction must not end halfway
+        if not self.is_in_rounds:  # a transaction must not end halfway
             self._close_pools()
         self._returned.clear()
 
@@ -180,7 +179,7 @@ class Session(Routing):
         self.is_stale = True
         if cmd.route in (Route.ONE_NODE, Route.CLUSTER_ONLY):
             raise commands.refused(cmd)
-        has_handler, keys = cmd.route == Route.SESSION, keys_of(cmd, argv)
+        has_handler, keys = cmd.route == Route.SESSION, _keys_of(cmd, argv)
         is_queued = self.client.in_transaction and cmd.is_queued and cmd.name not in commands.IN_TRANSACTION
         if is_queued and (cmd.route >= Route.SESSION or len(keys) < 2):
             raise commands.refused_in_transaction(cmd)
@@ -221,18 +220,22 @@ class Session(Routing):
 
     # Requests that may involve several owners
 
-    spans_slots = coordinator.spans_slots
-    plan_split, plan_watch, plan_exec = coordinator.split, coordinator.watch, coordinator.execute
-
-    def start_rounds(self, rounds: Rounds[bytes], place: Place) -> None:
-        self._is_in_rounds = True
-        RoundRunner(self, rounds, place).resume()
+    plan_split = staticmethod(plan_split)
+    spans_slots = transactions.spans_slots
+    plan_watch = transactions.plan_watch
+    plan_exec = transactions.plan_exec
 
     def end_rounds(self, place: Place, reply: bytes) -> None:
-        self._is_in_rounds = False
+        self.is_in_rounds = False
         self._answer(place, reply)
         if not self.client.is_connected:
             self._close_pools()
+
+
+def _keys_of(cmd: Command, argv: list[bytes]) -> list[bytes]:
+    with suppress(ValueError):  # the handler reports a malformed request
+        return [argv[position] for position, _ in cmd.keys_of(argv)]
+    return []
 
 
 def _final_reply(request: Forwarded) -> bytes | None:

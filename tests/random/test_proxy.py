@@ -12,14 +12,17 @@ import pytest
 from random_commands import Generator, duel, surviving
 from random_commands.nodes import Servers
 from random_commands.seeds import seeds
+from shoal import testing
 from waiting import wait_until
 from wire import Wire
 
 STEPS_PER_SEED = 1500
 COMMANDS_PER_SEED = 1800
 IN_CLUSTER = {"cluster-databases": 2, "cluster-unsharded-databases": "yes", "cluster-node-timeout": 15_000}
+IN_CLUSTER["cluster-proxy-transactions"] = "yes"
 # What leaves the database, or has another error on a proxy port
 DIFFERENT = {b"SELECT", b"SWAPDB", b"MOVE", b"COPY", b"FLUSHALL", b"CONFIG", b"RESTORE-ASKING"}
+NOT_COMPARED = DIFFERENT | {b"EVAL", b"EVAL_RO", b"SORT", b"SORT_RO"}
 OF_INDEXES = re.compile(rb"FT\.(?!SUG)")  # they exist only in database 0
 
 
@@ -69,3 +72,34 @@ def test_no_command_ends_a_node(
             assert not re.search(rb"internal_errors:[1-9]", last.call(b"INFO", b"stats")), admin.log_end()
         report_count(sum(len(turn.step) for turn in turns))
         servers.close()
+
+
+@pytest.mark.parametrize("workers", ["1", "3"])
+def test_transactions_across_shards_equal_those_of_one_server(
+    workers: str, report_count: Callable[[int], None]
+) -> None:
+    """Their commands are those that the proxy port queues. Scripts and SORT may use undeclared keys."""
+    with (
+        testing.Cluster(replicas=0, proxy=True, config={"worker-threads": workers}) as cluster,
+        testing.Node() as node,
+        closing((ours := Wire(cluster.proxy_port, cluster.nodes[0].directory / "node.log")).socket),
+        closing((single := Wire(node.port, node.directory / "node.log")).socket),
+    ):
+
+        def is_queued(request: list[bytes]) -> bool:
+            ours.call(b"MULTI")
+            reply = ours.call(*request)
+            ours.call(b"DISCARD")
+            return reply == b"+QUEUED\r\n"
+
+        for seed in seeds(COMMANDS_PER_SEED, COMMANDS_PER_SEED, share=0.01):
+            steps = islice(Generator(seed, for_redis=True, with_modules=True).steps(), STEPS_PER_SEED)
+            requests = [
+                step[0] for step in steps if len(step) == 1 and step[0][0].upper() not in NOT_COMPARED
+            ]
+            requests = list(filter(is_queued, requests))
+            assert len(requests) > STEPS_PER_SEED // 3
+            steps = [[[b"MULTI"], *requests[at : at + 8], [b"EXEC"]] for at in range(0, len(requests), 8)]
+            difference = duel.compare(ours, single, [[[b"FLUSHALL"]], *steps])
+            assert difference is None, f"SHOAL_SEED={seed}: {difference}"
+            report_count(len(requests))

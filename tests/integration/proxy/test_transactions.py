@@ -80,6 +80,11 @@ def test_the_replies_are_those_of_one_server(cluster, start_single, at, protocol
     assert replies[0] == replies[1]
 
 
+def test_a_malformed_command_may_be_all_that_spans_slots(cluster):
+    error = "-ERR wrong number of arguments for 'mset' command"
+    assert cluster.connect(0).pipeline(*transaction("MSET a 1 b"))[-1] == [error]
+
+
 def test_a_long_transaction_runs_whole(cluster):
     requests = transaction(*[("INCRBY", f"key{number}", number) for number in range(20_000)])
     assert cluster.connect(0).pipeline(*requests)[-1] == list(range(20_000))
