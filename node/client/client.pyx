@@ -184,9 +184,10 @@ cdef class Client:
 
     cdef void end_transaction(self) noexcept nogil:
         """Ends its transaction, if one is open, and its watch."""
+        if self.transaction == NULL or not self.transaction.ignores_watch:
+            self.unwatch()
         free_transaction(self.transaction)
         self.transaction, self.asking = NULL, False
-        self.unwatch()
 
     def subscribed_to(self, Kind kind):
         """The names, in order of subscription."""

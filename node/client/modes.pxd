@@ -28,6 +28,7 @@ cdef struct Transaction:  # the requests queued since MULTI
     bint has_script
     int slot  # of the first key, in a cluster; NO_SLOT: none
     bint is_cross_slot
+    bint ignores_watch  # it only frames one command of a proxy's client, whose WATCH goes on
     bint was_reserved  # see node.dispatch.reservations
     # With worker threads: see node.dispatch.claims
     Buffer slots

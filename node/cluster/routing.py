@@ -157,7 +157,9 @@ class Router:
         if not (self._core.ok or self._config[directives.CLUSTER_ALLOW_PUBSUBSHARD_WHEN_DOWN]):
             return DOWN
         state = self._core.state
-        if owner is (state.me if client.origin_id else state.my_primary) or (asking and slot in state.importing):
+        if owner is (state.me if client.origin_id else state.my_primary) or (
+            asking and slot in state.importing
+        ):
             return None
         return self._redirect(b"MOVED", client, slot, owner)
 

@@ -33,6 +33,7 @@ cdef enum:
     MULTI_BYTES = 15
 
 cdef const char* _BROKEN = b"EXECABORT Transaction discarded because of previous errors."
+cdef const char* _INTERNAL = b"ERR This command is internal: only another node's proxy may send it"
 cdef const char* _TOO_LARGE = b"-OOM the command was executed, but its reply is too large\r\n"
 cdef const char* _MISROUTED = b"-ERR not executed: an earlier SELECT was refused, so the keys may be in another slot\r\n"
 
@@ -44,13 +45,29 @@ cdef int multi(Call call) except -1 nogil:
     return call.reply(b"+OK\r\n", 5)
 
 
+cdef int multi_beside_watch(Call call) except -1 nogil:
+    if not call.client.origin_id or call.client.transaction != NULL:
+        return call.reply_error(_INTERNAL)
+    multi(call)
+    call.client.transaction.ignores_watch = True
+    return 0
+
+
+cdef inline bint _ends_touched(Call call) noexcept nogil:
+    """Ends the watch of the client's transaction; returns whether a key has changed."""
+    if call.client.transaction.ignores_watch:
+        return False
+    cdef bint is_touched = (<Dispatcher> call.dispatcher).effects.watches.is_touched(call.client)
+    call.client.unwatch()
+    return is_touched
+
+
 cdef int exec_(Call call) except -1 nogil:
     cdef Transaction* transaction = call.client.transaction
     if transaction == NULL:
         return call.reply_error(b"ERR EXEC without MULTI")
-    cdef bint is_touched = (<Dispatcher> call.dispatcher).effects.watches.is_touched(call.client)
-    call.client.transaction = NULL  # ours from here on
-    call.client.end_transaction()
+    cdef bint is_touched = _ends_touched(call)
+    call.client.transaction, call.client.asking = NULL, False  # ours from here on
     try:
         if transaction.is_broken:
             return call.reply_error(_BROKEN)
@@ -140,18 +157,16 @@ cdef bint _is_refused(Dispatcher dispatcher, Call call) except -1 with gil:
 
 
 cdef int reserve(Call call) except -1 with gil:
-    cdef Dispatcher dispatcher = <Dispatcher> call.dispatcher
     cdef int64_t lease_ms
     if not call.client.origin_id or call.client.transaction == NULL:
-        return call.reply_error(b"ERR _RESERVE is internal: only another node's proxy may send it")
+        return call.reply_error(_INTERNAL)
     if not (reserves_for_writing(call) or call.arg_is(1, b"read")) or not parse_integer(call.argv[2], call.sizes[2], &lease_ms):
         return call.reply_error(b"ERR syntax error")
     if call.client.transaction.is_broken:
         return call.reply_error(_BROKEN)
-    if dispatcher.effects.watches.is_touched(call.client):
+    if _ends_touched(call):
         return call.reply_null_array()
-    call.client.unwatch()
-    dispatcher.checks.reservations.grant(call, max(lease_ms, 0))
+    (<Dispatcher> call.dispatcher).checks.reservations.grant(call, max(lease_ms, 0))
     return call.reply(b"+OK\r\n", 5)
 
 
@@ -187,6 +202,10 @@ compiled(
     server_handler(exec_), b"EXEC", "Executes all commands of a transaction.",
     arity=1, since="1.2.0", flags=NOSCRIPT | LOADING | STALE | SKIP_SLOWLOG, complexity="Depends on the queued commands",
     route=Route.HERE, traits=Trait.NOT_QUEUED, **GROUP,
+)
+compiled(
+    server_handler(multi_beside_watch), b"_MULTI", "Internal: starts a transaction that neither checks nor ends a WATCH.",
+    arity=1, since="8.8.0", flags=FLAGS, complexity="O(1)", route=Route.ONE_NODE, traits=Trait.NOT_QUEUED, **GROUP,
 )
 compiled(
     server_handler(reserve), b"_RESERVE", "Internal: reserves keys for this node's part of a transaction across shards.",

@@ -380,8 +380,8 @@ cdef class Dispatcher:
         if call.command.identity == SELECT and parse_integer(call.argv[1], call.sizes[1], &index):
             if 0 <= index < length_of(call.client.databases):
                 transaction.selected = item_at(call.client.databases, index)
-        if transaction.is_broken or (not is_parallel and call.client.is_touched):  # a worker would need the node's lock for that
-            return 0
+        if transaction.is_broken or (not is_parallel and call.client.is_touched and not transaction.ignores_watch):
+            return 0  # a worker would need the node's lock to see a touch
         flags = self.checks.flags_of(call)
         if call.size_on_wire() > KEPT_BYTES and not is_in_blob(call.source, call.encoded):
             copied = &transaction.encoded.copied  # spare capacity would count against maxmemory

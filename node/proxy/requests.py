@@ -21,9 +21,12 @@ class Requests:
         self.untracked = self.encode(b"CLIENT", b"CACHING", b"NO")
         self.multi = self.encode(b"MULTI")
         self.exec = self.encode(b"EXEC")
+        self.multi_beside_watch = self.encode(b"_MULTI")
         self.discard = self.encode(b"DISCARD")
         self.reserve = self.name(b"_RESERVE")
-        self.can_reserve = all(map(table.current_name, (b"MULTI", b"EXEC", b"DISCARD", b"_RESERVE")))
+        self.can_reserve = all(
+            map(table.current_name, (b"MULTI", b"EXEC", b"DISCARD", b"_MULTI", b"_RESERVE"))
+        )
 
     def name(self, declared_name: bytes) -> bytes:
         """A disabled command gets a name that makes the other node's "unknown command" error say why."""

@@ -45,7 +45,7 @@ cdef class Scatter:
 
     cdef object _session, _requests, _patience
     cdef Pieces _pieces
-    cdef bint _is_write, _is_untracked, _has_run
+    cdef bint _is_write, _is_untracked, _is_transaction, _has_run
     cdef public dict redirects  # the node of some slots
     cdef public bint asks  # one of them needs ASKING
     cdef public object on_done  # if set, the parts run apart and whole, and it gets each that has run
@@ -71,7 +71,7 @@ cdef class Scatter:
 
     def transaction(self, watch, bint has_one_slot):
         """Serves EXEC. `watch` is a `node.proxy.transactions.Watch`, or None."""
-        reply = None
+        reply, self._is_transaction = None, True
         try:
             while reply is None:
                 if type(parts := self._divide()) is not list:
@@ -175,7 +175,7 @@ cdef class Scatter:
     # As transactions
 
     cdef bytes _queued(self, Part part):
-        return part.encode(self._prefix() + self._requests.multi)
+        return part.encode(self._prefix() + (self._requests.multi if self._is_transaction else self._requests.multi_beside_watch))
 
     cdef int _reply_count(self, Part part) noexcept:
         """For `_queued` and one more request."""

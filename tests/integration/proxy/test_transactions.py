@@ -110,7 +110,9 @@ def test_the_ordinary_port_keeps_to_one_slot(cluster):
 @pytest.mark.parametrize("changed", ["a", "b", "c", "other"])
 def test_watch_covers_every_shard(cluster, at, changed):
     client = cluster.connect(at, ("WATCH", "a", "b"), ("WATCH", "c"))
+    assert client.ask("EXISTS", *KEYS) == 0  # which takes reservations on the same links
     cluster.connect(2, ("SET", changed, 0))
+    assert client.ask("EXISTS", *KEYS, "other") == 1
     requests = transaction("INCR {a}n", "INCR {b}n")
     assert client.pipeline(*requests)[-1] == ([1, 1] if changed == "other" else None)
     cluster.connect(2, ("MSET", "a", 1, "b", 1, "c", 1))
