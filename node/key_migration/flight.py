@@ -66,8 +66,9 @@ class KeysInFlight:
     def hindrance(
         self, client: Client, command: Command, argv: list[bytes], _slots: list[int]
     ) -> Block | None:
-        """A Block if the request would write a key in flight: it waits, and is then run again."""
-        if not self._waiting or not command.has_keys or command.flags & Flag.READONLY:
+        """A Block if the request would write or reserve a key in flight: it waits, and is then run again."""
+        reads_now = command.flags & Flag.READONLY and command.name != b"_RESERVE"
+        if not self._waiting or not command.has_keys or reads_now:
             return None
         if client.in_transaction and command.is_queued:
             return None

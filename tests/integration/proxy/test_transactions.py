@@ -242,3 +242,17 @@ def test_keys_on_both_ends_of_a_migration_are_reserved_where_they_are(start_clus
     client.post(("MGET", "c", "{c}new", "b"))
     cluster.admins[1].ask("MIGRATE", "127.0.0.1", cluster.nodes[2].port, "c", 0, 60_000)
     assert client.next() == [b"6", b"1", b"2"]
+
+
+def test_a_key_in_flight_is_not_reserved_for_reading(cluster, start_single):
+    """It would be gone when the part runs."""
+    target, mover, client = start_single()(), cluster.direct(1), cluster.connect(0, ("MSET", "a", 1, "c", 1))
+    target.ask("CLIENT", "PAUSE", 600_000, "WRITE")
+    mover.post(("MIGRATE", "127.0.0.1", target.socket.getpeername()[1], "c", 0, 60_000, "COPY"))
+    wait_until(lambda: target.info("clients")["blocked_clients"] == "1")
+    before = calls(cluster.admins[1], "_multi"), calls(cluster.admins[1], "_reserve")
+    client.post(("MGET", "a", "c"))
+    wait_until(lambda: calls(cluster.admins[1], "_multi") > before[0])
+    assert calls(cluster.admins[1], "_reserve") == before[1]
+    target.ask("CLIENT", "UNPAUSE")
+    assert client.next() == [b"1", b"1"]
