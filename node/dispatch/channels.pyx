@@ -134,7 +134,8 @@ cdef class Channels:
         self._deliver(&message, CHANNEL, True)
 
     cdef Py_ssize_t _deliver(self, const Message* message, Kind kind, bint is_relayed) noexcept nogil:
-        cdef Py_ssize_t count = self._send(find_topic(self.topics(kind), message.channel, message.channel_size), kind, message, is_relayed)
+        cdef const Topic* audience = find_topic(self.topics(kind), message.channel, message.channel_size)
+        cdef Py_ssize_t count = self._send(audience, kind, message, is_relayed)
         cdef size_t at
         if self._patterns.all.count and kind == CHANNEL:
             match_patterns(&self._patterns, message.channel, message.channel_size, &self._matching)

@@ -248,6 +248,7 @@ class _Relay:
         if feed.node in self._interrupted and feed.node in self._sources(self.wanted):
             self._give_up(_INTERRUPTED)
             return
+        self._interrupted.discard(feed.node)
         feed.is_busy = False
         self._send(feed)
         feed.is_established |= bool(replies) or not feed.is_busy
@@ -258,6 +259,8 @@ class _Relay:
         if self._feeds.get(feed.node) is not feed:
             return
         del self._feeds[feed.node]
+        if feed.is_established and feed.made and not (error or b"").startswith(b"-MOVED"):
+            self._interrupted.add(feed.node)
         if feed.link is not None:
             feed.link.close()
         self._deps.followers.retry(self)
@@ -267,8 +270,6 @@ class _Relay:
 
     def _lost(self, link: PoolLink) -> None:
         if (feed := self._feeds.get(link.node)) is not None and feed.link is link:
-            if feed.is_established and feed.made:
-                self._interrupted.add(feed.node)
             self._drop(feed, link.refusal)
 
     def _pushed(self, link: PoolLink, frame: bytes) -> None:

@@ -11,7 +11,7 @@ class Effects(Flag):
     DISCONNECTS = auto()
     """A node exits, so its clients lose their connections and the replies that they were waiting for."""
     REROUTES = auto()
-    """A slot gets another primary. Messages may be lost meanwhile, and a watched transaction may abort."""
+    """A slot gets another primary. Messages may be reordered, and a watched transaction may abort."""
     SPLITS_SLOTS = auto()
     """Keys move one by one. A request for several keys may get TRYAGAIN."""
     REFUSES = auto()

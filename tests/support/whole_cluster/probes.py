@@ -163,6 +163,15 @@ def message_while_blocked(server: Single):
     return [_messages(client, 1) for client in pool]
 
 
+@probe
+def opt_in_tracking(server: Single):
+    client = server.connect(("HELLO", 3), ("CLIENT", "TRACKING", "ON", "OPTIN"), ("MGET", *server.keys))
+    cached = [b"{%b}" % key for key in server.keys]
+    client.ask([("CLIENT", "CACHING", "YES"), ("MGET", *cached), ("SELECT", 1), ("GET", "other")])
+    server.connect(*(("SET", key, 1) for key in [*server.keys, *cached]))
+    return sorted(_messages(client, len(cached)))
+
+
 def _key_events(server: Single, subscribers: list[Connection]):
     server.connect(*(("SET", key, 1) for key in server.keys))
     return [sorted(_messages(each, len(server.keys))) for each in subscribers]

@@ -14,7 +14,7 @@ from whole_cluster.workloads.base import Workload
 
 class Channel(Workload):
     _excuses = Effects.DISCONNECTS
-    """For messages that are lost or out of order."""
+    """For messages that are out of order, or lost on an ordinary port."""
 
     def start(self):
         self._publisher = self.session()
@@ -81,6 +81,8 @@ class Channel(Workload):
         heard = [number for number in self._heard if number in published]
         if not (self._has_gap or self.expects(Effects.REFUSES)):
             assert len(set(heard)) == len(heard), f"a message has arrived twice: {heard}"
+        if self.client.proxy and not (self._has_gap or self.expects(Effects.DISCONNECTS)):
+            assert set(heard) == published, f"the subscriber has missed {sorted(published - set(heard))}"
         if not (self._has_gap or self.expects(self._excuses)):
             assert heard == sorted(published), f"of {sorted(published)}, the subscriber has got {heard}"
         self._published, self._heard, self._has_gap = [], [], False
