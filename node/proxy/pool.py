@@ -64,6 +64,7 @@ class Login(NamedTuple):
     protocol: int
     database: int = 0
     no_touch: bool = False
+    no_evict: bool = False
     tracking: tuple[bytes, ...] = ()
 
     @classmethod
@@ -73,9 +74,12 @@ class Login(NamedTuple):
             tracking = [b"ON", *[b"NOLOOP"] * tracked.no_loop, *[b"BCAST"] * tracked.broadcasts]
             tracking += [b"OPTOUT"] * (tracked.opts_in or tracked.opts_out)
             tracking += [arg for prefix in tracked.prefixes if prefix for arg in (b"PREFIX", prefix)]
-        return cls(
-            client.user, client.secret, client.protocol, client.db.index, client.no_touch, tuple(tracking)
-        )
+        flags = client.no_touch, client.no_evict
+        return cls(client.user, client.secret, client.protocol, client.db.index, *flags, tuple(tracking))
+
+    def is_like(self, other: Login) -> bool:
+        """Whether a client may have links for both at once."""
+        return (self.user, self.protocol, self.tracking) == (other.user, other.protocol, other.tracking)
 
     def requests(self, *, is_native: bool) -> list[list[bytes]]:
         """The requests that bring a new link into this state."""

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 Subscription = tuple[Kind, bytes]
 
-STANDBY_S = 0.005
+STANDBY_S = 0.01
 _SHARD_CHANNEL = Kind.SHARD_CHANNEL
 _EVENTS = (b"__keyspace@", b"__keyevent@", b"__subkey")
 _LITERAL = re.compile(rb"[^*?[\\]*")
@@ -123,7 +123,7 @@ class _Relay:
         self._client = client
         self._deps = deps
         self._topology = deps.links.topology
-        login = Login(client.user, client.secret, protocol=3)
+        login = Login(client.user, client.secret, protocol=3, no_evict=client.no_evict)
         self._pool = Pool(deps.links, login, Listener(self._pushed, self._lost))
         self.wanted: set[Subscription] = set()
         self._feeds: dict[Address, _Feed] = {}
@@ -172,10 +172,12 @@ class _Relay:
             self._begin_round()
 
     async def _update_standbys(self) -> None:
-        await trio.sleep(STANDBY_S)
-        self._is_standby_due = False
-        for feed in self._feeds.values():
-            self._send(feed)
+        while self._is_standby_due:
+            await trio.sleep(STANDBY_S)
+            due = [feed for feed in self._feeds.values() if feed.stale and not feed.is_busy]
+            self._is_standby_due = bool(due)
+            for feed in due:
+                self._send(feed)
 
     def _sources(self, subscriptions: Iterable[Subscription]) -> set[Address | None]:
         """The other nodes that their messages come from. None stands for any that cannot be reached."""
@@ -250,7 +252,8 @@ class _Relay:
             return
         self._interrupted.discard(feed.node)
         feed.is_busy = False
-        self._send(feed)
+        if not (replies and self._is_standby_due) or (self.rounds and feed.node in self.rounds[0].sources):
+            self._send(feed)
         feed.is_established |= bool(replies) or not feed.is_busy
         self._end_round_if_done()
 

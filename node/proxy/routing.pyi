@@ -26,6 +26,7 @@ class Routing(ReplyOrder):
     is_stale: bool
     skips_tracking: bool
     is_in_rounds: bool
+    tracked_requests: int
     watch: Watch | None
     def __init__(
         self, client: Client, clients: ClientTable, owners: Owners, written: WrittenSlots, requests: Requests

@@ -135,6 +135,7 @@ cdef class Routing(ReplyOrder):
     cdef public NumberedLinks pool
     cdef readonly WrittenSlots written
     cdef public bint is_stale
+    cdef readonly uint64_t tracked_requests  # whose replies the client may have cached
     cdef public bint has_hung_up  # the event loop has seen the end of the client's input
     cdef public object watch  # a `Watch` of node.proxy.transactions, until its links know that it has ended
     cdef public bint is_in_rounds
@@ -150,6 +151,9 @@ cdef class Routing(ReplyOrder):
 
     cdef int admit(self, Call call) except -1 nogil:
         cdef int slot, route = call.command.route
+        if self.client.tracked is not None and (call.command.has_keys or call.command.identity == EXEC):
+            lock_node()
+            self.tracked_requests += 1
         if self.client.transaction != NULL:
             return self._admit_in_transaction(call)
         if route == AT_ONCE:

@@ -63,32 +63,43 @@ class Session(Routing):
         self.deps = deps
         self.courier = Courier(deps.config, deps.links.topology, client)
         self._login: Login | None = None
+        self._pools: dict[Login, Pool] = {}  # without their passwords
         self._returned: list[Forwarded] = []
         self.relays = Relays(client, deps)
         self.tracker: Tracker | None = None
         self._is_draining = False
 
     def choose_pool(self) -> None:
+        """Links that watch or track keys outlast a SELECT, a new password and the like."""
         login, self.is_stale = Login.of(self.client), False
         if login == self._login:
             return
-        if self.tracker is None or not self.tracker.suits(login):
+        has_state = login.tracking or self.watch is not None
+        if not (has_state and self._login is not None and self._login.is_like(login)):
             self._close_pools()
-            self.tracker = Tracker(self, login) if login.tracking else None
-        self._login = login
-        if self.tracker is None:
-            self.pool = Pool(self.deps.links, login, client=self.client)
-        else:
-            self.pool = self.tracker.pool_for(login)
+        self._login, key = login, login._replace(secret=None)
+        if key not in self._pools:
+            self._pools[key] = self._new_pool(login)
+        self.pool = self._pools[key]
+        for pool in self._pools.values():
+            pool.login = pool.login._replace(secret=login.secret)
         if not self.client.is_connected:
             self._close_pools()
 
+    def _new_pool(self, login: Login) -> Pool:
+        if not login.tracking:
+            return Pool(self.deps.links, login, client=self.client)
+        if self.tracker is not None:
+            return self.tracker.another_pool(login)
+        self.tracker = Tracker(self, login)
+        return self.tracker.pool
+
     def _close_pools(self) -> None:
+        while self._pools:
+            self._pools.popitem()[1].close()
         if self.tracker is not None:
             self.tracker.close()
             self.tracker = None
-        elif self._login is not None:
-            self.pool.close()
 
     def _pool(self) -> Pool:
         if self.is_stale:

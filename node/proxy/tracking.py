@@ -8,6 +8,7 @@ Whenever an invalidation may have been missed, the client is told to empty its c
 
 from __future__ import annotations
 
+from collections import Counter
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
@@ -35,51 +36,34 @@ def _tracking(session: Session, _cmd: Command, argv: list[bytes]) -> Plan:
 
 
 class Tracker:
-    """Has the pools of a client that tracks. They outlast a SELECT, because their reads are still cached.
-
-    In BCAST mode only the first pool tracks, and needs a link to every primary.
-    """
+    """Serves a client that tracks. In BCAST mode only its first `pool` tracks, at every primary."""
 
     def __init__(self, session: Session, login: Login) -> None:
         self._session = session
         self._client = client = session.client
         self._deps = deps = session.deps
         self._broadcasts = client.tracked is not None and client.tracked.broadcasts
-        self._pools: dict[tuple[int, bool], Pool] = {}
-        self._first = self.pool_for(login)
+        self.pool = Pool(deps.links, login, Listener(self._pushed, self._lost), client)
         self._heard: set[tuple[Address, PoolLink | None]] | None = None
         self._is_connecting = False
         self._delayed: list[bytes] = []
-        self._flushed_by: set[int] = set()  # IDs of links, since the cache was last emptied
+        self._flushes: Counter[int] = Counter()  # by link ID, since the client last read
         self._flushed_at: tuple[int, bool] | None = None
         if self._broadcasts or login.protocol == 2:
             deps.followers.add(self)
             deps.followers.retry(self)
 
-    def suits(self, login: Login) -> bool:
-        own = self._first.login
-        return (own.user, own.protocol, own.tracking) == (login.user, login.protocol, login.tracking)
-
-    def pool_for(self, login: Login) -> Pool:
-        """For a login that it `suits`."""
-        key = login.database, login.no_touch
-        if key not in self._pools:
-            if self._broadcasts and self._pools:
-                login = login._replace(tracking=())
-            listener = Listener(self._pushed, self._lost) if login.tracking else None
-            self._pools[key] = Pool(self._deps.links, login, listener, self._client)
-        for pool in self._pools.values():
-            pool.login = pool.login._replace(secret=login.secret)
-        return self._pools[key]
+    def another_pool(self, login: Login) -> Pool:
+        if self._broadcasts:
+            return Pool(self._deps.links, login._replace(tracking=()), client=self._client)
+        return Pool(self._deps.links, login, self.pool.listener, self._client)
 
     def close(self) -> None:
         self._deps.followers.remove(self)
-        for pool in self._pools.values():
-            pool.close()
         self._push(_FORGET_ALL)
 
     def follow(self) -> None:
-        if self._first.login.protocol == 2:  # such links bring nothing, and HELLO 3 does not replace them
+        if self.pool.login.protocol == 2:  # such links bring nothing, and HELLO 3 does not replace them
             self._deps.followers.retry(self)
             if self._client.protocol == 3:
                 self._session.choose_pool()
@@ -92,7 +76,7 @@ class Tracker:
         """In BCAST mode, makes one attempt to reach each primary. Its writes are missed without a link."""
         if not self._broadcasts:
             return
-        pool, primaries = self._first, set(self._deps.links.topology.primaries()) - {SELF}
+        pool, primaries = self.pool, set(self._deps.links.topology.primaries()) - {SELF}
         self._is_connecting = True
         await self._session.courier.try_all(pool, list(primaries - set(pool.links)), pool.requests.greeting)
         self._is_connecting = False
@@ -108,11 +92,12 @@ class Tracker:
         Every node reports a FLUSHALL. The first is enough, unless the client may have cached something since.
         """
         client = self._client
-        progress = client.total_commands, client.blocks_remotely or client.blocked is not None
-        if progress != self._flushed_at or link_id in self._flushed_by:
-            self._flushed_at, self._flushed_by = progress, set()
+        progress = self._session.tracked_requests, client.blocks_remotely or client.blocked is not None
+        if progress != self._flushed_at:
+            self._flushed_at, self._flushes = progress, Counter()
+        if self._flushes[link_id] == max(self._flushes.values(), default=0):
             self._push(_FORGET_ALL)
-        self._flushed_by.add(link_id)
+        self._flushes[link_id] += 1
 
     def _pushed(self, link: PoolLink, frame: bytes) -> None:
         if frame == _FORGET_ALL and not self._would_overtake():

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from functools import partial
 
 import pytest
@@ -37,6 +38,11 @@ SESSIONS = {
         "SSUBSCRIBE a b c, SUBSCRIBE __keyevent@0__:set", "SELECT 1, AUTH guest any, SSUBSCRIBE d", WRITE,
         "other: SPUBLISH a 1, SPUBLISH b 1, SPUBLISH c 1, SPUBLISH d 1", "SUNSUBSCRIBE a d, UNSUBSCRIBE",
         "other: SPUBLISH a 1, SPUBLISH c 1, SPUBLISH d 1", WRITE,
+    ],
+    "WATCH outlasts other changes": [
+        "WATCH a, SELECT 1, GET a, SELECT 0, AUTH default any, MULTI, INCR a, EXEC",
+        "WATCH a, SELECT 1, GET a, SELECT 0", WRITE, "MULTI, INCR a, EXEC",
+        "WATCH a, SELECT 1, GET a, UNWATCH, SELECT 0", WRITE, "MULTI, INCR a, EXEC",
     ],
     "RESET": [
         "CLIENT TRACKING ON, SSUBSCRIBE c, PSUBSCRIBE *", READ, "SELECT 1, RESET, HELLO 3", WRITE,
@@ -89,6 +95,13 @@ def test_sessions_are_as_on_one_server(cluster, start_single, at):
         replicate()
         expected = transcript(connect_single, steps)
         assert transcript(partial(cluster.connect, at), steps, replicate) == expected, name
+
+
+def test_a_link_has_the_flags_of_its_client(cluster):
+    client = cluster.connect(0, ("GET", "a"), ("CLIENT", "NO-EVICT", "ON"), ("CLIENT", "NO-TOUCH", "ON"))
+    client.ask("STRLEN", "a")
+    [flags] = re.findall(rb"flags=(\w+).* cmd=strlen", cluster.admins[2].ask("CLIENT", "LIST"))
+    assert set(flags) >= set(b"eT")
 
 
 def test_a_subscriber_that_loses_its_permission_is_disconnected(cluster, at):

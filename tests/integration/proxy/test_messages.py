@@ -5,8 +5,11 @@ from __future__ import annotations
 from functools import partial
 
 import pytest
+from redis import Redis
 
 from gossip.slots import key_slot
+from programs import program
+from shoal import testing
 from waiting import wait_until
 
 
@@ -109,6 +112,32 @@ def test_no_message_is_lost_in_a_planned_failover_or_an_atomic_move(start_cluste
     assert cluster.connect(0).ask("SSUBSCRIBE", "c").startswith("-CLUSTERDOWN")
     with pytest.raises(ConnectionError):  # it is not left deaf
         subscribers[0].receive()
+
+
+def test_subscriptions_follow_a_failover_to_another_server_and_back(free_port):
+    port, config = free_port(), {"notify-keyspace-events": "El"}
+    with (
+        testing.Cluster(
+            shards=3, replicas=0, config=config, node_config=[{"cluster-proxy-port": port}, {}, {}]
+        ) as setup,
+        Redis(port=port, protocol=2) as client,
+        client.pubsub() as subscriber,
+    ):
+        first = setup.nodes[1]
+        valkey = setup.join(setup.start_node(server=program("valkey-9/valkey-server")), replica_of=first)
+        subscriber.psubscribe("*")
+        subscriber.ssubscribe("c")
+        assert [subscriber.get_message(timeout=60)["data"] for _ in range(2)] == [1, 1]
+        for primary, subscribed in ((valkey, [1, [b"c"]]), (first, [0, []])):
+            setup.failover(primary)
+            wait_until(
+                lambda wanted=subscribed: (
+                    [valkey.call("PUBSUB", each) for each in ("NUMPAT", "SHARDCHANNELS")] == wanted
+                )
+            )
+            for request in (("SPUBLISH", "c", "one"), ("PUBLISH", "news", "two"), ("RPUSH", "c", "c")):
+                client.execute_command(*request)
+                assert subscriber.get_message(timeout=60)["data"] == request[-1].encode()
 
 
 def test_a_subscriber_that_may_have_missed_messages_is_disconnected(cluster):
