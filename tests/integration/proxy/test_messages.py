@@ -98,6 +98,7 @@ def test_no_message_is_lost_in_a_planned_failover_or_an_atomic_move(start_cluste
             assert publisher.pipeline(("SPUBLISH", "c", sent[-1]), ("SET", sent[-1], "")) == [4, b"OK"]
         return is_served
 
+    wait_until(lambda: cluster.admins[3].ask("CLIENT", "LIST").count(b"psub=1 ssub=1") == 4)
     publish_until_served_by(1)
     assert cluster.admins[3].ask("CLUSTER", "FAILOVER") == b"OK"
     wait_until(partial(publish_until_served_by, 3))
