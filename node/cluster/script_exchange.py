@@ -1,7 +1,8 @@
 """Makes the nodes' script caches act as one for the clients of proxy ports, by notes on the bus.
 
     push    A node that compiles a script for such a client sends it to all others, so that it outlives the
-            node. They keep the text, and compile it at its first use. A flood of scripts is sent in batches.
+            node. They keep the text, and compile it at its first use.
+            Of a flood of scripts, only the latest are sent, once a second; the others at their next use.
     fetch   A request that names an unknown script waits while its node asks all others.
     offer   A node that has started or joined is sent the names of the shared scripts, and fetches them.
 
@@ -36,7 +37,7 @@ from node.scripting.scripts import EVAL_SCRIPTS_MAX, Script, sha1hex
 from node.scripting.service import Scripting
 
 FETCH_TIMEOUT_MS, RESEND_MS = 2000, 250
-PUSHES_PER_S, BATCH_MS = 50, 100
+PUSH_BURST = 32  # so many scripts are sent at once; each second without a batch allows one more
 BATCH_SCRIPTS_MAX = EVAL_SCRIPTS_MAX // 10  # a batch must not evict the scripts that are in use
 OFFERS_MAX = 30  # to one process, a second apart; older releases never answer
 FORWARDED_BYTES_MAX = 8 << 20
@@ -79,7 +80,7 @@ class ScriptExchange:
         self._restore_libraries = restore_libraries
         self._inbox: list[tuple[str, bytes]] = []
         self._unsent: list[Script] = []
-        self._pushes_left = PUSHES_PER_S
+        self._pushes_left = PUSH_BURST
         self._forwarded: dict[bytes, bytes] = {}  # text to name, oldest first
         self._forwarded_bytes = 0
         self._numbers = count(1)
@@ -123,11 +124,11 @@ class ScriptExchange:
             return
         script.is_shared = True
         self._unsent.append(script)
-        self._pushes_left -= 1
-        if self._pushes_left >= 0 or len(self._unsent) >= BATCH_SCRIPTS_MAX:
+        if self._pushes_left:
+            self._pushes_left -= 1
             self._push()
-        elif len(self._unsent) == 1:
-            self._timers.after(BATCH_MS, self._push)
+        elif len(self._unsent) > BATCH_SCRIPTS_MAX:
+            self._unsent.pop(0).is_shared = False
 
     def flushed(self) -> None:
         self._unsent.clear()
@@ -218,7 +219,11 @@ class ScriptExchange:
     # The bus
 
     def every_second(self) -> None:
-        self._pushes_left, self._ignores_offers_s = PUSHES_PER_S, max(self._ignores_offers_s - 1, 0)
+        if self._unsent:
+            self._push()
+        else:
+            self._pushes_left = min(self._pushes_left + 1, PUSH_BURST)
+        self._ignores_offers_s = max(self._ignores_offers_s - 1, 0)
         if self._resumed:
             self._resumed -= {client for client in self._resumed if not client.is_connected}
         if self._scripts.by_name:
@@ -258,7 +263,8 @@ class ScriptExchange:
         elif kind == _FETCH:
             if not number:  # it answers an offer
                 self._offers_left[peer.run] = 0
-            self._push()
+            elif not items:  # it precedes SCRIPT FLUSH
+                self._push()
             self._send([peer], _SCRIPTS, number, map(_item_of, self._find(items)))
         elif kind == _OFFER and not self._ignores_offers_s:
             self._send([peer], _FETCH, 0, self._missing(items))

@@ -248,7 +248,8 @@ cdef class ScriptCalls(Commands):
 cdef int _confine(Run run, Call call) except -1 nogil:
     """Keeps the script of a proxy port's client to its own slot, so that its result never depends on where the others are."""
     cdef int route = call.command.route
-    if (route == FANOUT or route >= SESSION) and not (call.command.uses_database and call.db.only_slot >= 0):
+    cdef bint has_slot = call.command.names_keys or (call.command.uses_database and call.db.only_slot >= 0)
+    if (route == FANOUT or route >= SESSION) and not has_slot:
         with gil:
             return call.fail(
                 b"ERR A script runs on one shard, so it cannot call '%b' on a proxy port. %b"

@@ -11,6 +11,7 @@ import pytest
 
 from random_commands import Generator, duel, surviving
 from random_commands.nodes import Servers
+from random_commands.scripts import unwrapped
 from random_commands.seeds import seeds
 from shoal import testing
 from waiting import wait_until
@@ -45,7 +46,7 @@ def test_replies_equal_those_of_the_owner(
     direct = servers.wire(servers.cluster(IN_CLUSTER).nodes[0])
     for seed in seeds(2 * COMMANDS_PER_SEED, COMMANDS_PER_SEED, share=0.02):
         steps = islice(Generator(seed, for_redis=True, with_modules=True).steps(), STEPS_PER_SEED)
-        steps = [step for step in steps if not any(request[0].upper() in DIFFERENT for request in step)]
+        steps = [step for step in steps if not any(unwrapped(each)[0].upper() in DIFFERENT for each in step)]
         steps = [step for step in steps if not any(map(OF_INDEXES.match, chain(*step)))]
         for wire in (proxied, direct):
             for request in ([b"HELLO", b"%d" % (2 + seed % 2)], [b"SELECT", b"1"], [b"FLUSHALL"]):
