@@ -318,7 +318,7 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
     long_ago = datetime(2020, 1, 1, tzinfo=UTC)
     for name, issued in (
         ("node", authority.issue_cert("127.0.0.1", "node.example")),
-        ("client", authority.issue_cert("client.example")),
+        ("client", authority.issue_cert("client.example", common_name="client")),
         ("other", authority.issue_cert("other.example")),
         ("expired", authority.issue_cert("127.0.0.1", not_after=long_ago)),
         ("foreign", trustme.CA().issue_cert("127.0.0.1", "foreign.example")),

@@ -35,5 +35,6 @@ cdef bint hold_reply(Held* held, Batch* batch, size_t offset, size_t size, bint 
 cdef void cancel_replacements(Held* held, size_t offset) noexcept nogil
 cdef void insert_before_last(Held* held, const char* data, size_t size) noexcept nogil
 cdef void release_held(Held* held, Output* output) noexcept nogil
+cdef bint is_next(const Held* held, const Batch* batch) noexcept nogil
 cdef Backlog backlog_of(const Held* held, const Batch* batch) noexcept nogil
 cdef void drop_held(Held* held) noexcept nogil

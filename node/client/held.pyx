@@ -11,8 +11,9 @@ So does the count of a PUBLISH (`node.cluster.receipts`), which may lie within t
 
 from libc.string cimport memmove, memset
 
-from node.client.output cimport append_output, move_output
+from node.client.output cimport append_output, move_output, share_output
 from node.client.topics cimport drop_interests
+from node.engine.core.blob cimport SHARED_BYTES_MIN, new_blob, release_blob
 from node.engine.core.buffer cimport append, close, reserve
 from node.engine.core.memory cimport give_block, take_block
 
@@ -94,7 +95,7 @@ cdef void release_held(Held* held, Output* output) noexcept nogil:
         if writes[at].batch.replacement.size and not writes[at].is_error and writes[at].start >= held.output.consumed:
             move_output(&held.output, output, writes[at].start - held.output.consumed)
             move_output(&held.output, NULL, writes[at].size)
-            append_output(output, writes[at].batch.replacement.start, writes[at].batch.replacement.size)
+            _append_replacement(output, writes[at].batch)
         _let_go(writes[at].batch)
         at += 1
     if at == count:
@@ -108,6 +109,25 @@ cdef void release_held(Held* held, Output* output) noexcept nogil:
             memmove(writes, writes + at, held.writes.size)
             at = 0
     held.first = at
+
+
+cdef inline void _append_replacement(Output* output, Batch* batch) noexcept nogil:
+    """A long one is given away with its buffer at its last use."""
+    cdef Buffer reply = batch.replacement
+    if reply.size < SHARED_BYTES_MIN or batch.uses > 1 or reply.capacity > 2 * reply.size:
+        append_output(output, reply.start, reply.size)
+        return
+    blob, batch.replacement = new_blob(reply.start, reply.capacity), Buffer(NULL, 0, 0)
+    share_output(output, reply.start, reply.size, blob)
+    release_blob(blob)
+
+
+cdef bint is_next(const Held* held, const Batch* batch) noexcept nogil:
+    """Whether the batch's replacement would be the first to leave."""
+    if not held.writes.size:
+        return False
+    cdef const Write* write = <Write*> held.writes.start + held.first
+    return write.batch == batch and write.start == held.output.consumed and not write.is_error
 
 
 cdef Backlog backlog_of(const Held* held, const Batch* batch) noexcept nogil:

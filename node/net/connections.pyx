@@ -49,6 +49,7 @@ cdef extern from "<sys/ioctl.h>" nogil:
 
 cdef enum:
     READ_BYTES = 65536
+    LINK_READ_BYTES = 1 << 18
     SHARED_BYTES = 1 << 20
     LONG_READ_BYTES = 1 << 20  # at most, in one turn
     MISSING_BYTES_MIN = 4096  # an argument that lacks so much is probably on its way: the socket is read again at once
@@ -279,7 +280,7 @@ cdef class Connections(Host):
 
     cdef int _read_shared(self, Client client) except -1 nogil:
         cdef size_t at = 0, end = client.input.size
-        cdef ssize_t got = self._receive(client, self._buffer + end, READ_BYTES)
+        cdef ssize_t got = self._receive(client, self._buffer + end, LINK_READ_BYTES if client.is_link else READ_BYTES)
         if got <= 0:
             return 0
         if end:

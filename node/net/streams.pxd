@@ -32,10 +32,13 @@ cdef class Stream:
     cdef size_t _owed  # bytes that were read, for which the other end has yet to get credit
     cdef bint is_queued  # its client is among its worker's `with_input`
     cdef bint _is_paused, _has_input_ended, _has_output_ended
+    cdef bint closes_lazily  # its CLOSE waits for the trunk's next flush
+    cdef size_t bulk_bytes  # for a link: what the string that it is receiving lacks
     cdef public uint32_t close_code
 
     cdef uint32_t events(self) noexcept nogil
     cdef void notify(self) noexcept nogil
+    cdef int _take_data(self, const char* data, size_t size) except -1 nogil
     cdef ssize_t receive(self, char* data, size_t size) noexcept nogil
     cdef void pause(self, bint is_paused) noexcept nogil
     cdef void _grant(self) noexcept nogil

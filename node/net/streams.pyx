@@ -29,6 +29,7 @@ from node.client.client cimport MUTED, READABLE, WRITABLE
 from node.client.output cimport append_output, iovec, move_output, view_output
 from node.client.queue cimport enqueue
 from node.net.system cimport EPOLLIN, EPOLLRDHUP
+from node.resp.request cimport missing_bytes
 
 
 cdef extern from "<arpa/inet.h>" nogil:
@@ -41,7 +42,8 @@ cdef enum:
 cdef enum:
     HEADER_BYTES = 12
     VALUE_BITS = 24
-    WINDOW_BYTES = 1 << 18
+    DIRECT_BYTES_MIN = 4096
+    WINDOW_BYTES = 1 << 19
 
 
 @cython.final
@@ -75,6 +77,23 @@ cdef class Stream:
             self.is_queued = True
             enqueue(&self.client.worker.with_input, <void*> self.client)
             _wake(self.client)
+
+    cdef int _take_data(self, const char* data, size_t size) except -1 nogil:
+        """The middle of a long string completes no request or reply, so it can bypass the inbox."""
+        cdef size_t direct = 0
+        if size >= DIRECT_BYTES_MIN and not (self._inbox.size or self.client.depth or self.client.closing):
+            input = &self.client.input
+            if self.bulk_bytes and not input.size:
+                direct = self.client.take_replies(data, min(size, self.bulk_bytes - 1))
+            elif input.size and self.client.block == NULL and missing_bytes(&self.client.parser, input.size):
+                direct = min(size, missing_bytes(&self.client.parser, input.size) - 1, input.capacity - input.size)
+                memcpy(input.start + input.size, data, direct)
+                input.size += direct
+            self._owed += direct
+            self._grant()
+        append_output(&self._inbox, data + direct, size - direct)
+        self.notify()
+        return 0
 
     cdef ssize_t receive(self, char* data, size_t size) noexcept nogil:
         """Has the result of `recv`."""
@@ -183,8 +202,10 @@ cdef class Trunk(Client):
     cdef void _write_header(self, Stream stream, uint32_t kind, uint32_t value) noexcept nogil:
         cdef uint32_t[3] words
         words[0], words[1], words[2] = htonl(stream._index), htonl(stream._serial), htonl(kind << VALUE_BITS | value)
-        self.write(<char*> words, HEADER_BYTES)
-        _wake(self)
+        append_output(&self.output, <char*> words, HEADER_BYTES)
+        if not stream.closes_lazily:
+            self.schedule()
+            _wake(self)
 
     cdef size_t take_replies(self, const char* data, size_t size) except? 0 nogil:
         cdef size_t at = 0, portion
@@ -193,8 +214,7 @@ cdef class Trunk(Client):
             if self._missing:
                 portion = min(self._missing, size - at)
                 if (stream := self._addressee()) != NULL:
-                    append_output(&(<Stream> stream)._inbox, data + at, portion)
-                    (<Stream> stream).notify()
+                    (<Stream> stream)._take_data(data + at, portion)
                 self._missing -= portion
                 at += portion
                 continue

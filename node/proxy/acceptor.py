@@ -35,9 +35,7 @@ if TYPE_CHECKING:
 LINKS = b"SHOAL-LINKS"
 """The option of HELLO, and the beginning of each challenge."""
 
-_HEAD = Struct(
-    "!qI???I"
-)  # the client's ID, database, RESP3, NO-TOUCH, NO-EVICT, the length of the user's name
+_HEAD = Struct("!qI???I")  # client ID, database, RESP3, NO-TOUCH, NO-EVICT, the length of the user's name
 _PROOF_BYTES = 32
 
 
@@ -90,8 +88,9 @@ class Acceptor:
 
     def introduction(self, trunk: Trunk | None, client: Client, login: Login) -> bytes:
         """What `accept` needs to open a link for a client. Without a trunk, the link leads to this node."""
-        flags = login.protocol == 3, login.no_touch, login.no_evict
-        head = _HEAD.pack(client.id, login.database, *flags, len(login.user))
+        head = _HEAD.pack(
+            client.id, login.database, login.protocol == 3, login.no_touch, login.no_evict, len(login.user)
+        )
         user = self._acl.users.get(login.user)
         if trunk is None or user is None:
             return head + login.user
@@ -116,8 +115,8 @@ class Acceptor:
         else:
             client = self.admission.connect_link(stream, origin_id)
             self._acl.become(client, user, logged_in=True)
-            client.name, client.db, client.no_touch = LINK_NAME, client.databases[database], no_touch
-            client.no_evict = no_evict
+            client.name, client.db = LINK_NAME, client.databases[database]
+            client.no_touch, client.no_evict = no_touch, no_evict
             if is_resp3:
                 client.speak(RESP3)
             if trunk is None:

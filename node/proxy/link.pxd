@@ -5,6 +5,7 @@ from libc.stdint cimport uint64_t
 from node.client.client cimport Client
 from node.client.held cimport Batch
 from node.client.queue cimport Queue
+from node.engine.core.blob cimport Blob
 from node.engine.core.buffer cimport Buffer
 from node.proxy.frames cimport Scanner
 from node.proxy.order cimport Place
@@ -13,6 +14,7 @@ from node.proxy.order cimport Place
 cdef struct Sent:  # a request that awaits its replies
     Batch* place  # NULL: it came from `ask`
     Buffer request  # kept in case it has to be repeated
+    Blob* blob  # has the request, if the link's output refers to it; else NULL
     uint64_t number  # among its client's
     uint64_t key  # the hash of its only key; 0 if it has none or several
     int slot

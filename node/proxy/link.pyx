@@ -15,9 +15,10 @@ from libc.string cimport memcmp, memset, strlen
 
 from node.base.parallel cimport is_parallel
 from node.client.client cimport READABLE
-from node.client.held cimport backlog_of
+from node.client.held cimport backlog_of, is_next, release_held
+from node.client.output cimport append_output, share_output
 from node.client.queue cimport dequeue, enqueue, has_items
-from node.engine.core.blob cimport SHARED_BYTES_MIN
+from node.engine.core.blob cimport SHARED_BYTES_MIN, new_blob, release_blob
 from node.engine.core.buffer cimport append, clear, close
 from node.engine.core.memory cimport give_block, take_block
 from node.net.connections cimport Connections
@@ -31,6 +32,11 @@ cdef enum:
     COPIED_BYTES_MAX = 16384  # a longer reply is given away with its buffer
     BACKLOG_BYTES_MAX = 1 << 18
     READ_AHEAD_BYTES_MAX = 32 << 20
+    SPARE_COUNT_MAX = 1024
+    SPARE_BYTES_MAX = 256
+
+cdef Buffer[SPARE_COUNT_MAX] _spare_buffers  # for requests; the node's lock guards them
+cdef int _spare_count
 
 # How the replies begin among which node.proxy.refusals finds refusals
 cdef const char** _SUSPECT = [
@@ -68,7 +74,10 @@ cdef class Link(Client):
 
     cdef void forward(self, Sent* sent) noexcept nogil:
         enqueue(&self._sent, sent)
-        self.write(sent.request.start, sent.request.size)
+        if sent.request.size >= SHARED_BYTES_MIN:
+            sent.blob = new_blob(sent.request.start, sent.request.capacity)
+        if self.is_connected:
+            share_output(self.open_output(), sent.request.start, sent.request.size, sent.blob)
 
     def ask(self, bytes requests not None, int reply_count, callback not None):
         """`callback` gets the list of replies, or None if the link is lost first. The link must be connected."""
@@ -83,6 +92,12 @@ cdef class Link(Client):
         self.write(requests, len(requests))
         if not is_parallel and self.host.is_parked:
             self.host.wake()
+
+    def retire(self):
+        """Closes a link that is no longer needed. If it has only forwarded requests, it has left no state at its far end."""
+        if self.has_stream and self._callbacks is None and not has_items(&self._sent):
+            (<Stream> self.socket).closes_lazily = True
+        self.close()
 
     def report_loss(self):
         """Reports the requests of a link that has been closed."""
@@ -104,6 +119,8 @@ cdef class Link(Client):
                 self._take_frame()
         finally:
             self.depth -= 1
+        if self.has_stream:
+            (<Stream> self.socket).bulk_bytes = self._scanner.bulk_bytes
         if is_long and not self._is_paused and self._must_pause():
             self._pause()
         return at
@@ -163,6 +180,8 @@ cdef class Link(Client):
         else:
             if size > COPIED_BYTES_MAX and not self._frame_at:
                 sent.place.replacement, self._frames, size = self._frames, sent.place.replacement, 0
+            elif not sent.blocks and _skips_place((<ReplyOrder> order).client, sent.place, frame, size):
+                size = 0
             (<ReplyOrder> order).on_links = (<ReplyOrder> order).on_links - 1
             fill(sent.place, frame, size)
             _free(sent)
@@ -189,6 +208,17 @@ cdef class Link(Client):
             self._callbacks.popleft()(replies)
             return 0
         return give_back(sent, replies)
+
+
+cdef inline bint _skips_place(Client client, const Batch* place, const char* reply, size_t size) noexcept nogil:
+    """Appends a reply straight to the client's output if it is the next one, which saves an allocation."""
+    if is_parallel or client.depth:
+        return False
+    release_held(&client.held, &client.output)
+    if not is_next(&client.held, place):
+        return False
+    append_output(&client.output, reply, size)
+    return True
 
 
 cdef inline bint _has_read_far_ahead(Client client) noexcept nogil:
@@ -228,13 +258,24 @@ cdef int give_back(Sent* sent, list replies) except -1:
 
 
 cdef Sent* new_sent() noexcept nogil:
+    global _spare_count
     cdef Sent* sent = <Sent*> take_block(sizeof(Sent))
     memset(sent, 0, sizeof(Sent))
+    if _spare_count:
+        _spare_count -= 1
+        sent.request = _spare_buffers[_spare_count]
     return sent
 
 
 cdef void _free(Sent* sent) noexcept nogil:
-    close(&sent.request)
+    global _spare_count
+    if sent.blob != NULL:
+        release_blob(sent.blob)
+    elif sent.request.capacity <= SPARE_BYTES_MAX and _spare_count < SPARE_COUNT_MAX:
+        _spare_buffers[_spare_count] = Buffer(sent.request.start, 0, sent.request.capacity)
+        _spare_count += 1
+    else:
+        close(&sent.request)
     give_block(<char*> sent, sizeof(Sent))
 
 

@@ -308,6 +308,12 @@ class Links:
         for link in [link for link in self._plain if link.node not in reachable]:
             link.close("the node cannot be reached")
 
+    def flush_trunks(self) -> None:
+        """Tells the other nodes of retired links, if no other traffic has done so."""
+        for trunk in self._trunks.values():
+            if trunk.output_bytes():
+                trunk.send(b"")
+
     def close_idle(self) -> None:
         """Closes plain links before `timeout` makes the other node do it, perhaps just before a write."""
         idle_ms = min(self._config[directives.TIMEOUT] * 500 or IDLE_MS, IDLE_MS)
@@ -404,4 +410,4 @@ class Pool(NumberedLinks):
         self.is_closed, self.listener = True, None
         self.clear_cache()
         for link in list(self.links.values()):
-            link.close()
+            link.retire()

@@ -165,6 +165,7 @@ class Proxy:
         if self._links.has_connections:
             self._links.close_unreachable()
             self._links.close_idle()
+            self._links.flush_trunks()
         self._deps.followers.tend()
         self._loop.end_turn()
 

@@ -35,6 +35,7 @@ from node.proxy.tracking import Tracker
 from node.proxy.waiting import PendingWrites
 from node.registry.command import Command
 from node.registry.spec import Flag, Route
+from node.resp.encode import OK
 
 LEAVING = "the node has left the proxy port"
 _OVERTAKEN = b"-TRYAGAIN The request was not executed, and a later one for its key already has been\r\n"
@@ -170,6 +171,9 @@ class Session(Routing):
     def returned(self, request: Forwarded, is_last: bool) -> None:
         """Gets every request that comes back from its link, from the first that may not have been served."""
         self._returned.append(request)
+        if request.replies and not is_last and (reply := _final_reply(request)) is not None:
+            request.fill(reply)  # in its place, it counts toward the client's limits
+            request.replies[:] = [OK]
         if is_last:
             requests, self._returned = sorted(self._returned, key=attrgetter("number")), []
             self.deps.start(partial(self._recover, requests))

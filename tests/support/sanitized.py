@@ -70,6 +70,7 @@ THREAD_RUN = [
     "tests/integration/test_worker_threads.py",
     "tests/integration/proxy/test_requests.py",
     "tests/integration/proxy/test_messages.py",
+    "tests/integration/proxy/test_links.py",
     "tests/integration/proxy/test_publishing.py",
 ]
 

@@ -23,13 +23,9 @@ SOAK_S = float(os.environ.get("SHOAL_SOAK_S", "600"))
 SHRINK_S = float(os.environ.get("SHOAL_SHRINK_S", "120"))
 IN_MEMORY = "/dev/shm"
 
-EXPECTED_FAILURES = {
-    "login-outlives-password": "new links log in with a client's old password",
-    "neighbour-over-its-limit": "output limits apply to a link that many clients share",
-    "unread-replies": "forwarded replies pile up, and keys are evicted for them",
-}
+EXPECTED_FAILURES: dict[str, str] = {}
 """Probes that show known faults of the proxy port."""
-DEPEND_ON_TIMING = {"neighbour-over-its-limit", "unread-replies"}
+DEPEND_ON_TIMING: set[str] = set()
 
 
 def clients(parity: int) -> list[Client]:

@@ -7,6 +7,7 @@ import socket
 import pytest
 import redis
 
+from programs import program
 from shoal.testing import Cluster
 from waiting import wait_until
 
@@ -31,7 +32,7 @@ def test_nothing_is_forwarded_before_the_login(start_cluster):
     assert cluster.connect(0).ask("GET", "c") == "-NOAUTH Authentication required."
 
 
-def test_a_password_that_another_node_refuses_ends_the_connection(start_cluster):
+def test_a_user_that_another_node_lacks_ends_the_connection(start_cluster):
     cluster = start_cluster()
     assert cluster.admins[0].ask("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all") == b"OK"
     app = cluster.connect(0, ("AUTH", "app", "secret"))
@@ -52,6 +53,82 @@ def test_links_do_not_keep_the_password_of_a_client_that_has_left(start_cluster)
     assert b"name=shoal-proxy" in cluster.admins[1].ask("CLIENT", "LIST")
 
 
+def test_a_login_outlives_its_password_but_not_its_user(start_cluster):
+    cluster = start_cluster("--notify-keyspace-events", "K$")
+    assert cluster.admins[0].ask("FT.CREATE", "index", "SCHEMA", "n", "NUMERIC") == b"OK"
+    for admin in cluster.admins:
+        assert admin.ask("ACL", "SETUSER", "app", "on", ">old", "~*", "&*", "+@all") == b"OK"
+        assert admin.ask("ACL", "SETUSER", "default", "off") == b"OK"
+    early, late, subscriber, direct = *[cluster.connect(0) for _ in range(3)], cluster.direct(0)
+    assert {each.ask("AUTH", "app", "old") for each in (early, late, subscriber, direct)} == {b"OK"}
+    for admin in cluster.admins:
+        assert admin.ask("ACL", "SETUSER", "app", "<old", ">new") == b"OK"
+        assert early.ask("GET", "c") is None
+    assert subscriber.ask("SUBSCRIBE", "__keyspace@0__:c")[-1] == 1
+    assert late.ask("SET", "c", 1) == b"OK"
+    assert subscriber.next()[-1] == b"set"
+    assert direct.ask("FT.SEARCH", "index", "*") == late.ask("FT.SEARCH", "index", "*") == [0]
+
+    assert cluster.admins[1].ask("ACL", "DELUSER", "app") == 1
+    assert late.ask("GET", "c").startswith("-WRONGPASS")
+
+
+def test_membership_alone_logs_nobody_in(start_cluster):
+    cluster = start_cluster("--cluster-proxy-timeout", "200")
+    near, far = cluster.admins[:2]
+    for admin, password in ((near, ">one"), (far, ">another")):
+        assert admin.ask("ACL", "SETUSER", "app", "on", password, "~*", "+@all") == b"OK"
+    assert far.ask("ACL", "SETUSER", "default", "off") == b"OK"
+    app, anonymous = cluster.connect(0, ("AUTH", "app", "one")), cluster.connect(0)
+    assert "cannot verify this user's login" in app.ask("INCR", "c")
+    for admin in (near, far):
+        assert admin.ask("CONFIG", "SET", "masterauth", "shared") == b"OK"
+    assert "cannot verify this user's login" in anonymous.ask("INCR", "c")
+    assert app.ask("INCR", "c") == 1
+
+
+def test_a_certificate_logs_its_user_in_at_all_nodes(free_port, tls_arguments, certificates):
+    ports = [{"tls-port": free_port(), "cluster-proxy-tls-port": free_port()} for _ in range(2)]
+    config = {"requirepass": "secret", "masterauth": "secret", "tls-auth-clients-user": "cn"}
+    config.update(zip(tls_arguments[::2], tls_arguments[1::2], strict=True))
+    with Cluster(shards=2, replicas=0, config=config, node_config=ports) as pair:
+        for node in pair.nodes:
+            node.call("ACL", "SETUSER", "client", "on", "~*", "+@all")
+        with redis.Redis(
+            "127.0.0.1", ports[0]["cluster-proxy-tls-port"], **client_tls(certificates)
+        ) as client:
+            assert wait_until(lambda: client.set("a", 1), not_yet=redis.ConnectionError)
+            assert b"user=client" in pair.nodes[1].call("CLIENT", "LIST")
+
+
+def test_a_challenge_alone_grants_nothing():
+    with Cluster(shards=1, replicas=0, config={"requirepass": "secret"}) as cluster:
+        address = ("127.0.0.1", cluster.nodes[0].port)
+        with socket.create_connection(address, 60) as stranger, stranger.makefile("rb") as replies:
+            stranger.sendall(b"HELLO 2 SHOAL-LINKS\r\nGET key\r\n")
+            assert replies.readline().startswith(b"+SHOAL-LINKS ")
+            assert replies.readline().startswith(b"-NOAUTH")
+
+
+@pytest.mark.parametrize("peer", ["redis-server", "valkey-9/valkey-server"])
+def test_another_server_gets_a_connection_with_the_password(free_port, peer):
+    port, value = free_port(), bytes(1 << 20)
+    with Cluster(shards=1, replicas=0, server=program(peer), config={"requirepass": "secret"}) as cluster:
+        cluster.join(cluster.start_node(server="shoal", config={"cluster-proxy-port": port}))
+        with redis.Redis(port=port, password="secret") as client:
+            assert wait_until(lambda: client.set("key", value), not_yet=redis.ConnectionError)
+            pipeline = client.pipeline(transaction=False)
+            for _ in range(20):
+                pipeline.get("key").set("other", value)
+            assert pipeline.execute() == [value, True] * 20
+        wait_until(lambda: b"shoal-proxy" not in cluster.nodes[0].call("CLIENT", "LIST"), "the link has gone")
+
+
+def client_tls(certificates):
+    files = {"ssl_ca_certs": "ca.crt", "ssl_certfile": "client.crt", "ssl_keyfile": "client.key"}
+    return {"ssl": True} | {name: str(certificates / file) for name, file in files.items()}
+
+
 def test_clients_and_links_use_tls(free_port, tls_arguments, certificates):
     ports = [{"tls-port": free_port(), "cluster-proxy-tls-port": free_port()} for _ in range(2)]
     config = {
@@ -61,12 +138,10 @@ def test_clients_and_links_use_tls(free_port, tls_arguments, certificates):
         "cluster-node-timeout": 15_000,
     }
     config.update(zip(tls_arguments[::2], tls_arguments[1::2], strict=True))
-    files = {"ssl_ca_certs": "ca.crt", "ssl_certfile": "client.crt", "ssl_keyfile": "client.key"}
-    tls = {name: str(certificates / file) for name, file in files.items()}
     with (
         Cluster(shards=2, replicas=0, config=config, node_config=ports) as pair,
         redis.Redis(
-            "127.0.0.1", ports[0]["cluster-proxy-tls-port"], password="secret", ssl=True, **tls
+            "127.0.0.1", ports[0]["cluster-proxy-tls-port"], password="secret", **client_tls(certificates)
         ) as client,
     ):
         value = b"x" * 3_000_000
