@@ -158,15 +158,23 @@ cdef bint _is_refused(Dispatcher dispatcher, Call call) except -1 with gil:
 
 cdef int reserve(Call call) except -1 with gil:
     cdef int64_t lease_ms
-    if not call.client.origin_id or call.client.transaction == NULL:
+    if not call.client.origin_id:
         return call.reply_error(_INTERNAL)
-    if not (reserves_for_writing(call) or call.arg_is(1, b"read")) or not parse_integer(call.argv[2], call.sizes[2], &lease_ms):
+    if not parse_integer(call.argv[2], call.sizes[2], &lease_ms) or (call.client.transaction == NULL) != (call.argc == 3):
+        return call.reply_error(b"ERR syntax error")
+    reservations = (<Dispatcher> call.dispatcher).checks.reservations
+    if call.argc == 3 and call.arg_is(1, b"unfence"):
+        return call.reply_integer(reservations.unfence(call.client))
+    if call.argc == 3 and call.arg_is(1, b"fence"):
+        reservations.fence(call.client, lease_ms)
+        return call.reply(b"+OK\r\n", 5)
+    if call.argc == 3 or not (reserves_for_writing(call) or call.arg_is(1, b"read")):
         return call.reply_error(b"ERR syntax error")
     if call.client.transaction.is_broken:
         return call.reply_error(_BROKEN)
     if _ends_touched(call):
         return call.reply_null_array()
-    (<Dispatcher> call.dispatcher).checks.reservations.grant(call, max(lease_ms, 0))
+    reservations.grant(call, max(lease_ms, 0))
     return call.reply(b"+OK\r\n", 5)
 
 
@@ -209,7 +217,7 @@ compiled(
 )
 compiled(
     server_handler(reserve), b"_RESERVE", "Internal: reserves keys for this node's part of a transaction across shards.",
-    arity=-4, since="8.8.0", flags=NOSCRIPT | SKIP_MONITOR | SKIP_SLOWLOG, keys=[keys(3, KeyFlag.NOT_KEY)], complexity="O(N), N: keys",
+    arity=-3, since="8.8.0", flags=NOSCRIPT | SKIP_MONITOR | SKIP_SLOWLOG, keys=[keys(3, KeyFlag.NOT_KEY)], complexity="O(N), N: keys",
     route=Route.ONE_NODE, traits=Trait.NOT_QUEUED | Trait.RUNS_ALONE, **GROUP,
 )
 compiled(

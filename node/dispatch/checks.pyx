@@ -234,7 +234,8 @@ cdef class Checks:
     cdef int _route_slots(self, Call call, bint asking) except -1 nogil:
         """Routes a request with keys of several slots, which only another node's proxy may send."""
         cdef int number
-        if not (call.client.origin_id and (call.command.is_split() or call.command.route == WATCH or call.command.identity == RESERVE)):
+        cdef bint may_span = call.command.is_split() or call.command.route == WATCH or call.command.identity == RESERVE
+        if not (call.client.origin_id and may_span):
             return _reject(call, b"CROSSSLOT Keys in request don't hash to the same slot")
         for number in range(call.key_count):
             if bytes_in(call.client.served)[call.locate(call.keys()[number]).slot] != SERVED:

@@ -10,6 +10,7 @@ cdef class Reservations:
     cdef ClientTable _clients
     cdef object _timers
     cdef dict _granted, _waiting  # by client, oldest first
+    cdef dict _fences  # by client: what is left of the lease
     cdef list _interrupted  # clients whose EXEC waits for the end of a slow script
     cdef bint _is_ticking
 

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Reserves slots for this node's part of a transaction across shards. `node.proxy.coordinator` has the other side.
+"""Reserves slots for this node's part of a transaction across shards. `node.proxy.scatter` has the other side.
 
 A link sends MULTI, the part's requests and `_RESERVE`, which is checked as EXEC would be. From then on the part must be able to
 run, and find the same data. So its EXEC skips the checks, and until then these wait: other requests for the slots, expiry and
@@ -8,6 +8,9 @@ only read share their slots with all other reads.
 
 A reservation ends with EXEC or DISCARD, with its link, or when its lease runs out. The lease is counted in ticks of a timer,
 so a node that has stalled reads a waiting EXEC first. A new reservation never overtakes a request that waits for the same slot.
+
+A *fence* is a reservation of the whole node that excludes only other reservations. KEYS, DBSIZE and FLUSHALL raise one at
+every primary, so that each transaction runs wholly before or after them.
 
 Reservations change only while no worker thread runs.
 """
@@ -58,7 +61,7 @@ cdef class SlotUse:
 cdef class Reservations:
     def __init__(self, ServerState state not None, ClientTable clients not None, timers):
         self._state, self._clients, self._timers = state, clients, timers
-        self._granted, self._waiting, self._interrupted = {}, {}, []
+        self._granted, self._waiting, self._fences, self._interrupted = {}, {}, {}, []
         clients.on_removed.append(self._removed)
 
     # Requests that wait
@@ -68,7 +71,9 @@ cdef class Reservations:
         cdef int number, slot
         if call.client.transaction != NULL and call.command.is_queued:
             return False
-        if call.command.identity == RESERVE or _needs_all(call, flags):
+        if call.command.identity == RESERVE:
+            return call.client.origin_id and not call.arg_is(1, b"unfence")
+        if _needs_all(call, flags):
             return True
         for number in range(call.key_count):
             if self._state.is_reserved(call.locate(call.keys()[number]).slot, flags & EXCLUSIVE):
@@ -82,7 +87,7 @@ cdef class Reservations:
         if use is None:
             use = SlotUse.__new__(SlotUse)
             use.slots = None if _needs_all(call, flags) else _slots_of(call)
-            use.is_exclusive, use.keeps_order = flags & EXCLUSIVE, call.command.identity == RESERVE
+            use.is_exclusive, use.keeps_order = flags & EXCLUSIVE or use.slots is None, call.command.identity == RESERVE
         if _may_begin(self, use):
             return False
         self._waiting[call.client], use.is_woken, call.client.has_state = use, False, True
@@ -106,7 +111,7 @@ cdef class Reservations:
                     _resume(self._clients, waiter)
                 else:
                     waiter.set()
-        if not self._granted and not self._waiting:
+        if not (self._granted or self._waiting or self._fences):
             self._state.flags &= ~SLOTS_RESERVED
         return 0
 
@@ -138,10 +143,19 @@ cdef class Reservations:
                 self._state.reserved[slot] += RESERVED_FOR_WRITING if use.is_exclusive else 1
             call.client.has_state = call.client.transaction.was_reserved = True
         use.lease_ms = lease_ms
-        if not self._is_ticking:
-            self._is_ticking = True
-            self._timers.after(TICK_MS, self._tick)
-        return 0
+        return _start_ticking(self)
+
+    def fence(self, Client client not None, lease_ms):
+        self._state.begin_reserving()
+        self._fences[client], client.has_state = lease_ms, True
+        _start_ticking(self)
+
+    def unfence(self, client):
+        """Returns whether the client's fence has held until now."""
+        if self._fences.pop(client, None) is None:
+            return False
+        self._wake()
+        return True
 
     cdef int conclude(self, Call call) except -1 with gil:
         """Takes the place of `Checks.admit` for the request that follows a reservation: EXEC, DISCARD or a renewal."""
@@ -172,6 +186,7 @@ cdef class Reservations:
         return self._wake()
 
     def _removed(self, client):
+        self.unfence(client)
         if self._waiting.pop(client, None) is not None or client in self._granted:
             self._release(client)
 
@@ -183,9 +198,13 @@ cdef class Reservations:
             use.lease_ms -= TICK_MS
             if use.lease_ms < 0:
                 self._release(client)
-        self._is_ticking = len(self._granted)
-        if self._is_ticking:
-            self._timers.after(TICK_MS, self._tick)
+        for client in list(self._fences):
+            self._fences[client] -= TICK_MS
+            if self._fences[client] < 0:
+                self.unfence(client)
+        self._is_ticking = False
+        if self._granted or self._fences:
+            _start_ticking(self)
 
     def has_writes(self):
         """Whether a transaction may yet write, even while the node is paused."""
@@ -198,11 +217,18 @@ cdef class Reservations:
         return now_ms
 
 
+cdef int _start_ticking(Reservations reservations) except -1:
+    if not reservations._is_ticking:
+        reservations._is_ticking = True
+        reservations._timers.after(TICK_MS, reservations._tick)
+    return 0
+
+
 cdef bint _may_begin(Reservations reservations, SlotUse use) except -1:
     cdef SlotUse earlier
-    if use.slots is None:
-        return not reservations._granted
-    for slot in use.slots:
+    if reservations._granted if use.slots is None else use.keeps_order and reservations._fences:
+        return False
+    for slot in use.slots or ():
         if reservations._state.is_reserved(slot, use.is_exclusive):
             return False
     if use.keeps_order:
@@ -226,7 +252,9 @@ cdef bint _needs_all(Call call, int flags) except -1 nogil:
     call.locate_keys()
     if _main_slot(call) != NO_SLOT or call.client.is_replica or call.client.moves_slots:
         return False
-    return flags & WRITE or (call.command.runs_script and flags & MAY_REPLICATE) or (flags & ADMIN and not call.command.is_quiet)
+    if flags & WRITE or call.command.identity == RESERVE:
+        return True
+    return (call.command.runs_script and flags & MAY_REPLICATE) or (flags & ADMIN and not call.command.is_quiet)
 
 
 cdef set _slots_of(Call call):

@@ -27,6 +27,7 @@ UNKNOWN = (
 PAUSE_S_MIN, PAUSE_S_MAX = 0.002, 0.1
 REDIRECTS_MAX = 2  # in a row; more mean that the nodes disagree
 GIVEN_UP_S = 1.0  # for so long after a request has timed out, the client's next ones do not wait
+LEASES_PER_TIMEOUT, LEASE_MS_MIN = 10, 500
 _LOGIN_REFUSED = (b"-WRONGPASS", b"-NOAUTH")
 
 
@@ -94,6 +95,10 @@ class Courier:
             if not await self.pause(pool, patience):
                 return Receipt(not_served(parcel.slot, refusal))
             refusal, redirects = None, 0
+
+    def lease_ms(self) -> int:
+        """How long another node may keep a reservation."""
+        return max(self._config[directives.CLUSTER_PROXY_TIMEOUT] // LEASES_PER_TIMEOUT, LEASE_MS_MIN)
 
     def patience(self) -> Patience:
         """For a new request."""

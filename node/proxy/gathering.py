@@ -26,6 +26,7 @@ class Cluster(NamedTuple):
     topology: Topology
     encoder: Encoder
     is_write: bool
+    has_transactions: bool = False  # across shards
 
     async def ask_slots(self, requests: dict[int, list[bytes]]) -> list[bytes]:
         """Raises PartFailedError."""

@@ -6,6 +6,8 @@ only if they cover every slot exactly once. If not, all are asked again, until `
 While a slot moves key by key, its keys go only from the owner to the importing node. So that node is asked
 again after the owner has answered. A key may then be seen twice, but is never missed.
 
+Transactions across shards are fenced off meanwhile (`node.dispatch.reservations`), so none is seen in part.
+
 Redis, Valkey and older releases lack _COVERAGE. Their slots are taken from this node's view of the cluster.
 """
 
@@ -23,8 +25,9 @@ from node.proxy.commands import gathers
 from node.proxy.courier import UNKNOWN
 from node.proxy.frames import elements, text
 from node.proxy.gathering import Cluster, PartFailedError, checked, union_of
-from node.proxy.pool import NoLinkError
+from node.proxy.pool import NoLinkError, PoolLink
 from node.proxy.refusals import refusal_in
+from node.proxy.rounds import send
 from node.proxy.topology import Address
 from node.resp.encode import OK, command, integer
 
@@ -53,6 +56,7 @@ class _Sweep:
         self._with_digests = with_digests
         self._harmless = harmless
         self._patience = cluster.courier.patience()
+        self._fenced: set[PoolLink] = set()
         self.owners: list[_Part] = []
         self.importers: list[_Part] = []
 
@@ -71,6 +75,30 @@ class _Sweep:
         assigned, primaries = topology.assigned_slots(), topology.primaries()
         if not primaries or len(primaries) < len(topology.shard_slots()):
             return False
+        try:
+            if self._requests and self._cluster.has_transactions and not await self._fence(primaries):
+                return False
+            return await self._cover(assigned, primaries)
+        finally:
+            while self._fenced:
+                send(self._fenced.pop(), self._cluster.pool.requests.unfence, 1)
+
+    async def _fence(self, primaries: list[Address]) -> bool:
+        """Goes in the same order as transactions do. False if a node has failed to answer."""
+        cluster = self._cluster
+        request = cluster.pool.requests.encode(b"_RESERVE", b"FENCE", b"%d" % cluster.courier.lease_ms())
+        for node in sorted(primaries, key=cluster.topology.node_ids().__getitem__):
+            link = await cluster.courier.reach(cluster.pool, node, self._patience)
+            if link is None:
+                return False
+            if isinstance(link, PoolLink) and link.is_native:
+                self._fenced.add(link)
+                if await link.call(request, 1) is None:
+                    return False
+        return True
+
+    async def _cover(self, assigned: SlotSet, primaries: list[Address]) -> bool:
+        topology = self._cluster.topology
         self.owners = await self._ask_all({node: [] for node in primaries})
         covered = reduce(or_, [part.slots for part in self.owners], SlotSet())
         if assigned - covered or len(covered) != sum(len(part.slots) for part in self.owners):
@@ -112,10 +140,15 @@ class _Sweep:
             options = [b"DIGESTS", *imported] if self._with_digests else []
             requests = [encode(b"_COVERAGE"), *requests, encode(b"_COVERAGE", *options)]
         assumed = self._slots_of(node)
+        if is_fenced := link in self._fenced:
+            self._fenced.remove(link)
+            requests.append(cluster.pool.requests.unfence)
         replies = await link.call(b"".join(requests), len(requests)) if requests else [OK]
         if replies is None:
             raise NoLinkError(UNKNOWN if cluster.is_write and self._requests else None)
         checked([reply for reply in replies if reply != self._harmless])
+        if is_fenced and replies.pop() != integer(1):
+            raise NoLinkError  # the fence has expired
         if not link.is_native:
             return _Part(replies[0], assumed & self._slots_of(node), {}, None, [])
         before, (after, pairs, key_count, digests) = elements(replies[0])[0], elements(replies[-1])

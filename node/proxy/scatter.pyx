@@ -17,15 +17,12 @@ from node.proxy.pieces cimport Part, Pieces
 from functools import partial
 from time import monotonic
 
-from node.config.table import CLUSTER_PROXY_TIMEOUT
 from node.proxy.courier import UNKNOWN, Parcel, not_served
 from node.proxy.gathering import PartFailedError, checked
 from node.proxy.refusals import aborted_by, outcome, refusal_in
 from node.proxy.rounds import send
 
 cdef enum:
-    LEASES_PER_TIMEOUT = 10  # cluster-proxy-timeout
-    LEASE_MS_MIN = 500
     BYTES_PER_LEASE_MS = 5000  # a long transaction takes a while to reach the later owners
 
 cdef bytes _IN_PART = (
@@ -212,7 +209,7 @@ cdef class Scatter:
         """Reserves all parts, with at least half of each lease left, or none. Returns which."""
         cdef Part part
         cdef list queued = [self._queued(part) for part in parts]
-        cdef Py_ssize_t at, lease_ms = max(self._session.deps.config[CLUSTER_PROXY_TIMEOUT] // LEASES_PER_TIMEOUT, LEASE_MS_MIN)
+        cdef Py_ssize_t at, lease_ms = self._session.courier.lease_ms()
         cdef double since_s = monotonic()
         for requests in queued:
             lease_ms += len(<bytes> requests) // BYTES_PER_LEASE_MS

@@ -228,7 +228,15 @@ class Session(Routing):
         pool = self._pool()
         try:
             return await gather(
-                Cluster(self.courier, pool, self.deps.links.topology, self.client.reply, cmd.is_write), argv
+                Cluster(
+                    self.courier,
+                    pool,
+                    self.deps.links.topology,
+                    self.client.reply,
+                    cmd.is_write,
+                    self.spans_slots(),
+                ),
+                argv,
             )
         except PartFailedError as failed:
             return failed.reply

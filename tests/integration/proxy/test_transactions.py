@@ -169,6 +169,21 @@ def test_no_client_sees_half(cluster):
     ]
 
 
+def test_commands_on_the_whole_keyspace_see_no_half(cluster):
+    def write(client, number):
+        for _ in range(200):
+            keys = [f"{{{tag}}}{number}" for tag in KEYS]
+            client.pipeline(*transaction(*[("SET", key, 1) for key in keys]), ("DEL", *keys))
+
+    reader = cluster.connect(3)
+    with ThreadPoolExecutor(3) as pool:
+        writers = [pool.submit(write, cluster.connect(number), number) for number in range(3)]
+        while not all(writer.done() for writer in writers):
+            size, _, keys = reader.pipeline(("DBSIZE",), ("FLUSHDB",), ("KEYS", "*"))
+            assert (size % 3, len(keys) % 3) == (0, 0)
+    assert [writer.result() for writer in writers] == [None] * 3
+
+
 def test_a_reservation_expires_and_the_transaction_is_repeated(cluster):
     client, first = cluster.connect(3), in_order(cluster)[0]
     cluster.admins[3].ask("CONFIG", "SET", "cluster-proxy-timeout", 5000)
