@@ -66,6 +66,7 @@ cdef class Publisher(Writer):
         if asked:
             await_receipts(&self._traffic.receipts, call, start, count, asked)
             self._check_later()
+            self._traffic.loop.publishes_first = True
         return is_backed_up
 
     cdef bint _queue(self, list links, Call call, bint is_sharded, int* asked) noexcept nogil:
@@ -112,7 +113,7 @@ cdef class Publisher(Writer):
             _flush(self._all)
         elif self._has_unsent[SHARD]:
             _flush(self._shard)
-        self._has_unsent[ALL] = self._has_unsent[SHARD] = False
+        self._has_unsent[ALL] = self._has_unsent[SHARD] = self._traffic.loop.publishes_first = False
         return 0
 
     cdef int _refresh(self) except -1 with gil:

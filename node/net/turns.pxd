@@ -28,6 +28,7 @@ cdef class Turns(Connections):
     cdef readonly list now_and_then, writers, before_sleep
     cdef public Holder holder
     cdef public Writer publisher
+    cdef bint publishes_first  # in this turn
     cdef readonly bint is_pumping
     cdef epoll_event[EVENTS_MAX] _events
     cdef int _event_count, _next_event

@@ -71,7 +71,7 @@ cdef class Turns(Connections):
     - `before_sleep`: after those, if Python has run.
 
     `holder` gets the held replies of each turn. In a cluster, `publisher` sends its published messages to the other nodes,
-    after the changes and before the replies. `connect_to` must be called before the first turn.
+    after the replies, unless one waits for them (`publishes_first`). `connect_to` must be called before the first turn.
 
     While the main thread waits for a long command, the other workers go on until `now_and_then` is `patience_ms` old.
     With 0 they never wait for those hooks.
@@ -421,6 +421,8 @@ cdef class Turns(Connections):
         for at in range(length_of(self.workers) + 1):
             while self._flush_next(&(<Turns> self._loop_at(at)).with_output):
                 pass
+        if self.publisher is not None and not is_parallel:
+            self.publisher.end_turn()
         for at in range(length_of(self.workers) + 1):
             if has_items(&(<Turns> self._loop_at(at)).with_pushes):
                 self._flush_pushes(<Turns> self._loop_at(at))
@@ -493,7 +495,9 @@ cdef class Turns(Connections):
         self.dispatcher.effects.invalidation.broadcast()
         while (replica := dequeue(self.all_replicas)) != NULL:
             self._flush(replica)
-        return 0 if self.publisher is None else self.publisher.end_turn()
+        if self.publisher is not None and (is_parallel or self.publishes_first):  # later, other workers may have unwritten changes
+            self.publisher.end_turn()
+        return 0
 
     cdef int _after_python(self) except -1 nogil:
         return _call_each(self.before_sleep)
