@@ -20,7 +20,8 @@ What follows the full header depends on the type:
 
 The fields from history epoch to lineage are our additions, in bytes that Redis reserves and zeroes.
 
-Only PUBLISH, PUBLISHSHARD and MODULE have a light form (Valkey); a light message names no sender.
+Only PUBLISH, PUBLISHSHARD and MODULE have a light form (Valkey); a light message names no sender. A real node
+reads and writes published messages in compiled code: see node/cluster/frames.pxd.
 
 An extension's type means one thing to Redis and another to Valkey:
 

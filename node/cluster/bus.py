@@ -234,7 +234,11 @@ class Bus:
         if wanted == (link in self._direct):
             return
         if wanted:
-            self._loop.add_to_any(link.socket.fileno(), link)
+            try:
+                self._loop.add_to_any(link.socket.fileno(), link)
+            except OSError:  # the loop can poll no more descriptors, so the rounds go on delivering
+                link.is_direct = False
+                return
             self._direct.add(link)
         else:
             self._loop.remove(link.socket.fileno())

@@ -6,7 +6,7 @@ checks in a row is no longer waited for, until it has caught up. Checks are coun
 the one that was stopped.
 
 Heartbeats and votes queue behind messages. So publishers are slowed down while a link has a long backlog, unless its peer
-has stopped reading.
+has stopped reading. They are also slowed down while many replies wait for receipts, since each takes memory.
 """
 
 cimport cython
@@ -31,6 +31,7 @@ cdef enum:
     CHECK_MS = 250
     CHECKS_MAX = 4
     BACKLOG_BYTES = 1 << 20
+    AWAITED_MAX = 8192
 
 cdef enum:  # recipients, by whether the channel is a shard channel
     ALL
@@ -84,6 +85,7 @@ cdef class Publisher(Writer):
             wants_receipt = wants_receipt and expect_receipt(&self._traffic.receipts, &(<BusLink> link).outstanding)
             if wants_receipt:
                 asked[0] += 1
+                is_backed_up |= (<BusLink> link).outstanding.awaited > AWAITED_MAX
             if (<BusLink> link).output.size > BACKLOG_BYTES:
                 is_backed_up |= self._traffic.loop.clock.steady() - (<BusLink> link).drained_ms < CHECK_MS
             self._queue_header(<BusLink> link, is_sharded, wants_receipt)

@@ -6,6 +6,7 @@ import contextlib
 import random
 import socket
 import struct
+import time
 from collections.abc import Iterator
 
 import pytest
@@ -191,6 +192,17 @@ def test_messages_for_a_large_audience_keep_their_order(member):
     texts = [b"%d" % number for number in range(5000)]
     member.send(*[Publish(None, b"news", text) for text in texts])
     assert [member.subscriber.receive() for _ in texts] == list(map(pushed, texts))
+
+
+def test_messages_show_that_a_member_is_alive(member):
+    """Its PONGs may be queued behind them. This one sends none, for longer than the node timeout."""
+    member.deliver()
+    member.node.call("CONFIG", "SET", "cluster-node-timeout", 2000)
+    end_s = time.monotonic() + 3.5
+    while time.monotonic() < end_s:
+        member.deliver()
+    member.node.call("CONFIG", "SET", "cluster-node-timeout", 600_000)
+    assert b"fail" not in member.connect(member.node.port).call(b"CLUSTER", b"NODES")
 
 
 def test_a_backlog_waits_for_a_slow_member_up_to_the_limit(member):

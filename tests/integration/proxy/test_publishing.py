@@ -32,6 +32,33 @@ def test_the_count_covers_the_cluster(cluster, at, channel, protocol):
     assert cluster.direct(at).ask("PUBLISH", channel, 1) == 3
 
 
+def test_a_pattern_that_matches_keyspace_events_counts_once(cluster, at, channel):
+    cluster.connect(at, ("PSUBSCRIBE", b"*" + channel))
+    assert [cluster.connect(node).ask("PUBLISH", channel, 1) for node in range(4)] == [1] * 4
+
+
+def test_counts_in_transactions(cluster, at, channel):
+    subscribe_everywhere(cluster, channel, 3)
+    value = b"v" * 100_000
+    client, publish = cluster.connect(at, ("SET", "c", value)), ("PUBLISH", channel, 1)
+    queued = [publish, ("GET", "c"), ("EVAL", SCRIPT, 1, "c", channel, 2), publish]
+    replies = client.pipeline(*[("MULTI",), *queued, ("EXEC",), publish] * 5)
+    assert replies == [b"OK", *[b"QUEUED"] * 4, [12, value, b"done", 12], 12] * 5
+    assert client.pipeline(("MULTI",), *[publish] * 2000, ("EXEC",))[-1] == [12] * 2000
+
+
+def test_a_transaction_across_shards_publishes_in_order_and_after_its_writes(start_cluster, channel):
+    cluster = start_cluster("--cluster-proxy-transactions", "yes")
+    subscriber, *_ = subscribe_everywhere(cluster, channel)
+    clients, reader = [cluster.connect(node) for node in range(4)], cluster.connect(0)
+    for number in range(20):
+        queued = [each for key in "abc" for each in (("SET", key, number), ("PUBLISH", channel, key))]
+        clients[number % 4].post(("MULTI",), *queued, ("EXEC",))
+        for key in (b"a", b"b", b"c"):
+            assert (subscriber.next()[2], int(reader.ask("GET", key))) == (key, number)
+        assert [clients[number % 4].next() for _ in range(8)][-1] == [b"OK", 4] * 3
+
+
 def test_suppressed_replies_stay_suppressed(cluster, channel):
     subscribe_everywhere(cluster, channel)
     client, publish = cluster.connect(0), ("PUBLISH", channel, 1)
@@ -40,7 +67,7 @@ def test_suppressed_replies_stay_suppressed(cluster, channel):
     assert [client.next() for _ in range(4)] == [4, b"OK", 4, b"OK"]
 
 
-@pytest.mark.parametrize("way", ["plain"])
+@pytest.mark.parametrize("way", ["plain", "transaction", "script"])
 def test_messages_keep_the_order_of_their_replies(cluster, channel, way):
     subscribers = subscribe_everywhere(cluster, channel)
     clients = [cluster.connect(node) for node in range(4)]
