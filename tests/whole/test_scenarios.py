@@ -23,10 +23,6 @@ SOAK_S = float(os.environ.get("SHOAL_SOAK_S", "600"))
 SHRINK_S = float(os.environ.get("SHOAL_SHRINK_S", "120"))
 IN_MEMORY = "/dev/shm"
 
-EXPECTED_FAILURES: dict[str, str] = {}
-"""Probes that show known faults of the proxy port."""
-DEPEND_ON_TIMING: set[str] = set()
-
 
 def clients(parity: int) -> list[Client]:
     """Every second workload, and mirrors on both kinds of port."""
@@ -58,7 +54,7 @@ SCENARIOS = {
         Setup(limits=True, indexes=2),
         [Client("waiter"), Client("waiter", unsharded=True)],
         [[Event("kill-ahead")]],
-        tuple(sorted(PROBES.keys() - EXPECTED_FAILURES.keys())),
+        tuple(sorted(PROBES)),
     ),
 }
 
@@ -72,9 +68,9 @@ class Player:
         return play(scenario, self._certificates, next(self._directories))
 
     def check(self, scenario: Scenario, title: str) -> Outcome:
-        """After an unexpected failure it shrinks the scenario, for SHOAL_SHRINK_S seconds at most."""
+        """After a failure it shrinks the scenario, for SHOAL_SHRINK_S seconds at most."""
         outcome = self.play(scenario)
-        if failures := [each for each in outcome.failures if each.check not in EXPECTED_FAILURES]:
+        if failures := outcome.failures:
             end_s = time.monotonic() + SHRINK_S
 
             def fails(smaller: Scenario) -> bool:
@@ -102,12 +98,6 @@ def player(certificates: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
 def test_scenario(player: Player, title: str) -> None:
     outcome = player.check(SCENARIOS[title], title)
     assert outcome.events.total() == sum(map(len, SCENARIOS[title].rounds))
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("probe", sorted(EXPECTED_FAILURES.keys() - DEPEND_ON_TIMING))
-def test_an_expected_failure_still_fails(player: Player, probe: str) -> None:
-    assert [each.check for each in player.play(Scenario(Setup(), [], [], (probe,))).failures] == [probe]
 
 
 @pytest.mark.slow
