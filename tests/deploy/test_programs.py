@@ -175,7 +175,7 @@ class TestNodeHealth:
         refused = (1, "", f"port {replica}: Connection refused\n")
         wait_until(lambda: health(replica) != refused, "the replica answers")
         status, _, errors = health(replica)
-        assert (status, errors.partition(" 127")[0]) == (1, f"port {replica}: replica of")
+        assert (status, errors.partition(" 127.")[0]) == (1, f"port {replica}: replica of")
         begin(primary)
         wait_until(lambda: health(primary)[0] == 0, "the primary is in step with itself")
         wait_until(lambda: health(replica)[0] == 0, "the replica has all")
