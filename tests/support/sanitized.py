@@ -72,6 +72,7 @@ THREAD_RUN = [
     "tests/integration/proxy/test_messages.py",
     "tests/integration/proxy/test_links.py",
     "tests/integration/proxy/test_publishing.py",
+    "tests/integration/proxy/test_transactions.py::test_no_client_sees_half_with_worker_threads",
 ]
 
 

@@ -169,6 +169,10 @@ def test_no_client_sees_half(cluster):
     ]
 
 
+def test_no_client_sees_half_with_worker_threads(start_cluster):
+    test_no_client_sees_half(start_cluster(*ON, "--worker-threads", "3"))
+
+
 def test_commands_on_the_whole_keyspace_see_no_half(cluster):
     def write(client, number):
         for _ in range(200):
