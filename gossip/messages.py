@@ -226,7 +226,8 @@ class Publish(NamedTuple):
 NOTES = int.from_bytes(b"ShoalCat")
 PROXY_NOTES = int.from_bytes(b"ShoalSrv")
 SCRIPT_NOTES = int.from_bytes(b"ShoalLua")
-NOTE_TOPICS = (NOTES, PROXY_NOTES, SCRIPT_NOTES)
+SUBSCRIBER_NOTES = int.from_bytes(b"ShoalSub")
+NOTE_TOPICS = (NOTES, PROXY_NOTES, SCRIPT_NOTES, SUBSCRIBER_NOTES)
 """The module IDs of `Core.send_note`. Releases that do not know an ID ignore its notes."""
 
 

@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from functools import cache, partial
 from typing import TYPE_CHECKING
 
-from gossip.messages import NOTES, PROXY_NOTES, SCRIPT_NOTES
+from gossip.messages import NOTES, PROXY_NOTES, SCRIPT_NOTES, SUBSCRIBER_NOTES
 from gossip.slots import SLOT_COUNT
 from node.acl.service import Acl
 from node.app.command_table import command_table
@@ -155,6 +155,7 @@ class Parts:
             script_flags=self.scripting.flags_of,
             script_reach=self.scripting.reach_of,
             script_exchange=self.scripting.exchange_for,
+            await_counts=self.scripting.await_counts,
             busy_text=self.scripting.runs.busy_text,
             route=self.cluster.router.route if self.cluster else None,
             moved=self.cluster.router.moved if self.cluster else [],
@@ -373,6 +374,7 @@ class Parts:
 
     def _share_scripts(self, cluster: Cluster, migrations: Migrations) -> None:
         from node.cluster.script_exchange import ScriptExchange
+        from node.cluster.subscriber_counts import SubscriberCounts
 
         self.scripting.exchange = exchange = ScriptExchange(
             self.scripting, cluster, self.clients, self.server_state, self.timers, self.log,
@@ -380,6 +382,9 @@ class Parts:
         )  # fmt: skip
         cluster.on_note[SCRIPT_NOTES] = exchange.received
         self.cron.every_second.append(exchange.every_second)
+        counts = SubscriberCounts(self.scripting, self.pubsub, cluster, self.clients, self.timers, self.log)
+        self.scripting.subscribers, cluster.on_note[SUBSCRIBER_NOTES] = counts, counts.received
+        self.cron.every_second.append(counts.every_second)
 
     def _make_exchange(self, cluster: Cluster) -> Exchange:
         from node.search.exchange import Exchange  # only a cluster that uses search loads it

@@ -30,6 +30,18 @@ cdef const char** _SUBSCRIBED = [b"subscribe", b"psubscribe", b"ssubscribe"]
 cdef const char** _UNSUBSCRIBED = [b"unsubscribe", b"punsubscribe", b"sunsubscribe"]
 cdef const char** _HEADS = [b"*3\r\n$7\r\nmessage\r\n", b"*4\r\n$8\r\npmessage\r\n", b"*3\r\n$8\r\nsmessage\r\n"]
 
+cdef int64_t _version = 1
+
+
+def subscriptions_version():
+    """A positive number that changes with the subscriptions to channels and patterns."""
+    return _version
+
+
+cdef inline void _note_change(Kind kind) noexcept nogil:
+    global _version
+    _version += kind != SHARD_CHANNEL
+
 
 cdef class Channels:
     """`queued` counts this turn's messages.
@@ -66,6 +78,7 @@ cdef class Channels:
             topic = add_topic(self.topics(kind), 0, name, size, b"", 0)
         if find_interest(topic, &client.subscriptions[<int> kind]) == NULL:
             add_interest(topic, &client.subscriptions[<int> kind], <void*> client)
+            _note_change(kind)
         self.subscriber_count += not client.is_subscribed
         client.is_subscribed = client.has_state = True
         _confirm(confirmations, client, kind, _SUBSCRIBED[<int> kind], name, size)
@@ -87,6 +100,7 @@ cdef class Channels:
         cdef Topic* topic = interest.topic
         topic.pins += 1
         drop_interest(interest)
+        _note_change(kind)
         client.is_subscribed = client.subscriptions[0].count + client.subscriptions[1].count + client.subscriptions[2].count != 0
         self.subscriber_count -= not client.is_subscribed
         _confirm(confirmations, client, kind, _UNSUBSCRIBED[<int> kind], topic.name, topic.size)
@@ -184,6 +198,10 @@ cdef class Channels:
         while next_topic(self.topics(kind), &walk) != NULL:
             names.append(walk.topic.name[:walk.topic.size])
         return names
+
+    def audiences(self, Kind kind):
+        """Each name with the number of its subscribers."""
+        return [(name, find_topic(self.topics(kind), name, len(name)).interests.count) for name in self.names(kind)]
 
 
 cdef void _confirm(Buffer* out, Client client, Kind kind, const char* event, const char* name, size_t size) noexcept nogil:

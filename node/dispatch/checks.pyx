@@ -72,7 +72,7 @@ cdef class Checks:
     cdef int admit(self, Call call) except -1 nogil:
         cdef const Transaction* transaction = call.client.transaction
         cdef int flags = call.command.flags, slot, verdict, state = self.state.flags
-        cdef bint asking = call.client.asking, is_exec = call.command.identity == EXEC and transaction != NULL
+        cdef bint asking = call.client.asking, is_exec = call.command.identity == EXEC and transaction != NULL, may_count = False
         if not call.client.authenticated and not flags & NO_AUTH:
             lock_node()
             with gil:
@@ -87,9 +87,9 @@ cdef class Checks:
             return REJECTED
         if asking and transaction == NULL and call.command.identity != MULTI:
             call.client.asking = False  # it applies to one command or one transaction
-        if call.command.identity == SCRIPTING and (call.client.proxy is not None or call.client.origin_id):
+        if (call.client.proxy is not None or call.client.origin_id) and _involves_scripts(call):
             lock_node()
-            if (verdict := _exchange_scripts(self, call)) != ADMITTED:
+            if (verdict := _exchange_scripts(self, call, &may_count)) != ADMITTED:
                 return verdict
         if call.client.proxy is not None:
             if _is_barred_by_subscription(call):
@@ -106,6 +106,8 @@ cdef class Checks:
                     return REJECTED
             elif slot != NO_SLOT and not _is_served(call, slot, is_exec) and self.route(call, slot, asking) == REJECTED:
                 return REJECTED
+        if may_count and _await_counts(self, call) == POSTPONED:
+            return POSTPONED
         if state & MAXMEMORY and self._lacks_memory(call):
             if is_parallel:
                 call.deferral = EVICTION
@@ -333,8 +335,17 @@ cdef inline int _leave_to_main(Call call) noexcept nogil:
     return DEFERRED
 
 
-cdef int _exchange_scripts(Checks checks, Call call) except -1 with gil:
-    """Gives a client of a proxy port the scripts of the whole cluster: see node.cluster.script_exchange."""
+cdef inline bint _involves_scripts(Call call) noexcept nogil:
+    if call.command.identity in (EXEC, RESERVE):
+        return call.client.transaction != NULL and call.client.transaction.has_script
+    return call.command.identity == SCRIPTING
+
+
+cdef int _exchange_scripts(Checks checks, Call call, bint* may_count) except -1 with gil:
+    """Gives a client of a proxy port the scripts of the whole cluster: see node.cluster.script_exchange.
+
+    Sets `may_count` if `_await_counts` must see the request, should it run on this node.
+    """
     exchange = checks.deps.script_exchange(call)
     if exchange is None:
         return ADMITTED
@@ -342,6 +353,16 @@ cdef int _exchange_scripts(Checks checks, Call call) except -1 with gil:
         call.deferral = SCRIPT
         return DEFERRED
     block = exchange.prepare(call.client, call.command, call.arguments())
+    if block is not None:
+        return checks._postpone(call, block)
+    if call.client.transaction != NULL and call.command.is_queued:
+        return _await_counts(checks, call)
+    may_count[0] = True
+    return ADMITTED
+
+
+cdef int _await_counts(Checks checks, Call call) except -1 with gil:
+    block = None if checks.state.flags & BUSY else checks.deps.await_counts(call)
     return ADMITTED if block is None else checks._postpone(call, block)
 
 

@@ -36,12 +36,20 @@ class ScriptSource(Protocol):
     def flushed(self) -> None: ...
 
 
+class RemoteSubscribers(Protocol):
+    """Likewise, of `node.cluster.subscriber_counts.SubscriberCounts`."""
+
+    def refresh(self, client: Client) -> Block | None: ...
+    def count(self, client: Client, channel: bytes) -> int: ...
+
+
 class CheckDeps(NamedTuple):
     acl: Permissions
     clients: Clients
     script_flags: Callable[[Any], int]  # those of a `Call` that runs a script
     script_reach: Callable[[Any], Reach]  # likewise
     script_exchange: Callable[[Any], ScriptSource | None]  # None if it need not see the `Call`
+    await_counts: Callable[[Any], Block | None]  # of subscribers, for a `Call` that the exchange has seen
     busy_text: Callable[[], bytes]
     route: Route | None  # None outside a cluster
     moved: list[bytes | None]  # cached replies of `route`, by `checks.moved_index`; it may be shorter

@@ -1,6 +1,7 @@
+from node.client.blocks import Block
 from node.client.client import Client
 from node.dispatch.claims import Reach
-from node.dispatch.deps import ScriptSource
+from node.dispatch.deps import RemoteSubscribers, ScriptSource
 from node.scripting.libraries import FunctionLibraries
 from node.scripting.scripts import Scripts
 from node.scripting.supervision import Runs
@@ -14,8 +15,13 @@ class Evaluation:
     debugged: set[int]
     exchange: ScriptSource | None
     resumed: set[Client]
+    subscribers: RemoteSubscribers | None
+    counted: dict[Client, tuple[int, int]]
+    counts_at_exec: set[Client]
     one_at_a_time_ns: int
     def __init__(self, runs: Runs, scripts: Scripts) -> None: ...
     def exchange_for(self, call: object) -> ScriptSource | None: ...
+    def await_counts(self, call: object) -> Block | None: ...
+    def publish_name(self) -> bytes: ...
     def reach_of(self, call: object) -> Reach: ...
     def flags_of(self, call: object) -> int: ...

@@ -9,12 +9,15 @@ from node.base.parallel cimport is_parallel, lock_node, unlock_node
 from node.dispatch.claims cimport ANY_KEYS, DECLARED_KEYS, UNKNOWN
 from node.dispatch.dispatcher cimport Dispatcher
 from node.engine.core.numbers cimport parse_integer
-from node.registry.command cimport DENYOOM, MAY_REPLICATE, READONLY, STALE, WRITE
+from node.registry.command cimport DENYOOM, MAY_REPLICATE, READONLY, SCRIPTING, STALE, WRITE
 from node.scripting.lua.bridge cimport NO_LIBRARY, Bridge, Job
 from node.scripting.runs cimport ALLOW_OOM, ALLOW_STALE, NO_WRITES, Run
 
+from contextlib import suppress
+
 from node.base.errors import CommandError
 from node.scripting.script_flags import shebang
+from node.scripting.scripts import Script, Source
 
 NO_MEMORY = b"ERR There is not enough memory in Lua for this script"
 
@@ -27,12 +30,15 @@ cdef class Evaluation:
 
     `exchange` is None outside a cluster. `resumed` has the clients whose next request has already waited for it.
 
+    `subscribers` is `node.cluster.subscriber_counts`. `counted` has the clients that have waited for it, each with the number
+    of that request and the time. `counts_at_exec` has those whose transaction must wait for it.
+
     For `one_at_a_time_ns`, worker threads have run scripts that may touch any key.
     """
 
     def __init__(self, ScriptCalls runs not None, scripts):
         self.runs, self.scripts, self._by_text, self._by_name = runs, scripts, scripts.by_text, scripts.by_name
-        self.resumed = set()
+        self.resumed, self.counts_at_exec, self.counted = set(), set(), {}
 
     cdef int eval(self, Call call, bint by_name, bint read_only) except -1:
         cdef int key_count = _key_count(call, b"ERR value is not an integer or out of range")
@@ -54,7 +60,7 @@ cdef class Evaluation:
                 if not is_parallel and (call.client.proxy is not None or call.client.origin_id):
                     self.exchange.share(script)
             interpreter = script.interpreter
-        self._perform(call, script.name, script.flags, NO_LIBRARY, interpreter, key_count, read_only)
+        self._perform(call, script, script.name, script.flags, NO_LIBRARY, interpreter, key_count, read_only)
         if not script.is_kept and script is not self.scripts.last:
             self.scripts.used(script)
         return 0
@@ -65,9 +71,10 @@ cdef class Evaluation:
         if function is None:
             return call.reply_error(b"ERR Function not found")
         key_count = _key_count(call, b"ERR Bad number of keys provided")
-        return self._perform(call, function.name, function.flags, function.library.number, libraries.interpreter, key_count, read_only)
+        library = function.library
+        return self._perform(call, library, function.name, function.flags, library.number, libraries.interpreter, key_count, read_only)
 
-    cdef int _perform(self, Call call, bytes name, flags, int library, interpreter, int key_count, bint read_only) except -1:
+    cdef int _perform(self, Call call, source, bytes name, flags, int library, interpreter, int key_count, bint read_only) except -1:
         cdef Run run = Run.__new__(Run, call.client, None, name, flags, library != NO_LIBRARY)
         cdef Bridge bridge = interpreter.bridge
         cdef ScriptCalls runs = <ScriptCalls?> bridge.commands
@@ -76,6 +83,8 @@ cdef class Evaluation:
         cdef int arg
         cdef bint is_done
         run.caller, run.slot = call, call.locate(3).slot if key_count else call.db.only_slot
+        if (call.client.proxy is not None or call.client.origin_id) and source.may_use_count is not False:
+            run.source, run.scripting = source, self
         runs.check(run, read_only)
         job.name, job.name_bytes, job.library, job.key_count = name, len(name), library, key_count
         job.count, job.argv, job.sizes, job.args_bytes = call.argc - 3, &call.argv[3], &call.sizes[3], 0
@@ -108,14 +117,68 @@ cdef class Evaluation:
         return 0
 
     def exchange_for(self, Call call not None):
-        """The exchange; None for the usual request, which runs a known function or a script that all nodes have."""
-        if self.resumed or not call.command.runs_script:
+        """The exchange; None for the usual request, which runs a known function or a script that all nodes have, and needs
+        no subscriber counts.
+        """
+        client = call.client
+        if self.counted and client in self.counted and self.counted[client][0] != client.total_commands:
+            del self.counted[client]
+        if self.counts_at_exec and (client.transaction == NULL or not client.transaction.has_script):
+            self.counts_at_exec.discard(client)
+        if call.command.identity != SCRIPTING:
+            return self.exchange if client in self.counts_at_exec else None
+        if self.resumed or not call.command.runs_script or (source := self._source_of(call)) is None:
             return self.exchange
+        return self.exchange if (type(source) is Script and not source.is_shared) or self._needs_counts(call, source) else None
+
+    def await_counts(self, Call call not None):
+        """A Block if the request must wait for the other nodes' subscriber counts. For a queued script, its EXEC will."""
+        if not call.command.runs_script:
+            return None if call.command.identity == SCRIPTING else self.subscribers.refresh(call.client)
+        source = self._source_of(call)
+        if source is None and call.command.name in (b"EVAL", b"EVAL_RO"):
+            text = call.argv[1][:call.sizes[1]]
+            if self._names_publish(call, Source(text)):
+                with suppress(CommandError):  # the handler reports it
+                    source = self.compile(text, False)
+                    self.exchange.share(source)
+        if source is None or not self._needs_counts(call, source):
+            return None
+        if call.client.transaction == NULL:
+            return self.subscribers.refresh(call.client)
+        self.counts_at_exec.add(call.client)
+        return None
+
+    cdef _source_of(self, Call call):
+        """The script or the library that a request runs, or None."""
         cdef bytes given = call.argv[1][:call.sizes[1]]
         if call.command.name.startswith(b"FCALL"):
-            return None if self.loaded is not None and self.loaded.functions else self.exchange
-        script = (self._by_name if call.command.name.startswith(b"EVALSHA") else self._by_text).get(given)
-        return None if script is not None and script.is_shared else self.exchange
+            function = None if self.loaded is None else self.loaded.functions.get(given.lower())
+            return None if function is None else function.library
+        if call.command.name.startswith(b"EVALSHA"):
+            return self._by_name.get(given) or self._by_name.get(given.lower())
+        return self._by_text.get(given)
+
+    cdef bint _needs_counts(self, Call call, source) except -1:
+        return source.may_use_count is not False and self._names_publish(call, source) and self.may_use_count(source)
+
+    cdef bint _names_publish(self, Call call, source) except -1:
+        """Whether the name is a string in the text, or an argument."""
+        cdef bytes name = self.publish_name()
+        cdef int arg
+        if source.names_publish is None:
+            text = source.text.lower()
+            source.names_publish = any([quoted % name in text for quoted in (b"'%b'", b'"%b"', b"[%b]")])
+        for arg in range(3, call.argc):
+            if call.arg_is(arg, name):
+                return True
+        return source.names_publish
+
+    cpdef bytes publish_name(self):
+        """In lower case, after rename-command."""
+        if self._publish_name is None:
+            self._publish_name = (self.runs.deps.table.current_name(b"PUBLISH") or b"PUBLISH").lower()
+        return self._publish_name
 
     def reach_of(self, Call call not None):
         """Which keys a request that runs a script may touch."""

@@ -19,6 +19,7 @@ from itertools import count
 from node.base.errors import CommandError
 from node.scripting.interpreter import Interpreter
 from node.scripting.script_flags import ScriptFlag, library_header, parse_flags
+from node.scripting.scripts import Source
 
 
 class Function:
@@ -31,16 +32,16 @@ class Function:
         self.description = description
 
 
-class Library:
+class Library(Source):
     """`number` identifies the library in the interpreter. `hidden_global` is a global that it used while
     loading but should not have, or empty.
     """
 
-    __slots__ = ("functions", "hidden_global", "name", "number", "text")
+    __slots__ = ("functions", "hidden_global", "name", "number")
 
     def __init__(self, name: bytes, text: bytes, number: int) -> None:
+        super().__init__(text)
         self.name = name
-        self.text = text
         self.number = number
         self.hidden_global = b""
         self.functions: dict[bytes, Function] = {}

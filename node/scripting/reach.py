@@ -3,6 +3,8 @@
 Worker threads run such scripts side by side. Any other script may need a slot that another one holds, so only
 one of those runs at a time (node.dispatch.slot_locks). The answer errs on that side: every `redis.call` must
 name its command literally, and every key must be `KEYS[…]` or a local variable that is never anything else.
+
+It also finds out whether a script may use the result of a command, and errs on the side of yes.
 """
 
 from __future__ import annotations
@@ -32,14 +34,22 @@ _OPERATORS = frozenset((b"and", b"or", b"not"))
 _KEYWORDS = _OPERATORS | frozenset(
     b"break do else elseif end for function if in local repeat return then until while".split()
 )
+_BEFORE_STATEMENT = frozenset((b"", b")", b"]", b"}", b"...", b"do", b"else", b"end", b"repeat", b"then"))
 
 
 def keeps_to_declared_keys(text: bytes, resolve: Callable[[list[bytes]], Command | None]) -> bool:
     """`text` has compiled without an error."""
     if len(text) > _TEXT_BYTES_MAX:
         return False
-    script = _Tokens([found["token"] for found in _TOKEN.finditer(text) if found["token"]])
+    script = _Tokens(text)
     return all(script.is_harmless(at, resolve) for at in range(1, len(script.tokens) - 1))
+
+
+def may_use_result(text: bytes, command: bytes) -> bool:
+    """False if each call is a statement or names another command. `text` has compiled, and `command` is in
+    lower case.
+    """
+    return _Tokens(text).may_use_result(command)
 
 
 def _is_name(token: bytes) -> bool:
@@ -53,8 +63,8 @@ def _is_string(token: bytes) -> bool:
 class _Tokens:
     """A script's tokens, between empty ones."""
 
-    def __init__(self, tokens: list[bytes]) -> None:
-        self.tokens = [b"", *tokens, b""]
+    def __init__(self, text: bytes) -> None:
+        self.tokens = [b"", *[found["token"] for found in _TOKEN.finditer(text) if found["token"]], b""]
         self._after: dict[int, int] = {}  # what follows the closing bracket, by opening bracket
         opened: list[int] = []
         for at, token in enumerate(self.tokens):
@@ -178,3 +188,34 @@ class _Tokens:
         if len(argument) == 1:
             return self.tokens[argument.start] in self._key_names
         return self._after_key(argument.start) == argument.stop
+
+    def may_use_result(self, command: bytes) -> bool:
+        tokens, aliases = self.tokens, set()
+        for at in filter(self._is_variable, range(1, len(tokens) - 1)):
+            if tokens[at] in _REFLECTION or (tokens[at] in _APIS and tokens[at + 1] != b"."):
+                return True
+            if tokens[at] in _APIS and tokens[at + 2] in _CALLS:
+                end = at + 3
+            elif tokens[at] in aliases and tokens[at - 1] != b"local":
+                end = at + 1
+            else:
+                continue
+            if tokens[at - 1] == b"=" and tokens[at - 3] == b"local" and self._ends_statement(end):
+                aliases.add(tokens[at - 2])
+            elif tokens[end] != b"(" or not (
+                self._names_other(end + 1, command) or self._begins_statement(at)
+            ):
+                return True
+        return False
+
+    def _names_other(self, at: int, command: bytes) -> bool:
+        name = self.tokens[at].lower()
+        is_literal = name[:1] in (b"'", b'"') and b"\\" not in name and self.tokens[at + 1] in (b",", b")")
+        return is_literal and name[1:-1] != command
+
+    def _begins_statement(self, at: int) -> bool:
+        before = self.tokens[at - 1]
+        if before == b";":  # it also separates the fields of a table
+            around = max((start for start, end in self._after.items() if start < at < end), default=0)
+            return self.tokens[around] != b"{"
+        return before in _BEFORE_STATEMENT or _is_name(before) or _is_string(before) or before[:1].isdigit()

@@ -26,7 +26,8 @@ from node.dispatch.exclusion cimport SCRIPT, begin_exclusive, end_exclusive
 from node.dispatch.propagation cimport TO_ALL
 from node.engine.core.buffer cimport close, reserve
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX
-from node.registry.command cimport DENYOOM, FANOUT, MAY_REPLICATE, NOSCRIPT, SESSION, STALE, WRITE, Command
+from node.engine.core.numbers cimport parse_integer
+from node.registry.command cimport ANYWHERE, DENYOOM, FANOUT, MAY_REPLICATE, NOSCRIPT, PUBSUB, SESSION, STALE, WRITE, Command
 from node.scripting.lua.api cimport State, lua
 from node.scripting.lua.replies cimport argument_at
 
@@ -166,6 +167,7 @@ cdef class ScriptCalls(Commands):
 
     cdef int _run_command(self, Run run, Call call) except -1 nogil:
         cdef PyObject* command = self._dispatcher.lookup(call)
+        cdef int64_t remote_count = 0
         call.forget_reply()
         call.error.size = 0
         if command == NULL:
@@ -175,11 +177,15 @@ cdef class ScriptCalls(Commands):
         else:
             call.prepare(<Command> command)
             self._check_call(run, call)
+            if run.source is not None and _is_publish(call) and not call.error.size:
+                remote_count = _count_remote_subscribers(run, call)
         if call.error.size:
             self._dispatcher.write_error(call)
             return 0
         run.wrote |= call.command.flags & WRITE != 0
         self._dispatcher.run(call)
+        if remote_count:
+            _add_to_reply(call, remote_count)
         borrow_command(call, None)
         self._dispatcher.observers.end_run(call)  # Lua's time is not the next command's
         return 0
@@ -243,6 +249,27 @@ cdef class ScriptCalls(Commands):
                 return call.reply_error(b"ERR Script attempted to access keys that do not hash to the same slot")
             run.slot = call.slot
         return 0
+
+
+cdef inline bint _is_publish(Call call) noexcept nogil:
+    return call.command.flags & PUBSUB and call.command.flags & MAY_REPLICATE and call.command.route == ANYWHERE
+
+
+cdef int64_t _count_remote_subscribers(Run run, Call call) except -1 with gil:
+    """0 if the script ignores the count. Sets the call's error if it is unknown."""
+    if not run.scripting.may_use_count(run.source):
+        return 0
+    try:
+        return run.scripting.subscribers.count(run.client, call.argv[1][:call.sizes[1]])
+    except CommandError as unknown:
+        return call.fail(unknown.text)
+
+
+cdef void _add_to_reply(Call call, int64_t more) noexcept nogil:
+    cdef int64_t count = 0
+    if call.out[0] == c":" and parse_integer(call.out + 1, call.out_bytes - 3, &count):
+        call.forget_reply()
+        call.reply_integer(count + more)
 
 
 cdef int _confine(Run run, Call call) except -1 nogil:

@@ -20,12 +20,23 @@ def sha1hex(text: bytes) -> bytes:
     return sha1(text, usedforsecurity=False).hexdigest().encode()
 
 
-class Script:
-    __slots__ = ("copies", "flags", "interpreter", "is_confined", "is_kept", "is_shared", "name", "text")
+class Source:
+    """The text of a script or a library. What it does with PUBLISH is None until someone asks."""
+
+    __slots__ = ("may_use_count", "names_publish", "text")
+
+    def __init__(self, text: bytes) -> None:
+        self.text = text
+        self.names_publish: bool | None = None
+        self.may_use_count: bool | None = None
+
+
+class Script(Source):
+    __slots__ = ("copies", "flags", "interpreter", "is_confined", "is_kept", "is_shared", "name")
 
     def __init__(self, name: bytes, text: bytes, flags: ScriptFlag | None) -> None:
+        super().__init__(text)
         self.name = name
-        self.text = text
         self.flags = flags
         self.is_kept = False
         self.is_shared = False  # the cluster's other nodes have it too

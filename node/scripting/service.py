@@ -37,7 +37,7 @@ from node.scripting.interpreter import Interpreter, ScriptMemoryError
 from node.scripting.libraries import FunctionLibraries, Library
 from node.scripting.lua.bridge import Commands
 from node.scripting.script_flags import library_header, parse_flags
-from node.scripting.scripts import Script, Scripts, sha1hex
+from node.scripting.scripts import Script, Scripts, Source, sha1hex
 from node.scripting.stepping import Stepping
 from node.scripting.supervision import Runs
 
@@ -119,6 +119,14 @@ class Scripting(Evaluation):
         from node.scripting.reach import keeps_to_declared_keys  # only for worker threads
 
         return keeps_to_declared_keys(script.text, self.runs.deps.table.resolve)
+
+    def may_use_count(self, source: Source) -> bool:
+        """Whether a script or a library may use the result of PUBLISH."""
+        if source.may_use_count is None:
+            from node.scripting.reach import may_use_result  # only for scripts that publish
+
+            source.may_use_count = may_use_result(source.text, self.publish_name())
+        return source.may_use_count
 
     def compile_for_worker(self, script: Script) -> Interpreter:
         """The calling worker's interpreter, with the script compiled in it. Raises CommandError."""

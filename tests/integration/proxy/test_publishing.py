@@ -9,6 +9,7 @@ import pytest
 from waiting import wait_until
 
 SCRIPT = "redis.call('PUBLISH', ARGV[1], ARGV[2]) return 'done'"
+COUNTING = "return 10 * redis.call('PUBLISH', ARGV[1], 'text')"
 _numbers = count()
 
 
@@ -57,6 +58,8 @@ def test_a_transaction_across_shards_publishes_in_order_and_after_its_writes(sta
         for key in (b"a", b"b", b"c"):
             assert (subscriber.next()[2], int(reader.ask("GET", key))) == (key, number)
         assert [clients[number % 4].next() for _ in range(8)][-1] == [b"OK", 4] * 3
+    scripts = [("EVAL", COUNTING, 1, key, channel) for key in "abc"]
+    assert clients[0].pipeline(("MULTI",), *scripts, ("EXEC",))[-1] == [40] * 3
 
 
 def test_suppressed_replies_stay_suppressed(cluster, channel):
@@ -122,3 +125,61 @@ def test_counts_within_replies_that_wait_for_replicas(start_cluster, channel):
     *_, failed, counted = client.pipeline(*requests)
     assert (failed.split()[0], counted) == ("-UNCONFIRMED", 9)
     cluster.nodes[3].resume()
+
+
+def test_a_script_gets_the_current_count_of_the_cluster(cluster, at, channel):
+    client, script = cluster.connect(at), f"{COUNTING} -- {channel}"
+    request = ("EVAL", script, 1, "c", channel)
+    subscribers = subscribe_everywhere(cluster, channel, 2)
+    assert client.ask(*request) == 80
+    assert cluster.direct(1).ask(*request) == 20
+    cluster.connect(2, ("PSUBSCRIBE", b"*" + channel))
+    by_name = ("EVALSHA", client.ask("SCRIPT", "LOAD", script).upper(), 0, channel)
+    assert client.pipeline(*[request, ("GET", "a"), by_name] * 5) == [90, None, 90] * 5
+    subscribers[0].post(("UNSUBSCRIBE",))
+    wait_until(lambda: subscribers[0].next()[0] == b"unsubscribe")
+    clients = [cluster.connect(at, ("SELECT", number % 2)) for number in range(8)]
+    for each in clients:
+        each.post(request, request)
+    clients.pop().socket.close()
+    assert [each.next() for each in clients * 2] == [80] * 14
+
+
+@pytest.mark.parametrize("setup", [("PING",), ("WATCH", "c")], ids=["plain", "watched"])
+def test_a_queued_script_counts_as_of_exec(cluster, at, channel, setup):
+    queued = [("EVAL", script, 1, "c", channel, 1) for script in (f"{COUNTING} -- {channel}", SCRIPT)]
+    client = cluster.connect(at, setup, ("MULTI",), *queued, ("PUBLISH", channel, 1))
+    subscribe_everywhere(cluster, channel)
+    assert client.ask("EXEC") == [40, b"done", 4]
+
+
+def test_a_function_gets_the_count_of_the_cluster(cluster, at, channel):
+    library = f"#!lua name=news\nredis.register_function('send', function(_, ARGV) {COUNTING} end)"
+    client = cluster.connect(at, ("FUNCTION", "LOAD", "REPLACE", library))
+    subscribe_everywhere(cluster, channel)
+    assert [client.ask("FCALL", "send", 1, key, channel) for key in "abc"] == [40] * 3
+
+
+def test_scripts_that_compute_the_name_of_the_command(cluster, at, channel):
+    subscribe_everywhere(cluster, channel)
+    client, call = cluster.connect(at), "redis.call('PUB' .. 'LISH', ARGV[1], 1)"
+    assert client.ask("EVAL", "return redis.call(unpack(ARGV))", 1, "c", "Publish", channel, 1) == 4
+    assert "Write redis.call('PUBLISH'" in client.ask("EVAL", f"return {call}", 1, "c", channel)
+    assert client.ask("EVAL", f"{call} return 1", 1, "c", channel) == 1
+    assert "Error compiling" in client.ask("EVAL", COUNTING + ")", 1, "c", channel)
+
+
+def test_only_scripts_that_use_the_count_need_every_node(start_cluster, channel):
+    cluster = start_cluster("--cluster-node-timeout", "600000", "--rename-command", "PUBLISH SEND")
+    subscribe_everywhere(cluster, channel)
+    counting, ignoring = (script.replace("PUBLISH", "send") for script in (COUNTING, SCRIPT))
+    client, request = cluster.connect(0), ("EVAL", counting, 1, "a", channel)
+    assert client.ask(*request) == 40
+    cluster.nodes[3].pause()
+    for _ in range(100):
+        assert f"node {cluster.ids[3].decode()} has not reported" in client.ask(*request)
+    assert client.ask("EVAL", ignoring, 1, "a", channel, 1) == b"done"
+    cluster.nodes[3].resume()
+    wait_until(lambda: client.ask(*request) == 40, "it is counted again")
+    cluster.nodes[3].kill()
+    assert client.ask(*request) == 30

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.scripting.reach import keeps_to_declared_keys
+from node.scripting.reach import keeps_to_declared_keys, may_use_result
 
 CONFINED = [
     "return 1",
@@ -78,3 +78,35 @@ def test_a_script_that_names_only_its_keys(node, text):
 @pytest.mark.parametrize("text", OTHERS)
 def test_a_script_that_may_touch_other_keys(node, text):
     assert not keeps_to_declared_keys(text.encode(), node.table.resolve)
+
+
+IGNORE_RESULT = [
+    "CALL",
+    "local n = 1 CALL n = 'a' CALL n = {} CALL n = nil CALL return redis.call('get', KEYS[1])",
+    "if ARGV[1] then CALL else CALL end CALL; CALL",
+    "redis.call(ARGV[1], KEYS[1], 0); return 1 -- return CALL",
+    "local rcall = redis.call; rcall('PUBLISH', 'c', 'm') return rcall('GET', KEYS[1])",
+    "#!lua name=a\nredis.register_function('f', function() CALL; CALL end)",
+]
+MAY_USE_RESULT = [
+    "return CALL",
+    "local a, b = 1, CALL",
+    "if CALL > 0 then return 1 end",
+    "repeat until CALL",
+    "return {1; CALL}",
+    "return 'n' .. CALL",
+    "redis.call('set', KEYS[1], CALL)",
+    "return server.pcall(unpack(ARGV))",
+    "return redis.call('pub' .. 'lish', 'c', 'm')",
+    r"return redis.call('\112ublish', 'c', 'm')",
+    "local a = redis.call local b = a return b('publish', 'c', 'm')",
+    "return {pcall(redis.call, 'publish', 'c', 'm')}",
+    "local r = redis return r.call('publish', 'c', 'm')",
+    "return _G.CALL",
+]
+
+
+@pytest.mark.parametrize("script", IGNORE_RESULT + MAY_USE_RESULT)
+def test_whether_a_result_may_be_used(script):
+    text = script.replace("CALL", "redis.call('Publish', 'c', 'm')").encode()
+    assert may_use_result(text, b"publish") == (script in MAY_USE_RESULT)

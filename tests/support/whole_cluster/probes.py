@@ -140,6 +140,14 @@ def subscriber_counts(server: Single):
 
 
 @probe
+def subscriber_counts_in_scripts(server: Single):
+    for client in server.pool():
+        _subscribed(_subscribed(client, "SUBSCRIBE", "counted"), "PSUBSCRIBE", "counte?")
+    script = "return 10 * redis.call('PUBLISH', 'counted', '')"
+    return server.connect().exchange(*(("EVAL", script, 1, key) for key in server.keys))
+
+
+@probe
 def message_order(server: Single):
     pool, count = server.pool(), 1000
     subscribers = [_subscribed(server.connect(), "SUBSCRIBE", "order") for _ in range(4)]
