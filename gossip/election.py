@@ -306,7 +306,14 @@ class Candidate:
         if not (wanted := ctx.settings.confirming_replicas):
             return self._data_is_fresh(manual=False)
         has_data = ctx.host.data_age_ms(ctx.now_ms) is not None or self._has_all_confirmed()
-        return has_data and sum(sibling.failed for sibling in ctx.state.siblings()) < wanted
+        return has_data and sum(map(self._cannot_vouch, ctx.state.siblings())) < wanted
+
+    def _cannot_vouch(self, sibling: Member) -> bool:
+        """Whether it has failed, or has replaced its data with that of our primary's new process."""
+        primary, mine = self._ctx.me.primary, self._ctx.host.history()
+        if sibling.failed or primary is None or primary.run is None or not primary.unproven:
+            return sibling.failed
+        return sibling.position.history == primary.position.history not in (0, mine)
 
     def _unfit(self, *, manual: bool) -> str:
         """Why our data is unfit to replace the primary's; "" if it is fit."""

@@ -86,11 +86,11 @@ class Action:
         self._operator.change("failover", self._replica().port)
 
     def add_replica(self) -> None:
-        with self._operator.changing, self._operator.starting:
+        with self._operator.changing:
             self._add("--replica-of", self._primary().port)
 
     def add_shard(self) -> None:
-        with self._operator.changing, self._operator.starting:
+        with self._operator.changing:
             _require(self._operator.added_nodes + 2 <= _ADDED_NODES_MAX)
             primary = self._add()
             if self._deployment.setup.replicas:
@@ -101,7 +101,8 @@ class Action:
         _require(self._operator.added_nodes < _ADDED_NODES_MAX)
         self._operator.added_nodes += 1
         before = self._deployment.servers
-        self._operator.change("add-node", *options)
+        with self._operator.starting:
+            self._operator.change("add-node", *options)
         return next(server for port, server in self._deployment.servers.items() if port not in before)
 
     def remove_node(self) -> None:
@@ -110,9 +111,10 @@ class Action:
             self._operator.change("remove-node", self._operator.spare.pop().port)
 
     def upgrade(self) -> None:
-        with self._operator.changing, self._operator.starting:
-            _require(len(members := self._members()) > 1)
-            self._operator.change("upgrade", *(server.port for server in members))
+        with self._operator.changing:
+            _require(len(members := self._members()) > 1)  # which may have to wait for a restart
+            with self._operator.starting:
+                self._operator.change("upgrade", *(server.port for server in members))
 
     def rotate_password(self) -> None:
         _require(self._deployment.setup.restricted)
