@@ -134,6 +134,7 @@ class Transfer:
     size_total: int | None
     keys: int
     elapsed_s: float
+    keys_total: int | None = None
 
 
 @dataclass

@@ -49,7 +49,12 @@ def transfer_line(event: Transfer) -> str:
         parts.append(memory(done))
     if done and event.elapsed_s > 0:
         parts.append(rate(done, event.elapsed_s))
-    if event.keys:
+    if event.keys and event.keys_total:
+        total = max(event.keys, event.keys_total)
+        line = bar(event.keys / total) + "  "
+        parts.append(f"{event.keys:,} of {plural(total, 'key')}")
+        parts.append(f"{event.elapsed_s * (total - event.keys) / event.keys:.0f} s left")
+    elif event.keys:
         parts.append(plural(event.keys, "key"))
     if event.size_total and done:
         parts.append(f"{max(0.0, event.elapsed_s * (event.size_total - done) / done):.0f} s left")

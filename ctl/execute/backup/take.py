@@ -66,6 +66,7 @@ class Meter:
     size_total: int | None = None
     size_bytes: int = 0
     keys: int = 0
+    keys_total: int | None = None
     started: float = field(default_factory=trio.current_time)
     _shown: float = 0.0
 
@@ -76,7 +77,9 @@ class Meter:
         if now - self._shown >= SHOW_EVERY_S:
             self._shown = now
             elapsed_s = now - self.started
-            self.on_progress(Transfer(self.title, self.size_bytes, self.size_total, self.keys, elapsed_s))
+            self.on_progress(
+                Transfer(self.title, self.size_bytes, self.size_total, self.keys, elapsed_s, self.keys_total)
+            )
 
     async def in_thread(self, read: Callable[[Callable[[int], None]], Read]) -> Read:
         """Runs `read` in a thread, passing it a callback for bytes read. Ctrl-C takes effect in that call."""

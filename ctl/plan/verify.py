@@ -1,0 +1,119 @@
+"""The results of a verification, and the comparison of two summarised values."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Literal, NamedTuple
+
+from ctl.text import count, name_of
+
+LISTED_MAX = 1000
+Subject = Literal["key", "library", "index"]
+Kind = Literal["missing", "extra", "type", "value", "ttl", "field-ttl", "groups", "definition", "undecided"]
+_PHRASES: dict[Kind, str] = {
+    "value": "the value differs",
+    "field-ttl": "the TTLs of its fields differ",
+    "groups": "its consumer groups differ",
+    "definition": "the definition differs",
+}
+
+
+class Content(NamedTuple):
+    """A value or a definition, independent of its encoding. `parts` has a digest for each way to differ.
+
+    `inexact` is the name and digest of a part that only Shoal replicates exactly.
+    """
+
+    type_name: str
+    parts: tuple[tuple[Kind, int], ...]
+    length: int | None = None
+    inexact: tuple[str, int] | None = None
+
+
+class Mismatch(NamedTuple):
+    kind: Kind
+    detail: str
+
+
+class Difference(NamedTuple):
+    """`db` is the source's database. `node` is set if the difference concerns one node of the cluster."""
+
+    subject: Subject
+    name: bytes
+    kind: Kind
+    detail: str
+    db: int = 0
+    node: str = ""
+
+    def __str__(self) -> str:
+        where = (f" in database {self.db}" if self.db else "") + (f" on {self.node}" if self.node else "")
+        return f"{self.subject} '{name_of(self.name[:200])}'{where}: {self.detail}"
+
+
+@dataclass
+class Report:
+    """`counts` counts all differences by kind, and `differences` holds the first ones.
+
+    `undecided` are the keys that changed during every attempt to compare them. `tolerated` counts the values
+    that differ only in an inexact part, by the name of that part.
+    """
+
+    keys: int = 0
+    libraries: int = 0
+    indexes: int = 0
+    counts: Counter[Kind] = field(default_factory=Counter)
+    differences: list[Difference] = field(default_factory=list)
+    undecided: list[Difference] = field(default_factory=list)
+    tolerated: Counter[str] = field(default_factory=Counter)
+    notes: list[str] = field(default_factory=list)
+
+    @property
+    def is_equal(self) -> bool:
+        return not self.differences and not self.undecided
+
+    @property
+    def summary(self) -> str:
+        """One line on a report that is not equal."""
+        if self.differences:
+            return f"{count(self.counts.total(), 'difference')}, such as {self.differences[0]}"
+        return f"{count(len(self.undecided), 'undecided key')}, such as {self.undecided[0]}"
+
+    def add(self, difference: Difference) -> None:
+        if len(self.differences) < LISTED_MAX or difference.subject != "key":
+            if difference in self.differences:  # SCAN may return a key twice
+                return
+            self.differences.append(difference)
+        self.counts[difference.kind] += 1
+
+
+def compare(source: Content | None, copy: Content | None, *, exact: bool) -> Mismatch | None:
+    """How the copy differs; None stands for an absent value. Inexact parts count only if `exact`."""
+    if source is None:
+        return None if copy is None else Mismatch("extra", "not in the source")
+    if copy is None:
+        return Mismatch("missing", "missing")
+    if source.type_name != copy.type_name:
+        return Mismatch("type", f"type {copy.type_name}, expected {source.type_name}")
+    for (kind, expected), (_, found) in zip(source.parts, copy.parts, strict=False):
+        if expected != found:
+            if source.length is None or copy.length is None or source.length == copy.length:
+                return Mismatch(kind, _PHRASES[kind])
+            return Mismatch(kind, f"{copy.type_name} of length {copy.length:,}, expected {source.length:,}")
+    if exact and source.inexact and source.inexact != copy.inexact:
+        return Mismatch(source.parts[-1][0], f"its {source.inexact[0]} differ")
+    return None
+
+
+def compare_expiry(source_ms: int, copy_ms: int, now_ms: int, tolerance_ms: int) -> Mismatch | None:
+    """Compares two replies of PEXPIRETIME."""
+    if abs(source_ms - copy_ms) <= tolerance_ms:
+        return None
+    found, expected = (
+        "no TTL" if at < 0 else f"TTL {(at - now_ms) / 1000:,.3f} s" for at in (copy_ms, source_ms)
+    )
+    return Mismatch("ttl", f"{found}, expected {expected}")
+
+
+Definitions = Mapping[tuple[Subject, bytes], Content]
