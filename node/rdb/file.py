@@ -330,6 +330,9 @@ class RdbReader:
     `check` is the directive rdbchecksum, `relaxed` rdb-version-check.
     """
 
+    decodes = True
+    """False in a subclass whose `_read_entry` takes all values as they are."""
+
     __slots__ = (
         "_batches",
         "_check",
@@ -447,7 +450,7 @@ class RdbReader:
         self._join_pieces()
         reader = self._reader
         data = reader.data
-        fast_end = len(data) - 2 * _FAST_LENGTH - 3
+        fast_end = len(data) - 2 * _FAST_LENGTH - 3 if self.decodes else 0
         store_keys = self._store_keys
         while True:
             if self._long is not None:
@@ -610,6 +613,13 @@ class RdbReader:
             else:
                 raise RdbError(reader.offset - 1, f"opcode {code} between a key's expiry and the key")
             code = reader.read_byte()
+        return self._read_entry(code, expire_at_ms, idle_s, freq)
+
+    def _read_entry(
+        self, code: int, expire_at_ms: int | None, idle_s: int | None, freq: int | None
+    ) -> Item | None:
+        """Reads the key and the value that follow the type `code`."""
+        reader, dialect = self._reader, self._dialect
         if code not in dialect.names:
             raise RdbError(reader.offset - 1, f"unknown type or opcode {code}")
         key = reader.read_string()

@@ -110,14 +110,14 @@ class FullSync:
             if self._spool is not None:
                 self._spool.discard()
 
-    def _open(self, length: int, has_mark: bool) -> Sink:
+    def _open(self, length: int) -> Sink:
         if self._way is not Way.DISK:
             self._loading.begin(length, beside=self._way is Way.BESIDE)
             if self._way is Way.FLUSH:
                 self._log.notice("MASTER <-> REPLICA sync: Flushing old data")
                 self._give_up()
             return self._loader
-        self._spool = Spool(self._config[directives.DIR], has_mark=has_mark)
+        self._spool = Spool(self._config[directives.DIR])
         return self._spool
 
     def _counted(self, read: Callable[[], Awaitable[bytes]]) -> Callable[[], Awaitable[bytes]]:

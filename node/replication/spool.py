@@ -16,7 +16,6 @@ from node.rdb.crc64 import crc64
 from node.rdb.errors import RdbError
 from node.rdb.file import RdbReader
 from node.replication.handshake import Refused
-from node.replication.receive import MARK_BYTES
 
 WRITE_BYTES = 2 << 20
 PIECE_BYTES = 256 * 1024
@@ -28,14 +27,12 @@ _FIRST_VERSION_WITH_SUM = 5
 class Spool:
     """A sink (`node.replication.receive`) that is then read in pieces. Raises Refused on disk errors."""
 
-    def __init__(self, directory: str, *, has_mark: bool) -> None:
+    def __init__(self, directory: str) -> None:
         self._waiting: list[bytes] = []
         self._waiting_bytes = 0
         self._written_bytes = 0
         self._left_bytes = 0
         self._pace = Pace()
-        self._tail = b""
-        self._mark_bytes = MARK_BYTES if has_mark else 0
         try:
             self._file: IO[bytes] = tempfile.TemporaryFile(prefix="shoal-sync-", dir=directory)  # noqa: SIM115
         except OSError as failed:
@@ -50,13 +47,11 @@ class Spool:
 
     @property
     def rest(self) -> bytes:
-        """The mark, if one ends the file."""
-        return self._tail
+        return b""
 
     @property
     def size_bytes(self) -> int:
-        """The size of the file, without the end mark."""
-        return self._written_bytes - self._mark_bytes
+        return self._written_bytes
 
     def discard(self) -> None:
         self._file.close()
@@ -65,8 +60,6 @@ class Spool:
         """Stores the next bytes of the file. Returns False, since the spool cannot detect the end."""
         self._waiting.append(data)
         self._waiting_bytes += len(data)
-        if self._mark_bytes:
-            self._tail = (self._tail + data[-MARK_BYTES:])[-MARK_BYTES:]
         if self._waiting_bytes >= WRITE_BYTES:
             await self._write()
         return False

@@ -108,6 +108,10 @@ class BufferedStream:
             return await self._receive(limit_bytes)
         return self._take(min(limit_bytes, len(self._buffer)))
 
+    def unread(self, data: bytes) -> None:
+        """Puts bytes back, so that they are read next."""
+        self._buffer[:0] = data
+
     def detach(self) -> tuple[trio.abc.Stream, bytes]:
         """The underlying stream, and what was received from it but not read."""
         return self._stream, self._take(len(self._buffer))

@@ -1,7 +1,7 @@
 """ctl's own replication link: asks a node for its snapshot, and for the writes that follow.
 
     PING, AUTH by the client → REPLCONF rdb-only 1 | listening-port 0, capa eof capa psync2 → PSYNC ? -1
-    → +FULLRESYNC id offset → $<length> CRLF bytes, or $EOF:<40 bytes> CRLF bytes and the same 40 bytes
+    → +FULLRESYNC id offset → the snapshot (`node.resp.snapshot`)
 
 `capa eof` lets the node stream from its child process without a file on disk. With `rdb-only` (Redis 7) the
 node buffers no writes for us. If the node lacks that option, we close the link once the snapshot has arrived,
@@ -30,8 +30,8 @@ from node.resp.client import (
     TimedOut,
     encode_command,
 )
+from node.resp.snapshot import SnapshotFrame
 
-MARK_BYTES = 40
 PIECE_BYTES = 256 * 1024
 _NOT_NOW = (b"-NOMASTERLINK", b"-LOADING", b"-MASTERDOWN")
 
@@ -68,7 +68,7 @@ class Link:
         self.position = position
         self.stream: BufferedStream = client.stream
         self.size_bytes: int | None = None
-        self._mark = b""
+        self._frame: SnapshotFrame | None = None
 
     async def begin(self) -> None:
         """Waits until the snapshot starts and sets `size_bytes`; that stays None if an EOF mark ends it.
@@ -81,30 +81,19 @@ class Link:
                 line = await _line(self.stream, self._timeout_s)
         except ConnectionLost as lost:
             raise await self._given_up(lost) from lost
-        if not line.startswith(b"$"):
-            raise RefusedError(self._node, line.lstrip(b"-").decode(errors="replace"))
-        self._mark = line[5:] if line.startswith(b"$EOF:") else b""
-        if not self._mark:
-            self.size_bytes = int(line[1:])
+        try:
+            self._frame = SnapshotFrame(line)
+        except ValueError:
+            raise RefusedError(self._node, line.lstrip(b"-").decode(errors="replace")) from None
+        self.size_bytes = self._frame.size_bytes
 
     async def snapshot(self) -> AsyncIterator[bytes]:
         """Yields the snapshot in chunks. Raises LinkError or RefusedError if it is cut short."""
-        if self.size_bytes is not None:
-            left = self.size_bytes
-            while left:
-                piece = await self._read(min(left, PIECE_BYTES))
-                left -= len(piece)
+        assert self._frame is not None, "begin() comes first"
+        while not self._frame.ended:
+            if piece := self._frame.take(await self._read(PIECE_BYTES)):
                 yield piece
-            return
-        tail = b""
-        while True:
-            tail += await self._read(PIECE_BYTES)
-            if tail.endswith(self._mark):
-                yield tail[:-MARK_BYTES]
-                return
-            if len(tail) > MARK_BYTES:
-                yield tail[:-MARK_BYTES]
-                tail = tail[-MARK_BYTES:]
+        self.stream.unread(self._frame.rest)
 
     async def _read(self, limit_bytes: int) -> bytes:
         try:

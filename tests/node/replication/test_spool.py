@@ -15,8 +15,6 @@ from node.rdb.errors import RdbError
 from node.replication.handshake import Refused
 from node.replication.spool import Spool
 
-MARK = b"m" * 40
-
 
 def snapshot(node: Node) -> bytes:
     for n in range(2000):
@@ -25,22 +23,20 @@ def snapshot(node: Node) -> bytes:
     return b"".join(Snapshots(node.databases, node.log, Forks(node.log), list, lambda: None).pieces())
 
 
-async def spooled(directory: Path, data: bytes, *, has_mark: bool = False) -> Spool:
-    spool = Spool(str(directory), has_mark=has_mark)
+async def spooled(directory: Path, data: bytes) -> Spool:
+    spool = Spool(str(directory))
     for at in range(0, len(data), 7000):
         assert await spool.feed(data[at : at + 7000]) is False
     await spool.close()
     return spool
 
 
-@pytest.mark.parametrize("has_mark", [False, True])
-async def test_gives_back_the_file_without_the_mark(node: Node, tmp_path: Path, has_mark: bool) -> None:
+async def test_gives_back_the_file(node: Node, tmp_path: Path) -> None:
     """And leaves no name in the directory."""
     data = snapshot(node)
-    spool = await spooled(tmp_path, data + (MARK if has_mark else b""), has_mark=has_mark)
+    spool = await spooled(tmp_path, data)
     assert list(tmp_path.iterdir()) == []
     assert spool.size_bytes == len(data)
-    assert spool.rest == (MARK if has_mark else b"")
     await spool.verify()
     for _ in range(2):
         spool.rewind()
@@ -78,8 +74,8 @@ async def test_a_file_without_a_checksum_is_believed(node: Node, tmp_path: Path)
 
 async def test_a_disk_that_fails_is_a_reason_to_try_later(tmp_path: Path, monkeypatch: Any) -> None:
     with pytest.raises(Refused, match="Opening the temp file needed for"):
-        Spool(str(tmp_path / "missing"), has_mark=False)
-    spool = Spool(str(tmp_path), has_mark=False)
+        Spool(str(tmp_path / "missing"))
+    spool = Spool(str(tmp_path))
 
     def full(_data: bytes) -> int:
         raise OSError(28, "No space left on device")

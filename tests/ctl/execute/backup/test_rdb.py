@@ -223,7 +223,7 @@ def test_a_shoal_rdb_file_is_split() -> None:
         (b"REDIS0011\x1f", "type 31"),
         (b"REDIS0015\x20\x01k", "type 32, which is not known at byte 9, of the key b'k'"),
         (b"REDIS0011\x06\x01a", "module, pre-release"),
-        (b"REDIS0011\xf6", "opcode 246"),
+        (b"REDIS0011\xf6", "function format of a Redis 7.0 pre-release"),
     ],
 )
 def test_unknown_encodings_are_reported(data: bytes, said: str) -> None:
