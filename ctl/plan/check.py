@@ -15,7 +15,18 @@ from collections.abc import Iterable, Sequence
 from typing import Literal, TypeAlias
 
 from ctl.inspection import Inspection
-from ctl.plan.findings import backups, copies, drift, logins, nodes, placement, replication, slots, streams
+from ctl.plan.findings import (
+    backups,
+    copies,
+    drift,
+    imports,
+    logins,
+    nodes,
+    placement,
+    replication,
+    slots,
+    streams,
+)
 from ctl.plan.findings.finding import SEVERITIES, Check, Finding, Severity, role
 from ctl.snapshot import ClusterSnapshot
 
@@ -51,6 +62,7 @@ CHECKS: tuple[Check, ...] = (
     placement.shared_zones,
     placement.quorum,
     backups.old_backup,
+    imports.import_mode,
     drift.config_drift,
     drift.function_drift,
     drift.user_drift,

@@ -1,17 +1,14 @@
-"""Adapts a standalone server's commands to a cluster: which slots they touch, and how to split them.
+"""The plan of an import, and the few commands that need more than routing by their keys.
 
-The replication stream (or AOF) of a standalone server has commands whose keys are spread over the cluster.
-Most have one key. Multi-key commands such as MSET and DEL are just many commands in one, and are split. The
-rest (RENAME, SUNIONSTORE, …) have to run on a node that has all their keys; see
-`ctl.execute.importing.apply`. Commands that would destroy the cluster's own data (FLUSHALL, SWAPDB) are never
-imported.
+`ctl.execute.importing.apply` says what happens to them, and to all others.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import pairwise
 from pathlib import Path
 from typing import Literal
 
@@ -20,65 +17,57 @@ from ctl.plan.import_rare import Rare, left_out
 from ctl.plan.restore import CHOOSE_DATABASE, Databases, Existing, Restore, at_risk, check_target
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot
-from gossip.slots import key_slot
+from gossip.slots import slot_in
 
 Argv = Sequence[bytes]
 Mode = Literal["copy", "scan", "live", "cutover"]
+RESUME = "To resume, run the import again with --replace."
 # MULTI and EXEC are ignored: a transaction's commands run one by one, since their keys may be on any node.
-IGNORED = frozenset({b"ping", b"multi", b"exec", b"publish", b"spublish", b"replconf", b"select"})
-FOR_ALL = frozenset({b"function", b"script"})
+IGNORED = frozenset({b"ping", b"multi", b"exec", b"publish", b"spublish", b"replconf", b"script"})
 DEFINING = re.compile(
     rb"_?ft\._?(create|alter|dropindex|drop|alias(?:add|update|del)|synupdate|dict(?:add|del)|merge)(?:ifn?x)?"
 ).fullmatch
 """Matches the commands that change definitions of search, also in the forms that servers propagate."""
-FORBIDDEN = frozenset({b"flushall", b"flushdb", b"swapdb", b"move", b"debug", b"migrate"})
-_NUMBERED = frozenset({b"zunionstore", b"zinterstore", b"zdiffstore"})
+FLUSHING = frozenset({b"flushall", b"flushdb"})
+LIST_MOVES = frozenset({b"lmove", b"rpoplpush"})
+SLOT_DELETING = frozenset({b"cluster", b"trimslots"})
+"""Of the CLUSTER commands in a file, only FLUSHSLOT is replayed."""
+HIDING_KEYS = frozenset({b"sort", b"eval", b"evalsha"})
+"""These may read keys that they do not name."""
+RENEWING = frozenset(b"persist expire pexpire expireat pexpireat hpersist hpexpireat hsetex".split())
+"""These can save data from expiry, which a cluster without import-mode may have removed already."""
+_ARGUMENTS_PER_KEY = {b"del": 1, b"unlink": 1, b"mset": 2, b"msetnx": 2, b"ts.madd": 3}
+_SPECIAL = {b"select", b"function", b"swapdb", b"move", b"copy", b"smove"}.union(
+    IGNORED, FLUSHING, LIST_MOVES, _ARGUMENTS_PER_KEY
+)
+_NEVER_REPLAYED = frozenset(
+    {b"migrate", b"config", b"module", b"acl", b"client", b"reset", b"quit", b"hello"}
+)
 
 
 @dataclass(frozen=True, slots=True)
-class Keys:
-    """A command's key positions, from COMMAND: first, last (negative counts from the end), step.
+class CommandInfo:
+    """What COMMAND says of a command. It `has_one_key` if its first argument is always its only key."""
 
-    `movable`: only the server can determine the positions.
-    """
-
-    first: int
-    last: int
-    step: int
-    movable: bool
-
-
-@dataclass(frozen=True, slots=True)
-class Split:
-    """Commands of one slot each. A multi-slot command that cannot be split is `crossing` and has no parts."""
-
-    parts: tuple[tuple[int, Argv], ...]
-    crossing: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class Part:
-    """A file: RDB up to `snapshot_bytes`, then commands up to `end`. `earlier` counts the commands in the
-    preceding files.
-    """
-
-    path: Path
-    snapshot_bytes: int
-    end: int
-    earlier: int
+    has_one_key: bool
+    flags: frozenset[bytes] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
 class Contents:
-    """The contents of the source files. The first `flushed` commands have no effect, since a FLUSHALL follows
-    them. `commands` counts the remaining ones for the wanted database, by name. `torn` says what is
-    truncated.
+    """What the source's files hold: `base_keys` keys, and then a number of `commands`.
+
+    `snapshot` is an RDB file with the result; None if the files are empty. `deletions` is a file of the keys
+    that the commands delete. `torn` says what is truncated, and `skipped` why commands failed.
     """
 
-    parts: tuple[Part, ...]
-    commands: Mapping[bytes, int]
-    flushed: int
-    torn: str
+    snapshot: Path | None
+    files: int = 1
+    base_keys: int = 0
+    commands: int = 0
+    deletions: Path | None = None
+    torn: str = ""
+    skipped: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +88,14 @@ class Origin:
     rare: Mapping[str, Rare] = field(default_factory=dict)  # by kind
     watched: bool = False  # by sentinels
     closed: bool = False  # refuses writes because of a cut-over
+    is_replica: bool = False
+
+    def owner_of(self, db: int, key: bytes) -> Address | None:
+        """The one of `nodes` that has the key."""
+        if self.snapshot is None:
+            return self.node
+        slot = slot_in(db, key, has_unsharded=bool(self.snapshot.unsharded))
+        return next(member.address for member in self.snapshot.primaries if slot in member.line.slots)
 
     @property
     def reopening(self) -> str:
@@ -117,75 +114,64 @@ def databases(argv: Argv, selected: int) -> set[int]:
     if name == b"swapdb":
         return {database(arg) for arg in argv[1:3]}
     if name == b"move":
-        return {selected, database(argv[2])}
+        return {selected, *map(database, argv[2:3])}
     if name == b"copy":
         options = [arg.lower() for arg in argv[3:]]
-        if b"db" in options[:-1]:
-            return {selected, database(argv[4 + options.index(b"db")])}
+        named = [value for option, value in pairwise(options) if option == b"db"]
+        return {selected, *map(database, named[-1:])}
     return {selected}
 
 
-def command_table(reply: Iterable[object]) -> dict[bytes, Keys]:
-    """Parses the reply of COMMAND into key positions by lower-case name."""
+def title_of(name: bytes) -> str:
+    return name.decode(errors="backslashreplace").upper()
+
+
+def moves_slots(name: bytes) -> bool:
+    """Whether a source propagates this command only while it gains or loses slots."""
+    return name in SLOT_DELETING or name.endswith(b"ft._restoreifnx")
+
+
+def is_special(name: bytes) -> bool:
+    """Whether the command has a rule of its own, so that no server needs to name its keys."""
+    return name in _SPECIAL or moves_slots(name) or DEFINING(name) is not None
+
+
+def command_table(reply: Iterable[object]) -> dict[bytes, CommandInfo]:
+    """Parses the reply of COMMAND, by lower-case name."""
     table = {}
     for row in reply:
-        if not isinstance(row, list) or len(row) < 6:
-            continue
-        name, _, flags, first, last, step = row[:6]
-        if isinstance(name, bytes) and isinstance(flags, list):
-            assert isinstance(first, int)
-            assert isinstance(last, int)
-            assert isinstance(step, int)
-            movable = b"movablekeys" in flags or name.lower() in _NUMBERED
-            table[name.lower()] = Keys(first, last, step, movable)
+        match row:
+            case [bytes(name), _, list(flags), first, last, *_]:
+                has_one_key = first == last == 1 and b"movablekeys" not in flags
+                table[name.lower()] = CommandInfo(has_one_key, frozenset(flags))
     return table
 
 
-def positions(argv: Argv, keys: Keys) -> list[int]:
-    """The indexes of the keys in `argv`. Not valid for movable keys."""
-    if not keys.first:
-        return []
-    last = keys.last if keys.last >= 0 else len(argv) + keys.last
-    return list(range(keys.first, min(last, len(argv) - 1) + 1, max(keys.step, 1)))
-
-
-def positions_of(argv: Argv, found: Sequence[bytes]) -> list[int]:
-    """The indexes in `argv` of `found`, the keys that the server reported."""
-    if argv[0].lower() in _NUMBERED:
-        return [1, *range(3, 3 + int(argv[2]))]
-    positions, start = [], 1
-    for key in found:
-        at = next((at for at in (*range(start, len(argv)), *range(1, start)) if argv[at] == key), None)
-        assert at is not None, (argv, key)
-        positions.append(at)
-        start = at + 1
-    return positions
-
-
-def written(argv: Argv, positions: Sequence[int]) -> list[bytes]:
-    """The keys that a command modifies; `positions` are the indexes of all its keys."""
+def split(argv: Argv) -> list[Argv]:
+    """Splits a propagated MSET, DEL, SMOVE or the like, which is known to have succeeded, by key."""
     name = argv[0].lower()
-    if name.endswith(b"store") or name in (b"pfmerge", b"bitop"):
-        positions = positions[:1]
-    elif name in (b"copy", b"sort", b"georadius", b"georadiusbymember"):
-        positions = positions[-1:]
-    return [argv[at] for at in positions]
+    if name == b"smove":
+        return [(b"SADD", argv[2], argv[3]), (b"SREM", argv[1], argv[3])] if argv[1] != argv[2] else []
+    step, each = _ARGUMENTS_PER_KEY[name], b"SET" if name.startswith(b"mset") else argv[0]
+    return [(each, *argv[at : at + step]) for at in range(1, len(argv), step)]
 
 
-def split(argv: Argv, positions: Sequence[int], slot_of: Callable[[bytes], int] = key_slot) -> Split:
-    """Splits a command by slot; `positions` are the indexes of its keys."""
-    slots = {slot_of(argv[at]) for at in positions}
-    name = argv[0].lower()
-    if name == b"restore-asking":
-        argv = [b"RESTORE", *argv[1:]]
-    if len(slots) == 1:
-        return Split(((slots.pop(), argv),))
-    if name in (b"mset", b"msetnx"):
-        pairs = zip(argv[1::2], argv[2::2], strict=True)
-        return Split(tuple((slot_of(key), (b"SET", key, value)) for key, value in pairs))
-    if name in (b"del", b"unlink"):
-        return Split(tuple((slot_of(key), (argv[0], key)) for key in argv[1:]))
-    return Split((), crossing=True)
+def pop_and_push(argv: Argv) -> tuple[Argv, Argv]:
+    """The two halves of a list move. The push lacks its element."""
+    origin_end, goal_end = (each[:1].upper() for each in argv[3:5] or (b"RIGHT", b"LEFT"))
+    return (origin_end + b"POP", argv[1]), (goal_end + b"PUSH", argv[2])
+
+
+def check_commands(title: str, commands: Mapping[bytes, int], table: Mapping[bytes, CommandInfo]) -> None:
+    """Raises PlanError unless a node with this `table` may replay a file's commands. They must not reach
+    beyond its data.
+    """
+    for name, number in sorted(commands.items()):
+        if DEFINING(name) or moves_slots(name):
+            continue
+        if name not in table or name in _NEVER_REPLAYED or table[name].flags & {b"admin", b"pubsub"}:
+            why = "which cannot be imported" if name in table else "which the cluster does not know"
+            raise PlanError(f"{title} has {title_of(name)} ({count(number, 'time')}), {why}")
 
 
 def plan_import(
@@ -194,13 +180,19 @@ def plan_import(
     existing: Existing,
     databases: Databases,
     mode: Mode,
-    table: Mapping[bytes, Keys],
+    table: Collection[bytes],
+    *,
+    resumes: bool = False,
+    keeps_expired: bool = True,
 ) -> Restore:
-    """The plan of an import. `table` has the commands that the cluster knows, if they are needed. Raises
-    PlanError if the import is not possible.
+    """The plan of an import. `table` has the commands that the cluster knows, if they are needed. It
+    `resumes` if an earlier live import has left a journal. Raises PlanError if it is not possible.
     """
+    for db, goal in databases.selection.databases:
+        if goal >= databases.count:
+            raise PlanError(f"--db {db}:{goal} needs database {goal}, {databases.limit}")
     others = sorted(db for db in origin.databases if databases.goal(db) is None)
-    if databases.one is None and others:
+    if not databases.selection.databases and others:
         text = f"{origin.title} has keys in database {others[0]}, {databases.limit}"
         raise PlanError(text, CHOOSE_DATABASE)
     if origin.closed and mode == "cutover":
@@ -209,42 +201,46 @@ def plan_import(
             f"Import it without --cutover, or make it accept writes again first: `{origin.reopening}`.",
         )
     there = check_target(snapshot, "skip", 0)
-    if origin.contents is not None:
-        _check_commands(origin, table, there, existing)
+    if there and existing != "replace":
+        _require_no_overwriting(origin, resumes=resumes)
     targets = [member.name for member in snapshot.primaries if member.line.slots]
-    lines = (_what(origin, mode), f"into {count(len(targets), 'primary')}: {', '.join(targets)}")
-    risks = (*_risks(origin, existing, there, others, mode), *left_out(origin.rare, table))
-    return Restore(f"import from {origin.title}", lines, risks)
+    lines = [_what(origin, mode), f"into {count(len(targets), 'primary')}: {', '.join(targets)}"]
+    if selected := str(databases.selection):
+        lines.insert(1, f"limited by {selected}")
+    risks = [*_risks(origin, existing, there, others, mode), *left_out(origin.rare, table)]
+    if resumes and there:
+        risks.append(
+            "This resumes an earlier import. All keys that it wrote are removed and copied again, "
+            "even if clients of the cluster have changed them since."
+        )
+    if not keeps_expired:
+        risks.append("The cluster cannot use import-mode, so each key whose TTL changes is copied again.")
+    return Restore(f"import from {origin.title}", tuple(lines), tuple(risks))
 
 
-def _check_commands(origin: Origin, table: Mapping[bytes, Keys], there: int, existing: Existing) -> None:
-    """Raises PlanError unless all commands in the files can be run."""
-    assert origin.contents is not None
-    commands = origin.contents.commands
-    if commands and there and existing != "replace":
+def _require_no_overwriting(origin: Origin, *, resumes: bool) -> None:
+    if resumes:
+        raise PlanError(f"an earlier import from {origin.title} has ended without a cut-over", RESUME)
+    if origin.contents is not None and origin.contents.commands:
         raise PlanError(
             f"{origin.title} holds commands, not only keys: they would change existing keys",
             "Import it into an empty cluster, or give --replace.",
         )
-    for name, number in sorted(commands.items()):
-        if number and (name in FORBIDDEN or name not in table):
-            why = "which cannot be imported" if name in FORBIDDEN else "which the cluster does not know"
-            shown = name.decode(errors="backslashreplace").upper()
-            raise PlanError(f"{origin.title} has {shown} ({count(number, 'time')}), {why}")
 
 
 def _what(origin: Origin, mode: Mode) -> str:
     keys = "keys" if origin.keys is None else count(origin.keys, "key")
     if (contents := origin.contents) is not None:
-        commands = sum(contents.commands.values())
-        parts = [keys] if origin.keys or not commands else []
-        parts += [count(commands, "command")] if commands else []
-        return f"{', then '.join(parts)}, from {count(len(contents.parts), 'file')}"
+        files = count(contents.files, "file")
+        if not contents.commands:
+            return f"{keys}, from {files}"
+        base = f"{count(contents.base_keys, 'key')}, then " if contents.base_keys else ""
+        return f"{base}{count(contents.commands, 'command')}, from {files}; the result is {keys}"
     how = {
         "copy": "from a snapshot, consistent at one moment; the source keeps the keys",
         "scan": "by SCAN and DUMP; writes made meanwhile may be missing; the source keeps the keys",
         "live": "from a snapshot, then every write that follows, until Ctrl-C",
-        "cutover": "from a snapshot, then every write that follows; then the source refuses writes",
+        "cutover": "from a snapshot, then every write that follows; once verified, the source refuses writes",
     }[mode]
     return f"{keys}, {how}"
 
@@ -262,6 +258,8 @@ def _risks(
         yield f"{origin.title} is empty. If you copied it here, the copy may have failed."
     if origin.contents is not None and origin.contents.torn:
         yield f"{origin.contents.torn}."
+    if origin.contents is not None:
+        yield from (f"Left out: {what}: {why}." for what, why in origin.contents.skipped.items())
     if origin.closed:
         yield (f"{origin.title} refuses writes after a cut-over. `{origin.reopening}` makes it accept them.")
     if origin.watched and mode == "cutover":

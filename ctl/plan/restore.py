@@ -15,6 +15,7 @@ from typing import Literal
 from ctl.inspection import user_digest
 from ctl.plan.backup import Manifest
 from ctl.plan.findings.finding import count
+from ctl.plan.selection import Selection
 from ctl.plan.steps import PlanError, SilentError
 from ctl.plan.users import Users
 from ctl.snapshot import Address, ClusterSnapshot
@@ -27,18 +28,15 @@ CHOOSE_DATABASE = "Choose one with --db N. The others are left out."
 
 @dataclass(frozen=True, slots=True)
 class Databases:
-    """Maps source databases to the cluster's, of which there are `count`. If `one` is set, only that database
-    is copied, into database 0. Otherwise each database keeps its number.
-    """
+    """Maps the selected databases of a source to the cluster's, of which there are `count`."""
 
-    one: int | None
+    selection: Selection
     count: int = 1
 
     def goal(self, db: int) -> int | None:
         """The cluster's database for keys from the source's `db`; None if there is none."""
-        if self.one is not None:
-            return 0 if db == self.one else None
-        return db if 0 <= db < self.count else None
+        goal = self.selection.target_db(db)
+        return goal if goal is not None and 0 <= goal < self.count else None
 
     @property
     def limit(self) -> str:
@@ -63,7 +61,8 @@ class Outcome:
 
     `conflicts` holds the first keys that exist on both sides. `refused` says why the cluster rejected other
     keys (`refused_in` lists them with their databases), and `libraries` why it rejected function libraries.
-    `definitions` says the same of search indexes, aliases and dictionaries.
+    `definitions` says the same of search indexes, aliases and dictionaries, and `skipped` of all else.
+    `filtered` counts the keys that the patterns exclude, and `users` names the ACL users that were copied.
     `others` counts each "key" and "command" in databases that were not requested. `torn` says where a file
     was truncated. `closed` are the sources that refuse writes after a cut-over.
     """
@@ -84,6 +83,11 @@ class Outcome:
     refused_in: set[tuple[int, bytes]] = field(default_factory=set)
     libraries: dict[str, str] = field(default_factory=dict)
     definitions: dict[str, str] = field(default_factory=dict)
+    skipped: dict[str, str] = field(default_factory=dict)
+    filtered: int = 0
+    users: set[str] = field(default_factory=set)
+    resyncs: int = 0
+    paused_ms: int | None = None
     keys_in_cluster: int = 0
     verified: bool = False
     took_ms: int = 0
@@ -93,7 +97,18 @@ class Outcome:
     @property
     def is_complete(self) -> bool:
         """Whether everything requested is in the cluster."""
-        return not (self.conflict_count or self.refused or self.libraries or self.definitions or self.torn)
+        refusals = self.refused or self.libraries or self.definitions or self.skipped
+        return not (refusals or self.conflict_count or self.torn)
+
+    def start_over(self) -> None:
+        """Forgets what a live import has done so far, since a full sync does it again."""
+        vars(self).update(vars(Outcome(users=self.users, resyncs=self.resyncs + 1)))
+
+    def forget_refusal(self, db: int, key: bytes) -> None:
+        if (db, key) in self.refused_in:
+            self.refused_in.remove((db, key))
+            if all(other != key for _, other in self.refused_in):
+                del self.refused[key]
 
     def record_refusal(self, db: int, key: bytes, why: str) -> None:
         self.refused[key] = why

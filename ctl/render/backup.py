@@ -219,6 +219,11 @@ def outcome_document(outcome: Outcome) -> dict[str, Json]:
         "refused_count": len(outcome.refused),
         "refused_libraries": dict(outcome.libraries),
         "refused_definitions": dict(outcome.definitions),
+        "skipped": dict(outcome.skipped),
+        "filtered": outcome.filtered,
+        "users": [*sorted(outcome.users)],
+        "resyncs": outcome.resyncs,
+        "paused_ms": outcome.paused_ms,
         "torn": outcome.torn or None,
         "expired": outcome.expired,
         "foreign": outcome.foreign,
@@ -242,6 +247,8 @@ def print_outcome(console: Console, outcome: Outcome) -> None:
         phrases.append(f"{plural(outcome.functions, 'function library')} loaded")
     if outcome.indexes:
         phrases.append(f"{outcome.indexes:,} search {'index' if outcome.indexes == 1 else 'indexes'} created")
+    if outcome.users:
+        phrases.append(f"{plural(len(outcome.users), 'ACL user')} copied")
     if outcome.commands:
         phrases.append(f"{plural(outcome.commands, 'command')} followed")
     console.print(f"{', '.join(phrases)} in {duration(outcome.took_ms)}")
@@ -249,10 +256,14 @@ def print_outcome(console: Console, outcome: Outcome) -> None:
         console.print(f"{plural(outcome.existing, 'key')} skipped: already in the cluster")
     if outcome.expired:
         console.print(f"{plural(outcome.expired, 'key')} left out: already expired")
+    if outcome.filtered:
+        console.print(f"{plural(outcome.filtered, 'key')} left out by --match or --exclude")
     if outcome.foreign:
         console.print(f"{plural(outcome.foreign, 'key')} left out, found in the file of another shard")
     if outcome.verified:
         console.print(f"verified: {plural(outcome.keys_in_cluster, 'key')} in the cluster, as expected")
+    if outcome.paused_ms is not None:
+        console.print(f"the source's writes were paused for {outcome.paused_ms:,} ms")
     for note in outcome.notes:
         warn(console, note)
 
@@ -267,6 +278,7 @@ def left_out_lines(outcome: Outcome) -> list[str]:
         ([f"{name_of(key)}: {why}" for key, why in _first(outcome.refused)], len(outcome.refused)),
         ([f"library {name}: {why}" for name, why in outcome.libraries.items()], len(outcome.libraries)),
         ([f"{what}: {why}" for what, why in outcome.definitions.items()], len(outcome.definitions)),
+        ([f"{what}: {why}" for what, why in outcome.skipped.items()], len(outcome.skipped)),
     ):
         lines += [f"  {one_line(name)}" for name in names[:SHOWN_CONFLICTS]]
         if total > SHOWN_CONFLICTS:
@@ -286,6 +298,8 @@ def left_out(outcome: Outcome) -> tuple[str, str]:
         parts.append(f"{plural(count, 'function library')} {'was' if count == 1 else 'were'} left out")
     if count := len(outcome.definitions):
         parts.append(f"{plural(count, 'search definition')} {'was' if count == 1 else 'were'} left out")
+    if outcome.skipped:
+        parts.append("not everything was copied")
     if outcome.torn:
         parts.append(outcome.torn)
     if outcome.conflict_count or outcome.libraries:

@@ -68,9 +68,13 @@ class Annotation(NamedTuple):
 
 
 class Scanner:
-    """Parses a file starting at `offset`. Afterwards `offset` is always the first byte not yet yielded."""
+    """Parses a file starting at `offset`. Afterwards `offset` is always the first byte not yet yielded.
 
-    def __init__(self, offset: int = 0) -> None:
+    No server writes empty lines, but a file for `redis-cli --pipe` may have them.
+    """
+
+    def __init__(self, offset: int = 0, *, skips_empty_lines: bool = False) -> None:
+        self._skipped = b"\r\n" if skips_empty_lines else b""
         self._framer = Framer(offset)
 
     @property
@@ -95,6 +99,9 @@ class Scanner:
                 item: Batch | Annotation | None = self._annotation()
             elif first == b"*":
                 item = self._batch()
+            elif first in self._skipped:
+                self._framer.skip(1)
+                continue
             else:
                 raise AofFormatError(self.offset, f"expected a command, found byte {first[0]:#04x}")
             if item is None:

@@ -440,10 +440,16 @@ cdef class Dispatcher:
         return self.effects.changes._removals[self.claims.thread.number if is_parallel else 0].size
 
     cdef int _invoke(self, Call call) except -1 nogil:
-        """In import mode, the client that copies sees expired keys, and a write removes them."""
+        """In import mode, the client that copies sees expired keys, and a write removes them.
+
+        That client's writes have already run on another server, so the engine treats them as a primary's. This lifts
+        limits and SORT's check of permissions, so it does not apply to a restricted user.
+        """
         if not self.checks.state.flags & IMPORT_MODE or call.db.policy.from_primary or call.command.server_handler != NULL:
             return self._call_handler(call)
         call.db.policy.from_primary = call.client.imports
+        if call.client.imports and call.permissions is None and call.command.flags & WRITE:
+            call.from_primary = True
         call.db.policy.expires = call.command.flags & WRITE and call.db.policy.would_expire
         try:
             return self._call_handler(call)

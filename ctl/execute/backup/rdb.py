@@ -80,6 +80,8 @@ class Cutter:
     def __init__(self, *, payloads: bool = True) -> None:
         self._reader = _PayloadReader(payloads)
         self._after_end: list[bytes] = []
+        self.stream_db = 0
+        """The database that is selected when the replication stream after this snapshot starts."""
 
     @property
     def version(self) -> int:
@@ -113,6 +115,8 @@ class Cutter:
                 yield Library(b"%c%b" % (OP_FUNCTION, writer.out))
             elif type(item) is Aux and item.name == foreign.CATALOG:
                 yield Catalog(item.value)
+            elif type(item) is Aux and item.name == b"repl-stream-db" and item.value.isdigit():
+                self.stream_db = int(item.value)
             elif type(item) is ModuleAux:
                 yield item
 

@@ -1,263 +1,269 @@
-"""Applies a stream of commands to a cluster, in order and each exactly once.
+"""Applies a replication stream to a cluster: each key's commands in order, and each command once.
 
-Commands are pipelined a few hundred at a time, by slot. A cross-slot command is the exception: ctl copies its
-keys into one slot under temporary names, runs it there, and copies the results back to the real names. This
-is exact, since nobody else writes these keys while clients still use the source. It costs about ten round
-trips.
+Most commands are pipelined to their keys' owners as they are. MSET, DEL and the like are split by key, and a
+move between two slots becomes a removal and an insertion.
 
-Commands on keys whose value the cluster refused are skipped, and the other keys that they would have written
-count as refused too.
-
-If the link to a target breaks, it is unknown which commands ran, and an INCR must not be sent twice. So the
-import stops and has to be started again.
+One rule covers all the rest. If the cluster cannot repeat a command, the keys that it writes become *stale*.
+That is so if its keys are in several slots or databases, if it uses a key that is filtered out or stale, or
+if it fails. `ctl.execute.importing.follower` then copies those keys from the source.
 """
 
 from __future__ import annotations
 
-import secrets
-from collections.abc import Iterable, Sequence
-from functools import partial
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 
 import hiredis
 
 from ctl.errors import CtlError
-from ctl.execute.call import call_each
-from ctl.execute.fleet import Fleet
-from ctl.execute.gather import refused
-from ctl.execute.restore.indexes import Indexes
-from ctl.execute.restore.routes import Routes
-from ctl.plan.import_ import (
-    DEFINING,
-    FOR_ALL,
-    FORBIDDEN,
-    IGNORED,
-    Argv,
-    Keys,
-    Split,
-    command_table,
-    database,
-    databases,
-    positions,
-    positions_of,
-    split,
-    written,
-)
+from ctl.execute.importing.journal import ImportJournal
+from ctl.execute.importing.keys import Keys
+from ctl.execute.importing.target import LiveTarget, ResyncError
+from ctl.execute.lock import KEY
+from ctl.execute.restore.load import Functions
+from ctl.plan import import_ as rules
+from ctl.plan.import_ import Argv, CommandInfo, title_of
 from ctl.plan.restore import CHOOSE_DATABASE, Databases, Outcome
-from ctl.snapshot import Address
-from gossip.slots import key_slot
-from node.resp.client import LinkError, Reply, ReplyError
+from node.resp.client import Reply, ReplyError
 
-PIPELINE_COMMANDS = 500
-BEGIN_ANEW = "Run the import again, with --replace."
+_FATAL_ERRORS = ("OOM", "NOPERM", "NOREPLICAS", "MISCONF")
 
 
-class FollowError(CtlError):
-    """The stream cannot be applied any further."""
+@dataclass(slots=True)
+class Queue:
+    """Commands, and for each the key that gives its slot."""
 
-    def __init__(self, text: str, hint: str = BEGIN_ANEW) -> None:
-        super().__init__(text, hint)
+    keys: list[bytes] = field(default_factory=list)
+    commands: list[tuple[bytes, ...]] = field(default_factory=list)
 
-
-async def key_table(fleet: Fleet, node: Address) -> dict[bytes, Keys]:
-    """The node's COMMAND table, by command name. Raises CtlError."""
-    try:
-        reply = await fleet.call(node, "COMMAND", timeout_s=30.0)
-    except ReplyError as error:
-        raise refused(node, "COMMAND", error) from error
-    assert isinstance(reply, list), reply
-    return command_table(reply)
+    def add(self, key: bytes, argv: Argv) -> int:
+        self.keys.append(key)
+        self.commands.append(tuple(argv))
+        return len(self.keys) - 1
 
 
-def _upper(name: bytes) -> str:
-    return name.decode(errors="backslashreplace").upper()
+@dataclass(slots=True)
+class Batch:
+    """The unsent commands of one database. A push of a list move needs the reply to its pop, so it waits in
+    `second`, and so do later commands on its key (`deferred`). `moves` pairs the positions of pops and
+    pushes. `derived` are the keys that commands with several keys write.
+    """
+
+    first: Queue = field(default_factory=Queue)
+    second: Queue = field(default_factory=Queue)
+    deferred: set[bytes] = field(default_factory=set)
+    moves: list[tuple[int, int]] = field(default_factory=list)
+    derived: set[bytes] = field(default_factory=set)
+
+
+@dataclass(slots=True)
+class Database:
+    """A selected database of the source. `goal` is its number in the cluster."""
+
+    goal: int
+    own_keys: set[bytes]
+    stale: set[bytes] = field(default_factory=set)
+    batch: Batch = field(default_factory=Batch)
+
+
+@dataclass(frozen=True, slots=True)
+class Destination:
+    """What the appliers of all sources share."""
+
+    target: LiveTarget
+    table: Mapping[bytes, CommandInfo]
+    databases: Databases
+    journal: ImportJournal
+    functions: Functions
+    outcome: Outcome
 
 
 class Applier:
-    """Takes a stream's bytes; `feed` returns once all complete commands in them have been applied.
-
-    `databases` says which commands count, and where they go. Several appliers may work at the same time on
-    different slots.
-    """
+    """Applies the stream of one source. `databases` has the stale keys, by the source's numbers."""
 
     def __init__(
-        self,
-        routes: Routes,
-        table: dict[bytes, Keys],
-        outcome: Outcome,
-        databases: Databases,
-        indexes: Indexes,
+        self, into: Destination, find_keys: Callable[[Sequence[Argv]], Awaitable[list[Keys]]]
     ) -> None:
-        self._routes = routes
-        self._table = table
-        self._outcome = outcome
-        self._databases = databases
-        self._indexes = indexes
-        self._selected = 0
-        self._goal = 0  # the target database of the queued commands
+        self.databases: dict[int, Database] = {}
+        self._into = into
+        self._target = into.target
+        self._find_keys = find_keys
+        self._selection = into.databases.selection
+        self._is_filtered = self._selection.filters_keys
+        self._not_repeated = rules.HIDING_KEYS | (set() if into.target.keeps_expired else rules.RENEWING)
+        self._plain = {name for name, info in into.table.items() if info.has_one_key}
+        self._plain -= {name for name in self._plain if rules.is_special(name)} | self._not_repeated
         self._reader = hiredis.Reader()
-        self._slots: list[int] = []
-        self._commands: list[Argv] = []
+        self.select(0)
+
+    def select(self, db: int) -> None:
+        self._selected, self._database = db, self._database_of(db)
+
+    def _database_of(self, db: int) -> Database | None:
+        if db not in self.databases and (goal := self._into.databases.goal(db)) is not None:
+            self.databases[db] = Database(goal, self._target.own_keys[goal])
+        return self.databases.get(db)
+
+    def mark_stale(self, db: int, keys: Iterable[bytes]) -> None:
+        if (database := self._database_of(db)) is not None:
+            database.stale.update(filter(self._is_wanted, keys))
 
     async def feed(self, data: bytes) -> None:
-        """Raises FollowError for a command that cannot be imported; also CtlError, UnreachableError."""
+        """Applies all commands that `data` completes. Raises CtlError, LinkError."""
+        commands = self._parse(data)
+        names = [argv[0].lower() for argv in commands]
+        plain = self._plain
+        unknown = [at for at, name in enumerate(names) if name not in plain and not rules.is_special(name)]
+        keys = dict(zip(unknown, await self._find_keys([commands[at] for at in unknown]), strict=True))
+        for at, (name, argv) in enumerate(zip(names, commands, strict=True)):
+            if name in plain and self._database is not None:
+                self._into.outcome.commands += self._add(self._database, argv)
+            elif name not in rules.IGNORED:
+                await self._take(name, argv, keys.get(at))
+        await self._flush_all()
+
+    def _parse(self, data: bytes) -> list[Argv]:
         self._reader.feed(data)
+        commands: list[Argv] = []
         try:
             while (argv := self._reader.gets()) is not False:
-                if not isinstance(argv, list) or not argv or not all(type(a) is bytes for a in argv):
-                    raise FollowError(f"the stream contains something that is not a command: {argv!r:.60}")
-                await self._take(argv)
+                if type(argv) is not list or not argv or type(argv[0]) is not bytes:
+                    raise CtlError(f"the stream contains something that is not a command: {argv!r:.60}")
+                commands.append(argv)
         except hiredis.ProtocolError as error:
-            raise FollowError(f"the stream contains something that is not a command: {error}") from error
-        await self._flush()
+            raise CtlError(f"the stream contains something that is not a command: {error}") from error
+        return commands
 
-    async def carry(self, commands: Iterable[Argv]) -> None:
-        """Like `feed`, for parsed commands."""
-        for argv in commands:
-            await self._take(argv)
-        await self._flush()
+    def _is_wanted(self, key: bytes) -> bool:
+        return key != KEY and (not self._is_filtered or self._selection.matches(key))
 
-    async def _take(self, argv: Argv) -> None:
-        name = argv[0].lower()
+    def _is_current(self, database: Database, key: bytes) -> bool:
+        """Whether the cluster has the key as the source had it at this point of the stream."""
+        if key in database.stale or key in database.own_keys:
+            return False
+        refused = self._into.outcome.refused_in
+        return not (refused and (database.goal, key) in refused)
+
+    def _add(self, database: Database, argv: Argv, key: bytes | None = None) -> bool:
+        """Queues a command with one key, by default its first argument. False if the key is left out."""
+        key, batch = argv[1] if key is None else key, database.batch
+        if not self._is_wanted(key):
+            return False
+        if self._is_current(database, key):
+            (batch.second if key in batch.deferred else batch.first).add(key, argv)
+        else:
+            database.stale.add(key)
+        return True
+
+    async def _take(self, name: bytes, argv: Argv, keys: Keys | None) -> None:
         if name == b"select":
-            self._selected = database(argv[1])
-        if name in IGNORED:
-            return
-        if DEFINING(name):
-            if self._databases.goal(0) == 0:
-                await self._flush()
-                await self._indexes.follow([*argv])
-            return
-        touched = databases(argv, self._selected)
-        is_wanted = any(self._databases.goal(db) is not None for db in touched)
-        if name == b"flushall" or (is_wanted and (name in FORBIDDEN or len(touched) > 1)):
-            raise FollowError(f"the source received {_upper(name)}, which cannot be imported")
-        if not is_wanted and name not in FOR_ALL:
-            if self._databases.one is None:
-                where = f"in database {self._selected}, {self._databases.limit}"
-                raise FollowError(f"the source received {_upper(name)} {where}", CHOOSE_DATABASE)
-            self._outcome.others[self._selected, "command"] += 1
-            return
-        if name in FOR_ALL:
-            await self._flush()
-            await self._to_all(argv)
-            return
-        positions = await self._key_positions(argv, name)
-        if not positions:
-            raise FollowError(
-                f"ctl does not know how to import {name.decode(errors='replace')!r}, which has no keys"
-            )
-        goal = self._databases.goal(self._selected) or 0
-        if goal != self._goal:
-            await self._flush()
-            self._goal = goal
-        parts = self._without_refused(
-            argv, positions, split(argv, positions, partial(self._routes.slot_of, goal))
-        )
-        if not parts.parts and not parts.crossing:
-            return
-        self._outcome.commands += 1
-        if parts.crossing:
-            await self._flush()
-            await self._cross(argv, positions)
-            return
-        for slot, part in parts.parts:
-            self._slots.append(slot)
-            self._commands.append(part)
-        if len(self._commands) >= PIPELINE_COMMANDS:
-            await self._flush()
+            self.select(rules.database(argv[1]))
+        elif rules.moves_slots(name):
+            raise ResyncError("the source is moving slots")
+        elif name == b"function":
+            await self._into.functions.follow(argv)
+        elif rules.DEFINING(name):
+            if self._into.databases.goal(0) == 0:
+                await self._flush_all()
+                await self._into.functions.indexes.follow([*argv])
+        elif self._concerns_cluster(name, argv):
+            self._into.outcome.commands += 1
+            await self._write(name, argv, keys)
 
-    def _without_refused(self, argv: Argv, positions: Sequence[int], parts: Split) -> Split:
-        """Drops the parts that use refused keys. Keys that a command derives from them become refused too."""
-        refused, db = self._outcome.refused_in, self._goal
-        if not refused or refused.isdisjoint((db, argv[at]) for at in positions):
-            return parts
-        if len(parts.parts) > 1:
-            return Split(tuple((slot, part) for slot, part in parts.parts if (db, part[1]) not in refused))
-        for key in written(argv, positions):
-            if (db, key) not in refused:
-                self._outcome.record_refusal(db, key, "a command derived it from a refused key")
-        return Split(())
+    def _concerns_cluster(self, name: bytes, argv: Argv) -> bool:
+        """Whether a write touches a selected database. Raises CtlError if the cluster lacks one of them."""
+        touched = rules.databases(argv, self._selected)
+        missing = [db for db in touched if self._database_of(db) is None]
+        if missing and not self._selection.databases and name not in rules.FLUSHING:
+            where = f"in database {missing[0]}, {self._into.databases.limit}"
+            raise CtlError(f"the source received {title_of(name)} {where}", CHOOSE_DATABASE)
+        if len(missing) == len(touched) and name != b"flushall":
+            self._into.outcome.others[self._selected, "command"] += 1
+            return False
+        return True
 
-    async def _key_positions(self, argv: Argv, name: bytes) -> list[int]:
-        keys = self._table.get(name)
-        if keys is None:
-            raise FollowError(f"the cluster does not know {name.decode(errors='replace')!r}")
-        if not keys.movable:
-            return positions(argv, keys)
-        node = self._routes.owner(0)
-        try:
-            found = await self._routes.fleet.call(node, "COMMAND", "GETKEYS", *argv)
-        except (ReplyError, LinkError) as error:
-            raise FollowError(
-                f"cannot tell which keys {name.decode(errors='replace')} has: {error}"
-            ) from error
-        assert isinstance(found, list), found
-        return positions_of(argv, [key for key in found if isinstance(key, bytes)])
-
-    async def _flush(self) -> None:
-        slots, commands = self._slots, self._commands
-        if not commands:
+    async def _write(self, name: bytes, argv: Argv, keys: Keys | None) -> None:
+        if name in rules.FLUSHING:  # if it was a mistake, the cluster has the only copy
+            raise CtlError(f"the source received {title_of(name)}, which cannot be imported")
+        if name == b"swapdb":
+            raise ResyncError("the source received SWAPDB")
+        if name in (b"move", b"copy"):
+            for db in rules.databases(argv, self._selected):
+                self.mark_stale(db, [argv[1 if name == b"move" else 2]])
             return
-        self._slots, self._commands = [], []
-        for command, reply in zip(commands, await self._send(slots, commands), strict=True):
-            if isinstance(reply, ReplyError):
-                name, key = command[0].decode(errors="replace"), command[1][:60]
-                raise FollowError(f"the cluster refused {name} of {key!r}: {reply.text}")
+        database = self._database
+        assert database is not None
+        if name in rules.LIST_MOVES:
+            await self._move(database, argv)
+        elif keys is None:
+            for part in rules.split(argv):
+                self._add(database, part)
+        elif name in self._not_repeated:
+            self.mark_stale(self._selected, keys.written)
+        elif len(keys.used) == 1:
+            self._add(database, argv, keys.used[0])
+        else:
+            await self._derive(database, argv, keys)
 
-    async def _send(self, slots: Sequence[int], commands: Sequence[Argv]) -> list[Reply]:
-        answers = await self._routes.send(
-            slots, [tuple(command) for command in commands], once=True, db=self._goal
-        )
-        return [answer.reply for answer in answers]
+    def _may_read(self, database: Database, key: bytes) -> bool:
+        return self._is_wanted(key) and self._is_current(database, key)
 
-    async def _to_all(self, argv: Argv) -> None:
-        """Sends FUNCTION or SCRIPT to all primaries. It may arrive once per primary of a source cluster."""
-        action = b" ".join(argv[:2]).lower()
-        if action == b"function load":
-            argv = [*argv[:2], b"REPLACE", argv[-1]]
-        elif action == b"function restore" and argv[-1].lower() != b"flush":
-            argv = [*argv[:3], b"REPLACE"]
-        for answer in await call_each(self._routes.fleet, self._routes.primaries, argv):
-            reply = answer.reply
-            if isinstance(reply, ReplyError) and not (
-                action == b"function delete" and "not found" in reply.text
-            ):
-                name = action.decode(errors="replace").upper()
-                raise FollowError(f"{answer.node} refused {name}: {reply.text.partition(', with args')[0]}")
+    async def _derive(self, database: Database, argv: Argv, keys: Keys) -> None:
+        """Queues a command with several keys, if one node can run it on the same data as the source did."""
+        if not database.batch.deferred.isdisjoint(keys.used):
+            await self._flush(database)
+        has_one_slot = len({self._target.slot_of(database.goal, key) for key in keys.used}) == 1
+        if (
+            has_one_slot
+            and self._target.keeps_expired
+            and all(self._may_read(database, k) for k in keys.used)
+        ):
+            database.batch.first.add(keys.used[0], argv)
+            database.batch.derived.update(keys.written)
+        else:
+            self.mark_stale(self._selected, keys.written)
 
-    async def _cross(self, argv: Argv, positions: Sequence[int]) -> None:
-        """Runs a cross-slot command on copies of its keys in one slot, and copies the results back."""
-        tag = secrets.token_hex(6).encode()
-        real = list(dict.fromkeys(argv[at] for at in positions))
-        copies = {key: b"{shoal-import-%b}:%d" % (tag, number) for number, key in enumerate(real)}
-        slot = key_slot(copies[real[0]])
-        await self._copy({key: (key, copies[key]) for key in real})
-        moved = [copies[arg] if at in positions else arg for at, arg in enumerate(argv)]
-        [reply] = await self._send([slot], [moved])
-        if isinstance(reply, ReplyError):
-            raise FollowError(f"the cluster refused {argv[0].decode(errors='replace')}: {reply.text}")
-        await self._copy({key: (copies[key], key) for key in real})
-        await self._send([slot] * len(real), [(b"DEL", copy) for copy in copies.values()])
+    async def _move(self, database: Database, argv: Argv) -> None:
+        origin, goal = argv[1:3]
+        if origin == goal:  # a pop could delete the key, with its expiry time
+            self._add(database, argv)
+            return
+        if origin in database.batch.deferred:
+            await self._flush(database)
+        pop, push = rules.pop_and_push(argv)
+        if self._may_read(database, origin) and self._may_read(database, goal):
+            batch = database.batch
+            batch.moves.append((batch.first.add(origin, pop), batch.second.add(goal, push)))
+            batch.deferred.add(goal)
+            batch.derived.add(goal)
+        else:
+            self._add(database, pop)
+            self.mark_stale(self._selected, [goal])
 
-    async def _copy(self, pairs: dict[bytes, tuple[bytes, bytes]]) -> None:
-        """Copies the first key of each pair to the second, with its expiry; a missing key deletes it."""
-        origins = [origin for origin, _ in pairs.values()]
-        slots = [key_slot(origin) for origin in origins]
-        questions = [(name, origin) for name in (b"DUMP", b"PEXPIRETIME") for origin in origins]
-        replies = await self._send(slots * 2, questions)
-        payloads, deadlines = replies[: len(origins)], replies[len(origins) :]
-        commands: list[Argv] = []
-        for (_, goal), payload, at_ms in zip(pairs.values(), payloads, deadlines, strict=True):
-            if isinstance(at_ms, ReplyError):
-                raise FollowError(f"the cluster refused PEXPIRETIME: {at_ms.text}", "It needs Redis 7.0.")
-            if isinstance(payload, bytes):
-                args: Argv = (b"0", payload, b"REPLACE")
-                if isinstance(at_ms, int) and at_ms > 0:
-                    args = (b"%d" % at_ms, payload, b"REPLACE", b"ABSTTL")
-                commands.append((b"RESTORE", goal, *args))
-            else:
-                commands.append((b"DEL", goal))
-        replies = await self._send([key_slot(command[1]) for command in commands], commands)
-        for reply in replies:
-            if isinstance(reply, ReplyError):
-                raise FollowError(f"a key could not be copied: {reply.text}")
+    async def _flush_all(self) -> None:
+        for database in list(self.databases.values()):
+            await self._flush(database)
+
+    async def _flush(self, database: Database) -> None:
+        batch, database.batch = database.batch, Batch()
+        self._into.journal.record_keys(database.goal, [*batch.first.keys, *batch.derived])
+        replies = await self._send(database, batch.first, batch.derived)
+        for pop, push in batch.moves:
+            if isinstance(element := replies[pop], bytes):  # without one the push fails
+                batch.second.commands[push] += (element,)
+        await self._send(database, batch.second, ())
+
+    async def _send(self, database: Database, queue: Queue, derived: Iterable[bytes]) -> list[Reply]:
+        """After a failure, the `derived` keys may have been made from wrong data."""
+        if not queue.keys:
+            return []
+        db, slot_of = database.goal, self._target.slot_of
+        replies = await self._target.run(db, [slot_of(db, key) for key in queue.keys], queue.commands)
+        for at in [at for at, reply in enumerate(replies) if type(reply) is ReplyError]:
+            error, key = replies[at], queue.keys[at]
+            assert isinstance(error, ReplyError)
+            if error.code in _FATAL_ERRORS:
+                name = title_of(queue.commands[at][0])
+                raise CtlError(f"the cluster refused {name} of {key[:60]!r}: {error.text}")
+            database.stale.update([key], derived)
+        return replies

@@ -1,8 +1,8 @@
 """Imports keys from files: an RDB file, a single-file AOF, or a multi-part AOF with its manifest.
 
-A first pass reads everything before anything is written, and reports what is missing, damaged or cannot be
-imported. The second pass loads the snapshot at the start of a file by RESTORE and applies the commands after
-it. Data from before the last FLUSHALL is skipped, since none of it survives.
+Everything is read before anything is written, so what is missing, damaged or cannot be imported is reported
+first. Commands are replayed on this machine (`ctl.execute.importing.replay`). The cluster gets only the keys
+that result, so importing a file again changes nothing.
 
 A crash, or copying the files of a server that is still writing, truncates the last file in the middle of a
 command. Like a server, ctl imports the complete commands and reports the truncation.
@@ -10,35 +10,46 @@ command. Like a server, ctl imports the complete commands and reports the trunca
 
 from __future__ import annotations
 
+import shutil
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from functools import partial
+from itertools import islice
 from pathlib import Path
+from typing import IO
 
+import msgpack
 import trio
 
 from ctl.errors import CtlError, UsageError
 from ctl.execute.backup.files import READ_BYTES
 from ctl.execute.backup.rdb import Cutter, Entry, Item
 from ctl.execute.backup.take import Meter
-from ctl.execute.importing.apply import Applier, key_table
+from ctl.execute.importing.replay import replay
 from ctl.execute.importing.run import GO_ON, Order
-from ctl.execute.restore.load import Functions, Loader, Reading
+from ctl.execute.importing.target import delete_keys
+from ctl.execute.lock import KEY
+from ctl.execute.restore.load import BATCH_KEYS, Functions, Loader, Reading
+from ctl.execute.restore.routes import Routes
 from ctl.execute.restore.run import databases_of, pieces_of, stoppable, target_of, unreadable
+from ctl.execute.restore.trial import temporary_home
 from ctl.plan.backup import MANIFEST, Transfer
 from ctl.plan.findings.finding import count
-from ctl.plan.import_ import DEFINING, FOR_ALL, IGNORED, Argv, Contents, Origin, Part, database, databases
+from ctl.plan.import_ import IGNORED, RESUME, Argv, Contents, Origin, database, databases
 from ctl.plan.import_rare import Rare
-from ctl.plan.restore import Outcome
+from ctl.plan.restore import Databases, Outcome
+from ctl.plan.selection import Selection
 from node.aof.manifest import Manifest, ManifestError, parse
 from node.aof.scan import AofFormatError, Batch, Scanner, ends_in_zeros
 from node.rdb.errors import RdbError, RdbTruncatedError
 from node.rdb.file import HEADER_BYTES, is_rdb
+from node.resp.client import encode_command
 
 SUFFIX = ".manifest"
 CHECK = "`shoal-node check-aof` shows details, and what can be recovered."
 LINE_ENDS = "Its line endings were changed in transfer: copy it again, as a binary file."
-KEPT = FOR_ALL | {b"select"}
+_DROPPED = IGNORED - {b"script"}
 PACKED = {
     b"\x1f\x8b": "gunzip",
     b"\x28\xb5\x2f\xfd": "unzstd",
@@ -102,100 +113,86 @@ def _read(path: Path) -> Manifest:
         raise unreadable(path, error) from error
 
 
-def look_at_files(
-    title: str, files: Sequence[Path], db: int | None, on_bytes: Callable[[int], None]
+async def look_at_files(
+    title: str,
+    files: Sequence[Path],
+    selection: Selection,
+    scratch: Path,
+    on_progress: Callable[[Transfer], None],
 ) -> Origin:
-    """Reads everything to the end. Raises CtlError."""
-    survey = _Survey(on_bytes)
+    """Reads everything, and replays any commands. The result refers to new files in the folder `scratch`.
+
+    Raises CtlError.
+    """
     try:
-        parts = [survey.read(file, last=file == files[-1]) for file in files]
+        size_bytes = sum(file.stat().st_size for file in files)
+        async with temporary_home() as home:
+            aof, deletions = home / "commands.aof", scratch / "deletions"
+            with aof.open("wb") as commands, deletions.open("wb") as deleted:
+                survey = _Survey(commands, deleted)
+                await Meter(on_progress, "checking", size_bytes).in_thread(partial(read_files, survey, files))
+            tally = survey.base
+            contents = Contents(survey.snapshot, len(files), tally.keys.total(), torn=survey.torn)
+            if survey.commands:
+                Meter(on_progress, "replaying").add(0)
+                result, skipped = await replay(title, aof, survey.commands, 1 + max(survey.databases))
+                snapshot, tally = Path(shutil.move(result, scratch)), _Tally()
+                await Meter(on_progress, "counting").in_thread(partial(tally.read, snapshot))
+                number = survey.commands.total()
+                contents = replace(
+                    contents, snapshot=snapshot, commands=number, deletions=deletions, skipped=skipped
+                )
     except OSError as error:
-        raise unreadable(error.filename, error) from error
-    left = frozenset(+survey.keys | +survey.written)
-    wanted = left if has_several(db, left) else frozenset({db or 0})
+        if error.filename is not None and Path(error.filename) in files:
+            raise unreadable(error.filename, error) from error
+        raise CtlError(
+            f"cannot prepare {title} in {scratch.parent}: {error.strerror}", "TMPDIR names another place."
+        ) from error
+    wanted = [db for db in sorted(tally.keys) if selection.target_db(db) is not None]
     return Origin(
         title,
-        keys=sum(survey.keys[each] for each in wanted),
-        size_bytes=sum(part.end for part in parts),
-        databases=left,
-        rare=survey.rare_in(wanted),
-        contents=Contents(tuple(parts), survey.commands_in(wanted), survey.flushed_in(wanted), survey.torn),
+        keys=sum(tally.keys[db] for db in wanted),
+        size_bytes=size_bytes,
+        databases=frozenset(tally.keys),
+        rare=tally.rare_in(wanted),
+        contents=contents,
     )
 
 
-def has_several(db: int | None, left: frozenset[int]) -> bool:
-    """Whether keys of several databases are wanted. `left` are the databases that end up non-empty."""
-    return db is None and bool(left - {0})
+def read_files(survey: _Survey, files: Sequence[Path], on_bytes: Callable[[int], None]) -> None:
+    for file in files:
+        survey.read(file, on_bytes, last=file == files[-1])
 
 
-class _Survey:
-    """Tallies the contents of a sequence of files, by database."""
+def _pieces(path: Path, start: int, on_bytes: Callable[[int], None]) -> Iterator[bytes]:
+    with path.open("rb") as file:
+        file.seek(start)
+        while piece := file.read(READ_BYTES):
+            on_bytes(len(piece))
+            yield piece
 
-    def __init__(self, on_bytes: Callable[[int], None]) -> None:
+
+class _Tally:
+    """Counts the keys of a snapshot, by database."""
+
+    def __init__(self) -> None:
         self.keys: Counter[int] = Counter()
-        self.written: Counter[int] = Counter()  # commands
-        self.torn = ""
-        self._commands: dict[int, Counter[bytes]] = defaultdict(Counter)  # by name
-        self._rare: dict[int, dict[str, Rare]] = defaultdict(dict)  # among the snapshot's keys
-        self._flushed_all = 0
-        self._flushed: Counter[int] = Counter()
-        self._on_bytes = on_bytes
-        self._number = 0
-        self._selected = 0
+        self.size_bytes = 0
+        self._rare: dict[int, dict[str, Rare]] = defaultdict(dict)
 
-    def flushed_in(self, wanted: frozenset[int]) -> int:
-        """The number of the last command that flushed these databases; nothing before it survives."""
-        alone = next(iter(wanted)) if len(wanted) == 1 else None
-        return self._flushed_all if alone is None else max(self._flushed_all, self._flushed[alone])
-
-    def commands_in(self, wanted: frozenset[int]) -> Counter[bytes]:
-        """The number of commands after that flush, by name."""
-        found: Counter[bytes] = Counter()
-        for db in wanted:
-            found.update(self._commands[db])
-        if len(wanted) > 1 and (flushes := sum(at > self._flushed_all for at in self._flushed.values())):
-            found[b"flushdb"] += flushes
-        return found
-
-    def rare_in(self, wanted: frozenset[int]) -> dict[str, Rare]:
-        found: dict[str, Rare] = {}
-        for db in sorted(wanted):
-            for kind, rare in self._rare[db].items():
-                found[kind] = found.get(kind, Rare(0)) + rare
-        return found
-
-    def read(self, path: Path, *, last: bool) -> Part:
-        """Raises CtlError for damage, OSError."""
-        earlier, self._selected = self._number, 0
-        with path.open("rb") as file:
-            head = file.read(HEADER_BYTES)
-            file.seek(0)
-            pieces = iter(partial(file.read, READ_BYTES), b"")
-            _check_format(path, head)
-            snapshot_bytes = self._read_snapshot(path, pieces) if is_rdb(head) else 0
-            file.seek(snapshot_bytes)
-            end = self._read_commands(path, pieces, snapshot_bytes)
-        if end < (size := path.stat().st_size):
-            if not last:
-                raise CtlError(f"{path} ends in the middle of a command, and it is not the last file", CHECK)
-            left_out = count(size - end, "byte")
-            self.torn = f"{path} ends in the middle of a command; its end is left out ({left_out})"
-        return Part(path, snapshot_bytes, end, earlier)
-
-    def _read_snapshot(self, path: Path, pieces: Iterator[bytes]) -> int:
-        """Counts the snapshot's keys and returns its length in bytes."""
-        cutter, size_bytes = Cutter(payloads=False), 0
+    def read(self, path: Path, on_bytes: Callable[[int], None]) -> None:
+        """Reads the snapshot at the start of a file. Raises CtlError for damage, OSError."""
+        cutter = Cutter(payloads=False)
         try:
-            for piece in pieces:
-                size_bytes += len(piece)
-                self._on_bytes(len(piece))
+            for piece in _pieces(path, 0, on_bytes):
+                self.size_bytes += len(piece)
                 self._count(cutter.feed(piece))
                 if cutter.ended:
                     break
             self._count(cutter.close())
         except RdbError as error:
             raise _unusable(path, error) from error
-        return size_bytes - len(cutter.rest)
+        self.size_bytes -= len(cutter.rest)
 
     def _count(self, items: Iterator[Item]) -> None:
         for item in items:
@@ -205,25 +202,69 @@ class _Survey:
                     rare = self._rare[item.db]
                     rare[item.kind] = rare.get(item.kind, Rare(0)) + Rare(1, item.key)
 
+    def rare_in(self, wanted: Sequence[int]) -> dict[str, Rare]:
+        found: dict[str, Rare] = {}
+        for db in wanted:
+            for kind, rare in self._rare[db].items():
+                found[kind] = found.get(kind, Rare(0)) + rare
+        return found
+
+
+class _Survey:
+    """Checks a sequence of files. If they have commands, it joins their intact parts in `aof`, and lists the
+    keys of DEL and UNLINK in `deletions`.
+    """
+
+    def __init__(self, aof: IO[bytes], deletions: IO[bytes]) -> None:
+        self.snapshot: Path | None = None
+        self.base = _Tally()
+        self.commands: Counter[bytes] = Counter()
+        self.databases = {0}
+        self.torn = ""
+        self._aof = aof
+        self._deletions = deletions
+        self._selected = self._selected_in_aof = 0
+
+    def read(self, path: Path, on_bytes: Callable[[int], None], *, last: bool) -> None:
+        """Raises CtlError for damage, OSError."""
+        self._selected = start = 0
+        with path.open("rb") as file:
+            head = file.read(HEADER_BYTES)
+        _check_format(path, head)
+        if is_rdb(head):
+            if self.snapshot or self.commands:
+                raise CtlError(f"{path} holds a snapshot, and it is not the first file", CHECK)
+            self.base.read(path, on_bytes)
+            self.snapshot, start = path, self.base.size_bytes
+            self.databases.update(self.base.keys)
+        end = self._read_commands(path, _pieces(path, start, on_bytes), start)
+        if end < (size := path.stat().st_size):
+            if not last:
+                raise CtlError(f"{path} ends in the middle of a command, and it is not the last file", CHECK)
+            left_out = count(size - end, "byte")
+            self.torn = f"{path} ends in the middle of a command; its end is left out ({left_out})"
+
     def _read_commands(self, path: Path, pieces: Iterator[bytes], offset: int) -> int:
         """Counts the commands and returns their end offset. An unfinished transaction is left out."""
-        scanner = Scanner(offset)
+        scanner = Scanner(offset, skips_empty_lines=True)
         waiting: list[Argv] = []  # since MULTI
-        begun_at = -1
+        begun: tuple[Batch, int] | None = None
         try:
             for piece in pieces:
-                self._on_bytes(len(piece))
                 for item in scanner.feed(piece):
                     if not isinstance(item, Batch):
                         continue
                     for index, argv in enumerate(item.commands):
                         name = argv[0].lower()
                         if name == b"multi":
-                            begun_at = item.offset_of(index)
+                            begun = item, index
                         elif name == b"exec":
-                            begun_at = -1
+                            begun = None
+                        elif name == b"discard":
+                            begun, waiting = None, []
+                            continue
                         waiting.append(argv)
-                        if begun_at < 0:
+                        if begun is None:
                             self._take(waiting)
                             waiting = []
             scanner.check_rest()
@@ -231,29 +272,29 @@ class _Survey:
             if not ends_in_zeros(str(path), scanner.offset):
                 hint = CHECK if b"\r\n" in scanner.rest else LINE_ENDS
                 raise CtlError(f"{path} is damaged at byte {error.offset:,}: {error}", hint) from error
-        return scanner.offset if begun_at < 0 else begun_at
+        return scanner.offset if begun is None else begun[0].offset_of(begun[1])
 
     def _take(self, commands: Sequence[Argv]) -> None:
         for argv in commands:
-            self._number += 1
             name = argv[0].lower()
             if name == b"select":
-                self._selected = database(argv[1])
-            elif name == b"flushall":
-                self._flushed_all = self._number
-                self.keys, self.written = Counter(), Counter()
-                self._commands.clear()
-                self._rare.clear()
-            elif name == b"flushdb":
-                self._flushed[self._selected] = self._number
-                self.keys[self._selected] = self.written[self._selected] = 0
-                self._commands.pop(self._selected, None)
-                self._rare.pop(self._selected, None)
-            elif name not in IGNORED | FOR_ALL and not DEFINING(name):
-                touched = databases(argv, self._selected)
-                for db in touched:
-                    self._commands[db][name] += 1
-                self.written[min(touched)] += 1
+                self._selected = database(argv[-1])
+            elif name not in _DROPPED and (name != b"cluster" or b"".join(argv[1:2]).lower() == b"flushslot"):
+                self._write(name, argv)
+
+    def _write(self, name: bytes, argv: Argv) -> None:
+        if self.snapshot and not self.commands:
+            with self.snapshot.open("rb") as file:
+                while piece := file.read(min(READ_BYTES, self.base.size_bytes - file.tell())):
+                    self._aof.write(piece)
+        if self._selected != self._selected_in_aof:
+            self._selected_in_aof = self._selected
+            self._aof.write(encode_command([b"SELECT", self._selected]))
+        self._aof.write(encode_command(argv))
+        self.commands[name] += 1
+        self.databases |= databases(argv, self._selected)
+        if name in (b"del", b"unlink"):
+            self._deletions.write(msgpack.packb((self._selected, argv[1:])))
 
 
 def _unusable(path: Path, error: RdbError) -> CtlError:
@@ -278,7 +319,7 @@ def _check_format(path: Path, head: bytes) -> None:
     """Raises CtlError for a file that is not in a format that servers write."""
     if packed := next((undo for magic, undo in PACKED.items() if head.startswith(magic)), ""):
         raise CtlError(f"{path} is compressed", f"Decompress it first: {packed} {path}")
-    if head and not head.startswith((b"*", b"#")) and not is_rdb(head):
+    if head and not head.startswith((b"*", b"#", b"\r\n", b"\n")) and not is_rdb(head):
         raise CtlError(
             f"{path} is neither an RDB file nor an append-only file",
             "Name a file that a server saved, such as dump.rdb.",
@@ -290,40 +331,30 @@ async def import_files(order: Order, origin: Origin, on_progress: Callable[[Tran
     contents, outcome = origin.contents, Outcome()
     assert contents is not None
     async with target_of(order.into, "import") as (routes, target):
-        one = None if has_several(order.db, origin.databases) else order.db or 0
-        databases = await databases_of(routes.fleet, target, one)
-        meter = Meter(on_progress, origin.title, origin.size_bytes)
-        functions = Functions(routes, order.into.existing, outcome)
-        table = await key_table(routes.fleet, routes.primaries[0]) if contents.commands else {}
+        databases = await databases_of(routes.fleet, target, order.selection)
+        meter = Meter(on_progress, origin.title, contents.snapshot.stat().st_size if contents.snapshot else 0)
+        loader = Loader(routes, order.into.existing, outcome, lambda _, keys: meter.add(0, keys))
+        reading = Reading(loader, Functions(routes, order.into.existing, outcome), databases)
 
         async def work() -> None:
-            for part in contents.parts:
-                if part.snapshot_bytes:
-                    loader = Loader(routes, order.into.existing, outcome, lambda _, keys: meter.add(0, keys))
-                    reading = Reading(loader, functions, databases, keys=part.earlier >= contents.flushed)
-                    await loader.run(
-                        partial(reading.feed, pieces_of(part.path, meter, 0, part.snapshot_bytes))
-                    )
-                applier = Applier(routes, table, outcome, databases, functions.indexes)
-                await _carry(part, applier, contents.flushed, meter)
-            outcome.torn = contents.torn
-            if order.db is None:
-                outcome.others.clear()  # they ended up empty, or the plan would have refused
+            if contents.deletions and order.into.existing == "replace":
+                await _repeat_deletions(contents.deletions, routes, databases)
+            if contents.snapshot:
+                await loader.run(partial(reading.feed, pieces_of(contents.snapshot, meter)))
 
-        await stoppable(work, outcome, GO_ON)
+        await stoppable(work, outcome, RESUME if contents.commands else GO_ON)
+        outcome.commands, outcome.torn = contents.commands, contents.torn
+        outcome.skipped |= contents.skipped
         outcome.took_ms = round((trio.current_time() - meter.started) * 1000)
     return outcome
 
 
-async def _carry(part: Part, applier: Applier, flushed: int, meter: Meter) -> None:
-    """Applies a file's commands. Before the last FLUSHALL, only commands without keys are applied."""
-    scanner, number = Scanner(part.snapshot_bytes), part.earlier
-    async for piece in pieces_of(part.path, meter, part.snapshot_bytes, part.end):
-        for item in scanner.feed(piece):
-            if isinstance(item, Batch):
-                await applier.carry(
-                    argv
-                    for at, argv in enumerate(item.commands, number + 1)
-                    if at > flushed or argv[0].lower() in KEPT
-                )
-                number += len(item.commands)
+async def _repeat_deletions(path: Path, routes: Routes, databases: Databases) -> None:
+    """Deletes the keys that the files delete, which the cluster may have from an earlier import."""
+    with path.open("rb") as file:
+        records = msgpack.Unpacker(file, max_buffer_size=0)
+        while some := list(islice(records, BATCH_KEYS)):
+            for db in {db for db, _ in some}:
+                if (goal := databases.goal(db)) is not None:
+                    keys = {key for its_db, keys in some if its_db == db for key in keys} - {KEY}
+                    await delete_keys(routes, goal, list(filter(databases.selection.matches, keys)))

@@ -1,297 +1,453 @@
-"""Replicates from sources that keep serving: loads a snapshot into the cluster, then every later write.
+"""Imports from sources that keep serving, as their replica, until Ctrl-C or a cut-over.
 
-Two tasks run for each source. One reads its link as fast as the source sends, the snapshot into a temporary
-file and the stream after it into memory, so that the source never waits for us and keeps no backlog. The
-other applies that data as fast as the cluster accepts it. Like a replica, ctl acknowledges the received
-offset every second.
+A *sync* receives a snapshot of each source, removes all that the journal lists from the cluster, loads the
+snapshots and then applies the streams. It needs both sides to keep their primaries and slots: a failover may
+lose writes, and the streams of two shards have no common order for a key that moves. After such a change, or
+after ctl was killed, a new sync starts. It relies on nothing that an earlier one wrote, so no command counts
+twice and no deleted key survives.
 
-Replication ends with Ctrl-C (the data read so far is still applied) or with a cut-over: once the cluster has
-nearly caught up, the sources pause writes, the last writes are applied, and from then on the sources refuse
-writes. See `ctl.execute.importing.cutover`.
+A cut-over verifies the cluster while the sources still serve. Then it pauses their writes, applies the last
+ones and makes the sources refuse writes: see `ctl.execute.importing.cutover`.
 """
 
 from __future__ import annotations
 
-import tempfile
-from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Callable
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import IO
 
 import trio
 
-from ctl.errors import CtlError
-from ctl.execute.backup.files import READ_BYTES
-from ctl.execute.backup.link import Link, open_link
-from ctl.execute.backup.take import Meter, naming
+from ctl.errors import CtlError, UnreachableError
+from ctl.execute.backup.take import Meter
 from ctl.execute.fleet import Fleet, concurrently, primary_exception
-from ctl.execute.importing.apply import BEGIN_ANEW, Applier, FollowError, key_table
+from ctl.execute.gather import gather
+from ctl.execute.importing.apply import Destination
 from ctl.execute.importing.cutover import SourceWrites
-from ctl.execute.importing.run import Order, unmoved
-from ctl.execute.restore.load import Functions, Loader, Reading
-from ctl.execute.restore.run import databases_of, stoppable, target_of
-from ctl.plan.backup import Transfer
-from ctl.plan.engines import SHOAL_AS_REPLICA
-from ctl.plan.import_ import Keys, Origin
-from ctl.plan.restore import Outcome
-from ctl.snapshot import Address
-from ctl.text import listed
-from node.resp.client import encode_command
+from ctl.execute.importing.follower import Follower
+from ctl.execute.importing.journal import ImportJournal
+from ctl.execute.importing.keys import commands_of
+from ctl.execute.importing.run import Order, look_at_server, offsets_of, unmoved
+from ctl.execute.importing.target import LiveLoader, LiveTarget, ResyncError
+from ctl.execute.importing.users import copy_users
+from ctl.execute.lock import LockLostError, locked
+from ctl.execute.restore.load import Functions
+from ctl.execute.restore.run import databases_of, stoppable
+from ctl.execute.site import primary_addresses
+from ctl.execute.verify.comparison import Comparison
+from ctl.execute.verify.run import Verification, comparing
+from ctl.plan.backup import Transfer, changed, opened
+from ctl.plan.findings.imports import EXPIRY_ON
+from ctl.plan.import_ import RESUME, Origin
+from ctl.plan.restore import Outcome, check_target
+from ctl.plan.verify import Difference, Report
+from ctl.snapshot import Address, ClusterSnapshot
+from ctl.text import count, listed, name_of
+from node.resp.client import LinkError, ReplyError
 
-ACK_EVERY_S = 1.0
 LOOK_EVERY_S = 1.0
-STREAM_BYTES_MAX = 1 << 30
-NEARLY_BYTES = 64 * 1024
+POLL_S = 0.005
 DRAIN_S = 30.0
+SYNCS_MAX = 5
+"""In a row, each ending within `HEALTHY_S` of its load."""
+HEALTHY_S = 60.0
+STABLE_S = 0.5
+VERIFICATIONS_MAX = 3
+LAG_MAX_S = 0.2
+"""Writes are paused only once the cluster lags by less than this."""
+SETTLE_S = 0.4
+"""How much of the pause may go into comparing the keys that never stood still."""
 
 
-class Follower:
-    """Replicates from one source. `read` and `carry` run concurrently."""
+@dataclass
+class LiveImport:
+    """What outlasts a sync. It `is_stopped` once the cluster has caught up after Ctrl-C."""
 
-    def __init__(self, link: Link, node: Address, applier: Applier, reading: Reading, meter: Meter) -> None:
-        self.node = node
-        self.loaded = False
-        self._reading = reading
-        self._link = link
-        self._applier = applier
-        self._meter = meter
-        self._spool: IO[bytes] = tempfile.TemporaryFile(prefix="shoal-import-")  # noqa: SIM115  see `close`
-        self._spooled = trio.Event()
-        self._waiting: deque[bytes] = deque()
-        self._waiting_bytes = 0
-        self._more = trio.Event()
-        self.received = link.position.offset
-        self.applied = link.position.offset
+    order: Order
+    origin: Origin
+    on_progress: Callable[[Transfer], None]
+    on_notice: Callable[[str], None]
+    outcome: Outcome = field(default_factory=Outcome)
+    uninterruptible: trio.CancelScope = field(default_factory=trio.CancelScope)
+    writes: SourceWrites | None = None
+    is_stopped: bool = False
 
-    async def read(self) -> None:
-        """Reads the link until cancelled. Raises CtlError if the source is lost."""
-        with naming(self.node, ""):
-            await self._link.begin()
-            async for piece in self._link.snapshot():
-                await trio.to_thread.run_sync(self._spool.write, piece)
-                self._meter.add(len(piece))
-            self._spooled.set()
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._acknowledge)
-                await self._read_stream()
-
-    async def _read_stream(self) -> None:
-        stream = self._link.stream
-        while True:
-            data = await stream.read_some()
-            self.received += len(data)
-            self._waiting.append(data)
-            self._waiting_bytes += len(data)
-            self._more.set()
-            if self._waiting_bytes > STREAM_BYTES_MAX:
-                raise FollowError(
-                    f"{self.node} receives writes faster than the cluster can apply them",
-                    "Try again when the source is less busy.",
-                )
-
-    async def _acknowledge(self) -> None:
-        while True:
-            await self._link.stream.send(encode_command(["REPLCONF", "ACK", self.received]))
-            await trio.sleep(ACK_EVERY_S)
-
-    async def load(self) -> None:
-        """Loads the snapshot into the cluster."""
-        await self._spooled.wait()
-        with naming(self.node, ""):
-            await self._reading.feed(self._spool_pieces())
-
-    async def _spool_pieces(self) -> AsyncIterator[bytes]:
-        self._spool.seek(0)
-        while piece := await trio.to_thread.run_sync(self._spool.read, READ_BYTES):
-            yield piece
-
-    async def carry(self) -> None:
-        """Applies the stream to the cluster until cancelled. A chunk in progress is always finished."""
-        while True:
-            while not self._waiting:
-                self._more = trio.Event()
-                await self._more.wait()
-            with trio.CancelScope(shield=True):
-                await self.drain(1)
-            await trio.lowlevel.checkpoint()
-
-    async def drain(self, pieces: int | None = None) -> None:
-        """Applies everything read so far, or only the first `pieces` chunks."""
-        count = len(self._waiting) if pieces is None else pieces
-        data = b"".join([self._waiting.popleft() for _ in range(count)])
-        self._waiting_bytes -= len(data)
-        if data:
-            await self._applier.feed(data)
-            self.applied += len(data)
-
-    async def close(self) -> None:
-        self._spool.close()
-        await self._link.aclose()
-
-
-async def follow(order: Order, origin: Origin, on_progress: Callable[[Transfer], None]) -> Outcome:
-    """Replicates until Ctrl-C, or until the cut-over is done. Raises CtlError."""
-    outcome = Outcome()
-    with trio.CancelScope() as until_closed:
-        await _follow(order, origin, on_progress, outcome, until_closed)
-    return outcome
-
-
-async def _follow(
-    order: Order,
-    origin: Origin,
-    on_progress: Callable[[Transfer], None],
-    outcome: Outcome,
-    until_closed: trio.CancelScope,
-) -> None:
-    """Shields `until_closed` once the sources refuse writes: then it is too late for Ctrl-C."""
-    async with target_of(order.into, "import") as (routes, target), Fleet(order.credentials) as fleet:
-        databases = await databases_of(routes.fleet, target, order.db)
-        meter = Meter(on_progress, origin.title)
-        writes = SourceWrites(fleet, origin.nodes, origin.replicas) if order.mode == "cutover" else None
-        loader = Loader(routes, order.into.existing, outcome, lambda _, keys: meter.add(0, keys))
-        functions = Functions(routes, order.into.existing, outcome)
-        followers: list[Follower] = []
-
-        async def begin(node: Address, table: dict[bytes, Keys]) -> None:
-            with naming(node, ""):
-                link = await open_link(
-                    fleet, node, timeout_s=order.timeout_s, snapshot_only=False, version=SHOAL_AS_REPLICA
-                )
-            applier = Applier(routes, table, outcome, databases, functions.indexes)
-            reading = Reading(loader, functions, databases)
-            followers.append(Follower(link, node, applier, reading, meter))
-
-        async def load_all() -> None:
-            await concurrently(follower.load for follower in followers)
-
-        async def carry_all() -> None:
-            await loader.run(load_all)
-            if outcome.conflict_count or (writes is not None and not outcome.is_complete):
-                return
-            for follower in followers:
-                follower.loaded = True
-            async with trio.open_nursery() as nursery:
-                for follower in followers:
-                    nursery.start_soon(follower.carry)
-                nursery.start_soon(_watch, fleet, origin, followers, meter)
-                if writes is not None:
-                    await _cut_over(writes, followers, order.pause_s)
-                    await unmoved(fleet, origin)
-                    until_closed.shield = True
-                    await writes.unpause()
-                    nursery.cancel_scope.cancel()
-
-        async def work() -> None:
-            if writes is not None:
-                await writes.prepare()
-            table = await key_table(routes.fleet, routes.primaries[0])
-            await concurrently(partial(begin, node, table) for node in origin.nodes)
+    async def run(self) -> Outcome:
+        """Raises CtlError with a hint on how to resume."""
+        started, outcome = trio.current_time(), self.outcome
+        with self.uninterruptible:
             try:
-                async with trio.open_nursery() as nursery:
-                    for follower in followers:
-                        nursery.start_soon(follower.read)
-                    await carry_all()
-                    nursery.cancel_scope.cancel()
+                await stoppable(self._until_stopped, outcome, RESUME)
+            except CtlError as error:
+                if self.order.mode == "cutover":
+                    raise self._no_cutover(error) from error
+                raise
+        outcome.took_ms = round((trio.current_time() - started) * 1000)
+        outcome.notes[:0] = self._last_notes()
+        return outcome
+
+    async def _until_stopped(self) -> None:
+        try:
+            await self._sync_until_done()
+        except trio.Cancelled:
+            if not self.is_stopped:
+                raise
+
+    async def _sync_until_done(self) -> None:
+        failures = 0
+        while True:
+            sync = Sync(self)
+            try:
+                await sync.run()
+                return
+            except CtlError as error:
+                if self.outcome.closed:  # the cluster had everything by then
+                    return
+                if not isinstance(error, UnreachableError | LockLostError):
+                    raise
+                failures = 1 if sync.followed_s > HEALTHY_S else failures + 1
+                if failures == SYNCS_MAX or sync.is_ending or not await self._wait_until_stable(error):
+                    raise
+            self.outcome.start_over()
+
+    async def _wait_until_stable(self, cause: CtlError) -> bool:
+        """Finds the source's primaries again. False if either side stays unusable for too long."""
+        self.on_notice(f"{cause.text}; the import starts over as soon as both sides are stable")
+        before: list[ClusterSnapshot] = []
+        deadline = trio.current_time() + self.order.timeout_s
+        while trio.current_time() < deadline:
+            origin, target = await self._find_source(), await self._usable_target()
+            if origin is None and self.origin.snapshot is None and not self.origin.replicas:
+                return False  # nothing can take over
+            if origin is not None and target is not None:
+                now = [each for each in (origin.snapshot, target) if each is not None]
+                if before and not any(map(changed, before, now)):
+                    self._follow(origin)
+                    return True
+                before, deadline = now, trio.current_time() + self.order.timeout_s
+            await trio.sleep(STABLE_S)
+        return False
+
+    def _follow(self, origin: Origin) -> None:
+        if self.outcome.restored and not origin.databases:
+            raise CtlError(
+                f"{origin.title} is empty now, so the cluster may have the only copy of its data",
+                "Resuming removes that copy.",
+            )
+        self.origin = origin
+
+    async def _find_source(self) -> Origin | None:
+        for node in (*self.origin.nodes, *self.origin.replicas):
+            with suppress(CtlError):
+                found = await look_at_server(self.order, node)
+                if self.origin.is_replica or not found.is_replica:
+                    return found
+        return None
+
+    async def _usable_target(self) -> ClusterSnapshot | None:
+        async with Fleet(self.order.into.credentials) as fleet:
+            with suppress(CtlError):
+                target = await gather(fleet, self.order.into.seeds)
+                check_target(target, "skip", 0)
+                if all(view.state_ok for view in target.views) and not opened(target):
+                    return target
+        return None
+
+    def _no_cutover(self, error: CtlError) -> CtlError:
+        origin = self.origin
+        text, hint = f"{error.text}; the cut-over did not happen", f"{origin.title} still accepts writes."
+        if self.writes is not None and self.writes.unsure:
+            text += f", but {listed(map(str, self.writes.unsure), 'was')} lost and may refuse writes"
+            hint = f"`{origin.reopening}` makes it accept writes again."
+        return CtlError(text, f"{hint} {error.hint}".strip(), status=error.status)
+
+    def _last_notes(self) -> list[str]:
+        origin = self.origin
+        if self.writes is None:
+            return ["Replication from the source has ended. The cluster does not get its later writes."]
+        if not self.outcome.closed:
+            return [f"The cut-over did not happen: {origin.title} still accepts writes."]
+        return [
+            f"Send clients to the cluster: {origin.title} refuses writes from now on (NOREPLICAS). "
+            f"`{origin.reopening}` makes it accept writes again.",
+            *(
+                f"{node}, a replica of the source, could not be reached. If promoted, it accepts writes."
+                for node in self.writes.open_replicas
+            ),
+        ]
+
+
+class Sync:
+    """One full sync, and the replication after it. Once it `is_ending`, a failure ends the import."""
+
+    def __init__(self, job: LiveImport) -> None:
+        self.is_ending = False
+        self.followed_s = 0.0
+        self._job = job
+        self._order, self._origin, self._outcome = job.order, job.origin, job.outcome
+        self._source = Fleet(job.order.credentials)
+        self._meter = Meter(job.on_progress, job.origin.title)
+        self._followers: list[Follower] = []
+        self._is_verifying = False
+        self._background = trio.CancelScope(shield=True)
+
+    async def run(self) -> None:
+        """Raises CtlError."""
+        try:
+            try:
+                async with AsyncExitStack() as stack:
+                    await self._open(stack)
+                    await self._replicate()
             except BaseExceptionGroup as group:
                 raise primary_exception(group) from None
+        except LinkError as error:
+            raise UnreachableError(str(error)) from error
+        except ReplyError as error:
+            raise CtlError(f"a command of the import was refused: {error.text}") from error
 
-        try:
-            if writes is None:
-                await _until_stopped(work, followers, outcome)
-            else:
-                await _all_or_nothing(work, writes, origin, outcome)
-        finally:
-            with trio.CancelScope(shield=True):
-                for follower in followers:
-                    await follower.close()
-        outcome.took_ms = round((trio.current_time() - meter.started) * 1000)
+    async def _open(self, stack: AsyncExitStack) -> None:
+        order, origin, into = self._order, self._origin, self._order.into
+        await stack.enter_async_context(self._source)
+        fleet = await stack.enter_async_context(Fleet(into.credentials))
+        first = await gather(fleet, into.seeds)
+        seeds = tuple(view.address for view in first.views)  # the given ones may fail
+        self._job.order = replace(order, into=replace(into, seeds=seeds))
+        primaries = tuple(primary_addresses(first))
+        lock = await stack.enter_async_context(
+            locked(into.credentials, primaries, "import", node_count=len(seeds))
+        )
+        self._snapshot = await gather(fleet, seeds)
+        self._target = target = LiveTarget(fleet, self._snapshot, lock.check, may_evict=into.ignore_maxmemory)
+        stack.push_async_callback(self._close_target)
+        await target.open(stop_expiry=not into.ignore_maxmemory)  # import-mode would stop eviction too
+        self._journal = journal = ImportJournal(origin, self._snapshot, order.selection)
+        destination = Destination(
+            target,
+            await commands_of(fleet, target.owner(0)),
+            await databases_of(fleet, self._snapshot, order.selection),
+            journal,
+            Functions(target, into.existing, self._outcome, journal.record_removal),
+            self._outcome,
+        )
+        for node in origin.nodes:
+            follower = Follower(
+                self._source, node, order, destination, is_clustered=origin.snapshot is not None
+            )
+            self._followers.append(await stack.enter_async_context(follower))
+        if order.mode == "cutover":
+            control = await stack.enter_async_context(Fleet(order.credentials))
+            self._job.writes = SourceWrites(control, origin.nodes, origin.replicas)
 
+    async def _close_target(self) -> None:
+        with trio.CancelScope(shield=True):
+            for node in await self._target.close():
+                note = f"{node} may still be in import mode, in which no key expires. `{EXPIRY_ON}` ends it."
+                if self._outcome.closed or self._job.is_stopped:
+                    self._outcome.notes.append(note)
+                else:
+                    self._job.on_notice(note)
 
-async def _until_stopped(
-    work: Callable[[], Awaitable[None]], followers: list[Follower], outcome: Outcome
-) -> None:
-    """Once the snapshot is loaded, Ctrl-C ends replication cleanly."""
+    async def _replicate(self) -> None:
+        """The followers' tasks are shielded from Ctrl-C, so that they can still catch up after it."""
+        draining, is_loaded = trio.CancelScope(shield=True), trio.Event()
 
-    async def run() -> None:
-        try:
-            await work()
-        except trio.Cancelled:
-            if not followers or not all(follower.loaded for follower in followers):
-                raise
-            with trio.move_on_after(DRAIN_S, shield=True):
-                await concurrently(follower.drain for follower in followers)
-            if behind := sum(follower.received - follower.applied for follower in followers):
-                raise FollowError(f"stopped {behind:,} bytes behind the sources") from None
-            outcome.notes.append(
-                "Replication from the source has ended. The cluster does not get its later writes."
+        async def follow() -> None:
+            await is_loaded.wait()
+            await concurrently([self._watch, *(each.apply for each in self._followers)])
+
+        async def in_background() -> None:
+            try:
+                with self._background:
+                    await concurrently(
+                        [follow, *(partial(each.read, self._meter) for each in self._followers)]
+                    )
+            finally:
+                draining.cancel()
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(in_background)
+            try:
+                await self._load()
+                is_loaded.set()
+                if self._job.writes is None:
+                    await self._follow_until_stopped(draining)
+                elif self._outcome.is_complete:
+                    await self.cut_over(self._job.writes)
+            finally:
+                self._background.cancel()
+
+    async def _load(self) -> None:
+        """Nothing is removed before all snapshots are here."""
+        for follower in self._followers:
+            await follower.has_snapshot.wait()
+        await self._target.remove_imported(self._journal)
+        self._journal.begin()
+        await self._target.find_own_keys(self._order.selection)
+        existing, meter = self._order.into.existing, self._meter
+        loader = LiveLoader(
+            self._target, self._journal, existing, self._outcome, lambda _, n: meter.add(0, n)
+        )
+        await loader.run(partial(concurrently, [partial(each.load, loader) for each in self._followers]))
+        await copy_users(self._order.users, self._source, self._origin, self._target, existing, self._outcome)
+        if own := [keys for keys in self._target.own_keys.values() if keys and existing == "replace"]:
+            self._outcome.notes.append(
+                f"The cluster keeps {count(sum(map(len, own)), 'key')} that the source does not have, "
+                f"such as {name_of(min(own[0]))!r}."
             )
 
-    await stoppable(run, outcome, BEGIN_ANEW)
+    async def _watch(self) -> None:
+        started = trio.current_time()
+        while True:
+            if not self.is_ending:
+                await self._require_unchanged()
+            self.followed_s = trio.current_time() - started
+            if not self._is_verifying:
+                behind = sum(follower.received - follower.settled for follower in self._followers)
+                self._meter.title = f"{self._origin.title} · following, {behind:,} bytes behind"
+                self._meter.add(0)
+            await trio.sleep(LOOK_EVERY_S)
 
+    async def _require_unchanged(self) -> None:
+        """Raises ResyncError if either side has failed over or moved slots."""
+        await offsets_of(self._source, self._origin)
+        try:
+            await unmoved(self._source, self._origin)
+        except CtlError as error:
+            raise ResyncError(error.text) from error
+        await self._target.ping()
+        if why := changed(self._snapshot, await gather(self._target.fleet, self._target.primaries)):
+            raise ResyncError(f"the cluster's slot map changed: {why}")
 
-async def _all_or_nothing(
-    work: Callable[[], Awaitable[None]], writes: SourceWrites, origin: Origin, outcome: Outcome
-) -> None:
-    """Raises CtlError if the cut-over fails. The source then accepts writes as before, or the error names the
-    nodes that may not.
-    """
-    try:
-        await stoppable(work, outcome, BEGIN_ANEW)
-    except CtlError as error:
-        await writes.take_back()
-        text, hint = f"{error.text}; the cut-over did not happen", f"{origin.title} still accepts writes."
-        if writes.unsure:
-            text += f", but {listed(map(str, writes.unsure), 'was')} lost and may refuse writes"
-            hint = f"`{origin.reopening}` makes it accept writes again."
-        raise CtlError(text, f"{hint} {error.hint}".strip(), status=error.status) from error
-    if not outcome.is_complete:
-        outcome.notes.append(f"The cut-over did not happen: {origin.title} still accepts writes.")
-        return
-    outcome.closed = origin.nodes
-    outcome.notes.append(
-        f"Send clients to the cluster: {origin.title} refuses writes from now on (NOREPLICAS). "
-        f"`{origin.reopening}` makes it accept writes again."
-    )
-    for node in writes.open_replicas:
-        outcome.notes.append(
-            f"{node}, a replica of the source, could not be reached. If it is promoted, it accepts writes."
+    async def _catch_up(self) -> None:
+        """Returns once the cluster has all that the sources have now."""
+        await self._reach(await offsets_of(self._source, self._origin))
+
+    async def _reach(self, offsets: dict[Address, int]) -> None:
+        while any(follower.settled < offsets[follower.node] for follower in self._followers):
+            await trio.sleep(POLL_S)
+
+    async def _follow_until_stopped(self, draining: trio.CancelScope) -> None:
+        try:
+            while not self._outcome.conflict_count:
+                await trio.sleep(LOOK_EVERY_S)
+        except trio.Cancelled:
+            if not draining.cancel_called:
+                self.is_ending, draining.deadline = True, trio.current_time() + DRAIN_S
+                with draining:
+                    await self._catch_up()
+                    await self._require_unchanged()
+                    await concurrently(follower.finish for follower in self._followers)
+                    self._job.is_stopped = True
+            raise
+
+    # The cut-over
+
+    async def cut_over(self, writes: SourceWrites) -> None:
+        """Returns once the sources refuse writes, or early if something was left out. On failure, lets the
+        sources accept writes again and raises CtlError.
+        """
+        order, node = self._job.order, self._origin.nodes[0]
+        is_shared = any(self._target.own_keys.values())
+        job = Verification(
+            order.into.seeds, order.into.credentials, order.selection, is_shared, order.timeout_s
         )
+        self._is_verifying = True
+        for attempt in range(1, VERIFICATIONS_MAX + 1):
+            async with comparing(job, node, order.credentials, self._catch_up) as comparison:
+                differences = _differences(await comparison.run(self._job.on_progress))
+                await self._require_unchanged()
+                if not differences and self._outcome.is_complete:
+                    differences = await self._close_source(writes, comparison)
+            if self._outcome.closed or not self._outcome.is_complete:
+                return
+            if attempt == VERIFICATIONS_MAX or any(each.kind == "extra" for each in differences):
+                raise CtlError(
+                    f"the cluster differs from the source: {listed(map(str, differences), limit=3)}",
+                    "Check that no client writes to the cluster. `ctl cluster verify` lists all differences.",
+                )
+            await self._repair(differences)
 
+    async def _repair(self, differences: list[Difference]) -> None:
+        if definition := next((each for each in differences if each.subject != "key"), None):
+            raise ResyncError(f"the cluster differs from the source: {definition}")
+        for each in differences:
+            owner = self._origin.owner_of(each.db, each.name)
+            follower = next(follower for follower in self._followers if follower.node == owner)
+            follower.applier.mark_stale(each.db, [each.name])
+        self._outcome.notes.append(
+            f"{count(len(differences), 'key')} differed and had to be copied again, such as {differences[0]}."
+        )
+        await concurrently(follower.next_pass for follower in self._followers)
 
-async def _watch(fleet: Fleet, origin: Origin, followers: list[Follower], meter: Meter) -> None:
-    """Reports how far the cluster lags, and detects when slots of a source cluster move."""
-    while True:
-        await unmoved(fleet, origin)
-        behind = sum(follower.received - follower.applied for follower in followers)
-        meter.title = f"{origin.title} · following, {behind:,} bytes behind"
-        meter.add(0)
-        await trio.sleep(LOOK_EVERY_S)
-
-
-async def _cut_over(writes: SourceWrites, followers: list[Follower], pause_s: float) -> None:
-    """Returns once the cluster has every write and the sources refuse new ones. On failure, lets the sources
-    accept writes again and raises CtlError.
-    """
-    while any(follower.received - follower.applied > NEARLY_BYTES for follower in followers):
-        await trio.sleep(0.01)
-    paused_until = trio.current_time() + pause_s
-
-    async def catch_up() -> None:
-        goals = await writes.offsets()
-        while any(follower.applied < goals[follower.node] for follower in followers):
-            if trio.current_time() > paused_until - pause_s / 10:
+    async def _close_source(self, writes: SourceWrites, comparison: Comparison) -> list[Difference]:
+        """Returns the differences that show only during the pause. With any, the sources stay open."""
+        await self._wait_for_short_lag()
+        started = trio.current_time()
+        self._set_ending(True)
+        try:
+            await writes.pause(self._order.pause_s)
+            with trio.fail_at(started + 0.9 * self._order.pause_s):
+                await self._reach(await writes.offsets())
+                differences = await self._settle(comparison)
+                if differences or not self._outcome.is_complete:
+                    await writes.take_back()
+                    self._set_ending(False)
+                    return differences
+                await writes.refuse()
+                await self._reach(await writes.offsets())  # another client may have ended the pause
+                await self._require_unchanged()
+            await trio.lowlevel.checkpoint()
+        except BaseException as error:
+            await writes.take_back()
+            if isinstance(error, trio.TooSlowError):
                 raise CtlError(
                     "the source's write pause is nearly over, and the cluster still lacks some of its writes",
                     "Give a longer --pause.",
-                )
-            await trio.sleep(0.005)
+                ) from None
+            raise
+        self._job.uninterruptible.shield = True
+        self._background.cancel()
+        self._outcome.closed = self._origin.nodes
+        with trio.CancelScope(shield=True):
+            await writes.unpause()
+        self._outcome.paused_ms = round((trio.current_time() - started) * 1000)
+        self._journal.remove()
+        return []
 
-    try:
-        await writes.pause(pause_s)
-        await catch_up()
-        await writes.refuse()
-        await catch_up()  # in case the pause expired, or another client ended it
-    except BaseException:
-        await writes.take_back()
-        raise
+    def _set_ending(self, is_ending: bool) -> None:
+        """While clients wait, a failure ends the cut-over at once."""
+        self.is_ending = is_ending
+        for follower in self._followers:
+            follower.may_reconnect = not is_ending
+
+    async def _wait_for_short_lag(self) -> None:
+        """Gives up after --timeout: a pause lets the cluster catch up in any case."""
+        deadline = trio.current_time() + self._order.timeout_s
+        while (started := trio.current_time()) < deadline:
+            await self._catch_up()
+            if trio.current_time() - started < LAG_MAX_S:
+                return
+
+    async def _settle(self, comparison: Comparison) -> list[Difference]:
+        """Compares the keys that kept changing, and definitions, which a Shoal cluster does not stream."""
+        report = comparison.report
+        for difference in await comparison.different_definitions():
+            report.add(difference)
+        with trio.move_on_after(min(SETTLE_S, self._order.pause_s / 3)):
+            await comparison.settle()
+        if differences := _differences(report):
+            return differences
+        self._outcome.verified = True
+        self._outcome.keys_in_cluster = max(report.keys - len(report.undecided), 0)
+        if report.undecided:
+            self._outcome.notes.append(
+                f"{count(len(report.undecided), 'key')} changed too often to be verified, "
+                f"such as {name_of(report.undecided[0].name)!r}."
+            )
+        return []
+
+
+def _differences(report: Report) -> list[Difference]:
+    """The cluster may have libraries and indexes of its own."""
+    return [each for each in report.differences if each.subject == "key" or each.kind != "extra"]

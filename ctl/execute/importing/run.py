@@ -10,8 +10,9 @@ Nothing is ever written to a source, or deleted there.
 
 from __future__ import annotations
 
+import re
 import time
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -22,27 +23,31 @@ from ctl.errors import CtlError, UnreachableError
 from ctl.execute.backup.link import open_link
 from ctl.execute.backup.rdb import Entry, Library
 from ctl.execute.backup.take import Meter, naming
-from ctl.execute.databases import filled_databases
+from ctl.execute.call import call_each
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import NO_PASSWORD, gather, hint_for, refused
-from ctl.execute.importing.apply import key_table
-from ctl.execute.importing.cutover import refusing, replicas_of
+from ctl.execute.importing.cutover import SourceWrites, refusing, replicas_of
+from ctl.execute.importing.journal import ImportJournal
+from ctl.execute.importing.keys import commands_of
 from ctl.execute.importing.rare import count_rare, rare_at
+from ctl.execute.importing.users import copy_users, source_users
 from ctl.execute.restore.load import Functions, Loader, Reading, libraries_in
 from ctl.execute.restore.run import Into, databases_of, stoppable, target_of
+from ctl.execute.site import primary_addresses
 from ctl.plan.backup import Transfer, changed, choose_sources
 from ctl.plan.engines import SHOAL_AS_REPLICA
-from ctl.plan.import_ import Keys, Mode, Origin, plan_import
+from ctl.plan.import_ import CommandInfo, Mode, Origin, plan_import
 from ctl.plan.import_rare import command_for
 from ctl.plan.restore import Databases, Outcome, Restore
+from ctl.plan.selection import Selection
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
-from ctl.text import count
+from ctl.text import count, name_of
 from node.resp.client import Client, LinkError, Reply, ReplyError
 
 SCAN_KEYS = 500
 SENTINEL_CHANNEL = "__sentinel__:hello"
-NO_INDEXES = "--scan does not copy search indexes: create them again with FT.CREATE."
+NO_INDEXES = "--scan does not copy search indexes: create them again with FT.CREATE"
 GO_ON = "To continue, import again with --skip-existing or --replace."
 SOURCE_HINTS = {
     "NOAUTH": "Give --source-password (and --source-user), or set SHOAL_SOURCE_PASSWORD.",
@@ -56,18 +61,43 @@ SOURCE_PLAIN_HINTS = {
     "no answer": "Check the source's address, and that no firewall is in the way.",
     "closed the connection": "If this is the source's TLS port, give --source-tls.",
 }
+_REPLICATING = ("REPLCONF capa eof", "PSYNC ? -1")
+_READING = ("SCAN 0", "DUMP key")
+_NEEDED_AT_SOURCE = {
+    "copy": _REPLICATING,
+    "scan": _READING,
+    "live": (*_REPLICATING, "DUMP key"),
+    "cutover": (*_REPLICATING, *_READING, "CLIENT PAUSE 0 WRITE"),
+}
+_WRITING = ("SET key value", "RESTORE key 0 value")
+_NEEDED_AT_TARGET = {
+    "copy": _WRITING,
+    "scan": _WRITING,
+    "live": (*_WRITING, "SCAN 0", "UNLINK key", "COMMAND"),
+    "cutover": (*_WRITING, *_READING, "UNLINK key", "COMMAND"),
+}
+_REFUSAL = re.compile("unknown command|no permissions to run").search
 
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """The options of an import. `db` is None if it was not given, which means 0."""
+    """The options of an import. With `users`, ACL users are copied too."""
 
     into: Into
     credentials: Credentials
     mode: Mode
-    db: int | None
+    selection: Selection
     timeout_s: float
     pause_s: float = 30.0
+    users: bool = False
+
+    @property
+    def follows(self) -> bool:
+        return self.mode in ("live", "cutover")
+
+    @property
+    def first_db(self) -> int:
+        return min((db for db, _ in self.selection.databases), default=0)
 
 
 @contextmanager
@@ -95,7 +125,7 @@ async def look_at_server(order: Order, node: Address) -> Origin:
                 assert origin.snapshot is not None
                 infos = [member.view.info for member in origin.snapshot.primaries if member.view]
                 return replace(origin, rare=await rare_at(fleet, node, infos, 0))
-            rare = await rare_at(fleet, node, [info], order.db or 0)
+            rare = await rare_at(fleet, node, [info], order.first_db)
         except LinkError as error:
             raise UnreachableError(str(error), hint_for(error.reason)) from error
         except ReplyError as error:
@@ -106,7 +136,7 @@ async def look_at_server(order: Order, node: Address) -> Origin:
             f"{node} is a replica, but a cut-over must stop writes on the primary", f"Import from {primary}."
         )
     counts = keys_by_database(info)
-    keys = sum(counts.values()) if order.db is None else counts.get(order.db, 0)
+    keys = sum(keys for db, keys in counts.items() if order.selection.target_db(db) is not None)
     watched = isinstance(listening, list) and listening[1:] not in ([], [0])
     return Origin(
         str(node),
@@ -117,6 +147,7 @@ async def look_at_server(order: Order, node: Address) -> Origin:
         databases=frozenset(counts),
         rare=rare,
         watched=watched,
+        is_replica=info.get("role") == "slave",
         closed=closed,
     )
 
@@ -159,23 +190,84 @@ async def look_at_target(order: Order, origin: Origin) -> Restore:
                     "source and target are the same cluster",
                     "The argument is the source. Name the target with --addr or --dir.",
                 )
-        table: dict[bytes, Keys] = {}
-        if origin.rare or (origin.contents is not None and origin.contents.commands):
-            table = await key_table(fleet, snapshot.views[0].address)
+        table: dict[bytes, CommandInfo] = {}
+        if origin.rare:
+            table = await commands_of(fleet, snapshot.views[0].address)
         if origin.contents is None:
             origin = await _counted(order, origin, table)
-        databases = await databases_of(fleet, snapshot, order.db)
-        return plan_import(snapshot, origin, order.into.existing, databases, order.mode, table)
+        databases = await databases_of(fleet, snapshot, order.selection)
+        resumes, keeps_expired = False, True
+        if order.follows:
+            resumes = ImportJournal(origin, snapshot, order.selection).exists
+            modes = await call_each(fleet, primary_addresses(snapshot), ("CONFIG", "GET", "import-mode"))
+            keeps_expired = not order.into.ignore_maxmemory and all(m.reply and not m.failed for m in modes)
+        plan = plan_import(
+            snapshot, origin, order.into.existing, databases, order.mode, table,
+            resumes=resumes, keeps_expired=keeps_expired,
+        )  # fmt: skip
+        await _require_commands(fleet, snapshot.views[0].address, _NEEDED_AT_TARGET[order.mode])
+    await _check_source(order, origin)
+    return plan
 
 
-async def _counted(order: Order, origin: Origin, table: Mapping[bytes, Keys]) -> Origin:
+async def _check_source(order: Order, origin: Origin) -> None:
+    """Raises CtlError for what the source would refuse later."""
+    async with Fleet(order.credentials) as fleet:
+        for node in origin.nodes:
+            await _require_commands(fleet, node, _NEEDED_AT_SOURCE[order.mode])
+        if order.users:
+            await source_users(fleet, origin, are_wanted=True)
+        if order.mode == "cutover":
+            await SourceWrites(fleet, origin.nodes, origin.replicas).prepare()
+
+
+async def _require_commands(fleet: Fleet, node: Address, lines: Sequence[str]) -> None:
+    """Raises CtlError if a command is unknown or forbidden. None of them runs: each is queued in a
+    transaction, which is discarded. ACL DRYRUN answers for those that a transaction cannot have.
+    """
+    try:
+        async with await fleet.connect(node) as client:
+            for argv in map(str.split, lines):
+                user = fleet.credentials.user or "default"
+                verdict, begun = await client.pipeline([("ACL", "DRYRUN", user, *argv), ("MULTI",)])
+                if begun == b"OK":
+                    queued, _ = await client.pipeline([argv, ("DISCARD",)])
+                    verdict = (
+                        queued.text.encode()
+                        if _REFUSAL(str(queued)) and isinstance(queued, ReplyError)
+                        else verdict
+                    )
+                if isinstance(verdict, bytes) and _REFUSAL(why := verdict.decode(errors="replace")):
+                    hint = "--scan needs no replication." if argv[0] in ("PSYNC", "REPLCONF") else ""
+                    why = why.partition(", with args")[0]
+                    raise CtlError(f"the import needs {argv[0]}, which {node} refuses: {why}", hint)
+    except LinkError as error:
+        raise UnreachableError(str(error), hint_for(error.reason)) from error
+
+
+async def offsets_of(fleet: Fleet, origin: Origin) -> dict[Address, int]:
+    """The replication offset of each source. Raises UnreachableError if one is lost, or has failed over."""
+    offsets = {}
+    for answer in await call_each(fleet, origin.nodes, ("INFO", "replication")):
+        if not isinstance(answer.reply, bytes):
+            raise UnreachableError(
+                f"lost the connection to {answer.node} before all data was read: {answer.reply}"
+            )
+        info = parse_info(answer.reply.decode(errors="replace"))
+        if info["role"] != "master" and not origin.is_replica:
+            raise UnreachableError(f"{answer.node} has become a replica")
+        offsets[answer.node] = int(info["master_repl_offset"])
+    return offsets
+
+
+async def _counted(order: Order, origin: Origin, table: Mapping[bytes, CommandInfo]) -> Origin:
     """`origin` with counts of its values of types that the cluster lacks. Raises CtlError."""
     kinds = [kind for kind, rare in origin.rare.items() if not rare.number and command_for(kind) not in table]
     if not kinds:
         return origin
     async with Fleet(order.credentials) as fleet:
         try:
-            counted = await count_rare(fleet, origin.nodes, kinds, order.db or 0)
+            counted = await count_rare(fleet, origin.nodes, kinds, order.first_db)
         except LinkError as error:
             raise UnreachableError(str(error), hint_for(error.reason)) from error
     return replace(origin, rare={**origin.rare, **counted})
@@ -185,7 +277,7 @@ async def run_import(order: Order, origin: Origin, on_progress: Callable[[Transf
     """Copies once, in mode `copy` or `scan`. Raises CtlError with a hint on how to continue."""
     outcome = Outcome()
     async with target_of(order.into, "import") as (routes, target), Fleet(order.credentials) as fleet:
-        databases = await databases_of(routes.fleet, target, order.db)
+        databases = await databases_of(routes.fleet, target, order.selection)
         meter = Meter(on_progress, origin.title)
         loader = Loader(routes, order.into.existing, outcome, lambda _, keys: meter.add(0, keys))
         functions = Functions(routes, order.into.existing, outcome)
@@ -208,6 +300,7 @@ async def run_import(order: Order, origin: Origin, on_progress: Callable[[Transf
         async def work() -> None:
             await loader.run(fill)
             await unmoved(fleet, origin)
+            await copy_users(order.users, fleet, origin, routes, order.into.existing, outcome)
 
         await stoppable(work, outcome, GO_ON)
         outcome.took_ms = round((trio.current_time() - meter.started) * 1000)
@@ -242,19 +335,29 @@ async def _scan(
 ) -> None:
     """Copies the functions, and exactly once each key that exists throughout the scan."""
     with naming(node, ""):
-        for db in await filled_databases(fleet, node):
+        keyspace = parse_info(_bulk(await fleet.call(node, "INFO", "keyspace")).decode())
+        for db, keys in keys_by_database(keyspace).items():
             if (goal := databases.goal(db)) is not None:
                 await _scan_database(await fleet.client(node, db=db), loader, order, goal, meter)
+            else:
+                loader.outcome.others[db, "key"] += keys
         for library in await _libraries(await fleet.client(node)):
             await functions.load(library)
         with suppress(ReplyError):  # it has no search
-            if await fleet.call(node, "FT._LIST") and NO_INDEXES not in loader.outcome.notes:
-                loader.outcome.notes.append(NO_INDEXES)
+            names = await fleet.call(node, "FT._LIST")
+            for name in names if isinstance(names, list) and databases.goal(0) == 0 else ():
+                [info] = await loader.routes.fleet.pipeline(
+                    loader.routes.owner(0), [("FT.INFO", _bulk(name))]
+                )
+                if isinstance(info, ReplyError):
+                    loader.outcome.definitions[f"search index {name_of(_bulk(name))!r}"] = NO_INDEXES
+                elif f"{NO_INDEXES}." not in loader.outcome.notes:
+                    loader.outcome.notes.append(f"{NO_INDEXES}.")
 
 
 async def _scan_database(client: Client, loader: Loader, order: Order, goal: int, meter: Meter) -> None:
     """Copies the database that `client` has selected."""
-    absolute = await _knows_deadlines(client)
+    absolute = await knows_deadlines(client)
     cursor: Reply = b"0"
     seen: set[bytes] = set()  # SCAN may return a key twice
     while True:
@@ -264,7 +367,9 @@ async def _scan_database(client: Client, loader: Loader, order: Order, goal: int
         assert isinstance(keys, list), keys
         names = [key for key in dict.fromkeys(keys) if isinstance(key, bytes) and key not in seen]
         seen.update(names)
-        entries = await _dumped(client, names, order, goal, absolute=absolute)
+        wanted = list(filter(order.selection.matches, names))
+        loader.outcome.filtered += len(names) - len(wanted)
+        entries = await _dumped(client, wanted, order, goal, absolute=absolute)
         meter.add(sum(len(entry.payload) for entry in entries))
         await loader.add(entries)
         if cursor == b"0":
@@ -288,12 +393,12 @@ async def _libraries(client: Client) -> list[Library]:
     return libraries_in(dump)
 
 
-async def _knows_deadlines(client: Client) -> bool:
+async def knows_deadlines(client: Client) -> bool:
     """Whether the server has PEXPIRETIME (Redis 7.0). A PTTL reply is slightly stale when it arrives."""
     try:
         await client.call("PEXPIRETIME", "")
-    except ReplyError:
-        return False
+    except ReplyError as error:
+        return error.code in ("MOVED", "ASK")
     return True
 
 
@@ -312,7 +417,7 @@ async def _dumped(
         for reply in (payload, time_ms):
             if isinstance(reply, ReplyError):
                 raise reply
-        if isinstance(payload, bytes) and isinstance(time_ms, int):
+        if isinstance(payload, bytes) and isinstance(time_ms, int) and time_ms >= -1:
             at_ms = now_ms + time_ms if time_ms >= 0 else None
             entries.append(Entry(key, payload, at_ms, None, None, goal))
     return entries

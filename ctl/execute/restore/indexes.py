@@ -7,7 +7,7 @@ several times.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import groupby
 
 import msgpack
@@ -29,7 +29,10 @@ _DONE_BEFORE = ("already exists", "unknown index name", "does not exist", "dupli
 class Indexes:
     """An existing index is replaced, or else kept with a note. The methods raise LinkError."""
 
-    def __init__(self, routes: Routes, existing: Existing, outcome: Outcome) -> None:
+    def __init__(
+        self, routes: Routes, existing: Existing, outcome: Outcome, on_created: Callable[[Argv], None]
+    ) -> None:
+        self._on_created = on_created
         self._routes = routes
         self._existing = existing
         self._outcome = outcome
@@ -48,12 +51,16 @@ class Indexes:
                 await self._apply(self._of_catalog(record.data, with_removals=False))
             elif record.name in REDIS_VERSIONS:
                 found = read_definitions(record)
-                self._note(*found.losses)
+                for what, _, why in (loss.rstrip(".").partition(": ") for loss in found.losses):
+                    self._outcome.definitions[what] = why or "it cannot be read"
                 await self._apply(list(_commands_of(found)))
             else:
-                self._note(
-                    f"Data of the module type {record.name.decode()} that belongs to no key is left out."
-                )
+                what = f"data of the module type {record.name.decode()}"
+                self._outcome.skipped[what] = "it belongs to no key, and ctl cannot read it"
+
+    def leave_out(self) -> None:
+        """For a record of a snapshot whose database 0 does not become the cluster's."""
+        self._note("Not imported: search indexes, which belong to database 0.")
 
     async def follow(self, argv: Argv) -> None:
         """For a command of a stream that is DEFINING."""
@@ -103,6 +110,7 @@ class Indexes:
         if not why:
             self._created[name] = argv
             self._outcome.indexes += 1
+            self._on_created([b"FT.DROPINDEX", name])
             return
         self._left_out.add(name)
         if "already exists" in why or "TEMPORARY" in why:
@@ -113,6 +121,8 @@ class Indexes:
     async def _change(self, argv: Argv) -> None:
         if argv[0] == b"FT.ALIASADD" and self._existing == "replace":
             argv = [b"FT.ALIASUPDATE", *argv[1:]]
+        if argv[0] == b"FT.DICTADD":
+            self._on_created([b"FT.DICTDEL", *argv[1:]])
         why = await self._refusal(argv)
         if why and not any(text in why.lower() for text in _DONE_BEFORE):
             self._outcome.definitions[f"{argv[0].decode()} {shown(argv[1])}"] = why

@@ -63,6 +63,7 @@ class Loader:
         self.routes = routes
         self.outcome = outcome
         self.expiring = 0
+        self.keeps_expired = False
         self._existing = existing
         self._on_written = on_written
         self._refits = Refits()
@@ -89,7 +90,7 @@ class Loader:
         """Queues the entries, and waits while too many are pending. Each key goes into the database that its
         entry names. It is skipped if it is not among the `owned`.
         """
-        now_ms = time.time() * 1000
+        now_ms = 0 if self.keeps_expired else time.time() * 1000
         outcome = self.outcome
         for entry in entries:
             if entry.expire_at_ms is not None and entry.expire_at_ms <= now_ms:
@@ -208,13 +209,24 @@ def refused_key(key: bytes, reply: ReplyError) -> CtlError:
 
 
 class Functions:
-    """Loads function libraries, each once, on every primary. `indexes` loads what else belongs to no key."""
+    """Loads function libraries, each once, on every primary. `indexes` loads what else belongs to no key.
 
-    def __init__(self, routes: Routes, existing: Existing, outcome: Outcome) -> None:
+    `on_created` gets the command that would remove each new library or definition.
+    """
+
+    def __init__(
+        self,
+        routes: Routes,
+        existing: Existing,
+        outcome: Outcome,
+        on_created: Callable[[Sequence[bytes]], None] = lambda _command: None,
+    ) -> None:
+        self._on_created = on_created
+        self._names: set[bytes] = set()  # of the source's libraries
         self._routes = routes
         self._existing = existing
         self._outcome = outcome
-        self.indexes = Indexes(routes, existing, outcome)
+        self.indexes = Indexes(routes, existing, outcome, on_created)
         self._known: set[bytes] = set()
         self._lock = trio.Lock()
 
@@ -224,27 +236,56 @@ class Functions:
             if library.record in self._known:
                 return
             self._known.add(library.record)
-            policy = "REPLACE" if self._existing == "replace" else "APPEND"
-            args = ("FUNCTION", "RESTORE", functions_payload([library]), policy)
-            answers = await call_each(self._routes.fleet, self._routes.primaries, args)
-            there = {
-                answer.node: answer.reply.text.removeprefix("ERR ")
-                for answer in answers
-                if isinstance(answer.reply, ReplyError) and "already exists" in answer.reply.text
-            }
-            for answer in answers:
-                if isinstance(answer.reply, ReplyError) and answer.node not in there:
-                    reason = answer.reply.text.partition(", with args")[0]  # it repeats the library
-                    raise CtlError(f"{answer.node} refused a function library: {reason}")
-            if len(there) < len(answers):
-                self._outcome.functions += 1
-            await self._compare(library, there)
+            await self._load(library)
 
-    async def _compare(self, library: Library, there: Mapping[Address, str]) -> None:
+    async def follow(self, argv: Sequence[bytes]) -> None:
+        """Applies a FUNCTION command of a stream to the source's libraries only. Raises CtlError."""
+        action = argv[1].lower()
+        async with self._lock:
+            if action == b"flush" or (action == b"restore" and argv[-1].lower() == b"flush"):
+                await self._delete(set(self._names))
+            if action == b"delete":
+                await self._delete(self._names & {argv[2]})
+            elif action == b"load":
+                await self._load(argv[-1])
+            elif action == b"restore":
+                for library in libraries_in(argv[2]):
+                    await self._load(library)
+
+    async def _delete(self, names: set[bytes]) -> None:
+        self._names -= names
+        for name in names:
+            for node, reply in await self._to_all("FUNCTION", "DELETE", name):
+                if "not found" not in reply.text:
+                    raise CtlError(f"{node} refused FUNCTION DELETE: {reply.text}")
+
+    async def _to_all(self, *args: str | bytes) -> list[tuple[Address, ReplyError]]:
+        """Sends a command to all primaries, and returns the errors."""
+        answers = await call_each(self._routes.fleet, self._routes.primaries, args)
+        return [(each.node, each.reply) for each in answers if isinstance(each.reply, ReplyError)]
+
+    async def _load(self, library: Library | bytes) -> None:
+        """Loads a library from its record or its code."""
+        code = library if isinstance(library, bytes) else Reader(library.record, 1).read_string()
+        name = found[1] if (found := _LIBRARY_NAME(code)) else b""
+        policy = ["REPLACE"] * (self._existing == "replace" or name in self._names)
+        command: list[str | bytes] = ["FUNCTION", "LOAD", *policy, code]
+        if isinstance(library, Library):
+            command = ["FUNCTION", "RESTORE", functions_payload([library]), *policy]
+        there = {}
+        for node, error in await self._to_all(*command):
+            if "already exists" not in error.text:
+                reason = error.text.partition(", with args")[0]  # it repeats the library
+                raise CtlError(f"{node} refused a function library: {reason}")
+            there[node] = error.text.removeprefix("ERR ")
+        if len(there) < len(self._routes.primaries) and name not in self._names:
+            self._outcome.functions += 1
+            self._names.add(name)
+            self._on_created((b"FUNCTION", b"DELETE", name))
+        await self._compare(name, code, there)
+
+    async def _compare(self, name: bytes, code: bytes, there: Mapping[Address, str]) -> None:
         """Records why the library was skipped, unless the nodes that have it have identical code."""
-        code = Reader(library.record, 1).read_string()
-        found = _LIBRARY_NAME(code)
-        name = found[1] if found else b""
         listing = ("FUNCTION", "LIST", "LIBRARYNAME", name, "WITHCODE")
         for answer in await call_each(self._routes.fleet, list(there), listing):
             known = answer.reply[0] if isinstance(answer.reply, list) and answer.reply else []
@@ -272,18 +313,13 @@ _LIBRARY_NAME = re.compile(rb"#!\S+[^\n]*?\sname=([^\s]+)").match
 
 
 class Reading:
-    """Reads an RDB file into a loader; `databases` says where its keys go. Without `keys`, only its functions
-    are loaded.
-    """
+    """Reads an RDB file into a loader; `databases` says where its keys go."""
 
-    def __init__(
-        self, loader: Loader, functions: Functions, databases: Databases, *, keys: bool = True
-    ) -> None:
+    def __init__(self, loader: Loader, functions: Functions, databases: Databases) -> None:
         self.cutter = Cutter()
         self._loader = loader
         self._functions = functions
         self._databases = databases
-        self._keys = keys
         self._has_catalog = False
 
     async def feed(self, pieces: AsyncIterator[bytes], owned: Ownership | None = None) -> None:
@@ -293,19 +329,22 @@ class Reading:
         await self._take(list(self.cutter.close()), owned)
 
     async def _take(self, items: list[Item], owned: Ownership | None) -> None:
-        entries = []
+        entries, selection = [], self._databases.selection
+        is_filtered = selection.filters_keys
         for item in items:
             if isinstance(item, Library):
                 await self._functions.load(item)
-            elif not self._keys:
-                continue
             elif isinstance(item, Catalog | ModuleAux):
                 if self._databases.goal(0) == 0 and not self._has_catalog:  # which has all, and comes first
                     await self._functions.indexes.load(item)
+                elif not self._has_catalog:
+                    self._functions.indexes.leave_out()
                 self._has_catalog |= isinstance(item, Catalog)
+            elif is_filtered and not selection.matches(item.key):
+                self._loader.outcome.filtered += 1
             elif (goal := self._databases.goal(item.db)) is not None:
-                entries.append(item._replace(db=goal))
-            elif self._databases.one is None:
+                entries.append(item if goal == item.db else item._replace(db=goal))
+            elif not selection.databases:
                 text = f"there are keys in database {item.db}, {self._databases.limit}"
                 raise CtlError(text, CHOOSE_DATABASE)
             else:

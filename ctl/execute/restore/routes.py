@@ -5,7 +5,7 @@ ASKING. TRYAGAIN, LOADING, CLUSTERDOWN and a lost link are retried for up to `pa
 the map (a replica may have taken over). All other replies go to the caller.
 
 A command whose link was lost may or may not have run. It is sent again, so it must be safe to run twice;
-`Answer.again` tells the caller which commands were. Use `once` for commands that are not safe to repeat.
+`Answer.again` tells the caller which commands were.
 """
 
 from __future__ import annotations
@@ -77,13 +77,11 @@ class Routes:
         if self._watch is not None:
             await self._watch.check_last()
 
-    async def send(
-        self, slots: Sequence[int], commands: Sequence[Command], *, once: bool = False, db: int = 0
-    ) -> list[Answer]:
+    async def send(self, slots: Sequence[int], commands: Sequence[Command], *, db: int = 0) -> list[Answer]:
         """Sends `commands` to database `db` and returns the answers in order. `slots` has each one's slot.
 
         Commands for one slot run in order unless the slot is being moved. Raises UnreachableError if a node
-        neither answers nor is replaced in time, and with `once` as soon as a link is lost.
+        neither answers nor is replaced in time.
         """
         answers: dict[int, Answer] = {}
         again: set[int] = set()
@@ -100,7 +98,7 @@ class Routes:
             )
             answers.update((number, result) for number, result in results if type(result) is Answer)
             reasons = [result for _, result in results if type(result) is str]
-            if reasons and (trio.current_time() > deadline or (once and again)):
+            if reasons and trio.current_time() > deadline:
                 raise UnreachableError(next(filter(None, reasons), "nodes redirect a slot to each other"))
             if any(reasons):
                 await trio.sleep(pause_s)

@@ -28,6 +28,7 @@ from ctl.execute.site import primary_addresses
 from ctl.execute.users import shared_users
 from ctl.plan.backup import BackupError, Manifest, Ownership, Transfer
 from ctl.plan.restore import Databases, Existing, Outcome, Restore, absent_users, plan_restore
+from ctl.plan.selection import EVERYTHING, Selection
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count
 from node.rdb.errors import RdbError
@@ -53,7 +54,7 @@ async def look_at(into: Into, manifest: Manifest) -> Restore:
     """Plans the restore. Raises CtlError if it is not possible."""
     async with Fleet(into.credentials) as fleet:
         snapshot = await gather(fleet, into.seeds)
-        databases = await databases_of(fleet, snapshot, None)
+        databases = await databases_of(fleet, snapshot, EVERYTHING)
         plan = plan_restore(manifest, snapshot, into.existing, 0, databases)
         there = await shared_users(fleet, [view.address for view in snapshot.views])
         return replace(plan, risks=(*plan.risks, *absent_users(manifest, there)))
@@ -65,7 +66,7 @@ async def restore(
     """Raises CtlError with a hint on how to continue. `verify` must have checked the files first."""
     outcome = Outcome()
     async with target_of(into, "restore") as (routes, snapshot):
-        databases = await databases_of(routes.fleet, snapshot, None)
+        databases = await databases_of(routes.fleet, snapshot, EVERYTHING)
         plan_restore(manifest, snapshot, into.existing, LOCK_KEYS, databases)
         meter = Meter(on_progress, count(len(manifest.shards), "shard"), manifest.size_bytes)
         loader = Loader(routes, into.existing, outcome, lambda _, keys: meter.add(0, keys))
@@ -94,10 +95,10 @@ async def restore(
     return outcome
 
 
-async def databases_of(fleet: Fleet, snapshot: ClusterSnapshot, one: int | None) -> Databases:
-    """Maps source databases to this cluster's. `one` selects a single source database. Raises CtlError."""
+async def databases_of(fleet: Fleet, snapshot: ClusterSnapshot, selection: Selection) -> Databases:
+    """Maps source databases to this cluster's. Raises CtlError."""
     try:
-        return Databases(one, await database_count(fleet, primary_addresses(snapshot)))
+        return Databases(selection, await database_count(fleet, primary_addresses(snapshot)))
     except LinkError as error:
         raise UnreachableError(str(error)) from error
 

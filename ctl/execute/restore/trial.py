@@ -76,7 +76,7 @@ async def try_restore(
     for number, shard in enumerate(manifest.shards, 1):
         shard_of = f"shard {number} of {len(manifest.shards)}"
         part = replace(manifest, shards=(shard,), notes=())
-        async with _home() as home:
+        async with temporary_home() as home:
             with reserved(HOST, 2, FIRST_PORT) as port:
                 pair = await _start(home, port, directory / shard.file, shard, server)
             await _restore(pair, directory, part, _titled(on_progress, f"testing {shard_of}"))
@@ -125,7 +125,7 @@ def _require_memory(manifest: Manifest) -> None:
 
 
 @asynccontextmanager
-async def _home() -> AsyncIterator[Path]:
+async def temporary_home() -> AsyncIterator[Path]:
     """A folder for the nodes, locked while they are needed."""
     await _sweep()
     try:
@@ -183,7 +183,7 @@ async def _start(home: Path, port: int, file: Path, shard: Shard, server: tuple[
     cluster = local.launch(cluster, cluster.nodes)
     async with Fleet(credentials) as fleet:
         await local.wait_ready(cluster, cluster.nodes[1:], fleet, timeout_s=START_TIMEOUT_S)
-        await _serve_all_slots(fleet, restored)
+        await serve_all_slots(fleet, restored)
         try:
             await local.wait_ready(cluster, cluster.nodes[:1], fleet, timeout_s=START_TIMEOUT_S)
         except CtlError as error:
@@ -211,7 +211,7 @@ def _clustered(databases: int) -> list[Directive]:
     return [("cluster-databases", str(databases))] if databases > 1 else []
 
 
-async def _serve_all_slots(fleet: Fleet, node: Address) -> None:
+async def serve_all_slots(fleet: Fleet, node: Address) -> None:
     await fleet.call(node, "CLUSTER", "ADDSLOTSRANGE", 0, SLOT_COUNT - 1)
     with trio.move_on_after(START_TIMEOUT_S):
         while b"cluster_state:ok" not in _bytes(await fleet.call(node, "CLUSTER", "INFO")):

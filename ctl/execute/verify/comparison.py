@@ -264,16 +264,16 @@ class Comparison:
 
     async def _compare_definitions(self) -> None:
         """Reports the definitions that differ in every round."""
-        differences = await self._different_definitions()
+        differences = await self.different_definitions()
         for _ in range(ROUNDS):
             if differences:
                 await trio.sleep(DEFINITIONS_PAUSE_S)
                 names = {each[:2] for each in differences}
-                differences = [each for each in await self._different_definitions() if each[:2] in names]
+                differences = [each for each in await self.different_definitions() if each[:2] in names]
         for difference in differences:
             self.report.add(difference)
 
-    async def _different_definitions(self) -> list[Difference]:
+    async def different_definitions(self) -> list[Difference]:
         """Every primary of the copy must have what any primary of the source has."""
         read = partial(read_definitions, indexes=self.selection.target_db(0) == 0)
         sources = await self.source.on_each(partial(read, self.source))

@@ -20,7 +20,7 @@ OWN = re.compile(
     | pidfile | cluster-config-file | append(file|dir)name | cluster-announce-.* | (replica|slave)-announce-.*
     | replicaof | slaveof | primary-?of | availability-zone | syslog-ident | aclfile | proc-title-template
     | .*_?cpulist | (replica|slave)-priority | tls-.*-file | oom-score-adj.* | loadmodule
-    | metrics-(port|bind)""",
+    | metrics-(port|bind) | import-mode""",
     re.VERBOSE,
 )
 SECRET = re.compile(r"requirepass|masterauth|primaryauth|.*-file-pass|.*password.*")

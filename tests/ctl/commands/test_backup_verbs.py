@@ -439,7 +439,7 @@ def test_writes_are_followed_until_the_cut_over(
     """INCR would show a command that is lost or done twice; the others have keys in several slots."""
     ended = threading.Event()
     followed = threading.Event()
-    cut_over = import_live._cut_over
+    cut_over = import_live.Sync.cut_over
 
     async def cut_over_late(*args: Any) -> None:
         """Only when commands of each kind were written while ctl followed."""
@@ -447,7 +447,7 @@ def test_writes_are_followed_until_the_cut_over(
         await wait_until_async(lambda: ended.is_set() or not writer.is_alive() or written.is_set())
         await cut_over(*args)
 
-    monkeypatch.setattr(import_live, "_cut_over", cut_over_late)
+    monkeypatch.setattr(import_live.Sync, "cut_over", cut_over_late)
     written = threading.Event()
     port = server.connection_pool.connection_kwargs["port"]
 

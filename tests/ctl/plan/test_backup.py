@@ -21,6 +21,7 @@ from ctl.plan.backup import (
     to_json,
 )
 from ctl.plan.restore import CONFLICTS_KEPT, Databases, Outcome, plan_restore
+from ctl.plan.selection import EVERYTHING
 from ctl.plan.steps import PlanError
 from gossip.slots import key_slot
 
@@ -146,22 +147,24 @@ def test_a_nonempty_cluster_needs_a_conflict_policy(clusters: Any) -> None:
     specs[0].info["db0"] = "keys=5,expires=0,avg_ttl=0"
     snapshot = clusters.build(*specs)
     assert "it has 4 keys" in refusal(
-        lambda: plan_restore(manifest(), snapshot, "refuse", 1, Databases(None))
+        lambda: plan_restore(manifest(), snapshot, "refuse", 1, Databases(EVERYTHING))
     )
-    assert plan_restore(manifest(), snapshot, "refuse", 5, Databases(None)).risks == ("a note",)
-    assert "replaced" in plan_restore(manifest(), snapshot, "replace", 0, Databases(None)).risks[-1]
-    assert "are kept" in plan_restore(manifest(), snapshot, "skip", 0, Databases(None)).risks[-1]
+    assert plan_restore(manifest(), snapshot, "refuse", 5, Databases(EVERYTHING)).risks == ("a note",)
+    assert "replaced" in plan_restore(manifest(), snapshot, "replace", 0, Databases(EVERYTHING)).risks[-1]
+    assert "are kept" in plan_restore(manifest(), snapshot, "skip", 0, Databases(EVERYTHING)).risks[-1]
 
 
 def test_other_databases_are_refused(clusters: Any) -> None:
     snapshot = clusters.build(*clusters.three_shards())
     said = refusal(
-        lambda: plan_restore(manifest(databases={"0": 1, "3": 2}), snapshot, "refuse", 0, Databases(None))
+        lambda: plan_restore(
+            manifest(databases={"0": 1, "3": 2}), snapshot, "refuse", 0, Databases(EVERYTHING)
+        )
     )
     assert "database 3, and a cluster has only database 0" in said
     there = manifest(databases={"0": 1, "3": 2})
-    assert plan_restore(there, snapshot, "replace", 0, Databases(None, 4)).risks
-    said = refusal(lambda: plan_restore(there, snapshot, "replace", 0, Databases(None, 3)))
+    assert plan_restore(there, snapshot, "replace", 0, Databases(EVERYTHING, 4)).risks
+    said = refusal(lambda: plan_restore(there, snapshot, "replace", 0, Databases(EVERYTHING, 3)))
     assert "database 3, and the cluster has 3" in said
 
 
@@ -169,7 +172,7 @@ def test_an_unhealthy_cluster_is_refused(clusters: Any) -> None:
     specs = clusters.three_shards()
     specs[2].answers = False
     assert "does not answer" in refusal(
-        lambda: plan_restore(manifest(), clusters.build(*specs), "refuse", 0, Databases(None))
+        lambda: plan_restore(manifest(), clusters.build(*specs), "refuse", 0, Databases(EVERYTHING))
     )
 
 

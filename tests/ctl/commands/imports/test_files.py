@@ -75,7 +75,7 @@ def test_an_append_only_file_is_imported_completely(name: str, named: str, writt
     folder = source.directory / "appendonlydir"
     path = folder if named == "folder" else next(folder.glob("*.manifest"))
     assert "50 keys, then" in target("import", str(path), "--dry-run")
-    assert target.json("import", str(path), "--yes")["keys"] == 50
+    assert target.json("import", str(path), "--yes")["keys"] == source.dbsize()
     assert in_cluster(target) == values(source)
 
 
@@ -105,7 +105,9 @@ def test_keys_written_before_a_flush_are_skipped(written: Any, target: Any) -> N
     with Redis(port=source.port, db=3) as three:  # nor is anything left of this
         three.set("other", 1)
         three.flushdb()
-    assert "1 command, from 2 files" in target("import", str(source.directory / "appendonlydir"), "--dry-run")
+    assert "from 2 files; the result is 1 key" in target(
+        "import", str(source.directory / "appendonlydir"), "--dry-run"
+    )
     target("import", str(source.directory / "appendonlydir"), "--yes")
     assert in_cluster(target) == {b"after": b"1"}
 
@@ -160,7 +162,7 @@ def test_unusable_files_are_reported_before_anything_is_written(
     assert "is listed in appendonly.aof.manifest, but missing" in refused("missing", Path.unlink)
     assert "is damaged at byte" in refused("damaged", damage)
     assert "has NEWCMD (1 time), which the cluster does not know" in refused("new", append(b"NEWCMD", b"k"))
-    assert "has SWAPDB (1 time), which cannot be imported" in refused("swap", append(b"SWAPDB", b"0", b"1"))
+    assert "has SHUTDOWN (1 time), which cannot be imported" in refused("admin", append(b"SHUTDOWN"))
     packed = tmp_path / "dump.rdb.gz"
     packed.write_bytes(gzip.compress(b"REDIS0011"))
     assert f"gunzip {packed}" in target("import", str(packed), "--yes", status=1)
@@ -174,9 +176,9 @@ def test_databases_in_an_append_only_file_are_chosen(written: Any, target: Any) 
     folder = str(source.directory / "appendonlydir")
     assert "keys in database 3, and a cluster has only database 0" in target("import", folder, status=1)
     done = target.json("import", folder, "--yes", "--db", "0")
-    assert "Not imported: 2 commands in database 3." in done["notes"]
+    assert "Not imported: 1 key in database 3." in done["notes"]
     assert in_cluster(target) == values(source)
     target("call", "--node", "primaries", "FLUSHALL")
     done = target.json("import", folder, "--yes", "--db", "3")
-    assert "Not imported: 50 keys in database 0." in done["notes"]
+    assert "Not imported: 81 keys in database 0." in done["notes"]
     assert in_cluster(target) == {b"three": b"4"}

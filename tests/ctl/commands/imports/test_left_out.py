@@ -96,7 +96,7 @@ def test_other_databases_are_counted_when_one_was_chosen(
     source = start("valkey-9/valkey-server")
     with Redis(port=source.port, db=3) as three:
         three.set("three", 3)
-    cut_over = import_live._cut_over
+    cut_over = import_live.Sync.cut_over
 
     async def late(*args: Any) -> None:
         """Writes while ctl follows."""
@@ -105,7 +105,7 @@ def test_other_databases_are_counted_when_one_was_chosen(
         source.set("a", 1)
         await cut_over(*args)
 
-    monkeypatch.setattr(import_live, "_cut_over", late)
+    monkeypatch.setattr(import_live.Sync, "cut_over", late)
     done = target.json("import", source.address, "--cutover", "--yes", "--db", "0")
     assert {"Not imported: 1 key in database 3.", "Not imported: 1 command in database 3."} <= set(
         done["notes"]
@@ -138,7 +138,7 @@ def test_rejected_values_are_reported_and_the_rest_is_imported(start: Any, older
     source.copy("hash", "copy")
     source.delete("hash", "b")
     document = older.json("import", str(source.directory / "appendonlydir"), "--yes", status=1)
-    assert set(document["refused"]) == {"hash", "copy"}
+    assert set(document["refused"]) == {"copy"}
     with cluster(older) as client:
         assert (client.get("a"), client.exists("b"), client.exists("copy")) == (b"2", 0, 0)
 

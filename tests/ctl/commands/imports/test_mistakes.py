@@ -11,7 +11,8 @@ from typing import Any
 
 import pytest
 
-from ctl.commands import backup_check, import_
+from ctl.commands import backup_check
+from ctl.execute.importing import file
 
 
 @pytest.fixture
@@ -95,7 +96,7 @@ def test_ctrl_c_while_files_are_checked_ends_it(
             arguments[-1](1)
         pytest.fail("it was not stopped")
 
-    monkeypatch.setattr(import_, "look_at_files", endless)
+    monkeypatch.setattr(file, "read_files", endless)
     monkeypatch.setattr(backup_check, "verify", endless)
     assert "interrupted" in target("import", str(saved), "--yes", status=130)
     assert "interrupted" in target("restore", str(tmp_path / "backup"), "--yes", status=130)

@@ -103,28 +103,6 @@ async def test_a_lost_link_is_reported_and_the_command_resent(made: Any, autojum
     assert (answer_.reply, answer_.again) == (b"OK", True)
 
 
-async def test_a_non_idempotent_command_is_not_resent(made: Any, autojump_clock: object) -> None:
-    def answer(_node: Address, _commands: Sequence[Any]) -> list[Reply]:
-        raise ConnectionLost("there", "closed the connection")
-
-    routes, nodes = made(answer)
-    with pytest.raises(UnreachableError, match="closed the connection"):
-        await routes.send([5], [("INCR",)], once=True)
-    assert len(nodes.asked) == 1
-
-
-async def test_a_non_idempotent_command_is_not_resent_after_ask(made: Any, autojump_clock: object) -> None:
-    def answer(node: Address, _commands: Sequence[Any]) -> list[Reply]:
-        if node.port == 7000:
-            return [ReplyError("ASK 5 10.0.0.2:7001")]
-        raise ConnectionLost("there", "closed the connection")
-
-    routes, nodes = made(answer)
-    with pytest.raises(UnreachableError, match="closed the connection"):
-        await routes.send([5], [("INCR",)], once=True)
-    assert nodes.asked == [(7000, ["INCR"]), (7001, ["ASKING"]), (7001, ["INCR"])]
-
-
 async def test_retries_time_out(made: Any, autojump_clock: object) -> None:
     routes, nodes = made(lambda _node, commands: [ReplyError("LOADING x") for _ in commands])
     with pytest.raises(UnreachableError, match="LOADING"):

@@ -1,0 +1,27 @@
+"""Nodes on which a live import has switched expiry off. A killed ctl cannot switch it on again."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from ctl.inspection import Inspection
+from ctl.plan.findings.finding import Finding, names
+
+EXPIRY_ON = "ctl cluster call CONFIG SET import-mode no"
+
+
+def import_mode(inspection: Inspection) -> Iterator[Finding]:
+    members = [
+        member
+        for member in inspection.snapshot.members
+        if (inspection.facts_of(member).config or {}).get("import-mode") == "yes"
+    ]
+    if members:
+        yield Finding(
+            "warning",
+            "import-mode",
+            f"{names(members, 'is')} in import mode: no key expires or is evicted",
+            "That is right while an import runs. If it was killed, resume it with --replace or end the mode.",
+            tuple(member.node_id for member in members),
+            EXPIRY_ON,
+        )
