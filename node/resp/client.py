@@ -57,6 +57,7 @@ class ReplyError(Exception):
 
 
 Reply: TypeAlias = "bytes | int | ReplyError | list[Reply] | None"
+_REPLY_TYPES = frozenset({bytes, int, ReplyError, list, type(None)})
 
 
 def encode_command(args: Sequence[Argument]) -> bytes:
@@ -136,8 +137,11 @@ class Client:
         message if it refused the connection (protected mode, too many clients). Keep pipelines below a few
         thousand commands: nothing is read until all are sent.
         """
+        return await self.exchange(b"".join(map(encode_command, commands)), len(commands), timeout_s)
+
+    async def exchange(self, request: bytes, count: int, timeout_s: float | None = None) -> list[Reply]:
+        """Like `pipeline`, for `count` commands that are already encoded."""
         limit_s = self._timeout_s if timeout_s is None else timeout_s
-        request = b"".join(map(encode_command, commands))
         replies: list[Reply] = []
         async with self._lock:
             if self._closed:
@@ -145,8 +149,7 @@ class Client:
             try:
                 with trio.fail_after(limit_s):
                     await self._stream.send(request)
-                    for _ in commands:
-                        replies.append(await self._receive())  # noqa: PERF401  a partial list is used below
+                    await self._receive(replies, count)
                     return replies
             except trio.TooSlowError:
                 await self.aclose()
@@ -166,15 +169,17 @@ class Client:
         with trio.CancelScope(shield=True):
             await self._stream.aclose()
 
-    async def _receive(self) -> Reply:
+    async def _receive(self, replies: list[Reply], count: int) -> None:
+        gets = self._reader.gets
         try:
-            while (reply := self._reader.gets()) is False:
-                self._reader.feed(await self._stream.read_some())
+            for _ in range(count):
+                while (reply := gets()) is False:
+                    self._reader.feed(await self._stream.read_some())
+                if type(reply) not in _REPLY_TYPES:
+                    raise ConnectionLost(self.peer, "does not speak RESP2")
+                replies.append(reply)
         except hiredis.ProtocolError as error:
             raise ConnectionLost(self.peer, f"does not speak RESP ({error})") from error
-        if reply is None or isinstance(reply, bytes | int | list | ReplyError):
-            return reply
-        raise ConnectionLost(self.peer, "does not speak RESP2")
 
     async def __aenter__(self) -> Self:
         return self
