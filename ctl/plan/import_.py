@@ -202,7 +202,7 @@ def plan_import(
         )
     there = check_target(snapshot, "skip", 0)
     if there and existing != "replace":
-        _require_no_overwriting(origin, resumes=resumes)
+        _require_no_overwriting(origin, existing, resumes=resumes)
     targets = [member.name for member in snapshot.primaries if member.line.slots]
     lines = [_what(origin, mode), f"into {count(len(targets), 'primary')}: {', '.join(targets)}"]
     if selected := str(databases.selection):
@@ -218,13 +218,14 @@ def plan_import(
     return Restore(f"import from {origin.title}", tuple(lines), tuple(risks))
 
 
-def _require_no_overwriting(origin: Origin, *, resumes: bool) -> None:
+def _require_no_overwriting(origin: Origin, existing: Existing, *, resumes: bool) -> None:
     if resumes:
         raise PlanError(f"an earlier import from {origin.title} has ended without a cut-over", RESUME)
-    if origin.contents is not None and origin.contents.commands:
+    if origin.contents is not None and origin.contents.commands and existing == "refuse":
         raise PlanError(
             f"{origin.title} holds commands, not only keys: they would change existing keys",
-            "Import it into an empty cluster, or give --replace.",
+            "Import it into an empty cluster, or give --replace. For the files of several shards, give "
+            "--skip-existing.",
         )
 
 
@@ -252,6 +253,8 @@ def _risks(
         yield from at_risk(there, existing, "source")
     elif there:
         yield f"The cluster has {count(there, 'key')}; keys that exist in both are not touched."
+    if there and existing == "replace" and origin.contents is not None and origin.contents.commands:
+        yield "Keys that its commands delete are deleted in the cluster, even if they only changed shards."
     if others:
         yield f"Left out: {count(len(others), 'other database')} ({', '.join(map(str, others))})."
     if origin.contents is not None and not origin.size_bytes and not origin.contents.torn:
