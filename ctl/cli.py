@@ -48,6 +48,7 @@ CLUSTER_VERBS = {
     "backup": "Back up all shards at once into one directory.",
     "restore": "Restore a backup into a cluster of any shape.",
     "import": "Import keys from a server, a cluster or a file.",
+    "verify": "Compare the data with a source, or with the replicas.",
     "apply": "Run a plan that was written with --out.",
     "resume": "Finish an interrupted change.",
     "rollback": "Undo an interrupted change.",

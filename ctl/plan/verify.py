@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
-from ctl.text import count, name_of
+from ctl.text import name_of
 
 LISTED_MAX = 1000
 Subject = Literal["key", "library", "index"]
@@ -57,7 +57,8 @@ class Report:
     """`counts` counts all differences by kind, and `differences` holds the first ones.
 
     `undecided` are the keys that changed during every attempt to compare them. `tolerated` counts the values
-    that differ only in an inexact part, by the name of that part.
+    that differ only in an inexact part, by the name of that part. `unread` says which parts of a file
+    could not be read.
     """
 
     keys: int = 0
@@ -67,18 +68,12 @@ class Report:
     differences: list[Difference] = field(default_factory=list)
     undecided: list[Difference] = field(default_factory=list)
     tolerated: Counter[str] = field(default_factory=Counter)
+    unread: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
 
     @property
     def is_equal(self) -> bool:
-        return not self.differences and not self.undecided
-
-    @property
-    def summary(self) -> str:
-        """One line on a report that is not equal."""
-        if self.differences:
-            return f"{count(self.counts.total(), 'difference')}, such as {self.differences[0]}"
-        return f"{count(len(self.undecided), 'undecided key')}, such as {self.undecided[0]}"
+        return not (self.differences or self.undecided or self.unread)
 
     def add(self, difference: Difference) -> None:
         if len(self.differences) < LISTED_MAX or difference.subject != "key":

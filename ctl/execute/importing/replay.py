@@ -7,18 +7,13 @@ from __future__ import annotations
 
 import math
 import re
-import secrets
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from ctl.errors import CtlError
-from ctl.execute.fleet import Credentials, Fleet
+from ctl.execute.fleet import Fleet
 from ctl.execute.importing.keys import commands_of
-from ctl.execute.local import cluster as local
-from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.forerunner import OWN_SERVER
-from ctl.execute.local.node_conf import Directive, render
-from ctl.execute.local.ports import reserved
+from ctl.execute.local.node_conf import Directive
 from ctl.execute.restore import trial
 from ctl.plan.import_ import DEFINING, SLOT_DELETING, check_commands, title_of
 from ctl.snapshot import parse_info
@@ -39,28 +34,18 @@ async def replay(
 
     `aof` is in a folder from `trial.temporary_home`, and `commands` counts its commands by name.
     """
-    credentials, is_clustered = Credentials(None, secrets.token_hex(16)), bool(SLOT_DELETING & set(commands))
+    is_clustered = bool(SLOT_DELETING & set(commands))
     directives: list[Directive] = [
-        ("requirepass", str(credentials.password)),
-        ("save", '""'),
         ("appendonly", "yes"),
         ("appendfsync", "no"),
         ("auto-aof-rewrite-percentage", "0"),
-        ("dbfilename", "dump.rdb"),
-        ("enable-debug-command", "local"),
         ("cluster-enabled", "yes" if is_clustered else "no"),
         ("cluster-databases" if is_clustered else "databases", str(max(database_count, 16))),
     ]
-    async with Fleet(credentials, timeout_s=math.inf) as fleet:
-        with reserved(trial.HOST, 1, trial.FIRST_PORT) as port:
-            node = LocalNode(port)
-            cluster = LocalCluster(
-                aof.parent, trial.HOST, OWN_SERVER, (node,), "creating", False, credentials
-            )
-            directory, address = cluster.node_directory(node), cluster.address(node)
-            local.lay_out(cluster, lambda _: render(trial.HOST, port, directory, directives, None))
-            cluster = local.launch(cluster, cluster.nodes)
-            await local.wait_ready(cluster, cluster.nodes, fleet, timeout_s=trial.START_TIMEOUT_S)
+    cluster = await trial.start_temporary_node(aof.parent, directives)
+    [node] = cluster.nodes
+    directory, address = cluster.node_directory(node), cluster.address(node)
+    async with Fleet(cluster.credentials, timeout_s=math.inf) as fleet:
         try:
             check_commands(title, commands, await commands_of(fleet, address))
             if is_clustered:

@@ -31,6 +31,7 @@ from ctl.execute.backup.take import Meter
 from ctl.execute.fleet import Credentials, Fleet, concurrently, primary_exception
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
+from ctl.execute.local.forerunner import OWN_SERVER
 from ctl.execute.local.node_conf import Directive, render
 from ctl.execute.local.ports import reserved
 from ctl.execute.restore.run import Into, pieces_of, restore
@@ -140,6 +141,24 @@ async def temporary_home() -> AsyncIterator[Path]:
         with trio.CancelScope(shield=True):
             await _end(home)
         os.close(lock)
+
+
+async def start_temporary_node(
+    home: Path, directives: Sequence[Directive], rdb: Path | None = None
+) -> LocalCluster:
+    """Starts a Shoal node in a `temporary_home`, and waits until it has loaded `rdb`. Raises CtlError."""
+    password = secrets.token_hex(16)
+    credentials, extra = Credentials(None, password), [*dict([*_directives(password), *directives]).items()]
+    with reserved(HOST, 1, FIRST_PORT) as port:
+        cluster = LocalCluster(home, HOST, OWN_SERVER, (LocalNode(port),), "creating", False, credentials)
+        directory = cluster.node_directory(cluster.nodes[0])
+        local.lay_out(cluster, lambda _: render(HOST, port, directory, extra, None))
+        if rdb is not None:
+            (directory / "dump.rdb").symlink_to(rdb.absolute())
+        cluster = local.launch(cluster, cluster.nodes)
+        async with Fleet(credentials) as fleet:
+            await local.wait_ready(cluster, cluster.nodes, fleet, timeout_s=START_TIMEOUT_S)
+    return cluster
 
 
 async def _sweep() -> None:

@@ -15,7 +15,7 @@ times in a row; once is not enough, since a key may change and change back. A ke
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -75,8 +75,9 @@ class Comparison:
     copy: Server
     caught_up: Callable[[], Awaitable[None]]
     selection: Selection = EVERYTHING
-    ignores: Callable[[int, bytes], bool] | None = None
     allows_extra: bool = False
+    ttl_tolerance_ms: int = 0
+    ignores: Callable[[int, bytes], bool] | None = None
     node: str = ""
     report: Report = field(default_factory=Report)
     _is_idle: bool = field(default=True, init=False)
@@ -148,7 +149,7 @@ class Comparison:
         assert db is not None
         keys = self._selected(db, keys)
         if keys and await self.source.has_database(db):
-            found = await ask_keys(self.source, db, b"EXISTS", keys)
+            [found] = await ask_keys(self.source, db, ["EXISTS"], keys)
             keys = [key for key, exists in zip(keys, found, strict=True) if not exists]
         self._chunk += [(db, key) for key in keys]
 
@@ -183,7 +184,7 @@ class Comparison:
                 "Try again when there are fewer writes.",
             )
 
-    async def _round(self, locations: Iterable[Location]) -> dict[Location, _Suspect]:
+    async def _round(self, locations: list[Location]) -> dict[Location, _Suspect]:
         """Returns the keys that were not found equal."""
         batches = []
         for db in {db for db, _ in locations}:
@@ -258,7 +259,8 @@ class Comparison:
 
     @property
     def _tolerance_ms(self) -> int:
-        return 0 if self.source.has_expiretime and self.copy.has_expiretime else PTTL_TOLERANCE_MS
+        is_absolute = self.source.has_expiretime and self.copy.has_expiretime
+        return max(self.ttl_tolerance_ms, 0 if is_absolute else PTTL_TOLERANCE_MS)
 
     # --- functions and indexes
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from ctl.execute.verify.content import MODULE_HEAD_BYTES, digest
-from ctl.execute.verify.side import Command, Server, refusal
+from ctl.execute.verify.side import Command, Server, errors_in, refusal
 from ctl.plan.verify import Content, Definitions, Subject
 from ctl.snapshot import Address
 from node.rdb.foreign import MODULE, kind_of
@@ -26,12 +26,13 @@ State = tuple[bytes | Content | None, int]
 ABSENT: State = (None, -2)
 
 
-async def ask_keys(side: Server, db: int, name: bytes, keys: Sequence[bytes]) -> list[Any]:
-    """The reply to the command `name` for each key."""
-    replies = await side.send(db, keys, [(name, key) for key in keys])
-    if ReplyError in map(type, replies):
-        raise refusal(side.nodes[0], name.decode(), next(r for r in replies if type(r) is ReplyError))
-    return replies
+async def ask_keys(side: Server, db: int, names: Sequence[str], keys: Sequence[bytes]) -> list[list[Any]]:
+    """Like `Server.for_keys`, but an error reply is raised."""
+    columns = await side.for_keys(db, names, keys)
+    for name, column in zip(names, columns, strict=True):
+        if errors := errors_in(column):
+            raise refusal(side.nodes[0], name, errors[0])
+    return columns
 
 
 async def in_batches(side: Server, db: int, keys: list[bytes]) -> list[list[bytes]]:
@@ -40,8 +41,7 @@ async def in_batches(side: Server, db: int, keys: list[bytes]) -> list[list[byte
     has_database = await side.has_database(db)
     for at in range(0, len(keys), BATCH_KEYS):
         some, room = keys[at : at + BATCH_KEYS], -1
-        commands = [(b"MEMORY", b"USAGE", key) for key in some]
-        sizes = await side.send(db, some, commands) if has_database else [None] * len(some)
+        [sizes] = await side.for_keys(db, ["MEMORY USAGE"], some) if has_database else [[None] * len(some)]
         for key, reply in zip(some, sizes, strict=True):
             size = reply if type(reply) is int else _UNKNOWN_BYTES
             if size > room:
@@ -55,11 +55,11 @@ async def in_batches(side: Server, db: int, keys: list[bytes]) -> list[list[byte
 async def read_states(side: Server, db: int, keys: Sequence[bytes]) -> list[State]:
     if not await side.has_database(db):
         return [ABSENT] * len(keys)
-    values = await ask_keys(side, db, b"DUMP", keys)
-    if side.has_expiretime:
-        expiries = await ask_keys(side, db, b"PEXPIRETIME", keys)
-    else:
-        expiries = [ms if ms < 0 else side.now_ms + ms for ms in await ask_keys(side, db, b"PTTL", keys)]
+    values, expiries = await ask_keys(
+        side, db, ["DUMP", "PEXPIRETIME" if side.has_expiretime else "PTTL"], keys
+    )
+    if not side.has_expiretime:
+        expiries = [ms if ms < 0 else side.now_ms + ms for ms in expiries]
     series = [at for at, value in enumerate(values) if value and value[0] == MODULE and _is_series(value)]
     for start in range(0, len(series), _SERIES_PER_BATCH):
         some = series[start : start + _SERIES_PER_BATCH]

@@ -12,6 +12,7 @@ import trio
 from ctl.errors import CtlError, UsageError
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather, some_are_silent
+from ctl.execute.importing.run import at_source
 from ctl.execute.verify.comparison import Comparison
 from ctl.execute.verify.side import Cluster, Info, Server, open_cluster, open_server, open_source
 from ctl.plan.backup import Transfer, changed, opened
@@ -36,6 +37,12 @@ class Verification:
     allows_extra: bool = False
     timeout_s: float = 60.0
     pause_s: float | None = None
+    ttl_tolerance_ms: int = 0
+
+    def comparison(
+        self, source: Server, copy: Server, caught_up: Callable[[], Awaitable[None]]
+    ) -> Comparison:
+        return Comparison(source, copy, caught_up, self.selection, self.allows_extra, self.ttl_tolerance_ms)
 
 
 @asynccontextmanager
@@ -55,7 +62,8 @@ async def comparing(
             report = await comparison.settle()          # stop unless report.is_equal
     """
     async with Fleet(credentials) as theirs, Fleet(job.credentials) as ours:
-        source = await open_source(theirs, node, job.timeout_s)
+        with at_source(credentials):
+            source = await open_source(theirs, node, job.timeout_s)
         cluster = await open_cluster(ours, job.seeds, job.timeout_s)
         if isinstance(source, Cluster) and set(source.nodes) & set(cluster.nodes):
             raise UsageError(
@@ -63,7 +71,7 @@ async def comparing(
                 "Name the target with --addr or --dir. Leave the source out to verify replicas.",
             )
         caught_up = caught_up or partial(_imports_caught_up, source)
-        yield Comparison(source, cluster, caught_up, job.selection, allows_extra=job.allows_extra)
+        yield job.comparison(source, cluster, caught_up)
 
 
 async def verify_server(
@@ -94,10 +102,8 @@ async def verify_replicas(job: Verification, on_progress: Callable[[Transfer], N
                     )
                 source = await open_server(fleet, primary.address, job.timeout_s)
                 copy = await open_server(fleet, replica.address, job.timeout_s)
-                caught_up = partial(_replica_caught_up, source, copy)
-                comparison = Comparison(
-                    source, copy, caught_up, job.selection, None, job.allows_extra, replica.name, report
-                )
+                comparison = job.comparison(source, copy, partial(_replica_caught_up, source, copy))
+                comparison.node, comparison.report = replica.name, report
                 await comparison.run(on_progress, f"verifying {replica.name}")
                 await _settle(comparison, job.pause_s)
         _require_stable(changed(snapshot, await gather(fleet, job.seeds)))

@@ -19,7 +19,7 @@ from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info,
 from ctl.text import slots_named
 from gossip.slots import SLOT_COUNT, SlotSet
 from node.engine.core.crc16 import key_slot
-from node.resp.client import LinkError, ReplyError
+from node.resp.client import LinkError, ReplyError, encode_command
 
 SCAN_KEYS = 2000
 RETRY_S = 0.1
@@ -67,10 +67,13 @@ class Server:
 
     async def ask(self, node: Address, commands: Sequence[Command], db: int = 0) -> list[Any]:
         """One node's replies, including errors."""
+        return await self._exchange(node, db, b"".join(map(encode_command, commands)), len(commands))
+
+    async def _exchange(self, node: Address, db: int, request: bytes, count: int) -> list[Any]:
+        request = b"".join([*map(encode_command, self._prelude), request])
         try:
-            replies = await self._fleet.pipeline(
-                node, [*self._prelude, *commands], timeout_s=self.timeout_s, db=db
-            )
+            client = await self._fleet.client(node, db=db)
+            replies = await client.exchange(request, len(self._prelude) + count, self.timeout_s)
         except LinkError as error:
             raise NodeLostError(str(error), hint_for(error.reason)) from error
         except ReplyError as error:
@@ -115,6 +118,20 @@ class Server:
         assert len(keys) == len(commands)
         return await self.ask(self.nodes[0], commands, db)
 
+    async def for_keys(self, db: int, names: Sequence[str], keys: Sequence[bytes]) -> list[list[Any]]:
+        """For each named command, its reply for each key. It costs a fraction of what `send` does."""
+        return await self._for_keys_at(self.nodes[0], db, names, keys)
+
+    async def _for_keys_at(
+        self, node: Address, db: int, names: Sequence[str], keys: Sequence[bytes]
+    ) -> list[list[Any]]:
+        bulks, count = [b"", *[b"$%d\r\n%b\r\n" % (len(key), key) for key in keys]], len(keys)
+        heads = (encode_command([*name.split(), ""]).removesuffix(b"$0\r\n\r\n") for name in names)
+        replies = await self._exchange(
+            node, db, b"".join(head.join(bulks) for head in heads), len(names) * count
+        )
+        return [replies[at * count : (at + 1) * count] for at in range(len(names))]
+
     async def scan(self, wants: Callable[[int], bool], on_keys: OnKeys) -> None:
         """Calls `on_keys` at least once with every key that exists throughout in a wanted database."""
         await self._scan_node(self.nodes[0], wants, on_keys)
@@ -156,30 +173,33 @@ class Cluster(Server):
             await self._refresh()
 
     async def send(self, db: int, keys: Sequence[bytes], commands: Sequence[Command]) -> list[Any]:
-        """Only what a node does not serve goes through `Routes.send`, which costs several times as much."""
-        slots = [self._routes.slot_of(db, key) for key in keys] if db else list(map(key_slot, keys))
-        by_node: dict[Address, list[int]] = defaultdict(list)
-        for at, node in enumerate(map(self._routes.owner, slots)):
-            by_node[node].append(at)
-        replies: list[Any] = [ReplyError("IOERR")] * len(commands)
+        answers = await self._routes.send([self._routes.slot_of(db, key) for key in keys], commands, db=db)
+        return [answer.reply for answer in answers]
 
-        async def one(node: Address, positions: list[int]) -> None:
+    async def for_keys(self, db: int, names: Sequence[str], keys: Sequence[bytes]) -> list[list[Any]]:
+        slots = map(partial(self._routes.slot_of, db) if db else key_slot, keys)
+        by_node: dict[Address, list[bytes]] = defaultdict(list)
+        for key, node in zip(keys, map(self._routes.owner, slots), strict=True):
+            by_node[node].append(key)
+        found: list[dict[bytes, Any]] = [{} for _ in names]
+        redirected: list[bytes] = []
+
+        async def one(node: Address, some: list[bytes]) -> None:
             with suppress(NodeLostError):
-                some = await self.ask(node, [commands[at] for at in positions], db)
-                for at, reply in zip(positions, some, strict=True):
-                    replies[at] = reply
+                columns = await self._for_keys_at(node, db, names, some)
+                if not any(error.code in _REDIRECTIONS for column in columns for error in errors_in(column)):
+                    for replies, column in zip(found, columns, strict=True):
+                        replies.update(zip(some, column, strict=True))
+                    return
+            redirected.extend(some)
 
         await concurrently(partial(one, *each) for each in by_node.items())
-        if left := [
-            at for at, each in enumerate(replies) if type(each) is ReplyError and each.code in _REDIRECTIONS
-        ]:
-            answers = await self._routes.send(
-                [slots[at] for at in left], [commands[at] for at in left], db=db
-            )
-            for at, answer in zip(left, answers, strict=True):
-                replies[at] = answer.reply
+        if redirected:
             await self._refresh()
-        return replies
+            for replies, name in zip(found, names, strict=True):
+                column = await self.send(db, redirected, [(*name.split(), key) for key in redirected])
+                replies.update(zip(redirected, column, strict=True))
+        return [[replies[key] for key in keys] for replies in found]
 
     async def scan(self, wants: Callable[[int], bool], on_keys: OnKeys) -> None:
         """A key that moves may escape the scans of both nodes, so slots that moved are scanned again."""
@@ -226,6 +246,10 @@ def _stable_slots(snapshot: ClusterSnapshot) -> dict[tuple[Address, str, int], S
         for view in snapshot.views
         if view.myself.is_primary
     }
+
+
+def errors_in(replies: list[Any]) -> list[ReplyError]:
+    return [reply for reply in replies if type(reply) is ReplyError]
 
 
 def refusal(node: Address, command: str, error: ReplyError) -> CtlError:
