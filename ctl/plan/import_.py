@@ -25,7 +25,8 @@ RESUME = "To resume, run the import again with --replace."
 # MULTI and EXEC are ignored: a transaction's commands run one by one, since their keys may be on any node.
 IGNORED = frozenset({b"ping", b"multi", b"exec", b"publish", b"spublish", b"replconf", b"script"})
 DEFINING = re.compile(
-    rb"_?ft\._?(create|alter|dropindex|drop|alias(?:add|update|del)|synupdate|dict(?:add|del)|merge)(?:ifn?x)?"
+    rb"_?ft\._?(create|alter|dropindex|drop|alias(?:add|update|del)|synupdate|dict(?:add|del)|merge|restore)"
+    rb"(?:ifn?x)?"
 ).fullmatch
 """Matches the commands that change definitions of search, also in the forms that servers propagate."""
 FLUSHING = frozenset({b"flushall", b"flushdb"})

@@ -309,7 +309,7 @@ class Parts:
             config, log, self.clock, self.stats, self.server_state, self.clients, self.timers, self.databases,
             self.changes, self.policy, self.lazyfree, self.propagation.sinks, self.accesses, self.faults,
             self.tls, self.loop, self.loading, self.snapshots, self.aof, self.loads, self.take_keyless,
-            stream, self.new_client, lambda: self.dispatcher, self.is_importing,
+            self.search.losses_of, stream, self.new_client, lambda: self.dispatcher, self.is_importing,
         )  # fmt: skip
 
     def take_keyless(self, file: RdbLoader) -> None:
@@ -424,6 +424,7 @@ class Parts:
             self.accesses,
             self.saving,
             self.take_keyless,
+            self.search.losses_of,
             self.is_replica,
         )
         self.lifecycle = Lifecycle(

@@ -23,6 +23,7 @@ def new_replay(node: Parts, *, at_once: bool = False) -> Replay:
         node.stats,
         (lambda _read_bytes: None) if at_once else node.loading.progress,
         node.take_keyless,
+        node.search.losses_of,
         node.accesses,
         at_once=at_once,
         skip_modules=node.config[directives.RDB_SKIP_MODULE_VALUES],

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from node.app.parts import Parts
+from node.app.wire_types import follow_type_defaults
 from node.config import table as directives
 from node.config.limits import COLLECTION_LIMITS, check_sparse_slices, limits_of
 from node.engine.core.lazyfree import DELETED, EVICTED, EXPIRED, REPLACED, free_later
@@ -67,6 +68,7 @@ def _follow_settings(parts: Parts) -> None:
     check_sparse_slices(parts.config)
     parts.config.on_change_of(COLLECTION_LIMITS, apply)
     apply()
+    follow_type_defaults(parts.config)
     effort = directives.ACTIVE_EXPIRE_EFFORT
     parts.config.on_change(effort, parts.cron.follow_effort)
     parts.cron.follow_effort(parts.config[effort])

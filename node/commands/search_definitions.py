@@ -51,7 +51,7 @@ _declare_change(b"FT.ALIASDEL", 2, "1.0.0", "Removes an alias.", 0)
 _declare_change(b"FT.SYNUPDATE", -4, "1.2.0", "Adds terms to a group of synonyms.")
 _declare_change(b"FT.DICTADD", -3, "1.4.0", "Adds words to a dictionary; returns how many were new.")
 _declare_change(b"FT.DICTDEL", -3, "1.4.0", "Removes words from a dictionary; returns how many it had.", 0)
-_declare_change(b"FT._MERGE", 2, "8.8.0", "Internal: merges definitions as a cluster's AOF has them.", ADMIN)
+_declare_change(b"FT._MERGE", -2, "8.8.0", "Internal: merges definitions as a cluster's AOF has them.", ADMIN)
 
 
 def _listing(name: bytes, arity: int, since: str, *categories: str) -> Callable[[HandlerT], HandlerT]:

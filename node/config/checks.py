@@ -90,6 +90,16 @@ def _parses(parse: Callable[[str], object], value: str) -> bool:
     return True
 
 
+def probability(value: float) -> None:
+    if not 0 < value < 1:
+        raise ConfigError("argument must be greater than 0 and less than 1")
+
+
+def multiple_of_8(value: int) -> None:
+    if value % 8:
+        raise ConfigError("argument must be a multiple of 8")
+
+
 def power_of_two(directive: str) -> Callable[[int], None]:
     """1, 2, 4 and so on."""
 

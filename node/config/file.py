@@ -17,6 +17,7 @@ from typing import Any, NamedTuple
 from node.base.quoting import quote
 from node.base.text_files import TextError, decoded
 from node.base.tokens import split_args
+from node.config import redis_modules
 from node.config.config import Config
 from node.config.directive import ConfigError, Directive
 from node.config.lines import FILE_ONLY, split_line
@@ -34,6 +35,7 @@ from node.config.table import (
     PORT,
     PROTECTED_MODE,
     REPLICAOF,
+    TABLE,
     TLS_PORT,
 )
 
@@ -204,6 +206,8 @@ class _Reader:
             self.assign(directive, arguments, line)
         elif name == b"include" and len(arguments) == 1:
             self.include(os.fsdecode(arguments[0]), line)
+        elif name == b"loadmodule" and arguments and redis_modules.is_built_in(arguments[0]):
+            self.configure_module(line)
         elif name == b"sentinel" and arguments and not self.sentinel:
             raise ConfigFileError("sentinel directive while not in sentinel mode", line)
         elif arguments and (name in FILE_ONLY - {b"include"} or b"." in name):
@@ -226,6 +230,13 @@ class _Reader:
             value = directive.kind.combine(old, value)
         self.config.store(directive, value)
         self.at[directive] = line
+
+    def configure_module(self, line: Line) -> None:
+        try:
+            for directive, value in redis_modules.settings_of(line.args[1], line.args[2:], TABLE):
+                self.assign(directive, [value], line)
+        except ConfigError as error:
+            raise ConfigFileError(error.reason, line) from error
 
     def include(self, pattern: str, line: Line) -> None:
         path = self.config.resolve(pattern)

@@ -5,6 +5,7 @@ Error texts are those of Redis 7.2, because clients and test suites check them.
 
 from __future__ import annotations
 
+import math
 import os
 import re
 from collections.abc import Sequence
@@ -104,6 +105,25 @@ class Integer(Kind[int]):
 
 
 AUTO = 0
+
+
+class Number(Kind[float]):
+    """A finite number that is not negative."""
+
+    def parse(self, args: Sequence[bytes], _old: float, /) -> float:
+        try:
+            number = float(args[0])
+        except ValueError:
+            raise ConfigError("argument couldn't be parsed into a number") from None
+        if not 0 <= number < math.inf:
+            raise ConfigError("argument must be finite and not negative")
+        return number
+
+    def format(self, value: float) -> bytes:
+        return (b"%a" % value).removesuffix(b".0")
+
+    def describe(self) -> str:
+        return "a number"
 
 
 class IntegerOrAuto(Integer):

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from node.config import checks, without_effect
+from node.config import checks, redis_modules, without_effect
 from node.config.declare import (
     choice,
     integer,
@@ -23,7 +23,7 @@ from node.config.declare import (
     yes_no,
 )
 from node.config.directive import Directive
-from node.config.kinds import INT_MAX, LONG_MAX, UINT_MAX, ULONG_MAX, IntegerOrAuto, MemoryOrShare
+from node.config.kinds import INT_MAX, LONG_MAX, UINT_MAX, ULONG_MAX, IntegerOrAuto, MemoryOrShare, Number
 from node.config.special import (
     Addresses,
     BackupTime,
@@ -401,6 +401,13 @@ VSET_FORCE_SINGLE_THREADED_EXECUTION = yes_no(
 SEARCH_DEFAULT_DIALECT = integer(
     "search-default-dialect", 1, "Dialect of a query that names none.", low=1, high=4
 )
+SEARCH_DEFAULT_SCORER = choice(
+    "search-default-scorer",
+    ("bm25std", "bm25std.norm", "bm25std.tanh", "bm25", "tfidf", "tfidf.docnorm", "dismax", "docscore"),
+    "bm25std",
+    "Scorer of a query that names none.",
+)
+SEARCH_MIN_PREFIX = integer("search-min-prefix", 2, "Shortest prefix, suffix or infix that matches.", low=1)
 SEARCH_TIMEOUT = integer("search-timeout", 10000, "Milliseconds that a query may take; 0 for no limit.")
 SEARCH_ON_TIMEOUT = choice(
     "search-on-timeout",
@@ -409,7 +416,7 @@ SEARCH_ON_TIMEOUT = choice(
     "Whether a late or missing shard fails a query or is left out.",
 )
 SEARCH_MAX_SEARCH_RESULTS = integer(
-    "search-max-search-results", 1000000, "Highest offset plus count in the LIMIT of FT.SEARCH."
+    "search-max-search-results", 1000000, "Highest offset plus count in the LIMIT of FT.SEARCH.", high=1 << 31
 )
 BUSY_REPLY_THRESHOLD = integer(
     "busy-reply-threshold",
@@ -424,6 +431,31 @@ TRACKING_TABLE_MAX_KEYS = integer(
     "Maximum keys tracked for client-side caching.",
     high=LONG_MAX,
 )
+
+# --- Defaults of new filters and time series ----------------------------------------------------------------
+
+BF_ERROR_RATE = special("bf-error-rate", Number(), 0.01, "Error rate of a Bloom filter.", checks.probability)
+BF_INITIAL_SIZE = integer("bf-initial-size", 100, "Capacity of a Bloom filter.", low=1, high=1 << 30)
+BF_EXPANSION_FACTOR = integer("bf-expansion-factor", 2, "EXPANSION of a Bloom filter.", high=32768)
+CF_INITIAL_SIZE = integer("cf-initial-size", 1024, "Capacity of a cuckoo filter.", low=2, high=1 << 30)
+CF_BUCKET_SIZE = integer("cf-bucket-size", 2, "BUCKETSIZE of a cuckoo filter.", low=1, high=255)
+CF_MAX_ITERATIONS = integer("cf-max-iterations", 20, "MAXITERATIONS of a cuckoo filter.", low=1, high=65535)
+CF_EXPANSION_FACTOR = integer("cf-expansion-factor", 1, "EXPANSION of a cuckoo filter.", high=32768)
+CF_MAX_EXPANSIONS = integer(
+    "cf-max-expansions", 32, "Layers at which any cuckoo filter refuses new items.", low=1, high=65536
+)
+TS_RETENTION_POLICY = integer("ts-retention-policy", 0, "RETENTION of a time series.", high=LONG_MAX)
+TS_DUPLICATE_POLICY = choice(
+    "ts-duplicate-policy",
+    ("block", "first", "last", "min", "max", "sum"),
+    "block",
+    "DUPLICATE_POLICY of a time series.",
+)
+TS_CHUNK_SIZE_BYTES = integer(
+    "ts-chunk-size-bytes", 4096, "CHUNK_SIZE of a time series.", low=48, high=MB, check=checks.multiple_of_8
+)
+TS_IGNORE_MAX_TIME_DIFF = integer("ts-ignore-max-time-diff", 0, "Time of a series' IGNORE.", high=LONG_MAX)
+TS_IGNORE_MAX_VAL_DIFF = special("ts-ignore-max-val-diff", Number(), 0.0, "Value of a series' IGNORE.")
 
 # --- Persistence --------------------------------------------------------------------------------------------
 
@@ -452,7 +484,7 @@ RDB_VERSION_CHECK = choice(
 RDB_SKIP_MODULE_VALUES = yes_no(
     "rdb-skip-module-values",
     False,
-    "Skip keys that hold module values instead of refusing the snapshot;"
+    "Skip module values and search indexes that cannot be read, instead of refusing the snapshot;"
     " the original file is kept under another name (Shoal's own).",
 )
 RDB_FIELD_EXPIRY = choice(
@@ -856,6 +888,7 @@ TLS_SESSION_CACHE_TIMEOUT = integer(
 TABLE: tuple[Directive[Any], ...] = (
     *(value for value in globals().values() if isinstance(value, Directive)),
     *without_effect.TABLE,
+    *redis_modules.TABLE,
 )
 
 BY_NAME: dict[bytes, Directive[Any]] = {directive.name.encode(): directive for directive in TABLE}
@@ -863,6 +896,8 @@ BY_NAME |= {directive.alias.encode(): directive for directive in TABLE if direct
 
 FT_CONFIG_NAMES = {
     b"DEFAULT_DIALECT": b"search-default-dialect",
+    b"DEFAULT_SCORER": b"search-default-scorer",
+    b"MINPREFIX": b"search-min-prefix",
     b"TIMEOUT": b"search-timeout",
     b"ON_TIMEOUT": b"search-on-timeout",
     b"MAXSEARCHRESULTS": b"search-max-search-results",

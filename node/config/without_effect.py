@@ -23,6 +23,7 @@ _CRASHES = "a crash always ends with the same report, and by its signal"
 _ALWAYS_LATER = "a replica always frees its old data incrementally"
 _NO_MPTCP = "connections are plain TCP"
 _NO_RDMA = "RDMA is not supported"
+_NO_TEMPLATES = "each hash stores its own field names"
 _ONE_SANDBOX = "scripts always have getfenv and setfenv, within their sandbox, and never newproxy"
 _COPIED = "replies are always copied"
 _SERVICE_MANAGER = "left to the service manager (systemd, container)"
@@ -216,6 +217,29 @@ KEY_MEMORY_HISTOGRAMS = yes_no(
 LOOKAHEAD = integer(
     "lookahead", 16, "Commands read ahead.", low=1, ignored="all of a client's pending input is read"
 )
+
+# --- Redis 8.10 ---------------------------------------------------------------------------------------------
+
+HASH_MIN_TEMPLATE_ENTRIES = integer(
+    "hash-min-template-entries", 0, "Fewest fields for a template.", high=LONG_MAX, ignored=_NO_TEMPLATES
+)
+HASH_MAX_TEMPLATE_ENTRIES = integer(
+    "hash-max-template-entries", 0, "Most fields for a template.", high=LONG_MAX, ignored=_NO_TEMPLATES
+)
+HASH_RDB_LOAD_MIN_TEMPLATE_ENTRIES = integer(
+    "hash-rdb-load-min-template-entries", 0, "Fewest, when loading.", high=LONG_MAX, ignored=_NO_TEMPLATES
+)
+HASH_RDB_LOAD_MAX_TEMPLATE_ENTRIES = integer(
+    "hash-rdb-load-max-template-entries", 0, "Most, when loading.", high=LONG_MAX, ignored=_NO_TEMPLATES
+)
+HASH_RDB_LOAD_TEMPLATE_DISASSEMBLY_THRESHOLD = integer(
+    "hash-rdb-load-template-disassembly-threshold",
+    0,
+    "Fewest keys of a template.",
+    high=LONG_MAX,
+    ignored=_NO_TEMPLATES,
+)
+BACKUPDIRNAME = text("backupdirname", "backupdir", "Directory for BACKUP.", ignored="use ctl cluster backup")
 
 # --- Valkey 9.1 ---------------------------------------------------------------------------------------------
 

@@ -18,6 +18,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, NamedTuple
 
+from node.config.redis_modules import is_built_in
 from node.registry.command import Command
 from node.registry.keyspec import Index, KeyNum, KeySpec, Range
 from node.registry.registry import Table
@@ -59,6 +60,13 @@ class Source(NamedTuple):
 
 def read(path: Path) -> Source:
     """Runs the file. Raises ModuleError, leaving nothing behind."""
+    if is_built_in(bytes(path)):
+        raise ModuleError(f"{path.name} is built in, and need not be loaded")
+    if {".so", ".dylib"} & {*path.suffixes}:
+        raise ModuleError(
+            f"{path.name} is a compiled module, and Shoal loads only modules written in Python. "
+            "If no client needs it, remove it from the configuration"
+        )
     try:
         text = path.read_bytes()
     except OSError as failed:

@@ -12,7 +12,7 @@ from __future__ import annotations
 import os
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from node.base.plurals import plural
 from node.keyspace.database import Database
@@ -23,13 +23,22 @@ from node.persistence.loading import Loading, Pace
 from node.persistence.snapshot import StreamPosition
 from node.rdb.errors import RdbError
 from node.rdb.file import Aux, ForeignKey, Function, Item, Key, RdbReader, SlotImport, Stored, Strings
-from node.rdb.foreign import SEARCH_RECORDS, ModuleAux
+from node.rdb.foreign import CATALOG, SEARCH_RECORDS, ModuleAux
 from node.rdb.key_loader import adopt_keys
 
 PIECE_BYTES = 128 * 1024
 _REPLID_BYTES = 40
 _KEYS_IN_STEP = 16
 _BYTES_IN_STEP = 64 * 1024
+
+
+Losses = Callable[[Aux | ModuleAux], Iterable[str]]
+"""Names what the node cannot keep of its catalog of indexes, or of a module's data that belongs to no key."""
+
+
+def without_search(record: Aux | ModuleAux) -> list[str]:
+    """The `Losses` of a loader that keeps only keys."""
+    return [f"the record {record.name.decode()} cannot be kept"]
 
 
 class LoadError(Exception):
@@ -43,7 +52,8 @@ class RdbLoader:
     is replaced; otherwise it is an error. Without `check`, a wrong checksum is ignored. `accesses` records
     the keys' idle times and frequencies. `expired` lists the skipped keys with their database index. Values
     that only other servers support (module types and new types) are an error, unless `skip_modules`
-    (rdb-skip-module-values) leaves their keys out. `relaxed` is rdb-version-check.
+    (rdb-skip-module-values) leaves their keys out; so is anything that `losses` names.
+    `relaxed` is rdb-version-check.
     """
 
     def __init__(
@@ -56,7 +66,9 @@ class RdbLoader:
         accesses: Accesses | None = None,
         skip_modules: bool = False,
         relaxed: bool = False,
+        losses: Losses = without_search,
     ) -> None:
+        self._losses = losses
         self._databases = databases
         self._now_ms = now_ms
         self._merge = merge
@@ -75,7 +87,7 @@ class RdbLoader:
         self.aux: dict[bytes, bytes] = {}
         self.functions: list[bytes] = []
         self.search: list[Aux | ModuleAux] = []
-        self.skipped_aux: list[bytes] = []  # the types of other modules' data that belongs to no key
+        self.skipped_records: list[str] = []
         self.expired: list[tuple[int, bytes]] = []
         self.keys_loaded = 0
         self.left_out: Counter[str] = Counter()
@@ -131,10 +143,8 @@ class RdbLoader:
                 self._store(item)
                 if number % _KEYS_IN_STEP == 0:
                     yield
-            elif isinstance(item, Aux | ModuleAux) and item.name in SEARCH_RECORDS:
-                self.search.append(item)
-            elif type(item) is ModuleAux:
-                self.skipped_aux.append(item.name)
+            elif type(item) is ModuleAux or (type(item) is Aux and item.name in SEARCH_RECORDS):
+                self._keep(item)
             elif type(item) is Aux:
                 self.aux[item.name] = item.value
             elif type(item) is Function:
@@ -143,6 +153,25 @@ class RdbLoader:
                 self._pass_over(item)
             elif type(item) is SlotImport:
                 self._half_moved |= item.slots
+
+    def _keep(self, record: Aux | ModuleAux) -> None:
+        if isinstance(record, ModuleAux) and record.is_empty:
+            return
+        for loss in self._losses(record) if isinstance(record, ModuleAux) or record.name == CATALOG else ():
+            if not self._skip_modules:
+                raise RdbError(
+                    self._reader.offset, f"{loss} (rdb-skip-module-values yes loads the rest without it)"
+                )
+            self.has_skipped_modules = True
+            self.skipped_records.append(loss)
+        if record.name in SEARCH_RECORDS:
+            self.search.append(record)
+
+    def log_skipped(self, source: str, log: Log) -> None:
+        for what, count in self.left_out.items():
+            log.warning(f"Not loaded from {source}: {plural(count, 'key')} with {what}.")
+        for loss in self.skipped_records:
+            log.warning(f"Not loaded from {source}: {loss}.")
 
     def _pass_over(self, item: ForeignKey) -> None:
         if not self._skip_modules:
@@ -272,13 +301,8 @@ class RdbFile:
 
 
 def log_left_out(loader: RdbLoader, path: str, log: Log) -> None:
-    """Logs the keys that were skipped, and keeps the file if it holds their only copy."""
-    for what, count in loader.left_out.items():
-        log.warning(f"Not loaded from {path}: {plural(count, 'key')} with {what}.")
-    for name in dict.fromkeys(loader.skipped_aux):
-        log.warning(
-            f"Not loaded from {path}: data of the module type {name.decode()} that belongs to no key."
-        )
+    """Logs what was skipped, and keeps the file if it holds the only copy."""
+    loader.log_skipped(path, log)
     if loader.has_skipped_modules:
         try:
             log.warning(f"The file that holds them is kept as {keep_aside(path)}.")

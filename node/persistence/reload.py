@@ -12,7 +12,7 @@ from node.observe.access import Accesses
 from node.observe.info import Of, Sources
 from node.observe.log import Log
 from node.persistence.loading import Loading
-from node.persistence.rdb import LoadError, RdbFile, RdbLoader
+from node.persistence.rdb import LoadError, Losses, RdbFile, RdbLoader
 from node.persistence.saving import Saving
 
 
@@ -28,6 +28,7 @@ class Reload:
         accesses: Accesses,
         saving: Saving,
         take_keyless: Callable[[RdbLoader], None],
+        losses: Losses,
         is_replica: Callable[[], bool],
     ) -> None:
         self._config = config
@@ -38,6 +39,7 @@ class Reload:
         self._saving = saving
         self._is_replica = is_replica
         self._take_keyless = take_keyless
+        self._losses = losses
         self.keys_loaded = 0
         self.keys_expired = 0
 
@@ -69,6 +71,7 @@ class Reload:
             merge=merge,
             check=self._config[directives.RDBCHECKSUM],
             accesses=self._accesses,
+            losses=self._losses,
             skip_modules=self._config[directives.RDB_SKIP_MODULE_VALUES],
             relaxed=self._config[directives.RDB_VERSION_CHECK] == "relaxed",
         )

@@ -31,6 +31,7 @@ from node.rdb.file import (
     Strings,
 )
 from node.rdb.foreign import ModuleAux
+from node.rdb.search import read_definitions
 from node.values.kinds import Value, type_name
 
 _PIECE_BYTES = 1 << 20
@@ -104,6 +105,8 @@ class _Check:
                 self._say(f"[offset {offset}] AUX FIELD {_shown(name)} = '{_shown(value)}'")
             case ModuleAux(name=name, version=version):
                 self._say(f"[offset {offset}] Data of the module type {_shown(name)}, version {version}")
+                for loss in read_definitions(item).losses:
+                    self._say(f"[info] A node needs rdb-skip-module-values yes, because {loss}")
             case SelectDb(db=db):
                 self._db = db
                 self._say(f"[offset {offset}] Selecting DB ID {db}")

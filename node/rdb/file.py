@@ -17,7 +17,7 @@ from gossip.slots import SLOT_COUNT
 from node.base.integers import parse_integer
 from node.base.version import REDIS_VERSION
 from node.engine.keyspace.slots import Slots
-from node.rdb import foreign
+from node.rdb import foreign, templates
 from node.rdb.crc64 import crc64
 from node.rdb.errors import RdbEmptyError, RdbError, RdbTruncatedError, RdbUnsupportedError
 from node.rdb.foreign import ModuleAux
@@ -55,6 +55,7 @@ OP_END = 255
 
 _MAGIC = b"REDIS"
 _VALKEY_MAGIC = b"VALKEY"
+_COMPRESSED_MAGIC = b"VCS"
 HEADER_BYTES = 9
 _CHECKSUM_BYTES = 8
 _FIRST_OPCODE = OP_SLOT_INFO
@@ -187,15 +188,18 @@ def _in_value_of(key: bytes, type_name: str) -> str:
 
 def is_rdb(head: bytes) -> bool | None:
     """Whether a file that starts with `head` is an RDB; None if more bytes are needed to tell."""
-    if head.startswith((_MAGIC, _VALKEY_MAGIC)):
+    magics = _MAGIC, _VALKEY_MAGIC, _COMPRESSED_MAGIC
+    if head.startswith(magics):
         return True
-    return None if _MAGIC.startswith(head) or _VALKEY_MAGIC.startswith(head) else False
+    return None if any(magic.startswith(head) for magic in magics) else False
 
 
 def read_header(header: bytes, *, relaxed: bool = False) -> int:
     """The version in a file's header. Raises RdbError for an unknown version, unless `relaxed`
     (rdb-version-check) is set.
     """
+    if header.startswith(_COMPRESSED_MAGIC):
+        raise RdbError(0, "Valkey's stream compression is not supported (save again with rdbcompression yes)")
     is_valkey = header.startswith(_VALKEY_MAGIC)
     magic = _VALKEY_MAGIC if is_valkey else _MAGIC
     digits = header[len(magic) :]
@@ -349,6 +353,7 @@ class RdbReader:
         "_relaxed",
         "_size_bytes",
         "_store_keys",
+        "_templates",
         "_tries",
         "_wanted_bytes",
         "ended",
@@ -382,6 +387,7 @@ class RdbReader:
         self._long: tuple[Key, LongString] | None = None  # a key whose value still lacks bytes
         self._cut_at = -1
         self._tries = 0
+        self._templates = templates.Templates()
         self._crc = 0
         self._db = 0
 
@@ -567,6 +573,9 @@ class RdbReader:
             return None
         reader = self._reader
         code = reader.read_byte()
+        if code == templates.OP_TEMPLATE and self.version >= templates.SINCE_VERSION and not self.is_valkeys:
+            self._templates.read(reader)
+            return None
         if code < _FIRST_OPCODE or OP_IDLE <= code <= OP_FREQ or OP_EXPIRE_MS <= code <= OP_EXPIRE_S:
             return self._read_key(code)
         if code == OP_AUX:
@@ -651,6 +660,8 @@ class RdbReader:
     def _read_value(self, key: bytes, code: int) -> Value | ForeignKey:
         """Reads a value; a module's value that is not supported here becomes a ForeignKey."""
         reader, start = self._reader, self._reader.pos
+        if code in templates.CODES:
+            return self._templates.read_hash(code, reader)
         try:
             return read_value(code, reader, self._dialect)
         except RdbUnsupportedError:

@@ -53,6 +53,11 @@ class ModuleAux(NamedTuple):
     version: int
     data: bytes
 
+    @property
+    def is_empty(self) -> bool:
+        """Whether it has only zeros: some modules write their counts even if they are not in use."""
+        return not self.data[:-1].replace(bytes((_UINT, 0)), b"")
+
 
 class ModuleItems:
     """Reads a module's data. The methods raise RdbError if the next item is of another type."""
@@ -64,6 +69,9 @@ class ModuleItems:
         if self._reader.read_length() not in codes:
             raise self._reader.error("an item has an unexpected type")
         return self._reader
+
+    def end(self) -> None:
+        self._next(_END)
 
     def integer(self) -> int:
         """A negative one comes as its unsigned form."""
@@ -90,9 +98,16 @@ def kind_of(reader: Reader) -> str:
     return f"{'type' if name in _PART_OF_REDIS else 'the module type'} {name}"
 
 
-def pass_over(code: int, reader: Reader) -> str:
-    """Like `kind_of`, but also skips the value. Raises RdbError."""
+def unsupported_kind(reader: Reader) -> str:
+    """Like `kind_of`, with the version if other versions of the type are supported."""
+    version = Reader(reader.data, reader.pos, reader.base).read_length() % (1 << _VERSION_BITS)
     kind = kind_of(reader)
+    return f"{kind} in version {version}" if kind.startswith("type") else kind
+
+
+def pass_over(code: int, reader: Reader) -> str:
+    """Like `unsupported_kind`, but also skips the value. Raises RdbError."""
+    kind = unsupported_kind(reader)
     if code == MODULE_PRE_RELEASE:
         raise reader.error(f"a value of {kind}, written by a pre-release of Redis 4.0")
     pass_over_module_data(reader)

@@ -3,11 +3,12 @@
 Redis saves its indexes' definitions as module data of the type `ft_index0`, and its spelling dictionaries as
 `scdtype00`. `node.search.files` writes them. Shoal's own records are AUX fields, which other servers ignore.
 
-Source: files that Redis 8.0 wrote (version 24 of `ft_index0`). Version 26 was not checked against a file.
+Source: files of RediSearch 2.4 to 8.0 (versions 20 to 24 of `ft_index0`); 25 to 27 were read from its source.
 """
 
 from __future__ import annotations
 
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -17,9 +18,33 @@ from node.rdb.foreign import DICTIONARIES, INDEXES, ModuleAux, ModuleItems
 Argv = list[bytes]
 
 INDEXES_VERSION, DICTIONARIES_VERSION = 24, 1
-_EPSILON_VERSION = 26
-REDIS_VERSIONS = {INDEXES: (INDEXES_VERSION, _EPSILON_VERSION), DICTIONARIES: (DICTIONARIES_VERSION,)}
+REDIS_VERSIONS = {INDEXES: range(20, 28), DICTIONARIES: range(1, 2)}
+# The versions of INDEXES that added an item
+_MULTIPLE_VERSION, _COORDINATES_VERSION, _INDEXALL_VERSION, _EPSILON_VERSION, _RERANK_VERSION = (
+    21,
+    23,
+    24,
+    25,
+    27,
+)
+_CONTENTS = {
+    INDEXES: "search indexes",
+    DICTIONARIES: "spelling dictionaries",
+    b"Vk-Search": "Valkey's search indexes",
+}
 
+LANGUAGES = (
+    "english", "arabic", "basque", "catalan", "chinese", "danish", "dutch", "finnish", "french", "german",
+    "greek", "hindi", "hungarian", "italian", "indonesian", "irish", "lithuanian", "nepali", "norwegian",
+    "portuguese", "romanian", "russian", "spanish", "swedish", "tamil", "turkish", "armenian", "serbian",
+    "yiddish", "tagalog", "malay",
+)  # fmt: skip
+"""In the order of their numbers."""
+
+_CLEARED_BY = {b"NOOFFSETS": 0x41, b"NOHL": 0x40, b"NOFIELDS": 0x2, b"NOFREQS": 0x10}
+_USUAL_FLAGS = 0x8C053  # those bits, and three that only make Redis look for a kind of field
+_WIDE, _TEMPORARY, _HAS_SHAPES = 0x80, 0x200, 0x40000
+_NARROW_TEXTS_MAX = 32
 HAS_STOP_WORDS, HAS_SYNONYMS = 0x8, 0x100
 KINDS = {1: b"TEXT", 2: b"NUMERIC", 4: b"GEO", 8: b"TAG", 16: b"VECTOR", 32: b"GEOSHAPE"}
 OPTIONS = {
@@ -47,11 +72,12 @@ class Index(NamedTuple):
 
 @dataclass
 class Definitions:
-    """`losses` are sentences about what is left out."""
+    """`losses` are clauses about what cannot be read. `notes` are sentences about what was converted."""
 
     indexes: list[Index] = field(default_factory=list)
     dictionaries: dict[bytes, Argv] = field(default_factory=dict)
     losses: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
 
 
 def shown(name: bytes) -> str:
@@ -59,22 +85,52 @@ def shown(name: bytes) -> str:
 
 
 def read_definitions(record: ModuleAux) -> Definitions:
-    """For a record of INDEXES or DICTIONARIES. What precedes damage is kept."""
+    """Reads any module's record. What precedes damage is kept."""
     found, items = Definitions(), ModuleItems(record.data)
-    is_indexes = record.name == INDEXES
+    if record.is_empty:
+        return found
     try:
-        if record.version not in REDIS_VERSIONS[record.name]:
-            raise RdbError(0, f"version {record.version} is not known")
+        _check_version(record.name, record.version)
         for _ in range(items.integer()):
-            if is_indexes:
-                found.indexes.append(_IndexReader(items, record.version, found.losses).read())
+            if record.name == INDEXES:
+                found.indexes.append(_IndexReader(items, record.version, found.notes).read())
             else:
                 name = _name(items)
                 found.dictionaries[name] = [_word(items) for _ in range(items.integer())]
+        items.end()
     except RdbError as wrong:
-        what = "search indexes" if is_indexes else "spelling dictionaries"
-        found.losses.append(f"Some {what} are left out, because their record cannot be read: {wrong.text}.")
+        what = _CONTENTS.get(record.name, "data that belongs to no key")
+        found.losses.append(f"the record {record.name.decode()} ({what}) cannot be read: {wrong.text}")
     return found
+
+
+def read_index(data: bytes, version: int) -> Index:
+    """Reads a single definition, as a slot migration sends it. Raises RdbError."""
+    _check_version(INDEXES, version)
+    return _IndexReader(ModuleItems(data), version, []).read()
+
+
+def index_flags(options: Collection[bytes], kinds: Sequence[bytes], is_temporary: bool) -> int:
+    """Returns the flags of an index with these options of FT.CREATE and these types of fields."""
+    flags = _USUAL_FLAGS | _HAS_SHAPES * (b"GEOSHAPE" in kinds) | _TEMPORARY * is_temporary
+    for option in options:
+        flags &= ~_CLEARED_BY.get(option, 0)
+    is_wide = b"MAXTEXTFIELDS" in options or kinds.count(b"TEXT") > _NARROW_TEXTS_MAX
+    return flags | _WIDE * (is_wide and b"NOFIELDS" not in options)
+
+
+def _options_of(flags: int) -> Argv:
+    options = [option for option, bits in _CLEARED_BY.items() if not flags & bits]
+    if b"NOOFFSETS" in options:
+        options.remove(b"NOHL")  # implied
+    return options + [b"MAXTEXTFIELDS"] * bool(flags & _WIDE)
+
+
+def _check_version(name: bytes, version: int) -> None:
+    if name not in REDIS_VERSIONS:
+        raise RdbError(0, "this module's format is not supported")
+    if version not in REDIS_VERSIONS[name]:
+        raise RdbError(0, f"version {version} is not known")
 
 
 def _name(items: ModuleItems) -> bytes:
@@ -97,17 +153,17 @@ def _word(items: ModuleItems) -> bytes:
 class _IndexReader:
     """Reads one definition. The methods raise RdbError."""
 
-    def __init__(self, items: ModuleItems, version: int, losses: list[str]) -> None:
+    def __init__(self, items: ModuleItems, version: int, notes: list[str]) -> None:
         self._items = items
         self._version = version
-        self._losses = losses
+        self._notes = notes
         self._name = _name(items)
 
     def read(self) -> Index:
         items = self._items
         flags = items.integer()
         fields = [arg for _ in range(items.integer()) for arg in self._field()]
-        options = self._rule()
+        options = self._rule() + _options_of(flags)
         if flags & HAS_STOP_WORDS:
             options += [b"STOPWORDS", *_counted([items.string() for _ in range(items.integer())])]
         synonyms = {
@@ -117,9 +173,6 @@ class _IndexReader:
             options += [b"TEMPORARY", b"%d" % max(idle_ms // 1000, 1)]
         return Index(self._name, [*options, b"SCHEMA", *fields], _names(items), synonyms)
 
-    def _lose(self, what: str) -> None:
-        self._losses.append(f"The search index {shown(self._name)} {what}.")
-
     def _rule(self) -> Argv:
         items = self._items
         args = [b"ON", _name(items), b"PREFIX", *_counted(_names(items))]
@@ -127,10 +180,10 @@ class _IndexReader:
             if items.integer():
                 args += [option, _name(items)]
         args += [b"SCORE", b"%r" % items.double()]
-        if items.integer():
-            self._lose("is stemmed as English, because the number of its language is not known")
-        items.integer()  # INDEXALL, which changes no answer
-        return args
+        if (language := items.integer()) >= len(LANGUAGES):
+            raise RdbError(0, f"the index {shown(self._name)} has the unknown language {language}")
+        items.integers(self._version >= _INDEXALL_VERSION)  # it changes no answer
+        return [*args, b"LANGUAGE", LANGUAGES[language].encode()]
 
     def _field(self) -> Argv:
         items = self._items
@@ -148,11 +201,13 @@ class _IndexReader:
             args += [b"CASESENSITIVE"] * (items.integer() & CASE_SENSITIVE)
             args += [b"SEPARATOR", separator] if (separator := _name(items)) else []
         elif kind == b"GEOSHAPE":
-            args.append(b"SPHERICAL" if items.integer() else b"FLAT")
+            args.append(
+                b"SPHERICAL" if self._version >= _COORDINATES_VERSION and items.integer() else b"FLAT"
+            )
         elif kind == b"VECTOR":
             args += self._vector(name)
         if options & _PHONETIC:
-            self._lose(f"has no phonetic matching in the field {shown(name)}")
+            args += [b"PHONETIC", b"dm:en"]  # the file does not say which matcher
         if kind not in (b"TEXT", b"TAG"):
             options &= ~OPTIONS[b"UNF"]  # Redis adds it by itself
         return args + [option for option, bit in OPTIONS.items() if options & bit]
@@ -162,7 +217,8 @@ class _IndexReader:
         _bytes, algorithm = items.integers(2)
         if algorithm == TIERED:
             algorithm, _threshold = items.integers(2)
-        element, dimensions, metric, _is_multiple = items.integers(4)
+        element, dimensions, metric = items.integers(3)
+        items.integers(self._version >= _MULTIPLE_VERSION)
         if algorithm not in (FLAT, HNSW, _SVS_VAMANA) or element >= len(ELEMENTS) or metric >= len(METRICS):
             raise RdbError(0, f"the field {shown(name)} has an unknown kind of vectors")
         args = [b"TYPE", ELEMENTS[element], b"DIM", b"%d" % dimensions, b"DISTANCE_METRIC", METRICS[metric]]
@@ -172,10 +228,13 @@ class _IndexReader:
         if algorithm == _SVS_VAMANA:
             items.integers(5)
             items.double()
-            self._lose(f"uses HNSW instead of SVS-VAMANA in the field {shown(name)}")
+            self._notes.append(
+                f"The search index {shown(self._name)} uses HNSW instead of SVS-VAMANA for {shown(name)}."
+            )
         else:
             items.integers(has_capacity)
             for option in (b"M", b"EF_CONSTRUCTION", b"EF_RUNTIME"):
                 args += [option, b"%d" % items.integer()]
             args += [] if has_capacity else [b"EPSILON", b"%r" % items.double()]
+            items.integers(self._version >= _RERANK_VERSION)  # for indexes on disk
         return [b"HNSW", *_counted(args)]

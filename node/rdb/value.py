@@ -38,8 +38,8 @@ from node.rdb.foreign import (
     KEY_METADATA,
     MODULE,
     MODULE_PRE_RELEASE,
-    kind_of,
     pass_over_metadata,
+    unsupported_kind,
 )
 from node.rdb.primitives import FieldExpiry, Reader, Writer
 from node.values.limits import DEFAULT, Limits
@@ -87,6 +87,11 @@ TYPE_NAMES = {
     26: "stream, listpacks 4",
     27: "stream, listpacks 5",
     28: "array",
+    29: "hash with a template, listpack",
+    30: "hash with a shared template, listpack",
+    31: "hash with a template",
+    32: "hash with a shared template",
+    33: "GCRA rate limiter",
 }
 
 WRITTEN_TYPE_MAX = 19  # except for hashes with field expiries, and newer types
@@ -169,7 +174,7 @@ def read_steps(type_code: int, reader: Reader, dialect: Dialect, *, in_steps: bo
         if reading.missing:
             raise RdbTruncatedError(reader.offset, reading.missing)
     is_foreign = type_code in dialect.foreign
-    kind = kind_of(reader) if is_foreign else f"type {type_code} ({dialect.names[type_code]})"
+    kind = unsupported_kind(reader) if is_foreign else f"type {type_code} ({dialect.names[type_code]})"
     raise RdbUnsupportedError(reader.offset, kind)
 
 

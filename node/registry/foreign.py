@@ -21,6 +21,20 @@ _BEGINNINGS = (
 )
 _END = b"is not allowed in cluster mode"  # any database but the first
 
+_CONDITIONAL = (
+    b"_CREATEIFNX _ALTERIFNX _DROPIFX _DROPINDEXIFX _ALIASADDIFNX _ALIASDELIFX _RESTOREIFNX".split()
+)
+PROPAGATED_NAMES = {
+    **{prefix + name: b"FT._MERGE" for prefix in (b"FT.", b"_FT.") for name in _CONDITIONAL},
+    **{
+        b"_FT." + name: b"FT." + name
+        for name in b"SYNUPDATE ALIASUPDATE DICTADD DICTDEL SUGADD SUGDEL".split()
+    },
+}
+"""The internal names that Redis's search module propagates, and the commands that handle them. Only a
+primary, a file and a slot migration can use them. See `node.rdb.search_commands`.
+"""
+
 
 def is_foreign(command: Command | None, text: bytes) -> bool:
     """Whether a command failed because it is not understood here. `command` is None if its name is unknown;

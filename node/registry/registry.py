@@ -11,6 +11,7 @@ from typing import Any
 
 from node.registry.call_counts import those_called
 from node.registry.command import Command, CommandIndex, ServerHandler
+from node.registry.foreign import PROPAGATED_NAMES
 from node.registry.keyspec import Index, KeyFlag, KeyNum, KeySpec, Keyword, Range
 from node.registry.spec import CommandSpec, Flag
 
@@ -55,6 +56,7 @@ class Table:
         self._all = list(self.walk())
         self._counts = [command.counts for command in self._all]
         declared = self.commands | self.declared
+        declared |= {name: declared[ours] for name, ours in PROPAGATED_NAMES.items() if ours in declared}
         self.index, self.declared_index = CommandIndex(self.commands), CommandIndex(declared)
         self._new_names = {each.name: name for name, each in self.commands.items() if name != each.name}
         self.of_one_key.clear()
@@ -102,7 +104,7 @@ class Table:
     def lookup_declared(self, name: bytes) -> Command | None:
         """Like `lookup`, for callers exempt from rename-command: tries the declared name, then new names."""
         name = name.upper()
-        return self.declared.get(name) or self.commands.get(name)
+        return self.declared.get(PROPAGATED_NAMES.get(name, name)) or self.commands.get(name)
 
     def current_name(self, declared_name: bytes) -> bytes | None:
         """The name that clients must use for a command; None if it is disabled."""

@@ -212,7 +212,7 @@ FT.SUGLEN key:k
 FT.SYNDUMP index
 FT.SYNUPDATE index group [SKIPINITIALSCAN] term...
 FT.TAGVALS index field [TIMEOUT timeout:i]
-FT._MERGE definitions
+FT._MERGE definitions...
 FUNCTION|DELETE library-name
 FUNCTION|FLUSH [flush-type=<ASYNC | SYNC>]
 FUNCTION|LIST [LIBRARYNAME library-name-pattern] [WITHCODE]

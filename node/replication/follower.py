@@ -43,7 +43,7 @@ from node.observe.log import Log
 from node.observe.stats import Stats
 from node.persistence.aof.service import Aof
 from node.persistence.loading import Loading
-from node.persistence.rdb import RdbLoader
+from node.persistence.rdb import Losses, RdbLoader
 from node.persistence.snapshot import PIECE_BYTES
 from node.rdb.errors import RdbError
 from node.replication.apply import Applier, Membership
@@ -120,6 +120,7 @@ class Follower:
         aof: Aof,
         loads: Loads,
         take_keyless: Callable[[RdbLoader], None],
+        losses: Losses,
         dispatcher: Callable[[], Dispatcher],
     ) -> None:
         self.cluster: Membership | None = None
@@ -130,6 +131,7 @@ class Follower:
         self._aof = aof
         self._loads = loads
         self._take_keyless = take_keyless
+        self._losses = losses
         self._dispatcher = dispatcher
         self._loading = loading
         self._config = config
@@ -383,6 +385,7 @@ class Follower:
         self._set_state(LinkState.SYNC)
         loader = SnapshotLoader(
             self._databases, self._changes, self._policy, self._accesses,
+            losses=self._losses,
             skip_modules=self._config[directives.RDB_SKIP_MODULE_VALUES],
             relaxed=self._config[directives.RDB_VERSION_CHECK] == "relaxed",
         )  # fmt: skip
@@ -406,6 +409,7 @@ class Follower:
         self._stream.adopt(answer.replid, answer.offset, self._config[directives.REPL_BACKLOG_SIZE])
         self.stuck = ""
         self._db_index = loader.stream_db
+        loader.file.log_skipped("the primary's snapshot", self._log)
         self._take_keyless(loader.file)
         self._on_replaced()
         self._log.notice(f"MASTER <-> REPLICA sync: Finished with success, {loader.keys_loaded} keys loaded")

@@ -15,7 +15,7 @@ import trio
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy
 from node.observe.access import Accesses
-from node.persistence.rdb import RdbLoader
+from node.persistence.rdb import Losses, RdbLoader, without_search
 
 SLICE_S = 0.002
 
@@ -32,7 +32,9 @@ class SnapshotLoader:
         *,
         skip_modules: bool = False,
         relaxed: bool = False,
+        losses: Losses = without_search,
     ) -> None:
+        self._losses = losses
         self._live = databases
         self._changes = changes
         self._policy = policy
@@ -40,7 +42,12 @@ class SnapshotLoader:
         self.relaxed = relaxed
         self._fresh = self._empty_ones()
         self._loader = RdbLoader(
-            self._fresh, now_ms=None, accesses=accesses, skip_modules=skip_modules, relaxed=relaxed
+            self._fresh,
+            now_ms=None,
+            accesses=accesses,
+            skip_modules=skip_modules,
+            relaxed=relaxed,
+            losses=losses,
         )
         self.trust = self._loader.trust
 
@@ -86,7 +93,12 @@ class SnapshotLoader:
         """A trial load: reads a whole file and keeps nothing. Raises RdbError if it cannot be loaded."""
         trial = self._empty_ones()
         loader = RdbLoader(
-            trial, now_ms=None, check=False, skip_modules=self._skip_modules, relaxed=self.relaxed
+            trial,
+            now_ms=None,
+            check=False,
+            skip_modules=self._skip_modules,
+            relaxed=self.relaxed,
+            losses=self._losses,
         )
         while piece := await read():
             await self._take(loader.feed(piece))

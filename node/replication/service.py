@@ -35,7 +35,7 @@ from node.observe.log import Log
 from node.observe.stats import Stats
 from node.persistence.aof.service import Aof
 from node.persistence.loading import Loading
-from node.persistence.rdb import RdbLoader
+from node.persistence.rdb import Losses, RdbLoader
 from node.persistence.snapshot import Snapshots, StreamPosition
 from node.replication.failover import Failover
 from node.replication.follower import Follower
@@ -83,6 +83,7 @@ class Replication:
         aof: Aof,
         loads: Loads,
         take_keyless: Callable[[RdbLoader], None],
+        losses: Losses,
         stream: Stream,
         new_client: Callable[[int], Client],
         dispatcher: Callable[[], Dispatcher],
@@ -117,7 +118,7 @@ class Replication:
             self._new_link_client,
             clients.remove, self.primary.flush, loading,
             self._update_server_state, self._data_replaced, self.primary.drop_replicas,
-            accesses, faults, tls, loop, aof, loads, take_keyless, dispatcher,
+            accesses, faults, tls, loop, aof, loads, take_keyless, losses, dispatcher,
         )  # fmt: skip
         self.failover = Failover(config, log, clock, clients, timers, self.stream, self.primary, self)
         self.follower.failover = self.failover

@@ -19,6 +19,7 @@ from node.client.client import Client
 from node.keyspace.changes import EventClass
 from node.proxy.query import Scope
 from node.proxy.spanning import PART, SpanningQueries
+from node.rdb.search_commands import check_done_before, ordinary_commands
 from node.resp.encode import OK
 from node.search.catalog import INDEX, Entry
 from node.search.definitions import parse_definition
@@ -55,13 +56,13 @@ class Change:
 
     def run(self) -> bytes | Block:
         search, client = self._search, self._client
-        if client.db.index and self._name not in _OF_ANY_DATABASE:
+        if client.db.index and self._name not in _OF_ANY_DATABASE and not client.from_primary:
             raise CommandError(b"Cannot create index on db != 0")
         if client.is_loader and self._argv == [b"FT._MERGE", b""]:  # see `Exchange.forget`
             search.open_catalog().clear()
             return OK
         if search.exchange is None:
-            return self._run_alone()
+            return self._replay() if client.from_primary and not self._deletes() else self._run_alone()
         if self._name in _DROPPING and self._argv[1] == PART and len(self._argv) > 4:
             return self._queries.answer(client, self._argv, partial(_Documents, search, client, self._name))
         if client.from_primary:
@@ -125,16 +126,22 @@ class Change:
         return edit.reply
 
     def _replay(self) -> bytes:
-        """For the AOF, or a primary that is Redis. The change may have come over the bus already."""
-        try:
-            edit = self._edit(0)
-        except CommandError:
-            if self._name == b"FT._MERGE":
-                raise
-            return OK
-        self._search.open_catalog().merge(edit.entries)
-        self._client.changed(EventClass.GENERIC, b"", b"")
-        return edit.reply
+        """For the AOF, a primary, or a slot migration. The change may have come over the bus already."""
+        search, client, argv = self._search, self._client, self._argv
+        for command in ordinary_commands(argv if self._name == b"FT._MERGE" else [self._name, *argv[1:]]):
+            try:
+                edit = Editor(search, 0).edit(command[0], command)
+            except CommandError as refused:
+                check_done_before(command, refused.text)
+                if command[0] == b"FT.CREATE":
+                    break
+                continue
+            if client.moves_slots and search.exchange is not None:
+                search.exchange().announce(edit.entries)
+            else:
+                search.open_catalog().merge(edit.entries, scans=edit.scans or client.is_loader)
+                client.changed(EventClass.GENERIC, b"", b"")
+        return OK
 
     async def _run_everywhere(self) -> bytes:
         assert self._search.exchange is not None

@@ -106,7 +106,7 @@ class Editor:
 
     def merge(self, argv: list[bytes]) -> Edit:
         try:
-            return Edit(decode(argv[1])[0])
+            return Edit([entry for data in argv[1:] for entry in decode(data)[0]])
         except ValueError as wrong:
             raise CommandError(b"ERR %b" % str(wrong).encode()) from None
 

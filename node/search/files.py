@@ -17,8 +17,8 @@ from node.observe.log import Log
 from node.rdb import search as layout
 from node.rdb.file import Aux, RdbWriter
 from node.rdb.foreign import BEFORE_KEYS, CATALOG, DICTIONARIES, GRAPH, INDEXES, ModuleAux
-from node.search.catalog import BUCKETS
-from node.search.definitions import flags_of, parse_definition
+from node.search.catalog import BUCKETS, decode
+from node.search.definitions import arguments_of, flags_of, parse_definition
 from node.search.schema import Field, Kind, Schema, VectorOptions
 from node.search.tokens import fold
 
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
 
 Items = Iterator[int | float | bytes]
 
-_INDEX_FLAGS = 0x8C053  # as in Redis's files; their meanings are not known
 _TAG_FLAGS = 6
 _CAPACITY = 1024
 _NOT_TEMPORARY_MS = -1000
@@ -49,8 +48,26 @@ def saved_records(search: Search, writer: RdbWriter, when: int, is_for_redis: bo
             yield writer.aux(GRAPH, msgpack.packb((name, field, piece)))
 
 
+def losses_of(record: Aux | ModuleAux) -> Iterator[str]:
+    """Yields a clause for each part of a catalog or a module's record that `take_records` would leave out."""
+    if isinstance(record, Aux):
+        try:
+            decode(record.value)
+        except ValueError:
+            yield f"the record {record.name.decode()} (search indexes) is damaged, or from a newer Shoal"
+        return
+    found = layout.read_definitions(record)
+    yield from found.losses
+    for index in found.indexes:
+        try:
+            parse_definition(index.name, arguments_of(parse_definition(index.name, index.arguments)[0]))
+        except CommandError as refused:
+            why = refused.text.decode(errors="backslashreplace")
+            yield f"the search index {layout.shown(index.name)} cannot be created: {why}"
+
+
 def take_records(search: Search, records: Sequence[Aux | ModuleAux], log: Log) -> None:
-    """Replaces all definitions. What cannot be read is logged and left out.
+    """Replaces all definitions. What `losses_of` has named is left out.
 
     A node of a cluster may have heard of changes since the snapshot, and keeps those.
     """
@@ -95,8 +112,8 @@ def _take_graphs(search: Search, values: list[bytes], log: Log) -> None:
 
 def _take_definitions(search: Search, found: layout.Definitions, log: Log) -> None:
     catalog = search.open_catalog()
-    for loss in found.losses:
-        log.warning(loss)
+    for note in found.notes:
+        log.warning(note)
     for index in found.indexes:
         synonyms = {fold(term): tuple(groups) for term, groups in index.synonyms.items()}
         try:
@@ -134,7 +151,9 @@ def _indexes(schemas: list[Schema]) -> Items:
     for schema in schemas:
         stop_words, synonyms = schema.own_stop_words, schema.synonyms
         flags = layout.HAS_STOP_WORDS * (stop_words is not None) | layout.HAS_SYNONYMS * bool(synonyms)
-        yield from (schema.name + b"\0", _INDEX_FLAGS | flags, len(schema.fields))
+        kinds = [field.kind.value for field in schema.fields]
+        flags |= layout.index_flags(schema.options, kinds, schema.idle_s is not None)
+        yield from (schema.name + b"\0", flags, len(schema.fields))
         sortable_count = text_count = 0
         for field in schema.fields:
             yield from _field(field, schema, sortable_count if field.is_sortable else -1, text_count)
@@ -144,7 +163,8 @@ def _indexes(schemas: list[Schema]) -> Items:
         yield from _names(schema.prefixes)
         for text in (schema.filter, schema.language_field, schema.score_field, schema.payload_field):
             yield from _optional(text)
-        yield from (float(schema.score), 0, 0)  # English, the only language whose number is known
+        language = schema.language if schema.language in layout.LANGUAGES else "english"
+        yield from (float(schema.score), layout.LANGUAGES.index(language), 0)
         if stop_words is not None:
             yield len(stop_words)
             yield from sorted(stop_words)

@@ -22,13 +22,14 @@ class Options:
     is_verbatim = False
     has_stop_words = True
     language: str | None = None
-    scorer = b"BM25STD"
     slop: int | None = None
     in_order = False
     in_fields: frozenset[bytes] | None = None
     in_keys: list[bytes] | None = None
 
     def __init__(self, config: Config) -> None:
+        self.scorer: bytes = config[directives.SEARCH_DEFAULT_SCORER].upper().encode()
+        self.affix_min: int = config[directives.SEARCH_MIN_PREFIX]
         self.dialect: int = config[directives.SEARCH_DEFAULT_DIALECT]
         self.timeout_ms: int = config[directives.SEARCH_TIMEOUT]  # 0: none
         self.allows_partial: bool = config[directives.SEARCH_ON_TIMEOUT] == "return"

@@ -45,7 +45,6 @@ from node.search.tree import (
 
 QUERY_BYTES_MAX = 1 << 18  # with the parameters that stand for anything but a vector
 CLAUSES_MAX = 16384
-AFFIX_MIN = 2
 KEPT_MAX = 32  # trees of one index
 KEPT_BYTES_MAX = 1024  # the tree of a longer query is not kept
 
@@ -116,7 +115,7 @@ def parse_query(text: bytes, schema: Schema, options: Options) -> Node:
 def _with_parameters(text: bytes, schema: Schema, options: Options) -> Node:
     """A kept tree is used again if the parameters in it have the same values."""
     settings = options.dialect, options.names_dialect, options.has_stop_words, options.in_fields
-    key = text, settings, *options.params
+    key = text, settings, options.affix_min, *options.params
     kept = schema.trees.get(key)
     if kept is not None and kept[1].items() <= options.params.items():
         return kept[0]
@@ -321,7 +320,8 @@ class _Parser:
             start, end = text[0] == _STAR, _ESCAPE.sub(b"_", text)[-1] == _STAR
             word = fold(self._literal(text[start : len(text) - end]))
             glob = b"*" * start + escaped(word) + b"*" * end
-            node = Pattern(b"" if start else word, glob, fields) if len(word) >= AFFIX_MIN else Nothing()
+            is_long = len(word) >= self.options.affix_min
+            node = Pattern(b"" if start else word, glob, fields) if is_long else Nothing()
         elif kind == "wildcard":
             node = pattern_of(fold(self._wildcards(text[2:-1])), b"*?", fields)
         elif kind == "fuzzy":

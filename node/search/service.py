@@ -113,6 +113,12 @@ class Search:
     def saved_commands(self) -> list[list[bytes]]:
         return [[b"FT._MERGE", self.catalog.dump()]] if self.catalog else []
 
+    def losses_of(self, record: Aux | ModuleAux) -> Iterator[str]:
+        """For `node.persistence.rdb.Losses`."""
+        from node.search.files import losses_of
+
+        return losses_of(record)
+
     def take_records(self, records: Sequence[Aux | ModuleAux], log: Log) -> None:
         """Replaces all definitions with those of a file."""
         if records or self.catalog is not None:

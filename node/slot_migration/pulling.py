@@ -23,6 +23,7 @@ from typing import Protocol
 
 import trio
 
+from node.base.errors import CommandError
 from node.client.client import Client
 from node.resp.encode import command
 from node.resp.request import RequestParser
@@ -52,6 +53,7 @@ class Surroundings(importing.Surroundings, Protocol):
     def my_id(self) -> str: ...
     def end_turn(self) -> None: ...
     def restore_functions(self, payload: bytes) -> None: ...
+    def define(self, argv: list[bytes]) -> None: ...
 
 
 class Pull(Import):
@@ -232,7 +234,13 @@ class Pull(Import):
             self._applied_bytes += size
 
     def _apply(self, argv: list[bytes]) -> None:
-        if argv[0].upper() != b"FUNCTION":
+        if argv[0].upper().removeprefix(b"_") in (b"FT._RESTOREIFNX", b"FT.DICTADD"):
+            try:
+                self._host.define(argv)
+            except CommandError as refused:
+                why = refused.text.decode(errors="backslashreplace")
+                self.fail(f"Failed to process a command from the source: {why}")
+        elif argv[0].upper() != b"FUNCTION":
             super()._apply(argv)
         elif len(argv) > 2 and argv[1].upper() == b"RESTORE":
             self._host.restore_functions(argv[2])

@@ -350,6 +350,14 @@ class Target:
         self._scripting.restore(payload, b"REPLACE", True)
         self._propagate(0, [b"FUNCTION", b"RESTORE", payload, b"REPLACE"])
 
+    def define(self, argv: list[bytes]) -> None:
+        """Adds a source's search index or dictionary to the whole cluster. Raises CommandError."""
+        command, client = self._table().resolve(argv, declared=True), self._new_client(0)
+        assert command is not None
+        assert command.run is not None
+        client.from_primary = client.moves_slots = True
+        command.run(client, argv)
+
     def out_of_memory(self) -> bool:
         return self.is_over_limit()
 

@@ -16,10 +16,10 @@ from wire import Wire
 
 
 def test_skipped_data_of_a_module_is_logged(ready_node: Callable[..., Any], tmp_path: Path) -> None:
-    definitions = bytes.fromhex("f7 81 7edfe29dd7b1d418 0201 0200 00")
+    definitions = bytes.fromhex("f7 81 7edfe29dd7b1d418 0201 0201 00")
     (tmp_path / "dump.rdb").write_bytes(b"REDIS0011" + definitions + b"\x00\x01k\x01v\xff" + bytes(8))
-    node = ready_node("--dir", str(tmp_path))
-    node.wait_for_log("data of the module type ft_index1 that belongs to no key")
+    node = ready_node("--dir", str(tmp_path), "--rdb-skip-module-values", "yes")
+    node.wait_for_log("the record ft_index1 (data that belongs to no key) cannot be read")
     wait_until(lambda: node.connect().call("GET", "k") == b"v", "the keys are loaded")
 
 

@@ -77,7 +77,7 @@ def test_a_write_during_a_migration_to_it_fails_the_migration(cluster_node: Star
     form(source, target)
     with moving(source, target, pulled=True):
         source.order("CF.ADD", "{b}k", "a")
-        assert source.job()["message"] == "The target does not have the command CF.ADD"
+        assert source.job()["message"] == "The target does not have the command CF.RESERVE"
 
 
 def test_check_reports_a_replica_without_the_module(cluster_node: Start, ctl: Callable[..., str]) -> None:

@@ -1,4 +1,4 @@
-"""Definitions of search survive snapshots, the AOF and a full sync. Damage to them costs no key."""
+"""Definitions of search survive snapshots, the AOF and a full sync."""
 
 from __future__ import annotations
 
@@ -127,8 +127,8 @@ def damaged(data: bytes, rng: random.Random) -> bytes:
     return data[:at] + rng.choice([b"", rng.randbytes(1) + data[at + 1 :], b"\xff" * 4 + data[at + 4 :]])
 
 
-def test_damaged_graphs_are_built_again_and_damaged_definitions_left_out(start, tmp_path):
-    node, call = start()
+def test_damaged_graphs_are_built_again_and_damaged_definitions_skipped_on_request(start, tmp_path):
+    node, call = start("--rdb-skip-module-values", "yes")
     fill(call)
     keys, rng, aux = saved(call, tmp_path), random.Random(1), RdbWriter().aux
     define(call)
@@ -152,7 +152,7 @@ def test_damaged_graphs_are_built_again_and_damaged_definitions_left_out(start, 
 
 
 def vector_index(name: bytes, *vector: int | float, language: int = 0, filter_: bytes = b"@n>0") -> list:
-    """The items of an index in version 26."""
+    """The items of an index in version 26, composed from a description."""
     field = [b"v\0", 0, 16, 0, -1, 8, *vector]
     rule = [b"HASH\0", 1, b"\0", 1, filter_ + b"\0", 0, 0, 0, 1.0, language, 0]
     return [name + b"\0", 0x8C053, 1, *field, *rule, -1000, 0]
@@ -168,15 +168,14 @@ def test_what_is_lost_of_the_definitions_of_redis_is_logged(start, tmp_path):
         *vector_index(b"damaged", 7),
     ]
     aux = RdbWriter().module_aux
-    pieces = aux(b"ft_index0", 26, 1, items), aux(b"scdtype00", 99, 2, [0])
+    pieces = aux(b"ft_index0", 26, 1, items), aux(b"scdtype00", 99, 2, [1])
     (tmp_path / "dump.rdb").write_bytes(with_records(b"REDIS0011" + bytes(9), *pieces))
-    node, call = start()
+    node, call = start("--rdb-skip-module-values", "yes")
     assert sorted(call("FT._LIST")) == [b"flat", b"hnsw", b"svs"]
     for text in (
-        "'flat' is stemmed as English",
         "'svs' uses HNSW instead of SVS-VAMANA",
         "'refused' is left out",
-        "Some search indexes are left out",
-        "Some spelling dictionaries are left out",
+        "ft_index0 (search indexes) cannot be read",
+        "scdtype00 (spelling dictionaries) cannot be read",
     ):
         assert text in node.logged()

@@ -17,14 +17,14 @@ from typing import NamedTuple, TypeAlias
 
 from ctl.plan.import_rare import ARRAY, EXPIRING_FIELDS
 from node.rdb import file as records
-from node.rdb import foreign
+from node.rdb import foreign, templates
 from node.rdb.crc64 import crc64
 from node.rdb.errors import RdbError, RdbTruncatedError
 from node.rdb.file import OP_EXPIRE_MS, OP_FREQ, OP_FUNCTION, OP_IDLE, Aux, Function, RdbReader, Stored
 from node.rdb.foreign import ModuleAux
 from node.rdb.primitives import INT8, Reader, Writer
 from node.rdb.skipping import ARRAY_CODE, SKIPPERS, VALKEY_SKIPPERS, length_at
-from node.rdb.value import STRING
+from node.rdb.value import STRING, dump_payload
 
 _SHOWN_BYTES = 64  # of a key in an error
 _BATCH_KEYS = 256
@@ -138,6 +138,11 @@ class _PayloadReader(RdbReader):
         reader = self._reader
         data, start = reader.data, reader.pos - 1
         skippers = VALKEY_SKIPPERS if self.is_valkeys else SKIPPERS
+        if code in templates.CODES and not self.is_valkeys:  # it becomes a hash that any server reads
+            key, value = reader.read_string(), self._templates.read_hash(code, reader)
+            payload = dump_payload(value) if self._payloads else b""
+            self.entries = [Entry(key, payload, expire_at_ms, idle_s, freq, self._db)]
+            return Stored(1)
         if code not in skippers:
             raise self._unknown(code)
         entries = self.entries = []

@@ -15,7 +15,7 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.importing.keys import commands_of
 from ctl.execute.local.node_conf import Directive
 from ctl.execute.restore import trial
-from ctl.plan.import_ import DEFINING, SLOT_DELETING, check_commands, title_of
+from ctl.plan.import_ import SLOT_DELETING, check_commands, title_of
 from ctl.snapshot import parse_info
 from ctl.text import count, name_of
 from node.resp.client import LinkError, ReplyError
@@ -81,12 +81,6 @@ def _skipped(aof: Path, log: str, failures: int) -> Iterator[tuple[str, str]]:
         for name, offset, why in logged:
             file.seek(int(offset))
             subject = name_of(b"".join(file.read(200).split(b"\r\n")[4:5]))
-            if not DEFINING(name.lower().encode()):
-                yield f"{title_of(name.encode())} {subject}", why
-            elif "already exists" not in why:
-                yield f"search index {subject!r}", why
+            yield f"{title_of(name.encode())} {subject}", why
     if failures > len(logged):
         yield count(failures - len(logged), "further command"), "failed too"
-    for line in (line for line in _WARNING.findall(log) if " left out" in line):
-        what, _, why = line.partition(": ")
-        yield what, why or "it cannot be read"

@@ -27,6 +27,7 @@ from ctl.execute.call import call_each
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import NO_PASSWORD, gather, hint_for, refused
 from ctl.execute.importing.cutover import SourceWrites, refusing, replicas_of
+from ctl.execute.importing.defaults import check_defaults
 from ctl.execute.importing.journal import ImportJournal
 from ctl.execute.importing.keys import commands_of
 from ctl.execute.importing.rare import count_rare, rare_at
@@ -198,6 +199,7 @@ async def look_at_target(order: Order, origin: Origin) -> Restore:
         databases = await databases_of(fleet, snapshot, order.selection)
         resumes, keeps_expired = False, True
         if order.follows:
+            await check_defaults(order.credentials, origin.nodes, fleet, primary_addresses(snapshot))
             resumes = ImportJournal(origin, snapshot, order.selection).exists
             modes = await call_each(fleet, primary_addresses(snapshot), ("CONFIG", "GET", "import-mode"))
             keeps_expired = not order.into.ignore_maxmemory and all(m.reply and not m.failed for m in modes)

@@ -15,15 +15,15 @@ import trio
 
 from ctl.execute.backup.rdb import Catalog
 from ctl.execute.restore.routes import CALL_TIMEOUT_S, Routes
-from ctl.plan.import_ import DEFINING
 from ctl.plan.restore import Existing, Outcome
+from node.base.errors import CommandError
 from node.rdb.foreign import ModuleAux
-from node.rdb.search import REDIS_VERSIONS, Argv, Definitions, read_definitions, shown
+from node.rdb.search import Argv, Definitions, read_definitions, shown
+from node.rdb.search_commands import commands_of, ordinary_commands, was_done_before
 from node.resp.client import ReplyError
 
 TERMS_PER_COMMAND = 1000
 _CATALOG_FORMAT = 1
-_DONE_BEFORE = ("already exists", "unknown index name", "does not exist", "duplicate field")
 
 
 class Indexes:
@@ -49,14 +49,12 @@ class Indexes:
             self._seen.add(record)
             if isinstance(record, Catalog):
                 await self._apply(self._of_catalog(record.data, with_removals=False))
-            elif record.name in REDIS_VERSIONS:
-                found = read_definitions(record)
-                for what, _, why in (loss.rstrip(".").partition(": ") for loss in found.losses):
-                    self._outcome.definitions[what] = why or "it cannot be read"
-                await self._apply(list(_commands_of(found)))
             else:
-                what = f"data of the module type {record.name.decode()}"
-                self._outcome.skipped[what] = "it belongs to no key, and ctl cannot read it"
+                found = read_definitions(record)
+                self._note(*found.notes)
+                for what, _, why in (loss.partition(" cannot be read: ") for loss in found.losses):
+                    self._outcome.definitions[what] = why
+                await self._apply(list(_commands_of(found)))
 
     def leave_out(self) -> None:
         """For a record of a snapshot whose database 0 does not become the cluster's."""
@@ -64,16 +62,17 @@ class Indexes:
 
     async def follow(self, argv: Argv) -> None:
         """For a command of a stream that is DEFINING."""
-        match = DEFINING(argv[0].lower())
-        assert match is not None
-        name = b"FT." + match[1].upper()
         async with self._lock:
-            if name == b"FT.MERGE":
-                await self._apply(self._of_catalog(argv[-1], with_removals=True))
-            elif argv[2:] == [b"_FORCEKEEPDOCS"]:  # the stream has a DEL for each document that is gone
-                await self._apply([[b"FT.DROPINDEX", argv[1]]])
-            elif len(argv) > 1:
-                await self._apply([[name, *argv[1:]]])
+            if argv[0].upper() == b"FT._MERGE":
+                for data in argv[1:]:
+                    await self._apply(self._of_catalog(data, with_removals=True))
+                return
+            try:
+                commands = ordinary_commands(argv)
+            except CommandError as refused:
+                self._outcome.definitions["search indexes"] = refused.text.decode().removeprefix("ERR ")
+            else:
+                await self._apply(commands)
 
     def _note(self, *notes: str) -> None:
         self._outcome.notes += [note for note in notes if note not in self._outcome.notes]
@@ -124,7 +123,7 @@ class Indexes:
         if argv[0] == b"FT.DICTADD":
             self._on_created([b"FT.DICTDEL", *argv[1:]])
         why = await self._refusal(argv)
-        if why and not any(text in why.lower() for text in _DONE_BEFORE):
+        if why and not was_done_before(why):
             self._outcome.definitions[f"{argv[0].decode()} {shown(argv[1])}"] = why
 
     async def _refusal(self, argv: Argv) -> str:
@@ -142,10 +141,7 @@ def _with_terms(head: Argv, terms: Argv) -> Iterator[Argv]:
 
 def _commands_of(found: Definitions) -> Iterator[Argv]:
     for index in found.indexes:
-        yield [b"FT.CREATE", index.name, *index.arguments]
-        yield from ([b"FT.ALIASADD", alias, index.name] for alias in index.aliases)
-        for term, groups in index.synonyms.items():
-            yield from ([b"FT.SYNUPDATE", index.name, group, term] for group in groups)
+        yield from commands_of(index)
     for name, words in found.dictionaries.items():
         yield from _with_terms([b"FT.DICTADD", name], words)
 

@@ -23,7 +23,7 @@ from node.engine.core.values cimport FOR_VALKEY, VALKEYS, VALKEYS_FIRST, Held, V
 
 cdef enum:
     UNKNOWN = 255
-    REDIS_VERSION_MAX = 14
+    REDIS_VERSION_MAX = 15
     VALKEYS_VERSION_MIN = 80
     VALKEYS_VERSION_MAX = 82
 
@@ -56,6 +56,8 @@ cdef int payload_version(int code, int reader) noexcept nogil:
     """The oldest RDB version that has this type code. It goes into the footer of a DUMP payload."""
     if code <= CODE_MAX:
         return PORTABLE_VERSION
+    if code > 28:
+        return 15
     if code in (26, 27, 28):
         return 13 if code == 26 else 14
     return 80 if reader == FOR_VALKEY else 12

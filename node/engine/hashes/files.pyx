@@ -6,15 +6,17 @@ then preceded by its own expiry time, as an offset from the earliest minus one, 
 absolute expiry time follows the value instead. Valkey writes each expiry time after its value, -1 for none. A
 reader that knows neither format gets the fields without expiry times.
 
+Redis 8.10 may write all names before all values: see `node.rdb.templates`.
+
 Source: rdb.c of Redis 2.4 to 8.8 and of Valkey 9.0.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdlib cimport qsort
-from libc.string cimport memcpy
+from libc.string cimport memcpy, memset
 
 from node.engine.files.listpacks cimport Text, begin_listpack, end_listpack, put_entry, put_integer
-from node.engine.core.buffer cimport Buffer, append, reserve
+from node.engine.core.buffer cimport Buffer, append, close, reserve
 from node.engine.files.elements cimport (
     LISTPACK, UNKNOWN_COUNT, ONE_BY_ONE, ZIPLIST, ZIPMAP, Elements, are_complete, expect_elements, is_new, next_element,
     open_elements, rewind,
@@ -43,6 +45,8 @@ cdef enum:
     EARLY_TIMED_LISTPACK = 23  # from a pre-release: without the earliest expiry time
     TIMED_HASH = 24
     TIMED_LISTPACK = 25
+    TEMPLATE_LISTPACK = 29
+    TEMPLATE_ARRAY = 31
     VALKEY_HASH = VALKEYS | 22
 
     TIME_MAX_MS = 0xFFFFFFFFFFFE
@@ -276,7 +280,57 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
     return _read_big(&fields, data, code, value)
 
 
+cdef bint _pair_up(Input* data, int code, Loaded* value, Buffer* pairs) noexcept nogil:
+    """Converts a hash with a template to the body of a HASH."""
+    cdef Elements names, texts
+    cdef Text name, text
+    cdef uint64_t is_unpacked
+    if not read_length(data, &is_unpacked):
+        return False
+    if is_unpacked > 1:
+        return reply_error(data, b"a hash template of an unknown format")
+    if not open_elements(&names, data, ONE_BY_ONE if is_unpacked else LISTPACK, 1, &value.pack):
+        return reply_error(data, b"an invalid hash template") if data.wrong != NULL else False
+    cdef Input of_names = data[0]
+    cdef Elements counted = names
+    while next_element(&counted, data, &value.name, &name):
+        pass
+    if data.wrong != NULL or data.missing:
+        return False
+    texts = Elements(ONE_BY_ONE, counted.number, 0, NULL, NULL, NULL, 0)
+    if code == TEMPLATE_LISTPACK and not (
+        open_elements(&texts, data, LISTPACK, 1, &value.more) and next_element(&texts, data, &value.text, &text)
+    ):
+        return False if data.missing else reply_error(data, b"a hash without the number of its template")
+    write_length(pairs, counted.number)
+    while next_element(&texts, data, &value.text, &text):
+        if not next_element(&names, &of_names, &value.name, &name):
+            return reply_error(data, b"a value without a field")
+        write_string(pairs, name.start, name.size, False)
+        write_string(pairs, text.start, text.size, False)
+    if data.wrong != NULL or data.missing:
+        return False
+    return names.number == counted.number or reply_error(data, b"a field without a value")
+
+
+cdef bint _load_with_template(Input* data, int code, const Limits* limits, Loaded* value) noexcept nogil:
+    """Loads the hash in one step."""
+    cdef Buffer pairs
+    cdef Input plain
+    memset(&pairs, 0, sizeof(pairs))
+    cdef bint in_steps = value.in_steps, is_loaded = _pair_up(data, code, value, &pairs)
+    if is_loaded:
+        plain = Input(<const unsigned char*> pairs.start, <const unsigned char*> pairs.start + pairs.size, 0, NULL)
+        value.in_steps = False
+        is_loaded = _load(&plain, HASH, limits, value)
+        value.in_steps, data.wrong = in_steps, plain.wrong
+    close(&pairs)
+    return is_loaded
+
+
 hash_type.save = _save
+register_code(TEMPLATE_LISTPACK, _load_with_template)
+register_code(TEMPLATE_ARRAY, _load_with_template)
 for _code in (
     HASH, HASH_ZIPMAP, HASH_ZIPLIST, HASH_LISTPACK, EARLY_TIMED_HASH, EARLY_TIMED_LISTPACK, TIMED_HASH, TIMED_LISTPACK, VALKEY_HASH,
 ):

@@ -17,6 +17,7 @@ from node.engine.core.murmur cimport murmur64
 from node.engine.core.records cimport VALUE
 from node.engine.replies cimport reply_map, reply_simple, reply_yes
 from node.engine.request cimport Key, Request
+from node.engine.rewriting cimport rewrite_args, rewrite_double, rewrite_option, rewrite_text
 from node.engine.sketches.common cimport (
     ADDED, FULL, INSERTS, NO_MEMORY, PRESENT, READS, SLOW, UPDATES, are_quick, create, declare, demand, fraction, growth_outcome,
     integer_in, is_free, load_chunk, may_create, propagate_before, reject_arity, reply_chunk, reply_failure,
@@ -29,11 +30,13 @@ from node.engine.sketches.value cimport (
 
 cdef enum:
     CAPACITY_MAX = 1 << 30
+    USUAL_GROWTH = 2
     FIELDS = 5  # of BF.INFO
     LINE_BYTES = 200  # of BF.DEBUG
 
 cdef double LN_2 = 0.693147180559945, LN_2_SQUARED = 0.480453013918201  # rounded as in the files of Redis
 cdef double RATE_MIN = 1e-300
+cdef double RATE_MAX = 0.25  # Redis lowers a higher one, and copies of a filter must have the same size
 
 
 cdef struct Options:
@@ -59,7 +62,12 @@ cdef packed struct ChunkLayer:
     unsigned char exponent
 
 
-cdef Options DEFAULTS = Options(0.01, 100, 2, False, True)
+cdef Options DEFAULTS = Options(0.01, 100, USUAL_GROWTH, False, True)
+
+
+def set_defaults(double rate, uint64_t capacity, uint64_t growth):
+    """Applies the directives bf-*. Replicas may have others, so a new filter is propagated with all its options."""
+    DEFAULTS.rate, DEFAULTS.capacity, DEFAULTS.growth = rate, capacity, growth
 
 
 # The filter
@@ -139,7 +147,8 @@ cdef Bloom* _new_filter(Request request, const Options* options) noexcept nogil:
     """NULL if the request is refused."""
     cdef bint is_fixed = options.is_fixed or not options.growth
     cdef Layer layer
-    if not may_create(request, _plan(&layer, options.capacity, options.rate if is_fixed else options.rate / 2)):
+    cdef double rate = min(options.rate, RATE_MAX)
+    if not may_create(request, _plan(&layer, options.capacity, rate if is_fixed else rate / 2)):
         return NULL
     cdef Bloom* bloom = new_bloom(0, USUAL_OPTIONS | (FIXED if is_fixed else 0), options.growth)
     add_layer(bloom, &layer, NULL)
@@ -165,7 +174,7 @@ cdef bint _read_growth(Request request, int arg, Options* options) noexcept nogi
 cdef int bf_reserve(Request request) noexcept nogil:
     cdef Options options = DEFAULTS
     cdef Key key
-    cdef bint grows = False
+    cdef bint has_growth = False
     cdef int arg = 4
     if not parse_double(request.argv[2], request.sizes[2], &options.rate):
         return request.reply_error(b"ERR bad error rate")
@@ -181,16 +190,37 @@ cdef int bf_reserve(Request request) noexcept nogil:
         elif not request.arg_is(arg, b"expansion"):
             return request.reply_error(b"Unknown argument received")
         elif _read_growth(request, arg + 1, &options):
-            grows = options.growth > 0
+            has_growth = True
             arg += 1
         else:
             return 0
         arg += 1
-    if grows and options.is_fixed:
+    if options.is_fixed and not has_growth:
+        options.growth = USUAL_GROWTH  # saved, but never used
+    elif options.is_fixed and options.growth:
         return request.reply_error(b"Nonscaling filters cannot expand")
     if is_free(request, &key, &bloom_type, b"ERR item exists") and (bloom := _new_filter(request, &options)) != NULL:
         create(request, &key, &bloom.base, b"bf.reserve")
+        if not has_growth and not options.is_fixed:
+            request.rewrite(request.argc + 2)
+            rewrite_args(request, 0, request.argc)
+            rewrite_option(request, b"EXPANSION", options.growth)
     return 0
+
+
+cdef void _propagate_first(Request request, const Options* options, int first, int end) noexcept nogil:
+    """Propagates the first items of a filter, with the options that create it."""
+    request.rewrite(9 + options.is_fixed + end - first)
+    rewrite_text(request, b"BF.INSERT")
+    rewrite_args(request, 1, 2)
+    rewrite_option(request, b"CAPACITY", options.capacity)
+    rewrite_text(request, b"ERROR")
+    rewrite_double(request, min(options.rate, RATE_MAX))
+    rewrite_option(request, b"EXPANSION", options.growth)
+    if options.is_fixed:
+        rewrite_text(request, b"NONSCALING")
+    rewrite_text(request, b"ITEMS")
+    rewrite_args(request, first, end)
 
 
 cdef Bloom* _filter_to_fill(Request request, Key* key, const Options* options, int first) noexcept nogil:
@@ -211,16 +241,23 @@ cdef const char* _failure(const Bloom* bloom, int outcome) noexcept nogil:
     return b"ERR non scaling filter is full" if bloom.options & FIXED else b"ERR the filter has reached its maximum size"
 
 
+cdef inline bint _was_refused(Request request, const Bloom* bloom) noexcept nogil:
+    """Whether the primary had no room for the item either. Redis propagates the request all the same."""
+    return request.from_primary and bloom.options & FIXED
+
+
 cdef int bf_add(Request request) noexcept nogil:
     cdef Key key
     cdef Bloom* bloom = _filter_to_fill(request, &key, &DEFAULTS, 2)
     if bloom == NULL:
         return 0
     cdef int outcome = _add(request, bloom, 2)
-    if outcome >= FULL:
+    if outcome >= FULL and not _was_refused(request, bloom):
         return request.reply_error(_failure(bloom, outcome))
     if outcome == ADDED:
         request.changed(&key, c"d", b"bf.add")
+        if bloom.items == 1:
+            _propagate_first(request, &DEFAULTS, 2, 3)
     return reply_yes(request, outcome == ADDED)
 
 
@@ -238,9 +275,12 @@ cdef int _add_all(Request request, const Options* options, int first) noexcept n
         arg += 1
     if bloom.items != before:
         request.changed(&key, c"d", b"bf.add")
-    if outcome >= FULL:
+        if not before:
+            _propagate_first(request, options, first, arg)
+        elif outcome >= FULL:
+            propagate_before(request, arg)
+    if outcome >= FULL and not _was_refused(request, bloom):
         reply_failure(request, _failure(bloom, outcome))
-        propagate_before(request, arg)
         arg += 1
     request.put_head(start, c"*", arg - first)
     return 0

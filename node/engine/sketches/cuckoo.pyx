@@ -10,12 +10,13 @@ Source: Fan et al., "Cuckoo Filter: Practically Better Than Bloom" (2014).
 
 from libc.stdint cimport INT64_MAX, uint16_t, uint64_t
 from libc.stdio cimport snprintf
-from libc.string cimport memcpy, memset
+from libc.string cimport memcpy
 
 from node.engine.core.murmur cimport murmur64
 from node.engine.core.records cimport VALUE
 from node.engine.replies cimport reply_map, reply_yes
-from node.engine.request cimport Key, Request
+from node.engine.request cimport NOT_REWRITTEN, Key, Request
+from node.engine.rewriting cimport rewrite_args, rewrite_integer, rewrite_option, rewrite_text
 from node.engine.sketches.common cimport (
     ADDED, DELETES, FULL, INSERTS, NO_MEMORY, PRESENT, READS, SLOW, UPDATES, are_quick, create, declare, demand, growth_outcome,
     integer_in, is_free, is_quick, load_chunk, may_create, propagate_before, reject_arity, reply_changed, reply_chunk, reply_field,
@@ -28,8 +29,6 @@ from node.engine.sketches.value cimport (
 
 cdef enum:
     CAPACITY_MAX = 1 << 30
-    USUAL_CAPACITY = 1024
-    USUAL_SLOTS = 2
     LINE_BYTES = 256  # of CF.DEBUG
     UNASKED_STEPS_MAX = 1 << 24  # of a compaction that a deletion starts
 
@@ -42,6 +41,20 @@ cdef struct Item:
 cdef packed struct ChunkHead:
     uint64_t items, buckets, deletions, layers
     uint16_t bucket_slots, evictions, growth
+
+
+cdef Cuckoo _usual_shape
+cdef uint64_t _usual_capacity, _layers_max
+
+
+def set_defaults(uint64_t capacity, uint64_t bucket_slots, uint64_t evictions, uint64_t growth, uint64_t layers_max):
+    """Applies the directives cf-*. Replicas may have others, so a new filter is propagated with all its options."""
+    global _usual_capacity, _layers_max
+    _usual_shape.bucket_slots, _usual_shape.evictions, _usual_shape.growth = bucket_slots, evictions, growth
+    _usual_capacity, _layers_max = capacity, layers_max
+
+
+set_defaults(1024, 2, 20, 1, 32)
 
 
 # The filter
@@ -180,15 +193,8 @@ cdef uint64_t _power_of_two(uint64_t least) noexcept nogil:
     return power
 
 
-cdef Cuckoo _usual_shape() noexcept nogil:
-    cdef Cuckoo shape
-    memset(&shape, 0, sizeof(shape))
-    shape.bucket_slots, shape.evictions, shape.growth = USUAL_SLOTS, 20, 1
-    return shape
-
-
 cdef Cuckoo* _new_filter(Request request, Cuckoo shape, uint64_t capacity) noexcept nogil:
-    """NULL if the request is refused."""
+    """Creates a filter and propagates its CF.RESERVE; NULL if the request is refused."""
     shape.buckets = _power_of_two(capacity // shape.bucket_slots)
     if shape.growth:
         shape.growth = _power_of_two(shape.growth)
@@ -196,6 +202,13 @@ cdef Cuckoo* _new_filter(Request request, Cuckoo shape, uint64_t capacity) noexc
         return NULL
     cdef Cuckoo* cuckoo = new_cuckoo(&shape)
     add_part(&cuckoo.base, NULL, shape.buckets * shape.bucket_slots)
+    request.rewrite(9)
+    rewrite_text(request, b"CF.RESERVE")
+    rewrite_args(request, 1, 2)
+    rewrite_integer(request, capacity)
+    rewrite_option(request, b"BUCKETSIZE", shape.bucket_slots)
+    rewrite_option(request, b"MAXITERATIONS", shape.evictions)
+    rewrite_option(request, b"EXPANSION", shape.growth)
     return cuckoo
 
 
@@ -214,7 +227,7 @@ cdef bint _read_setting(Request request, int arg, Cuckoo* shape) noexcept nogil:
 
 
 cdef int cf_reserve(Request request) noexcept nogil:
-    cdef Cuckoo shape = _usual_shape()
+    cdef Cuckoo shape = _usual_shape
     cdef uint64_t capacity
     cdef Key key
     cdef int arg
@@ -240,10 +253,12 @@ cdef Cuckoo* _filter_to_fill(Request request, Key* key, uint64_t capacity, int f
     cdef Cuckoo* cuckoo
     if request.find(key, 1) or not capacity:
         cuckoo = <Cuckoo*> demand(request, key, &cuckoo_type, b"ERR not found")
-        if cuckoo == NULL or first + 1 == request.argc or _are_quick(request, cuckoo, first, cuckoo.evictions):
+        if cuckoo != NULL and cuckoo.base.count >= _layers_max and not request.from_primary:
+            request.reply_error(b"Maximum expansions reached")
+        elif cuckoo == NULL or first + 1 == request.argc or _are_quick(request, cuckoo, first, cuckoo.evictions):
             return cuckoo
         return NULL
-    cuckoo = _new_filter(request, _usual_shape(), capacity)
+    cuckoo = _new_filter(request, _usual_shape, max(capacity, 2 * _usual_shape.bucket_slots))
     if cuckoo != NULL:
         request.put(key, VALUE, &cuckoo, sizeof(cuckoo))
     return cuckoo
@@ -251,7 +266,7 @@ cdef Cuckoo* _filter_to_fill(Request request, Key* key, uint64_t capacity, int f
 
 cdef int _add_one(Request request, bint only_new) noexcept nogil:
     cdef Key key
-    cdef Cuckoo* cuckoo = _filter_to_fill(request, &key, USUAL_CAPACITY, 2)
+    cdef Cuckoo* cuckoo = _filter_to_fill(request, &key, _usual_capacity, 2)
     if cuckoo == NULL:
         return 0
     cdef int outcome = _add(request, cuckoo, 2, only_new)
@@ -259,6 +274,8 @@ cdef int _add_one(Request request, bint only_new) noexcept nogil:
         return request.reply_error(b"Filter is full" if outcome == FULL else b"OOM not enough memory to expand the filter")
     if outcome == ADDED:
         request.changed(&key, c"d", b"cf.add")
+    if request.rewritten_count != NOT_REWRITTEN:
+        propagate_before(request, request.argc)
     return reply_yes(request, outcome == ADDED)
 
 
@@ -271,7 +288,8 @@ cdef int cf_addnx(Request request) noexcept nogil:
 
 
 cdef int _insert(Request request, bint only_new) noexcept nogil:
-    cdef uint64_t capacity = USUAL_CAPACITY
+    cdef uint64_t capacity = _usual_capacity
+    cdef uint64_t least = 2 if request.from_primary else 2 * _usual_shape.bucket_slots
     cdef bint creates = True
     cdef Key key
     cdef int arg = 2
@@ -281,7 +299,7 @@ cdef int _insert(Request request, bint only_new) noexcept nogil:
         elif not request.arg_is(arg, b"capacity"):
             return request.reply_error(b"Unknown argument received")
         elif integer_in(
-            request, arg + 1, 2 * USUAL_SLOTS, CAPACITY_MAX, &capacity, b"Bad capacity",
+            request, arg + 1, least, CAPACITY_MAX, &capacity, b"Bad capacity",
             b"Capacity must be in the range [cf-bucket-size * 2, 1073741824]",
         ):
             arg += 1
@@ -309,7 +327,7 @@ cdef void _add_all(Request request, Key* key, Cuckoo* cuckoo, int first, bint on
             reply_yes(request, outcome == ADDED)
     if cuckoo.items != before:
         request.changed(key, c"d", b"cf.add")
-    if outcome == NO_MEMORY:
+    if outcome == NO_MEMORY or request.rewritten_count != NOT_REWRITTEN:
         propagate_before(request, end)
 
 

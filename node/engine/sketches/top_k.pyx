@@ -213,7 +213,7 @@ cdef int topk_incrby(Request request) noexcept nogil:
     cdef Key key
     cdef int64_t increment = 0
     cdef double decays = 0
-    cdef int arg
+    cdef int arg, end = request.argc
     if request.argc & 1:
         return reject_arity(request, b"topk.incrby")
     request.find(&key, 1)
@@ -222,6 +222,9 @@ cdef int topk_incrby(Request request) noexcept nogil:
         return 0
     for arg in range(3, request.argc, 2):
         if not parse_integer(request.argv[arg], request.sizes[arg], &increment) or not 0 <= increment <= INCREMENT_MAX:
+            if request.from_primary:  # Redis has counted the items before this one
+                end = arg - 1
+                break
             request.reply_length(c"*", 1)
             reply_failure(
                 request,
@@ -232,8 +235,8 @@ cdef int topk_incrby(Request request) noexcept nogil:
         decays += increment if increment * (1 - top.decay) < EXPONENT_MAX else EXPONENT_MAX / (1 - top.decay)
     if not is_quick(request, decays * top.depth * <double> DECAY_STEPS):
         return 0
-    request.reply_length(c"*", request.argc // 2 - 1)
-    for arg in range(2, request.argc, 2):
+    request.reply_length(c"*", end // 2 - 1)
+    for arg in range(2, end, 2):
         parse_integer(request.argv[arg + 1], request.sizes[arg + 1], &increment)
         _add(request, top, arg, increment)
     request.changed(&key, c"d", b"topk.incrby")

@@ -1,5 +1,6 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Time series in RDB files, as the module type TSDB-TYPE. Version 9 is written; 8 lacks a rule's `has samples`.
+"""Time series in RDB files, as the module type TSDB-TYPE. Version 9 is written; 8 lacks a rule's `has samples`, and 7
+also IGNORE.
 
     key, retention, chunk bytes, encoding, last time, last value, samples, duplicate policy
     source      1 and its name, or 0
@@ -12,7 +13,7 @@
 Redis leaves the source and the rules out of a DUMP payload. Ours have them, so that they survive a migration and
 a rewrite of the append-only file. What can be computed from the samples is not trusted, but computed again.
 
-Source: files that Redis 8.8 wrote.
+Source: files that Redis 8.8 and RedisTimeSeries 1.8 wrote.
 """
 
 from libc.float cimport DBL_MAX
@@ -43,7 +44,8 @@ from node.engine.timeseries.value cimport (
 from node.engine.core.values import show
 
 cdef enum:
-    OLDEST_VERSION = 8
+    OLDEST_VERSION = 7
+    IGNORE_VERSION = 8
     VERSION = 9
     PLAIN = 1
     COMPRESSED = 2
@@ -310,7 +312,7 @@ cdef void _load_chunk(Input* data, Series* series, Loaded* value) noexcept nogil
         insert_chunk(series, series.chunk_count, chunk)
 
 
-cdef Series* _load_head(Input* data, Loaded* value) noexcept nogil:
+cdef Series* _load_head(Input* data, int version, Loaded* value) noexcept nogil:
     cdef Settings settings
     cdef Text text
     cdef Name name = _name(data, &value.name, &text)
@@ -325,8 +327,9 @@ cdef Series* _load_head(Input* data, Loaded* value) noexcept nogil:
     cdef Series* series = new_series(name, settings)
     if _number(data, 1):
         set_name(&series.source, _name(data, &value.name, &text))
-    series.settings.ignored_time = _number(data, INT64_MAX)
-    series.settings.ignored_value = _double(data)
+    if version >= IGNORE_VERSION:
+        series.settings.ignored_time = _number(data, INT64_MAX)
+        series.settings.ignored_value = _double(data)
     if _is_fine(data) and settings.chunk_bytes < CHUNK_BYTES_MIN:
         reply_error(data, BAD_NUMBER)
     return series
@@ -335,7 +338,7 @@ cdef Series* _load_head(Input* data, Loaded* value) noexcept nogil:
 cdef bint _load(Input* data, int version, const Limits* _limits, Loaded* value) noexcept nogil:
     cdef Text name_text, text
     cdef Name name
-    cdef Series* series = _load_head(data, value)
+    cdef Series* series = _load_head(data, version, value)
     cdef uint64_t count = _number(data, LABELS_MAX)
     reset_labels(series, count)
     while series.label_count < count and _is_fine(data):

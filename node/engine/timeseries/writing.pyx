@@ -9,7 +9,8 @@ from node.engine.command cimport engine_handler
 from node.engine.core.doubles cimport parse_double
 from node.engine.core.numbers cimport parse_integer, write_integer
 from node.engine.core.records cimport VALUE
-from node.engine.request cimport Key, Request
+from node.engine.request cimport NOT_REWRITTEN, Key, Request
+from node.engine.rewriting cimport rewrite_args, rewrite_double, rewrite_option, rewrite_text
 from node.engine.timeseries.buckets cimport Grid, aggregator_named
 from node.engine.timeseries.chunks cimport Sample
 from node.engine.timeseries.common cimport existing_series, is_time, name_in, parse_span, reply_text
@@ -143,6 +144,33 @@ cdef bint _parse_options(Request request, int arg, int allowed, Settings before,
 # Creating
 
 
+def set_defaults(int64_t retention, int64_t ignored_time, double ignored_value, size_t chunk_bytes, str policy not None):
+    """Applies the directives ts-*."""
+    global _DEFAULTS
+    cdef int number = [_POLICIES[at].decode() for at in range(KEEP_SUM + 1)].index(policy)
+    _DEFAULTS = Settings(retention, ignored_time, ignored_value, chunk_bytes, number, False)
+
+
+cdef void _propagate_creation(Request request, const Options* options) noexcept nogil:
+    """Propagates a TS.CREATE with all settings, because replicas may have other defaults."""
+    cdef const Settings* settings = &options.settings
+    cdef int label_args = options.labels_end - options.labels
+    request.rewrite(13 + (label_args > 0) + label_args)
+    rewrite_text(request, b"TS.CREATE")
+    rewrite_args(request, 1, 2)
+    rewrite_option(request, b"RETENTION", settings.retention)
+    rewrite_option(request, b"CHUNK_SIZE", settings.chunk_bytes)
+    rewrite_text(request, b"ENCODING")
+    rewrite_text(request, b"UNCOMPRESSED" if settings.is_plain else b"COMPRESSED")
+    rewrite_text(request, b"DUPLICATE_POLICY")
+    rewrite_text(request, _POLICIES[settings.policy])
+    rewrite_option(request, b"IGNORE", settings.ignored_time)
+    rewrite_double(request, settings.ignored_value)
+    if label_args:
+        rewrite_text(request, b"LABELS")
+        rewrite_args(request, options.labels, options.labels_end)
+
+
 cdef void _set_labels(Request request, Series* series, const Options* options) noexcept nogil:
     cdef int arg
     reset_labels(series, (options.labels_end - options.labels) // 2)
@@ -154,6 +182,7 @@ cdef Series* _create(Request request, Key* key, const Options* options) noexcept
     cdef Series* series = new_series(Name(key.name, key.size), options.settings)
     _set_labels(request, series, options)
     request.put(key, VALUE, &series, sizeof(series))
+    _propagate_creation(request, options)
     return series
 
 
@@ -226,7 +255,7 @@ cdef const char* _add(Request request, Key* key, Sample* sample, int policy, con
             return NULL
     if sample.time < last.time and sample.time < oldest_time(series):
         return b"ERR TSDB: Timestamp is older than retention"
-    if not put_sample(series, sample[0], policy):
+    if not put_sample(series, sample[0], policy or _DEFAULTS.policy):  # a series of Redis Stack may have none
         return DUPLICATE
     if series.rule_count:
         compact_added(request, series, sample[0], sample.time > last.time)
@@ -275,7 +304,7 @@ cdef int add(Request request) noexcept nogil:
     error = _add(request, &key, &sample, options.on_duplicate or series_in(key.record).settings.policy, b"ts.add")
     if error != NULL:
         return request.reply_error(error)
-    if _is_now(request, 2):
+    if _is_now(request, 2) or request.rewritten_count != NOT_REWRITTEN:
         _rewrite_times(request, 2, 2)
     return request.reply_integer(sample.time)
 
@@ -343,7 +372,7 @@ cdef int _increase(Request request, int sign, const char* event) noexcept nogil:
     _add(request, &key, &sample, KEEP_LAST, event)
     if not options.timestamp:
         _rewrite_with_timestamp(request)
-    elif _is_now(request, options.timestamp):
+    elif _is_now(request, options.timestamp) or request.rewritten_count != NOT_REWRITTEN:
         _rewrite_times(request, options.timestamp, options.timestamp)
     return request.reply_integer(sample.time)
 

@@ -41,10 +41,12 @@ from node.persistence.aof.directory import AofDirectory
 from node.persistence.aof.errors import AofError
 from node.persistence.aof.runner import Runner
 from node.persistence.aof.salvage import commands_behind, copy_tail, tail_name
+from node.persistence.files import keep_aside
 from node.persistence.loading import Loading
-from node.persistence.rdb import LoadError, RdbLoader, log_left_out
+from node.persistence.rdb import LoadError, Losses, RdbLoader, log_left_out
 from node.rdb.errors import RdbError
 from node.rdb.file import is_rdb
+from node.rdb.search_commands import UNSUPPORTED
 from node.registry.foreign import is_foreign
 
 BLOCK_BYTES = 64 * 1024
@@ -75,6 +77,7 @@ class Replay:
         stats: Stats,
         progress: Callable[[int], None],
         take_keyless: Callable[[RdbLoader], None],
+        losses: Losses,
         accesses: Accesses | None = None,
         *,
         at_once: bool = False,
@@ -91,6 +94,7 @@ class Replay:
         self._stats = stats
         self._progress = progress
         self.take_keyless = take_keyless
+        self._losses = losses
         self._accesses = accesses
         self._skip_modules = skip_modules
         self._panics = panics
@@ -186,6 +190,9 @@ class Replay:
 
     def _refused(self, path: str, offset: int, sent_name: bytes, text: bytes) -> None:
         """Handles a command's error reply. Raises AofError if the command must not be skipped."""
+        if text.startswith(UNSUPPORTED):
+            self._skip_definition(path, offset, text.decode().removeprefix("ERR "))
+            return
         command = self._client.last_command
         must_end = self._panics or is_foreign(command, text)
         self._complaints += 1
@@ -206,12 +213,24 @@ class Replay:
         if self._complaints == _COMPLAINTS_MAX:
             self._log.warning("Further failed commands will not be logged.")
 
+    def _skip_definition(self, path: str, offset: int, reason: str) -> None:
+        message = f"The command at offset {offset} of the append only file {path} has an {reason}"
+        if not self._skip_modules:
+            raise AofError(
+                f"{message} and run BGREWRITEAOF, or start a node with rdb-skip-module-values yes."
+            )
+        try:
+            self._log.warning(f"{message}. It is skipped, and the file is kept as {keep_aside(path)}.")
+        except OSError as failed:
+            raise AofError(f"Can't keep {path}, which holds the skipped index: {failed.strerror}") from failed
+
     def new_rdb_loader(self) -> RdbLoader:
         """A loader for a file's RDB part. It loads expired keys too, because later commands may need them."""
         return RdbLoader(
             self._client.databases,
             now_ms=None,
             accesses=self._accesses,
+            losses=self._losses,
             skip_modules=self._skip_modules,
             relaxed=self._relaxed,
         )

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from node.config import table, without_effect
+from node.config import redis_modules, table, without_effect
 from node.config.__main__ import document
 from node.config.config import Config
 from node.config.directive import Directive
@@ -67,7 +67,7 @@ def test_every_recorded_directive_is_known_with_its_default(recording: str, chan
 
 def test_names_are_unique_and_constants_are_named_after_them() -> None:
     assert len(BY_NAME) == len(TABLE) + sum(bool(directive.alias) for directive in TABLE)
-    for directive in TABLE:
+    for directive in {*TABLE} - {*redis_modules.TABLE}:
         module = without_effect if directive in without_effect.TABLE else table
         assert getattr(module, directive.name.upper().replace("-", "_")) is directive
 

@@ -202,7 +202,7 @@ def test_old_and_new_records_are_understood() -> None:
         (b"RODIS0010", 0, "not an RDB file"),
         (b"\x00\x01k\x01v" + bytes(200), 0, "not an RDB file"),
         (b"REDIS00x0", 5, "RDB version 00x0 is not known"),
-        (b"REDIS0015", 5, "RDB version 0015 is not known .rdb-version-check relaxed tries to load it anyway"),
+        (b"REDIS0016", 5, "RDB version 0016 is not known .rdb-version-check relaxed tries to load it anyway"),
         (b"REDIS0000", 5, "RDB version 0000 is not known"),
         (b"REDIS0080", 5, "RDB version 0080 is not known"),
         (b"VALKEY011", 6, "RDB version 011 is not known"),
@@ -266,7 +266,7 @@ def test_what_is_longer_than_the_file_is_not_waited_for() -> None:
 
 
 def test_a_relaxed_check_reads_newer_versions() -> None:
-    for head in (b"REDIS0015", b"VALKEY099"):
+    for head in (b"REDIS0016", b"VALKEY099"):
         reader = RdbReader(relaxed=True)
         assert list(reader.feed(_sealed(head + b"\x00\x01k\x01v\xff"))) == [
             Key(b"k", b"v"),

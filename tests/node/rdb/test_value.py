@@ -120,14 +120,14 @@ def test_the_footer_is_checked_before_the_body() -> None:
         good[:-1],
         good[:-1] + bytes([good[-1] ^ 1]),
         b"\x01" + good[1:],
-        _sealed(b"\x00\x00", 15),
+        _sealed(b"\x00\x00", 16),
         _sealed(b"\x00\x00", 83),
     ):
         with pytest.raises(DumpFooterError):
             load_payload(bad)
-    assert load_payload(_sealed(b"\x00\x00", 14)) == load_payload(_sealed(b"\x00\x00", 1)) == b""
+    assert load_payload(_sealed(b"\x00\x00", 15)) == load_payload(_sealed(b"\x00\x00", 1)) == b""
     assert load_payload(good[:-8] + bytes(8)) == b"hello", "Redis 8 writes no checksum between its nodes"
-    for version in (15, 83):
+    for version in (16, 83):
         assert load_payload(_sealed(b"\x00\x00", version), relaxed=True) == b""
 
 

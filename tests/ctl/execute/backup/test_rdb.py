@@ -220,8 +220,8 @@ def test_a_shoal_rdb_file_is_split() -> None:
     [
         (b"nothing of the kind", "not an RDB file"),
         (b"REDIS0099", "version 0099"),
-        (b"REDIS0011\x1f", "type 31"),
-        (b"REDIS0015\x20\x01k", "type 32, which is not known at byte 9, of the key b'k'"),
+        (b"REDIS0011\x29", "type 41"),
+        (b"REDIS0016\x28\x01k", "type 40, which is not known at byte 9, of the key b'k'"),
         (b"REDIS0011\x06\x01a", "module, pre-release"),
         (b"REDIS0011\xf6", "function format of a Redis 7.0 pre-release"),
     ],

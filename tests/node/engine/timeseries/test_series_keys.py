@@ -110,6 +110,16 @@ CHANGES = {
 }
 
 
+def creation(key: str, rest: str = "block IGNORE 0 0") -> str:
+    return f"TS.CREATE {key} RETENTION 0 CHUNK_SIZE 4096 ENCODING COMPRESSED DUPLICATE_POLICY {rest}"
+
+
+SPELLED_OUT = {
+    "TS.CREATE s DUPLICATE_POLICY LAST IGNORE 5 1": [creation("s", "last IGNORE 5 1")],
+    "TS.ADD t 1 1": ["MULTI", creation("t"), "TS.ADD t 1 1", "EXEC"],
+}
+
+
 def test_changes_are_notified_and_propagated(client: Any, new_client: Any) -> None:
     run(client, "CONFIG SET notify-keyspace-events Kd")
     listener, propagated = new_client(), list[str]()
@@ -123,7 +133,7 @@ def test_changes_are_notified_and_propagated(client: Any, new_client: Any) -> No
         heard = [
             f"{word[-1]} {words[at + 2]}" for at, word in enumerate(words) if word.startswith("__keyspace")
         ]
-        assert (heard, propagated) == (events, [line] if events else [])
+        assert (heard, propagated) == (events, SPELLED_OUT.get(line, [line]) if events else [])
 
 
 def test_the_current_time_is_propagated_as_a_number(client: Any) -> None:
@@ -137,8 +147,8 @@ def test_the_current_time_is_propagated_as_a_number(client: Any) -> None:
         "TS.MADD * 5 1 a * 2",
     )
     assert propagated == [
-        f"TS.ADD a {now} 1 LABELS x *",
-        f"TS.INCRBY * 1 TIMESTAMP {now} LABELS x *",
+        *("MULTI", f"{creation('a')} LABELS x *", f"TS.ADD a {now} 1 LABELS x *", "EXEC"),
+        *("MULTI", f"{creation('*')} LABELS x *", f"TS.INCRBY * 1 TIMESTAMP {now} LABELS x *", "EXEC"),
         f"TS.DECRBY a 1 TIMESTAMP {now}",
         f"TS.MADD * 5 1 a {now} 2",
     ]

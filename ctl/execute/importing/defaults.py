@@ -1,0 +1,47 @@
+"""Compares the defaults of new filters and time series: Redis propagates commands that depend on them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+from ctl.errors import CtlError
+from ctl.execute.call import call_each
+from ctl.execute.fleet import Credentials, Fleet
+from ctl.snapshot import Address
+
+DIRECTIVES = (
+    "bf-error-rate", "bf-initial-size", "bf-expansion-factor", "cf-initial-size", "cf-bucket-size",
+    "cf-max-iterations", "cf-expansion-factor", "ts-retention-policy", "ts-duplicate-policy",
+    "ts-chunk-size-bytes", "ts-ignore-max-time-diff", "ts-ignore-max-val-diff", "ts-compaction-policy",
+)  # fmt: skip
+
+
+async def check_defaults(
+    credentials: Credentials, sources: Sequence[Address], fleet: Fleet, targets: Sequence[Address]
+) -> None:
+    """Raises CtlError if they differ. A node that does not report a directive is not compared."""
+    async with Fleet(credentials) as source_fleet:
+        theirs = await _settings(source_fleet, sources)
+    for name, value in sorted(await _settings(fleet, targets)):
+        for other in (each for its_name, each in theirs if its_name == name and each != value):
+            raise CtlError(
+                f"{name} is '{other}' on the source and '{value}' in the cluster, so new keys would differ",
+                "Give it the same value on both sides with CONFIG SET.",
+            )
+
+
+async def _settings(fleet: Fleet, nodes: Sequence[Address]) -> set[tuple[str, str]]:
+    found: set[tuple[str, str]] = set()
+    for answer in await call_each(fleet, nodes, ("CONFIG", "GET", *DIRECTIVES)):
+        if isinstance(answer.reply, list):
+            texts = [_normalized(each) for each in answer.reply]
+            found.update(zip(texts[::2], texts[1::2], strict=True))
+    return found
+
+
+def _normalized(reply: object) -> str:
+    text = reply.decode(errors="replace").lower() if isinstance(reply, bytes) else ""
+    with suppress(ValueError):
+        return f"{float(text):.15g}"
+    return text

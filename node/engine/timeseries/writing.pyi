@@ -1,0 +1,3 @@
+def set_defaults(
+    retention: int, ignored_time: int, ignored_value: float, chunk_bytes: int, policy: str
+) -> None: ...
