@@ -33,8 +33,10 @@ FLUSHING = frozenset({b"flushall", b"flushdb"})
 LIST_MOVES = frozenset({b"lmove", b"rpoplpush"})
 SLOT_DELETING = frozenset({b"cluster", b"trimslots"})
 """Of the CLUSTER commands in a file, only FLUSHSLOT is replayed."""
-HIDING_KEYS = frozenset({b"sort", b"eval", b"evalsha"})
-"""These may read keys that they do not name."""
+NOT_REPEATABLE = frozenset(
+    b"sort eval evalsha georadius georadiusbymember geosearchstore zrangestore".split()
+)
+"""These may read keys that they do not name, or give another result on another server."""
 RENEWING = frozenset(b"persist expire pexpire expireat pexpireat hpersist hpexpireat hsetex".split())
 """These can save data from expiry, which a cluster without import-mode may have removed already."""
 _ARGUMENTS_PER_KEY = {b"del": 1, b"unlink": 1, b"mset": 2, b"msetnx": 2, b"ts.madd": 3}
@@ -161,6 +163,12 @@ def pop_and_push(argv: Argv) -> tuple[Argv, Argv]:
     """The two halves of a list move. The push lacks its element."""
     origin_end, goal_end = (each[:1].upper() for each in argv[3:5] or (b"RIGHT", b"LEFT"))
     return (origin_end + b"POP", argv[1]), (goal_end + b"PUSH", argv[2])
+
+
+def entries_read(argv: Argv) -> int:
+    """The ENTRIESREAD of an XGROUP command; 0 if it has none."""
+    given = [value for option, value in pairwise(argv[5:]) if option.lower() == b"entriesread"]
+    return int(given[-1]) if given and given[-1].isdigit() else 0
 
 
 def check_commands(title: str, commands: Mapping[bytes, int], table: Mapping[bytes, CommandInfo]) -> None:

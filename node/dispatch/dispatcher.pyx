@@ -35,7 +35,7 @@ from node.engine.core.buffer cimport KEPT_BYTES, Buffer, append, clear, close
 from node.engine.core.memory cimport resized
 from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport BULK_FRAME_BYTES
-from node.registry.command cimport BLOCKING, CLIENT, EXEC, READONLY, SELECT, WRITE, Command
+from node.registry.command cimport BLOCKING, CLIENT, EXEC, MAY_REPLICATE, READONLY, SELECT, WRITE, Command
 from node.resp.request cimport COMPLETE, INCOMPLETE, parse
 
 from contextlib import contextmanager
@@ -448,7 +448,7 @@ cdef class Dispatcher:
         if not self.checks.state.flags & IMPORT_MODE or call.db.policy.from_primary or call.command.server_handler != NULL:
             return self._call_handler(call)
         call.db.policy.from_primary = call.client.imports
-        if call.client.imports and call.permissions is None and call.command.flags & WRITE:
+        if call.client.imports and call.permissions is None and call.command.flags & (WRITE | MAY_REPLICATE):
             call.from_primary = True
         call.db.policy.expires = call.command.flags & WRITE and call.db.policy.would_expire
         try:

@@ -35,6 +35,8 @@ class Queue:
 
     keys: list[bytes] = field(default_factory=list)
     commands: list[tuple[bytes, ...]] = field(default_factory=list)
+    entries_read: dict[int, int] = field(default_factory=dict)  # by the position of an XINFO
+    score_checks: list[int] = field(default_factory=list)  # the positions of the first of two ZRANGEs
 
     def add(self, key: bytes, argv: Argv) -> int:
         self.keys.append(key)
@@ -90,9 +92,10 @@ class Applier:
         self._find_keys = find_keys
         self._selection = into.databases.selection
         self._is_filtered = self._selection.filters_keys
-        self._not_repeated = rules.HIDING_KEYS | (set() if into.target.keeps_expired else rules.RENEWING)
+        self._not_repeated = rules.NOT_REPEATABLE | (set() if into.target.keeps_expired else rules.RENEWING)
         self._plain = {name for name, info in into.table.items() if info.has_one_key}
         self._plain -= {name for name in self._plain if rules.is_special(name)} | self._not_repeated
+        self._plain.discard(b"zremrangebylex")
         self._reader = hiredis.Reader()
         self.select(0)
 
@@ -201,9 +204,26 @@ class Applier:
         elif name in self._not_repeated:
             self.mark_stale(self._selected, keys.written)
         elif len(keys.used) == 1:
+            if name == b"zremrangebylex":
+                self._check_scores(database, keys.used[0])
             self._add(database, argv, keys.used[0])
+            if name == b"xgroup":
+                self._check_entries_read(database, keys.used[0], rules.entries_read(argv))
         else:
             await self._derive(database, argv, keys)
+
+    def _check_scores(self, database: Database, key: bytes) -> None:
+        """A range of members is defined only if all scores are equal. Otherwise servers differ."""
+        if self._may_read(database, key):
+            queue = database.batch.second if key in database.batch.deferred else database.batch.first
+            queue.score_checks.append(queue.add(key, (b"ZRANGE", key, b"0", b"0", b"WITHSCORES")))
+            queue.add(key, (b"ZRANGE", key, b"-1", b"-1", b"WITHSCORES"))
+
+    def _check_entries_read(self, database: Database, key: bytes, number: int) -> None:
+        """Redis may lower a number that exceeds the stream's entries, and still propagates the higher one."""
+        if number and self._may_read(database, key):
+            queue = database.batch.second if key in database.batch.deferred else database.batch.first
+            queue.entries_read[queue.add(key, (b"XINFO", b"STREAM", key))] = number
 
     def _may_read(self, database: Database, key: bytes) -> bool:
         return self._is_wanted(key) and self._is_current(database, key)
@@ -266,4 +286,13 @@ class Applier:
                 name = title_of(queue.commands[at][0])
                 raise CtlError(f"the cluster refused {name} of {key[:60]!r}: {error.text}")
             database.stale.update([key], derived)
+        for at in queue.score_checks:
+            match replies[at : at + 2]:
+                case [[_, lowest], [_, highest]] if lowest != highest:
+                    database.stale.update([queue.keys[at]], derived)
+        for at, number in queue.entries_read.items():
+            if isinstance(info := replies[at], list) and b"entries-added" in info:
+                added = info[info.index(b"entries-added") + 1]
+                if isinstance(added, int) and number > added:
+                    database.stale.update([queue.keys[at]], derived)
         return replies

@@ -32,10 +32,12 @@ from ctl.execute.importing.keys import find_keys
 from ctl.execute.importing.run import Order, knows_deadlines
 from ctl.execute.importing.target import CHANGING, LiveLoader, ResyncError, delete_keys
 from ctl.execute.restore.load import BATCH_KEYS, Loader, Reading
+from ctl.execute.restore.series import is_series
 from ctl.execute.slots.slot_move import Command
 from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.plan.restore import Outcome
 from ctl.snapshot import Address, parse_info
+from ctl.text import name_of
 from gossip.slots import key_slot
 from node.resp.client import BufferedStream, LinkError, Reply, ReplyError, TimedOut, encode_command
 
@@ -201,6 +203,7 @@ class Follower(AsyncExitStack):
         for offset, entries in sorted((await self._fetch(db, database.goal, keys)).items()):
             if offset < self._applied:
                 raise ResyncError(f"the replication offset of {self.node} has gone back")
+            await self._require_no_rules(db, [entry.key for entry in entries if is_series(entry.payload)])
             await self._apply_until(offset)
             names = [entry.key for entry in entries]
             for key in names:
@@ -212,6 +215,14 @@ class Follower(AsyncExitStack):
             for key in set(result.conflicts).difference(outcome.conflicts):
                 outcome.conflict(key)
             database.stale.difference_update(names)
+
+    async def _require_no_rules(self, db: int, series: Sequence[bytes]) -> None:
+        """A compaction rule writes to a key that no command names, and Redis's DUMP leaves rules out."""
+        for key in series if b"ts.info" in self._into.table else ():
+            [info] = await self._fleet.pipeline(self.node, [("TS.INFO", key)], db=db)
+            pairs = zip(info[::2], info[1::2], strict=True) if isinstance(info, list) else ()
+            if any(value for name, value in pairs if name in (b"rules", b"sourceKey")):
+                raise ResyncError(f"{name_of(key)!r} has a compaction rule, so it cannot be copied by itself")
 
     async def _fetch(self, db: int, goal: int, keys: Sequence[bytes]) -> dict[int, list[Entry]]:
         """The keys' values, by the offset at which they were read. A missing key has no payload."""

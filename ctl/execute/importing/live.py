@@ -28,7 +28,7 @@ from ctl.execute.importing.cutover import SourceWrites
 from ctl.execute.importing.follower import Follower
 from ctl.execute.importing.journal import ImportJournal
 from ctl.execute.importing.keys import commands_of
-from ctl.execute.importing.run import Order, look_at_server, offsets_of, unmoved
+from ctl.execute.importing.run import Order, look_at_server, offsets_of
 from ctl.execute.importing.target import LiveLoader, LiveTarget, ResyncError
 from ctl.execute.importing.users import copy_users
 from ctl.execute.lock import LockLostError, locked
@@ -310,14 +310,18 @@ class Sync:
 
     async def _require_unchanged(self) -> None:
         """Raises ResyncError if either side has failed over or moved slots."""
-        await offsets_of(self._source, self._origin)
-        try:
-            await unmoved(self._source, self._origin)
-        except CtlError as error:
-            raise ResyncError(error.text) from error
-        await self._target.ping()
-        if why := changed(self._snapshot, await gather(self._target.fleet, self._target.primaries)):
-            raise ResyncError(f"the cluster's slot map changed: {why}")
+
+        async def source() -> None:
+            if self._origin.snapshot is None:
+                await offsets_of(self._source, self._origin)
+            elif why := changed(self._origin.snapshot, await gather(self._source, self._origin.nodes)):
+                raise ResyncError(f"the source's slot map changed: {why}")
+
+        async def target() -> None:
+            if why := changed(self._snapshot, await gather(self._target.fleet, self._target.primaries)):
+                raise ResyncError(f"the cluster's slot map changed: {why}")
+
+        await concurrently([source, target, self._target.ping])
 
     async def _catch_up(self) -> None:
         """Returns once the cluster has all that the sources have now."""
@@ -432,7 +436,7 @@ class Sync:
     async def _settle(self, comparison: Comparison) -> list[Difference]:
         """Compares the keys that kept changing, and definitions, which a Shoal cluster does not stream."""
         report = comparison.report
-        for difference in await comparison.different_definitions():
+        for difference in await comparison.different_definitions() if self._origin.snapshot else ():
             report.add(difference)
         with trio.move_on_after(min(SETTLE_S, self._order.pause_s / 3)):
             await comparison.settle()
@@ -440,6 +444,10 @@ class Sync:
             return differences
         self._outcome.verified = True
         self._outcome.keys_in_cluster = max(report.keys - len(report.undecided), 0)
+        self._outcome.notes += [
+            f"{count(number, 'value')} may differ in {part}, which the source does not replicate exactly."
+            for part, number in report.tolerated.items()
+        ]
         if report.undecided:
             self._outcome.notes.append(
                 f"{count(len(report.undecided), 'key')} changed too often to be verified, "

@@ -27,10 +27,12 @@ from ctl.execute.lock import KEY
 from ctl.execute.refit import WAYS, Refits, is_unreadable, rewritten
 from ctl.execute.restore.indexes import Indexes
 from ctl.execute.restore.routes import Answer, Routes
+from ctl.execute.restore.series import NEEDS_ONE_SLOT, SERIES, source_of
 from ctl.execute.slots.slot_move import Command
 from ctl.plan.backup import Ownership
 from ctl.plan.restore import CHOOSE_DATABASE, Databases, Existing, Outcome
 from ctl.snapshot import Address
+from ctl.text import name_of
 from node.rdb.foreign import ModuleAux
 from node.rdb.primitives import FieldExpiry, Reader
 from node.resp.client import Reply, ReplyError
@@ -102,6 +104,10 @@ class Loader:
             if entry.key == KEY:
                 continue
             slot = self.routes.slot_of(entry.db, entry.key)
+            source = source_of(entry.payload) if entry.kind == SERIES else None
+            if source is not None and self.routes.slot_of(entry.db, source) != slot:
+                rule = f"compaction rule from {name_of(source)!r} to {name_of(entry.key)!r}"
+                outcome.skipped[rule] = NEEDS_ONE_SLOT
             address = self.routes.owner(slot)
             batch = self._batches.get((address, entry.db))
             if batch is None:

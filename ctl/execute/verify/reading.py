@@ -82,7 +82,7 @@ async def _read_series(side: Server, db: int, keys: list[bytes]) -> dict[bytes, 
         for key, reply in zip(commands, await side.send(db, [*commands], [*commands.values()]), strict=True):
             if not isinstance(reply, ReplyError):
                 found[key] = reply
-            elif reply.code != "WRONGTYPE" and "TSDB" not in reply.text:
+            elif "WRONGTYPE" not in reply.text and "TSDB" not in reply.text:
                 raise refusal(side.nodes[0], str(commands[key][0]), reply)
         return found
 

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from pathlib import Path
 
+from ctl.execute.lock import KEY as LOCK_KEY
 from gossip.slots import database_slot, key_slot
+from live_imports import Import, started
 from random_commands.copies import compare, compare_alive
 from random_commands.data_set import DataSet, read_data_set
 from random_commands.nodes import Inspector
+from shoal import testing
 from waiting import wait_until
 from whole_cluster.deployment import MAXMEMORY_BYTES, Deployment, Shard
 
@@ -69,13 +74,27 @@ def _read_shard(shard: Shard, primary: Inspector, *replicas: Inspector) -> DataS
 def _compare_files(node: Inspector, original: DataSet) -> None:
     wait_until(lambda: {*map(node.info("persistence").get, _CHILDREN)} == {"0"}, "no child is at work")
     node.call("SAVE")
-    if node.info("persistence")["aof_enabled"] == "1":
+    has_aof = node.info("persistence")["aof_enabled"] == "1"
+    if os.environ.get("SHOAL_SOAK_S") or os.environ.get("SHOAL_IMPORT_FILES"):
+        _compare_imports(node, original, ["dbfilename", *["appenddirname"] * has_aof])
+    if has_aof:
         with _about(f"the AOF of {node.name}"):
             node.call("DEBUG", "LOADAOF")
             compare_alive(original, read_data_set(node))
     with _about(f"the RDB of {node.name}"):
         node.call("DEBUG", "RELOAD", "NOSAVE")
         compare_alive(original, read_data_set(node))
+
+
+def _compare_imports(node: Inspector, original: DataSet, directives: list[str]) -> None:
+    """Imports the files that the directives name."""
+    folder, *names = (node.call("CONFIG", "GET", each)[1].decode() for each in ("dir", *directives))
+    with started(testing.Cluster(shards=1, replicas=0, proxy=True)) as target:
+        for name in names:
+            target.clear()
+            with _about(f"an import of {name} of {node.name}"), Import(Path(folder, name), target) as running:
+                running.result()
+                compare_alive({at: key for at, key in original.items() if at[1] != LOCK_KEY}, target.data())
 
 
 def _check_statistics(node: Inspector) -> None:

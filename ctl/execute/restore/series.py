@@ -1,0 +1,30 @@
+"""Finds compaction rules in payloads. A cluster cannot keep a rule whose series are in different slots.
+
+The layout is in node/engine/timeseries/files.pyx.
+"""
+
+from __future__ import annotations
+
+from node.rdb.errors import RdbError
+from node.rdb.foreign import CODES, ModuleItems, kind_of
+from node.rdb.primitives import Reader
+
+SERIES = "type TSDB-TYPE"
+NEEDS_ONE_SLOT = "both series need the same hash tag, or an unsharded database"
+_HEAD_BYTES = 10  # the type code and the module's ID
+
+
+def is_series(payload: bytes) -> bool:
+    return bool(payload) and payload[0] in CODES and kind_of(Reader(payload, 1)) == SERIES
+
+
+def source_of(payload: bytes) -> bytes | None:
+    """The series whose rule writes to this one, if there is one. RESTORE judges an unreadable payload."""
+    items = ModuleItems(payload[_HEAD_BYTES:])
+    try:
+        items.string()
+        items.integers(4)
+        items.double()
+        return items.string() if items.integers(3)[-1] else None
+    except RdbError:
+        return None

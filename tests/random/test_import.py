@@ -1,0 +1,148 @@
+"""Random commands run on a source while an import is started, killed and resumed. After the cut-over, the
+cluster has the source's data.
+"""
+
+from __future__ import annotations
+
+import random
+import time
+from collections.abc import Collection, Iterator
+from contextlib import ExitStack
+from functools import partial
+from itertools import islice
+from pathlib import Path
+
+import pytest
+
+from live_imports import DEADLINE_S, SYNC_AT_ONCE, Import, Side, compare_sides, started
+from programs import program
+from random_commands.generator import Generator
+from random_commands.seeds import seeds
+from shoal import testing
+from waiting import PACE_S, wait_until
+from wire import SETTLED, SETTLED_REPLY, Wire
+
+SERVERS = {"redis": "redis-8/redis-server", "valkey": "valkey-9/valkey-server", "shoal": None}
+STEPS_PER_SEED = 2000
+STEPS_PER_TURN = 50
+SEEDS = seeds(17 * STEPS_PER_SEED, STEPS_PER_SEED)
+_NOT_COPIED = {b"STREAM-IDMP-MAXSIZE", b"HLL-SPARSE-MAX-BYTES"}  # directives that show in new values
+_ENDING_A_SYNC = {b"FLUSHALL", b"FLUSHDB", b"SWAPDB"}
+
+
+@pytest.fixture(scope="module")
+def target() -> Iterator[Side]:
+    config = {**SYNC_AT_ONCE, "cluster-databases": 16, "stream-idmp-duration": 86_400}
+    with started(testing.Cluster(shards=2, replicas=0, config=config)) as side:
+        yield side
+
+
+class Writers(ExitStack):
+    """The keys of a single server share a slot for one seed in three. Each shard has its own writer."""
+
+    def __init__(self, seed: int, source: Side, server: str) -> None:
+        super().__init__()
+        self._writers = []
+        prefixes = [b"{a}", b"{b}"] if len(source.nodes) > 1 else [b"" if seed % 3 else b"{a}"]
+        self._unwanted = _NOT_COPIED | (set() if prefixes[0] else {b"TS.CREATERULE"})  # it needs one slot
+        for number, prefix in enumerate(prefixes):
+            node = source.owner(prefix)
+            wire = Wire(node.port, node.log)
+            self.enter_context(wire.socket)
+            generator = Generator(
+                seed + 1000 * number, prefix=prefix, deterministic=False, for_redis=server != "shoal"
+            )
+            self._writers.append((wire, generator.steps()))
+
+    def write(self, steps: int, without: Collection[bytes] = ()) -> None:
+        for wire, generated in self._writers:
+            requests = [
+                request for step in islice(generated, steps // len(self._writers)) for request in step
+            ]
+            unwanted = self._unwanted.union(without)
+            kept = [each for each in requests if unwanted.isdisjoint(map(bytes.upper, each))]
+            wire.send([*kept, [b"PING", SETTLED]])
+            wait_until(partial(_has_answered, wire), "the source has answered", not_yet=TimeoutError)
+
+
+def _has_answered(wire: Wire) -> bool:
+    """Valkey 9.1 may leave the rest of a pipeline unanswered until more input arrives."""
+    wire.socket.settimeout(1)
+    wire.socket.sendall(b"\r\n")
+    wire.receive_until(SETTLED_REPLY)
+    wire.socket.settimeout(DEADLINE_S)
+    return True
+
+
+def _not_streamed(server: str, source: Side) -> set[bytes]:
+    """Commands whose changes replicas do not always get. While they keep coming, a cut-over is refused."""
+    if server == "shoal" and len(source.nodes) > 1:
+        return {
+            b"FT." + name
+            for name in b"CREATE ALTER DROP DROPINDEX ALIASADD ALIASUPDATE ALIASDEL SYNUPDATE".split()
+        }
+    return {b"VADD"} if server == "redis" else set()
+
+
+def run_seed(seed: int, server: str, source: Side, target: Side) -> None:
+    rng = random.Random(seed)
+    source.clear()
+    target.clear()
+    with Writers(seed, source, server) as writers:
+        writers.write(STEPS_PER_SEED // 8)
+        with Import(source.address, target, "--live", "--replace") as first:
+            first.catch_up(source)
+            for _ in range(STEPS_PER_SEED // 2 // STEPS_PER_TURN):
+                writers.write(STEPS_PER_TURN, _ENDING_A_SYNC)
+                if rng.random() < 0.06:
+                    rng.choice(source.nodes).call("CLIENT", "KILL", "TYPE", "replica")
+            if rng.random() < 0.5:  # shows the stream's own result, which a verification would repair
+                first.catch_up(source)
+                first.stop()
+                compare_sides(source, target)
+            else:
+                writers.write(rng.randrange(200))
+        writers.write(STEPS_PER_SEED // 8)
+        with Import(source.address, target, "--cutover", "--replace") as last:
+            deadline_s = time.monotonic() + DEADLINE_S
+            while last.is_running:
+                assert time.monotonic() < deadline_s, last.output
+                writers.write(4, _ENDING_A_SYNC | _not_streamed(server, source))
+                time.sleep(10 * PACE_S)
+            assert last.result()["verified"]
+    compare_sides(source, target)
+
+
+def run_seeds(numbers: range, server: str, shards: int, target: Side) -> None:
+    path = program(name) if (name := SERVERS[server]) else None
+    config = {**SYNC_AT_ONCE, **({} if server == "valkey" else {"stream-idmp-duration": 86_400})}
+    setup = (
+        testing.Cluster(shards=shards, replicas=0, config=config, server=path)
+        if shards
+        else testing.Node(config=config, server=path)
+    )
+    failures = []
+    with started(setup) as source:
+        for seed in numbers:
+            try:
+                run_seed(seed, server, source, target)
+            except AssertionError as failed:
+                failures.append(f"SHOAL_SEED={seed}: {failed}")
+    assert not failures, "\n\n".join(failures)
+
+
+@pytest.fixture(autouse=True)
+def _state_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+
+
+@pytest.mark.extended
+def test_one_seed(target: Side) -> None:
+    run_seeds(range(1, 2), "shoal", 0, target)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("shards", [0, 2], ids=["single", "cluster"])
+@pytest.mark.parametrize("server", SERVERS)
+def test_seeds(server: str, shards: int, target: Side) -> None:
+    run_seeds(SEEDS, server, shards, target)

@@ -1,0 +1,154 @@
+"""Imports in processes of their own, which a test can kill, and the data of both sides."""
+
+from __future__ import annotations
+
+import json
+import signal
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Any
+
+import hiredis
+
+from ctl.execute.lock import KEY as LOCK_KEY
+from random_commands.copies import compare_alive
+from random_commands.data_set import DataSet, Key, read_data_set
+from random_commands.nodes import Node
+from shoal import testing
+from shoal.testing.forks import Fork, ctl_server
+from waiting import wait_until
+
+SYNC_AT_ONCE = {"repl-diskless-sync-delay": 0, "enable-debug-command": "yes"}
+DEADLINE_S = 120.0
+
+
+class Side:
+    """A server or a cluster, with a connection to each node."""
+
+    def __init__(self, setup: testing.Node | testing.Cluster) -> None:
+        self.setup = setup
+        servers = setup.nodes if isinstance(setup, testing.Cluster) else [setup]
+        self.nodes = [Node(server.address, server) for server in servers]
+        self.address = servers[0].address
+
+    def close(self) -> None:
+        for node in self.nodes:
+            node.close()
+
+    def primaries(self) -> list[Node]:
+        return [node for node in self.nodes if not node.has_ended() and node.call("ROLE")[0] == b"master"]
+
+    def owner(self, key: bytes | str) -> Node:
+        return wait_until(lambda: next((node for node in self.primaries() if _serves(node, key)), None))
+
+    def call(self, name: str, key: bytes | str, *arguments: Any) -> Any:
+        return self.owner(key).call(name, key, *arguments)
+
+    def clear(self) -> None:
+        for node in self.primaries():
+            node.ask([["CONFIG", "SET", "min-replicas-to-write", 0], ["FLUSHALL"], ["FUNCTION", "FLUSH"]])
+
+    def data(self) -> DataSet:
+        """A read fails if a key expires meanwhile, and is repeated."""
+        found: DataSet = {}
+        for node in self.primaries():
+            found |= wait_until(lambda node=node: [read_data_set(node)], not_yet=(AssertionError, KeyError))[
+                0
+            ]
+            node.call("SELECT", 0)
+        return found
+
+
+def _serves(node: Node, key: bytes | str) -> bool:
+    return not isinstance(node.ask_unchecked([["EXISTS", key]])[0], hiredis.ReplyError)
+
+
+@contextmanager
+def started(setup: testing.Node | testing.Cluster) -> Iterator[Side]:
+    with setup, closing(Side(setup)) as side:
+        yield side
+
+
+def compare_sides(source: Side, target: Side) -> None:
+    original, copy = source.data(), target.data()
+    is_shoal = source.nodes[0].info("server").get("server_name") == "shoal"
+    for key in (*original.values(), *copy.values()):
+        if key.kind == b"string" and key.content[0].startswith(b"HYLL"):
+            key.content[0] = key.content[0][:8] + key.content[0][16:]  # a read caches its estimate there
+        elif not is_shoal:
+            _drop_unreplicated(key)
+    for at in original.keys() & copy.keys():
+        if original[at].kind in (b"stream", b"vectorset"):
+            copy[at] = copy[at]._replace(content=_as_reported_by(original[at].content, copy[at].content))
+    compare_alive(original, copy)
+
+
+def _drop_unreplicated(key: Key) -> None:
+    """Redis and Valkey do not propagate a replaced vector, a consumer that has claimed nothing, or that
+    pending entries were read again. Valkey derives a group's lag in another way.
+    """
+    if key.kind == b"vectorset":
+        del key.content[b"vectors"]
+    for group in key.content[b"groups"] if key.kind == b"stream" else ():
+        del group[b"consumers"], group[b"lag"]
+        group[b"pending"] = [(id, consumer) for id, consumer, *_ in group[b"pending"]]
+
+
+def _as_reported_by(original: Any, copy: Any) -> Any:
+    """Drops the fields of XINFO and VINFO that the source's server does not have."""
+    if isinstance(original, dict) and isinstance(copy, dict):
+        return {name: _as_reported_by(original[name], copy[name]) for name in copy if name in original}
+    if isinstance(original, list) and isinstance(copy, list) and len(original) == len(copy):
+        return list(map(_as_reported_by, original, copy))
+    return copy
+
+
+class Import:
+    """A running `ctl cluster import --json`. Set XDG_STATE_HOME first."""
+
+    def __init__(self, source: str | Path, target: Side, *options: str) -> None:
+        self._target = target
+        directory = target.setup.directory
+        self._out, self._err = directory / "import.out", directory / "import.err"
+        command = ["cluster", "import", str(source), "--addr", target.address, "--yes", "--json", *options]
+        with self._out.open("w") as out, self._err.open("w") as err:
+            self.process = Fork(ctl_server(), command, [out.fileno(), err.fileno()], str(directory))
+
+    def __enter__(self) -> Import:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        """Kills it. Its lock is removed, so that the next one need not wait for the lease."""
+        if self.is_running:
+            self.process.kill()
+            self.process.wait()
+            self._target.call("DEL", LOCK_KEY)
+        assert "Traceback" not in self.output, self.output
+
+    @property
+    def is_running(self) -> bool:
+        return self.process.poll() is None
+
+    @property
+    def output(self) -> str:
+        return self._out.read_text() + self._err.read_text()
+
+    def result(self, status: int = 0) -> Any:
+        assert self.process.wait(DEADLINE_S) == status, self.output
+        return json.loads(self._out.read_text())
+
+    def stop(self) -> Any:
+        self.process.send_signal(signal.SIGINT)
+        return self.result()
+
+    def catch_up(self, source: Side) -> None:
+        """Two writes in turn, since the first may arrive with the snapshot."""
+
+        def has_arrived() -> bool:
+            assert self.is_running, self.output
+            return self._target.call("GET", "mark") == source.call("GET", "mark")
+
+        for _ in range(2):
+            source.call("INCR", "mark")
+            wait_until(has_arrived, "the import has caught up", timeout_s=DEADLINE_S)
