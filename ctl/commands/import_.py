@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 import tempfile
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -32,6 +33,7 @@ from ctl.commands.source_options import (
 )
 from ctl.errors import UsageError
 from ctl.execute.importing.cutover import reopen
+from ctl.execute.importing.defaults import defaults_of
 from ctl.execute.importing.file import files_of, import_files, look_at_files
 from ctl.execute.importing.live import LiveImport
 from ctl.execute.importing.run import Order, at_source, look_at_server, look_at_target, run_import
@@ -169,4 +171,7 @@ def _origin(source: str, order: Order, *, as_json: bool) -> Origin:
         click.get_current_context().with_resource(tempfile.TemporaryDirectory(prefix="shoal-import-"))
     )
     with show.transfer_progress(quiet=as_json) as on_progress:
-        return run(lambda: look_at_files(source, files, order.selection, scratch, on_progress), ends=ENDS)
+        defaults = partial(defaults_of, order.into.seeds, order.into.credentials)
+        return run(
+            lambda: look_at_files(source, files, order.selection, scratch, on_progress, defaults), ends=ENDS
+        )

@@ -85,11 +85,11 @@ def compare_sides(source: Side, target: Side) -> None:
 
 
 def _drop_unreplicated(key: Key) -> None:
-    """Redis and Valkey do not propagate a replaced vector, a consumer that has claimed nothing, or that
+    """Redis and Valkey do not propagate a replacing VADD, a consumer that has claimed nothing, or that
     pending entries were read again. Valkey derives a group's lag in another way.
     """
     if key.kind == b"vectorset":
-        del key.content[b"vectors"]
+        del key.content[b"vectors"], key.content[b"attributes-count"]
     for group in key.content[b"groups"] if key.kind == b"stream" else ():
         del group[b"consumers"], group[b"lag"]
         group[b"pending"] = [(id, consumer) for id, consumer, *_ in group[b"pending"]]

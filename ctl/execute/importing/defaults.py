@@ -31,9 +31,15 @@ async def check_defaults(
             )
 
 
-async def _settings(fleet: Fleet, nodes: Sequence[Address]) -> set[tuple[str, str]]:
+async def defaults_of(seeds: Sequence[Address], credentials: Credentials) -> dict[str, str]:
+    """The cluster's defaults for new values, with which a file's commands are replayed."""
+    async with Fleet(credentials) as fleet:
+        return dict(sorted(await _settings(fleet, seeds, "stream-idmp-*")))
+
+
+async def _settings(fleet: Fleet, nodes: Sequence[Address], *more: str) -> set[tuple[str, str]]:
     found: set[tuple[str, str]] = set()
-    for answer in await call_each(fleet, nodes, ("CONFIG", "GET", *DIRECTIVES)):
+    for answer in await call_each(fleet, nodes, ("CONFIG", "GET", *DIRECTIVES, *more)):
         if isinstance(answer.reply, list):
             texts = [_normalized(each) for each in answer.reply]
             found.update(zip(texts[::2], texts[1::2], strict=True))

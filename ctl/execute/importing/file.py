@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import shutil
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import islice
@@ -119,6 +119,7 @@ async def look_at_files(
     selection: Selection,
     scratch: Path,
     on_progress: Callable[[Transfer], None],
+    defaults: Callable[[], Awaitable[dict[str, str]]],
 ) -> Origin:
     """Reads everything, and replays any commands. The result refers to new files in the folder `scratch`.
 
@@ -135,7 +136,9 @@ async def look_at_files(
             contents = Contents(survey.snapshot, len(files), tally.keys.total(), torn=survey.torn)
             if survey.commands:
                 Meter(on_progress, "replaying").add(0)
-                result, skipped = await replay(title, aof, survey.commands, 1 + max(survey.databases))
+                result, skipped = await replay(
+                    title, aof, survey.commands, 1 + max(survey.databases), await defaults()
+                )
                 snapshot, tally = Path(shutil.move(result, scratch)), _Tally()
                 await Meter(on_progress, "counting").in_thread(partial(tally.read, snapshot))
                 number = survey.commands.total()

@@ -28,7 +28,7 @@ _LOCATION = re.compile(r" (at offset \d+ )?(of|reading) the append only file \S+
 
 
 async def replay(
-    title: str, aof: Path, commands: Mapping[bytes, int], database_count: int
+    title: str, aof: Path, commands: Mapping[bytes, int], database_count: int, defaults: Mapping[str, str]
 ) -> tuple[Path, dict[str, str]]:
     """Returns the RDB file, and the reason for each thing that the node skipped. Raises CtlError.
 
@@ -48,6 +48,8 @@ async def replay(
     async with Fleet(cluster.credentials, timeout_s=math.inf) as fleet:
         try:
             check_commands(title, commands, await commands_of(fleet, address))
+            for name, value in defaults.items():
+                await fleet.call(address, "CONFIG", "SET", name, value)
             if is_clustered:
                 await trial.serve_all_slots(fleet, address)
             aof = aof.replace(max(directory.glob("*/*.incr.aof")))

@@ -17,6 +17,7 @@ from ctl.errors import CtlError
 from ctl.execute.backup import files as backup
 from ctl.execute.backup.take import Meter
 from ctl.execute.fleet import Fleet
+from ctl.execute.importing.defaults import defaults_of
 from ctl.execute.importing.file import files_of, look_at_files
 from ctl.execute.restore.trial import KEY_BYTES, start_temporary_node, temporary_home
 from ctl.execute.verify.reading import read_definitions
@@ -39,7 +40,8 @@ async def verify_path(job: Verification, path: Path, on_progress: OnProgress) ->
 
 async def _verify_files(job: Verification, cluster: Cluster, path: Path, on_progress: OnProgress) -> Report:
     async with temporary_home() as scratch:
-        origin = await look_at_files(str(path), files_of(path), EVERYTHING, scratch, on_progress)
+        defaults = partial(defaults_of, job.seeds, job.credentials)
+        origin = await look_at_files(str(path), files_of(path), EVERYTHING, scratch, on_progress, defaults)
         contents = origin.contents
         assert contents is not None
         Meter(on_progress, "loading").add(0)

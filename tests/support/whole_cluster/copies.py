@@ -90,6 +90,7 @@ def _compare_imports(node: Inspector, original: DataSet, directives: list[str]) 
     """Imports the files that the directives name."""
     folder, *names = (node.call("CONFIG", "GET", each)[1].decode() for each in ("dir", *directives))
     with started(testing.Cluster(shards=1, replicas=0, proxy=True)) as target:
+        target.nodes[0].call("CONFIG", "SET", *node.call("CONFIG", "GET", "stream-idmp-*"))
         for name in names:
             target.clear()
             with _about(f"an import of {name} of {node.name}"), Import(Path(folder, name), target) as running:

@@ -99,6 +99,13 @@ def test_commands_of_a_file_that_fail_are_named(target: Side, tmp_path: Path) ->
     assert "cannot be replayed" in refusal["error"]
 
 
+def test_a_file_is_replayed_with_the_defaults_of_the_cluster(target: Side, tmp_path: Path) -> None:
+    run(target, "CONFIG SET bf-initial-size 777")
+    imported(file_of(tmp_path, "BF.ADD filter a"), target)
+    run(target, "CONFIG SET bf-initial-size 100")
+    assert 777 in target.call("BF.INFO", "filter")
+
+
 def test_slots_that_a_node_gave_away_stay_deleted(target: Side, tmp_path: Path) -> None:
     slot = key_slot(b"a")
     imported(file_of(tmp_path, "SET a 1", "SET b 1", f"TRIMSLOTS RANGES 1 {slot} {slot}"), target)
