@@ -112,7 +112,7 @@ class Cutter:
             elif type(item) is Function:
                 writer = Writer(compress=False)
                 writer.write_string(item.code)
-                yield Library(b"%c%b" % (OP_FUNCTION, writer.out))
+                yield Library(b"%c%b" % (OP_FUNCTION, bytes(writer.out)))
             elif type(item) is Aux and item.name == foreign.CATALOG:
                 yield Catalog(item.value)
             elif type(item) is Aux and item.name == b"repl-stream-db" and item.value.isdigit():

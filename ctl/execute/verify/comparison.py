@@ -31,6 +31,8 @@ from ctl.plan.backup import Transfer
 from ctl.plan.selection import EVERYTHING, Selection
 from ctl.plan.verify import Content, Difference, Mismatch, Report, compare, compare_expiry
 from ctl.snapshot import keys_by_database
+from node.rdb.errors import RdbError
+from node.rdb.primitives import Reader
 from node.rdb.value import FOOTER_BYTES, TYPE_NAMES
 
 CHUNK_KEYS = 20_000
@@ -45,6 +47,7 @@ _WRITE_COUNTERS = (
     *("rdb_changes_since_last_save", "rdb_last_save_time", "master_repl_offset"),
     *("expired_keys", "evicted_keys", "run_id"),
 )
+_SINGLE_STRINGS = frozenset({0, 11, 16, 17, 20})  # a string, an intset, and the listpacks
 _STREAMS = frozenset(code for code, name in TYPE_NAMES.items() if name.startswith("stream"))
 
 Location = tuple[int, bytes]
@@ -292,15 +295,23 @@ class Comparison:
             }
             if len(alike := set(by_node.values())) == 1:
                 by_node = {self.node: alike.pop()}
-            differences += [Difference(*name, *each, node=node) for node, each in by_node.items() if each]
+            for node, each in by_node.items():
+                if each is not None:
+                    differences.append(Difference(*name, each.kind, each.detail, node=node))
         return differences
 
 
 def _same_bytes(one: object, other: object) -> bool:
-    """Whether two payloads are equal apart from the RDB version in their footers."""
-    return one == other or (
-        type(one) is bytes and type(other) is bytes and one[:-FOOTER_BYTES] == other[:-FOOTER_BYTES]
-    )
+    """Whether two payloads are equal apart from their footers and the compression of a single string."""
+    if type(one) is not bytes or type(other) is not bytes:
+        return one == other
+    if one[:-FOOTER_BYTES] == other[:-FOOTER_BYTES]:
+        return True
+    is_single = one[0] == other[0] and one[0] in _SINGLE_STRINGS
+    try:
+        return is_single and Reader(one, 1).read_string() == Reader(other, 1).read_string()
+    except RdbError:
+        return False
 
 
 async def _content(state: State, now_ms: int) -> Content | None:
