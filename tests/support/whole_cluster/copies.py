@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -16,6 +17,7 @@ from random_commands.nodes import Inspector
 from shoal import testing
 from waiting import wait_until
 from whole_cluster.deployment import MAXMEMORY_BYTES, Deployment, Shard
+from whole_cluster.operator import Operator
 
 _ZERO_COUNTERS = ("evicted_keys", "internal_errors", "unexpected_error_replies")
 _CHILDREN = ("aof_rewrite_in_progress", "aof_rewrite_scheduled", "rdb_bgsave_in_progress")
@@ -53,6 +55,39 @@ def read_cluster(deployment: Deployment, *, reload: bool = False) -> DataSet:
                     _compare_files(node, original)
                 _check_statistics(node)
     return data
+
+
+def verify_replicas(operator: Operator) -> None:
+    deployment = operator.deployment
+    if "SCAN" not in deployment.setup.renamed and any(shard.replicas for shard in deployment.shards()):
+        operator.ctl("verify")
+
+
+def compare_imported_files(operator: Operator, original: DataSet) -> None:
+    """Empties the cluster and imports its RDBs, then the same with its AOFs. Call it after a `reload`.
+
+    It takes one node of each shard, primaries and replicas in turn. An AOF with renamed commands can be read
+    only by a server that knows their names.
+    """
+    deployment, setup = operator.deployment, operator.deployment.setup
+    folders = []
+    for number, shard in enumerate(deployment.shards()):
+        server = [shard.primary, *shard.replicas][-(number % 2)]
+        folders.append(shutil.copytree(server.directory, operator.directory / f"files-{server.port}"))
+    has_aof = (setup.aof or setup.durable) and not setup.renamed
+    for name in ("dump.rdb", "appendonlydir") if has_aof else ("dump.rdb",):
+        with _about(f"the import of {name}"):
+            with deployment.connect(deployment.proxy_port) as cluster:
+                cluster.call("FLUSHALL")
+            for folder in folders:
+                operator.ctl("import", folder / name, "--skip-existing", "--yes")
+            compare_refilled(deployment, original)
+
+
+def compare_refilled(deployment: Deployment, original: DataSet) -> None:
+    """For a cluster that ctl has filled again. Its lock does not count."""
+    both = original, read_cluster(deployment)
+    compare_alive(*({at: key for at, key in each.items() if b"shoal-ctl" not in at[1]} for each in both))
 
 
 def _read_shard(shard: Shard, primary: Inspector, *replicas: Inspector) -> DataSet:

@@ -15,10 +15,9 @@ from random import Random
 from typing import NamedTuple
 
 from random_commands import scripts
-from random_commands.copies import compare_alive
 from shoal.testing import Error
 from waiting import wait_until
-from whole_cluster.copies import read_cluster
+from whole_cluster.copies import compare_imported_files, compare_refilled, read_cluster, verify_replicas
 from whole_cluster.deployment import Deployment
 from whole_cluster.effects import Effects
 from whole_cluster.events import EVENTS, Action, NotApplicableError, effects_of
@@ -205,18 +204,14 @@ class _Run:
         deployment, backup = self._deployment, self._operator.directory / "backup"
         deployment.note("files")
         data = read_cluster(deployment, reload=True)
+        verify_replicas(self._operator)
+        compare_imported_files(self._operator, data)
         if self.outcome.events["backup"]:
             self._operator.ctl("backup", backup)
             with deployment.connect(deployment.proxy_port) as cluster:
                 cluster.call("FLUSHALL")
             self._operator.ctl("restore", backup, "--yes")
-            restored = read_cluster(deployment)
-            compare_alive(
-                *(
-                    {at: key for at, key in each.items() if b"shoal-ctl" not in at[1]}
-                    for each in (data, restored)
-                )
-            )
+            compare_refilled(deployment, data)
 
 
 @contextmanager
