@@ -297,7 +297,7 @@ class Comparison:
                 by_node = {self.node: alike.pop()}
             for node, each in by_node.items():
                 if each is not None:
-                    differences.append(Difference(*name, each.kind, each.detail, node=node))
+                    differences.append(Difference(name[0], name[1], each.kind, each.detail, node=node))
         return differences
 
 
