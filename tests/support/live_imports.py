@@ -87,6 +87,7 @@ def compare_sides(source: Side, target: Side) -> None:
 def _drop_unreplicated(key: Key) -> None:
     """Redis and Valkey do not propagate a replacing VADD, a consumer that has claimed nothing, or that
     pending entries were read again. Valkey derives a group's lag in another way.
+    Redis does not count the attributes of a VADD with CAS.
     """
     if key.kind == b"vectorset":
         del key.content[b"vectors"], key.content[b"attributes-count"]
