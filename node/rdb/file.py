@@ -17,7 +17,7 @@ from gossip.slots import SLOT_COUNT
 from node.base.integers import parse_integer
 from node.base.version import REDIS_VERSION
 from node.engine.keyspace.slots import Slots
-from node.rdb import foreign
+from node.rdb import foreign, templates
 from node.rdb.crc64 import crc64
 from node.rdb.errors import RdbEmptyError, RdbError, RdbTruncatedError, RdbUnsupportedError
 from node.rdb.foreign import ModuleAux
@@ -55,6 +55,7 @@ OP_END = 255
 
 _MAGIC = b"REDIS"
 _VALKEY_MAGIC = b"VALKEY"
+_COMPRESSED_MAGIC = b"VCS"
 HEADER_BYTES = 9
 _CHECKSUM_BYTES = 8
 _FIRST_OPCODE = OP_SLOT_INFO
@@ -187,15 +188,18 @@ def _in_value_of(key: bytes, type_name: str) -> str:
 
 def is_rdb(head: bytes) -> bool | None:
     """Whether a file that starts with `head` is an RDB; None if more bytes are needed to tell."""
-    if head.startswith((_MAGIC, _VALKEY_MAGIC)):
+    magics = _MAGIC, _VALKEY_MAGIC, _COMPRESSED_MAGIC
+    if head.startswith(magics):
         return True
-    return None if _MAGIC.startswith(head) or _VALKEY_MAGIC.startswith(head) else False
+    return None if any(magic.startswith(head) for magic in magics) else False
 
 
 def read_header(header: bytes, *, relaxed: bool = False) -> int:
     """The version in a file's header. Raises RdbError for an unknown version, unless `relaxed`
     (rdb-version-check) is set.
     """
+    if header.startswith(_COMPRESSED_MAGIC):
+        raise RdbError(0, "Valkey's stream compression is not supported (save again with rdbcompression yes)")
     is_valkey = header.startswith(_VALKEY_MAGIC)
     magic = _VALKEY_MAGIC if is_valkey else _MAGIC
     digits = header[len(magic) :]
@@ -330,6 +334,9 @@ class RdbReader:
     `check` is the directive rdbchecksum, `relaxed` rdb-version-check.
     """
 
+    decodes = True
+    """False in a subclass whose `_read_entry` takes all values as they are."""
+
     __slots__ = (
         "_batches",
         "_check",
@@ -346,6 +353,7 @@ class RdbReader:
         "_relaxed",
         "_size_bytes",
         "_store_keys",
+        "_templates",
         "_tries",
         "_wanted_bytes",
         "ended",
@@ -379,6 +387,7 @@ class RdbReader:
         self._long: tuple[Key, LongString] | None = None  # a key whose value still lacks bytes
         self._cut_at = -1
         self._tries = 0
+        self._templates = templates.Templates()
         self._crc = 0
         self._db = 0
 
@@ -447,7 +456,7 @@ class RdbReader:
         self._join_pieces()
         reader = self._reader
         data = reader.data
-        fast_end = len(data) - 2 * _FAST_LENGTH - 3
+        fast_end = len(data) - 2 * _FAST_LENGTH - 3 if self.decodes else 0
         store_keys = self._store_keys
         while True:
             if self._long is not None:
@@ -564,6 +573,9 @@ class RdbReader:
             return None
         reader = self._reader
         code = reader.read_byte()
+        if code == templates.OP_TEMPLATE and self.version >= templates.SINCE_VERSION and not self.is_valkeys:
+            self._templates.read(reader)
+            return None
         if code < _FIRST_OPCODE or OP_IDLE <= code <= OP_FREQ or OP_EXPIRE_MS <= code <= OP_EXPIRE_S:
             return self._read_key(code)
         if code == OP_AUX:
@@ -610,6 +622,13 @@ class RdbReader:
             else:
                 raise RdbError(reader.offset - 1, f"opcode {code} between a key's expiry and the key")
             code = reader.read_byte()
+        return self._read_entry(code, expire_at_ms, idle_s, freq)
+
+    def _read_entry(
+        self, code: int, expire_at_ms: int | None, idle_s: int | None, freq: int | None
+    ) -> Item | None:
+        """Reads the key and the value that follow the type `code`."""
+        reader, dialect = self._reader, self._dialect
         if code not in dialect.names:
             raise RdbError(reader.offset - 1, f"unknown type or opcode {code}")
         key = reader.read_string()
@@ -641,6 +660,8 @@ class RdbReader:
     def _read_value(self, key: bytes, code: int) -> Value | ForeignKey:
         """Reads a value; a module's value that is not supported here becomes a ForeignKey."""
         reader, start = self._reader, self._reader.pos
+        if code in templates.CODES:
+            return self._templates.read_hash(code, reader)
         try:
             return read_value(code, reader, self._dialect)
         except RdbUnsupportedError:

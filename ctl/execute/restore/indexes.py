@@ -7,7 +7,7 @@ several times.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import groupby
 
 import msgpack
@@ -15,21 +15,24 @@ import trio
 
 from ctl.execute.backup.rdb import Catalog
 from ctl.execute.restore.routes import CALL_TIMEOUT_S, Routes
-from ctl.plan.import_ import DEFINING
 from ctl.plan.restore import Existing, Outcome
+from node.base.errors import CommandError
 from node.rdb.foreign import ModuleAux
-from node.rdb.search import REDIS_VERSIONS, Argv, Definitions, read_definitions, shown
+from node.rdb.search import Argv, Definitions, read_definitions, shown
+from node.rdb.search_commands import commands_of, ordinary_commands, was_done_before
 from node.resp.client import ReplyError
 
 TERMS_PER_COMMAND = 1000
 _CATALOG_FORMAT = 1
-_DONE_BEFORE = ("already exists", "unknown index name", "does not exist", "duplicate field")
 
 
 class Indexes:
     """An existing index is replaced, or else kept with a note. The methods raise LinkError."""
 
-    def __init__(self, routes: Routes, existing: Existing, outcome: Outcome) -> None:
+    def __init__(
+        self, routes: Routes, existing: Existing, outcome: Outcome, on_created: Callable[[Argv], None]
+    ) -> None:
+        self._on_created = on_created
         self._routes = routes
         self._existing = existing
         self._outcome = outcome
@@ -46,27 +49,30 @@ class Indexes:
             self._seen.add(record)
             if isinstance(record, Catalog):
                 await self._apply(self._of_catalog(record.data, with_removals=False))
-            elif record.name in REDIS_VERSIONS:
-                found = read_definitions(record)
-                self._note(*found.losses)
-                await self._apply(list(_commands_of(found)))
             else:
-                self._note(
-                    f"Data of the module type {record.name.decode()} that belongs to no key is left out."
-                )
+                found = read_definitions(record)
+                self._note(*found.notes)
+                for what, _, why in (loss.partition(" cannot be read: ") for loss in found.losses):
+                    self._outcome.definitions[what] = why
+                await self._apply(list(_commands_of(found)))
+
+    def leave_out(self) -> None:
+        """For a record of a snapshot whose database 0 does not become the cluster's."""
+        self._note("Not imported: search indexes, which belong to database 0.")
 
     async def follow(self, argv: Argv) -> None:
         """For a command of a stream that is DEFINING."""
-        match = DEFINING(argv[0].lower())
-        assert match is not None
-        name = b"FT." + match[1].upper()
         async with self._lock:
-            if name == b"FT.MERGE":
-                await self._apply(self._of_catalog(argv[-1], with_removals=True))
-            elif argv[2:] == [b"_FORCEKEEPDOCS"]:  # the stream has a DEL for each document that is gone
-                await self._apply([[b"FT.DROPINDEX", argv[1]]])
-            elif len(argv) > 1:
-                await self._apply([[name, *argv[1:]]])
+            if argv[0].upper() == b"FT._MERGE":
+                for data in argv[1:]:
+                    await self._apply(self._of_catalog(data, with_removals=True))
+                return
+            try:
+                commands = ordinary_commands(argv)
+            except CommandError as refused:
+                self._outcome.definitions["search indexes"] = refused.text.decode().removeprefix("ERR ")
+            else:
+                await self._apply(commands)
 
     def _note(self, *notes: str) -> None:
         self._outcome.notes += [note for note in notes if note not in self._outcome.notes]
@@ -103,6 +109,7 @@ class Indexes:
         if not why:
             self._created[name] = argv
             self._outcome.indexes += 1
+            self._on_created([b"FT.DROPINDEX", name])
             return
         self._left_out.add(name)
         if "already exists" in why or "TEMPORARY" in why:
@@ -113,8 +120,10 @@ class Indexes:
     async def _change(self, argv: Argv) -> None:
         if argv[0] == b"FT.ALIASADD" and self._existing == "replace":
             argv = [b"FT.ALIASUPDATE", *argv[1:]]
+        if argv[0] == b"FT.DICTADD":
+            self._on_created([b"FT.DICTDEL", *argv[1:]])
         why = await self._refusal(argv)
-        if why and not any(text in why.lower() for text in _DONE_BEFORE):
+        if why and not was_done_before(why):
             self._outcome.definitions[f"{argv[0].decode()} {shown(argv[1])}"] = why
 
     async def _refusal(self, argv: Argv) -> str:
@@ -132,10 +141,7 @@ def _with_terms(head: Argv, terms: Argv) -> Iterator[Argv]:
 
 def _commands_of(found: Definitions) -> Iterator[Argv]:
     for index in found.indexes:
-        yield [b"FT.CREATE", index.name, *index.arguments]
-        yield from ([b"FT.ALIASADD", alias, index.name] for alias in index.aliases)
-        for term, groups in index.synonyms.items():
-            yield from ([b"FT.SYNUPDATE", index.name, group, term] for group in groups)
+        yield from commands_of(index)
     for name, words in found.dictionaries.items():
         yield from _with_terms([b"FT.DICTADD", name], words)
 

@@ -31,6 +31,7 @@ from ctl.execute.backup.take import Meter
 from ctl.execute.fleet import Credentials, Fleet, concurrently, primary_exception
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
+from ctl.execute.local.forerunner import OWN_SERVER
 from ctl.execute.local.node_conf import Directive, render
 from ctl.execute.local.ports import reserved
 from ctl.execute.restore.run import Into, pieces_of, restore
@@ -76,7 +77,7 @@ async def try_restore(
     for number, shard in enumerate(manifest.shards, 1):
         shard_of = f"shard {number} of {len(manifest.shards)}"
         part = replace(manifest, shards=(shard,), notes=())
-        async with _home() as home:
+        async with temporary_home() as home:
             with reserved(HOST, 2, FIRST_PORT) as port:
                 pair = await _start(home, port, directory / shard.file, shard, server)
             await _restore(pair, directory, part, _titled(on_progress, f"testing {shard_of}"))
@@ -125,7 +126,7 @@ def _require_memory(manifest: Manifest) -> None:
 
 
 @asynccontextmanager
-async def _home() -> AsyncIterator[Path]:
+async def temporary_home() -> AsyncIterator[Path]:
     """A folder for the nodes, locked while they are needed."""
     await _sweep()
     try:
@@ -140,6 +141,24 @@ async def _home() -> AsyncIterator[Path]:
         with trio.CancelScope(shield=True):
             await _end(home)
         os.close(lock)
+
+
+async def start_temporary_node(
+    home: Path, directives: Sequence[Directive], rdb: Path | None = None
+) -> LocalCluster:
+    """Starts a Shoal node in a `temporary_home`, and waits until it has loaded `rdb`. Raises CtlError."""
+    password = secrets.token_hex(16)
+    credentials, extra = Credentials(None, password), [*dict([*_directives(password), *directives]).items()]
+    with reserved(HOST, 1, FIRST_PORT) as port:
+        cluster = LocalCluster(home, HOST, OWN_SERVER, (LocalNode(port),), "creating", False, credentials)
+        directory = cluster.node_directory(cluster.nodes[0])
+        local.lay_out(cluster, lambda _: render(HOST, port, directory, extra, None))
+        if rdb is not None:
+            (directory / "dump.rdb").symlink_to(rdb.absolute())
+        cluster = local.launch(cluster, cluster.nodes)
+        async with Fleet(credentials) as fleet:
+            await local.wait_ready(cluster, cluster.nodes, fleet, timeout_s=START_TIMEOUT_S)
+    return cluster
 
 
 async def _sweep() -> None:
@@ -183,7 +202,7 @@ async def _start(home: Path, port: int, file: Path, shard: Shard, server: tuple[
     cluster = local.launch(cluster, cluster.nodes)
     async with Fleet(credentials) as fleet:
         await local.wait_ready(cluster, cluster.nodes[1:], fleet, timeout_s=START_TIMEOUT_S)
-        await _serve_all_slots(fleet, restored)
+        await serve_all_slots(fleet, restored)
         try:
             await local.wait_ready(cluster, cluster.nodes[:1], fleet, timeout_s=START_TIMEOUT_S)
         except CtlError as error:
@@ -211,7 +230,7 @@ def _clustered(databases: int) -> list[Directive]:
     return [("cluster-databases", str(databases))] if databases > 1 else []
 
 
-async def _serve_all_slots(fleet: Fleet, node: Address) -> None:
+async def serve_all_slots(fleet: Fleet, node: Address) -> None:
     await fleet.call(node, "CLUSTER", "ADDSLOTSRANGE", 0, SLOT_COUNT - 1)
     with trio.move_on_after(START_TIMEOUT_S):
         while b"cluster_state:ok" not in _bytes(await fleet.call(node, "CLUSTER", "INFO")):

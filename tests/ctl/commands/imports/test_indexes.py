@@ -63,7 +63,7 @@ def test_a_server_and_its_aof_bring_their_indexes(target: Any, call: Caller, sou
 def test_a_live_import_follows_definitions(
     target: Any, call: Caller, start: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    source, cut_over = start("shoal", "--repl-diskless-sync-delay", "0"), live._cut_over
+    source, cut_over = start("shoal", "--repl-diskless-sync-delay", "0"), live.Sync.cut_over
     source.execute_command("FT.CREATE", "gone", "SCHEMA", "t", "TEXT")
 
     async def after_writes(*args: Any) -> None:
@@ -72,7 +72,7 @@ def test_a_live_import_follows_definitions(
         fill(source.execute_command)
         await cut_over(*args)
 
-    monkeypatch.setattr(live, "_cut_over", after_writes)
+    monkeypatch.setattr(live.Sync, "cut_over", after_writes)
     target("import", source.address, "--cutover", "--yes")
     assert call("FT._LIST") == [b"notes"]
     check(call)
@@ -80,9 +80,9 @@ def test_a_live_import_follows_definitions(
 
 def test_the_forms_in_which_definitions_are_propagated(target: Any, call: Caller, tmp_path: Path) -> None:
     lines = ["FT._CREATEIFNX a SCHEMA t TEXT", "FT.CREATE b SCHEMA t TEXT", "HSET k t word"] * 2
-    lines += ["FT._DROPINDEXIFX b _FORCEKEEPDOCS", "FT.CREATE c SCHEMA t TEXT PHONETIC dm:en"]
+    lines += ["FT._DROPINDEXIFX b _FORCEKEEPDOCS"]
     (tmp_path / "a.aof").write_bytes(b"".join(hiredis.pack_command(tuple(each.split())) for each in lines))
-    assert "search index 'c': PHONETIC" in target("import", str(tmp_path / "a.aof"), "--yes", status=1)
+    target("import", str(tmp_path / "a.aof"), "--yes")
     assert call("FT._LIST") == [b"a"]
     assert call("FT.SEARCH", "a", "word", "NOCONTENT") == [1, b"k"]
 
