@@ -103,6 +103,8 @@ def test_the_ordinary_port_keeps_to_one_slot(cluster):
     client = cluster.direct(2)
     assert client.ask("MGET", "a", "d").startswith("-CROSSSLOT")
     assert client.pipeline(*transaction("GET a", "GET d"))[-1].startswith("-CROSSSLOT")
+    assert "internal" in client.ask("_MULTI")
+    assert "internal" in client.ask("_RESERVE", "FENCE", 1000)
     assert "internal" in client.pipeline(("MULTI",), ("_RESERVE", "WRITE", 1000, "a"))[-1]
     assert "not available" in cluster.connect(0).pipeline(("MULTI",), ("_RESERVE", "WRITE", 1000, "a"))[-1]
 

@@ -24,7 +24,8 @@ def prepared(values: Values, title: str, request: list[bytes]) -> list[list[byte
         request += [b"OVERFLOW", b"WRAP", b"INCRBY", b"u1", b"0", b"1"]
     elif title in ("ts.add", "ts.madd", "ts.incrby", "ts.decrby"):  # their default time is the clock's
         request[:] = [b"100" if argument == b"*" else argument for argument in request]
-        if title.endswith("by") and b"TIMESTAMP" not in map(bytes.upper, request):
+        options = [*map(bytes.upper, request), b"LABELS"]
+        if title.endswith("by") and b"TIMESTAMP" not in options[: options.index(b"LABELS")]:
             request[3:3] = b"TIMESTAMP", b"100"
     elif title == "xadd" and b"*" in request:
         if values.ids_in_future:
