@@ -100,7 +100,7 @@ if TYPE_CHECKING:
     from node.proxy.service import Proxy
     from node.proxy.shared_state import SharedState
     from node.proxy.survey import ServerDeps
-    from node.search.exchange import Exchange
+    from node.search.catalog.exchange import Exchange
     from node.sentinel.service import Sentinels
     from node.slot_migration.service import Migrations
 
@@ -382,7 +382,7 @@ class Parts:
         self.cron.every_second.append(exchange.every_second)
 
     def _make_exchange(self, cluster: Cluster) -> Exchange:
-        from node.search.exchange import Exchange  # only a cluster that uses search loads it
+        from node.search.catalog.exchange import Exchange  # only a cluster that uses search loads it
 
         return Exchange(
             self.search, cluster, self.server_state, self.timers, self.propagation, self.changes, self.log

@@ -31,6 +31,6 @@ def ft_search(queries: SpanningQueries, search: Search, client: Client, argv: li
 
 @cache  # an import statement in the command took 3 % of a small query's time
 def _search_query() -> Callable[[Search, Client, list[bytes]], Query]:
-    from node.search.searching import SearchQuery
+    from node.search.query.searching import SearchQuery
 
     return SearchQuery

@@ -24,7 +24,7 @@ def _declare_change(
     def change(
         queries: SpanningQueries, search: Search, acl: Acl, client: Client, argv: list[bytes]
     ) -> bytes | Block:
-        from node.search.changing import Change
+        from node.search.catalog.changing import Change
 
         return Change(name, queries, search, acl, client, argv).run()
 
@@ -90,7 +90,7 @@ def ft_dictdump(queries: SpanningQueries, search: Search, client: Client, argv: 
 @query_command(b"FT.INFO", arity=-2, since="1.0.0", complexity="O(N), N: fields")
 def ft_info(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the definition of an index, and its statistics."""
-    from node.search.info import InfoQuery
+    from node.search.query.info import InfoQuery
 
     return queries.answer(client, argv, partial(InfoQuery, search, client))
 

@@ -28,7 +28,7 @@ def ft_explaincli(
 
 
 def _explanation(search: Search, client: Client, argv: list[bytes], *, in_lines: bool) -> Steps[bytes]:
-    from node.search.explain import explain
+    from node.search.query.explain import explain
 
     index = search.find(client, b"FT.EXPLAINCLI" if in_lines else b"FT.EXPLAIN", argv[1])
     text = yield from explain(index.schema, search.config, argv)
@@ -40,7 +40,7 @@ def ft_spellcheck(
     queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]
 ) -> bytes | Block:
     """Suggests corrections for the words of a query that no document has."""
-    from node.search.spelling import SpellCheckQuery
+    from node.search.query.spelling import SpellCheckQuery
 
     return queries.answer(client, argv, partial(SpellCheckQuery, search, client))
 
@@ -48,6 +48,6 @@ def ft_spellcheck(
 @query_command(b"FT.TAGVALS", "dangerous", arity=-3, since="1.0.0", complexity="O(N), N: values")
 def ft_tagvals(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the distinct values of a TAG field."""
-    from node.search.spelling import TagValuesQuery
+    from node.search.query.spelling import TagValuesQuery
 
     return queries.answer(client, argv, partial(TagValuesQuery, search, client))

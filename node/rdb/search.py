@@ -1,7 +1,8 @@
 """The records of search in an RDB file. Both the node and ctl read them.
 
 Redis saves its indexes' definitions as module data of the type `ft_index0`, and its spelling dictionaries as
-`scdtype00`. `node.search.files` writes them. Shoal's own records are AUX fields, which other servers ignore.
+`scdtype00`. `node.search.catalog.files` writes them.
+Shoal's own records are AUX fields, which other servers ignore.
 
 Source: files that Redis 8.0 wrote (version 24 of `ft_index0`). Version 26 was not checked against a file.
 """

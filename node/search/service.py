@@ -26,10 +26,10 @@ from node.rdb.primitives import FieldExpiry
 
 if TYPE_CHECKING:
     from node.search.aggregation.cursors import Cursors
-    from node.search.catalog import Catalog
-    from node.search.exchange import Exchange
-    from node.search.index import Index
-    from node.search.schema import Schema
+    from node.search.catalog.catalog import Catalog
+    from node.search.catalog.exchange import Exchange
+    from node.search.index.index import Index
+    from node.search.index.schema import Schema
 
 _SCANS_MAX = 2  # in the background; each holds a batch of key names, which counts towards maxmemory
 _NOT_READABLE = b"NOPERM User does not have the required permissions to query the index"
@@ -72,7 +72,7 @@ class Search:
 
     def open_catalog(self) -> Catalog:
         if self.catalog is None:
-            from node.search.catalog import Catalog
+            from node.search.catalog.catalog import Catalog
 
             self.catalog = Catalog(self, remembers_removals=self.exchange is not None)
         return self.catalog
@@ -104,7 +104,7 @@ class Search:
     ) -> Iterator[bytes]:
         """For `node.persistence.snapshot.Keyless`, like `saved_commands`."""
         if self.catalog is not None:
-            from node.search.files import saved_records
+            from node.search.catalog.files import saved_records
 
             # A member of a cluster may lack Redis's search module, and would not be sent later changes.
             is_for_redis = reader is FieldExpiry.REDIS and not (is_sync and self.exchange is not None)
@@ -116,7 +116,7 @@ class Search:
     def take_records(self, records: Sequence[Aux | ModuleAux], log: Log) -> None:
         """Replaces all definitions with those of a file."""
         if records or self.catalog is not None:
-            from node.search.files import take_records
+            from node.search.catalog.files import take_records
 
             take_records(self, records, log)
 
@@ -163,7 +163,7 @@ class Search:
 
         Without `scans`, a new index ignores the keys that exist.
         """
-        from node.search.index import Index
+        from node.search.index.index import Index
 
         index = self.indexes.get(schema.name)
         if index is None or not index.extend(schema):

@@ -8,7 +8,7 @@ import pytest
 import redis
 from redis.exceptions import NoPermissionError
 
-from node.search.catalog import encode
+from node.search.catalog.catalog import encode
 from shoal.testing import Cluster, Node
 
 ADMINISTRATIVE = """

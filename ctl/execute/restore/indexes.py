@@ -141,7 +141,7 @@ def _commands_of(found: Definitions) -> Iterator[Argv]:
 
 
 def _catalog_commands(data: bytes, with_removals: bool) -> Iterator[Argv]:
-    """From the entries of node/search/catalog.py. Raises ValueError, TypeError or LookupError."""
+    """From the entries of node/search/catalog/catalog.py. Raises ValueError, TypeError or LookupError."""
     version, _, rows = msgpack.unpackb(data)
     if version != _CATALOG_FORMAT:
         raise ValueError(version)

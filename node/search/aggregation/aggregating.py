@@ -8,15 +8,15 @@ from node.base.errors import CommandError
 from node.base.steps import Steps
 from node.client.client import Client
 from node.proxy.query import Scope
-from node.search import tree
 from node.search.aggregation.cursors import Cursor, Paging
 from node.search.aggregation.plan import Plan, Request, Section
 from node.search.aggregation.replies import encoded_rows, page
 from node.search.aggregation.tables import Table
 from node.search.arguments import Arguments
-from node.search.options import Options
-from node.search.parser import parse_query
-from node.search.selection import SCORE
+from node.search.query import tree
+from node.search.query.options import Options
+from node.search.query.parser import parse_query
+from node.search.query.selection import SCORE
 from node.search.service import Search
 
 

@@ -13,7 +13,7 @@ from node.resp.encode import Encoder, array, integer
 from node.search.aggregation.replies import page
 from node.search.arguments import Arguments
 from node.search.functions import VALUE_BYTES
-from node.search.schema import Schema
+from node.search.index.schema import Schema
 
 CURSORS_MAX = 1024
 CURSORS_BYTES_MAX = 512 << 20

@@ -13,7 +13,7 @@ from node.base.steps import Steps
 from node.search.aggregation.reducers import Reducer, scalars
 from node.search.aggregation.tables import BATCH, RANK, Table
 from node.search.functions import VALUE_BYTES, Column, bytes_of, checked
-from node.search.ordering import rank_of
+from node.search.query.ordering import rank_of
 
 WAITING_MAX = 32 * BATCH
 _WAITING_BYTES_MAX = 16 << 20

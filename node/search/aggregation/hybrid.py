@@ -17,15 +17,15 @@ from node.base.steps import Steps
 from node.client.client import Client
 from node.proxy.query import Scope
 from node.resp.encode import array, bulk, integer
-from node.search import tree
 from node.search.aggregation.aggregating import PipelineQuery, Totals
 from node.search.aggregation.plan import Plan, Section
 from node.search.aggregation.replies import encoded_rows, warnings
 from node.search.aggregation.stages import Limit, Sort
 from node.search.aggregation.tables import RANK, Table
 from node.search.arguments import Arguments, shown
-from node.search.parser import parse_query
-from node.search.selection import KEY, SCORE
+from node.search.query import tree
+from node.search.query.parser import parse_query
+from node.search.query.selection import KEY, SCORE
 from node.search.service import Search
 
 WINDOW_MAX = 100_000

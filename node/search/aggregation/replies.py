@@ -9,8 +9,8 @@ from node.resp.encode import EMPTY_ARRAY, Encoder, array, integer, simple
 from node.search.aggregation.stages import Layout
 from node.search.aggregation.tables import Table
 from node.search.functions import Column, Value, checked, text_of
-from node.search.reading import encode_strings
-from node.search.searching import PARTIAL
+from node.search.index.reading import encode_strings
+from node.search.query.searching import PARTIAL
 
 _STEP_VALUES = 2048
 

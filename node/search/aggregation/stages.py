@@ -12,7 +12,7 @@ from node.base.steps import Steps
 from node.search.aggregation.tables import BATCH, DOCUMENT, RANK, Table, ordered
 from node.search.expressions import Expression
 from node.search.functions import Column, Value, bytes_of, checked
-from node.search.ordering import ranks_of
+from node.search.query.ordering import ranks_of
 
 Record = dict[bytes, Value]
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from node.base.steps import Steps
 from node.search.functions import Column, bytes_of, checked
-from node.search.ordering import merged
+from node.search.query.ordering import merged
 
 BATCH = 1024
 RANK, DOCUMENT = 0, 1

@@ -9,7 +9,7 @@ from functools import partialmethod
 
 import pytest
 
-from node.search.selection import Selection
+from node.search.query.selection import Selection
 
 SCHEMA = "FT.CREATE i PREFIX 1 d: SCHEMA g TAG h TAG n NUMERIC x NUMERIC t TEXT SORTABLE"
 

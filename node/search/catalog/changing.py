@@ -1,0 +1,201 @@
+"""Runs the commands that change definitions. They raise CommandError.
+
+In a cluster a node first takes the lock of `Exchange`, so that it judges the command by the current
+definitions. It replies when the others have the change. A transaction or a script cannot wait, and only sends
+it. A change that loses against one without the lock is judged again.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+from node.acl.service import Acl
+from node.acl.uses import Access
+from node.base.errors import CommandError
+from node.base.steps import Steps
+from node.client.blocks import Block
+from node.client.client import Client
+from node.keyspace.changes import EventClass
+from node.proxy.query import Scope
+from node.proxy.spanning import PART, SpanningQueries
+from node.resp.encode import OK
+from node.search.catalog.catalog import INDEX, Entry
+from node.search.catalog.definitions import parse_definition
+from node.search.catalog.edits import COMMANDS, Edit, Editor, schema_named
+from node.search.query.options import Options
+from node.search.query.tree import Everything
+from node.search.service import Search
+
+ATTEMPTS_MAX = 8
+_DROPPING = (b"FT.DROPINDEX", b"FT.DROP")
+_INDEX_AT = dict.fromkeys((*_DROPPING, b"FT.ALTER", b"FT.SYNUPDATE", b"FT.ALIASDEL"), slice(1, 2))
+_INDEX_AT |= {b"FT.ALIASADD": slice(2, 3), b"FT.ALIASUPDATE": slice(1, 3)}
+_OF_ANY_DATABASE = (b"FT.DICTADD", b"FT.DICTDEL")
+
+
+class Change:
+    """One request. `name` is the command's declared one."""
+
+    def __init__(
+        self,
+        name: bytes,
+        queries: SpanningQueries,
+        search: Search,
+        acl: Acl,
+        client: Client,
+        argv: list[bytes],
+    ) -> None:
+        self._name = name
+        self._queries = queries
+        self._search = search
+        self._acl = acl
+        self._client = client
+        self._argv = argv
+
+    def run(self) -> bytes | Block:
+        search, client = self._search, self._client
+        if client.db.index and self._name not in _OF_ANY_DATABASE:
+            raise CommandError(b"Cannot create index on db != 0")
+        if client.is_loader and self._argv == [b"FT._MERGE", b""]:  # see `Exchange.forget`
+            search.open_catalog().clear()
+            return OK
+        if search.exchange is None:
+            return self._run_alone()
+        if self._name in _DROPPING and self._argv[1] == PART and len(self._argv) > 4:
+            return self._queries.answer(client, self._argv, partial(_Documents, search, client, self._name))
+        if client.from_primary:
+            return self._replay()
+        if search.exchange().is_in_minority:
+            raise CommandError(b"CLUSTERDOWN Most primaries cannot be reached, so definitions cannot change")
+        if client.may_block:
+            return self._queries.block(client, self._run_everywhere)
+        if self._deletes():
+            raise CommandError(
+                b"ERR A transaction or a script cannot delete the documents of the whole cluster"
+            )
+        edit = self._edit(client.now_ms)
+        search.exchange().announce(edit.entries, scans=edit.scans)
+        return edit.reply
+
+    def _deletes(self) -> bool:
+        """redis-py sends an empty argument for no option."""
+        if self._name not in _DROPPING:
+            return False
+        is_old, options = self._name == b"FT.DROP", [each.upper() for each in self._argv[2:] if each]
+        if options not in ([], [b"KEEPDOCS" if is_old else b"DD"]):
+            raise CommandError(b"Unknown argument")
+        return bool(options) != is_old
+
+    def _edit(self, now_ms: int) -> Edit:
+        self._check_access()
+        return Editor(self._search, now_ms).edit(self._name, self._argv)
+
+    def _check_access(self) -> None:
+        """To every index that the request changes, also one that only loses an alias."""
+        search, client, argv = self._search, self._client, self._argv
+        if self._name in _INDEX_AT:
+            for name in filter(search.named, argv[_INDEX_AT[self._name]]):
+                search.find(client, self._name, name)
+        elif self._name == b"FT.CREATE" and client.permissions is not None:
+            search.check_access(client, self._name, parse_definition(argv[1], argv[2:])[0].prefixes)
+        elif self._name == b"FT._MERGE":  # it can do to any index what any of the others does
+            for command in COMMANDS:
+                search.check_access(client, command, [b""])
+
+    def _check_deleting(self) -> None:
+        prefixes = schema_named(self._search, self._argv[1]).prefixes
+        if not self._acl.covers(self._client, b"DEL", prefixes, Access.WRITE):
+            raise CommandError(b"NOPERM User does not have the required permissions to delete the documents")
+
+    def _run_alone(self) -> bytes:
+        client, deletes, edit = self._client, self._deletes(), self._edit(0)
+        keys = []
+        if deletes:
+            self._check_deleting()
+            keys = self._search.find(client, self._name, self._argv[1]).keys()
+        self._search.open_catalog().merge(edit.entries, scans=edit.scans or client.is_loader)
+        if edit.entries:
+            client.changed(EventClass.GENERIC, b"", b"")
+        if self._name in _DROPPING:
+            keys = [key for key in keys if client.remove(key) is not None]
+            for key in keys:
+                client.changed(EventClass.GENERIC, b"del", key)
+            client.rewrite([b"FT.DROPINDEX", self._argv[1]], *([b"DEL", key] for key in keys))
+        return edit.reply
+
+    def _replay(self) -> bytes:
+        """For the AOF, or a primary that is Redis. The change may have come over the bus already."""
+        try:
+            edit = self._edit(0)
+        except CommandError:
+            if self._name == b"FT._MERGE":
+                raise
+            return OK
+        self._search.open_catalog().merge(edit.entries)
+        self._client.changed(EventClass.GENERIC, b"", b"")
+        return edit.reply
+
+    async def _run_everywhere(self) -> bytes:
+        assert self._search.exchange is not None
+        exchange, deletes = self._search.exchange(), self._deletes()
+        async with exchange.lock():
+            if deletes:
+                await self._delete_documents()
+            for _ in range(ATTEMPTS_MAX):
+                edit = self._edit(self._search.now_ms())
+                exchange.apply(edit.entries, scans=edit.scans)
+                await exchange.round(edit.entries, scans=edit.scans)
+                if self._name == b"FT._MERGE" or not any(self._has_lost(edit, each) for each in edit.entries):
+                    return edit.reply
+        raise CommandError(b"TRYAGAIN Other clients keep changing this definition")
+
+    async def _delete_documents(self) -> None:
+        self._check_deleting()
+        keys: list[bytes] = []
+        parse = partial(_Documents, self._search, self._client, self._name, found=keys)
+        await self._queries.gather(self._client, self._argv, parse)
+        await self._queries.delete(self._client, keys)
+
+    def _has_lost(self, edit: Edit, entry: Entry) -> bool:
+        """Whether a simultaneous change has replaced this entry with one that lacks the edit."""
+        kept = self._search.open_catalog().get(*entry.key)
+        if kept is None or entry.is_removed:
+            return False
+        if entry.key[0] != INDEX:
+            return kept.value != entry.value
+        fields = schema_named(self._search, entry.key[1]).fields
+        return kept.identity != entry.identity or not {*edit.added_fields} <= {*fields}
+
+
+class _Documents:
+    """The query that adds the keys of all documents of an index to `found`."""
+
+    timeout_ms = 0
+    allows_partial = False
+
+    def __init__(
+        self,
+        search: Search,
+        client: Client,
+        command: bytes,
+        argv: list[bytes],
+        found: list[bytes] | None = None,
+    ) -> None:
+        self._index = search.find(client, command, argv[1])
+        self._options = Options(search.config)
+        self._found = [] if found is None else found
+
+    def part(self, _client: Client, scope: Scope) -> Steps[list[bytes]]:
+        selection = yield from self._index.select(Everything(), self._options, scope, scores=False)
+        keys = []
+        for docs in selection.batches():
+            keys += selection.keys(docs)
+            yield
+        return keys
+
+    def reply(self, _client: Client, parts: list[Any], _is_partial: bool) -> Steps[bytes]:
+        for keys in parts:
+            self._found += keys
+            yield
+        return OK

@@ -1,0 +1,212 @@
+"""Keeps the catalogs of a cluster's nodes equal, by MODULE messages on the bus.
+
+The bus needs no login and has its own TLS. Only nodes of this server are sent such messages. Replicas take
+part like primaries, so the replication stream has nothing that Redis or Valkey lacks; each node writes what
+it learns to its own AOF.
+
+Every message has the digests of its sender's catalog. If the receiver's differ, it answers with its entries
+in the buckets that differ, and gets the sender's in return:
+
+    step 0 →  digests, and any new entries
+    step 1 ←  digests, entries          the end if the digests are equal
+    step 2 →  digests, entries
+    step 3 ←  digests
+
+A *round* does this with all reachable nodes and waits for them. Besides, a node with a catalog sends step 0
+to one random node each second, which answers only if they differ.
+
+Changes run one at a time, under a lock of the whole cluster (the algorithm of Ricart and Agrawala). A node
+takes it with a round whose number is a *ticket*, higher than all that it has seen. A node with a lower ticket
+answers only when it has finished, and says "wait" until then. Older releases answer at once.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from functools import partial
+from struct import Struct
+from typing import NamedTuple
+
+import trio
+
+from gossip.member import Member
+from node.base.state import ServerState, StateFlag
+from node.base.timers import Timers
+from node.cluster.service import Cluster
+from node.dispatch.propagation import TO_FILES, PropagationLog
+from node.keyspace.changes import Changes
+from node.observe.log import Log
+from node.search.catalog.catalog import BUCKETS, Entry, decode, encode
+from node.search.service import Search
+
+WAIT_S_MAX = 5.0
+RESEND_S = 0.25
+_HEAD = Struct(f"!BQ?{BUCKETS}Q")  # step, round (0: none), whether new indexes scan, digests
+_NO_DIGESTS = (0,) * BUCKETS
+_LAST_STEP = 3
+_WAIT_STEP = 4
+_TICKET = 1 << 63  # below this flag are a counter, and bits that break ties
+_TIE_BITS = 24
+
+
+class _Round(NamedTuple):
+    awaited: set[str]
+    ended: trio.Event
+    timeout: trio.CancelScope
+
+
+class Exchange:
+    """One per node of a cluster, from the first definition or message on."""
+
+    def __init__(
+        self,
+        search: Search,
+        cluster: Cluster,
+        state: ServerState,
+        timers: Timers,
+        propagation: PropagationLog,
+        changes: Changes,
+        log: Log,
+    ) -> None:
+        self._search = search
+        self._cluster = cluster
+        self._state = state
+        self._timers = timers
+        self._propagation = propagation
+        self._changes = changes
+        self._log = log
+        self._rounds: dict[int, _Round] = {}
+        self._local_lock = trio.Lock()
+        self._ticket: int | None = None
+        self._highest_ticket = _TICKET
+        self._deferred: dict[str, bytes] = {}  # requests for the lock, by sender
+
+    @property
+    def is_in_minority(self) -> bool:
+        voters = self._cluster.core.state.voters()
+        return 2 * sum(each.unreachable for each in voters) > len(voters)
+
+    def apply(self, entries: Sequence[Entry], *, scans: bool = True) -> None:
+        """Merges entries here."""
+        if entries and (news := self._search.open_catalog().merge(entries, scans=scans)):
+            self._changes.total += 1
+            self._propagation.propagate(0, [b"FT._MERGE", encode(news)], TO_FILES)
+
+    def announce(self, entries: Sequence[Entry], *, scans: bool = True) -> None:
+        """Merges entries here, and sends them to all nodes without waiting."""
+        if entries:
+            self.apply(entries, scans=scans)
+            self._send(self._peers(), 0, 0, entries, scans=scans)
+
+    def remove_all(self) -> None:
+        """Does nothing on a node without slots, which is flushed when it leaves or joins."""
+        catalog, now_ms = self._search.open_catalog(), self._search.now_ms()
+        if self._cluster.core.state.me.slots:
+            self.announce([catalog.removed(entry, now_ms) for entry in catalog.present()])
+
+    def forget(self) -> None:
+        """For CLUSTER RESET: the definitions stay with the cluster that this node leaves."""
+        self._search.open_catalog().clear()
+        self._changes.total += 1
+        self._propagation.propagate(0, [b"FT._MERGE", b""], TO_FILES)
+
+    @asynccontextmanager
+    async def lock(self) -> AsyncIterator[None]:
+        """Waits for the changes under way on all nodes that answer, catches up, and holds back later ones."""
+        async with self._local_lock:
+            state = self._cluster.core.state
+            count = (self._highest_ticket >> _TIE_BITS) + 1
+            tie = random.getrandbits(_TIE_BITS)
+            self._ticket = self._highest_ticket = _TICKET | (count << _TIE_BITS) % _TICKET | tie
+            try:
+                await self._round(self._ticket, list(state.others()))
+                yield
+            finally:
+                self._ticket = None
+                while self._deferred:
+                    self.received(*self._deferred.popitem())
+
+    async def round(self, entries: Sequence[Entry] = (), *, scans: bool = True) -> None:
+        """Afterwards this node and each one that has answered in time have what the other had.
+
+        Without new entries it asks only primaries. It also waits for first contacts, since a node that has
+        just started or joined needs the answers most.
+        """
+        members = [each for each in self._cluster.core.state.others() if entries or each.is_primary]
+        await self._round(random.randrange(1, _TICKET), members, entries, scans=scans)
+
+    async def _round(
+        self, number: int, members: list[Member], entries: Sequence[Entry] = (), *, scans: bool = True
+    ) -> None:
+        ended, timeout = trio.Event(), trio.move_on_at(trio.current_time() + WAIT_S_MAX)
+        awaited = {each.node_id for each in members if _may_answer(each)}
+        self._rounds[number] = _Round(awaited, ended, timeout)
+        try:
+            with timeout:
+                while members := [each for each in members if each.node_id in awaited and _may_answer(each)]:
+                    self._send([each for each in members if each.run], 0, number, entries, scans=scans)
+                    entries = ()
+                    with trio.move_on_after(RESEND_S):
+                        await ended.wait()
+        finally:
+            del self._rounds[number]
+
+    def compare_with_one(self) -> None:
+        if peers := self._peers():
+            self._send([random.choice(peers)], 0, 0, ())
+
+    def received(self, sender: str, payload: bytes) -> None:
+        """The bus is also read in the middle of a long script, where no index may change."""
+        self._timers.after(0, partial(self._answer, sender, payload))
+
+    def _answer(self, sender: str, payload: bytes) -> None:
+        member = self._cluster.core.state.members.get(sender)
+        if member is None or len(payload) < _HEAD.size:
+            return
+        step, number, scans, *digests = _HEAD.unpack_from(payload)
+        if step == _WAIT_STEP:
+            if number in self._rounds:
+                self._rounds[number].timeout.deadline = trio.current_time() + WAIT_S_MAX
+            return
+        self._highest_ticket = max(self._highest_ticket, number)
+        if step == 0 and self._ticket is not None and number > self._ticket:
+            self._deferred[sender] = payload
+            self._send([member], _WAIT_STEP, number, ())
+            return
+        is_done = StateFlag.LOADING in self._state
+        if not is_done and len(payload) > _HEAD.size:
+            try:
+                self.apply(decode(payload[_HEAD.size :])[0], scans=scans)
+            except ValueError as wrong:
+                self._log.warning(f"Ignoring a message of node {sender}. {wrong}")
+                is_done = True
+        is_done |= step >= _LAST_STEP or digests == [*self._digests()]
+        if not is_done:
+            catalog = self._search.catalog
+            entries = catalog.differing_from(digests) if catalog and step + 1 < _LAST_STEP else ()
+            self._send([member], step + 1, number, entries)
+        elif number and step % 2 == 0:
+            self._send([member], _LAST_STEP, number, ())
+        elif (waiting := self._rounds.get(number)) is not None:
+            waiting.awaited.discard(sender)
+            if not waiting.awaited:
+                waiting.ended.set()
+
+    def _digests(self) -> Sequence[int]:
+        return _NO_DIGESTS if self._search.catalog is None else self._search.catalog.digests
+
+    def _peers(self) -> list[Member]:
+        """Redis and Valkey send no `run`."""
+        return [each for each in self._cluster.core.state.others() if each.run and not each.unreachable]
+
+    def _send(
+        self, members: list[Member], step: int, number: int, entries: Sequence[Entry], *, scans: bool = True
+    ) -> None:
+        payload = _HEAD.pack(step, number, scans, *self._digests()) + (encode(entries) if entries else b"")
+        self._cluster.order(lambda core, now_ms: core.send_note(members, payload, now_ms))
+
+
+def _may_answer(member: Member) -> bool:
+    return not member.unreachable and bool(member.run or not member.reached)

@@ -1,0 +1,184 @@
+"""Definitions and vector graphs in a snapshot. `node.rdb.search` describes the records.
+
+A node reads its catalog, and only without one the records of Redis. Those are written for Redis alone,
+because a server without its search module refuses a file that has them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+import msgpack
+
+from node.base.errors import CommandError
+from node.observe.log import Log
+from node.rdb import search as layout
+from node.rdb.file import Aux, RdbWriter
+from node.rdb.foreign import BEFORE_KEYS, CATALOG, DICTIONARIES, GRAPH, INDEXES, ModuleAux
+from node.search.catalog.catalog import BUCKETS
+from node.search.catalog.definitions import flags_of, parse_definition
+from node.search.index.schema import Field, Kind, Schema, VectorOptions
+from node.search.index.tokens import fold
+
+if TYPE_CHECKING:
+    from node.search.service import Search
+
+Items = Iterator[int | float | bytes]
+
+_INDEX_FLAGS = 0x8C053  # as in Redis's files; their meanings are not known
+_TAG_FLAGS = 6
+_CAPACITY = 1024
+_NOT_TEMPORARY_MS = -1000
+_KIND_CODES = {Kind(name): code for code, name in layout.KINDS.items()}
+_ELEMENT_BYTES = (4, 8, 2, 2, 1, 1)
+
+
+def saved_records(search: Search, writer: RdbWriter, when: int, is_for_redis: bool) -> Iterator[bytes]:
+    if when == BEFORE_KEYS:
+        yield writer.aux(CATALOG, search.open_catalog().dump())
+        if is_for_redis and search.indexes:
+            schemas = [index.schema for index in search.indexes.values()]
+            yield writer.module_aux(INDEXES, layout.INDEXES_VERSION, when, _indexes(schemas))
+        return
+    if is_for_redis and search.dictionaries:
+        yield writer.module_aux(DICTIONARIES, layout.DICTIONARIES_VERSION, when, _words(search.dictionaries))
+    for name, index in search.indexes.items():
+        for field, piece in index.saved_graphs():
+            yield writer.aux(GRAPH, msgpack.packb((name, field, piece)))
+
+
+def take_records(search: Search, records: Sequence[Aux | ModuleAux], log: Log) -> None:
+    """Replaces all definitions. What cannot be read is logged and left out.
+
+    A node of a cluster may have heard of changes since the snapshot, and keeps those.
+    """
+    catalog = search.open_catalog()
+    known = catalog.differing_from([0] * BUCKETS) if search.exchange is not None else []
+    catalog.clear()
+    _take(search, records, log)
+    catalog.merge(known)
+
+
+def _take(search: Search, records: Sequence[Aux | ModuleAux], log: Log) -> None:
+    own = [record for record in records if isinstance(record, Aux)]
+    for record in own:
+        if record.name == CATALOG:
+            try:
+                search.open_catalog().load(record.value)
+            except ValueError as wrong:
+                log.warning(f"{wrong}.")
+            else:
+                _take_graphs(search, [each.value for each in own if each.name == GRAPH], log)
+                return
+    for theirs in records:
+        if isinstance(theirs, ModuleAux) and theirs.name in layout.REDIS_VERSIONS:
+            _take_definitions(search, layout.read_definitions(theirs), log)
+
+
+def _take_graphs(search: Search, values: list[bytes], log: Log) -> None:
+    damaged: set[tuple[bytes, bytes]] = set()
+    for value in values:
+        name = field = b""
+        try:
+            match msgpack.unpackb(value):
+                case [bytes(name), bytes(field), bytes(piece)] if name in search.indexes:
+                    if (name, field) not in damaged:
+                        search.indexes[name].load_graph(field, piece)
+                case _:
+                    raise ValueError("it belongs to no index")
+        except ValueError as wrong:
+            damaged.add((name, field))
+            log.warning(f"A vector graph of {layout.shown(name)} is damaged, and is built again: {wrong}.")
+
+
+def _take_definitions(search: Search, found: layout.Definitions, log: Log) -> None:
+    catalog = search.open_catalog()
+    for loss in found.losses:
+        log.warning(loss)
+    for index in found.indexes:
+        synonyms = {fold(term): tuple(groups) for term, groups in index.synonyms.items()}
+        try:
+            schema, _ = parse_definition(index.name, index.arguments)
+            catalog.add(replace(schema, aliases=tuple(index.aliases), synonyms=synonyms))
+        except CommandError as refused:
+            why = refused.text.decode(errors="backslashreplace")
+            log.warning(f"The search index {layout.shown(index.name)} is left out: {why}.")
+    for name, words in found.dictionaries.items():
+        catalog.add_words(name, words)
+
+
+# Redis's records
+
+
+def _names(names: Collection[bytes]) -> Items:
+    yield len(names)
+    yield from (name + b"\0" for name in names)
+
+
+def _optional(name: bytes | None) -> Items:
+    return _names([] if name is None else [name])
+
+
+def _words(dictionaries: dict[bytes, set[bytes]]) -> Items:
+    yield len(dictionaries)
+    for name, words in dictionaries.items():
+        yield from (name + b"\0", len(words))
+        for word in sorted(words):
+            yield from (word + b"\0", 1.0)
+
+
+def _indexes(schemas: list[Schema]) -> Items:
+    yield len(schemas)
+    for schema in schemas:
+        stop_words, synonyms = schema.own_stop_words, schema.synonyms
+        flags = layout.HAS_STOP_WORDS * (stop_words is not None) | layout.HAS_SYNONYMS * bool(synonyms)
+        yield from (schema.name + b"\0", _INDEX_FLAGS | flags, len(schema.fields))
+        sortable_count = text_count = 0
+        for field in schema.fields:
+            yield from _field(field, schema, sortable_count if field.is_sortable else -1, text_count)
+            sortable_count += field.is_sortable
+            text_count += field.kind is Kind.TEXT
+        yield b"JSON\0" if schema.is_json else b"HASH\0"
+        yield from _names(schema.prefixes)
+        for text in (schema.filter, schema.language_field, schema.score_field, schema.payload_field):
+            yield from _optional(text)
+        yield from (float(schema.score), 0, 0)  # English, the only language whose number is known
+        if stop_words is not None:
+            yield len(stop_words)
+            yield from sorted(stop_words)
+        if synonyms:
+            yield len(synonyms)
+            for term, groups in synonyms.items():
+                yield term + b"\0"
+                yield from _names(groups)
+        yield _NOT_TEMPORARY_MS if schema.idle_s is None else round(schema.idle_s * 1000)
+        yield from _names(schema.aliases)
+
+
+def _field(field: Field, schema: Schema, sortable_at: int, text_at: int) -> Items:
+    flags = flags_of(field) + [b"UNF"] * (field.is_sortable and field.kind is Kind.NUMERIC)
+    yield field.name + b"\0"
+    yield from _optional(None if field.identifier == field.name else field.identifier)
+    yield from (_KIND_CODES[field.kind], sum(layout.OPTIONS.get(flag, 0) for flag in set(flags)), sortable_at)
+    if field.kind is Kind.TEXT:
+        yield from (text_at, float(field.weight))
+    elif field.kind is Kind.TAG:
+        yield from (_TAG_FLAGS | layout.CASE_SENSITIVE * field.is_case_sensitive, field.separator or b"\0")
+    elif field.kind is Kind.GEOSHAPE:
+        yield int(field.is_spherical)
+    elif field.vector is not None:
+        has_several = schema.is_json and any(mark in field.identifier for mark in (b"*", b"..", b"?"))
+        yield from _vector(field.vector, has_several)
+
+
+def _vector(vector: VectorOptions, has_several: bool) -> Items:
+    element = layout.ELEMENTS.index(vector.element)
+    common = element, vector.dimensions, layout.METRICS.index(vector.metric), int(has_several), _CAPACITY
+    yield vector.dimensions * _ELEMENT_BYTES[element]
+    if vector.algorithm == b"FLAT":
+        yield from (layout.FLAT, *common, _CAPACITY)
+    else:
+        yield from (layout.TIERED, layout.HNSW, 0, *common)
+        yield from (vector.links, vector.ef_construction, vector.ef_runtime)

@@ -1,0 +1,1 @@
+"""An index on one node: its definition, its structures and their upkeep."""

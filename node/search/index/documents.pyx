@@ -1,0 +1,348 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""The documents of an index, and the view that a query has of them.
+
+A document is one state of a key, and has a number. A write ends it and adds another. A query sees the documents
+that were current when it began, however many writes come between its steps. So the entries of a dead document
+stay in the index until a *purge* removes those that no view sees. Only then is its number used again.
+"""
+
+cimport cython
+from libc.math cimport isnan, log, logb, tanh
+from libc.string cimport memcmp, memcpy, memmove, memset
+
+from node.engine.core.buffer cimport append, close
+from node.engine.core.memory cimport allocate, free, prefetch, resized
+from node.engine.core.records cimport STRING, big_value, free_record, is_big, key_bytes, key_of, new_record, record_bytes, value_of
+from node.engine.core.table cimport close_some, find, hash_of, insert, open_table, record_at, table_bytes, take
+from node.engine.request cimport prefetch_records
+from node.search.index.hits cimport MAX, Hit, Hits, add_hit
+
+cdef enum:
+    PURGED_MIN = 64
+    PURGED_SHARE = 4  # a purge begins when there is a dead document for so many current ones
+    STEP_DOCUMENTS = 8192
+
+cpdef enum Scorer:
+    BM25STD
+    BM25
+    TFIDF
+    TFIDF_BY_LENGTH
+    FREQUENCY
+
+cdef float _K1 = 1.2, _B = 0.75
+
+
+@cython.final
+@cython.no_gc
+cdef class Documents:
+    def __cinit__(self, Keyspace db not None):
+        self.db, self._readers, self._has_table = db, [], True
+        open_table(&self.table)
+
+    def __dealloc__(self):
+        while _close_some(self):
+            pass
+
+    cdef uint32_t of_key(self, const char* key, size_t size, uint64_t hashed) noexcept:
+        cdef uint64_t* entry = find(&self.table, key, size, hashed)
+        cdef uint32_t doc = NO_DOC
+        if entry != NULL:
+            memcpy(&doc, value_of(record_at(entry)), sizeof(doc))
+        return doc
+
+    cdef uint32_t add(self, const char* key, size_t size, uint64_t hashed) noexcept:
+        """The caller fills in the rest, and adds the length to `total_length`."""
+        cdef uint32_t doc = self.end
+        cdef Document* document
+        if self.unused.size:
+            self.unused.size -= sizeof(doc)
+            memcpy(&doc, self.unused.start + self.unused.size, sizeof(doc))
+        else:
+            if self.end == self.capacity:
+                self.capacity += self.capacity // 4 + 16
+                self.all = <Document*> resized(self.all, self.capacity * sizeof(Document))
+            self.end += 1
+        self.version += 1
+        self.count += 1
+        self.made += 1
+        document = <Document*> memset(&self.all[doc], 0, sizeof(Document))
+        document.born, document.died, document.slot = self.version, INT64_MAX, self.db.slot_for(key, size)
+        document.record = new_record(key, size, STRING, <const char*> &doc, sizeof(doc), 0, NULL)
+        self._key_bytes += record_bytes(document.record)
+        insert(&self.table, document.record, hashed)
+        return doc
+
+    cdef void remove(self, uint32_t doc, uint64_t hashed) noexcept:
+        cdef Document* document = &self.all[doc]
+        take(&self.table, key_of(document.record), key_bytes(document.record), hashed)
+        self.version += 1
+        self.count -= 1
+        self.total_length = self.total_length - document.length if self.count else 0
+        document.died = self.version
+        append(&self.dead, &doc, sizeof(doc))
+
+    cdef uint32_t current(self, uint32_t doc) noexcept:
+        """The document that its key has now, or NO_DOC."""
+        cdef const char* record = self.all[doc].record
+        if is_current(&self.all[doc]):
+            return doc
+        return self.of_key(key_of(record), key_bytes(record), hash_of(key_of(record), key_bytes(record)))
+
+    def keys_in(self, bytes slots not None, uint32_t start, uint32_t count):
+        """Those of `count` numbers, in the slots whose byte is not 0; None after the last number."""
+        cdef uint32_t doc
+        if start >= self.end:
+            return None
+        return [
+            _key(&self.all[doc]) for doc in range(start, min(start + count, self.end))
+            if is_current(&self.all[doc]) and (<const char*> slots)[self.all[doc].slot]
+        ]
+
+    def memory_bytes(self):
+        return self.capacity * sizeof(Document) + self._key_bytes + table_bytes(&self.table)
+
+    @property
+    def has_readers(self):
+        return bool(self._readers)
+
+    def needs_purge(self):
+        cdef size_t enough = max(self.count // PURGED_SHARE, <size_t> PURGED_MIN)
+        if self.dead.size < enough * sizeof(uint32_t):
+            return False
+        return self.all[(<uint32_t*> self.dead.start)[enough - 1]].died <= min(self._readers, default=self.version)
+
+    def begin_purge(self):
+        self.horizon = min(self._readers, default=self.version)
+
+    def purge_some(self):
+        """The last part of a purge, when no entry refers to its documents; False when it is done."""
+        cdef uint32_t* dead = <uint32_t*> self.dead.start
+        cdef size_t done = 0, count = self.dead.size // sizeof(uint32_t)
+        while done < min(count, <size_t> STEP_DOCUMENTS) and is_purged(self, dead[done]):
+            self._key_bytes -= record_bytes(self.all[dead[done]].record)
+            free_record(self.all[dead[done]].record)
+            self.all[dead[done]].record = NULL
+            append(&self.unused, &dead[done], sizeof(uint32_t))
+            done += 1
+        if done:
+            self.dead.size -= done * sizeof(uint32_t)
+            memmove(dead, dead + done, self.dead.size)
+        return done == STEP_DOCUMENTS
+
+    def close_some(self):
+        """False when nothing is left to free."""
+        return _close_some(self)
+
+
+cdef bint _close_some(Documents documents) noexcept:
+    cdef uint32_t kept = documents.end - min(documents.end, <uint32_t> STEP_DOCUMENTS)
+    if documents._has_table:
+        documents._has_table = close_some(&documents.table, &documents._closed_at)
+        return True
+    while documents.end > kept:
+        documents.end -= 1
+        if documents.all[documents.end].record != NULL and not is_current(&documents.all[documents.end]):
+            free_record(documents.all[documents.end].record)
+    if not kept:
+        free(documents.all)
+        documents.all = NULL
+        close(&documents.dead)
+        close(&documents.unused)
+    return kept
+
+
+cdef inline bytes _key(const Document* document):
+    return key_of(document.record)[:key_bytes(document.record)]
+
+
+@cython.final
+@cython.no_gc
+cdef class View:
+    """`slots` are those of `node.proxy.query.Scope`."""
+
+    def __cinit__(self, Documents documents not None, int64_t now_ms, bytes slots):
+        self.documents, self.version, self.now_ms, self.slots = documents, documents.version, now_ms, slots
+        self.sees_all, self.count = not documents.dead.size, documents.count
+        self.mean_length = documents.total_length / documents.count if documents.count else 0
+        documents._readers.append(self.version)
+
+    def __dealloc__(self):
+        if self.documents is not None:
+            self.documents._readers.remove(self.version)
+
+    cdef int look_up(self, list docs, Py_ssize_t start, const char** records) except -1:
+        """The records that up to LOOKED_UP keys have now, of any type or NULL; returns how many.
+
+        Together they wait less for memory.
+        """
+        cdef int at, count = min(len(docs) - start, <Py_ssize_t> LOOKED_UP)
+        cdef uint64_t[LOOKED_UP] hashes
+        cdef int[LOOKED_UP] slots
+        cdef uint64_t* entry
+        cdef const Document* document
+        for at in range(count):
+            document = &self.documents.all[<uint32_t> docs[start + at]]
+            records[at], slots[at] = document.record, document.slot
+            prefetch(document.record)
+        for at in range(count):
+            hashes[at] = hash_of(key_of(records[at]), key_bytes(records[at]))
+        prefetch_records(self.documents.db.slots, slots, hashes, count)
+        for at in range(count):
+            entry = self.documents.db.entry_of(key_of(records[at]), key_bytes(records[at]), slots[at], hashes[at])
+            records[at] = NULL if entry == NULL else record_at(entry)
+            if entry != NULL and is_big(records[at]):
+                prefetch(big_value(records[at]))
+        return count
+
+    @property
+    def end(self):
+        """The numbers of its documents are lower."""
+        return self.documents.end
+
+    def everything(self):
+        """With scores of 1."""
+        cdef Hits hits = Hits()
+        cdef uint32_t doc
+        for doc in range(self.documents.end):
+            if was_current(self, doc):
+                add_hit(hits, doc, 1)
+        return hits
+
+    def with_keys(self, keys):
+        """Call it before any write can have come."""
+        cdef Hits hits = Hits()
+        cdef bytes key
+        cdef uint32_t doc
+        for key in keys:
+            doc = self.documents.of_key(key, len(key), hash_of(key, len(key)))
+            if doc != NO_DOC:
+                add_hit(hits, doc, 0)
+        return hits.settle(MAX)
+
+    def keys(self, list docs not None):
+        return [_key(&self.documents.all[<uint32_t> doc]) for doc in docs]
+
+    def keys_marked(self, Hits hits not None, char mark):
+        """Those whose slot has this byte."""
+        cdef size_t at
+        cdef const Document* all = self.documents.all
+        cdef const char* slots = self.slots
+        return [_key(&all[hits.items[at].doc]) for at in range(hits.count) if slots[all[hits.items[at].doc].slot] == mark]
+
+    def removed(self, list docs not None):
+        """Those whose keys are no longer in the index."""
+        if self.version == self.documents.version:
+            return []
+        return [doc for doc in docs if self.documents.current(doc) == NO_DOC]
+
+    def renew(self, Hits hits not None):
+        """Replaces the documents that have died meanwhile with the current ones of their keys."""
+        cdef size_t at
+        cdef size_t kept = 0
+        if self.version == self.documents.version:
+            return hits
+        for at in range(hits.count):
+            hits.items[kept] = Hit(hits.items[at].score, self.documents.current(hits.items[at].doc))
+            kept += hits.items[kept].doc != NO_DOC
+        hits.count = kept
+        return hits.settle(MAX)
+
+    def restrict(self, Hits hits not None):
+        """Removes the hits that have expired or are outside the scope."""
+        cdef size_t at
+        cdef size_t kept = 0
+        for at in range(hits.count):
+            if is_in_scope(self, hits.items[at].doc):
+                hits.items[kept] = hits.items[at]
+                kept += 1
+        hits.count = kept
+        return hits
+
+    def score(self, Hits hits not None, Scorer scorer, double weight, double having):
+        """Turns the frequencies of a term into scores. So many documents are `having` it; 0: it is the wildcard.
+
+        The roundings to floats give the same last digits as in Redis.
+        """
+        cdef size_t at
+        cdef const Document* document
+        cdef double frequency, relative, rarity = 1
+        cdef float odds
+        if having and scorer == BM25STD:
+            odds = <float> (self.count - having + 0.5) / <float> (having + 0.5)
+            rarity = log(<float> 1 + odds)
+        elif having and scorer != FREQUENCY:
+            rarity = logb(1 + self.count / having)
+        for at in range(hits.count):
+            document, frequency = &self.documents.all[hits.items[at].doc], hits.items[at].score
+            if not frequency:
+                continue
+            if scorer == BM25STD:
+                relative = 1 - _B + _B * document.length / (self.mean_length or 1)
+                frequency = rarity * frequency * (_K1 + <float> 1) / (frequency + _K1 * relative)
+            elif scorer == BM25:
+                frequency *= rarity / (frequency + _K1 * (0.5 + 0.5 * self.mean_length))
+            elif scorer != FREQUENCY and having:
+                frequency *= rarity / ((document.top_frequency if scorer == TFIDF else document.length) or 1)
+            hits.items[at].score = weight * frequency
+        return hits
+
+    def finish_scores(self, Hits hits not None, bint are_own, double tanh_factor):
+        """Multiplies them with the documents' own scores, or replaces them if they `are_own`. 0: no tanh."""
+        cdef size_t at
+        cdef double score
+        for at in range(hits.count):
+            score = (1 if are_own else hits.items[at].score) * self.documents.all[hits.items[at].doc].score
+            hits.items[at].score = 0 if isnan(score) else tanh(score / tanh_factor) if tanh_factor else score
+        return hits
+
+    def first(self, Hits hits not None, size_t start, size_t size, size_t count, double sign):
+        """The `count` first of `size` hits, by their score times `sign`, then by key. NaN comes last.
+
+        Returns `(is NaN, that product or 0, key, document)` of each, in order.
+        """
+        cdef size_t end = min(start + size, hits.count), filled = 0, at
+        cdef const Document* all = self.documents.all
+        cdef list rows = []
+        cdef Hit hit
+        count = min(count, end - min(start, end))
+        if not count:
+            return rows
+        cdef Hit* heap = <Hit*> allocate(count * sizeof(Hit))  # its top is the last
+        for at in range(start, end):
+            hit = Hit(sign * hits.items[at].score, hits.items[at].doc)
+            if filled < count:
+                filled += 1
+                _sink(all, heap, count, count - filled, hit)
+            elif _is_before(all, hit, heap[0]):
+                _sink(all, heap, count, 0, hit)
+        for at in range(count):
+            prefetch(all[heap[at].doc].record)
+        while count:
+            hit, count = heap[0], count - 1
+            _sink(all, heap, count, 0, heap[count])
+            rows.append((isnan(hit.score) != 0, 0.0 if isnan(hit.score) else hit.score, _key(&all[hit.doc]), hit.doc))
+        free(heap)
+        rows.reverse()
+        return rows
+
+
+cdef inline bint _is_before(const Document* all, Hit one, Hit other) noexcept:
+    if one.score < other.score or one.score > other.score:
+        return one.score < other.score
+    if (not isnan(one.score)) != (not isnan(other.score)):
+        return not isnan(one.score)
+    cdef const char* first = all[one.doc].record
+    cdef const char* second = all[other.doc].record
+    cdef int order = memcmp(key_of(first), key_of(second), min(key_bytes(first), key_bytes(second)))
+    return order < 0 or (order == 0 and key_bytes(first) < key_bytes(second))
+
+
+cdef void _sink(const Document* all, Hit* heap, size_t count, size_t at, Hit hit) noexcept:
+    cdef size_t below = 2 * at + 1
+    while below < count:
+        below += below + 1 < count and _is_before(all, heap[below], heap[below + 1])
+        if not _is_before(all, hit, heap[below]):
+            break
+        heap[at] = heap[below]
+        at, below = below, 2 * below + 1
+    heap[at] = hit

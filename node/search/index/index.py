@@ -1,0 +1,304 @@
+"""An index on one node: its structures, and the background work on them.
+
+A *scan* indexes the keys of slots that came or went without a signal for each: at first all of them, later
+those of a file or a migration. A query waits for the scan by doing its steps, so it misses no key.
+"""
+
+from __future__ import annotations
+
+import math
+from array import array
+from collections.abc import Iterator
+from dataclasses import replace
+
+from gossip.slots import SLOT_COUNT, SlotSet
+from node.base.clock import Clock
+from node.base.errors import CommandError
+from node.base.steps import Steps, at_once
+from node.keyspace.database import Database
+from node.proxy.query import Scope
+from node.search.index.documents import Documents, View
+from node.search.index.indexer import Column, Indexer
+from node.search.index.languages import Stems
+from node.search.index.numbers import Numbers
+from node.search.index.reading import Source
+from node.search.index.rules import Rules
+from node.search.index.schema import TEXT_FIELDS_MAX, Field, Kind, Schema
+from node.search.index.shapes import parse_geometry
+from node.search.index.terms import Terms
+from node.search.index.vectors import Vectors
+from node.search.query.matching import Matcher, matching_terms, similar_terms
+from node.search.query.options import Options
+from node.search.query.selection import Selection
+from node.search.query.tree import Everything, Node, fields_of
+
+_STEP_KEYS = 2048
+_WEIGHTS_MAX = 256
+_ALL_SLOTS = b"\1" * SLOT_COUNT
+
+
+class Index:
+    """The structures are by the names of their fields. All TEXT fields share `words`."""
+
+    def __init__(self, schema: Schema, database: Database, clock: Clock) -> None:
+        self.schema = schema
+        self.uses, self.used_ms = 0, clock.now_ms
+        self.is_dropped = self.is_closed = False
+        self.documents = Documents(database)
+        self.words = Terms(self.documents, True)
+        self.missing = Terms(self.documents, False)
+        self.stems = Stems()
+        self.tags: dict[bytes, Terms] = {}
+        self.numbers: dict[bytes, Numbers] = {}
+        self.vectors: dict[bytes, Vectors] = {}
+        self.sources: dict[bytes, Source] = {}
+        self.indexer = Indexer(schema, Rules(schema), self.stems, self.documents, self.missing, clock)
+        self.failures = self.indexer.failures
+        self._database = database
+        self._clock = clock
+        self._text_fields: list[Field] = []
+        self._weights: dict[tuple[frozenset[bytes] | None, bool], bytes] = {}
+        self._unscanned = SlotSet()
+        self._slots_left = 0  # of the scan's current pass
+        self._lacks_keys = False  # if not, the scan is only for `_added`
+        self._lacks_all = False  # the scan is of all slots, not only of some that have moved
+        self._added: set[bytes] = set()  # fields
+        self._scan: Steps[None] | None = None
+        self._upkeep: Steps[None] | None = None
+        for field in schema.fields:
+            self._add_field(field)
+
+    def extend(self, schema: Schema) -> bool:
+        """Takes a later definition of itself; False if the index must be built anew for it."""
+        old, added = self.schema, schema.fields[len(self.schema.fields) :]
+        if (
+            replace(old, fields=old.fields + added, aliases=schema.aliases, synonyms=schema.synonyms)
+            != schema
+        ):
+            return False
+        self.schema = schema
+        for field in added:
+            self._add_field(field)
+            self._added.add(field.name)
+        if added:
+            self._unscanned = SlotSet.all()
+        return True
+
+    def _add_field(self, field: Field) -> None:
+        source = self.sources[field.name] = Source(field.identifier, self.schema.is_json)
+        store: object = parse_geometry
+        if field.kind is Kind.TEXT:
+            store = self.words
+            self._text_fields.append(field)
+            self._weights.clear()
+        elif field.kind is Kind.TAG:
+            store = self.tags[field.name] = Terms(self.documents, False)
+        elif field.kind in (Kind.NUMERIC, Kind.GEO):
+            store = self.numbers[field.name] = Numbers(self.documents)
+        elif field.vector is not None:
+            store = self.vectors[field.name] = Vectors(self.documents, field.vector)
+        self.indexer.columns.append(Column(field, source, store, len(self._text_fields) - 1))
+
+    # Queries
+
+    def select(self, tree: Node, options: Options, scope: Scope, scores: bool = True) -> Steps[Selection]:
+        """Without `scores`, those of the selection mean nothing. Raises CommandError."""
+        while self._lacks_keys or (self._added and not self._added.isdisjoint(self._fields_of(tree))):
+            self._scan_some()
+            yield
+        return (yield from Matcher(self, self._view(scope), options, scores).select(tree, scope))
+
+    def count(self, options: Options, scope: Scope) -> Steps[int]:
+        """The documents in scope. It waits for the scan of slots that have moved, but not for a full one."""
+        while self._lacks_keys and not self._lacks_all:
+            self._scan_some()
+            yield
+        return len((yield from Matcher(self, self._view(scope), options, False).select(Everything(), scope)))
+
+    def wait_for(self, names: list[bytes]) -> Steps[None]:
+        """Until these fields are indexed, which a query reads or sorts by."""
+        while not self._added.isdisjoint(names):
+            self._scan_some()
+            yield
+
+    def tag_values(self, name: bytes, scope: Scope) -> Steps[list[bytes]]:
+        yield from self.scanned()
+        view, tags, used = self._view(scope), self.tags[name], []
+        for number, tag in enumerate((yield from matching_terms(tags, b"", b"*")), 1):
+            if tags.is_used(view, tag):
+                used.append(tag)
+            if not number % _STEP_KEYS:
+                yield
+        return used
+
+    def similar_terms(self, word: bytes, distance: int, scope: Scope) -> Steps[dict[bytes, int]]:
+        """The words within an edit distance, each with the number of documents that have it."""
+        yield from self.scanned()
+        view, counts = self._view(scope), {}
+        excluded = view.with_keys(scope.excluded)
+        for term in (yield from similar_terms(self.words, word, distance)) if distance else [word]:
+            hits = view.restrict(self.words.frequencies(view, [term], None))
+            if count := len(hits.join(excluded, False, True, False)):
+                counts[term] = count
+            yield
+        return counts
+
+    def keys(self) -> list[bytes]:
+        at_once(self.scanned())
+        return self.documents.keys_in(_ALL_SLOTS, 0, 1 << 31) or []
+
+    def weights(self, names: frozenset[bytes] | None, for_stems: bool) -> bytes:
+        """Of these TEXT fields, as `Terms` takes them. Other forms of a word weigh 1, in stemmed fields."""
+        weights = self._weights.get((names, for_stems))
+        if weights is None:
+            if len(self._weights) == _WEIGHTS_MAX:
+                self._weights.clear()
+            numbers: list[float] = [
+                -1 if (names is not None and field.name not in names) or (for_stems and not field.is_stemmed)
+                else 1 if for_stems else field.weight
+                for field in self._text_fields
+            ]  # fmt: skip
+            padding = [-1.0] * (TEXT_FIELDS_MAX - len(numbers))  # for fields that are added during a query
+            weights = self._weights[names, for_stems] = array("d", numbers + padding).tobytes()
+        return weights
+
+    def statistics(self) -> dict[str, int]:
+        return {
+            "documents": self.documents.count,
+            "documents_made": self.documents.made,
+            "terms": len(self.words),
+            "occurrences": self.words.occurrences,
+            "terms_bytes": self.words.memory_bytes(),
+            "tags_bytes": sum(each.memory_bytes() for each in (self.missing, *self.tags.values()))
+            + sum(each.memory_bytes() for each in self.sources.values()),
+            "numbers_bytes": sum(each.memory_bytes() for each in self.numbers.values()),
+            "vectors_bytes": sum(each.memory_bytes() for each in self.vectors.values()),
+            "documents_bytes": self.documents.memory_bytes(),
+            "unscanned_slots": min(len(self._unscanned) + self._slots_left, SLOT_COUNT),
+        }
+
+    def _fields_of(self, tree: Node) -> set[bytes]:
+        return fields_of(tree, [field.name for field in self._text_fields])
+
+    def _view(self, scope: Scope) -> View:
+        now_ms = self._clock.now_ms
+        if self.indexer.field_expiries:
+            for key in list(self.indexer.field_expiries.due(now_ms)):
+                self.indexer.update(key)
+        return View(self.documents, now_ms, scope.slots)
+
+    # Files
+
+    def saved_graphs(self) -> Iterator[tuple[bytes, bytes]]:
+        """The pieces of the HNSW graphs, each with the name of its field."""
+        for field in self.schema.fields:
+            if field.vector is not None and field.vector.algorithm == b"HNSW":
+                vectors, start = self.vectors[field.name], 0
+                while start < len(vectors):
+                    piece, start = vectors.saved(start)
+                    yield field.name, piece
+
+    def load_graph(self, name: bytes, piece: bytes) -> None:
+        """For an index that is still empty. Raises ValueError."""
+        if name not in self.vectors:
+            raise ValueError("the index has no such vector field")
+        self.vectors[name].load(piece)
+
+    # Background work
+
+    def rescan(self, slots: list[int] | None) -> None:
+        self._unscanned |= SlotSet.all() if slots is None else SlotSet(slots)
+        self._lacks_keys = bool(self._unscanned) or self._lacks_keys
+        self._lacks_all |= slots is None
+
+    @property
+    def is_scanning(self) -> bool:
+        return self._scan is not None
+
+    def has_work(self, *, may_begin_scan: bool = True) -> bool:
+        if self.is_dropped:
+            return not self.documents.has_readers
+        if self._unscanned and not self._scan:
+            return may_begin_scan
+        return bool(self._scan or self._upkeep) or self.documents.needs_purge()
+
+    def work(self) -> None:
+        """One step."""
+        if self.is_dropped:
+            self._scan = self._upkeep = None
+            stores: list[Terms | Numbers | Vectors | Documents] = [*self._terms(), *self.numbers.values()]
+            stores += [*self.vectors.values(), self.documents]
+            self.is_closed = not any(store.close_some() for store in stores)
+        elif self._unscanned or self._scan:
+            self._scan_some()
+        elif next(upkeep := self._upkeep or self._purge(), True):
+            self._upkeep = None
+        else:
+            self._upkeep = upkeep
+
+    def _terms(self) -> list[Terms]:
+        return [self.words, self.missing, *self.tags.values()]
+
+    def scanned(self) -> Steps[None]:
+        while self._lacks_keys or self._added:
+            self._scan_some()
+            yield
+
+    def _scan_some(self) -> None:
+        if self.is_dropped:
+            raise CommandError(b"The index was dropped while the query was waiting for it")
+        self._scan = self._scan or self._scan_all()
+        if next(self._scan, True):
+            self._scan = None
+
+    def _scan_all(self) -> Steps[None]:
+        while self._unscanned:
+            scanning, self._unscanned = self._unscanned, SlotSet()
+            self._slots_left, marks = len(scanning), bytearray(SLOT_COUNT)
+            for first, last in scanning.ranges():
+                marks[first : last + 1] = b"\1" * (last + 1 - first)
+            start, slots = 0, bytes(marks)
+            while (keys := self.documents.keys_in(slots, start, 8 * _STEP_KEYS)) is not None:
+                start += 8 * _STEP_KEYS
+                yield from self._update(keys)
+            keys = []
+            if self._database.count < len(scanning) // 2:  # most slots are empty
+                visited = [slot for slot, _ in self._database.slots.filled() if marks[slot]]
+            else:
+                visited = list(scanning)
+            for done, slot in enumerate(visited):
+                keys += self._database.slots[slot] or ()
+                if len(keys) >= _STEP_KEYS or slot == visited[-1]:
+                    self._slots_left = len(scanning) * (len(visited) - done) // len(visited)
+                    yield from self._update(keys)
+            self._slots_left = 0
+        self._lacks_keys = self._lacks_all = False
+        self._added.clear()
+        for vectors in list(self.vectors.values()):
+            while not self._unscanned and vectors.drop_unclaimed():
+                yield
+
+    def _update(self, keys: list[bytes]) -> Steps[None]:
+        """Empties the list."""
+        while True:
+            self.indexer.update_some(keys)
+            yield
+            if not keys:
+                return
+
+    def _purge(self) -> Steps[None]:
+        self.documents.begin_purge()
+        for terms in self._terms():
+            start: bytes | None = b""
+            while start is not None:
+                gone, start = terms.purge(start)
+                for word in gone:
+                    self.stems.remove(word)
+                yield
+        for numbers in list(self.numbers.values()):
+            entry: tuple[float, bytes] | None = -math.inf, b""
+            while entry is not None:
+                entry = numbers.purge(*entry)
+                yield
+        while self.documents.purge_some():
+            yield

@@ -1,0 +1,22 @@
+from node.base.clock import Clock
+from node.engine.keyspace.field_expiry import FieldExpiries
+from node.search.index.documents import Documents
+from node.search.index.languages import Stems
+from node.search.index.reading import Source
+from node.search.index.rules import Rules
+from node.search.index.schema import Field, Schema
+from node.search.index.terms import Terms
+
+class Column:
+    def __init__(self, field: Field, source: Source, store: object, number: int) -> None: ...
+
+class Indexer:
+    prefixes: tuple[bytes, ...]
+    columns: list[Column]
+    failures: dict[bytes, tuple[int, bytes, bytes]]
+    field_expiries: FieldExpiries
+    def __init__(
+        self, schema: Schema, rules: Rules, stems: Stems, documents: Documents, missing: Terms, clock: Clock
+    ) -> None: ...
+    def update_some(self, keys: list[bytes]) -> None: ...
+    def update(self, key: bytes) -> None: ...

@@ -1,0 +1,17 @@
+"""See numbers.pyx."""
+
+from libc.stdint cimport uint32_t
+
+from node.engine.core.buffer cimport Buffer
+from node.engine.core.ranking cimport Ranking
+from node.search.index.documents cimport Documents
+
+
+cdef class Numbers:
+    cdef Documents _documents
+    cdef Ranking _order
+    cdef Buffer _first
+    cdef readonly bint has_lists  # a document has had several values
+
+    cdef void begin(self, uint32_t doc, bint is_null) noexcept
+    cdef void add(self, uint32_t doc, uint32_t ordinal, double value) noexcept

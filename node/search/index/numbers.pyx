@@ -1,0 +1,168 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""The index of a NUMERIC field, or of a GEO field, whose positions are numbers as in a sorted set.
+
+A ranking has all values. The key of an entry's record is its document, followed by the value's ordinal unless that
+is 0. An array has the first value of each document, for sorting and for checking few documents: NaN if it has
+none, and negative NaN if that is a JSON null.
+"""
+
+cimport cython
+from libc.math cimport INFINITY, NAN, copysign, isnan, signbit
+from libc.string cimport memcpy
+
+from node.engine.core.buffer cimport append, close
+from node.engine.core.ranking cimport (
+    Entry, Position, add_entry, close_chunks, entry_in, locate, move_on, rank_of, ranking_bytes, take_entries, take_entry,
+)
+from node.engine.core.records cimport TRUE, free_record, key_bytes, key_of, new_record
+from node.engine.zsets.geohash cimport RANGES_MAX, Cells, Location, Shape, find_cells, is_within, location_of
+from node.search.index.documents cimport View, is_in_view, is_purged
+from node.search.index.hits cimport MAX, Hits, add_hit
+
+cdef enum:
+    STEP_ENTRIES = 2048
+    RECORD_BYTES = 8
+
+
+cdef inline uint32_t _doc_of(const Entry* entry) noexcept:
+    cdef uint32_t doc
+    memcpy(&doc, key_of(entry.record), sizeof(doc))
+    return doc
+
+
+cdef inline double _first_of(Numbers numbers, uint32_t doc) noexcept:
+    return (<const double*> numbers._first.start)[doc] if doc < numbers._first.size // sizeof(double) else copysign(NAN, 1)
+
+
+cdef Py_ssize_t _seek(Numbers numbers, double value, bytes key, Position* position):
+    """Returns how many entries are not before this one."""
+    cdef Py_ssize_t rank = rank_of(&numbers._order, value, key, len(key))
+    if rank < numbers._order.count:
+        locate(&numbers._order, rank, position)
+    return numbers._order.count - rank
+
+
+cdef int _collect(Numbers numbers, View view, double low, double high, const Shape* shape, Hits hits) except -1:
+    cdef Position position
+    cdef const Entry* entry
+    cdef Location location
+    cdef double distance
+    for _ in range(_seek(numbers, low, b"", &position)):
+        entry = entry_in(&numbers._order, &position)
+        if entry.score > high:
+            break
+        if shape != NULL:
+            location = location_of(entry.score)
+        if (shape == NULL or is_within(shape, &location, &distance)) and is_in_view(view, _doc_of(entry)):
+            add_hit(hits, _doc_of(entry), 0)
+        move_on(&numbers._order, &position)
+    return 0
+
+
+@cython.final
+@cython.no_gc
+cdef class Numbers:
+    def __cinit__(self, Documents documents not None):
+        self._documents = documents
+
+    def __dealloc__(self):
+        while _close_some(self):
+            pass
+
+    def memory_bytes(self):
+        return ranking_bytes(&self._order) + RECORD_BYTES * self._order.count + self._first.capacity
+
+    cdef void begin(self, uint32_t doc, bint is_null) noexcept:
+        """For each new document, before its values are added."""
+        cdef double missing = copysign(NAN, 1)
+        while self._first.size <= doc * sizeof(double):
+            append(&self._first, &missing, sizeof(missing))
+        (<double*> self._first.start)[doc] = copysign(NAN, -1) if is_null else missing
+
+    cdef void add(self, uint32_t doc, uint32_t ordinal, double value) noexcept:
+        cdef uint32_t[2] key = [doc, ordinal]
+        add_entry(&self._order, new_record(<const char*> key, 8 if ordinal else 4, TRUE, NULL, 0, 0, NULL), value)
+        if ordinal:
+            self.has_lists = True
+        else:
+            (<double*> self._first.start)[doc] = value
+
+    def between(self, View view not None, double low, double high):
+        cdef Hits hits = Hits()
+        _collect(self, view, low, high, NULL, hits)
+        return hits.settle(MAX)
+
+    def first_between(self, Hits among not None, double low, double high):
+        """Those of `among` whose first value is in the range."""
+        cdef size_t at
+        cdef Hits hits = Hits()
+        for at in range(among.count):
+            if low <= _first_of(self, among.items[at].doc) <= high:
+                add_hit(hits, among.items[at].doc, 0)
+        return hits
+
+    def around(self, View view not None, double longitude, double latitude, double radius_m):
+        cdef Py_ssize_t at
+        cdef Shape shape = Shape(Location(longitude, latitude), radius_m, -1, 1, NULL, 0)
+        cdef Cells[RANGES_MAX] cells
+        cdef Hits hits = Hits()
+        for at in range(find_cells(&shape, cells)):
+            _collect(self, view, cells[at].low, <double> cells[at].high - 1, &shape, hits)
+        return hits.settle(MAX)
+
+    def values(self, list docs not None):
+        """The first of each document, or None."""
+        cdef double value
+        cdef list values = []
+        for doc in docs:
+            value = _first_of(self, doc)
+            values.append(None if isnan(value) else value)
+        return values
+
+    def for_sorting(self, Hits among not None):
+        """With their first values as scores. A null is the lowest."""
+        cdef size_t at
+        cdef Hits hits = Hits()
+        cdef double value
+        for at in range(among.count):
+            value = _first_of(self, among.items[at].doc)
+            add_hit(hits, among.items[at].doc, -INFINITY if isnan(value) and signbit(value) else value)
+        return hits
+
+    def purge(self, double value, bytes key not None):
+        """One step, from this entry on. Returns the arguments for the next, or None."""
+        cdef Entry[STEP_ENTRIES] gone
+        cdef Position position
+        cdef const Entry* entry
+        cdef Py_ssize_t count = 0, number
+        cdef tuple following = None
+        for number in range(_seek(self, value, key, &position)):
+            entry = entry_in(&self._order, &position)
+            if number == STEP_ENTRIES:
+                following = entry.score, key_of(entry.record)[:key_bytes(entry.record)]
+                break
+            gone[count] = entry[0]
+            count += is_purged(self._documents, _doc_of(entry))
+            move_on(&self._order, &position)
+        for number in range(count):
+            take_entry(&self._order, gone[number].record, gone[number].score)
+            free_record(gone[number].record)
+        return following
+
+    def close_some(self):
+        """False when nothing is left to free."""
+        return _close_some(self)
+
+
+cdef bint _close_some(Numbers numbers) noexcept:
+    cdef Py_ssize_t kept = max(numbers._order.count - 4 * STEP_ENTRIES, 0)
+    cdef Position position
+    if not numbers._order.count:
+        close(&numbers._first)
+        return close_chunks(&numbers._order)
+    locate(&numbers._order, kept, &position)
+    for _ in range(numbers._order.count - kept):
+        free_record(entry_in(&numbers._order, &position).record)
+        move_on(&numbers._order, &position)
+    take_entries(&numbers._order, kept, numbers._order.count)
+    return True

@@ -1,0 +1,211 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""Reading values from hashes and JSON documents, to index them and to return them.
+
+Values are read from the keys. But queries group by TAG fields, which mostly have few different values. The source
+of such a field keeps those values and a code for each document, which saves looking up its key.
+"""
+
+cimport cython
+
+from node.engine.core.buffer cimport append, clear, close, reserve
+from node.engine.core.memory cimport allocate, free
+from node.engine.core.numbers cimport write_integer
+from node.engine.hashes.value cimport Cursor, Field, find_field, is_hash, next_field, open_cursor
+from node.engine.json.items cimport IS_BOOLEAN, IS_NULL, IS_STRING, TRUE_TAG, kind_of, text_in
+from node.engine.json.matching cimport BASE_STEPS, match, steps_for
+from node.engine.json.paths cimport NONE, close_path, open_path
+from node.engine.json.piles cimport close_pile
+from node.engine.json.value cimport Route, is_document, root_of
+from node.engine.json.writing cimport Writer, open_writer, write_closing, write_item, write_opening, write_separator
+from node.search.index.documents cimport LOOKED_UP, is_current
+
+from node.base.errors import CommandError
+
+cdef enum:
+    TEXT_BYTES_MAX = 1 << 29
+    HEAD_BYTES_MAX = 32
+    REMEMBERED_MAX = 1024  # different values of a field
+    REMEMBERED_BYTES_MAX = 40
+
+_TOO_COSTLY = b"The JSON path matches too much of a document"
+
+
+cdef Found found_in(Item item) noexcept nogil:
+    cdef Found found = Found(kind_of(item), Span(NULL, 0), item)
+    if found.kind == IS_STRING:
+        found.text = text_in(item)
+    return found
+
+
+cdef bint _keep(void* context, Item item, Route route) noexcept nogil:
+    cdef Found found = found_in(item)
+    append(<Buffer*> context, &found, sizeof(found))
+    return True
+
+
+cdef bytes _json_text(const Found* found, Py_ssize_t count, bint as_array):
+    cdef Py_ssize_t at
+    cdef Writer writer
+    open_writer(&writer, TEXT_BYTES_MAX)
+    if as_array:
+        write_opening(&writer, c"[")
+    for at in range(count):
+        if as_array:
+            write_separator(&writer, at == 0)
+        write_item(&writer, found[at].item)
+    if as_array:
+        write_closing(&writer, c"]", False)
+    try:
+        if writer.has_failed:
+            raise CommandError(_TOO_COSTLY)
+        return writer.text.start[:writer.text.size]
+    finally:
+        close_pile(&writer.text)
+
+
+@cython.final
+cdef class Source:
+    """A field of hashes, or a path in JSON documents. Raises CommandError."""
+
+    def __cinit__(self, bytes identifier not None, bint is_json):
+        self._name, self._remembered, self._codes_of = identifier, [None], {}
+        if is_json:
+            self._path = <Path*> allocate(sizeof(Path))
+            if not open_path(self._path, identifier, len(identifier)):
+                raise CommandError(b"Invalid JSONPath '%b'" % identifier[:128])
+
+    def __dealloc__(self):
+        if self._path != NULL:
+            close_path(self._path)
+            free(self._path)
+        close(&self._found)
+        close(&self._codes)
+
+    def memory_bytes(self):
+        return self._codes.capacity
+
+    cdef int remember(self, uint32_t doc, const Span* text) except -1:
+        """For each new document. NULL: its value is not one string."""
+        cdef uint16_t code = 0
+        while self._codes.size <= doc * sizeof(code):
+            append(&self._codes, &code, sizeof(code))
+        if text != NULL and text.size <= REMEMBERED_BYTES_MAX:
+            value = text.start[:text.size]
+            code = self._codes_of.get(value, 0)
+            if not code and len(self._codes_of) < REMEMBERED_MAX:
+                code = self._codes_of[value] = len(self._remembered)
+                self._remembered.append(value)
+        (<uint16_t*> self._codes.start)[doc] = code
+        return 0
+
+    cdef inline bytes _recalled(self, View view, uint32_t doc):
+        if doc >= self._codes.size // sizeof(uint16_t):
+            return None
+        if view.version != view.documents.version and not is_current(&view.documents.all[doc]):
+            return None
+        return <bytes> self._remembered[(<const uint16_t*> self._codes.start)[doc]]
+
+    cdef Py_ssize_t find(self, const char* record, int64_t now_ms, const Found** found) noexcept:
+        """Returns how many values there are, which are valid until the next call; -1: the path is too costly."""
+        cdef Field field
+        cdef Found value
+        cdef int64_t steps_left
+        clear(&self._found)
+        if self._path != NULL and is_document(record):
+            steps_left = BASE_STEPS + steps_for(root_of(record))
+            if not match(self._path, root_of(record), NONE, &steps_left, _keep, &self._found):
+                return -1
+        elif self._path == NULL and is_hash(record) and find_field(record, self._name, len(self._name), &field):
+            if not 0 < field.expire_at_ms <= now_ms:
+                value = Found(IS_STRING, Span(field.text, field.size), Item(NULL, 0, False))
+                append(&self._found, &value, sizeof(value))
+        found[0] = <const Found*> self._found.start
+        return self._found.size // sizeof(Found)
+
+    cdef bytes text(self, const char* record, int64_t now_ms, bint lists_matches):
+        cdef const Found* found = NULL
+        cdef Py_ssize_t count = 0 if record == NULL else self.find(record, now_ms, &found)
+        if count < 0:
+            raise CommandError(_TOO_COSTLY)
+        if not count or (found.kind == IS_NULL and not lists_matches):
+            return None
+        if lists_matches:
+            return _json_text(found, count, True)
+        if found.kind == IS_STRING:
+            return found.text.start[:found.text.size]
+        if found.kind == IS_BOOLEAN:
+            return b"1" if found.item.tag == TRUE_TAG else b"0"
+        return _json_text(found, 1, False)
+
+    def texts(self, View view not None, list docs not None, bint lists_matches):
+        """Of each document its first value, or None."""
+        cdef (const char*)[LOOKED_UP] records
+        cdef list texts = [None if lists_matches else self._recalled(view, doc) for doc in docs]
+        cdef Py_ssize_t at, start, place = 0
+        cdef list unknown = [docs[at] for at in range(len(docs)) if texts[at] is None]
+        for start in range(0, len(unknown), <int> LOOKED_UP):
+            for at in range(view.look_up(unknown, start, records)):
+                while texts[place] is not None:
+                    place += 1
+                texts[place] = self.text(records[at], view.now_ms, lists_matches)
+                place += 1
+        return texts
+
+
+def contents(View view not None, list docs not None, bint lists_matches):
+    cdef (const char*)[LOOKED_UP] records
+    cdef list all = []
+    cdef int at
+    while len(all) < len(docs):
+        for at in range(view.look_up(docs, len(all), records)):
+            all.append([] if records[at] == NULL else _content(records[at], view.now_ms, lists_matches))
+    return all
+
+
+cdef list _content(const char* record, int64_t now_ms, bint lists_matches):
+    cdef list pairs = []
+    cdef Cursor cursor
+    cdef Field field
+    cdef Found root
+    if is_document(record):
+        root = found_in(root_of(record))
+        return [b"$", _json_text(&root, 1, lists_matches)]
+    if not is_hash(record):
+        return pairs
+    open_cursor(&cursor, record, now_ms)
+    while next_field(&cursor, &field):
+        pairs.append(field.name[:field.name_size])
+        pairs.append(field.text[:field.size])
+    return pairs
+
+
+def encode_strings(list strings not None):
+    """Consecutive bulk strings."""
+    return _encoded(strings, 0)
+
+
+def encode_pairs(lists, bint as_maps):
+    """Each list of names and values as an array or a map."""
+    return [_encoded(<list?> pairs, c"%" if as_maps else c"*") for pairs in lists]
+
+
+cdef bytes _encoded(list strings, char kind):
+    cdef Buffer out = Buffer(NULL, 0, 0)
+    cdef bytes string
+    try:
+        reserve(&out, 512)
+        if kind:
+            _append_head(&out, kind, len(strings) >> (kind == c"%"))
+        for string in strings:
+            _append_head(&out, c"$", len(string))
+            append(&out, <const char*> string, len(string))
+            append(&out, b"\r\n", 2)
+        return out.start[:out.size]
+    finally:
+        close(&out)
+
+
+cdef inline void _append_head(Buffer* out, char kind, Py_ssize_t length) noexcept:
+    reserve(out, HEAD_BYTES_MAX)[0] = kind
+    out.size += 1 + write_integer(out.start + out.size + 1, length)
+    append(out, b"\r\n", 2)

@@ -1,0 +1,30 @@
+"""See terms.pyx."""
+
+from libc.stdint cimport uint32_t, uint64_t
+
+from node.engine.core.ranking cimport Ranking
+from node.engine.core.table cimport Table
+from node.search.index.documents cimport Documents
+
+cdef enum:
+    POSITION_BITS = 24
+    INLINE_BYTES = 8
+
+
+cdef packed struct Postings:  # the value of a term's record
+    char* memory  # or the entries themselves, if they fit
+    size_t size
+    uint32_t last_doc
+    float frequency  # in `last_doc`
+    unsigned char language  # in which the term was last stemmed; 0: never
+
+
+cdef class Terms:
+    cdef Documents _documents
+    cdef Table _table
+    cdef Ranking _order
+    cdef bint _has_positions, _has_table
+    cdef size_t _bytes, _closed_at
+    cdef readonly size_t occurrences
+
+    cdef Postings* add(self, const char* name, size_t size, uint64_t hashed, uint32_t doc, int field, uint32_t position) noexcept

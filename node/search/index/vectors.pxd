@@ -1,0 +1,24 @@
+"""See vectors.pyx."""
+
+from libc.stdint cimport uint32_t
+
+from node.engine.core.buffer cimport Buffer
+from node.engine.vectors.nodes cimport Graph
+from node.engine.vectors.search cimport Search
+from node.search.index.documents cimport Documents
+
+
+cdef class Vectors:
+    cdef Documents _documents
+    cdef Graph graph, _draft
+    cdef Search _search
+    cdef Buffer _first, _scratch
+    cdef dict _unclaimed
+    cdef int _element
+    cdef size_t _effort
+    cdef bint _is_cosine
+    cdef readonly size_t blob_bytes
+
+    cdef void read_blob(self, const char* blob, float* to) noexcept
+    cdef bint prepare(self, float* vector) noexcept
+    cdef int put(self, uint32_t old, uint32_t doc, bytes key, const float* vectors, size_t count) except -1

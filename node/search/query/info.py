@@ -1,0 +1,169 @@
+"""FT.INFO. Clients read the RESP2 reply by position, so the order of the definition's fields is fixed."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+from typing import Any
+
+from gossip.slots import SLOT_COUNT
+from node.base.errors import CommandError
+from node.base.steps import Steps
+from node.client.client import Client
+from node.proxy.query import Scope
+from node.resp.encode import Encoder, array, bulk, bulks, integer, simple, status
+from node.search.arguments import Arguments, shown
+from node.search.catalog.definitions import flags_of
+from node.search.index.schema import Field, Kind, Schema
+from node.search.query.options import Options
+from node.search.service import Search
+
+MB = 1 << 20
+_SIZES = {
+    b"inverted_sz_mb": "terms_bytes",
+    b"vector_index_sz_mb": "vectors_bytes",
+    b"doc_table_size_mb": "documents_bytes",
+    b"tag_overhead_sz_mb": "tags_bytes",
+    b"numeric_sz_mb": "numbers_bytes",
+}
+_NO_FAILURE = (0, b"N/A", b"N/A")
+
+Pairs = list[tuple[bytes, bytes]]
+Failure = tuple[int, bytes, bytes]
+
+
+class InfoQuery:
+    """A `node.proxy.query.Query`. It does not wait for the first scan, whose progress it reports."""
+
+    timeout_ms = 0
+
+    def __init__(self, search: Search, client: Client, argv: list[bytes]) -> None:
+        if search.named(argv[1]) is None or client.db.index:
+            raise CommandError(b"Unknown index name: index '%b' not found" % shown(argv[1]))
+        self._index = search.find(client, b"FT.INFO", argv[1])
+        self._options = Options(search.config)
+        self.allows_partial = self._options.allows_partial
+        args = Arguments(argv, 2)
+        while args:
+            keyword = args.keyword()
+            if keyword not in (b"ALLSHARDS", b"SOMESHARDS"):
+                raise args.unknown()
+            self.allows_partial = keyword == b"SOMESHARDS"
+
+    def part(self, _client: Client, scope: Scope) -> Steps[Any]:
+        index = self._index
+        own = {}
+        if scope.slots is not None:  # it may have keys that are not its own
+            own["documents"] = yield from index.count(self._options, scope)
+        figures = index.statistics() | own
+        return figures, index.uses, [(name, *failure) for name, failure in index.failures.items()]
+
+    def reply(self, client: Client, parts: list[Any], _is_partial: bool) -> Steps[bytes]:
+        yield from ()
+        figures, failures = Counter[str](), dict[bytes, Failure]()
+        for counted, _, failed in parts:
+            figures.update(counted)
+            for name, count, message, key in failed:
+                failures[name] = (failures.pop(name, _NO_FAILURE)[0] + count, message, key)
+        unscanned = max((counted["unscanned_slots"] for counted, _, _ in parts), default=0)
+        uses = max((uses for _, uses, _ in parts), default=0)
+        return _Writer(client.reply).info(self._index.schema, figures, failures, unscanned, uses)
+
+
+class _Writer:
+    def __init__(self, reply: Encoder) -> None:
+        self._reply = reply
+
+    def info(
+        self, schema: Schema, figures: Counter[str], failures: dict[bytes, Failure], unscanned: int, uses: int
+    ) -> bytes:
+        double = self._reply.double
+        failed = sum(count for count, _, _ in failures.values())
+        _, message, key = next(reversed(failures.values()), _NO_FAILURE)
+        errors = [*_errors((failed, message, key)), (b"background indexing status", simple(b"OK"))]
+        pairs = [
+            (b"index_name", status(schema.name)),
+            (b"index_options", array([*map(simple, schema.options)])),
+            (b"index_definition", self._definition(schema)),
+            (b"attributes", array([*map(self._attribute, schema.fields)])),
+            (b"num_docs", integer(figures["documents"])),
+            (b"max_doc_id", integer(figures["documents_made"])),
+            (b"num_terms", integer(figures["terms"])),
+            (b"num_records", integer(figures["occurrences"])),
+            *((name, double(figures[size] / MB)) for name, size in _SIZES.items()),
+            (b"total_index_memory_sz_mb", double(sum(figures[size] for size in _SIZES.values()) / MB)),
+            (b"records_per_doc_avg", double(figures["occurrences"] / max(figures["documents"], 1))),
+            (b"hash_indexing_failures", integer(failed)),
+            (b"indexing", integer(unscanned > 0)),
+            (b"percent_indexed", double(1 - unscanned / SLOT_COUNT)),
+            (b"number_of_uses", integer(uses)),
+        ]
+        if schema.own_stop_words is not None:
+            pairs.append((b"stopwords_list", bulks(sorted(schema.own_stop_words))))
+        by_field = [
+            self._map(
+                [*_names(field), (b"Index Errors", self._map(_errors(failures.get(field.name, _NO_FAILURE))))]
+            )
+            for field in schema.fields
+        ]
+        return self._map(
+            [*pairs, (b"Index Errors", self._map(errors)), (b"field statistics", array(by_field))]
+        )
+
+    def _map(self, pairs: Pairs) -> bytes:
+        return self._reply.map([(simple(name), value) for name, value in pairs])
+
+    def _definition(self, schema: Schema) -> bytes:
+        texts = {
+            b"filter": schema.filter,
+            b"default_language": None if schema.language == "english" else schema.language.encode(),
+            b"language_field": schema.language_field,
+            b"score_field": schema.score_field,
+            b"payload_field": schema.payload_field,
+        }
+        pairs = [
+            (b"key_type", simple(b"JSON" if schema.is_json else b"HASH")),
+            (b"prefixes", array([*map(status, schema.prefixes)])),
+            *((name, status(text)) for name, text in texts.items() if text is not None),
+            (b"default_score", self._reply.double(schema.score)),
+            (b"indexes_all", simple(b"false")),
+        ]
+        return self._map(pairs)
+
+    def _attribute(self, field: Field) -> bytes:
+        pairs = [*_names(field), (b"type", simple(field.kind.value)), *self._settings(field)]
+        if field.is_sortable and (field.kind is Kind.NUMERIC or field.is_case_sensitive):
+            field = replace(field, is_unnormalized=True)
+        flags = [*map(simple, flags_of(field))]
+        if self._reply.version == 3:
+            return self._map([*pairs, (b"flags", array(flags))])
+        return array([*(each for name, value in pairs for each in (simple(name), value)), *flags])
+
+    def _settings(self, field: Field) -> Pairs:
+        if (vector := field.vector) is not None:
+            pairs = [
+                (b"algorithm", simple(vector.algorithm)),
+                (b"data_type", simple(vector.element)),
+                (b"dim", integer(vector.dimensions)),
+                (b"distance_metric", simple(vector.metric)),
+            ]
+            graph = [(b"M", integer(vector.links)), (b"ef_construction", integer(vector.ef_construction))]
+            return pairs + graph if vector.algorithm == b"HNSW" else pairs
+        if field.kind is Kind.GEOSHAPE:
+            return [(b"coord_system", simple(b"SPHERICAL" if field.is_spherical else b"FLAT"))]
+        if field.kind is Kind.TEXT:
+            return [(b"WEIGHT", self._reply.double(field.weight))]
+        return [(b"SEPARATOR", status(field.separator))] if field.kind is Kind.TAG else []
+
+
+def _names(field: Field) -> Pairs:
+    return [(b"identifier", status(field.identifier)), (b"attribute", status(field.name))]
+
+
+def _errors(failure: Failure) -> Pairs:
+    count, message, key = failure
+    return [
+        (b"indexing failures", integer(count)),
+        (b"last indexing error", status(message)),
+        (b"last indexing error key", bulk(key)),
+    ]

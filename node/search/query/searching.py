@@ -1,0 +1,264 @@
+"""FT.SEARCH. Each node sends its count and its first rows with their content, so one round trip is enough."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import chain, repeat
+from operator import add, itemgetter
+from typing import Any
+
+from node.base.errors import CommandError
+from node.base.steps import Steps
+from node.client.client import Client
+from node.config import table as directives
+from node.proxy.query import Scope
+from node.resp.encode import bulk, format_double
+from node.search.arguments import Arguments, shown
+from node.search.index.reading import encode_pairs
+from node.search.index.schema import FIELDS_MAX, Kind
+from node.search.query import tree
+from node.search.query.clauses import circle_of, range_of
+from node.search.query.highlight import Highlighter
+from node.search.query.options import Options
+from node.search.query.ordering import first_hits, merged, ranks_of
+from node.search.query.parser import parse_query
+from node.search.query.selection import KEY, Selection
+from node.search.service import Search
+
+PARTIAL = b"Not every shard has answered in time, so the results are incomplete"
+
+_STEP_ROWS = 128
+_FLAGS = (b"NOCONTENT", b"WITHSCORES", b"WITHPAYLOADS", b"WITHSORTKEYS")
+
+_Ranked = tuple[bool, Any, bytes, int]
+"""Whether the value to sort by is missing; that value, made to ascend; the key; the document."""
+_Row = Sequence[Any]
+"""The same, and then the other columns below."""
+_KEY, _DOCUMENT, _DISTANCE, _SCORE, _PAYLOAD, _SORT_KEY, _PAIRS = map(itemgetter, range(2, 9))
+
+
+class SearchQuery:
+    """A `node.proxy.query.Query`. Raises CommandError."""
+
+    _offset, _count = 0, 10
+    _returned: list[tuple[bytes, bytes]] | None = None  # what to read, and its name in the reply
+    _sort_name: bytes | None = None
+    _is_descending = False
+    _highlighter: Highlighter | None = None
+
+    def __init__(self, search: Search, client: Client, argv: list[bytes]) -> None:
+        self._index = search.find(client, b"FT.SEARCH", argv[1])
+        self._options = options = Options(search.config)
+        self._flags: set[bytes] = set()
+        self._filters: list[tree.Node] = []
+        args = Arguments(argv, 3)
+        while args:
+            keyword = args.keyword()
+            if not self._take(keyword, args) and not options.take(keyword, args):
+                raise args.unknown()
+        if self._offset + self._count > (limit := search.config[directives.SEARCH_MAX_SEARCH_RESULTS]):
+            raise CommandError(b"LIMIT exceeds maximum of %d" % limit)
+        self.timeout_ms, self.allows_partial = options.timeout_ms, options.allows_partial
+        root = parse_query(argv[2], self._index.schema, options)
+        if self._filters and type(root) is tree.Nearest:
+            root = replace(root, among=tree.And([root.among, *self._filters]))
+        elif self._filters:
+            root = tree.And([root, *self._filters])
+        self._tree, self._nearest = root, root if type(root) is tree.Nearest else None
+        name = self._sort_name
+        if (
+            name is not None
+            and name not in self._index.schema.by_name
+            and name not in tree.distances_of(root)
+        ):
+            raise CommandError(b"Property `%b` not loaded nor in schema" % shown(name))
+
+    def _take(self, keyword: bytes, args: Arguments) -> bool:
+        if keyword in _FLAGS:
+            self._flags.add(keyword)
+        elif keyword == b"LIMIT":
+            self._offset, self._count = args.integer(keyword), args.integer(keyword)
+        elif keyword == b"RETURN":
+            self._take_returned(Arguments(args.counted(keyword), 0))
+        elif keyword == b"SORTBY":
+            self._sort_name = args.text(keyword).removeprefix(b"@")
+            self._is_descending = not args.skips(b"ASC") and args.skips(b"DESC")
+        elif keyword in (b"HIGHLIGHT", b"SUMMARIZE"):
+            self._highlighter = self._highlighter or Highlighter()
+            self._highlighter.take(keyword, args)
+        elif keyword in (b"FILTER", b"GEOFILTER"):
+            self._filters.append(self._filter(keyword, args))
+        elif keyword == b"EXPLAINSCORE":
+            raise CommandError(b"EXPLAINSCORE is not supported")
+        else:
+            return keyword in (b"WITHCOUNT", b"WITHOUTCOUNT")  # the count is always exact
+        return True
+
+    def _filter(self, keyword: bytes, args: Arguments) -> tree.Node:
+        kind = Kind.NUMERIC if keyword == b"FILTER" else Kind.GEO
+        field = self._index.schema.by_name.get(name := args.text(keyword))
+        if field is None or field.kind is not kind:
+            raise CommandError(b"Expected a %b field near %b" % (kind.value, shown(name)))
+        if kind is Kind.NUMERIC:
+            return range_of(field, args.text(keyword), args.text(keyword))
+        return circle_of(field, *[args.text(keyword) for _ in range(4)])
+
+    def _take_returned(self, names: Arguments) -> None:
+        returned = {}
+        while names:
+            name = names.text(b"RETURN")
+            returned[names.text(b"RETURN") if names.skips(b"AS") else name] = name.removeprefix(b"@")
+        if len(returned) > FIELDS_MAX:
+            raise CommandError(b"RETURN is limited to %d fields" % FIELDS_MAX)
+        self._returned = [(name, label) for label, name in returned.items()]
+        if not returned:
+            self._flags.add(b"NOCONTENT")
+
+    # On each node
+
+    def part(self, _client: Client, scope: Scope) -> Steps[tuple[int, list[_Row]]]:
+        """The count, and the sorted rows. After KNN all are sent: any may be among the nearest overall."""
+        if self._sort_name in self._index.schema.by_name:
+            yield from self._index.wait_for([self._sort_name])
+        scores = b"WITHSCORES" in self._flags or (self._sort_name is None and self._count > 0)
+        selection = yield from self._index.select(self._tree, self._options, scope, scores)
+        wanted = self._offset + self._count if self._count else 0
+        if wanted and self._nearest is not None:
+            wanted = len(selection)
+        ranked = (yield from self._ranked(selection, wanted)) if wanted else []
+        rows = self._rows(selection, ranked[:_STEP_ROWS])
+        for start in range(_STEP_ROWS, len(ranked), _STEP_ROWS):
+            yield
+            rows += self._rows(selection, ranked[start : start + _STEP_ROWS])
+        return len(selection), rows
+
+    def _ranked(self, selection: Selection, count: int) -> Steps[list[_Ranked]]:
+        name, view, sign = self._sort_name, selection.view, -1 if self._is_descending else 1
+        if name is None:
+            return first_hits(view, selection.hits, count, -1)
+        if (distances := selection.distances.get(name)) is not None:
+            return first_hits(view, selection.hits.valued(distances), count, sign)
+        field = self._index.schema.by_name.get(name)
+        if field is not None and field.kind is Kind.NUMERIC:
+            return first_hits(view, self._index.numbers[name].for_sorting(selection.hits), count, sign)
+        return self._ranked_by_text(selection, name, count)
+
+    def _ranked_by_text(self, selection: Selection, name: bytes, count: int) -> Steps[list[_Ranked]]:
+        runs = []
+        for docs in selection.batches():
+            ranks = ranks_of(selection.values(docs, name), self._is_descending)
+            runs.append(sorted(zip(repeat(False), ranks, selection.keys(docs), docs))[:count])
+            yield
+        return (yield from merged(runs, count))
+
+    def _rows(self, selection: Selection, ranked: list[_Ranked]) -> list[_Row]:
+        docs, flags = list(map(_DOCUMENT, ranked)), self._flags
+        if removed := selection.view.removed(docs):
+            return self._rows(selection, [row for row in ranked if _DOCUMENT(row) not in removed])
+        nothing, payload, nearest = [None] * len(docs), self._index.schema.payload_field, self._nearest
+        others = zip(
+            nothing if nearest is None else selection.distances[nearest.distance_name].scores(docs),
+            selection.hits.scores(docs) if b"WITHSCORES" in flags else nothing,
+            selection.texts(docs, payload) if b"WITHPAYLOADS" in flags and payload is not None else nothing,
+            self._sort_keys(selection, docs) if b"WITHSORTKEYS" in flags else nothing,
+            nothing if b"NOCONTENT" in flags else self._pairs(selection, docs),
+            strict=True,
+        )
+        return list(map(add, ranked, others))
+
+    def _sort_keys(self, selection: Selection, docs: list[int]) -> list[bytes | None]:
+        values = [None] * len(docs) if self._sort_name is None else selection.values(docs, self._sort_name)
+        return [
+            None
+            if value is None
+            else b"$" + value
+            if isinstance(value, bytes)
+            else b"#" + format_double(value)
+            for value in values
+        ]
+
+    def _pairs(self, selection: Selection, docs: list[int]) -> list[list[bytes]]:
+        """The names and values of each document."""
+        schema, returned = self._index.schema, self._returned
+        if returned is None:
+            returned = [(name, name) for name in selection.distances]
+            if schema.is_json and self._sort_name in schema.by_name:
+                returned.append((self._sort_name, self._sort_name))
+        lists = selection.contents(docs) if self._returned is None else [[] for _ in docs]
+        if schema.payload_field is not None:
+            lists = [_without(pairs, schema.payload_field) for pairs in lists]
+        for name, label in reversed(returned):
+            for pairs, text in zip(lists, self._texts(selection, docs, name), strict=True):
+                if text is not None:
+                    pairs[:0] = label, text
+        if self._highlighter is not None:
+            terms = frozenset(selection.terms)
+            return [self._highlighter.apply(schema, terms, pairs) for pairs in lists]
+        return lists
+
+    @staticmethod
+    def _texts(selection: Selection, docs: list[int], name: bytes) -> list[bytes | None]:
+        if (distances := selection.distances.get(name)) is not None:
+            return [None if each is None else b"%.12g" % each for each in distances.scores(docs)]
+        return [*selection.keys(docs)] if name == KEY else selection.texts(docs, name)
+
+    # On the node that was asked
+
+    def reply(self, client: Client, parts: list[Any], is_partial: bool) -> Steps[bytes]:
+        total, runs = 0, []
+        for count, run in parts:
+            total += count
+            runs.append(run if len(parts) == 1 else list(map(tuple, run)))  # msgpack has made lists of some
+        if self._nearest is not None and total > self._nearest.count:
+            total = self._nearest.count
+            if nearest := sorted([(_DISTANCE(row), _KEY(row)) for row in chain(*runs)])[:total]:
+                runs = [[row for row in run if (_DISTANCE(row), _KEY(row)) <= nearest[-1]] for run in runs]
+        rows = (yield from merged(runs, self._offset + self._count))[self._offset :]
+        encode = self._flat if client.reply.version == 2 else self._mapped
+        pieces = []
+        for start in range(0, len(rows), 4 * _STEP_ROWS):
+            if start:
+                yield
+            pieces += encode(client, rows[start : start + 4 * _STEP_ROWS])
+        if client.reply.version == 2:
+            return b"*%d\r\n:%d\r\n%b" % (1 + len(pieces), total, b"".join(pieces))
+        return (
+            b"%%5\r\n+attributes\r\n*0\r\n+format\r\n+STRING\r\n+results\r\n*%d\r\n%b+total_results\r\n:%d\r\n+warning\r\n%b"
+            % (len(pieces), b"".join(pieces), total, b"*1\r\n+%b\r\n" % PARTIAL if is_partial else b"*0\r\n")
+        )
+
+    def _flat(self, client: Client, rows: list[_Row]) -> list[bytes]:
+        flags, encoder = self._flags, client.reply
+        columns = [list(map(bulk, map(_KEY, rows)))]
+        if b"WITHSCORES" in flags:
+            columns.append([encoder.double(_SCORE(row)) for row in rows])
+        if b"WITHPAYLOADS" in flags:
+            columns.append([encoder.optional(_PAYLOAD(row)) for row in rows])
+        if b"WITHSORTKEYS" in flags:
+            columns.append([encoder.optional(_SORT_KEY(row)) for row in rows])
+        if b"NOCONTENT" not in flags:
+            columns.append(encode_pairs(map(_PAIRS, rows), False))
+        return list(chain.from_iterable(zip(*columns, strict=True)))
+
+    def _mapped(self, client: Client, rows: list[_Row]) -> list[bytes]:
+        flags, encoder, maps = self._flags, client.reply, []
+        for row in rows:
+            entries = [b"+id\r\n" + bulk(_KEY(row))]
+            if b"WITHSCORES" in flags:
+                entries.append(b"+score\r\n" + encoder.double(_SCORE(row)))
+            if b"WITHPAYLOADS" in flags:
+                entries.append(b"+payload\r\n" + encoder.optional(_PAYLOAD(row)))
+            if b"WITHSORTKEYS" in flags:
+                entries.append(b"+sortkey\r\n" + encoder.optional(_SORT_KEY(row)))
+            if (pairs := _PAIRS(row)) is not None:
+                entries.append(b"+extra_attributes\r\n" + encode_pairs([pairs], True)[0])
+            maps.append(b"%%%d\r\n%b+values\r\n*0\r\n" % (len(entries) + 1, b"".join(entries)))
+        return maps
+
+
+def _without(pairs: list[bytes], name: bytes) -> list[bytes]:
+    if name in (names := pairs[::2]):
+        at = 2 * names.index(name)
+        del pairs[at : at + 2]
+    return pairs

@@ -1,0 +1,89 @@
+"""The documents that a query has matched on this node, and their values."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from node.base.steps import Steps
+from node.search.index.documents import View
+from node.search.index.hits import Hits
+from node.search.index.reading import Source, contents
+from node.search.index.schema import Kind
+from node.search.index.tokens import fold
+from node.search.query.ordering import first_hits
+
+if TYPE_CHECKING:
+    from node.search.index.index import Index
+
+BATCH = 1024
+KEY, SCORE = b"__key", b"__score"
+
+Value = bytes | float | None
+
+
+class Selection:
+    """Matches are those of one instant. A document is a number, which only its selection understands.
+
+    Text is read from the keys when it is asked for. It is missing for a key that was removed meanwhile.
+    `distances` has those of vector clauses by their names, and `terms` the indexed words that were looked up.
+    """
+
+    def __init__(
+        self,
+        index: Index,
+        view: View,
+        hits: Hits,
+        distances: dict[bytes, Hits],
+        terms: list[bytes],
+        dialect: int,
+    ) -> None:
+        self.index, self.view, self.hits, self.distances, self.terms = index, view, hits, distances, terms
+        self._lists_matches = index.schema.is_json and dialect >= 3
+
+    def __len__(self) -> int:
+        return len(self.hits)
+
+    def batches(self, size: int = BATCH) -> Iterator[list[int]]:
+        """All documents. A batch is about a step's work."""
+        return (self.hits.part(start, size).docs() for start in range(0, len(self.hits), size))
+
+    def best(self, count: int) -> Steps[list[int]]:
+        """Those with the highest scores, in order; equal ones by key."""
+        return [row[-1] for row in (yield from first_hits(self.view, self.hits, count, -1))]
+
+    def keys(self, docs: list[int]) -> list[bytes]:
+        return self.view.keys(docs)
+
+    def texts(self, docs: list[int], name: bytes) -> list[bytes | None]:
+        """What is stored under a field's name, or else under this field of a hash or this JSON path.
+
+        From dialect 3 on, a path gives a JSON array of all its matches. Raises CommandError for a bad path.
+        """
+        schema = self.index.schema
+        source = self.index.sources.get(name) or Source(name, schema.is_json)
+        return source.texts(self.view, docs, self._lists_matches)
+
+    def values(self, docs: list[int], name: bytes) -> list[Value]:
+        """For sorting and expressions: numbers are floats, and SORTABLE text is folded unless it is UNF.
+
+        `name` may also be KEY, SCORE or that of a distance.
+        """
+        if name == KEY:
+            return [*self.keys(docs)]
+        if (scores := self.hits if name == SCORE else self.distances.get(name)) is not None:
+            return [*scores.scores(docs)]
+        field = self.index.schema.by_name.get(name)
+        if field is not None and field.kind is Kind.NUMERIC:
+            return [*self.index.numbers[name].values(docs)]
+        if field is None:
+            return [*self.texts(docs, name)]
+        is_multiple = self._lists_matches and not field.is_sortable
+        texts = self.index.sources[name].texts(self.view, docs, is_multiple)
+        if field.is_sortable and not field.is_unnormalized and not field.is_case_sensitive:
+            return [text and fold(text) for text in texts]
+        return [*texts]
+
+    def contents(self, docs: list[int]) -> list[list[bytes]]:
+        """Names and values in turn: a hash's fields, or `$` and the JSON text."""
+        return contents(self.view, docs, self._lists_matches)

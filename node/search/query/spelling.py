@@ -1,0 +1,144 @@
+"""FT.SPELLCHECK and FT.TAGVALS: queries of the whole cluster about the terms of an index."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from heapq import merge
+from itertools import groupby, islice
+from typing import Any
+
+from node.base.errors import CommandError
+from node.base.steps import Steps
+from node.client.client import Client
+from node.proxy.query import Scope
+from node.resp.encode import array, bulk, simple
+from node.search.arguments import Arguments, shown
+from node.search.index.schema import Kind
+from node.search.index.tokens import distance_between, fold
+from node.search.query import tree
+from node.search.query.options import Options
+from node.search.query.parser import parse_query
+from node.search.service import Search
+
+DISTANCE_MAX = 4
+_TERMS_PER_STEP = 1024
+
+
+class _TermsQuery:
+    def __init__(self, search: Search, client: Client, command: bytes, index: bytes) -> None:
+        self._index = search.find(client, command, index)
+        self._options = Options(search.config)
+
+    @property
+    def timeout_ms(self) -> int:
+        return self._options.timeout_ms
+
+    @property
+    def allows_partial(self) -> bool:
+        return False  # the replies have no place for a warning
+
+
+class TagValuesQuery(_TermsQuery):
+    def __init__(self, search: Search, client: Client, argv: list[bytes]) -> None:
+        super().__init__(search, client, b"FT.TAGVALS", argv[1])
+        self._name, args = argv[2], Arguments(argv, 3)
+        while args:
+            if args.keyword() != b"TIMEOUT":
+                raise args.unknown()
+            self._options.take(b"TIMEOUT", args)
+        field = self._index.schema.by_name.get(self._name)
+        if field is None or field.kind is not Kind.TAG:
+            raise CommandError(b"No such field" if field is None else b"Not a tag field")
+
+    def part(self, _client: Client, scope: Scope) -> Steps[list[bytes]]:
+        return sorted((yield from self._index.tag_values(self._name, scope)))
+
+    def reply(self, client: Client, parts: list[list[bytes]], _is_partial: bool) -> Steps[bytes]:
+        distinct = (value for value, _ in groupby(merge(*parts)))
+        values: list[bytes] = []
+        while batch := list(islice(distinct, _TERMS_PER_STEP)):
+            values += batch
+            yield
+        return client.reply.set_of_bulks(values)
+
+
+class SpellCheckQuery(_TermsQuery):
+    """A part is the number of documents, and for each word the similar terms with their documents."""
+
+    def __init__(self, search: Search, client: Client, argv: list[bytes]) -> None:
+        super().__init__(search, client, b"FT.SPELLCHECK", argv[1])
+        self._distance = 1
+        self._dictionaries: dict[bytes, dict[bytes, set[bytes]]] = {b"INCLUDE": {}, b"EXCLUDE": {}}
+        args = Arguments(argv, 3)
+        while args:
+            keyword = args.keyword()
+            if keyword == b"DISTANCE":
+                self._distance = args.integer(keyword, 1, DISTANCE_MAX)
+            elif keyword == b"TERMS":
+                use, name = args.text(keyword).upper(), args.text(keyword)
+                if use not in self._dictionaries:
+                    raise CommandError(b"Bad arguments for TERMS: Expected INCLUDE or EXCLUDE")
+                if name not in search.dictionaries:
+                    raise CommandError(b"Dict does not exist: %b" % shown(name))
+                self._dictionaries[use][name] = search.dictionaries[name]
+            elif keyword not in (b"DIALECT", b"PARAMS", b"TIMEOUT") or not self._options.take(keyword, args):
+                raise args.unknown()
+        self._words = list(dict.fromkeys(_words(parse_query(argv[2], self._index.schema, self._options))))
+
+    def part(self, _client: Client, scope: Scope) -> Steps[Any]:
+        documents = len((yield from self._index.select(tree.Everything(), self._options, scope, False)))
+        similar = []
+        for word in self._words:
+            # Only the first selection reports its keys.
+            same = Scope(scope.slots, scope.excluded)
+            terms = yield from self._index.similar_terms(word, 0, same)
+            terms = terms or (yield from self._index.similar_terms(word, self._distance, same))
+            similar.append(list(terms.items()))
+            yield
+        return documents, similar
+
+    def reply(self, client: Client, parts: list[Any], _is_partial: bool) -> Steps[bytes]:
+        documents = max(1, sum(count for count, _ in parts))
+        enc, entries = client.reply, []
+        for at, word in enumerate(self._words):
+            counts: Counter[bytes] = Counter()
+            for _, similar in parts:
+                counts.update(dict(similar[at]))
+            if word in counts or (yield from self._listed(b"EXCLUDE", word, 0)):
+                continue
+            counts.update(dict.fromkeys((yield from self._listed(b"INCLUDE", word, self._distance)), 0))
+            if word in counts:
+                continue
+            ranked = sorted(counts, key=lambda term: (-counts[term], term))
+            scored = [(bulk(term), enc.double(counts[term] / documents)) for term in ranked]
+            if enc.version == 3:
+                entries.append(bulk(word) + array([enc.map([pair]) for pair in scored]))
+            else:
+                entries.append(array([simple(b"TERM"), bulk(word), array([array(p[::-1]) for p in scored])]))
+            yield
+        if enc.version == 3:
+            return enc.map([(simple(b"results"), enc.map_head(len(entries)) + b"".join(entries))])
+        return array(entries)
+
+    def _listed(self, use: bytes, word: bytes, distance: int) -> Steps[list[bytes]]:
+        """The terms of the dictionaries that are near a word."""
+        near = []
+        for dictionary in self._dictionaries[use].values():
+            terms = list(dictionary)  # it may change between steps
+            for start in range(0, len(terms), _TERMS_PER_STEP):
+                folded = map(fold, terms[start : start + _TERMS_PER_STEP])
+                near += [term for term in folded if distance_between(word, term, distance) <= distance]
+                yield
+        return near
+
+
+def _words(node: tree.Node) -> Iterator[bytes]:
+    match node:
+        case tree.Word(text) if text:
+            yield text
+        case tree.And(children) | tree.Or(children):
+            for child in children:
+                yield from _words(child)
+        case tree.Not(child) | tree.Optional(child) | tree.Nearest(child):
+            yield from _words(child)
