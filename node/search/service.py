@@ -57,6 +57,7 @@ class Search:
         self.dictionaries: dict[bytes, set[bytes]] = {}
         self.catalog: Catalog | None = None
         self.exchange: Callable[[], Exchange] | None = None
+        self.may_be_stale = False
         self._by_name: dict[bytes, Index] = {}  # also by alias
         self._dropped: list[Index] = []
         self._clock = clock
@@ -98,6 +99,7 @@ class Search:
     async def catch_up(self) -> None:
         assert self.exchange is not None
         await self.exchange().round()
+        self.may_be_stale = False
 
     def saved_records(
         self, writer: RdbWriter, when: int, reader: FieldExpiry, is_sync: bool
@@ -121,13 +123,13 @@ class Search:
             take_records(self, records, log)
 
     def flushed(self, client: Client) -> None:
-        """Database 0 is emptied. In a cluster only an owner of slots speaks for all, and only once."""
+        """Database 0 is emptied. In a cluster the definitions stay until every shard has been flushed."""
         if self.catalog is None:
             return
         if self.exchange is None:
             self.catalog.merge([self.catalog.removed(each, 0) for each in self.catalog.present()])
         elif not client.from_primary:
-            self.exchange().remove_all()
+            self.exchange().flushed()
 
     @cached_property
     def cursors(self) -> Cursors:

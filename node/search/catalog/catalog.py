@@ -109,7 +109,7 @@ class Catalog:
         self._synonyms: dict[bytes, dict[bytes, tuple[bytes, ...]]] = {}
         self._synonym_digests: dict[bytes, int] = {}
         self._present_count = 0
-        self._clock_ms = 0  # no entry has a later time
+        self.clock_ms = 0  # no entry has a later time
         self.digests = [0] * BUCKETS
 
     def __len__(self) -> int:
@@ -152,7 +152,7 @@ class Catalog:
         return entry._replace(is_removed=True, changed_ms=self._next_ms(now_ms), value=())
 
     def _next_ms(self, now_ms: int) -> int:
-        return max(now_ms, self._clock_ms + 1)
+        return max(now_ms, self.clock_ms + 1)
 
     def parts_of(self, schema: Schema) -> list[Entry]:
         """The entries of an index, with its aliases and synonyms."""
@@ -169,14 +169,14 @@ class Catalog:
     # Files
 
     def dump(self) -> bytes:
-        return encode(self._entries.values(), self._clock_ms)
+        return encode(self._entries.values(), self.clock_ms)
 
     def load(self, data: bytes) -> None:
         """Replaces all definitions with those of a `dump`. Raises ValueError before any change."""
         entries, clock_ms = decode(data)
         self.clear()
         self.merge(entries)
-        self._clock_ms = max(self._clock_ms, clock_ms)
+        self.clock_ms = max(self.clock_ms, clock_ms)
 
     def add(self, schema: Schema) -> None:
         """Adds an index from another server's file, with its aliases and synonyms. Raises CommandError.
@@ -202,16 +202,16 @@ class Catalog:
             self._account(entry, names, is_added=False)
         for name in names:
             self._show(name, scans=False)
-        self._clock_ms = 0
+        self.clock_ms = 0
 
     # Merging
 
     def merge(self, entries: Iterable[Entry], *, scans: bool = True) -> list[Entry]:
         """Returns the entries that were news. Without `scans`, a new index ignores the keys that exist."""
-        news, names, day = [], dict[bytes, None](), self._clock_ms // DAY_MS
+        news, names, day = [], dict[bytes, None](), self.clock_ms // DAY_MS
         for entry in entries:
             old = self._entries.get(entry.key)
-            self._clock_ms = max(self._clock_ms, entry.changed_ms)
+            self.clock_ms = max(self.clock_ms, entry.changed_ms)
             if (old is None and self._is_forgettable(entry)) or (old is not None and old >= entry):
                 continue
             if old is not None:
@@ -219,7 +219,7 @@ class Catalog:
             if not self._is_forgettable(entry):
                 self._account(entry, names, is_added=True)
             news.append(entry)
-        if self._clock_ms // DAY_MS != day:
+        if self.clock_ms // DAY_MS != day:
             for entry in list(filter(self._is_forgettable, self._entries.values())):
                 self._account(entry, names, is_added=False)
         for name in names:
@@ -228,7 +228,7 @@ class Catalog:
 
     def _is_forgettable(self, entry: Entry) -> bool:
         """Depends on the latest entry and not on this node's clock, so that all nodes forget the same."""
-        horizon_ms = self._clock_ms // DAY_MS * DAY_MS - REMEMBERED_MS
+        horizon_ms = self.clock_ms // DAY_MS * DAY_MS - REMEMBERED_MS
         return entry.is_removed and (not self._remembers_removals or entry.changed_ms < horizon_ms)
 
     def _account(self, entry: Entry, names: dict[bytes, None], *, is_added: bool) -> None:

@@ -18,6 +18,9 @@ to one random node each second, which answers only if they differ.
 Changes run one at a time, under a lock of the whole cluster (the algorithm of Ricart and Agrawala). A node
 takes it with a round whose number is a *ticket*, higher than all that it has seen. A node with a lower ticket
 answers only when it has finished, and says "wait" until then. Older releases answer at once.
+
+Flushing one server removes its definitions. A cluster is flushed shard by shard, so each primary reports its
+flush to all nodes. A node that has recent reports of all shards removes the definitions that preceded them.
 """
 
 from __future__ import annotations
@@ -43,10 +46,12 @@ from node.search.service import Search
 
 WAIT_S_MAX = 5.0
 RESEND_S = 0.25
+FLUSHES_WITHIN_MS = 60_000
 _HEAD = Struct(f"!BQ?{BUCKETS}Q")  # step, round (0: none), whether new indexes scan, digests
 _NO_DIGESTS = (0,) * BUCKETS
 _LAST_STEP = 3
 _WAIT_STEP = 4
+_FLUSHED_STEP = 5  # in place of a round it has the time of the catalog
 _TICKET = 1 << 63  # below this flag are a counter, and bits that break ties
 _TIE_BITS = 24
 
@@ -55,6 +60,11 @@ class _Round(NamedTuple):
     awaited: set[str]
     ended: trio.Event
     timeout: trio.CancelScope
+
+
+class _Flush(NamedTuple):
+    reported_ms: int
+    catalog_ms: int
 
 
 class Exchange:
@@ -82,6 +92,7 @@ class Exchange:
         self._ticket: int | None = None
         self._highest_ticket = _TICKET
         self._deferred: dict[str, bytes] = {}  # requests for the lock, by sender
+        self._flushes: dict[str, _Flush] = {}  # by node
 
     @property
     def is_in_minority(self) -> bool:
@@ -100,11 +111,30 @@ class Exchange:
             self.apply(entries, scans=scans)
             self._send(self._peers(), 0, 0, entries, scans=scans)
 
-    def remove_all(self) -> None:
-        """Does nothing on a node without slots, which is flushed when it leaves or joins."""
+    def flushed(self) -> None:
+        """Reports a flush, unless the node has no slots: it is flushed when it leaves or joins."""
+        catalog, me = self._search.open_catalog(), self._cluster.core.state.me
+        if me.slots:
+            self._send(self._peers(), _FLUSHED_STEP, catalog.clock_ms, ())
+            self._count_flush(me.node_id, catalog.clock_ms)
+
+    def _count_flush(self, node_id: str, catalog_ms: int) -> None:
         catalog, now_ms = self._search.open_catalog(), self._search.now_ms()
-        if self._cluster.core.state.me.slots:
-            self.announce([catalog.removed(entry, now_ms) for entry in catalog.present()])
+        owners = {each.node_id for each in self._cluster.core.state.voters()}
+        self._flushes = {
+            node: flush
+            for node, flush in (self._flushes | {node_id: _Flush(now_ms, catalog_ms)}).items()
+            if node in owners and now_ms - flush.reported_ms <= FLUSHES_WITHIN_MS
+        }
+        if owners and self._flushes.keys() == owners and StateFlag.LOADING not in self._state:
+            first_ms = min(flush.catalog_ms for flush in self._flushes.values())
+            self._flushes = {node: each for node, each in self._flushes.items() if each.catalog_ms > first_ms}
+            entries = [entry for entry in catalog.present() if entry.created_ms <= first_ms]
+            for index in self._search.indexes.values():
+                parts = catalog.parts_of(index.schema)
+                entries += parts if parts[0].created_ms <= first_ms else ()
+            self.announce([catalog.removed(entry, now_ms) for entry in entries])
+        self._search.may_be_stale = bool(self._flushes)
 
     def forget(self) -> None:
         """For CLUSTER RESET: the definitions stay with the cluster that this node leaves."""
@@ -166,6 +196,9 @@ class Exchange:
         if member is None or len(payload) < _HEAD.size:
             return
         step, number, scans, *digests = _HEAD.unpack_from(payload)
+        if step == _FLUSHED_STEP:
+            self._count_flush(sender, number)
+            return
         if step == _WAIT_STEP:
             if number in self._rounds:
                 self._rounds[number].timeout.deadline = trio.current_time() + WAIT_S_MAX

@@ -216,3 +216,19 @@ def test_a_replica_of_another_server_is_sent_nothing_that_it_lacks(pair, peer):
     assert replica.call("DBSIZE") == 1
     assert b"unexpected_error_replies:0" in replica.call("INFO", "stats")
     assert b"cluster_stats_messages_module_received" not in replica.call("CLUSTER", "INFO")
+
+
+@pytest.mark.parametrize("flush", ["FLUSHDB", "FLUSHALL"])
+def test_definitions_stay_until_every_shard_is_flushed(cluster, flush):
+    client, (*others, last) = cluster.connect(3), cluster.admins[:3]
+    fill(client)
+    assert client.ask(*CREATE) == b"OK"
+    for admin, left in zip(others, ([b"{a}", b"{c}"], [b"{a}"]), strict=True):
+        assert admin.pipeline((flush,), (flush,), ("FT._LIST",)) == [b"OK", b"OK", [b"i"]]
+        assert found(client) == left
+    assert client.ask("FT.CREATE", "later", "SCHEMA", "t", "TEXT") == b"OK"
+    assert last.ask(flush) == b"OK"
+    assert client.ask("FT._LIST") == [b"later"]
+    for _ in range(10):
+        replies = client.pipeline(CREATE, (flush,), ("FT.SEARCH", "i", "*"), ("FT._LIST",))
+        assert replies == [b"OK", b"OK", "-No such index i", []]
