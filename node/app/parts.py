@@ -19,6 +19,7 @@ from node.acl.service import Acl
 from node.app.command_table import command_table
 from node.base.clock import Clock
 from node.base.faults import Faults
+from node.base.parallel import runs_in_parallel
 from node.base.state import ServerState, StateFlag
 from node.base.timers import Timers
 from node.client.client import Client
@@ -82,6 +83,7 @@ from node.persistence.reload import Reload
 from node.persistence.saving import Saving
 from node.persistence.snapshot import Snapshots, StreamPosition
 from node.proxy.acceptor import LINKS, Acceptor
+from node.proxy.running import Scheduler
 from node.proxy.spanning import SpanningQueries
 from node.replication.service import Replication
 from node.replication.stream import Stream
@@ -334,14 +336,14 @@ class Parts:
             )
         self.searches = Searches(self.config, self.clients, self.loop.end_turn)
         core = None if self.cluster is None else self.cluster.core
-        self.spanning = SpanningQueries(
-            self.config,
+        scheduler = Scheduler(
             self.clients,
-            core,
-            self._started_proxy,
+            self.timers,
             self.loop.end_turn,
-            self.search,
-            lambda: self.table,
+            lambda: not runs_in_parallel() and StateFlag.BUSY not in self.server_state,
+        )
+        self.spanning = SpanningQueries(
+            self.config, scheduler, core, self._started_proxy, self.search, lambda: self.table
         )
         self.moving = self._make_moving()
         self.cluster_access = ClusterAccess(

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import closing
-from functools import lru_cache
+from functools import lru_cache, partial
 from time import monotonic
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgpack
-import trio
 
 from gossip.core import Core
 from gossip.slots import SLOT_COUNT, SlotSet
@@ -20,10 +19,12 @@ from node.config import table as directives
 from node.config.config import Config
 from node.engine.core.crc16 import key_slot
 from node.proxy.courier import Courier, Parcel
-from node.proxy.frames import text
+from node.proxy.packing import pack, packed_bulk, unpacked_bulk
 from node.proxy.pool import NoLinkError, Pool
-from node.proxy.query import COUNTED, REPORTED, Query, Scope
+from node.proxy.query import COUNTED, PART, REPORTED, OldNodeError, Query, Scope, deadline_of
+from node.proxy.running import SLICE_S, Job
 from node.proxy.topology import SELF, Address
+from node.registry.args import SYNTAX
 from node.resp.encode import bulk, command
 
 if TYPE_CHECKING:
@@ -35,14 +36,38 @@ PARTIAL_WAIT_S = 0.1  # enough for the nodes to agree on a slot that has just mo
 PAUSE_S_MIN, PAUSE_S_MAX = 0.002, 0.25
 DELETED_AT_ONCE = 128
 _NOT_READY = (b"LOADING", b"MASTERDOWN")
-_NO_SLOTS = SlotSet()
+_NO_SLOTS, _ALL_SLOTS = SlotSet(), SlotSet.all()
+_slots_in = lru_cache(maxsize=256)(SlotSet.from_bitmap)
 
 
-class Imported(NamedTuple):
-    """What an importing node is asked for."""
+class Wanted(NamedTuple):
+    """What a node is asked for: its own slots, or `imported` ones without some keys."""
 
-    slots: SlotSet
-    excluded: Sequence[bytes]
+    imported: SlotSet | None = None
+    excluded: Sequence[bytes] = ()
+    argument: Any = None
+
+    def encode(self) -> bytes:
+        """Without an argument, earlier releases understand it."""
+        bitmap = None if self.imported is None else self.imported.bitmap()
+        if self.argument is not None:
+            return pack((bitmap, self.excluded, self.argument))
+        return b"" if bitmap is None else pack((bitmap, self.excluded))
+
+    @classmethod
+    def decode(cls, data: bytes) -> Wanted:
+        """Raises CommandError."""
+        if not data:
+            return cls()
+        try:
+            bitmap, excluded, *argument = msgpack.unpackb(data)
+            if bitmap is None:
+                return cls(None, (), *argument)
+            if all(type(each) is bytes for each in (bitmap, *excluded)):
+                return cls(SlotSet.from_bitmap(bitmap), list(excluded), *argument)
+        except (ValueError, TypeError):
+            raise CommandError(SYNTAX) from None
+        raise CommandError(SYNTAX)
 
 
 class Part(NamedTuple):
@@ -59,30 +84,44 @@ class Shard(NamedTuple):
 
     core: Core
     config: Config
-    indexed: Callable[[], Steps[None]]
+    indexed: Callable[[list[bytes]], Steps[None]]
 
-    def encoded_part(self, query: Query, client: Client, wanted: bytes, deadline_s: float) -> Steps[bytes]:
-        part = yield from self.part(query, client, _decoded(wanted), deadline_s)
-        return bulk(msgpack.packb((part.slots.bitmap(), *part[1:])))
+    def gathering(
+        self, proxy: Proxy, job: Job, client: Client, query: Query, argv: list[bytes], version: bytes
+    ) -> Gathering:
+        if not self.core.state.voters():
+            raise CommandError(INCOMPLETE)
+        return Gathering(proxy, self, job, client, query, argv, version)
 
-    def part(self, query: Query, client: Client, wanted: Imported | None, deadline_s: float) -> Steps[Part]:
-        """A query reads documents between its steps. So it runs at once if keys may come or go."""
+    def encoded_part(self, query: Query, client: Client, argv: list[bytes], wanted: bytes) -> Steps[bytes]:
+        start_s = monotonic()
+        slots, *others = yield from self.part(query, client, argv, Wanted.decode(wanted), deadline_of(query))
+        if monotonic() - start_s < SLICE_S:  # what is made quickly is small
+            return bulk(pack([slots.bitmap(), *others]))
+        return (yield from packed_bulk([slots.bitmap(), *others]))
+
+    def part(
+        self, query: Query, client: Client, argv: list[bytes], wanted: Wanted, deadline_s: float
+    ) -> Steps[Part]:
+        """A query reads documents between its steps. So it runs at once if its keys may come or go."""
         state, owned = self.core.state, self._owned()
-
-        def is_steady() -> bool:
-            return not state.migrating and not state.importing and self._owned() == owned
-
-        if is_steady():
-            with closing(until(self._part(query, client, wanted), deadline_s)) as steps:
-                while is_steady():
-                    try:
-                        next(steps)
-                    except StopIteration as done:
-                        part: Part = done.value
-                        return part
+        if not state.migrating and wanted.imported is None:
+            steps = self._part(query, client, wanted, owned)
+            try:
+                while True:
+                    next(steps)
+                    if monotonic() >= deadline_s:
+                        raise LateError
                     yield
-        yield from until(self.indexed(), deadline_s)
-        return at_once(until(self._part(query, client, wanted), deadline_s))
+                    if state.migrating or self._owned() != owned:
+                        break
+            except StopIteration as done:
+                part: Part = done.value
+                return part
+            finally:
+                steps.close()
+        yield from until(self.indexed(argv), deadline_s)
+        return at_once(until(self._part(query, client, wanted, self._owned()), deadline_s))
 
     def _owned(self) -> SlotSet | None:
         """None if the node serves no keys."""
@@ -92,159 +131,204 @@ class Shard(NamedTuple):
             core.state.me.slots if serves and core.state.me.is_primary and not core.copies.original else None
         )
 
-    def _part(self, query: Query, client: Client, wanted: Imported | None) -> Steps[Part]:
-        state, owned = self.core.state, self._owned()
+    def _part(self, query: Query, client: Client, wanted: Wanted, owned: SlotSet | None) -> Steps[Part]:
         if owned is None:
             return Part(_NO_SLOTS, {}, [], None)
+        state = self.core.state
         migrating = {slot: target.node_id for slot, target in state.migrating.items() if slot in owned}
-        if wanted is None:
-            slots, scope = owned, Scope(_marks(owned, tuple(migrating)))
-        else:
-            slots = wanted.slots & ((owned | SlotSet(state.importing)) - SlotSet(migrating))
-            scope, migrating = Scope(_marks(slots, ()), wanted.excluded), {}
+        slots = owned
+        if wanted.imported is not None:
+            slots = wanted.imported & ((owned | SlotSet(state.importing)) - SlotSet(migrating))
+            migrating = {}
+        scope = Scope(_marks(slots.bitmap(), tuple(migrating)), wanted.excluded, [], wanted.argument)
         content = (yield from query.part(client, scope)) if slots else None
         return Part(slots, migrating, scope.reported, content)
 
 
 @lru_cache(maxsize=4)
-def _marks(slots: SlotSet, migrating: tuple[int, ...]) -> bytes:
+def _marks(bitmap: bytes, migrating: tuple[int, ...]) -> bytes:
     marks = bytearray(SLOT_COUNT)
-    for first, last in slots.ranges():
+    for first, last in SlotSet.from_bitmap(bitmap).ranges():
         marks[first : last + 1] = bytes([COUNTED]) * (last + 1 - first)
     for slot in migrating:
         marks[slot] = REPORTED
     return bytes(marks)
 
 
-def _decoded(wanted: bytes) -> Imported | None:
-    if not wanted:
-        return None
-    try:
-        bitmap, excluded = msgpack.unpackb(wanted)
-        if all(type(each) is bytes for each in (bitmap, *excluded)):
-            return Imported(SlotSet.from_bitmap(bitmap), list(excluded))
-    except (ValueError, TypeError):
-        raise CommandError(b"ERR syntax error") from None
-    raise CommandError(b"ERR syntax error")
-
-
 class Gathering:
-    """The parts for one request. `finish` runs steps between turns. `argv` lacks the `Imported`."""
+    """The `Shards` of one request in a cluster. The steps raise CommandError."""
+
+    is_partial = False
 
     def __init__(
         self,
         proxy: Proxy,
         shard: Shard,
-        finish: Callable[[Steps[Part]], Awaitable[Part]],
+        job: Job,
         client: Client,
         query: Query,
         argv: list[bytes],
+        version: bytes,
     ) -> None:
         self._proxy = proxy
-        self._topology = proxy.topology
         self._shard = shard
-        self._finish = finish
+        self._job = job
         self._client = client
         self._query = query
         self._argv = argv
-        self._deadline_s = 0.0
-        self._parts: list[Part] = []  # of the latest attempt; they have no key in common
+        self._version = version
+        self._deadline_s = deadline_of(query)
+        self._parts: dict[Address, Part] = {}  # of the latest attempt, like the next
+        self._imported: dict[Address, Part] = {}
+        self._late: set[Address] = set()  # later rounds do not wait for them again
         self._refusal = INCOMPLETE
 
-    async def gather(self, wait_s: float, deadline_s: float) -> tuple[list[Any], bool]:
-        """The parts' contents, and whether any is missing. Raises CommandError."""
-        self._deadline_s, allows_partial = deadline_s, self._query.allows_partial
-        last_s = monotonic() + (PARTIAL_WAIT_S if allows_partial else max(wait_s, WAIT_S_MIN))
-        pause_s, is_complete = PAUSE_S_MIN, False
-        with trio.move_on_after(max(deadline_s - monotonic(), 0)):
-            while not (is_complete := await self._attempt()) and monotonic() < last_s:
-                if allows_partial and self._lacks_shard():
-                    break
-                await trio.sleep(pause_s)
-                pause_s = min(2 * pause_s, PAUSE_S_MAX)
-        is_late = monotonic() >= deadline_s
-        if not is_complete and not (allows_partial and (self._parts or is_late)):
-            raise LateError if is_late else CommandError(self._refusal)
-        self._parts.sort(key=lambda part: part.slots.last())
-        return [part.content for part in self._parts], not is_complete
+    @property
+    def are_several(self) -> bool:
+        return len(self._shard.core.state.members) > 1
+
+    def ask(self, argument: Any = None, keeps: Callable[[Any], bool] | None = None) -> Steps[list[Any]]:
+        allows_partial, start_s, pause_s = self._query.allows_partial, monotonic(), PAUSE_S_MIN
+        if allows_partial:
+            self._deadline_s = deadline_of(self._query)
+        kept = {}
+        if keeps is not None and not self._imported:
+            kept = {node: part for node, part in self._parts.items() if keeps(part.content)}
+        while not (yield from self._attempt(argument, kept)):
+            wait_s = max(self._shard.config[directives.CLUSTER_PROXY_TIMEOUT] / 1000, WAIT_S_MIN)
+            if allows_partial:
+                wait_s = 0 if self._late or self._lacks_shard() else PARTIAL_WAIT_S
+            is_late = bool(self._late) or monotonic() >= self._deadline_s
+            if is_late or monotonic() >= start_s + wait_s:
+                if not (allows_partial and (self._parts or is_late)):
+                    raise LateError if is_late else CommandError(self._refusal)
+                self.is_partial = True
+                break
+            yield from self._job.wait(min(monotonic() + pause_s, self._deadline_s))
+            pause_s, kept = min(2 * pause_s, PAUSE_S_MAX), {}
+        parts = sorted([*self._parts.values(), *self._imported.values()], key=lambda part: part.slots.last())
+        return [part.content for part in parts]
 
     def _lacks_shard(self) -> bool:
-        return len(self._topology.primaries()) < len(self._shard.core.state.voters())
+        return len(self._proxy.topology.primaries()) < len(self._shard.core.state.voters())
 
-    async def _attempt(self) -> bool:
-        """Whether the parts are complete."""
-        if self._lacks_shard() and not self._query.allows_partial:
+    def _attempt(self, argument: Any, kept: dict[Address, Part]) -> Steps[bool]:
+        """Returns whether the parts are complete."""
+        if monotonic() >= self._deadline_s:
             return False
-        async with self._proxy.lend_pool(self._client) as pool:
-            self._parts, self._refusal = [], INCOMPLETE
-            if await self._ask_all(pool, dict.fromkeys(self._topology.primaries())) != SlotSet.all():
-                return False
-            moving: dict[str, list[int]] = {}
-            for part in self._parts:
-                for slot, node_id in part.migrating.items():
-                    moving.setdefault(node_id, []).append(slot)
-            if not moving:
-                return True
-            reported = [key for part in self._parts for key in part.reported]
-            wanted = {
-                target: Imported(SlotSet(slots), reported)
-                for node_id, slots in moving.items()
-                if (target := self._topology.address_of_node(node_id)) is not None
-            }
-            return len(await self._ask_all(pool, {**wanted})) == sum(map(len, moving.values()))
+        topology = self._proxy.topology
+        primaries = topology.primaries()
+        if len(primaries) < len(self._shard.core.state.voters()) and not self._query.allows_partial:
+            return False
+        self._parts, self._imported, self._refusal = kept, {}, INCOMPLETE
+        if (
+            yield from self._ask_all(dict.fromkeys(primaries, Wanted(None, (), argument)), kept)
+        ) != _ALL_SLOTS:
+            return False
+        moving: dict[str, list[int]] = {}
+        for part in self._parts.values():
+            for slot, node_id in part.migrating.items():
+                moving.setdefault(node_id, []).append(slot)
+        if not moving:
+            return True
+        reported = [key for part in self._parts.values() for key in part.reported]
+        wanted = {
+            target: Wanted(SlotSet(slots), reported, argument)
+            for node_id, slots in moving.items()
+            if (target := topology.address_of_node(node_id)) is not None
+        }
+        return len((yield from self._ask_all(wanted, self._imported))) == sum(map(len, moving.values()))
 
-    async def _ask_all(self, pool: Pool, wanted: dict[Address, Imported | None]) -> SlotSet:
-        """Keeps the parts that overlap no earlier one, and returns their slots. Raises CommandError."""
+    def _ask_all(self, wanted: dict[Address, Wanted], parts: dict[Address, Part]) -> Steps[SlotSet]:
+        """Adds the missing parts that overlap no other, and returns the slots of all."""
+        asked = wanted.keys() - parts.keys() - self._late
+        pool, calls = self._proxy.lend_pool(self._client), _Calls(self._job, self._client)
+        try:
+            last, request, (name, *args) = None, b"", self._argv
+            for node in asked - {SELF}:
+                if wanted[node] is not last:
+                    last = wanted[node]
+                    request = command([name, PART, last.encode(), self._version, *args])
+                calls.send(pool, node, request)
+            if SELF in asked:
+                try:
+                    parts[SELF] = yield from self._shard.part(
+                        self._query, self._client, self._argv, wanted[SELF], self._deadline_s
+                    )
+                except CommandError as refused:
+                    self._refused(SELF, refused.text)
+            while calls.replies or (calls.awaited and monotonic() < self._deadline_s):
+                if not calls.replies:
+                    yield from self._job.wait(self._deadline_s)
+                    continue
+                node, reply = calls.replies.popitem()
+                if not reply.startswith(b"-"):
+                    bitmap, migrating, reported, content = yield from unpacked_bulk(reply)
+                    parts[node] = Part(_slots_in(bitmap), migrating, reported, content)
+                elif reply[1:-2] == SYNTAX and wanted[node].argument is not None:
+                    raise OldNodeError
+                else:
+                    self._refused(node, reply[1:-2])
+            self._late |= calls.awaited
+        finally:
+            if calls.awaited:
+                pool.close()  # which ends the other nodes' work
+            else:
+                self._proxy.take_back(self._client, pool)
         covered = _NO_SLOTS
-        refusals: list[bytes] = []
-
-        async def ask(node: Address) -> None:
-            nonlocal covered
-            try:
-                part = await self._ask(pool, node, wanted[node])
-            except CommandError as refused:
-                if refused.text.startswith(_NOT_READY):
-                    self._refusal = refused.text
-                elif refused.text != LATE or not self._query.allows_partial:
-                    refusals.append(refused.text)
-                    nursery.cancel_scope.cancel()
-                return
-            if part is not None and part.slots and not part.slots & covered:
+        for node, part in list(parts.items()):
+            if part.slots and not part.slots & covered:
                 covered |= part.slots
-                self._parts.append(part)
-
-        async with trio.open_nursery() as nursery:
-            for node in wanted.keys() - {SELF}:
-                nursery.start_soon(ask, node)
-            if SELF in wanted:
-                await trio.lowlevel.checkpoint()  # the others start first
-                await ask(SELF)
-        if refusals:
-            raise CommandError(refusals[0])
+            else:
+                del parts[node]
         return covered
 
-    async def _ask(self, pool: Pool, node: Address, wanted: Imported | None) -> Part | None:
-        """None if the node cannot be reached. Raises CommandError."""
-        if node == SELF:
-            return await self._finish(self._shard.part(self._query, self._client, wanted, self._deadline_s))
-        encoded = b"" if wanted is None else msgpack.packb((wanted.slots.bitmap(), wanted.excluded))
-        request = command([*self._argv[:2], encoded, *self._argv[2:]])
+    def _refused(self, node: Address, text: bytes) -> None:
+        if text.startswith(_NOT_READY):
+            self._refusal = text
+        elif text == LATE and self._query.allows_partial:
+            self._late.add(node)
+        else:
+            raise CommandError(text)
+
+
+class _Calls:
+    """Requests to several nodes. An error or the last reply wakes the job. A lost link gives no reply."""
+
+    def __init__(self, job: Job, client: Client) -> None:
+        self._job = job
+        self._client = client
+        self.awaited: set[Address] = set()
+        self.replies: dict[Address, bytes] = {}
+
+    def send(self, pool: Pool, node: Address, request: bytes) -> None:
+        self.awaited.add(node)
+        if (link := pool.ready_to(node)) is not None:
+            link.ask(request, 1, partial(self._take, node))
+        else:
+            self._job.start_task(partial(self._connect_and_call, pool, node, request))
+
+    async def _connect_and_call(self, pool: Pool, node: Address, request: bytes) -> None:
         try:
             replies = await (await pool.link_to(node, self._client)).call(request, 1)
         except NoLinkError as failed:
             replies = None if failed.reply is None else [failed.reply]
-        if replies is None:
-            return None
-        if replies[0].startswith(b"-"):
-            raise CommandError(replies[0][1:-2])
-        bitmap, migrating, reported, content = msgpack.unpackb(text(replies[0]), strict_map_key=False)
-        return Part(SlotSet.from_bitmap(bitmap), migrating, reported, content)
+        self._take(node, replies, is_in_loop=False)
+
+    def _take(self, node: Address, replies: list[bytes] | None, *, is_in_loop: bool = True) -> None:
+        self.awaited.remove(node)
+        if replies is not None:
+            self.replies[node] = replies[0]
+        if replies is None or replies[0].startswith(b"-"):
+            self._job.wake()
+        elif not self.awaited:
+            self._job.wake(at_once=is_in_loop)
 
 
 async def delete_keys(proxy: Proxy, config: Config, client: Client, keys: list[bytes]) -> None:
     """By ordinary commands, which follow the keys while slots move. Raises CommandError."""
     courier = Courier(config, proxy.topology, client)
-    async with proxy.lend_pool(client) as pool:
+    with closing(proxy.lend_pool(client)) as pool:
         for start in range(0, len(keys), DELETED_AT_ONCE):
             batch = keys[start : start + DELETED_AT_ONCE]
             parcels = [Parcel(key_slot(key), pool.requests.encode(b"DEL", key)) for key in batch]

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, closing
+from collections.abc import Awaitable, Callable
 
 import trio
 
@@ -28,7 +27,6 @@ from node.proxy.topology import Topology
 from node.registry.registry import Table
 from node.tls.contexts import Tls
 
-LENT_POOLS_MAX = 64
 TEND_S = 1.0
 TEND_UNABLE_S = 0.1  # the last node that can serve may leave a shared port at any time
 DRAIN_S = 3.0
@@ -51,7 +49,7 @@ class Proxy:
         self._loop = loop
         self.topology = Topology(cluster.core, faults)
         self._links = Links(config, loop, clients, acceptor, tls, cluster, self.topology, Requests(table))
-        self._lending = trio.Semaphore(LENT_POOLS_MAX)
+        self._spare_pools: dict[Client, Pool] = {}  # of queries, until the next `_tend`
         self._deps = SessionDeps(
             config, clients, self._links, self._start, Followers(self.topology), Lineages(cluster.core.state)
         )
@@ -123,12 +121,18 @@ class Proxy:
             session.client.close(LEAVING)
         self._loop.end_turn()
 
-    @asynccontextmanager
-    async def lend_pool(self, client: Client) -> AsyncIterator[Pool]:
-        """Links for one query. Closing them ends the other nodes' work for it."""
-        async with self._lending:
-            with closing(Pool(self._links, Login.of(client)._replace(tracking=()))) as pool:
-                yield pool
+    def lend_pool(self, client: Client) -> Pool:
+        """Returns links for one query, which closes them or gives them back."""
+        login = Login(client.user, client.secret, client.protocol, client.db.index, client.no_touch)
+        if (pool := self._spare_pools.pop(client, None)) is not None:
+            if pool.login == login:
+                return pool
+            pool.close()
+        return Pool(self._links, login, client=client)
+
+    def take_back(self, client: Client, pool: Pool) -> None:
+        """Keeps idle links for the client's next query."""
+        self._spare_pools[client] = pool
 
     def _removed(self, client: Client) -> None:
         if isinstance(client, PoolLink):
@@ -162,6 +166,8 @@ class Proxy:
 
     def _tend(self) -> None:
         self._deps.lineages.refresh()  # a restart changes no route
+        while self._spare_pools:
+            self._spare_pools.popitem()[1].close()
         if self._links.has_connections:
             self._links.close_unreachable()
             self._links.close_idle()

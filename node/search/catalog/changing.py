@@ -17,8 +17,8 @@ from node.base.steps import Steps
 from node.client.blocks import Block
 from node.client.client import Client
 from node.keyspace.changes import EventClass
-from node.proxy.query import Scope
-from node.proxy.spanning import PART, SpanningQueries
+from node.proxy.query import PART, Scope
+from node.proxy.spanning import SpanningQueries
 from node.resp.encode import OK
 from node.search.catalog.catalog import INDEX, Entry
 from node.search.catalog.definitions import parse_definition

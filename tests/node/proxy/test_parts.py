@@ -10,7 +10,7 @@ import pytest
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
 from node.base.steps import at_once
-from node.proxy.parts import Shard
+from node.proxy.parts import Shard, Wanted
 from node.proxy.query import COUNTED, REPORTED
 
 TARGET = SimpleNamespace(node_id="target")
@@ -28,7 +28,7 @@ def shard_of(*slots: int) -> Shard:
     me = SimpleNamespace(slots=SlotSet(slots), is_primary=True)
     state = SimpleNamespace(me=me, migrating={}, importing={})
     core = SimpleNamespace(state=state, ok=True, copies=SimpleNamespace(original=None))
-    return Shard(core, {}, lambda: (step for step in ()))
+    return Shard(core, {}, lambda _argv: (step for step in ()))
 
 
 @pytest.mark.parametrize(
@@ -40,7 +40,7 @@ def shard_of(*slots: int) -> Shard:
 )
 def test_a_part_runs_again_at_once_if_slots_move_meanwhile(change, marks):
     shard = shard_of(0, 1)
-    steps = shard.part(Marks(), None, None, math.inf)
+    steps = shard.part(Marks(), None, [], Wanted(), math.inf)
     next(steps)
     change(shard.core.state)
     with pytest.raises(StopIteration) as done:
@@ -53,4 +53,4 @@ def test_a_part_runs_again_at_once_if_slots_move_meanwhile(change, marks):
 )
 def test_a_malformed_request_for_a_part_is_refused(wanted):
     with pytest.raises(CommandError):
-        at_once(shard_of(0).encoded_part(Marks(), None, wanted, math.inf))
+        at_once(shard_of(0).encoded_part(Marks(), None, [], wanted))
