@@ -411,6 +411,9 @@ SEARCH_ON_TIMEOUT = choice(
 SEARCH_MAX_SEARCH_RESULTS = integer(
     "search-max-search-results", 1000000, "Highest offset plus count in the LIMIT of FT.SEARCH."
 )
+SEARCH_MAX_QUERY_MEMORY = memory(
+    "search-max-query-memory", 0, "Bytes that a query may hold; 0 for a quarter of maxmemory, 32 to 256 MB."
+)
 BUSY_REPLY_THRESHOLD = integer(
     "busy-reply-threshold",
     5000,

@@ -21,6 +21,7 @@ a primary holds such keys, the import fails, and eviction waits until they are d
 
 An eviction is propagated to replicas and the AOF as DEL, or UNLINK with lazyfree-lazy-eviction. Replica and
 AOF buffers are not counted: a burst of evictions fills them, and would otherwise cause more evictions.
+Nor is the memory of search queries, which has a limit of its own (`node.search.budget`).
 
 Source: https://redis.io/docs/reference/eviction/
 """
@@ -83,6 +84,7 @@ class Eviction:
         aof_writer: AofWriter,
         replication: Replication,
         migrations: Migrations | None,
+        query_bytes: Callable[[], int],
         apply_removed: Callable[[], None],
     ) -> None:
         self._config = config
@@ -93,6 +95,7 @@ class Eviction:
         self._watch = watch
         self._accesses = accesses
         self._apply_removed = apply_removed
+        self._query_bytes = query_bytes
         self._timers = timers
         self._propagation = propagation
         self._aof_writer = aof_writer
@@ -161,12 +164,12 @@ class Eviction:
     # Measuring
 
     def not_counted_bytes(self) -> int:
-        """The size of the replica and AOF buffers, which evicting more keys would only grow."""
+        """The size of the replica and AOF buffers, which evicting more keys would only grow, and of queries."""
         queued, shared = self._aof_writer.buffer_bytes, self._aof_writer.shared_bytes
         for each in self._replication.replicas:
             queued += each.client.output_bytes()
             shared += each.client.shared_output_bytes()
-        return held_bytes(queued, shared)
+        return held_bytes(queued, shared) + self._query_bytes()
 
     def _over_bytes(self, not_counted_bytes: int) -> int:
         return self._watch.used_bytes() - not_counted_bytes - self._limit_bytes

@@ -1,4 +1,4 @@
-"""The indexes of a node, and their upkeep. A node without indexes imports nothing else of this package."""
+"""The indexes of a node, and their upkeep. A node without indexes imports only this and `budget.py`."""
 
 from __future__ import annotations
 
@@ -23,6 +23,7 @@ from node.observe.log import Log
 from node.rdb.file import Aux, RdbWriter
 from node.rdb.foreign import ModuleAux
 from node.rdb.primitives import FieldExpiry
+from node.search.budget import QueryMemory
 
 if TYPE_CHECKING:
     from node.search.aggregation.cursors import Cursors
@@ -53,6 +54,7 @@ class Search:
         propagation: PropagationLog,
     ) -> None:
         self.config = config
+        self.memory = QueryMemory(config)
         self.indexes: dict[bytes, Index] = {}
         self.dictionaries: dict[bytes, set[bytes]] = {}
         self.catalog: Catalog | None = None
@@ -188,6 +190,7 @@ class Search:
             self._timer = self._timers.after(1, self._work)
 
     def every_second(self) -> None:
+        self.memory.held_bytes()  # lets go of clients
         if not self.catalog or StateFlag.LOADING in self._state:
             return
         if self.exchange is not None:

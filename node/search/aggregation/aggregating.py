@@ -13,7 +13,9 @@ from node.search.aggregation.plan import Plan, Request, Section
 from node.search.aggregation.replies import encoded_rows, page
 from node.search.aggregation.tables import Table
 from node.search.arguments import Arguments
+from node.search.budget import Budget
 from node.search.query import tree
+from node.search.query.matching import select
 from node.search.query.options import Options
 from node.search.query.parser import parse_query
 from node.search.query.selection import SCORE
@@ -27,6 +29,7 @@ class PipelineQuery:
 
     def __init__(self, search: Search, client: Client, command: bytes, index: bytes) -> None:
         self._index = search.find(client, command, index)
+        self._budget = Budget(search.memory, client)
         self._schema = self._index.schema
         self._options = Options(search.config)
         self._request = Request()
@@ -108,9 +111,13 @@ class AggregateQuery(PipelineQuery):
     def part(self, _client: Client, scope: Scope) -> Steps[Any]:
         plan = self._plan
         yield from self._index.wait_for(plan.read_names)
-        selection = yield from self._index.select(self._tree, self._options, scope, SCORE in plan.read_names)
+        selection = yield from select(
+            self._index, self._tree, self._options, scope, self._budget, SCORE in plan.read_names
+        )
         collector, rows = yield from plan.sections[0].run(plan.tables(selection))
-        return self._signed([len(selection), rows, (yield from collector.export(plan.sources))])
+        return self._signed(
+            [(yield from selection.count()), rows, (yield from collector.export(plan.sources))]
+        )
 
     def reply(self, client: Client, parts: list[Any], is_partial: bool) -> Steps[bytes]:
         parts = self._verified(parts)

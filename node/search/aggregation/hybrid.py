@@ -23,9 +23,11 @@ from node.search.aggregation.replies import encoded_rows, warnings
 from node.search.aggregation.stages import Limit, Sort
 from node.search.aggregation.tables import RANK, Table
 from node.search.arguments import Arguments, shown
+from node.search.index.schema import KEY
 from node.search.query import tree
+from node.search.query.matching import select
 from node.search.query.parser import parse_query
-from node.search.query.selection import KEY, SCORE
+from node.search.query.selection import SCORE
 from node.search.service import Search
 
 WINDOW_MAX = 100_000
@@ -197,7 +199,9 @@ class HybridQuery(PipelineQuery):
         lists = []
         yield from self._index.wait_for(self._plan.read_names)
         for side, section in enumerate(self._sides):
-            selection = yield from self._index.select(self._trees[side], self._options, scope, side == 0)
+            selection = yield from select(
+                self._index, self._trees[side], self._options, scope, self._budget, side == 0
+            )
             collector, _ = yield from section.run(self._plan.tables(selection))
             lists.append((yield from collector.export(self._plan.sources.keys() - self._scores)))
         return self._signed(lists)

@@ -25,8 +25,8 @@ from node.search.arguments import Arguments, shown
 from node.search.expressions import parse_expression
 from node.search.functions import Column
 from node.search.index.reading import Source
-from node.search.index.schema import Kind, Schema
-from node.search.query.selection import KEY, SCORE, Selection
+from node.search.index.schema import KEY, Kind, Schema
+from node.search.query.selection import SCORE, Selection
 
 STEPS_MAX = 128
 COLUMNS_MAX = 4096

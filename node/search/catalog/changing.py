@@ -20,9 +20,11 @@ from node.keyspace.changes import EventClass
 from node.proxy.query import PART, Scope
 from node.proxy.spanning import SpanningQueries
 from node.resp.encode import OK
+from node.search.budget import Budget
 from node.search.catalog.catalog import INDEX, Entry
 from node.search.catalog.definitions import parse_definition
 from node.search.catalog.edits import COMMANDS, Edit, Editor, schema_named
+from node.search.query.matching import select
 from node.search.query.options import Options
 from node.search.query.tree import Everything
 from node.search.service import Search
@@ -183,11 +185,14 @@ class _Documents:
         found: list[bytes] | None = None,
     ) -> None:
         self._index = search.find(client, command, argv[1])
+        self._budget = Budget(search.memory, client)
         self._options = Options(search.config)
         self._found = [] if found is None else found
 
     def part(self, _client: Client, scope: Scope) -> Steps[list[bytes]]:
-        selection = yield from self._index.select(Everything(), self._options, scope, scores=False)
+        selection = yield from select(
+            self._index, Everything(), self._options, scope, self._budget, scores=False
+        )
         keys = []
         for docs in selection.batches():
             keys += selection.keys(docs)

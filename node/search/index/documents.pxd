@@ -48,7 +48,7 @@ cdef class View:
     cdef int64_t version, now_ms
     cdef bytes slots
     cdef bint sees_all  # no document was dead when it was made
-    cdef double count, mean_length
+    cdef public double count, mean_length, total_length
 
     cdef int look_up(self, list docs, Py_ssize_t start, const char** records) except -1
 

@@ -24,6 +24,9 @@ class Documents:
     def close_some(self) -> bool: ...
 
 class View:
+    count: float
+    mean_length: float
+    total_length: float
     def __init__(self, documents: Documents, now_ms: int, slots: bytes | None) -> None: ...
     @property
     def end(self) -> int: ...

@@ -164,6 +164,7 @@ cdef class View:
         self.documents, self.version, self.now_ms, self.slots = documents, documents.version, now_ms, slots
         self.sees_all, self.count = not documents.dead.size, documents.count
         self.mean_length = documents.total_length / documents.count if documents.count else 0
+        self.total_length = documents.total_length
         documents._readers.append(self.version)
 
     def __dealloc__(self):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from array import array
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 
 from gossip.slots import SLOT_COUNT, SlotSet
@@ -16,8 +16,9 @@ from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.steps import Steps, at_once
 from node.keyspace.database import Database
-from node.proxy.query import Scope
+from node.proxy.query import REPORTED, Scope
 from node.search.index.documents import Documents, View
+from node.search.index.expansion import matching_terms, similar_terms
 from node.search.index.indexer import Column, Indexer
 from node.search.index.languages import Stems
 from node.search.index.numbers import Numbers
@@ -27,10 +28,6 @@ from node.search.index.schema import TEXT_FIELDS_MAX, Field, Kind, Schema
 from node.search.index.shapes import parse_geometry
 from node.search.index.terms import Terms
 from node.search.index.vectors import Vectors
-from node.search.query.matching import Matcher, matching_terms, similar_terms
-from node.search.query.options import Options
-from node.search.query.selection import Selection
-from node.search.query.tree import Everything, Node, fields_of
 
 _STEP_KEYS = 2048
 _WEIGHTS_MAX = 256
@@ -56,7 +53,7 @@ class Index:
         self.failures = self.indexer.failures
         self._database = database
         self._clock = clock
-        self._text_fields: list[Field] = []
+        self.text_fields: list[Field] = []
         self._weights: dict[tuple[frozenset[bytes] | None, bool], bytes] = {}
         self._unscanned = SlotSet()
         self._slots_left = 0  # of the scan's current pass
@@ -89,7 +86,7 @@ class Index:
         store: object = parse_geometry
         if field.kind is Kind.TEXT:
             store = self.words
-            self._text_fields.append(field)
+            self.text_fields.append(field)
             self._weights.clear()
         elif field.kind is Kind.TAG:
             store = self.tags[field.name] = Terms(self.documents, False)
@@ -97,23 +94,27 @@ class Index:
             store = self.numbers[field.name] = Numbers(self.documents)
         elif field.vector is not None:
             store = self.vectors[field.name] = Vectors(self.documents, field.vector)
-        self.indexer.columns.append(Column(field, source, store, len(self._text_fields) - 1))
+        self.indexer.columns.append(Column(field, source, store, len(self.text_fields) - 1))
 
     # Queries
 
-    def select(self, tree: Node, options: Options, scope: Scope, scores: bool = True) -> Steps[Selection]:
-        """Without `scores`, those of the selection mean nothing. Raises CommandError."""
-        while self._lacks_keys or (self._added and not self._added.isdisjoint(self._fields_of(tree))):
+    def view_for(self, names: Callable[[], set[bytes]], scope: Scope) -> Steps[View]:
+        """Waits until all keys and the fields with these names are indexed. Raises CommandError."""
+        while self._lacks_keys or (self._added and not self._added.isdisjoint(names())):
             self._scan_some()
             yield
-        return (yield from Matcher(self, self._view(scope), options, scores).select(tree, scope))
+        return self._view(scope)
 
-    def count(self, options: Options, scope: Scope) -> Steps[int]:
+    def count(self, _options: object, scope: Scope) -> Steps[int]:
         """The documents in scope. It waits for the scan of slots that have moved, but not for a full one."""
         while self._lacks_keys and not self._lacks_all:
             self._scan_some()
             yield
-        return len((yield from Matcher(self, self._view(scope), options, False).select(Everything(), scope)))
+        view = self._view(scope)
+        hits = view.restrict(view.everything()).join(view.with_keys(scope.excluded), False, True, False)
+        if scope.slots is not None and REPORTED in scope.slots:
+            scope.reported += view.keys_marked(hits, REPORTED)
+        return len(hits)
 
     def wait_for(self, names: list[bytes]) -> Steps[None]:
         """Until these fields are indexed, which a query reads or sorts by."""
@@ -156,7 +157,7 @@ class Index:
             numbers: list[float] = [
                 -1 if (names is not None and field.name not in names) or (for_stems and not field.is_stemmed)
                 else 1 if for_stems else field.weight
-                for field in self._text_fields
+                for field in self.text_fields
             ]  # fmt: skip
             padding = [-1.0] * (TEXT_FIELDS_MAX - len(numbers))  # for fields that are added during a query
             weights = self._weights[names, for_stems] = array("d", numbers + padding).tobytes()
@@ -176,9 +177,6 @@ class Index:
             "documents_bytes": self.documents.memory_bytes(),
             "unscanned_slots": min(len(self._unscanned) + self._slots_left, SLOT_COUNT),
         }
-
-    def _fields_of(self, tree: Node) -> set[bytes]:
-        return fields_of(tree, [field.name for field in self._text_fields])
 
     def _view(self, scope: Scope) -> View:
         now_ms = self._clock.now_ms

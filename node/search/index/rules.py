@@ -6,8 +6,7 @@ from node.search.arguments import parse_number
 from node.search.expressions import parse_expression
 from node.search.index.languages import LANGUAGES
 from node.search.index.reading import Source
-from node.search.index.schema import Schema
-from node.search.query.selection import KEY
+from node.search.index.schema import KEY, Schema
 
 
 class Rules:

@@ -6,11 +6,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 from functools import cached_property
-from typing import TYPE_CHECKING
+from typing import Any
 
-if TYPE_CHECKING:
-    from node.search.query.tree import Node
-
+KEY = b"__key"  # the name under which expressions read a document's key
 FIELDS_MAX = 1024
 TEXT_FIELDS_MAX = 128
 STOP_WORDS = frozenset(
@@ -87,7 +85,7 @@ class Schema:
         return {each.name: each for each in self.fields}
 
     @cached_property
-    def trees(self) -> dict[object, tuple[Node, dict[bytes, bytes]]]:
+    def trees(self) -> dict[object, tuple[Any, dict[bytes, bytes]]]:
         """Of recent queries, each with the parameters that are in it: see `parser.parse_query`."""
         return {}
 

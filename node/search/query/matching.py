@@ -4,21 +4,20 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from node.base.steps import Steps
 from node.proxy.query import REPORTED, Scope
+from node.search.budget import Budget
 from node.search.index.documents import Scorer, View
+from node.search.index.expansion import matching_terms, similar_terms
 from node.search.index.hits import Hits, Merging, hits_of
+from node.search.index.index import Index
 from node.search.index.languages import stemmer_of
 from node.search.index.shapes import geometries_in, is_related
-from node.search.index.terms import Terms
 from node.search.query import nearest, tree
 from node.search.query.options import Options
 from node.search.query.selection import Selection
-
-if TYPE_CHECKING:
-    from node.search.index.index import Index
+from node.search.query.statistics import Statistics
 
 _SCORERS = {
     b"BM25": Scorer.BM25,
@@ -32,32 +31,55 @@ _TERM_HITS = 100  # looking up a term takes as long as reading so many hits
 _FILTERS = (tree.Range, tree.VectorRange, tree.Shape, tree.Not, tree.Optional)
 """Clauses that are cheaper among the matches of the others."""
 
-_Group = tuple[list[bytes], bool, float]
-"""Words that are scored as one term; whether they are the other forms of a stem; their weight."""
+_Group = tuple[list[bytes], bool, float, bytes]
+"""Words that are scored as one term; whether they are the other forms of a stem; their weight; their label."""
 
 
-def matching_terms(terms: Terms, prefix: bytes, glob: bytes) -> Steps[list[bytes]]:
-    found, start = terms.matching(prefix, prefix, glob)
-    while start is not None:
-        yield
-        more, start = terms.matching(start, prefix, glob)
-        found += more
-    return found
+def select(
+    index: Index,
+    root: tree.Node,
+    options: Options,
+    scope: Scope,
+    budget: Budget,
+    scores: bool = True,
+    statistics: Statistics | None = None,
+) -> Steps[Selection]:
+    """Opens the stream of a query's matches. Raises CommandError.
+
+    Without `scores`, those of the selection mean nothing. Without `statistics`, this node's are used.
+    """
+    view = yield from _view_for(index, root, scope)
+    if statistics is not None:
+        view.count, view.mean_length = (
+            statistics.documents,
+            statistics.total_length / (statistics.documents or 1),
+        )
+    selection = yield from Matcher(index, view, options, scores, statistics).select(root, scope)
+    budget.charge(32 * len(selection))
+    return selection
 
 
-def similar_terms(terms: Terms, word: bytes, distance: int) -> Steps[list[bytes]]:
-    found, start = terms.similar(b"", word, distance)
-    while start is not None:
-        yield
-        more, start = terms.similar(start, word, distance)
-        found += more
-    return found
+def statistics_of(
+    index: Index, root: tree.Node, options: Options, scope: Scope, budget: Budget
+) -> Steps[Statistics]:
+    """Returns this node's share of the statistics that a query is scored with. Raises CommandError."""
+    view = yield from _view_for(index, root, scope)
+    frequencies = yield from Matcher(index, view, options, False, None).frequencies(root)
+    budget.charge(128 * len(frequencies))
+    return Statistics(int(view.count), view.total_length, frequencies)
+
+
+def _view_for(index: Index, root: tree.Node, scope: Scope) -> Steps[View]:
+    return index.view_for(lambda: tree.fields_of(root, [field.name for field in index.text_fields]), scope)
 
 
 class Matcher:
     """A method may leave out matches that are not `among` some hits. It must not change those."""
 
-    def __init__(self, index: Index, view: View, options: Options, scores: bool) -> None:
+    def __init__(
+        self, index: Index, view: View, options: Options, scores: bool, statistics: Statistics | None
+    ) -> None:
+        self._statistics = statistics or Statistics(0, 0, {})
         self._index = index
         self._view = view
         self._options = options
@@ -85,7 +107,10 @@ class Matcher:
         if self._scorer is not None:
             tanh_factor = _TANH_FACTOR if options.scorer == b"BM25STD.TANH" else 0
             view.finish_scores(hits, options.scorer == b"DOCSCORE", tanh_factor)
-            if options.scorer == b"BM25STD.NORM" and 0 < (highest := hits.highest()) < math.inf:
+            if (
+                options.scorer == b"BM25STD.NORM"
+                and 0 < (highest := self._statistics.highest or hits.highest()) < math.inf
+            ):
                 hits.scale(1 / highest)
         if scope.slots is not None and REPORTED in scope.slots:
             scope.reported += view.keys_marked(hits, REPORTED)
@@ -212,6 +237,17 @@ class Matcher:
 
     # Text
 
+    def frequencies(self, root: tree.Node) -> Steps[dict[bytes, int]]:
+        index, counts = self._index, {}
+        for node in tree.walk(root):
+            if isinstance(node, tree.Word | tree.Pattern | tree.Fuzzy):
+                for names, are_forms, _, label in (yield from self._groups(node)):
+                    counts[label] = len(
+                        index.words.frequencies(self._view, names, index.weights(None, are_forms))
+                    )
+                    yield
+        return counts
+
     def _groups(self, node: tree.Word | tree.Pattern | tree.Fuzzy) -> Steps[list[_Group]]:
         """As in Redis, the weight of a word does not apply to its other forms."""
         index = self._index
@@ -220,25 +256,25 @@ class Matcher:
                 terms = yield from matching_terms(index.words, node.prefix, node.glob)
             else:
                 terms = yield from similar_terms(index.words, node.text, node.distance)
-            return [([term], False, node.weight) for term in terms]
-        groups: list[_Group] = [([node.text], False, node.weight)]
+            return [([term], False, node.weight, b"=" + term) for term in terms]
+        groups: list[_Group] = [([node.text], False, node.weight, b"=" + node.text)]
         if node.is_verbatim or self._options.is_verbatim:
             return groups
         stem = stemmer_of(self._options.language or index.schema.language)(node.text)
         if forms := index.stems.forms.get(stem):
-            groups.append((list(forms), True, 1))
+            groups.append((list(forms), True, 1, b"+" + stem))
         if stem != node.text:
-            groups.append(([stem], True, 1))
+            groups.append(([stem], True, 1, b"-" + stem))
         if names := index.schema.synonyms.get(node.text):
             synonyms = {term for name in names for term in index.schema.synonym_groups[name]} - {node.text}
-            groups.append((sorted(synonyms), False, node.weight))
+            groups.append((sorted(synonyms), False, node.weight, b"~" + node.text))
         return groups
 
     def _text(self, node: tree.Word | tree.Pattern | tree.Fuzzy, among: Hits | None) -> Steps[Hits]:
         """A word's frequency and rarity are those in all fields, even if it must be in some."""
         index, view = self._index, self._view
         hits = None
-        for names, are_forms, weight in (yield from self._groups(node)):
+        for names, are_forms, weight, label in (yield from self._groups(node)):
             found = index.words.frequencies(view, names, index.weights(None, are_forms))
             having = len(found)
             if having:
@@ -248,7 +284,7 @@ class Matcher:
                 if node.fields is not None:
                     placed = index.words.frequencies(view, names, index.weights(node.fields, are_forms))
                     found.join(placed, True, False, False)
-                found = self._scored(found, weight, having)
+                found = self._scored(found, weight, self._statistics.frequencies.get(label) or having)
                 hits = found if hits is None else hits.extend(found)
             self._read_hits += _TERM_HITS + having
             if self._read_hits > _STEP_HITS:
@@ -259,7 +295,7 @@ class Matcher:
     def _positions(self, leaves: list[tree.Word | tree.Pattern | tree.Fuzzy], among: Hits) -> Steps[Hits]:
         positions = Hits()
         for leaf in leaves:
-            for names, are_forms, _ in (yield from self._groups(leaf)):
+            for names, are_forms, _, _ in (yield from self._groups(leaf)):
                 weights = self._index.weights(leaf.fields, are_forms)
                 positions.extend(self._index.words.positions(among, names, weights))
                 yield

@@ -15,15 +15,17 @@ from node.config import table as directives
 from node.proxy.query import Scope
 from node.resp.encode import bulk, format_double
 from node.search.arguments import Arguments, shown
+from node.search.budget import Budget
 from node.search.index.reading import encode_pairs
-from node.search.index.schema import FIELDS_MAX, Kind
+from node.search.index.schema import FIELDS_MAX, KEY, Kind
 from node.search.query import tree
 from node.search.query.clauses import circle_of, range_of
 from node.search.query.highlight import Highlighter
+from node.search.query.matching import select
 from node.search.query.options import Options
 from node.search.query.ordering import first_hits, merged, ranks_of
 from node.search.query.parser import parse_query
-from node.search.query.selection import KEY, Selection
+from node.search.query.selection import Selection
 from node.search.service import Search
 
 PARTIAL = b"Not every shard has answered in time, so the results are incomplete"
@@ -49,6 +51,7 @@ class SearchQuery:
 
     def __init__(self, search: Search, client: Client, argv: list[bytes]) -> None:
         self._index = search.find(client, b"FT.SEARCH", argv[1])
+        self._budget = Budget(search.memory, client)
         self._options = options = Options(search.config)
         self._flags: set[bytes] = set()
         self._filters: list[tree.Node] = []
@@ -122,7 +125,7 @@ class SearchQuery:
         if self._sort_name in self._index.schema.by_name:
             yield from self._index.wait_for([self._sort_name])
         scores = b"WITHSCORES" in self._flags or (self._sort_name is None and self._count > 0)
-        selection = yield from self._index.select(self._tree, self._options, scope, scores)
+        selection = yield from select(self._index, self._tree, self._options, scope, self._budget, scores)
         wanted = self._offset + self._count if self._count else 0
         if wanted and self._nearest is not None:
             wanted = len(selection)

@@ -3,21 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from node.base.steps import Steps
 from node.search.index.documents import View
 from node.search.index.hits import Hits
+from node.search.index.index import Index
 from node.search.index.reading import Source, contents
-from node.search.index.schema import Kind
+from node.search.index.schema import KEY, Kind
 from node.search.index.tokens import fold
-from node.search.query.ordering import first_hits
-
-if TYPE_CHECKING:
-    from node.search.index.index import Index
 
 BATCH = 1024
-KEY, SCORE = b"__key", b"__score"
+SCORE = b"__score"
 
 Value = bytes | float | None
 
@@ -45,12 +41,18 @@ class Selection:
         return len(self.hits)
 
     def batches(self, size: int = BATCH) -> Iterator[list[int]]:
-        """All documents. A batch is about a step's work."""
+        """Streams the documents. A batch is about a step's work, and may be empty."""
         return (self.hits.part(start, size).docs() for start in range(0, len(self.hits), size))
 
-    def best(self, count: int) -> Steps[list[int]]:
-        """Those with the highest scores, in order; equal ones by key."""
-        return [row[-1] for row in (yield from first_hits(self.view, self.hits, count, -1))]
+    def count(self) -> Steps[int]:
+        """Counts the matches. That costs nothing once `batches` has been read to its end."""
+        yield
+        return len(self.hits)
+
+    def highest(self) -> Steps[float]:
+        """Returns the highest score."""
+        yield
+        return self.hits.highest()
 
     def keys(self, docs: list[int]) -> list[bytes]:
         return self.view.keys(docs)

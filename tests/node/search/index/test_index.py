@@ -18,11 +18,13 @@ from node.engine.hashes.object import Hash
 from node.keyspace.changes import Changes
 from node.keyspace.database import Database, Policy
 from node.proxy.query import Scope
+from node.search.budget import Budget, QueryMemory
 from node.search.catalog.definitions import parse_definition
 from node.search.index.hits import hits_of
 from node.search.index.index import Index
 from node.search.index.tokens import distance_between, fold, words_in
 from node.search.query import nearest
+from node.search.query.matching import select
 from node.search.query.options import Options
 from node.search.query.parser import parse_query
 from search_model import edits
@@ -52,7 +54,7 @@ class Indexed:
         options = Options(CONFIG)
         options.dialect, options.params = 2, {name.encode(): value for name, value in params.items()}
         tree = parse_query(query.encode(), self.index.schema, options)
-        return self.index.select(tree, options, scope or Scope())
+        return select(self.index, tree, options, scope or Scope(), Budget(QueryMemory(CONFIG)))
 
     def keys(self, query: str, scope: Scope | None = None, **params: bytes) -> list[bytes]:
         return keys_of(at_once(self.steps(query, scope, **params)))

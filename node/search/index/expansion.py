@@ -1,0 +1,24 @@
+"""Finds the terms that a pattern or a misspelled word stands for."""
+
+from __future__ import annotations
+
+from node.base.steps import Steps
+from node.search.index.terms import Terms
+
+
+def matching_terms(terms: Terms, prefix: bytes, glob: bytes) -> Steps[list[bytes]]:
+    found, start = terms.matching(prefix, prefix, glob)
+    while start is not None:
+        yield
+        more, start = terms.matching(start, prefix, glob)
+        found += more
+    return found
+
+
+def similar_terms(terms: Terms, word: bytes, distance: int) -> Steps[list[bytes]]:
+    found, start = terms.similar(b"", word, distance)
+    while start is not None:
+        yield
+        more, start = terms.similar(start, word, distance)
+        found += more
+    return found

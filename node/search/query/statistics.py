@@ -1,0 +1,18 @@
+"""What scores depend on, other than the document itself."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+
+class Statistics(NamedTuple):
+    """Of one node's scope, or the sums for all nodes. It survives msgpack as a list.
+
+    `frequencies` has the number of documents with each term of a query, under a label that is the same on
+    all nodes. `highest` is the score that BM25STD.NORM divides by; None: the highest on this node.
+    """
+
+    documents: int
+    total_length: float
+    frequencies: dict[bytes, int]
+    highest: float | None = None
