@@ -35,10 +35,12 @@ def ft_hybrid(queries: SpanningQueries, search: Search, client: Client, argv: li
 
 @command(
     b"FT.CURSOR", arity=-4, group="module", since="1.1.0", flags=READONLY | Flag.MODULE,
-    complexity="O(N), N: rows returned", categories=["search"], needs=Search, route=Route.FANOUT,
+    complexity="O(N), N: rows returned", categories=["search"], needs=(SpanningQueries, Search), waits=True,
+    route=Route.FANOUT,
 )  # fmt: skip
-def ft_cursor(search: Search, client: Client, argv: list[bytes]) -> bytes:
+def ft_cursor(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Reads the next rows of an aggregation, or discards them."""
+    from node.search.aggregation.aggregating import AggregateQuery
     from node.search.arguments import Arguments
 
     action, cursor_id = argv[1].upper(), parse_integer(argv[3])
@@ -48,7 +50,8 @@ def ft_cursor(search: Search, client: Client, argv: list[bytes]) -> bytes:
         raise CommandError(b"Bad cursor ID")
     schema = search.find(client, b"FT.CURSOR", argv[2]).schema
     if action == b"READ":
-        return search.cursors.read(client, schema, cursor_id, Arguments(argv, 4))
+        cursor = search.cursors.find(client, schema, cursor_id, Arguments(argv, 4))
+        return queries.answer(client, cursor.argv, partial(AggregateQuery, search, client, cursor=cursor))
     search.cursors.delete(client, schema, cursor_id)
     return OK
 

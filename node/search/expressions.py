@@ -6,7 +6,7 @@ An expression is parsed into postfix order, and evaluated for many rows at a tim
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from node.base.errors import CommandError
@@ -62,8 +62,10 @@ class Expression:
         self._program = program
         self.names = tuple(dict.fromkeys(each for each in program if isinstance(each, bytes)))
 
-    def evaluate(self, columns: Mapping[bytes, Column], rows: int) -> Steps[Column]:
-        """Raises CommandError for a result beyond the limits."""
+    def evaluate(
+        self, columns: Mapping[bytes, Column], rows: int, hold: Callable[[int], object] = checked
+    ) -> Steps[Column]:
+        """`hold` gets the size of the intermediate results. Raises CommandError beyond the limits."""
         stack: list[Column] = []
         sizes_bytes: dict[int, int] = {}  # of the results on the stack, by their places
         for instruction in self._program:
@@ -76,7 +78,7 @@ class Expression:
                 stack[start:] = [instruction.function(stack[start:])]
                 sizes_bytes = {at: size for at, size in sizes_bytes.items() if at < start}
                 sizes_bytes[start] = bytes_of(stack[start])
-                checked(sum(sizes_bytes.values()))
+                hold(sum(sizes_bytes.values()))
                 yield
         return stack[0]
 

@@ -1,23 +1,28 @@
-"""The cursors of FT.AGGREGATE. A cursor holds the rest of a complete result, on the node that answered."""
+"""The cursors of FT.AGGREGATE. Only the node that answered knows a cursor, so slots may move meanwhile.
+
+After a GROUPBY a cursor holds the rest of the result. Otherwise it holds keys, and each page is computed from
+their documents. Without a SORTBY those are only the next keys in order, and the query runs again for more.
+"""
 
 from __future__ import annotations
 
 import secrets
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 
 from node.base.errors import CommandError
 from node.base.timers import Timer, Timers
 from node.client.client import Client
-from node.resp.encode import Encoder, array, integer
-from node.search.aggregation.replies import page
+from node.resp.encode import Encoder
+from node.search.aggregation.tables import Charge
 from node.search.arguments import Arguments
 from node.search.functions import VALUE_BYTES
 from node.search.index.schema import Schema
+from node.search.query.statistics import Statistics
 
 CURSORS_MAX = 1024
-CURSORS_BYTES_MAX = 512 << 20
 IDLE_MS_MAX = 300_000
+_NOT_FOUND = b"Cursor not found, id: %d"
 _ID_MAX = 10**14 - 1  # clients keep it in a double, which Lua prints with 14 digits
 
 
@@ -41,43 +46,56 @@ class Paging:
 
 @dataclass
 class Cursor:
-    """`rows` are encoded by `encoder`, and those before `at` have been read."""
+    """What is left of the result of `argv`: encoded rows, or else keys."""
 
     user: bytes
     index_identity: bytes
-    paging: Paging
     encoder: Encoder
-    rows: list[bytes]
-    total: int
-    is_partial: bool
-    at: int = 0
-    size_bytes: int = 0
+    argv: list[bytes]
+    paging: Paging
+    charge: Charge
+    items: list[bytes] = field(default_factory=list)
+    has_rows: bool = False
+    statistics: Statistics | None = None
+    last_key: bytes | None = None  # if more keys may follow those in `items`
+    ranked: int = 0  # keys up to that one
+    total: int = 0
+    is_partial: bool = False
+    id: int = 0
     timer: Timer | None = None
+
+    def extend(self, items: list[bytes]) -> None:
+        """Raises CommandError."""
+        self.charge.add(sum(map(len, items)) + VALUE_BYTES * len(items))
+        self.items += items
+
+    def advance(self, count: int) -> None:
+        self.charge.add(-sum(map(len, self.items[:count])) - VALUE_BYTES * count)
+        del self.items[:count]
 
 
 class Cursors:
-    """The methods raise CommandError."""
+    """The cursors that are not being read. The methods raise CommandError."""
 
     def __init__(self, timers: Timers) -> None:
         self._timers = timers
         self._open: dict[int, Cursor] = {}
 
-    def open(self, cursor: Cursor) -> bytes:
-        """Returns the first page."""
-        cursor_id = secrets.randbelow(_ID_MAX) + 1
-        if len(cursor.rows) > cursor.paging.count:
-            cursor.size_bytes = sum(map(len, cursor.rows)) + VALUE_BYTES * len(cursor.rows)
-            if len(self._open) >= CURSORS_MAX:
-                raise CommandError(b"Too many cursors: a node keeps at most %d" % CURSORS_MAX)
-            if cursor.size_bytes + sum(each.size_bytes for each in self._open.values()) > CURSORS_BYTES_MAX:
-                raise CommandError(
-                    b"Too many cursors: they may hold at most %d MB" % (CURSORS_BYTES_MAX >> 20)
-                )
-        return self._next_page(cursor_id, cursor)
+    def keep(self, cursor: Cursor) -> int:
+        """Keeps a cursor for its next page, and returns its ID; 0 if it is at its end."""
+        if not cursor.items and cursor.last_key is None:
+            return 0
+        if not cursor.id and len(self._open) >= CURSORS_MAX:
+            raise CommandError(b"Too many cursors: a node keeps at most %d" % CURSORS_MAX)
+        cursor.id = cursor.id or secrets.randbelow(_ID_MAX) + 1
+        self._open[cursor.id] = cursor
+        cursor.timer = self._timers.after(cursor.paging.idle_ms, partial(self._close, cursor.id))
+        return cursor.id
 
-    def read(self, client: Client, schema: Schema, cursor_id: int, args: Arguments) -> bytes:
+    def find(self, client: Client, schema: Schema, cursor_id: int, args: Arguments) -> Cursor:
+        """Returns the cursor of FT.CURSOR READ, with the options applied."""
         if (cursor := self._own(client, schema, cursor_id)) is None:
-            raise CommandError(b"Cursor not found, id: %d" % cursor_id)
+            raise CommandError(_NOT_FOUND % cursor_id)
         if cursor.encoder is not client.reply:
             raise CommandError(b"The cursor was opened with RESP%d" % cursor.encoder.version)
         paging = Paging(cursor.paging.count, cursor.paging.idle_ms)
@@ -86,7 +104,13 @@ class Cursors:
             args.keyword()
             raise args.unknown()
         cursor.paging = paging
-        return self._next_page(cursor_id, cursor)
+        return cursor
+
+    def claim(self, cursor: Cursor) -> None:
+        """Hides a cursor from other readers, until `keep`."""
+        if cursor.id not in self._open:
+            raise CommandError(_NOT_FOUND % cursor.id)
+        self._close(cursor.id)
 
     def delete(self, client: Client, schema: Schema, cursor_id: int) -> None:
         if self._own(client, schema, cursor_id) is None:
@@ -104,13 +128,3 @@ class Cursors:
     def _close(self, cursor_id: int) -> None:
         if (cursor := self._open.pop(cursor_id, None)) and cursor.timer is not None:
             cursor.timer.cancel()
-
-    def _next_page(self, cursor_id: int, cursor: Cursor) -> bytes:
-        self._close(cursor_id)
-        rows = cursor.rows[cursor.at : cursor.at + cursor.paging.count]
-        cursor.at += len(rows)
-        if has_more := cursor.at < len(cursor.rows):
-            self._open[cursor_id] = cursor
-            cursor.timer = self._timers.after(cursor.paging.idle_ms, partial(self._close, cursor_id))
-        reply = page(cursor.encoder, rows, cursor.total, cursor.is_partial)
-        return array([reply, integer(cursor_id if has_more else 0)])

@@ -6,19 +6,22 @@ import math
 from collections import defaultdict, deque
 from collections.abc import Iterable
 from itertools import islice, product, repeat
+from sys import getsizeof
 from typing import Any
 
 from node.base.errors import CommandError
 from node.base.steps import Steps
 from node.search.aggregation.reducers import Reducer, scalars
-from node.search.aggregation.tables import BATCH, RANK, Table
-from node.search.functions import VALUE_BYTES, Column, bytes_of, checked
+from node.search.aggregation.tables import BATCH, RANK, Charge, Table, drained
+from node.search.budget import Budget
+from node.search.functions import VALUE_BYTES, Column, bytes_of
 from node.search.query.ordering import rank_of
 
 WAITING_MAX = 32 * BATCH
-_WAITING_BYTES_MAX = 16 << 20
+_WAITING_BYTES_MAX = 4 << 20
 GROUPS_OF_ROW_MAX = 1024
-_STEP_GROUPS = 128
+_POINTER_BYTES = 10  # in a list that has room to grow
+_STEP_GROUPS, _SUMMARY_ITEMS = 128, 512
 _STEP_WORK, _GROUP_WORK = 2048, 16  # in rows
 
 
@@ -28,21 +31,21 @@ class Groups:
     A group's key is a tuple of values, or the value if there is only one.
     """
 
-    def __init__(self, keys: list[tuple[int, int]], reducers: dict[int, Reducer]) -> None:
+    def __init__(self, keys: list[tuple[int, int]], reducers: dict[int, Reducer], budget: Budget) -> None:
         self._keys, self._reducers = keys, reducers
         self._inputs = list({number for reducer in reducers.values() for number in reducer.inputs})
         self._waiting: defaultdict[Any, Column] = defaultdict(list)  # the inputs of one row after another
         self._states: dict[Any, list[Any]] = {}  # one for each reducer
-        self._size_bytes = self._waiting_bytes = self._waiting_rows = 0
+        self._charge, self._waiting_charge = Charge(budget), Charge(budget)
+        self._waiting_rows = 0
+        starts = [reducer.start() for reducer in reducers.values()]
+        self._states_bytes = sum(getsizeof(state) + bytes_of(state) for state in starts)
 
     def add(self, table: Table) -> Steps[None]:
-        columns = []
-        for number, _ in self._keys:
-            columns.append(table[number])
-            yield
+        yield from table.load([*(number for number, _ in self._keys), *self._inputs])
+        columns = [table[number] for number, _ in self._keys]
         for number in self._inputs:
-            if table[number] and type(table[number][0]) is not float:  # numbers are small
-                self._waiting_bytes += bytes_of(table[number])
+            self._waiting_charge.add(bytes_of(table[number]))
             yield
         inputs = [table[number] for number in self._inputs] or [[None] * table.rows]
         waiting, known = self._waiting, len(self._waiting)
@@ -59,25 +62,34 @@ class Groups:
             deque(map(add, groups, _rows_of(inputs)), maxlen=0)  # a loop that runs in C
             self._waiting_rows += table.rows
         if len(waiting) > known:
-            self._waiting_bytes += bytes_of(list(islice(reversed(waiting), len(waiting) - known)))
-        if self._waiting_rows >= WAITING_MAX or self._waiting_bytes > _WAITING_BYTES_MAX:
+            new = list(islice(reversed(waiting), len(waiting) - known))
+            self._waiting_charge.add(bytes_of(new) + 3 * VALUE_BYTES * len(new))
+        self._waiting_charge.add(_POINTER_BYTES * table.rows)
+        if self._waiting_rows >= WAITING_MAX or self._waiting_charge.size_bytes > _WAITING_BYTES_MAX:
             yield from self._summarize()
 
-    def export(self, _unread: Iterable[int]) -> Steps[Any]:
+    def export(self, _unread: Iterable[int], charge: Charge) -> Steps[Any]:
         yield from self._summarize()
         part = []
         while self._states:
             key, states = self._states.popitem()
             part.append((key, list(map(list, states))))
-            if len(part) % _STEP_GROUPS == 0:
+            if len(part) % _STEP_GROUPS == 0 or sum(map(len, states)) > _GROUP_WORK:
                 yield
+        size_bytes = self._charge.size_bytes
+        self._charge.set(0)
+        charge.add(size_bytes)
         return part
 
     def merge(self, part: Any) -> Steps[None]:
-        for done, (key, summaries) in enumerate(part, 1):
+        for done, (key, summaries) in enumerate(drained(part), 1):
             states = self._states_of(key if len(self._keys) == 1 else tuple(key))
             for reducer, state, summary in zip(self._reducers.values(), states, summaries, strict=True):
-                self._size_bytes = checked(self._size_bytes + reducer.add(state, summary))
+                while len(summary) > _SUMMARY_ITEMS:  # a long one is a list of values
+                    self._charge.add(reducer.add(state, summary[-_SUMMARY_ITEMS:]))
+                    del summary[-_SUMMARY_ITEMS:]
+                    yield
+                self._charge.add(reducer.add(state, summary))
                 if len(summary) > _GROUP_WORK:
                     yield
             if done % _STEP_GROUPS == 0:
@@ -88,7 +100,7 @@ class Groups:
         numbers = [RANK, *(number for _, number in self._keys), *self._reducers]
         tables: list[Table] = []
         while self._states:
-            rows = []
+            rows, left = [], len(self._states)
             for _ in range(min(len(self._states), _STEP_GROUPS)):
                 key, states = self._states.popitem()
                 values = [key] if len(self._keys) == 1 else list(key)
@@ -98,7 +110,9 @@ class Groups:
                     if len(state) > _GROUP_WORK:
                         yield
                 rows.append(row)
-            tables.append(Table(len(rows), zip(numbers, map(list, zip(*rows, strict=True)), strict=True)))
+            self._charge.set(self._charge.size_bytes * len(self._states) // left)
+            columns = zip(numbers, map(list, zip(*rows, strict=True)), strict=True)
+            tables.append(Table(len(rows), Charge(self._charge.budget), columns))
             yield
         return tables
 
@@ -119,22 +133,21 @@ class Groups:
                 end = min(start + BATCH * width, len(values))
                 columns = {number: values[at:end:width] for at, number in enumerate(numbers, start)}
                 for reducer, state in zip(self._reducers.values(), states, strict=True):
-                    self._size_bytes += reducer.add(state, reducer.summarize(columns))
+                    self._charge.add(reducer.add(state, reducer.summarize(columns)))
                     work += (end - start) // width + _GROUP_WORK
                     if work > _STEP_WORK:
-                        checked(self._size_bytes)
                         work = 0
                         yield
             if len(self._waiting) % _STEP_GROUPS == 0:
-                checked(self._size_bytes)
                 yield
-        self._waiting_rows = self._waiting_bytes = 0
+        self._waiting_rows = 0
+        self._waiting_charge.set(0)
 
     def _states_of(self, key: Any) -> list[Any]:
         states = self._states.get(key)
         if states is None:
             states = self._states[key] = [reducer.start() for reducer in self._reducers.values()]
-            self._size_bytes += bytes_of(key) + 2 * VALUE_BYTES * (len(states) + 1)
+            self._charge.add(bytes_of(key) + 3 * VALUE_BYTES + self._states_bytes)
         return states
 
 

@@ -8,30 +8,31 @@ from __future__ import annotations
 
 import math
 import time
-from functools import partial
 from typing import Any
 
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
 from node.base.steps import Steps
 from node.client.client import Client
-from node.proxy.query import Scope
+from node.proxy.query import OldNodeError, Scope, Shards
 from node.resp.encode import array, bulk, integer
 from node.search.aggregation.aggregating import PipelineQuery, Totals
 from node.search.aggregation.plan import Plan, Section
 from node.search.aggregation.replies import encoded_rows, warnings
-from node.search.aggregation.stages import Limit, Sort
-from node.search.aggregation.tables import RANK, Table
+from node.search.aggregation.stages import Sort
+from node.search.aggregation.tables import KEYS, RANK, Charge, Table, drained
 from node.search.arguments import Arguments, shown
+from node.search.budget import REPLY_COPIES
 from node.search.index.schema import KEY
 from node.search.query import tree
-from node.search.query.matching import select
 from node.search.query.parser import parse_query
+from node.search.query.rounds import RANKS, ROWS, Round, gather_statistics
 from node.search.query.selection import SCORE
 from node.search.service import Search
 
 WINDOW_MAX = 100_000
 _STEP_ROWS = 256
+_ROW_BYTES = 400  # of a dict
 _DISTANCE = b"__hybrid_distance"
 _VECTOR = b"vector of VSIM"  # a parameter that no query can name
 _ALIAS = b"YIELD_SCORE_AS"
@@ -181,7 +182,7 @@ class HybridQuery(PipelineQuery):
         self._key = plan.define(KEY, plan.read(KEY), is_shown=has_defaults)
         self._scores = plan.read(SCORE), plan.read(_DISTANCE), plan.define(SCORE, is_shown=has_defaults)
         self._sides = [
-            Section([Sort([(number, is_descending)])], partial(Limit, 0, count), is_grouping=False)
+            Section.limited([Sort([(number, is_descending)])], 0, count)
             for number, is_descending, count in zip(
                 self._scores, (True, False), (self._window, self._nearest), strict=False
             )
@@ -196,26 +197,36 @@ class HybridQuery(PipelineQuery):
         plan.follow(request)
 
     def part(self, _client: Client, scope: Scope) -> Steps[Any]:
-        lists = []
-        yield from self._index.wait_for(self._plan.read_names)
+        lists, wanted, plan, budget = [], self._round(scope), self._plan, self._budget
+        if wanted.goal < RANKS:
+            return (yield from wanted.scoring_part(self._index, self._trees[0], self._options, scope, budget))
+        yield from self._index.wait_for(plan.read_names)
         for side, section in enumerate(self._sides):
-            selection = yield from select(
-                self._index, self._trees[side], self._options, scope, self._budget, side == 0
+            selection = yield from wanted.select(
+                self._index, self._trees[side], self._options, scope, budget, side == 0
             )
-            collector, _ = yield from section.run(self._plan.tables(selection))
-            lists.append((yield from collector.export(self._plan.sources.keys() - self._scores)))
+            collector, _ = yield from section.run(plan.tables(selection, budget, scores=side == 0), budget)
+            unread = plan.sources.keys() - {KEYS, *self._scores}
+            lists.append((yield from collector.export(unread, self._exported)))
         return self._signed(lists)
 
-    def reply(self, client: Client, parts: list[Any], is_partial: bool) -> Steps[bytes]:
-        rows = yield from self._combined(self._verified(parts))
-        totals, numbers = Totals(len(rows)), {*self._plan.sources, *self._scores}
-        tables = []
-        for start in range(0, len(rows), _STEP_ROWS):
-            batch = rows[start : start + _STEP_ROWS]
-            tables.append(Table(len(batch), [(each, [row.get(each) for row in batch]) for each in numbers]))
-            yield
-        tables = yield from totals.run(self._plan.sections, tables)
-        results = yield from encoded_rows(client.reply, self._plan.layout(), tables)
+    def run(self, client: Client, shards: Shards) -> Steps[bytes]:
+        statistics, budget = None, self._budget
+        try:
+            if shards.are_several:
+                statistics = yield from gather_statistics(shards, self._trees[0], self._options)
+            parts = yield from shards.ask(Round(ROWS, statistics))
+        except OldNodeError:
+            parts = yield from shards.ask()
+        tables = yield from self._combined(self._verified(parts))
+        totals, charge, is_partial = (
+            Totals(sum(table.rows for table in tables)),
+            Charge(budget),
+            shards.is_partial,
+        )
+        tables = yield from totals.run(self._plan.sections, tables, budget)
+        results = yield from encoded_rows(client.reply, self._plan.layout(), tables, charge)
+        budget.charge((REPLY_COPIES - 1) * charge.size_bytes)
         elapsed_ms = round((time.monotonic() - self._started_s) * 1000, 3)
         return client.reply.map(
             [
@@ -226,15 +237,16 @@ class HybridQuery(PipelineQuery):
             ]
         )
 
-    def _combined(self, parts: list[Any]) -> Steps[list[dict[int, Any]]]:
-        """The documents of both lists, each with its values by column."""
+    def _combined(self, parts: list[Any]) -> Steps[list[Table]]:
+        """Joins the two lists by their keys, and adds the combined scores."""
         rows: dict[bytes, dict[int, Any]] = {}
         for side, section in enumerate(self._sides):
-            tables = yield from section.merged([part[side] for part in parts])
+            tables = yield from section.merged([part[side] for part in parts], self._budget)
+            self._exported.add(sum(_ROW_BYTES * table.rows + table.charge.size_bytes for table in tables))
             own, combined = self._scores[side], self._scores[2]
             found = (
                 dict(zip(table, values, strict=True))
-                for table in tables
+                for table in drained(tables)
                 for values in zip(*table.values(), strict=True)
             )
             for place, new in enumerate(found, 1):
@@ -250,7 +262,13 @@ class HybridQuery(PipelineQuery):
                 row[combined] = 0.0 if math.isnan(total) else total
                 if place % _STEP_ROWS == 0:
                     yield
-        return list(rows.values())
+        tables, numbers = [], {*self._plan.sources, *self._scores} - {KEYS}
+        while batch := [rows.popitem()[1] for _ in range(min(len(rows), _STEP_ROWS))]:
+            self._exported.set(self._exported.size_bytes * len(rows) // (len(rows) + len(batch)))
+            columns = [(number, [row.get(number) for row in batch]) for number in numbers]
+            tables.append(Table(len(batch), Charge(self._budget), columns))
+            yield
+        return tables
 
     def _similarity(self, distance: float) -> float:
         return 1 / (1 + distance) if self._metric == b"L2" else (2 - distance) / 2

@@ -9,9 +9,10 @@ Names are resolved here, once: the stages know columns only by their numbers.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
+from itertools import compress
 from typing import Any
 
 from node.base.errors import CommandError
@@ -20,8 +21,10 @@ from node.base.steps import Steps
 from node.search.aggregation.groups import Groups
 from node.search.aggregation.reducers import STATISTICS, Count, Distinct, First, Quantile, Reducer
 from node.search.aggregation.stages import Apply, Collector, Layout, Limit, Pack, Sort, Stage
-from node.search.aggregation.tables import DOCUMENT, RANK, Table
+from node.search.aggregation.tables import DOCUMENT, KEYS, RANK, STEP_BYTES, Charge, Table
+from node.search.aggregation.values import first_values
 from node.search.arguments import Arguments, shown
+from node.search.budget import Budget
 from node.search.expressions import parse_expression
 from node.search.functions import Column
 from node.search.index.reading import Source
@@ -34,6 +37,7 @@ PROPERTIES_MAX = 32  # of a GROUPBY or a SORTBY
 GROUPINGS_MAX = 16
 EXPRESSIONS_BYTES_MAX = 64 * 1024
 SAMPLE_MAX = 1000
+_FIRST_ROWS, _READ_ROWS = 16, 128
 
 Order = list[tuple[bytes, bool]]  # properties, each with whether it is descending
 Reduction = tuple[bytes, list[bytes], bytes | None]  # function, arguments, alias
@@ -41,26 +45,31 @@ Reduction = tuple[bytes, list[bytes], bytes | None]  # function, arguments, alia
 
 @dataclass
 class Section:
-    stages: list[Stage]
-    collector: Callable[[], Collector]
-    is_grouping: bool
+    """`bounds` are the start and the end of its LIMIT; None if it ends with a GROUPBY."""
 
-    def run(self, tables: Iterable[Table]) -> Steps[tuple[Collector, int]]:
-        """Uses the tables up. Also returns how many rows the collector got."""
-        collector, rows = self.collector(), 0
-        for given in tables:
-            table = given
+    stages: list[Stage]
+    collector: Callable[[Budget], Collector]
+    bounds: tuple[int, int] | None
+
+    @classmethod
+    def limited(cls, stages: list[Stage], start: int, end: int, needed: set[int] | None = None) -> Section:
+        return cls(stages, partial(Limit, start, end, needed=needed), (start, end))
+
+    def run(self, tables: Iterable[Table], budget: Budget) -> Steps[tuple[Collector, int]]:
+        """Also returns how many rows the collector got."""
+        collector, rows = self.collector(budget), 0
+        for table in tables:
             for stage in self.stages:
-                table = yield from stage.run(table)
+                yield from table.load(stage.reads)
+                yield from stage.run(table)
             rows += table.rows
             yield from collector.add(table)
-            given.clear()
             yield
         return collector, rows
 
-    def merged(self, parts: Iterable[Any]) -> Steps[list[Table]]:
+    def merged(self, parts: Iterable[Any], budget: Budget) -> Steps[list[Table]]:
         """The results, from what the collectors of all nodes exported."""
-        collector = self.collector()
+        collector = self.collector(budget)
         for part in parts:
             yield from collector.merge(part)
         return (yield from collector.finish())
@@ -165,10 +174,13 @@ class Plan:
 
     def __init__(self, schema: Schema, params: Mapping[bytes, bytes]) -> None:
         self.sections: list[Section] = []
-        self.sources: dict[int, Callable[[Selection, list[int]], Column]] = {RANK: Selection.keys}
+        self.sources: dict[int, Callable[[Selection, list[int]], Column]] = dict.fromkeys(
+            (RANK, KEYS), Selection.keys
+        )
         self.columns = DOCUMENT + 1
         self.read_names: list[bytes] = []
         self.is_arranged = False
+        self.computes_with_json = False  # other than numbers, which earlier releases read differently
         self._schema, self._params = schema, params
         self._stages: list[Stage] = []
         self._known: dict[bytes, int] = {}
@@ -176,17 +188,38 @@ class Plan:
         self._optional: set[int] = set()
         self._contents: int | None = None
         self._has_documents = True
+        self._scores: list[int] = []
+        self._json_sources: dict[
+            int, bytes
+        ] = {}  # what the columns of LOAD show of JSON: steps need its value
 
-    def tables(self, selection: Selection) -> Iterable[Table]:
-        """Without the documents that were removed since they matched."""
+    def tables(
+        self, selection: Selection, budget: Budget, after: bytes | None = None, *, scores: bool = True
+    ) -> Iterator[Table]:
+        """Streams the matches whose keys sort `after` one. The larger the rows, the fewer a table has."""
 
-        def read(number: int, docs: list[int]) -> Column:
-            return self.sources[number](selection, docs)
+        def read(number: int, docs: list[int]) -> Iterator[Column]:
+            for at in range(0, len(docs), _READ_ROWS):
+                yield self.sources[number](selection, docs[at : at + _READ_ROWS])
 
-        for docs in selection.batches():
-            if removed := set(selection.view.removed(docs)):
-                docs = [doc for doc in docs if doc not in removed]
-            yield Table(len(docs), [(DOCUMENT, docs)], read)
+        size = _FIRST_ROWS
+        for batch in selection.batches():
+            left = batch
+            if after is not None:
+                left = list(compress(batch, map(after.__lt__, selection.keys(batch))))
+            while True:
+                docs, left = left[:size], left[size:]
+                if removed := set(selection.view.removed(docs)):
+                    docs = [doc for doc in docs if doc not in removed]
+                table = Table(len(docs), Charge(budget), (), read)
+                table[DOCUMENT] = docs
+                for number in self._scores if scores else ():  # the stream keeps only those of this batch
+                    table.put(number, self.sources[number](selection, docs))
+                yield table
+                if docs:
+                    size = min(len(docs) * STEP_BYTES // (table.charge.size_bytes + 1) + 1, 8 * size)
+                if not left:
+                    break
 
     def layout(self) -> Layout:
         return Layout(dict(self._shown), frozenset(self._optional), self._contents)
@@ -200,7 +233,7 @@ class Plan:
             self._known[name], self._shown[name] = for_steps, for_reply
         for step in request.steps:
             step(self)
-        if self._stages or not self.sections or self.sections[-1].is_grouping:
+        if self._stages or not self.sections or self.sections[-1].bounds is None:
             self.limit(0, INT64_MAX)
 
     def define(self, name: bytes, number: int | None = None, *, is_shown: bool = True) -> int:
@@ -216,7 +249,17 @@ class Plan:
     def read(self, name: bytes) -> int:
         """A new column with what `Selection.values` gives."""
         self.read_names.append(name)
-        return self._new_source(lambda selection, docs: selection.values(docs, name))
+        field = self._schema.by_name.get(name)
+        if self._schema.is_json and field is not None and field.kind is not Kind.NUMERIC:
+            return self._read_json(name)
+        number = self._new_source(lambda selection, docs: selection.values(docs, name))
+        if name == SCORE:
+            self._scores.append(number)
+        return number
+
+    def _read_json(self, name: bytes) -> int:
+        self.computes_with_json = True
+        return self._new_source(partial(first_values, name))
 
     def apply(self, text: bytes, name: bytes | None) -> None:
         """Without a name, it filters."""
@@ -230,7 +273,7 @@ class Plan:
         self._rank(order, RANK)
 
     def limit(self, start: int, end: int) -> None:
-        self._end_section(partial(Limit, start, end), is_grouping=False)
+        self._end_section(Section.limited(self._stages, start, end))
 
     def group(self, names: list[bytes], reductions: list[Reduction]) -> None:
         keys = [(self._column(name), self._new_column()) for name in names]
@@ -245,12 +288,12 @@ class Plan:
             reducers[results[name]] = self._reducer(function.upper(), args)
             if args:
                 raise CommandError(b"Bad arguments for %b: Unknown argument" % function.upper())
-        self._end_section(partial(Groups, keys, reducers), is_grouping=True)
+        self._end_section(Section(self._stages, partial(Groups, keys, reducers), None))
         self._known, self._shown, self._contents = results, dict(results), None
         self._has_documents, self.is_arranged = False, True
 
-    def _end_section(self, collector: Callable[[], Collector], *, is_grouping: bool) -> None:
-        self.sections.append(Section(self._stages, collector, is_grouping))
+    def _end_section(self, section: Section) -> None:
+        self.sections.append(section)
         self._stages = []
 
     def _new_column(self) -> int:
@@ -273,6 +316,8 @@ class Plan:
         if field is None and source.startswith(b"$"):
             Source(source, self._schema.is_json)  # a bad path is an error even if nothing matches
         text = self._new_source(lambda selection, docs: selection.texts(docs, source))
+        if self._schema.is_json:
+            self._json_sources[text] = source
         return self.read(source) if field is not None and field.kind is Kind.NUMERIC else text, text
 
     def _column(self, name: bytes) -> int:
@@ -284,6 +329,8 @@ class Plan:
             if not self._has_documents or not (is_special or is_in_contents or name in self._schema.by_name):
                 raise CommandError(b"Property `%b` not loaded nor in schema" % shown(name))
             self.define(name, self.read(name), is_shown=not is_in_contents)
+        elif (source := self._json_sources.get(self._known[name])) is not None:
+            self._known[name] = self._read_json(source)
         return self._known[name]
 
     def _rank(self, order: Order, target: int) -> int:

@@ -15,7 +15,7 @@ from itertools import chain
 from typing import Any, Protocol
 
 from node.base.steps import Steps
-from node.search.aggregation.tables import ordered
+from node.search.aggregation.tables import BATCH, ordered
 from node.search.functions import VALUE_BYTES, Column, Value, bytes_of, number_of
 
 _SPLITTER = 2.0**27 + 1  # Dekker's: the halves of a double have exact products
@@ -193,15 +193,20 @@ class Distinct:
     def add(self, state: Any, summary: list[Any]) -> int:
         new = set(summary) - state
         state |= new
-        return bytes_of(list(new)) if new else 0
+        return bytes_of(list(new)) + VALUE_BYTES * len(new) if new else 0
 
     def result(self, state: Any) -> Steps[Value]:
+        count = len(state)
+        kinds: dict[type, Column] = {float: [], bytes: []}
+        while state:  # which also frees the values in steps
+            value = state.pop()
+            if not self.only_counts:
+                kinds[type(value)].append(value)
+            if len(state) % BATCH == BATCH - 1:
+                yield
         if self.only_counts:
-            return float(len(state))
-        values: list[Value] = []
-        for kind in (float, bytes):
-            values += yield from ordered([value for value in state if type(value) is kind], len(state))
-        return values
+            return float(count)
+        return (yield from ordered(kinds[float], count)) + (yield from ordered(kinds[bytes], count))
 
 
 @dataclass

@@ -7,8 +7,8 @@ from itertools import chain
 from node.base.steps import Steps
 from node.resp.encode import EMPTY_ARRAY, Encoder, array, integer, simple
 from node.search.aggregation.stages import Layout
-from node.search.aggregation.tables import Table
-from node.search.functions import Column, Value, checked, text_of
+from node.search.aggregation.tables import STEP_BYTES, Charge, Table, drained
+from node.search.functions import VALUE_BYTES, Column, Value, text_of
 from node.search.index.reading import encode_strings
 from node.search.query.searching import PARTIAL
 
@@ -16,9 +16,9 @@ _STEP_VALUES = 2048
 
 
 class _Writer:
-    def __init__(self, encoder: Encoder) -> None:
-        self._encoder = encoder
-        self._values = self._size_bytes = 0
+    def __init__(self, encoder: Encoder, charge: Charge) -> None:
+        self._encoder, self._charge = encoder, charge
+        self._values = 0
 
     def encoded(self, values: list[Value] | dict[bytes, Value]) -> Steps[bytes]:
         items: Column
@@ -44,17 +44,17 @@ class _Writer:
         return b"".join(pieces)
 
     def _counted(self, piece: bytes) -> bytes:
-        self._size_bytes = checked(self._size_bytes + len(piece))
+        self._charge.add(VALUE_BYTES + len(piece))
+        self._values += len(piece) * _STEP_VALUES // STEP_BYTES
         return piece
 
 
-def encoded_rows(encoder: Encoder, layout: Layout, tables: list[Table]) -> Steps[list[bytes]]:
-    """A map for each row. Raises CommandError."""
-    writer, rows = _Writer(encoder), []
-    for table in tables:
+def encoded_rows(encoder: Encoder, layout: Layout, tables: list[Table], charge: Charge) -> Steps[list[bytes]]:
+    """Turns each row into a map, and empties `tables`. Raises CommandError."""
+    writer, rows = _Writer(encoder, charge), []
+    for table in drained(tables):
         for record in layout.records(table):
             rows.append((yield from writer.encoded(record)))  # noqa: PERF401
-        table.clear()
         yield
     return rows
 

@@ -2,24 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
-from itertools import compress, repeat
-from operator import add
+from heapq import merge
+from itertools import chain, compress, islice, repeat
+from operator import add, itemgetter
 from typing import Any, Protocol
 
 from node.base.steps import Steps
-from node.search.aggregation.tables import BATCH, DOCUMENT, RANK, Table, ordered
+from node.search.aggregation.tables import BATCH, DOCUMENT, RANK, STEP_BYTES, Charge, Reader, Table, drained
+from node.search.budget import Budget
 from node.search.expressions import Expression
-from node.search.functions import Column, Value, bytes_of, checked
+from node.search.functions import VALUE_BYTES, Column, Value, bytes_of
 from node.search.query.ordering import ranks_of
 
 Record = dict[bytes, Value]
 
 
 class Stage(Protocol):
-    def run(self, table: Table) -> Steps[Table]:
-        """May change `table`."""
+    @property
+    def reads(self) -> Iterable[int]:
+        """The numbers of the columns that must be loaded for it."""
+
+    def run(self, table: Table) -> Steps[None]:
+        """Changes `table`."""
 
 
 class Collector(Protocol):
@@ -27,10 +33,11 @@ class Collector(Protocol):
 
     def add(self, table: Table) -> Steps[None]: ...
 
-    def export(self, unread: Iterable[int], /) -> Steps[Any]:
-        """`unread` are the columns of the documents, which only this node can read."""
+    def export(self, unread: Iterable[int], charge: Charge, /) -> Steps[Any]:
+        """`unread` are columns of the documents, which only this node can read. `charge` gets the size."""
 
-    def merge(self, part: Any) -> Steps[None]: ...
+    def merge(self, part: Any) -> Steps[None]:
+        """Empties `part`."""
 
     def finish(self) -> Steps[list[Table]]: ...
 
@@ -43,16 +50,17 @@ class Apply:
     inputs: dict[bytes, int]
     target: int | None
 
-    def run(self, table: Table) -> Steps[Table]:
-        columns = {}
-        for name, number in self.inputs.items():
-            columns[name] = table[number]
-            yield
-        results = yield from self.expression.evaluate(columns, table.rows)
+    @property
+    def reads(self) -> Iterable[int]:
+        return self.inputs.values()
+
+    def run(self, table: Table) -> Steps[None]:
+        columns = {name: table[number] for name, number in self.inputs.items()}
+        results = yield from self.expression.evaluate(columns, table.rows, Charge(table.charge.budget).set)
         if self.target is None:
-            return (yield from table.picked(list(compress(range(table.rows), results))))
-        table.put(self.target, results)
-        return table
+            yield from table.keep(list(compress(range(table.rows), results)))
+        else:
+            table.put(self.target, results)
 
 
 @dataclass
@@ -62,13 +70,16 @@ class Sort:
     by: list[tuple[int, bool]]
     target: int = RANK
 
-    def run(self, table: Table) -> Steps[Table]:
+    @property
+    def reads(self) -> Iterable[int]:
+        return [RANK, *(number for number, _ in self.by)]
+
+    def run(self, table: Table) -> Steps[None]:
         ranks = table[RANK]
         for number, is_descending in reversed(self.by):
             ranks = list(map(add, ranks_of(table[number], is_descending), ranks))
             table.put(self.target, ranks)
             yield
-        return table
 
 
 @dataclass
@@ -78,6 +89,10 @@ class Layout:
     columns: dict[bytes, int]
     optional: frozenset[int]
     contents: int | None
+
+    @property
+    def reads(self) -> Iterable[int]:
+        return [*self.columns.values(), *([] if self.contents is None else [self.contents])]
 
     def records(self, table: Table) -> Iterator[Record]:
         optional = [name for name, number in self.columns.items() if number in self.optional]
@@ -97,69 +112,97 @@ class Pack:
     layout: Layout
     target: int
 
-    def run(self, table: Table) -> Steps[Table]:
+    @property
+    def reads(self) -> Iterable[int]:
+        return self.layout.reads
+
+    def run(self, table: Table) -> Steps[None]:
         records: Column = []
         for record in self.layout.records(table):
             records.append(record)
             if len(records) % 64 == 0:
                 yield
         table.put(self.target, records)
-        return table
 
 
 class Limit:
-    """The rows from `start` to `end`, in order. It holds about twice `end` rows at most."""
+    """The rows from `start` to `end`, in order. It holds about twice `end` rows at most, in sorted runs.
 
-    def __init__(self, start: int, end: int) -> None:
-        self._start, self._end = start, end
-        self._kept = Table(0)
-        self._kept_bytes = 0
+    Given `needed`, it drops all other columns.
+    """
+
+    def __init__(self, start: int, end: int, budget: Budget, needed: Collection[int] | None = None) -> None:
+        self._start, self._end, self._budget, self._needed = start, end, budget, needed
+        self._runs: list[list[tuple[Any, ...]]] = []
+        self._numbers: list[int] = []  # of the values in a row; the first is RANK
+        self._read: Reader | None = None
+        self._rows = 0
+        self._charge = Charge(budget)
         self._worst: bytes | None = None if end else b""
 
     def add(self, table: Table) -> Steps[None]:
-        ranks, worst = table[RANK], self._worst
-        if worst is not None:
-            table = yield from table.picked([row for row, rank in enumerate(ranks) if rank < worst])
-        yield from self._keep(table)
-        if self._kept.rows > 2 * self._end:
-            for best in (yield from self._cut(0)):
-                yield from self._keep(best)
-            self._worst = self._kept[RANK][-1]
-
-    def export(self, unread: Iterable[int]) -> Steps[Any]:
-        part, size_bytes = [], 0
-        for table in (yield from self._cut(0, sorts=False)):
-            columns = []
-            for number in {*table, *unread} - {DOCUMENT}:
-                columns.append((number, table[number]))
-                size_bytes = checked(size_bytes + bytes_of(table[number]))
+        yield from table.load([RANK])
+        if (worst := self._worst) is not None:
+            yield from table.keep([row for row, rank in enumerate(table[RANK]) if rank < worst])
+        if not table.rows:
+            return
+        if not self._numbers:
+            needed = table.keys() if self._needed is None else {RANK, DOCUMENT, *self._needed}
+            self._numbers, self._read = sorted(table.keys() & needed), table.read
+        self._runs.append(sorted(self._held_rows(table), key=itemgetter(0)))
+        yield
+        if self._rows > 2 * self._end:
+            best: list[tuple[Any, ...]] = []
+            for kept in drained((yield from self._cut(0))):
+                best += self._held_rows(kept)
                 yield
-            part.append((table.rows, columns))
+            self._runs, self._worst = [best], best[-1][0]
+
+    def export(self, unread: Iterable[int], charge: Charge) -> Steps[Any]:
+        part = []
+        for table in drained((yield from self._cut(0, sorts=self._rows > self._end))):
+            yield from table.load(unread)
+            size_bytes = table.charge.size_bytes
+            table.charge.set(0)
+            charge.add(size_bytes)
+            del table[DOCUMENT]
+            size = max(table.rows * STEP_BYTES // size_bytes, 1)
+            for at in range(0, table.rows, size):
+                columns = [(number, column[at : at + size]) for number, column in table.items()]
+                part.append((min(size, table.rows - at), columns))
+            yield
         return part
 
     def merge(self, part: Any) -> Steps[None]:
-        for rows, columns in part:
-            yield from self.add(Table(rows, columns))
+        for rows, columns in drained(part):
+            yield from self.add(Table(rows, Charge(self._budget), columns))
+            yield
 
     def finish(self) -> Steps[list[Table]]:
         return self._cut(self._start)
 
-    def _keep(self, table: Table) -> Steps[None]:
-        for column in table.values():
-            self._kept_bytes = checked(self._kept_bytes + bytes_of(column))
-            yield
-        self._kept.extend(table)
+    def _held_rows(self, table: Table) -> Iterator[tuple[Any, ...]]:
+        columns = [table[number] for number in self._numbers]
+        self._charge.add(sum(map(bytes_of, columns)) + VALUE_BYTES * table.rows)
+        self._rows += table.rows
+        return zip(*columns, strict=True)
 
     def _cut(self, start: int, *, sorts: bool = True) -> Steps[list[Table]]:
         """Takes all rows away, and returns the best. Without `sorts`, they may be in any order."""
-        kept, self._kept, self._kept_bytes = self._kept, Table(0), 0
-        if not kept.rows:
-            return []
-        rows = list(range(kept.rows))
-        if sorts or kept.rows > self._end:
-            best = yield from ordered(list(zip(kept[RANK], rows, strict=True)), self._end)
-            rows = [row for _, row in best[start:]]
-        tables = []
-        for at in range(0, len(rows), BATCH):
-            tables.append((yield from kept.picked(rows[at : at + BATCH])))  # noqa: PERF401
+        runs, total, self._runs, self._rows = list(map(drained, self._runs)), self._rows, [], 0
+        row_bytes = self._charge.size_bytes // max(total, 1)
+        size = min(max(STEP_BYTES // (row_bytes + 1), 1), BATCH)
+        rows: Iterator[tuple[Any, ...]] = iter(merge(*runs, key=itemgetter(0)) if sorts else chain(*runs))
+        tables, end = [], min(total, self._end)
+        for at in range(0, end, size):
+            batch = list(islice(rows, min(size, end - at)))[max(start - at, 0) :]
+            self._charge.add(-row_bytes * min(size, end - at))
+            if batch:
+                columns = zip(self._numbers, map(list, zip(*batch, strict=True)), strict=True)
+                tables.append(Table(len(batch), Charge(self._budget), columns, self._read))
+            yield
+        rows = chain(*runs)
+        while list(islice(rows, size)):
+            yield
+        self._charge.set(0)
         return tables

@@ -6,58 +6,88 @@ puts the encoded values in front of it. So the order is total, and is the same w
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
-from typing import Any
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any, TypeVar
 
 from node.base.steps import Steps
-from node.search.functions import Column, bytes_of, checked
+from node.search.budget import Budget
+from node.search.functions import Column, bytes_of
 from node.search.query.ordering import merged
 
-BATCH = 1024
-RANK, DOCUMENT = 0, 1
+T = TypeVar("T")
 
-_UNCOUNTED_COLUMNS = 8  # so few copies of stored values are not worth the time to measure them
+BATCH = 1024
+RANK, DOCUMENT, KEYS = 0, 1, 1 << 16  # the columns of a plan are numbered between the last two
+
+STEP_BYTES = 1 << 19
+
+Reader = Callable[[int, list[int]], Iterator[Column]]
+"""Reads a column of some documents, in pieces that are each about a step's work."""
+
+
+class Charge:
+    """A part of a budget, released with the last reference to it. The methods raise CommandError."""
+
+    __slots__ = ("budget", "size_bytes")
+
+    def __init__(self, budget: Budget) -> None:
+        self.budget, self.size_bytes = budget, 0
+
+    def __del__(self) -> None:
+        self.budget.release(self.size_bytes)
+
+    def add(self, size_bytes: int) -> None:
+        self.budget.charge(size_bytes)
+        self.size_bytes += size_bytes
+
+    def set(self, size_bytes: int) -> None:
+        self.add(size_bytes - self.size_bytes)
 
 
 class Table(dict[int, Column]):
-    """Columns by their numbers. `read` gives a column of the documents, when it is first needed."""
+    """Columns by their numbers. The methods raise CommandError."""
 
     def __init__(
         self,
         rows: int,
+        charge: Charge,
         columns: Iterable[tuple[int, Column]] = (),
-        read: Callable[[int, list[int]], Column] | None = None,
+        read: Reader | None = None,
     ) -> None:
-        super().__init__(columns)
-        self.rows = rows
-        self.read = read
-        self._added_bytes = 0
-
-    def __missing__(self, number: int) -> Column:
-        assert self.read is not None
-        column = self[number] = self.read(number, self[DOCUMENT])
-        if len(self) > _UNCOUNTED_COLUMNS:
+        super().__init__()
+        self.rows, self.charge, self.read = rows, charge, read
+        for number, column in columns:
             self.put(number, column)
-        return column
+
+    def load(self, numbers: Iterable[int]) -> Steps[None]:
+        """Reads those columns of the documents that are missing."""
+        for number in numbers:
+            if number not in self:
+                assert self.read is not None
+                column = self[number] = []
+                for piece in self.read(number, self[DOCUMENT]):
+                    self.charge.add(bytes_of(piece))
+                    column += piece
+                    yield
 
     def put(self, number: int, column: Column) -> None:
-        """Raises CommandError."""
-        self._added_bytes = checked(self._added_bytes + bytes_of(column))
+        self.charge.add(bytes_of(column))
         self[number] = column
 
-    def picked(self, rows: Sequence[int]) -> Steps[Table]:
-        table = Table(len(rows), (), self.read)
-        table._added_bytes = self._added_bytes
-        for number, column in self.items():
-            table[number] = [column[row] for row in rows]
-            yield
-        return table
+    def keep(self, rows: Sequence[int]) -> Steps[None]:
+        """Removes all other rows."""
+        if len(rows) < self.rows:
+            self.rows = len(rows)
+            for number, column in self.items():
+                self[number] = [column[row] for row in rows]
+                yield
 
-    def extend(self, other: Table) -> None:
-        for number, column in other.items():
-            self.setdefault(number, []).extend(column)
-        self.rows += other.rows
-        self.read = other.read
+
+def drained(items: list[T]) -> Iterator[T]:
+    """Empties a list from its start, so that the items are freed one by one."""
+    items.reverse()
+    while items:
+        yield items.pop()
 
 
 def ordered(items: list[Any], count: int) -> Steps[list[Any]]:

@@ -176,6 +176,8 @@ def _field(schema: Schema, args: Arguments) -> Field:
         found["separator"] = b""
     while args and _take_field_option(kind, args, found):
         pass
+    if schema.is_json and found.get("is_sortable"):
+        found["is_unnormalized"] = True  # as in Redis
     field = Field(identifier, name, kind, **found)
     if field.indexes_missing and not field.is_indexed:
         raise CommandError(

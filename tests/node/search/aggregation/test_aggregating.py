@@ -200,10 +200,13 @@ def test_bad_requests_are_refused(client):
         assert message in client.error("FT.AGGREGATE", "i", "*", *steps.split())
 
 
-def test_memory_is_limited_but_a_bounded_sort_needs_little(client, monkeypatch):
-    fill(client)
-    monkeypatch.setattr("node.search.functions.MEMORY_BYTES_MAX", 8000)
-    for steps in ("LOAD *", "GROUPBY 1 @__key", "GROUPBY 0 REDUCE TOLIST 1 @__key"):
+def test_memory_is_limited_but_a_bounded_sort_needs_little(client):
+    for each in fill(client):
+        client.call("HSET", each["__key"], "long", each["__key"] * 4000)
+    client.call("CONFIG", "SET", "search-max-query-memory", "2mb")
+    assert len(rows_of(client, "LOAD * SORTBY 1 @x LIMIT 140 3")) == 3
+    assert len(rows_of(client, "LOAD * FILTER @long GROUPBY 0 REDUCE COUNT 0")) == 1
+    for steps in ("LOAD *", "LOAD * GROUPBY 1 @long", "LOAD * GROUPBY 0 REDUCE COUNT_DISTINCT 1 @long"):
         assert "memory" in client.error("FT.AGGREGATE", "i", "*", *steps.split())
     assert len(rows_of(client, "LOAD * SORTBY 1 @x MAX 3")) == 3
 
@@ -272,3 +275,25 @@ def test_reducers_of_several_properties_with_rows_in_several_groups(client) -> N
         values = tag, len(group), sum(each["n"] for each in group), max(each["x"] for each in group)
         expected.append(dict(zip(("each", "c", "s", "m"), map(shown, values), strict=True)))
     assert rows_of(client, steps, "@h:{p|q|r|s} @n:[-inf inf] @x:[-inf inf]") == expected
+
+
+@pytest.mark.parametrize("dialect", [2, 3])
+def test_steps_see_the_same_json_values_in_each_dialect(client, dialect):
+    schema = "$.brand AS brand TAG SORTABLE $.brand AS plain TAG $.brand AS words TEXT SORTABLE"
+    client.call("FT.CREATE", "i", "ON", "JSON", "SCHEMA", *schema.split())
+    for price, brand in ((9, "AcMe"), (10.5, "AcMe"), (100, "acme")):
+        fields = f'"price":{price},"brand":"{brand}","zip":"007","id":9007199254740993'
+        client.call("JSON.SET", f"k{price}", "$", f"{{{fields}}}")
+
+    def column(steps: str, name: str) -> list[bytes]:
+        return [row[name] for row in rows_of(client, f"{steps} DIALECT {dialect}")]
+
+    assert column("LOAD 3 $.price AS p GROUPBY 0 REDUCE SUM 1 @p AS s", "s") == [b"119.5"]
+    shape = b"[%b]" if dialect == 3 else b"%b"
+    assert column("LOAD 3 $.price AS p SORTBY 1 @p", "p") == [shape % p for p in (b"9", b"10.5", b"100")]
+    assert column("LOAD 3 $.zip AS z GROUPBY 1 @z", "z") == [b"007"]
+    assert column("LOAD 3 $.id AS z GROUPBY 1 @z", "z") == [b"9007199254740993"]
+    for name in ("brand", "plain", "words"):
+        for load in ("", f"LOAD 1 @{name}"):
+            assert column(f"{load} GROUPBY 1 @{name}", name) == [b"AcMe", b"acme"]
+            assert len(column(f'{load} FILTER @{name}=="AcMe"', name)) == 2

@@ -15,12 +15,13 @@ def documents(client):
         client.call("HSET", number, *row)
 
 
-def test_pages_are_those_of_the_first_request(client, new_client):
-    first, cursor = client.call(*REQUEST)
-    client.call("DEL", 3)
+def test_a_page_leaves_out_what_no_longer_matches(client, new_client):
+    first, cursor = client.call(*REQUEST[:2], "@n:[0 9]", *REQUEST[3:])
+    client.call("DEL", 2)
+    client.call("HSET", 3, "n", 10)
     second, same = new_client().call("FT.CURSOR", "READ", "i", cursor)
     last, end = client.call("FT.CURSOR", "READ", "i", cursor, "COUNT", 3)
-    assert (first[1:], second[1:], last[1:], same, end) == (ROWS[:2], ROWS[2:4], ROWS[4:], cursor, 0)
+    assert (first[1:], second[1:], last[1:], same, end) == (ROWS[:2], ROWS[4:6], ROWS[6:], cursor, 0)
     assert client.error("FT.CURSOR", "READ", "i", cursor) == f"Cursor not found, id: {cursor}"
 
 
@@ -48,9 +49,36 @@ def test_a_cursor_belongs_to_its_user_index_and_protocol(client, new_client):
     assert client.call("FT.CURSOR", "READ", "i", cursor)[0][1:] == ROWS[2:4]
 
 
-@pytest.mark.parametrize(("limit", "value"), [("CURSORS_MAX", 1), ("CURSORS_BYTES_MAX", 600)])
-def test_cursors_are_limited(client, monkeypatch, limit, value):
-    monkeypatch.setattr(f"node.search.aggregation.cursors.{limit}", value)
+@pytest.mark.parametrize(
+    "steps",
+    [
+        "", "LIMIT 1 5", "LIMIT 4 9", "LIMIT 0 0", "LIMIT 0 6", "FILTER @n!=3 APPLY @n*2 AS m", "SORTBY 2 @n DESC",
+        "SORTBY 2 @n DESC MAX 5 APPLY @n%3 AS m SORTBY 1 @m LIMIT 1 3", "GROUPBY 1 @n", "ADDSCORES",
+    ],
+)  # fmt: skip
+def test_the_pages_add_up_to_the_whole_result(client, monkeypatch, steps):
+    monkeypatch.setattr("node.search.aggregation.aggregating.WINDOW_KEYS", 3)
+    request = ("FT.AGGREGATE", "i", "*", "WITHCOUNT", "LOAD", "*", *steps.split())
+    whole = client.call(*request)
+    for count in (1, 2, 3, 7, 100):
+        reply, cursor = client.call(*request, "WITHCURSOR", "COUNT", count)
+        while cursor:
+            page, cursor = client.call("FT.CURSOR", "READ", "i", cursor)
+            reply += page[1:]
+        assert reply == whole
+
+
+def test_a_page_that_is_too_large_can_be_read_in_smaller_ones(client):
+    for number in range(7):
+        client.call("HSET", number, "text", "x" * 300_000)
+    client.call("CONFIG", "SET", "search-max-query-memory", "3mb")
+    _, cursor = client.call(*REQUEST, "LOAD", "*")
+    assert "memory" in client.error("FT.CURSOR", "READ", "i", cursor, "COUNT", 5)
+    assert client.call("FT.CURSOR", "READ", "i", cursor, "COUNT", 1)[0][1][:2] == ROWS[2]
+
+
+def test_cursors_are_limited(client, monkeypatch):
+    monkeypatch.setattr("node.search.aggregation.cursors.CURSORS_MAX", 1)
     _, cursor = client.call(*REQUEST)
     assert "Too many cursors" in client.error(*REQUEST)
     client.call("FT.CURSOR", "DEL", "i", cursor)
