@@ -164,7 +164,7 @@ class Eviction:
     # Measuring
 
     def not_counted_bytes(self) -> int:
-        """The size of the replica and AOF buffers, which evicting more keys would only grow, and of queries."""
+        """The memory of queries, and the replica and AOF buffers, which evicting would only grow."""
         queued, shared = self._aof_writer.buffer_bytes, self._aof_writer.shared_bytes
         for each in self._replication.replicas:
             queued += each.client.output_bytes()

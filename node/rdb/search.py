@@ -21,7 +21,7 @@ INDEXES_VERSION, DICTIONARIES_VERSION = 24, 1
 _EPSILON_VERSION = 26
 REDIS_VERSIONS = {INDEXES: (INDEXES_VERSION, _EPSILON_VERSION), DICTIONARIES: (DICTIONARIES_VERSION,)}
 
-HAS_STOP_WORDS, HAS_SYNONYMS = 0x8, 0x100
+HAS_STOP_WORDS, HAS_SYNONYMS, HAS_PHONETIC = 0x8, 0x100, 0x400
 KINDS = {1: b"TEXT", 2: b"NUMERIC", 4: b"GEO", 8: b"TAG", 16: b"VECTOR", 32: b"GEOSHAPE"}
 OPTIONS = {
     b"NOSTEM": 2, b"WITHSUFFIXTRIE": 0x40, b"INDEXEMPTY": 0x100, b"INDEXMISSING": 0x200, b"SORTABLE": 1,
@@ -31,7 +31,7 @@ ELEMENTS = (b"FLOAT32", b"FLOAT64", b"BFLOAT16", b"FLOAT16", b"INT8", b"UINT8")
 METRICS = (b"L2", b"IP", b"COSINE")
 FLAT, TIERED, HNSW = 0, 2, 1
 CASE_SENSITIVE = 1
-_PHONETIC = 8
+PHONETIC = 8
 _SVS_VAMANA = 3
 _RULE_OPTIONS = (b"FILTER", b"LANGUAGE_FIELD", b"SCORE_FIELD", b"PAYLOAD_FIELD")
 _SHOWN_BYTES = 64
@@ -152,8 +152,8 @@ class _IndexReader:
             args.append(b"SPHERICAL" if items.integer() else b"FLAT")
         elif kind == b"VECTOR":
             args += self._vector(name)
-        if options & _PHONETIC:
-            self._lose(f"has no phonetic matching in the field {shown(name)}")
+        if options & PHONETIC:
+            args += [b"PHONETIC", b"dm:en"]  # the file does not say which matcher
         if kind not in (b"TEXT", b"TAG"):
             options &= ~OPTIONS[b"UNF"]  # Redis adds it by itself
         return args + [option for option, bit in OPTIONS.items() if options & bit]

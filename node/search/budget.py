@@ -84,6 +84,11 @@ class Budget:
         self.size_bytes += size_bytes
         self._memory.charged_bytes += size_bytes
 
+    def check(self, size_bytes: int) -> None:
+        """Like `charge`, for memory that is freed or charged before the step ends."""
+        self.charge(size_bytes)
+        self.release(size_bytes)
+
     def release(self, size_bytes: int) -> None:
         self.charge(-size_bytes)
 

@@ -19,7 +19,7 @@ REFUSED = {
     "ON JSON SCORE_FIELD $.[ SCHEMA $.a TEXT": "Invalid JSONPath",
     "SCHEMA a TEXT b": "Field `b` does not have a type",
     "SCHEMA a TEXT WEIGHT inf": "Bad arguments for WEIGHT",
-    "SCHEMA a TEXT PHONETIC dm:en": "PHONETIC is not supported",
+    "SCHEMA a TEXT PHONETIC dm:xx": "The matcher of PHONETIC must be",
     "SCHEMA a TAG SEPARATOR ab": "single character",
     "SCHEMA a TAG NOINDEX INDEXMISSING": "both `NOINDEX` and `INDEXMISSING`",
     "SCHEMA v VECTOR SVS-VAMANA 2 DIM 2": "SVS-VAMANA is not supported",

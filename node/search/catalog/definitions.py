@@ -10,6 +10,7 @@ from node.base.errors import CommandError
 from node.search.arguments import Arguments, shown
 from node.search.expressions import parse_expression
 from node.search.index.languages import language_named
+from node.search.index.phonetics import MATCHERS
 from node.search.index.reading import Source
 from node.search.index.schema import FIELDS_MAX, TEXT_FIELDS_MAX, Field, Kind, Schema, VectorOptions
 from node.search.index.tokens import fold
@@ -200,7 +201,9 @@ def _take_field_option(kind: Kind, args: Arguments, found: dict[str, Any]) -> bo
     elif (kind, keyword) == (Kind.TEXT, b"NOSUFFIXTRIE"):
         found["has_suffix_trie"] = False
     elif (kind, keyword) == (Kind.TEXT, b"PHONETIC"):
-        raise CommandError(b"PHONETIC is not supported: use a fuzzy query, such as %word%")
+        if args.text(keyword) not in MATCHERS:
+            raise CommandError(b"The matcher of PHONETIC must be one of " + b", ".join(MATCHERS))
+        found["is_phonetic"] = True
     elif (kind, keyword) == (Kind.TAG, b"SEPARATOR"):
         found["separator"] = args.text(keyword)
         if len(found["separator"]) != 1:
@@ -299,7 +302,7 @@ def _settings_of(field: Field) -> list[bytes]:
     if field.kind is Kind.GEOSHAPE:
         return [b"SPHERICAL" if field.is_spherical else b"FLAT"]
     if field.kind is Kind.TEXT:
-        return [b"WEIGHT", b"%a" % field.weight]
+        return [b"WEIGHT", b"%a" % field.weight] + [b"PHONETIC", MATCHERS[0]] * field.is_phonetic
     return [b"SEPARATOR", field.separator] if field.kind is Kind.TAG and field.separator else []
 
 

@@ -134,6 +134,7 @@ def _indexes(schemas: list[Schema]) -> Items:
     for schema in schemas:
         stop_words, synonyms = schema.own_stop_words, schema.synonyms
         flags = layout.HAS_STOP_WORDS * (stop_words is not None) | layout.HAS_SYNONYMS * bool(synonyms)
+        flags |= layout.HAS_PHONETIC * any(field.is_phonetic for field in schema.fields)
         yield from (schema.name + b"\0", _INDEX_FLAGS | flags, len(schema.fields))
         sortable_count = text_count = 0
         for field in schema.fields:
@@ -161,7 +162,8 @@ def _field(field: Field, schema: Schema, sortable_at: int, text_at: int) -> Item
     flags = flags_of(field) + [b"UNF"] * (field.is_sortable and field.kind is Kind.NUMERIC)
     yield field.name + b"\0"
     yield from _optional(None if field.identifier == field.name else field.identifier)
-    yield from (_KIND_CODES[field.kind], sum(layout.OPTIONS.get(flag, 0) for flag in set(flags)), sortable_at)
+    options = sum(layout.OPTIONS.get(flag, 0) for flag in set(flags)) | layout.PHONETIC * field.is_phonetic
+    yield from (_KIND_CODES[field.kind], options, sortable_at)
     if field.kind is Kind.TEXT:
         yield from (text_at, float(field.weight))
     elif field.kind is Kind.TAG:

@@ -6,12 +6,16 @@ from node.base.borrowed cimport text_of
 from node.engine.core.buffer cimport Buffer
 from node.engine.core.table cimport Table
 from node.engine.keyspace.database cimport Keyspace
+from node.search.index.hits cimport Hits
 
 cdef extern from "<stdint.h>":
     const uint32_t NO_DOC "UINT32_MAX"
 
 cdef enum:
     LOOKED_UP = 16
+
+cdef enum:  # the states of a number
+    FREE, CURRENT, DEAD
 
 
 cdef struct Document:
@@ -29,7 +33,11 @@ cdef class Documents:
     cdef Table table
     cdef Document* all
     cdef uint32_t end, capacity  # of `all`
-    cdef Buffer dead, unused  # numbers; `dead` is in the order of their death
+    cdef char* states  # of each number
+    cdef uint32_t _next  # where the search for a free number begins
+    cdef Buffer dead  # numbers, in the order of their death
+    cdef bytes _slots  # of the latest view that had any
+    cdef double _outside_count, _outside_length  # of the current documents in other slots
     cdef size_t _closed_at, _key_bytes
     cdef bint _has_table
     cdef list _readers  # the version of each view
@@ -39,6 +47,7 @@ cdef class Documents:
 
     cdef uint32_t of_key(self, const char* key, size_t size, uint64_t hashed) noexcept
     cdef uint32_t add(self, const char* key, size_t size, uint64_t hashed) noexcept
+    cdef void tally(self, uint32_t doc, int sign) noexcept
     cdef void remove(self, uint32_t doc, uint64_t hashed) noexcept
     cdef uint32_t current(self, uint32_t doc) noexcept
 
@@ -47,20 +56,18 @@ cdef class View:
     cdef Documents documents
     cdef int64_t version, now_ms
     cdef bytes slots
-    cdef bint sees_all  # no document was dead when it was made
-    cdef public double count, mean_length, total_length
+    cdef bint _has_outside  # some documents are in other slots, or excluded
+    cdef readonly Hits excluded
+    cdef public double count, total_length  # of its scope, unless a query sets those of the cluster
 
     cdef int look_up(self, list docs, Py_ssize_t start, const char** records) except -1
 
 
 cdef inline bint was_current(View view, uint32_t doc) noexcept:
     """When the view was made. The number may be free."""
+    if view.version == view.documents.version:
+        return view.documents.states[doc] == CURRENT
     return view.documents.all[doc].born <= view.version < view.documents.all[doc].died
-
-
-cdef inline bint is_in_view(View view, uint32_t doc) noexcept:
-    """The same, for a document that has entries."""
-    return (view.sees_all and view.version == view.documents.version) or was_current(view, doc)
 
 
 cdef inline bint is_in_scope(View view, uint32_t doc) noexcept nogil:
@@ -70,7 +77,7 @@ cdef inline bint is_in_scope(View view, uint32_t doc) noexcept nogil:
 
 cdef inline bint is_purged(Documents documents, uint32_t doc) noexcept:
     """Whether the running purge removes it."""
-    return documents.all[doc].died <= documents.horizon
+    return documents.states[doc] != CURRENT and documents.all[doc].died <= documents.horizon
 
 
 cdef inline bint is_current(const Document* document) noexcept:

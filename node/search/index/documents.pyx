@@ -4,18 +4,19 @@
 A document is one state of a key, and has a number. A write ends it and adds another. A query sees the documents
 that were current when it began, however many writes come between its steps. So the entries of a dead document
 stay in the index until a *purge* removes those that no view sees. Only then is its number used again.
+Free numbers are taken in ascending sweeps, so the entries of a term are a few sorted runs.
 """
 
 cimport cython
 from libc.math cimport isnan, log, logb, tanh
-from libc.string cimport memcmp, memcpy, memmove, memset
+from libc.string cimport memchr, memcpy, memmove, memset
 
 from node.engine.core.buffer cimport append, close
-from node.engine.core.memory cimport allocate, free, prefetch, resized
+from node.engine.core.memory cimport free, prefetch, resized
 from node.engine.core.records cimport STRING, big_value, free_record, is_big, key_bytes, key_of, new_record, record_bytes, value_of
 from node.engine.core.table cimport close_some, find, hash_of, insert, open_table, record_at, table_bytes, take
 from node.engine.request cimport prefetch_records
-from node.search.index.hits cimport MAX, Hit, Hits, add_hit
+from node.search.index.hits cimport MAX, Hit, add_hit
 
 cdef enum:
     PURGED_MIN = 64
@@ -51,17 +52,20 @@ cdef class Documents:
         return doc
 
     cdef uint32_t add(self, const char* key, size_t size, uint64_t hashed) noexcept:
-        """The caller fills in the rest, and adds the length to `total_length`."""
+        """The caller fills in the rest, and calls `tally`."""
         cdef uint32_t doc = self.end
         cdef Document* document
-        if self.unused.size:
-            self.unused.size -= sizeof(doc)
-            memcpy(&doc, self.unused.start + self.unused.size, sizeof(doc))
+        cdef char* state
+        if self.count + self.dead.size // sizeof(doc) < self.end:
+            state = <char*> memchr(self.states + self._next, FREE, self.end - self._next)
+            doc = (<char*> memchr(self.states, FREE, self._next) if state == NULL else state) - self.states
         else:
             if self.end == self.capacity:
                 self.capacity += self.capacity // 4 + 16
                 self.all = <Document*> resized(self.all, self.capacity * sizeof(Document))
+                self.states = <char*> resized(self.states, self.capacity)
             self.end += 1
+        self.states[doc], self._next = CURRENT, doc + 1
         self.version += 1
         self.count += 1
         self.made += 1
@@ -72,13 +76,18 @@ cdef class Documents:
         insert(&self.table, document.record, hashed)
         return doc
 
+    cdef void tally(self, uint32_t doc, int sign) noexcept:
+        """Adds a document to the totals, or subtracts it."""
+        self.total_length = self.total_length + sign * self.all[doc].length if self.count else 0
+        _tally_outside(self, doc, sign)
+
     cdef void remove(self, uint32_t doc, uint64_t hashed) noexcept:
         cdef Document* document = &self.all[doc]
         take(&self.table, key_of(document.record), key_bytes(document.record), hashed)
         self.version += 1
         self.count -= 1
-        self.total_length = self.total_length - document.length if self.count else 0
-        document.died = self.version
+        self.tally(doc, -1)
+        document.died, self.states[doc] = self.version, DEAD
         append(&self.dead, &doc, sizeof(doc))
 
     cdef uint32_t current(self, uint32_t doc) noexcept:
@@ -99,7 +108,7 @@ cdef class Documents:
         ]
 
     def memory_bytes(self):
-        return self.capacity * sizeof(Document) + self._key_bytes + table_bytes(&self.table)
+        return self.capacity * (sizeof(Document) + 1) + self._key_bytes + table_bytes(&self.table)
 
     @property
     def has_readers(self):
@@ -122,7 +131,7 @@ cdef class Documents:
             self._key_bytes -= record_bytes(self.all[dead[done]].record)
             free_record(self.all[dead[done]].record)
             self.all[dead[done]].record = NULL
-            append(&self.unused, &dead[done], sizeof(uint32_t))
+            self.states[dead[done]] = FREE
             done += 1
         if done:
             self.dead.size -= done * sizeof(uint32_t)
@@ -132,6 +141,27 @@ cdef class Documents:
     def close_some(self):
         """False when nothing is left to free."""
         return _close_some(self)
+
+
+cdef inline void _tally_outside(Documents documents, uint32_t doc, int sign) noexcept:
+    if documents._slots is not None and not text_of(documents._slots)[documents.all[doc].slot]:
+        documents._outside_count += sign
+        documents._outside_length += sign * documents.all[doc].length
+
+
+cdef int _follow_slots(Documents documents, bytes slots) except -1:
+    """Counts the documents outside these slots anew, if they are not those of the previous view."""
+    cdef uint32_t doc
+    if slots != documents._slots:
+        documents._slots, documents._outside_count, documents._outside_length = slots, 0, 0
+        for doc in range(documents.end):
+            if documents.states[doc] == CURRENT:
+                _tally_outside(documents, doc, 1)
+    return 0
+
+
+cdef inline bint _is_in_slots(View view, uint32_t doc) noexcept:
+    return view.slots is None or text_of(view.slots)[view.documents.all[doc].slot]
 
 
 cdef bint _close_some(Documents documents) noexcept:
@@ -145,9 +175,9 @@ cdef bint _close_some(Documents documents) noexcept:
             free_record(documents.all[documents.end].record)
     if not kept:
         free(documents.all)
-        documents.all = NULL
+        free(documents.states)
+        documents.all, documents.states = NULL, NULL
         close(&documents.dead)
-        close(&documents.unused)
     return kept
 
 
@@ -158,14 +188,24 @@ cdef inline bytes _key(const Document* document):
 @cython.final
 @cython.no_gc
 cdef class View:
-    """`slots` are those of `node.proxy.query.Scope`."""
+    """`slots` and `excluded` are those of `node.proxy.query.Scope`."""
 
-    def __cinit__(self, Documents documents not None, int64_t now_ms, bytes slots):
+    def __cinit__(self, Documents documents not None, int64_t now_ms, bytes slots, excluded):
+        cdef uint32_t doc
         self.documents, self.version, self.now_ms, self.slots = documents, documents.version, now_ms, slots
-        self.sees_all, self.count = not documents.dead.size, documents.count
-        self.mean_length = documents.total_length / documents.count if documents.count else 0
-        self.total_length = documents.total_length
         documents._readers.append(self.version)
+        self.count, self.total_length = documents.count, documents.total_length
+        if slots is not None:
+            _follow_slots(documents, slots)
+            self.count -= documents._outside_count
+            self.total_length -= documents._outside_length
+        if excluded:
+            self.excluded = self.with_keys(excluded)
+            for doc in self.excluded.docs():
+                if _is_in_slots(self, doc):
+                    self.count -= 1
+                    self.total_length -= documents.all[doc].length
+        self._has_outside = self.count < documents.count
 
     def __dealloc__(self):
         if self.documents is not None:
@@ -200,14 +240,20 @@ cdef class View:
         """The numbers of its documents are lower."""
         return self.documents.end
 
-    def everything(self):
-        """With scores of 1."""
-        cdef Hits hits = Hits()
-        cdef uint32_t doc
-        for doc in range(self.documents.end):
-            if was_current(self, doc):
-                add_hit(hits, doc, 1)
-        return hits
+    def sees_all_entries(self):
+        """Whether every entry that the index has now is of a document that `count_in_slots` counts."""
+        return self.version == self.documents.version and not self.documents.dead.size and not self._has_outside
+
+    def count_in_slots(self, Hits hits not None):
+        """Counts the hits in its scope. Like the view's own count, that includes keys that are due to expire."""
+        cdef size_t at, count = 0
+        if not self._has_outside:
+            return hits.count
+        if self.excluded is not None:
+            hits.join(self.excluded, False, True, False)
+        for at in range(hits.count):
+            count += _is_in_slots(self, hits.items[at].doc) != 0
+        return count
 
     def with_keys(self, keys):
         """Call it before any write can have come."""
@@ -257,7 +303,7 @@ cdef class View:
                 hits.items[kept] = hits.items[at]
                 kept += 1
         hits.count = kept
-        return hits
+        return hits if self.excluded is None else hits.join(self.excluded, False, True, False)
 
     def score(self, Hits hits not None, Scorer scorer, double weight, double having):
         """Turns the frequencies of a term into scores. So many documents are `having` it; 0: it is the wildcard.
@@ -266,7 +312,7 @@ cdef class View:
         """
         cdef size_t at
         cdef const Document* document
-        cdef double frequency, relative, rarity = 1
+        cdef double frequency, relative, rarity = 1, mean_length = self.total_length / self.count if self.count else 0
         cdef float odds
         if having and scorer == BM25STD:
             odds = <float> (self.count - having + 0.5) / <float> (having + 0.5)
@@ -275,13 +321,14 @@ cdef class View:
             rarity = logb(1 + self.count / having)
         for at in range(hits.count):
             document, frequency = &self.documents.all[hits.items[at].doc], hits.items[at].score
+            prefetch(&self.documents.all[hits.items[min(at + 24, hits.count - 1)].doc].length)
             if not frequency:
                 continue
             if scorer == BM25STD:
-                relative = 1 - _B + _B * document.length / (self.mean_length or 1)
+                relative = 1 - _B + _B * document.length / (mean_length or 1)
                 frequency = rarity * frequency * (_K1 + <float> 1) / (frequency + _K1 * relative)
             elif scorer == BM25:
-                frequency *= rarity / (frequency + _K1 * (0.5 + 0.5 * self.mean_length))
+                frequency *= rarity / (frequency + _K1 * (0.5 + 0.5 * mean_length))
             elif scorer != FREQUENCY and having:
                 frequency *= rarity / ((document.top_frequency if scorer == TFIDF else document.length) or 1)
             hits.items[at].score = weight * frequency
@@ -295,55 +342,3 @@ cdef class View:
             score = (1 if are_own else hits.items[at].score) * self.documents.all[hits.items[at].doc].score
             hits.items[at].score = 0 if isnan(score) else tanh(score / tanh_factor) if tanh_factor else score
         return hits
-
-    def first(self, Hits hits not None, size_t start, size_t size, size_t count, double sign):
-        """The `count` first of `size` hits, by their score times `sign`, then by key. NaN comes last.
-
-        Returns `(is NaN, that product or 0, key, document)` of each, in order.
-        """
-        cdef size_t end = min(start + size, hits.count), filled = 0, at
-        cdef const Document* all = self.documents.all
-        cdef list rows = []
-        cdef Hit hit
-        count = min(count, end - min(start, end))
-        if not count:
-            return rows
-        cdef Hit* heap = <Hit*> allocate(count * sizeof(Hit))  # its top is the last
-        for at in range(start, end):
-            hit = Hit(sign * hits.items[at].score, hits.items[at].doc)
-            if filled < count:
-                filled += 1
-                _sink(all, heap, count, count - filled, hit)
-            elif _is_before(all, hit, heap[0]):
-                _sink(all, heap, count, 0, hit)
-        for at in range(count):
-            prefetch(all[heap[at].doc].record)
-        while count:
-            hit, count = heap[0], count - 1
-            _sink(all, heap, count, 0, heap[count])
-            rows.append((isnan(hit.score) != 0, 0.0 if isnan(hit.score) else hit.score, _key(&all[hit.doc]), hit.doc))
-        free(heap)
-        rows.reverse()
-        return rows
-
-
-cdef inline bint _is_before(const Document* all, Hit one, Hit other) noexcept:
-    if one.score < other.score or one.score > other.score:
-        return one.score < other.score
-    if (not isnan(one.score)) != (not isnan(other.score)):
-        return not isnan(one.score)
-    cdef const char* first = all[one.doc].record
-    cdef const char* second = all[other.doc].record
-    cdef int order = memcmp(key_of(first), key_of(second), min(key_bytes(first), key_bytes(second)))
-    return order < 0 or (order == 0 and key_bytes(first) < key_bytes(second))
-
-
-cdef void _sink(const Document* all, Hit* heap, size_t count, size_t at, Hit hit) noexcept:
-    cdef size_t below = 2 * at + 1
-    while below < count:
-        below += below + 1 < count and _is_before(all, heap[below], heap[below + 1])
-        if not _is_before(all, hit, heap[below]):
-            break
-        heap[at] = heap[below]
-        at, below = below, 2 * below + 1
-    heap[at] = hit

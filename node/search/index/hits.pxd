@@ -23,11 +23,17 @@ cdef class Hits:
     cpdef Hits settle(self, Merging merging)
 
 
-cdef inline void add_hit(Hits hits, uint32_t doc, double score) noexcept:
-    if hits.count == hits.capacity:
-        hits.capacity = 2 * hits.capacity + 32
+cdef inline Hit* reserve_hits(Hits hits, size_t more) noexcept:
+    """Makes room for at least one more, and returns its address."""
+    if hits.count + more > hits.capacity:
+        hits.capacity = max(2 * hits.capacity + 32, hits.count + more)
         hits.items = <Hit*> resized(hits.items, hits.capacity * sizeof(Hit))
-    hits.items[hits.count] = Hit(score, doc)
+    return hits.items + hits.count
+
+
+cdef inline void add_hit(Hits hits, uint32_t doc, double score) noexcept:
+    cdef Hit* hit = reserve_hits(hits, 1)
+    hit.score, hit.doc = score, doc
     hits.count += 1
 
 

@@ -1,20 +1,20 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""The matches of a clause: documents with a score each, sorted by their numbers.
+"""A batch of matches: documents with a score each, sorted by their numbers.
 
-A clause is evaluated as a whole, and operators merge these lists. The score may also be a frequency, a
-position, a distance or a field's value. Methods that change the list return it.
+The score may also be a frequency, a position, a distance or a field's value. Methods that change the list return it.
 """
 
 cimport cython
 from libc.math cimport INFINITY, NAN
 from libc.stdlib cimport qsort
-from libc.string cimport memmove, memset
+from libc.string cimport memcpy, memmove, memset
 
 from node.engine.core.memory cimport allocate, free
 
 cdef enum:
     DIGIT_BITS = 8
     DIGITS = 256
+    MERGED_RUNS_MAX = 4
     SKIPPED_MIN = 8  # a list that is so many times longer is searched instead of read
 
 
@@ -30,6 +30,9 @@ cdef class Hits:
 
     def __len__(self):
         return self.count
+
+    def memory_bytes(self):
+        return self.capacity * sizeof(Hit)
 
     def docs(self):
         cdef size_t at
@@ -61,18 +64,15 @@ cdef class Hits:
 
     def extend(self, Hits other not None):
         """The list is unsorted until `settle` is called."""
-        cdef size_t at
-        for at in range(other.count):
-            add_hit(self, other.items[at].doc, other.items[at].score)
+        if other.count:
+            memcpy(reserve_hits(self, other.count), other.items, other.count * sizeof(Hit))
+            self.count += other.count
         return self
 
     cpdef Hits settle(self, Merging merging):
         cdef size_t at, kept = 0
         cdef Hit* last
-        for at in range(1, self.count):
-            if self.items[at].doc < self.items[at - 1].doc:
-                _sort(self)
-                break
+        _sort(self)
         if merging == KEEP or not self.count:
             return self
         for at in range(1, self.count):
@@ -169,7 +169,34 @@ def hits_of(list docs not None, double score):
 
 
 cdef void _sort(Hits hits) noexcept:
-    """A stable radix sort."""
+    """Sorts stably. Most lists are a few sorted runs."""
+    cdef size_t[MERGED_RUNS_MAX] ends
+    cdef size_t at, runs = 0
+    for at in range(1, hits.count):
+        if hits.items[at].doc < hits.items[at - 1].doc:
+            ends[runs] = at
+            runs += 1
+            if runs == MERGED_RUNS_MAX:
+                _radix_sort(hits)
+                return
+    ends[runs] = hits.count
+    for at in range(runs):
+        _merge(hits.items, ends[at], ends[at + 1] - ends[at])
+
+
+cdef void _merge(Hit* items, size_t left, size_t right) noexcept:
+    """Merges two adjacent runs of these lengths."""
+    cdef Hit* second = <Hit*> memcpy(allocate(right * sizeof(Hit)), items + left, right * sizeof(Hit))
+    while right:
+        while left and items[left - 1].doc > second[right - 1].doc:
+            left -= 1
+            items[left + right] = items[left]
+        right -= 1
+        items[left + right] = second[right]
+    free(second)
+
+
+cdef void _radix_sort(Hits hits) noexcept:
     cdef size_t[DIGITS] starts
     cdef size_t at, total, count = hits.count
     cdef Hit* items = hits.items
@@ -177,7 +204,7 @@ cdef void _sort(Hits hits) noexcept:
     cdef uint32_t bits = 0
     cdef int shift = 0
     for at in range(count):
-        bits |= items[at].doc
+        bits |= items[at].doc ^ items[0].doc
     while shift < 32 and bits >> shift:
         memset(starts, 0, sizeof(starts))
         for at in range(count):

@@ -20,14 +20,21 @@ from node.proxy.query import REPORTED, Scope
 from node.search.index.documents import Documents, View
 from node.search.index.expansion import matching_terms, similar_terms
 from node.search.index.indexer import Column, Indexer
+from node.search.index.iterators import Everything, Term
 from node.search.index.languages import Stems
 from node.search.index.numbers import Numbers
+from node.search.index.phonetics import Sounds
 from node.search.index.reading import Source
 from node.search.index.rules import Rules
 from node.search.index.schema import TEXT_FIELDS_MAX, Field, Kind, Schema
 from node.search.index.shapes import parse_geometry
+from node.search.index.sort_keys import SortKeys
 from node.search.index.terms import Terms
 from node.search.index.vectors import Vectors
+from node.search.index.windows import count_in_scope, windows
+
+ALL_FIELDS, STEMMED_FIELDS, PHONETIC_FIELDS = range(3)
+"""Kinds of TEXT fields."""
 
 _STEP_KEYS = 2048
 _WEIGHTS_MAX = 256
@@ -45,6 +52,9 @@ class Index:
         self.words = Terms(self.documents, True)
         self.missing = Terms(self.documents, False)
         self.stems = Stems()
+        self.sounds = Sounds()
+        self.partial_kinds: set[int] = set()  # those that leave out some TEXT field
+        self.sort_keys: dict[bytes, SortKeys] = {}
         self.tags: dict[bytes, Terms] = {}
         self.numbers: dict[bytes, Numbers] = {}
         self.vectors: dict[bytes, Vectors] = {}
@@ -54,7 +64,7 @@ class Index:
         self._database = database
         self._clock = clock
         self.text_fields: list[Field] = []
-        self._weights: dict[tuple[frozenset[bytes] | None, bool], bytes] = {}
+        self._weights: dict[tuple[frozenset[bytes] | None, int], bytes] = {}
         self._unscanned = SlotSet()
         self._slots_left = 0  # of the scan's current pass
         self._lacks_keys = False  # if not, the scan is only for `_added`
@@ -87,6 +97,7 @@ class Index:
         if field.kind is Kind.TEXT:
             store = self.words
             self.text_fields.append(field)
+            self.partial_kinds |= {kind for kind, weight in enumerate(_weights_of(field)) if weight < 0}
             self._weights.clear()
         elif field.kind is Kind.TAG:
             store = self.tags[field.name] = Terms(self.documents, False)
@@ -94,7 +105,13 @@ class Index:
             store = self.numbers[field.name] = Numbers(self.documents)
         elif field.vector is not None:
             store = self.vectors[field.name] = Vectors(self.documents, field.vector)
-        self.indexer.columns.append(Column(field, source, store, len(self.text_fields) - 1))
+        column = Column(field, source, store, len(self.text_fields) - 1)
+        if field.is_sortable and field.kind in (Kind.TEXT, Kind.TAG):
+            folds = not field.is_unnormalized and not field.is_case_sensitive
+            column.sort_keys = self.sort_keys[field.name] = SortKeys(self.documents, folds)
+        if field.is_phonetic:
+            column.sounds = self.sounds
+        self.indexer.columns.append(column)
 
     # Queries
 
@@ -111,10 +128,10 @@ class Index:
             self._scan_some()
             yield
         view = self._view(scope)
-        hits = view.restrict(view.everything()).join(view.with_keys(scope.excluded), False, True, False)
         if scope.slots is not None and REPORTED in scope.slots:
-            scope.reported += view.keys_marked(hits, REPORTED)
-        return len(hits)
+            for hits in windows(view, Everything(view)):
+                scope.reported += view.keys_marked(view.restrict(hits), REPORTED)
+        return (yield from count_in_scope(view, Everything(view)))
 
     def wait_for(self, names: list[bytes]) -> Steps[None]:
         """Until these fields are indexed, which a query reads or sorts by."""
@@ -136,31 +153,27 @@ class Index:
         """The words within an edit distance, each with the number of documents that have it."""
         yield from self.scanned()
         view, counts = self._view(scope), {}
-        excluded = view.with_keys(scope.excluded)
         for term in (yield from similar_terms(self.words, word, distance)) if distance else [word]:
-            hits = view.restrict(self.words.frequencies(view, [term], None))
-            if count := len(hits.join(excluded, False, True, False)):
+            if count := (yield from count_in_scope(view, Term(self.words, view, term, None))):
                 counts[term] = count
-            yield
         return counts
 
     def keys(self) -> list[bytes]:
         at_once(self.scanned())
         return self.documents.keys_in(_ALL_SLOTS, 0, 1 << 31) or []
 
-    def weights(self, names: frozenset[bytes] | None, for_stems: bool) -> bytes:
-        """Of these TEXT fields, as `Terms` takes them. Other forms of a word weigh 1, in stemmed fields."""
-        weights = self._weights.get((names, for_stems))
+    def weights(self, names: frozenset[bytes] | None, kind: int) -> bytes:
+        """Returns the weights of the TEXT fields of these names and this kind, as `Terms` takes them."""
+        weights = self._weights.get((names, kind))
         if weights is None:
             if len(self._weights) == _WEIGHTS_MAX:
                 self._weights.clear()
-            numbers: list[float] = [
-                -1 if (names is not None and field.name not in names) or (for_stems and not field.is_stemmed)
-                else 1 if for_stems else field.weight
+            numbers = [
+                _weights_of(field)[kind] if names is None or field.name in names else -1
                 for field in self.text_fields
-            ]  # fmt: skip
+            ]
             padding = [-1.0] * (TEXT_FIELDS_MAX - len(numbers))  # for fields that are added during a query
-            weights = self._weights[names, for_stems] = array("d", numbers + padding).tobytes()
+            weights = self._weights[names, kind] = array("d", numbers + padding).tobytes()
         return weights
 
     def statistics(self) -> dict[str, int]:
@@ -172,6 +185,7 @@ class Index:
             "terms_bytes": self.words.memory_bytes(),
             "tags_bytes": sum(each.memory_bytes() for each in (self.missing, *self.tags.values()))
             + sum(each.memory_bytes() for each in self.sources.values()),
+            "sort_keys_bytes": sum(each.memory_bytes() for each in self.sort_keys.values()),
             "numbers_bytes": sum(each.memory_bytes() for each in self.numbers.values()),
             "vectors_bytes": sum(each.memory_bytes() for each in self.vectors.values()),
             "documents_bytes": self.documents.memory_bytes(),
@@ -183,7 +197,7 @@ class Index:
         if self.indexer.field_expiries:
             for key in list(self.indexer.field_expiries.due(now_ms)):
                 self.indexer.update(key)
-        return View(self.documents, now_ms, scope.slots)
+        return View(self.documents, now_ms, scope.slots, scope.excluded)
 
     # Files
 
@@ -224,8 +238,13 @@ class Index:
         """One step."""
         if self.is_dropped:
             self._scan = self._upkeep = None
-            stores: list[Terms | Numbers | Vectors | Documents] = [*self._terms(), *self.numbers.values()]
-            stores += [*self.vectors.values(), self.documents]
+            stores: list[Terms | Numbers | Vectors | SortKeys | Documents] = [*self._terms()]
+            stores += [
+                *self.numbers.values(),
+                *self.sort_keys.values(),
+                *self.vectors.values(),
+                self.documents,
+            ]
             self.is_closed = not any(store.close_some() for store in stores)
         elif self._unscanned or self._scan:
             self._scan_some()
@@ -292,11 +311,21 @@ class Index:
                 gone, start = terms.purge(start)
                 for word in gone:
                     self.stems.remove(word)
+                    self.sounds.remove(word)
                 yield
         for numbers in list(self.numbers.values()):
             entry: tuple[float, bytes] | None = -math.inf, b""
             while entry is not None:
                 entry = numbers.purge(*entry)
                 yield
+        for sort_keys in list(self.sort_keys.values()):
+            doc = 0
+            while doc := sort_keys.purge(doc):
+                yield
         while self.documents.purge_some():
             yield
+
+
+def _weights_of(field: Field) -> tuple[float, float, float]:
+    """Returns a TEXT field's weight for each kind, or -1. Other forms and sounds of a word weigh 1."""
+    return field.weight, 1 if field.is_stemmed else -1, 1 if field.is_phonetic else -1

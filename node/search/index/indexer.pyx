@@ -29,6 +29,7 @@ from node.engine.zsets.geohash cimport Location, cell_of, is_location
 from node.search.index.documents cimport NO_DOC, Document, Documents
 from node.search.index.numbers cimport Numbers
 from node.search.index.reading cimport Found, Source, found_in
+from node.search.index.sort_keys cimport SortKeys
 from node.search.index.terms cimport POSITION_BITS, Postings, Terms
 from node.search.index.tokens cimport fold_in_place, next_word
 from node.search.index.vectors cimport Vectors
@@ -56,6 +57,8 @@ cdef class Column:
     cdef bytes name
     cdef Source source
     cdef object store
+    cdef public SortKeys sort_keys
+    cdef public object sounds  # None unless it is PHONETIC
     cdef int kind, number, separator
     cdef float weight
     cdef bint is_indexed, is_stemmed, is_case_sensitive, indexes_empty, indexes_missing
@@ -220,7 +223,9 @@ cdef class Indexer:
             documents.all[doc].fingerprint, documents.all[doc].score = fingerprint, score
             for column in self.columns:
                 self._add(column, key, old, doc, language)
-            documents.total_length += documents.all[doc].length
+                if column.sort_keys is not None:
+                    column.sort_keys.add(doc, column.source.text(record, peek_int64(&self._clock.now_ms), False))
+            documents.tally(doc, 1)
         documents.all[doc].expire_at_ms = expiry_of(record) if record[0] & TIMED else INT64_MAX
 
     cdef bint _read(self, bytes key, const char* record, float* score, int* language) except -1:
@@ -311,6 +316,9 @@ cdef class Indexer:
             if column.is_stemmed and postings.language != language:
                 postings.language = language
                 self._stems.add(word.start[:word.size], language)
+            if column.sounds is not None and not postings.has_sound:
+                postings.has_sound = True
+                column.sounds.add(word.start[:word.size])
         return min(position, <uint32_t> 1 << POSITION_BITS)
 
     cdef int _add_tags(self, Column column, Span text, uint32_t doc) except -1:

@@ -1,5 +1,6 @@
 """See numbers.pyx."""
 
+from libc.math cimport NAN, copysign
 from libc.stdint cimport uint32_t
 
 from node.engine.core.buffer cimport Buffer
@@ -15,3 +16,7 @@ cdef class Numbers:
 
     cdef void begin(self, uint32_t doc, bint is_null) noexcept
     cdef void add(self, uint32_t doc, uint32_t ordinal, double value) noexcept
+
+
+cdef inline double first_of(Numbers numbers, uint32_t doc) noexcept:
+    return (<const double*> numbers._first.start)[doc] if doc < numbers._first.size // sizeof(double) else copysign(NAN, 1)

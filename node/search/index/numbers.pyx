@@ -7,7 +7,7 @@ none, and negative NaN if that is a JSON null.
 """
 
 cimport cython
-from libc.math cimport INFINITY, NAN, copysign, isnan, signbit
+from libc.math cimport INFINITY, isnan, nextafter, signbit
 from libc.string cimport memcpy
 
 from node.engine.core.buffer cimport append, close
@@ -16,7 +16,7 @@ from node.engine.core.ranking cimport (
 )
 from node.engine.core.records cimport TRUE, free_record, key_bytes, key_of, new_record
 from node.engine.zsets.geohash cimport RANGES_MAX, Cells, Location, Shape, find_cells, is_within, location_of
-from node.search.index.documents cimport View, is_in_view, is_purged
+from node.search.index.documents cimport View, is_purged, was_current
 from node.search.index.hits cimport MAX, Hits, add_hit
 
 cdef enum:
@@ -30,10 +30,6 @@ cdef inline uint32_t _doc_of(const Entry* entry) noexcept:
     return doc
 
 
-cdef inline double _first_of(Numbers numbers, uint32_t doc) noexcept:
-    return (<const double*> numbers._first.start)[doc] if doc < numbers._first.size // sizeof(double) else copysign(NAN, 1)
-
-
 cdef Py_ssize_t _seek(Numbers numbers, double value, bytes key, Position* position):
     """Returns how many entries are not before this one."""
     cdef Py_ssize_t rank = rank_of(&numbers._order, value, key, len(key))
@@ -42,21 +38,16 @@ cdef Py_ssize_t _seek(Numbers numbers, double value, bytes key, Position* positi
     return numbers._order.count - rank
 
 
-cdef int _collect(Numbers numbers, View view, double low, double high, const Shape* shape, Hits hits) except -1:
-    cdef Position position
-    cdef const Entry* entry
-    cdef Location location
-    cdef double distance
-    for _ in range(_seek(numbers, low, b"", &position)):
-        entry = entry_in(&numbers._order, &position)
-        if entry.score > high:
-            break
-        if shape != NULL:
-            location = location_of(entry.score)
-        if (shape == NULL or is_within(shape, &location, &distance)) and is_in_view(view, _doc_of(entry)):
-            add_hit(hits, _doc_of(entry), 0)
-        move_on(&numbers._order, &position)
-    return 0
+cdef Shape _shape_of(tuple circle):
+    return Shape(Location(circle[0], circle[1]), circle[2], -1, 1, NULL, 0)
+
+
+def ranges_around(tuple circle not None):
+    """Returns ranges of numbers that cover a circle: a longitude, a latitude and a radius in metres."""
+    cdef Shape shape = _shape_of(circle)
+    cdef Cells[RANGES_MAX] cells
+    cdef Py_ssize_t at
+    return [(<double> cells[at].low, <double> cells[at].high - 1) for at in range(find_cells(&shape, cells))]
 
 
 @cython.final
@@ -87,35 +78,39 @@ cdef class Numbers:
         else:
             (<double*> self._first.start)[doc] = value
 
-    def between(self, View view not None, double low, double high):
-        cdef Hits hits = Hits()
-        _collect(self, view, low, high, NULL, hits)
-        return hits.settle(MAX)
+    def count_between(self, double low, double high):
+        """Counts the values in a range, with those of dead documents."""
+        cdef Py_ssize_t end = self._order.count if high == INFINITY else rank_of(&self._order, nextafter(high, INFINITY), b"", 0)
+        return max(end - rank_of(&self._order, low, b"", 0), 0)
 
-    def first_between(self, Hits among not None, double low, double high):
-        """Those of `among` whose first value is in the range."""
-        cdef size_t at
+    def collect(self, View view not None, double value, bytes key not None, double high, tuple circle):
+        """Does one step from this entry up to `high`. Returns its documents, and the next entry or None."""
+        cdef Shape shape = _shape_of(circle or (0, 0, 0))
         cdef Hits hits = Hits()
-        for at in range(among.count):
-            if low <= _first_of(self, among.items[at].doc) <= high:
-                add_hit(hits, among.items[at].doc, 0)
-        return hits
-
-    def around(self, View view not None, double longitude, double latitude, double radius_m):
-        cdef Py_ssize_t at
-        cdef Shape shape = Shape(Location(longitude, latitude), radius_m, -1, 1, NULL, 0)
-        cdef Cells[RANGES_MAX] cells
-        cdef Hits hits = Hits()
-        for at in range(find_cells(&shape, cells)):
-            _collect(self, view, cells[at].low, <double> cells[at].high - 1, &shape, hits)
-        return hits.settle(MAX)
+        cdef Position position
+        cdef const Entry* entry
+        cdef Location location
+        cdef double distance
+        cdef Py_ssize_t number
+        for number in range(_seek(self, value, key, &position)):
+            entry = entry_in(&self._order, &position)
+            if entry.score > high:
+                break
+            if number == 2 * STEP_ENTRIES:
+                return hits.settle(MAX), (entry.score, key_of(entry.record)[:key_bytes(entry.record)])
+            if circle is not None:
+                location = location_of(entry.score)
+            if (circle is None or is_within(&shape, &location, &distance)) and was_current(view, _doc_of(entry)):
+                add_hit(hits, _doc_of(entry), 0)
+            move_on(&self._order, &position)
+        return hits.settle(MAX), None
 
     def values(self, list docs not None):
         """The first of each document, or None."""
         cdef double value
         cdef list values = []
         for doc in docs:
-            value = _first_of(self, doc)
+            value = first_of(self, doc)
             values.append(None if isnan(value) else value)
         return values
 
@@ -125,7 +120,7 @@ cdef class Numbers:
         cdef Hits hits = Hits()
         cdef double value
         for at in range(among.count):
-            value = _first_of(self, among.items[at].doc)
+            value = first_of(self, among.items[at].doc)
             add_hit(hits, among.items[at].doc, -INFINITY if isnan(value) and signbit(value) else value)
         return hits
 

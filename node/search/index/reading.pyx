@@ -23,6 +23,8 @@ from node.base.errors import CommandError
 
 cdef enum:
     TEXT_BYTES_MAX = 1 << 29
+    UNCHECKED_BYTES = 1 << 20
+    OBJECT_BYTES = 24  # a third of the real overhead, since a reply is charged three times
     HEAD_BYTES_MAX = 32
     REMEMBERED_MAX = 1024  # different values of a field
     REMEMBERED_BYTES_MAX = 40
@@ -137,8 +139,9 @@ cdef class Source:
             return b"1" if found.item.tag == TRUE_TAG else b"0"
         return _json_text(found, 1, False)
 
-    def texts(self, View view not None, list docs not None, bint lists_matches):
-        """Of each document its first value, or None."""
+    def texts(self, View view not None, list docs not None, bint lists_matches, check=None):
+        """Returns the first value of each document, or None. `check` gets their size so far, once that is large."""
+        cdef size_t size = 0
         cdef (const char*)[LOOKED_UP] records
         cdef list texts = [None if lists_matches else self._recalled(view, doc) for doc in docs]
         cdef Py_ssize_t at, start, place = 0
@@ -148,18 +151,38 @@ cdef class Source:
                 while texts[place] is not None:
                     place += 1
                 texts[place] = self.text(records[at], view.now_ms, lists_matches)
+                size += len(texts[place] or b"")
+                if size > UNCHECKED_BYTES and check is not None:
+                    check(size)
                 place += 1
         return texts
 
 
-def contents(View view not None, list docs not None, bint lists_matches):
+def contents(View view not None, list docs not None, bint lists_matches, check):
+    """Returns the names and values of each document. `check` is as for `Source.texts`."""
+    cdef size_t size = 0
     cdef (const char*)[LOOKED_UP] records
     cdef list all = []
     cdef int at
     while len(all) < len(docs):
         for at in range(view.look_up(docs, len(all), records)):
             all.append([] if records[at] == NULL else _content(records[at], view.now_ms, lists_matches))
+            size += strings_bytes(all[len(all) - 1])
+            if size > UNCHECKED_BYTES:
+                check(size)
     return all
+
+
+cpdef size_t strings_bytes(strings) except? 0:
+    """Estimates the memory of the strings in nested lists and tuples."""
+    if type(strings) is bytes:
+        return OBJECT_BYTES + len(<bytes> strings)
+    if type(strings) is not list and type(strings) is not tuple:
+        return OBJECT_BYTES // 2
+    cdef size_t size = OBJECT_BYTES
+    for each in strings:
+        size += strings_bytes(each)
+    return size
 
 
 cdef list _content(const char* record, int64_t now_ms, bint lists_matches):

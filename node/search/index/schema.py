@@ -57,6 +57,7 @@ class Field:
     is_case_sensitive: bool = False
     is_spherical: bool = True
     vector: VectorOptions | None = None
+    is_phonetic: bool = False
 
 
 @dataclass(frozen=True)

@@ -1,10 +1,11 @@
 """See terms.pyx."""
 
-from libc.stdint cimport uint32_t, uint64_t
+from libc.stdint cimport uint16_t, uint32_t, uint64_t
 
 from node.engine.core.ranking cimport Ranking
 from node.engine.core.table cimport Table
-from node.search.index.documents cimport Documents
+from node.search.index.documents cimport Documents, View
+from node.search.index.hits cimport Hits
 
 cdef enum:
     POSITION_BITS = 24
@@ -14,8 +15,11 @@ cdef enum:
 cdef packed struct Postings:  # the value of a term's record
     char* memory  # or the entries themselves, if they fit
     size_t size
+    uint32_t count  # of documents
     uint32_t last_doc
     float frequency  # in `last_doc`
+    uint16_t last_run
+    unsigned char has_sound  # it was given a phonetic code
     unsigned char language  # in which the term was last stemmed; 0: never
 
 
@@ -28,3 +32,6 @@ cdef class Terms:
     cdef readonly size_t occurrences
 
     cdef Postings* add(self, const char* name, size_t size, uint64_t hashed, uint32_t doc, int field, uint32_t position) noexcept
+    cdef uint32_t measure(self, bytes name, double* documents, double* entries) noexcept
+    cdef uint32_t read(self, bytes name, View view, bytes weights, uint32_t low, uint32_t high, Hits among, Hits hits) noexcept
+    cdef void read_positions(self, bytes name, bytes weights, Hits among, Hits hits) noexcept

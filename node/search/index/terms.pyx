@@ -1,42 +1,54 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """An inverted index: words or tags in alphabetical order, each with the documents that have it.
 
-A term has an *entry* for each occurrence, in the order in which they were added: the difference from the previous
-entry's document as a signed varint, and for words a byte for the field and a varint for the position. So a write
-only appends. Numbers of documents are reused, which is why readers sort what they find.
+A term has an *entry* for each occurrence, in the order in which they were added, so a write only appends. Numbers of
+documents are reused: where they start over, a new *run* begins, and a purge merges the runs. An entry's *place* is
+its run and its document as one number, and never falls.
 
-`weights` has a double for each field, which is negative if the field is left out.
+An entry is the difference from the previous place as a varint, and for words a byte for the field and a varint for the
+position. The first entry of each *block* has its whole place, so a reader skips by a binary search of the blocks.
+
+`weights` has a double for each field, which is negative if the field is left out. Tags have None.
 """
 
 cimport cython
-from libc.stdint cimport int64_t
+from libc.stdint cimport UINT64_MAX
 from libc.string cimport memcmp, memcpy, memset
 
-from node.engine.core.buffer cimport Buffer, close, reserve
+from node.base.borrowed cimport text_of
 from node.engine.core.glob cimport matches
-from node.engine.core.memory cimport free, resized
+from node.engine.core.memory cimport allocate, free, resized
 from node.engine.core.ranking cimport (
     Position, add_entry, close_chunks, entry_in, locate, move_on, rank_of, ranking_bytes, take_entries, take_entry,
 )
 from node.engine.core.records cimport STRING, free_record, key_bytes, key_of, new_record, record_bytes, value_of
 from node.engine.core.table cimport close_some, find, hash_of, insert, open_table, record_at, table_bytes, take
-from node.search.index.documents cimport View, is_in_scope, is_in_view, is_purged
-from node.search.index.hits cimport KEEP, SUM, Hits, add_hit, seek_hit
+from node.search.index.documents cimport NO_DOC, is_in_scope, is_purged, was_current
+from node.search.index.hits cimport add_hit, reserve_hits, seek_hit
 from node.search.index.tokens cimport distance_within
+
+cdef extern from *:
+    int __builtin_clzll(unsigned long long value) nogil
 
 cdef enum:
     ENTRY_BYTES_MAX = 12
+    BLOCK_BYTES = 512
+    LAST_START = BLOCK_BYTES - ENTRY_BYTES_MAX  # of an entry in its block
     STEP_TERMS = 4096
     STEP_BYTES = 1 << 18
     TERM_BYTES = 128  # a term takes as long to purge as entries of this size
 
 
 cdef struct Reader:
+    const unsigned char* start
     const unsigned char* at
-    const unsigned char* end
+    const unsigned char* stop  # no entry of the block begins here or later
+    size_t size, block
+    uint64_t next_place  # the first of the next block
     bint has_positions
-    # The last entry
-    uint32_t doc, position
+    # The current entry
+    uint64_t place  # UINT64_MAX: there is none
+    uint32_t position
     int field
 
 
@@ -50,11 +62,9 @@ cdef inline char* _entries(Postings* postings) noexcept:
 
 cdef inline size_t _capacity(size_t size) noexcept:
     """What is allocated for entries of this size: at most a quarter more."""
-    cdef size_t step = 16
     if size <= INLINE_BYTES:
         return 0
-    while step * 8 <= size:
-        step *= 2
+    cdef size_t step = <size_t> 1 << 61 - __builtin_clzll(size | 64)
     return (size + step - 1) & ~(step - 1)
 
 
@@ -66,39 +76,133 @@ cdef inline char* _write_varint(char* to, uint64_t value) noexcept:
     return to + 1
 
 
-cdef inline uint64_t _read_varint(Reader* reader) noexcept:
-    cdef uint64_t value = 0
+cdef inline uint64_t _read_varint(const unsigned char** at) noexcept:
+    cdef uint64_t byte = at[0][0], value = byte & 127
     cdef int shift = 0
-    while True:
-        value |= <uint64_t> (reader.at[0] & 127) << shift
-        reader.at, shift = reader.at + 1, shift + 7
-        if (reader.at - 1)[0] < 128:
-            return value
+    at[0] += 1
+    while byte > 127:
+        byte, shift = at[0][0], shift + 7
+        value |= (byte & 127) << shift
+        at[0] += 1
+    return value
 
 
-cdef inline size_t _write_entry(char* start, int64_t step, bint has_position, int field, uint32_t position) noexcept:
-    cdef char* to = _write_varint(start, 2 * step if step >= 0 else -2 * step - 1)
-    if has_position:
-        to[0] = <char> field
-        to = _write_varint(to + 1, position)
-    return to - start
+cdef inline void _append(Terms terms, Postings* postings, uint32_t doc, int field, uint32_t position) noexcept:
+    cdef uint64_t previous = <uint64_t> postings.last_run << 32 | postings.last_doc
+    cdef size_t offset = postings.size
+    cdef char[ENTRY_BYTES_MAX] entry
+    if doc != postings.last_doc or not offset:
+        postings.count += 1
+        postings.last_run += doc < postings.last_doc
+        postings.last_doc, postings.frequency = doc, 0
+    if offset % BLOCK_BYTES > LAST_START:
+        offset += BLOCK_BYTES - offset % BLOCK_BYTES
+    cdef char* end = _write_varint(entry, (<uint64_t> postings.last_run << 32 | doc) - (previous if offset % BLOCK_BYTES else 0))
+    if terms._has_positions:
+        end[0] = <char> field
+        end = _write_varint(end + 1, position)
+    _resize(terms, postings, offset + (end - entry))
+    memcpy(_entries(postings) + offset, entry, end - entry)
+
+
+cdef inline uint64_t _first_place(const Reader* reader, size_t block) noexcept:
+    if block * BLOCK_BYTES >= reader.size:
+        return UINT64_MAX
+    cdef const unsigned char* at = reader.start + block * BLOCK_BYTES
+    return _read_varint(&at)
+
+
+cdef inline void _open_block(Reader* reader, size_t block) noexcept:
+    reader.block, reader.at, reader.place = block, reader.start + block * BLOCK_BYTES, 0
+    reader.stop = reader.start + min(block * BLOCK_BYTES + LAST_START + 1, reader.size)
+    reader.next_place = _first_place(reader, block + 1)
 
 
 cdef inline Reader _reader(Terms terms, const char* record) noexcept:
-    cdef const unsigned char* start = <const unsigned char*> _entries(_postings_of(record))
-    return Reader(start, start + _postings_of(record).size, terms._has_positions, 0, 0, 0)
+    """Returns a reader at the first entry."""
+    cdef Postings* postings = _postings_of(record)
+    cdef Reader reader = Reader(<const unsigned char*> _entries(postings), NULL, NULL, postings.size, 0, 0, terms._has_positions, 0, 0, 0)
+    _open_block(&reader, 0)
+    _advance(&reader)
+    return reader
 
 
-cdef inline bint _read_entry(Reader* reader) noexcept:
-    if reader.at == reader.end:
-        return False
-    cdef uint64_t step = _read_varint(reader)
-    reader.doc += <uint32_t> (step >> 1 ^ (0 - (step & 1)))
+cdef inline void _advance(Reader* reader) noexcept:
+    if reader.at >= reader.stop:
+        if reader.next_place == UINT64_MAX:
+            reader.place = UINT64_MAX
+            return
+        _open_block(reader, reader.block + 1)
+    cdef const unsigned char* at = reader.at
+    reader.place += _read_varint(&at)
     if reader.has_positions:
-        reader.field = reader.at[0]
-        reader.at += 1
-        reader.position = <uint32_t> _read_varint(reader)
-    return True
+        reader.field = at[0]
+        at += 1
+        reader.position = <uint32_t> _read_varint(&at)
+    reader.at = at
+
+
+cdef inline void _skip(Reader* reader, uint64_t place) noexcept:
+    """Moves on to the first entry that is not before the place."""
+    cdef size_t block = reader.block + 1, step = 1
+    if reader.next_place < place:
+        while _first_place(reader, block + step) < place:
+            block, step = block + step, 2 * step
+        while step > 1:
+            step //= 2
+            if _first_place(reader, block + step) < place:
+                block += step
+        _open_block(reader, block)
+    while reader.place < place:
+        _advance(reader)
+
+
+cdef inline bint _skip_among(Reader* reader, uint64_t run, Hits among, size_t* at) noexcept:
+    """Moves both on to the next document that they share in this run; False if there is none."""
+    while at[0] < among.count:
+        _skip(reader, run << 32 | among.items[at[0]].doc)
+        if reader.place >> 32 != run:
+            return False
+        if <uint32_t> reader.place == among.items[at[0]].doc:
+            return True
+        at[0] = seek_hit(among, at[0] + 1, <uint32_t> reader.place)
+    return False
+
+
+cdef inline double _weight_of(const Reader* reader, const char* weights) noexcept:
+    cdef double weight = 0
+    if weights != NULL:
+        memcpy(&weight, weights + reader.field * sizeof(double), sizeof(double))
+    return weight
+
+
+cdef inline void _read_until(Reader* shared, uint64_t end, View view, const char* weights, Hits hits) noexcept:
+    """Adds the documents before a place. The loop avoids branches on the data, which cannot be predicted."""
+    cdef Reader reader = shared[0]
+    cdef uint32_t doc, last = NO_DOC
+    cdef double weight, frequency = 0
+    cdef size_t count = hits.count
+    while reader.place < end:
+        doc, weight = <uint32_t> reader.place, _weight_of(&reader, weights)
+        if weight >= 0 and was_current(view, doc):
+            if count == hits.capacity:
+                hits.count = count
+                reserve_hits(hits, 1)
+            count += doc != last
+            hits.items[count - 1].doc = doc
+            frequency = weight + _kept_if(frequency, doc == last)
+            hits.items[count - 1].score, last = frequency, doc
+        _advance(&reader)
+    hits.count, shared[0] = count, reader
+
+
+cdef inline double _kept_if(double value, bint is_kept) noexcept:
+    """Returns the value or 0."""
+    cdef uint64_t bits
+    memcpy(&bits, &value, sizeof(bits))
+    bits &= 0 - <uint64_t> is_kept
+    memcpy(&value, &bits, sizeof(bits))
+    return value
 
 
 cdef void _resize(Terms terms, Postings* postings, size_t size) noexcept:
@@ -152,7 +256,6 @@ cdef class Terms:
 
     cdef Postings* add(self, const char* name, size_t size, uint64_t hashed, uint32_t doc, int field, uint32_t position) noexcept:
         cdef uint64_t* entry = find(&self._table, name, size, hashed)
-        cdef char[ENTRY_BYTES_MAX] encoded
         cdef Postings empty
         cdef char* record
         if entry == NULL:
@@ -162,54 +265,59 @@ cdef class Terms:
             self._bytes += record_bytes(record)
         else:
             record = record_at(entry)
-        cdef Postings* postings = _postings_of(record)
-        size = _write_entry(encoded, <int64_t> doc - postings.last_doc, self._has_positions, field, position)
-        _resize(self, postings, postings.size + size)
-        memcpy(_entries(postings) + postings.size - size, encoded, size)
-        if postings.last_doc != doc:
-            postings.last_doc, postings.frequency = doc, 0
+        _append(self, _postings_of(record), doc, field, position)
         self.occurrences += 1
-        return postings
+        return _postings_of(record)
 
-    def frequencies(self, View view not None, list names not None, bytes weights):
-        """The documents with any of the terms, each with the sum of the weights of the occurrences; None: of 0."""
-        cdef const char* weighed = <const char*> NULL if weights is None else <const char*> weights
-        cdef Hits hits = Hits()
-        cdef const char* record
-        cdef Reader reader
-        cdef double weight = 0
-        for name in names:
-            if (record := _record_of(self, name)) == NULL:
-                continue
-            reader = _reader(self, record)
-            while _read_entry(&reader):
-                if weighed != NULL:
-                    memcpy(&weight, weighed + reader.field * sizeof(double), sizeof(double))
-                if weight < 0:
-                    continue
-                if hits.count and hits.items[hits.count - 1].doc == reader.doc:
-                    hits.items[hits.count - 1].score += weight
-                elif is_in_view(view, reader.doc):
-                    add_hit(hits, reader.doc, weight)
-        return hits.settle(SUM)
+    cdef uint32_t measure(self, bytes name, double* documents, double* entries) noexcept:
+        """Counts a term's documents, with the dead ones, and estimates its entries. Returns a number that none is below."""
+        cdef const char* record = _record_of(self, name)
+        documents[0] = entries[0] = 0
+        if record == NULL:
+            return NO_DOC
+        documents[0], entries[0] = _postings_of(record).count, _postings_of(record).size // (3 if self._has_positions else 1)
+        return 0 if _postings_of(record).last_run else <uint32_t> _reader(self, record).place
 
-    def positions(self, Hits among not None, list names not None, bytes weights not None):
-        """A hit for each occurrence in these documents. Positions in different fields are far apart."""
-        cdef Hits hits = Hits()
-        cdef const char* record
-        cdef Reader reader
-        cdef double weight
+    cdef uint32_t read(self, bytes name, View view, bytes weights, uint32_t low, uint32_t high, Hits among, Hits hits) noexcept:
+        """Adds the term's documents in a window, run by run, each with the sum of the weights of its occurrences.
+
+        Returns a number that no document after the window is below. `among` None: all.
+        """
+        cdef const char* record = _record_of(self, name)
+        if record == NULL:
+            return NO_DOC
+        cdef const char* weighed = <const char*> NULL if weights is None else text_of(weights)
+        cdef Reader reader = _reader(self, record)
+        cdef uint32_t following = NO_DOC
+        cdef uint64_t run
         cdef size_t at
-        for name in names:
-            if (record := _record_of(self, name)) == NULL:
-                continue
-            reader, at = _reader(self, record), 0
-            while _read_entry(&reader):
-                memcpy(&weight, <const char*> weights + reader.field * sizeof(double), sizeof(double))
-                at = seek_hit(among, at if at and among.items[at - 1].doc < reader.doc else 0, reader.doc)
-                if weight >= 0 and at < among.count and among.items[at].doc == reader.doc:
-                    add_hit(hits, reader.doc, (<uint64_t> reader.field << POSITION_BITS + 1) + reader.position)
-        return hits.settle(KEEP)
+        for run in range(<uint64_t> _postings_of(record).last_run + 1):
+            if among is None:
+                _skip(&reader, run << 32 | low)
+                _read_until(&reader, run << 32 | high, view, weighed, hits)
+            else:
+                at = 0
+                while _skip_among(&reader, run, among, &at):
+                    _read_until(&reader, reader.place + 1, view, weighed, hits)
+                    at += 1
+            if reader.place >> 32 == run:
+                following = min(following, <uint32_t> reader.place)
+        return following
+
+    cdef void read_positions(self, bytes name, bytes weights, Hits among, Hits hits) noexcept:
+        """Adds a hit for each occurrence in these documents. Positions in different fields are far apart."""
+        cdef const char* record = _record_of(self, name)
+        if record == NULL:
+            return
+        cdef Reader reader = _reader(self, record)
+        cdef uint64_t run
+        cdef size_t at
+        for run in range(<uint64_t> _postings_of(record).last_run + 1):
+            at = 0
+            while _skip_among(&reader, run, among, &at):
+                if _weight_of(&reader, text_of(weights)) >= 0:
+                    add_hit(hits, <uint32_t> reader.place, (<uint64_t> reader.field << POSITION_BITS + 1) + reader.position)
+                _advance(&reader)
 
     def matching(self, bytes start not None, bytes prefix not None, bytes glob not None):
         """One step of a search from the term `start` on. Returns its matches, and the next start or None."""
@@ -253,14 +361,14 @@ cdef class Terms:
         if record == NULL:
             return False
         cdef Reader reader = _reader(self, record)
-        while _read_entry(&reader):
-            if is_in_view(view, reader.doc) and is_in_scope(view, reader.doc):
+        while reader.place != UINT64_MAX:
+            if was_current(view, <uint32_t> reader.place) and is_in_scope(view, <uint32_t> reader.place):
                 return True
+            _advance(&reader)
         return False
 
     def purge(self, bytes start not None):
-        """Like `matching`; returns the stemmed terms that are gone."""
-        cdef Buffer kept = Buffer(NULL, 0, 0)
+        """Like `matching`; returns the terms that are gone and had a stem or a sound."""
         cdef Position position
         cdef list empty = [], stemmed = []
         cdef size_t work = 0
@@ -272,14 +380,13 @@ cdef class Terms:
                 following = _name(record)
                 break
             work += TERM_BYTES + _postings_of(record).size
-            _purge(self, record, &kept)
+            _purge(self, record)
             if not _postings_of(record).size:
                 empty.append(_name(record))
             move_on(&self._order, &position)
-        close(&kept)
         for name in empty:
             record = take(&self._table, name, len(name), hash_of(name, len(name)))
-            if _postings_of(record).language:
+            if _postings_of(record).language or _postings_of(record).has_sound:
                 stemmed.append(name)
             take_entry(&self._order, record, 0)
             self._bytes -= record_bytes(record)
@@ -291,26 +398,33 @@ cdef class Terms:
         return _close_some(self)
 
 
-cdef void _purge(Terms terms, const char* record, Buffer* kept) noexcept:
+cdef void _purge(Terms terms, const char* record) noexcept:
+    """Rewrites a term's entries as one run, without those of purged documents."""
     cdef Postings* postings = _postings_of(record)
-    cdef Reader reader = _reader(terms, record)
-    cdef uint32_t last_doc = 0
-    cdef size_t gone = 0
-    kept.size = 0
-    reserve(kept, ENTRY_BYTES_MAX)
-    while _read_entry(&reader):
-        if is_purged(terms._documents, reader.doc):
-            gone += 1
+    cdef Postings kept = Postings(NULL, 0, 0, 0, 0, 0, postings.has_sound, postings.language)
+    cdef Reader first = _reader(terms, record)
+    cdef uint64_t run, runs = <uint64_t> postings.last_run + 1
+    cdef Reader* readers = &first if runs == 1 else <Reader*> allocate(runs * sizeof(Reader))
+    cdef Reader* lowest
+    for run in range(runs):
+        _skip(&first, run << 32)
+        readers[run] = first
+    while True:
+        lowest = NULL
+        for run in range(runs):
+            if readers[run].place >> 32 == run and (lowest == NULL or <uint32_t> readers[run].place < <uint32_t> lowest.place):
+                lowest = &readers[run]
+        if lowest == NULL:
+            break
+        if is_purged(terms._documents, <uint32_t> lowest.place):
+            terms.occurrences -= 1
         else:
-            kept.size += _write_entry(
-                reserve(kept, ENTRY_BYTES_MAX), <int64_t> reader.doc - last_doc, reader.has_positions, reader.field, reader.position
-            )
-            last_doc = reader.doc
-    if gone:
-        _resize(terms, postings, kept.size)
-        memcpy(_entries(postings), kept.start, kept.size)
-        postings.last_doc, postings.frequency = last_doc, 0
-        terms.occurrences -= gone
+            _append(terms, &kept, <uint32_t> lowest.place, lowest.field, lowest.position)
+        _advance(lowest)
+    if readers != &first:
+        free(readers)
+    _resize(terms, postings, 0)
+    postings[0] = kept
 
 
 cdef bint _close_some(Terms terms) noexcept:

@@ -13,7 +13,7 @@ from node.base.errors import CommandError
 from node.base.integers import parse_integer
 from node.search.arguments import parse_number, shown
 from node.search.index.schema import Field
-from node.search.query.tree import And, Circle, Nearest, Node, Not, Pattern, Range, VectorRange
+from node.search.query.tree import And, Circle, Nearest, Node, Not, Pattern, Range, VectorRange, Word, walk
 
 Attributes = Iterable[tuple[bytes, bytes]]
 
@@ -100,8 +100,10 @@ def set_attributes(node: Node, attributes: Attributes) -> None:
                 if isinstance(node, And):
                     node.in_order = in_order
             case b"phonetic":
-                if _truth(value, name):
-                    raise CommandError(b"Phonetic matching is not supported")
+                is_phonetic = _truth(value, name)
+                for word in walk(node):
+                    if isinstance(word, Word) and word.is_phonetic is None:
+                        word.is_phonetic = is_phonetic
             case other if isinstance(node, Nearest | VectorRange):
                 _set_vector_attribute(node, other, value)
             case _:

@@ -1,23 +1,40 @@
-"""Evaluates the tree of a query on one node. Each clause gives the list of its matches, with their scores."""
+"""Turns the tree of a query into iterators (`node.search.index.iterators`) on one node.
+
+Narrow ranges, circles, shapes and vectors are not found in the order of documents. Their matches are
+collected first, and charged to the query's budget.
+"""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
 
 from node.base.steps import Steps
 from node.proxy.query import REPORTED, Scope
 from node.search.budget import Budget
 from node.search.index.documents import Scorer, View
-from node.search.index.expansion import matching_terms, similar_terms
-from node.search.index.hits import Hits, Merging, hits_of
+from node.search.index.expansion import matching_terms
+from node.search.index.hits import Hits, hits_of
 from node.search.index.index import Index
-from node.search.index.languages import stemmer_of
+from node.search.index.iterators import (
+    Between,
+    Complement,
+    Everything,
+    Listed,
+    Matches,
+    Phrase,
+    Scored,
+    Term,
+    intersection_of,
+    union_of,
+)
+from node.search.index.numbers import Numbers, ranges_around
 from node.search.index.shapes import geometries_in, is_related
+from node.search.index.windows import windows
 from node.search.query import nearest, tree
 from node.search.query.options import Options
 from node.search.query.selection import Selection
 from node.search.query.statistics import Statistics
+from node.search.query.words import Text, document_frequency, groups_of, leaves_of, terms_of
 
 _SCORERS = {
     b"BM25": Scorer.BM25,
@@ -26,13 +43,12 @@ _SCORERS = {
     b"DISMAX": Scorer.FREQUENCY,
 }
 _TANH_FACTOR = 4
-_STEP_HITS = 20000
-_TERM_HITS = 100  # looking up a term takes as long as reading so many hits
-_FILTERS = (tree.Range, tree.VectorRange, tree.Shape, tree.Not, tree.Optional)
+_STEP_ITERATORS = 32
+_ITERATOR_BYTES = 512
+_HIT_BYTES = 32  # in a list that has just doubled
+_COLLECT_WORK = 8  # collecting a number takes as long as checking so many
+_LATER: dict[type, int] = {tree.Range: 1, tree.Not: 1, tree.Optional: 1, tree.VectorRange: 2, tree.Shape: 3}
 """Clauses that are cheaper among the matches of the others."""
-
-_Group = tuple[list[bytes], bool, float, bytes]
-"""Words that are scored as one term; whether they are the other forms of a stem; their weight; their label."""
 
 
 def select(
@@ -49,13 +65,11 @@ def select(
     Without `scores`, those of the selection mean nothing. Without `statistics`, this node's are used.
     """
     view = yield from _view_for(index, root, scope)
-    if statistics is not None:
-        view.count, view.mean_length = (
-            statistics.documents,
-            statistics.total_length / (statistics.documents or 1),
-        )
-    selection = yield from Matcher(index, view, options, scores, statistics).select(root, scope)
-    budget.charge(32 * len(selection))
+    selection = yield from Matcher(index, view, options, budget, scores, statistics).select(root)
+    if scope.slots is not None and REPORTED in scope.slots:
+        for hits in selection.windows():
+            scope.reported += view.keys_marked(hits, REPORTED)
+            yield
     return selection
 
 
@@ -64,8 +78,13 @@ def statistics_of(
 ) -> Steps[Statistics]:
     """Returns this node's share of the statistics that a query is scored with. Raises CommandError."""
     view = yield from _view_for(index, root, scope)
-    frequencies = yield from Matcher(index, view, options, False, None).frequencies(root)
-    budget.charge(128 * len(frequencies))
+    frequencies = {}
+    for node in tree.walk(root):
+        for group in (yield from groups_of(index, options, node)) if isinstance(node, Text) else ():
+            if (label := group[3]) not in frequencies:
+                budget.charge(_ITERATOR_BYTES + len(label))
+                frequencies[label] = yield from document_frequency(index, view, group)
+            yield
     return Statistics(int(view.count), view.total_length, frequencies)
 
 
@@ -74,238 +93,246 @@ def _view_for(index: Index, root: tree.Node, scope: Scope) -> Steps[View]:
 
 
 class Matcher:
-    """A method may leave out matches that are not `among` some hits. It must not change those."""
+    """The iterator of a clause may leave out documents that do not match all of `among`."""
 
     def __init__(
-        self, index: Index, view: View, options: Options, scores: bool, statistics: Statistics | None
+        self,
+        index: Index,
+        view: View,
+        options: Options,
+        budget: Budget,
+        scores: bool,
+        statistics: Statistics | None,
     ) -> None:
-        self._statistics = statistics or Statistics(0, 0, {})
         self._index = index
         self._view = view
         self._options = options
+        self._budget = budget
         self._scorer = _SCORERS.get(options.scorer, Scorer.BM25STD) if scores else None
-        self._union = Merging.MAX if options.scorer == b"DISMAX" else Merging.SUM
+        self._frequencies = {} if statistics is None else statistics.frequencies
+        self._highest = None if statistics is None else statistics.highest
+        if statistics is not None:
+            view.count, view.total_length = statistics.documents, statistics.total_length
         self._distances: dict[bytes, Hits] = {}
         self._words: list[bytes] = []
-        self._read_hits = 0  # of words, in this step
+        self._terms: dict[int, list[Term]] = {}  # by the identity of a text clause
+        self._clauses = 0
+        self._uncharged = 0  # iterators made in this step
 
-    def select(self, root: tree.Node, scope: Scope) -> Steps[Selection]:
+    def select(self, root: tree.Node) -> Steps[Selection]:
         view, options = self._view, self._options
-        excluded = view.with_keys(scope.excluded) if scope.excluded else None
-        allowed = None if options.in_keys is None else view.with_keys(options.in_keys)
+        among: list[Matches] = (
+            [] if options.in_keys is None else [self._listed(view.with_keys(options.in_keys))]
+        )
         clause = root.among if type(root) is tree.Nearest else root
-        hits = None
-        if clause is root or type(clause) is not tree.Everything or excluded or allowed is not None:
-            hits = view.restrict((yield from self._match(clause, allowed)))
-            if allowed is not None:
-                hits.join(allowed, True, False, False)
-            if excluded:
-                hits.join(excluded, False, True, False)
+        matches = intersection_of([*among, (yield from self._match(clause, among))])
         if type(root) is tree.Nearest:
-            hits = yield from self._nearest(root, hits)
-        assert hits is not None
+            is_filtered = type(clause) is not tree.Everything or among or view.excluded
+            matches = yield from self._nearest(
+                root, (yield from self._collect([matches])) if is_filtered else None
+            )
         if self._scorer is not None:
             tanh_factor = _TANH_FACTOR if options.scorer == b"BM25STD.TANH" else 0
-            view.finish_scores(hits, options.scorer == b"DOCSCORE", tanh_factor)
-            if (
-                options.scorer == b"BM25STD.NORM"
-                and 0 < (highest := self._statistics.highest or hits.highest()) < math.inf
-            ):
-                hits.scale(1 / highest)
-        if scope.slots is not None and REPORTED in scope.slots:
-            scope.reported += view.keys_marked(hits, REPORTED)
-        return Selection(self._index, view, hits, self._distances, self._words, options.dialect)
+            matches = Scored(matches, view.finish_scores, options.scorer == b"DOCSCORE", tanh_factor)
+        selection = Selection(
+            self._index,
+            view,
+            matches,
+            self._clauses,
+            self._distances,
+            self._words,
+            options.dialect,
+            self._budget,
+        )
+        if self._scorer is not None and options.scorer == b"BM25STD.NORM":
+            highest = self._highest or (yield from selection.highest())
+            if 0 < highest < math.inf:
+                selection.matches = Scored(matches, Hits.scale, 1 / highest)
+        return selection
 
-    def _nearest(self, node: tree.Nearest, among: Hits | None) -> Steps[Hits]:
+    def _nearest(self, node: tree.Nearest, among: Hits | None) -> Steps[Matches]:
         vectors, vector = self._index.vectors[node.field.name], self._options.params[node.parameter]
+        self._budget.charge(8 * _HIT_BYTES * min(node.count, len(vectors)))
         distances = yield from nearest.nearest(vectors, self._view, node, vector, among)
         self._distances[node.distance_name] = distances
         if among is None:
-            return self._scored(hits_of(distances.docs(), 1), 1, 0)
-        return among.join(distances, True, False, False)
+            return self._scored(Listed(hits_of(distances.docs(), 1), True), 1, 0)
+        return Listed(among.join(distances, True, False, False), True)
 
-    def _scored(self, frequencies: Hits, weight: float, having: int) -> Hits:
+    def _collect(self, among: list[Matches]) -> Steps[Hits]:
+        """Lists the documents in scope that match all of these."""
+        found = Hits()
+        for hits in windows(self._view, intersection_of(among or [Everything(self._view)]), self._clauses):
+            self._budget.charge(2 * _HIT_BYTES * len(hits))
+            found.extend(self._view.restrict(hits))
+            yield
+        return found
+
+    def _listed(self, hits: Hits) -> Matches:
+        self._budget.charge(_ITERATOR_BYTES + _HIT_BYTES * len(hits))
+        return Listed(hits)
+
+    def _ends_step(self, iterators: int) -> bool:
+        """Counts new iterators, and charges for them when they make a step."""
+        self._uncharged += iterators
+        if self._uncharged < _STEP_ITERATORS:
+            return False
+        self._budget.charge(_ITERATOR_BYTES * self._uncharged)
+        self._uncharged = 0
+        return True
+
+    def _scored(self, frequencies: Matches, weight: float, having: int) -> Matches:
         if self._scorer is None:
             return frequencies
-        return self._view.score(frequencies, self._scorer, weight, having)
+        return Scored(frequencies, self._view.score, self._scorer, weight, having)
 
-    def _match(self, node: tree.Node, among: Hits | None) -> Steps[Hits]:
+    def _match(self, node: tree.Node, among: list[Matches]) -> Steps[Matches]:
         index, view = self._index, self._view
+        self._clauses += 1
         match node:
             case tree.Word() | tree.Pattern() | tree.Fuzzy():
-                return (yield from self._text(node, among))
+                return (yield from self._text(node))
             case tree.And():
-                hits = yield from self._all(node, among)
+                matches = yield from self._all(node, among)
             case tree.Tags():
-                hits = yield from self._tags(node)
-            case tree.Range():
-                hits = self._range(node, among)
+                matches = yield from self._tags(node)
+            case tree.Range() if node.field.is_indexed:
+                matches = yield from self._range(node, among)
             case tree.Everything():
-                hits = self._scored(view.everything(), 1, 0)
+                matches = self._scored(Everything(view), 1, 0)
             case tree.Or():
-                hits = yield from self._any(node, among)
+                matches = yield from self._any(node, among)
             case tree.Not() | tree.Optional():
-                hits = self._copy(among)
-                found = yield from self._match(node.child, hits)
-                hits.join(found, type(node) is tree.Optional, True, True)
+                matches = Complement(
+                    view, (yield from self._match(node.child, among)), type(node) is tree.Optional
+                )
             case tree.Circle() if node.field.is_indexed:
-                hits = index.numbers[node.field.name].around(
-                    view, node.longitude, node.latitude, node.radius_m
+                circle = node.longitude, node.latitude, node.radius_m
+                matches = yield from self._numbers(
+                    index.numbers[node.field.name], ranges_around(circle), circle
                 )
             case tree.Missing():
-                hits = index.missing.frequencies(view, [node.field.name], None)
+                matches = Term(index.missing, view, node.field.name, None)
             case tree.VectorRange():
-                vector = self._options.params[node.parameter]
-                found = yield from nearest.within(index.vectors[node.field.name], view, node, vector, among)
-                if node.distance_name is not None:
-                    self._distances[node.distance_name] = found
-                hits = self._copy(found)
+                matches = yield from self._vector_range(node, among)
             case tree.Shape():
-                hits = yield from self._shapes(node, among)
+                matches = yield from self._shapes(node, among)
             case _:
-                hits = Hits()
-        yield
-        return hits if node.weight == 1 else hits.scale(node.weight)
+                matches = Matches()
+        if self._ends_step(1):
+            yield
+        return matches if node.weight == 1 else Scored(matches, Hits.scale, node.weight)
 
-    def _copy(self, among: Hits | None) -> Hits:
-        return (self._view.everything() if among is None else among.part(0, len(among))).scale(0)
-
-    def _any(self, node: tree.Or, among: Hits | None) -> Steps[Hits]:
-        hits, settled = Hits(), 0
+    def _any(self, node: tree.Or, among: list[Matches]) -> Steps[Matches]:
+        children = []
         for child in node.children:
-            hits.extend((yield from self._match(child, among)))
-            if len(hits) > 2 * settled:
-                settled = len(hits.settle(self._union))
-        return hits.settle(self._union)
+            matches = yield from self._match(child, among)
+            children.append(matches)
+        return union_of(children, self._options.scorer == b"DISMAX")
 
-    def _all(self, node: tree.And, among: Hits | None) -> Steps[Hits]:
-        first, *others = sorted(node.children, key=lambda child: type(child) in _FILTERS)
-        hits = yield from self._match(first, among)
-        for child in others:
-            if not hits:
-                self._distances = {name: Hits() for name in tree.distances_of(node)} | self._distances
-                return hits
-            hits.join((yield from self._match(child, hits)), True, False, True)
+    def _all(self, node: tree.And, among: list[Matches]) -> Steps[Matches]:
+        known = among[:]
+        for child in sorted(node.children, key=lambda child: _LATER.get(type(child), 0)):
+            known.append((yield from self._match(child, known[:_STEP_ITERATORS])))
+        matches = intersection_of(known[len(among) :])
         slop = self._options.slop if node.slop is None else node.slop
         in_order = self._options.in_order if node.in_order is None else node.in_order
-        if hits and (slop is not None or in_order):
-            words = []
-            for leaves in filter(None, [list(_text_leaves(child)) for child in node.children]):
-                positions = yield from self._positions(leaves, hits)
-                words.append(positions)
-            if len(words) > 1:
-                hits.near(words, math.inf if slop is None else slop, in_order)
-        return hits
+        if slop is None and not in_order:
+            return matches
+        words = [
+            [term for leaf in leaves for term in self._terms[id(leaf)]]
+            for child in node.children
+            if (leaves := list(leaves_of(child)))
+        ]
+        return (
+            Phrase(matches, words, math.inf if slop is None else slop, in_order)
+            if len(words) > 1
+            else matches
+        )
 
-    def _range(self, node: tree.Range, among: Hits | None) -> Hits:
+    def _range(self, node: tree.Range, among: list[Matches]) -> Steps[Matches]:
         numbers = self._index.numbers[node.field.name]
         low = math.nextafter(node.low, math.inf) if node.excludes_low else node.low
         high = math.nextafter(node.high, -math.inf) if node.excludes_high else node.high
-        if not node.field.is_indexed:
-            return Hits()
-        if among is None or numbers.has_lists:
-            return numbers.between(self._view, low, high)
-        return numbers.first_between(among, low, high)
+        count = numbers.count_between(low, high)
+        if numbers.has_lists or _COLLECT_WORK * count < min(
+            [self._view.end, *[each.estimate for each in among]]
+        ):
+            return (yield from self._numbers(numbers, [(low, high)], None))
+        return Between(numbers, self._view, low, high, _COLLECT_WORK * count)
 
-    def _tags(self, node: tree.Tags) -> Steps[Hits]:
-        tags, names = self._index.tags[node.field.name], []
+    def _numbers(
+        self, numbers: Numbers, ranges: list[tuple[float, float]], circle: tuple[float, float, float] | None
+    ) -> Steps[Matches]:
+        parts = []
+        for low, high in ranges:
+            start: tuple[float, bytes] | None = low, b""
+            while start is not None:
+                hits, start = numbers.collect(self._view, *start, high, circle)
+                parts.append(self._listed(hits))
+                yield
+        return union_of(parts)
+
+    def _tags(self, node: tree.Tags) -> Steps[Matches]:
+        tags, terms = self._index.tags[node.field.name], {}
         for value in node.values:
-            if isinstance(value, bytes):
-                names.append(value)
-            else:
-                names += yield from matching_terms(tags, value.prefix, value.glob)
-        size = _STEP_HITS // _TERM_HITS
-        hits = tags.frequencies(self._view, names[:size], None)
-        for start in range(size, len(names), size):
-            yield
-            hits.extend(tags.frequencies(self._view, names[start : start + size], None))
-        return hits.settle(Merging.MAX)
+            for name in (
+                [value]
+                if isinstance(value, bytes)
+                else (yield from matching_terms(tags, value.prefix, value.glob))
+            ):
+                terms[name] = Term(tags, self._view, name, None)
+                if self._ends_step(1):
+                    yield
+        return union_of(list(terms.values()))
 
-    def _shapes(self, node: tree.Shape, among: Hits | None) -> Steps[Hits]:
+    def _vector_range(self, node: tree.VectorRange, among: list[Matches]) -> Steps[Matches]:
+        vectors, vector = self._index.vectors[node.field.name], self._options.params[node.parameter]
+        candidates = (yield from self._collect(among)) if among else None
+        self._budget.charge(most_bytes := _HIT_BYTES * min(len(vectors), 1 << 19))
+        found = yield from nearest.within(vectors, self._view, node, vector, candidates)
+        self._budget.release(most_bytes)
+        if node.distance_name is not None:
+            self._distances[node.distance_name] = found
+        matches = self._listed(found)
+        yield
+        return matches
+
+    def _shapes(self, node: tree.Shape, among: list[Matches]) -> Steps[Matches]:
         """Shapes have no index."""
-        source, found = self._index.sources[node.field.name], []
-        is_json = self._index.schema.is_json
-        for doc in self._copy(among).docs():
-            [text] = source.texts(self._view, [doc], is_json)
+        source, is_json = self._index.sources[node.field.name], self._index.schema.is_json
+        candidates, found = (yield from self._collect(among)), Hits()
+        for at in range(len(candidates)):
+            candidate = candidates.part(at, 1)
+            [text] = source.texts(self._view, candidate.docs(), is_json)
             for stored in geometries_in(text, is_json) if text else ():
                 yield
                 if (yield from is_related(stored, node.relation, node.geometry)):
-                    found.append(doc)
+                    found.extend(candidate)
                     break
             yield
-        return hits_of(found, 0)
+        return Listed(found)
 
-    # Text
-
-    def frequencies(self, root: tree.Node) -> Steps[dict[bytes, int]]:
-        index, counts = self._index, {}
-        for node in tree.walk(root):
-            if isinstance(node, tree.Word | tree.Pattern | tree.Fuzzy):
-                for names, are_forms, _, label in (yield from self._groups(node)):
-                    counts[label] = len(
-                        index.words.frequencies(self._view, names, index.weights(None, are_forms))
-                    )
-                    yield
-        return counts
-
-    def _groups(self, node: tree.Word | tree.Pattern | tree.Fuzzy) -> Steps[list[_Group]]:
-        """As in Redis, the weight of a word does not apply to its other forms."""
-        index = self._index
-        if not isinstance(node, tree.Word):
-            if isinstance(node, tree.Pattern):
-                terms = yield from matching_terms(index.words, node.prefix, node.glob)
-            else:
-                terms = yield from similar_terms(index.words, node.text, node.distance)
-            return [([term], False, node.weight, b"=" + term) for term in terms]
-        groups: list[_Group] = [([node.text], False, node.weight, b"=" + node.text)]
-        if node.is_verbatim or self._options.is_verbatim:
-            return groups
-        stem = stemmer_of(self._options.language or index.schema.language)(node.text)
-        if forms := index.stems.forms.get(stem):
-            groups.append((list(forms), True, 1, b"+" + stem))
-        if stem != node.text:
-            groups.append(([stem], True, 1, b"-" + stem))
-        if names := index.schema.synonyms.get(node.text):
-            synonyms = {term for name in names for term in index.schema.synonym_groups[name]} - {node.text}
-            groups.append((sorted(synonyms), False, node.weight, b"~" + node.text))
-        return groups
-
-    def _text(self, node: tree.Word | tree.Pattern | tree.Fuzzy, among: Hits | None) -> Steps[Hits]:
+    def _text(self, node: Text) -> Steps[Matches]:
         """A word's frequency and rarity are those in all fields, even if it must be in some."""
-        index, view = self._index, self._view
-        hits = None
-        for names, are_forms, weight, label in (yield from self._groups(node)):
-            found = index.words.frequencies(view, names, index.weights(None, are_forms))
-            having = len(found)
-            if having:
+        index, view, children = self._index, self._view, []
+        placed = self._terms[id(node)] = []
+        for group in (yield from groups_of(index, self._options, node)):
+            names, _, weight, label = group
+            terms = terms_of(index, view, group, node.fields)
+            matches = union_of(terms)
+            if matches.estimate:
                 self._words += names
-                if among is not None:
-                    found.join(among, True, False, False)
-                if node.fields is not None:
-                    placed = index.words.frequencies(view, names, index.weights(node.fields, are_forms))
-                    found.join(placed, True, False, False)
-                found = self._scored(found, weight, self._statistics.frequencies.get(label) or having)
-                hits = found if hits is None else hits.extend(found)
-            self._read_hits += _TERM_HITS + having
-            if self._read_hits > _STEP_HITS:
-                self._read_hits = 0
+                placed += terms
+                if self._scorer is not None:
+                    if node.fields is not None and len(index.text_fields) > 1:
+                        everywhere = union_of(terms_of(index, view, group))
+                        matches = intersection_of([Scored(matches, Hits.scale, 0), everywhere])
+                    having = self._frequencies.get(label) or (
+                        yield from document_frequency(index, view, group)
+                    )
+                    matches = self._scored(matches, weight, having)
+                children.append(matches)
+            if self._ends_step(len(names) + 1):
                 yield
-        return Hits() if hits is None else hits.settle(self._union)
-
-    def _positions(self, leaves: list[tree.Word | tree.Pattern | tree.Fuzzy], among: Hits) -> Steps[Hits]:
-        positions = Hits()
-        for leaf in leaves:
-            for names, are_forms, _, _ in (yield from self._groups(leaf)):
-                weights = self._index.weights(leaf.fields, are_forms)
-                positions.extend(self._index.words.positions(among, names, weights))
-                yield
-        return positions.settle(Merging.KEEP)
-
-
-def _text_leaves(node: tree.Node) -> Iterator[tree.Word | tree.Pattern | tree.Fuzzy]:
-    """The terms whose positions stand for a clause."""
-    if isinstance(node, tree.Word | tree.Pattern | tree.Fuzzy):
-        yield node
-    elif isinstance(node, tree.And | tree.Or):
-        for child in node.children:
-            yield from _text_leaves(child)
+        return union_of(children, self._options.scorer == b"DISMAX")

@@ -1,4 +1,4 @@
-"""Sorting in steps: short runs are sorted at once, and then merged.
+"""Sorting in steps: the first rows of a stream of matches, and the merging of sorted runs.
 
 A *rank* is bytes that sort as a value does.
 """
@@ -6,7 +6,7 @@ A *rank* is bytes that sort as a value does.
 from __future__ import annotations
 
 import struct
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from heapq import merge
 from itertools import islice
 from typing import Any, TypeVar
@@ -14,9 +14,17 @@ from typing import Any, TypeVar
 from node.base.steps import Steps
 from node.search.index.documents import View
 from node.search.index.hits import Hits
+from node.search.index.reading import strings_bytes
+from node.search.index.schema import Kind
+from node.search.query.selection import Selection
+from node.search.query.top import Top
 
 RowT = TypeVar("RowT", bound=Sequence[Any])
+Ranked = tuple[bool, Any, bytes, int]
+"""Whether the value to sort by is missing; that value, made to ascend; the key; the document."""
 
+_UNCHARGED_BYTES = 2048
+_STEP_POPS = 256
 _STEP_ROWS = 2048
 _STEP_HITS = 32768
 _INVERTED = bytes(reversed(range(256)))
@@ -35,18 +43,72 @@ def merged(runs: list[list[RowT]], count: int) -> Steps[list[RowT]]:
     return rows
 
 
-def first_hits(
-    view: View, hits: Hits, count: int, sign: float
-) -> Steps[list[tuple[bool, float, bytes, int]]]:
-    """See `View.first`."""
-    size = _STEP_HITS if count <= _STEP_ROWS else _STEP_ROWS
-    if len(hits) <= size:
-        return view.first(hits, 0, size, count, sign)
-    runs = []
-    for start in range(0, len(hits), size):
-        runs.append(view.first(hits, start, size, count, sign))
+def first_hits(view: View, hits: Hits, count: int, sign: float) -> Steps[list[Ranked]]:
+    """Returns the first of a list, by their scores times `sign`."""
+    top = Top(view, min(count, len(hits)), sign)
+    for start in range(0, len(hits), _STEP_HITS):
+        if start:
+            yield
+        top.add(hits.part(start, _STEP_HITS))
+        while top.settle_some():
+            yield
+    rows = top.pop(_STEP_POPS)
+    while top:
         yield
-    return (yield from merged(runs, count))
+        rows += top.pop(_STEP_POPS)
+    return rows[::-1]
+
+
+def first_matches(
+    selection: Selection, name: bytes | None, is_descending: bool, start: int, end: int
+) -> Steps[list[Ranked]]:
+    """Returns the matches from `start` to before `end`, by a field or distance; None: by score."""
+    index, budget, charged = selection.index, selection.budget, 0
+    sort_keys = None if name is None or name in selection.distances else index.sort_keys.get(name)
+    top = Top(selection.view, end, -1 if name is None or is_descending else 1, sort_keys)
+    field = None if name is None or name in selection.distances else index.schema.by_name[name]
+    for number, _ in enumerate(_fill(top, selection, name)):
+        if (more := top.memory_bytes() - charged) > _UNCHARGED_BYTES:
+            budget.charge(more)
+            charged += more
+        if number:
+            yield
+        while top.settle_some():
+            yield
+    top.end()
+    while top.settle_some():
+        yield
+    rows: list[Ranked] = []
+    while len(top) > start:
+        if rows:
+            yield
+        last = top.pop(min(len(top) - start, _STEP_POPS))
+        if field is not None and field.kind is not Kind.NUMERIC:
+            ranks = ranks_of([None if row[0] else row[1] for row in last], is_descending)
+            last = [(False, rank, row[2], row[3]) for rank, row in zip(ranks, last, strict=True)]
+        budget.charge(2 * strings_bytes(last))
+        rows += last
+    budget.release(charged)
+    rows.reverse()
+    return rows
+
+
+def _fill(top: Top, selection: Selection, name: bytes | None) -> Iterator[None]:
+    """Adds one batch of matches in each step."""
+    index = selection.index
+    for hits in selection.windows():
+        if name is not None and name in selection.distances:
+            top.add(hits.valued(selection.distances[name]))
+        elif name is None or name in index.sort_keys:
+            top.add(hits)
+        elif index.schema.by_name[name].kind is Kind.NUMERIC:
+            top.add(index.numbers[name].for_sorting(hits))
+        else:
+            for start in range(0, len(hits), _STEP_POPS):
+                docs = hits.part(start, _STEP_POPS).docs()
+                top.add_texts(docs, selection.values(docs, name))
+                yield
+        yield
 
 
 def rank_of(value: Any) -> bytes:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from itertools import chain, repeat
+from itertools import chain
 from operator import add, itemgetter
 from typing import Any
 
@@ -15,15 +15,15 @@ from node.config import table as directives
 from node.proxy.query import Scope
 from node.resp.encode import bulk, format_double
 from node.search.arguments import Arguments, shown
-from node.search.budget import Budget
-from node.search.index.reading import encode_pairs
+from node.search.budget import REPLY_COPIES, Budget
+from node.search.index.reading import encode_pairs, strings_bytes
 from node.search.index.schema import FIELDS_MAX, KEY, Kind
 from node.search.query import tree
 from node.search.query.clauses import circle_of, range_of
 from node.search.query.highlight import Highlighter
 from node.search.query.matching import select
 from node.search.query.options import Options
-from node.search.query.ordering import first_hits, merged, ranks_of
+from node.search.query.ordering import Ranked, first_matches, merged
 from node.search.query.parser import parse_query
 from node.search.query.selection import Selection
 from node.search.service import Search
@@ -31,12 +31,11 @@ from node.search.service import Search
 PARTIAL = b"Not every shard has answered in time, so the results are incomplete"
 
 _STEP_ROWS = 128
+_STEP_BYTES = 1 << 18
 _FLAGS = (b"NOCONTENT", b"WITHSCORES", b"WITHPAYLOADS", b"WITHSORTKEYS")
 
-_Ranked = tuple[bool, Any, bytes, int]
-"""Whether the value to sort by is missing; that value, made to ascend; the key; the document."""
 _Row = Sequence[Any]
-"""The same, and then the other columns below."""
+"""A `Ranked`, and then the other columns below."""
 _KEY, _DOCUMENT, _DISTANCE, _SCORE, _PAYLOAD, _SORT_KEY, _PAIRS = map(itemgetter, range(2, 9))
 
 
@@ -44,6 +43,7 @@ class SearchQuery:
     """A `node.proxy.query.Query`. Raises CommandError."""
 
     _offset, _count = 0, 10
+    _skipped = 0  # rows before the offset that the part has left out
     _returned: list[tuple[bytes, bytes]] | None = None  # what to read, and its name in the reply
     _sort_name: bytes | None = None
     _is_descending = False
@@ -128,41 +128,37 @@ class SearchQuery:
         selection = yield from select(self._index, self._tree, self._options, scope, self._budget, scores)
         wanted = self._offset + self._count if self._count else 0
         if wanted and self._nearest is not None:
-            wanted = len(selection)
-        ranked = (yield from self._ranked(selection, wanted)) if wanted else []
-        rows = self._rows(selection, ranked[:_STEP_ROWS])
-        for start in range(_STEP_ROWS, len(ranked), _STEP_ROWS):
-            yield
-            rows += self._rows(selection, ranked[start : start + _STEP_ROWS])
-        return len(selection), rows
+            wanted = self._nearest.count
+        elif scope.slots is None:  # no other node has rows
+            self._skipped = self._offset
+        ranked = []
+        if wanted:
+            ranked = yield from first_matches(
+                selection, self._sort_name, self._is_descending, self._skipped, wanted
+            )
+        return (yield from selection.count()), (yield from self._loaded(selection, ranked))
 
-    def _ranked(self, selection: Selection, count: int) -> Steps[list[_Ranked]]:
-        name, view, sign = self._sort_name, selection.view, -1 if self._is_descending else 1
-        if name is None:
-            return first_hits(view, selection.hits, count, -1)
-        if (distances := selection.distances.get(name)) is not None:
-            return first_hits(view, selection.hits.valued(distances), count, sign)
-        field = self._index.schema.by_name.get(name)
-        if field is not None and field.kind is Kind.NUMERIC:
-            return first_hits(view, self._index.numbers[name].for_sorting(selection.hits), count, sign)
-        return self._ranked_by_text(selection, name, count)
+    def _loaded(self, selection: Selection, ranked: list[Ranked]) -> Steps[list[_Row]]:
+        """Adds the other columns, for as many rows in a step as their size allows."""
+        rows: list[_Row] = []
+        start, count = 0, _STEP_ROWS // 8
+        while start < len(ranked):
+            if start:
+                yield
+            batch = self._rows(selection, ranked[start : start + count])
+            self._budget.charge(REPLY_COPIES * (size := strings_bytes(batch)))
+            rows += batch
+            start, count = start + count, min(count * _STEP_BYTES // size + 1, _STEP_ROWS)
+        return rows
 
-    def _ranked_by_text(self, selection: Selection, name: bytes, count: int) -> Steps[list[_Ranked]]:
-        runs = []
-        for docs in selection.batches():
-            ranks = ranks_of(selection.values(docs, name), self._is_descending)
-            runs.append(sorted(zip(repeat(False), ranks, selection.keys(docs), docs))[:count])
-            yield
-        return (yield from merged(runs, count))
-
-    def _rows(self, selection: Selection, ranked: list[_Ranked]) -> list[_Row]:
+    def _rows(self, selection: Selection, ranked: list[Ranked]) -> list[_Row]:
         docs, flags = list(map(_DOCUMENT, ranked)), self._flags
         if removed := selection.view.removed(docs):
             return self._rows(selection, [row for row in ranked if _DOCUMENT(row) not in removed])
         nothing, payload, nearest = [None] * len(docs), self._index.schema.payload_field, self._nearest
         others = zip(
             nothing if nearest is None else selection.distances[nearest.distance_name].scores(docs),
-            selection.hits.scores(docs) if b"WITHSCORES" in flags else nothing,
+            selection.scores(docs) if b"WITHSCORES" in flags else nothing,
             selection.texts(docs, payload) if b"WITHPAYLOADS" in flags and payload is not None else nothing,
             self._sort_keys(selection, docs) if b"WITHSORTKEYS" in flags else nothing,
             nothing if b"NOCONTENT" in flags else self._pairs(selection, docs),
@@ -191,8 +187,12 @@ class SearchQuery:
         lists = selection.contents(docs) if self._returned is None else [[] for _ in docs]
         if schema.payload_field is not None:
             lists = [_without(pairs, schema.payload_field) for pairs in lists]
+        size = 0
         for name, label in reversed(returned):
-            for pairs, text in zip(lists, self._texts(selection, docs, name), strict=True):
+            texts = self._texts(selection, docs, name)
+            if (size := size + strings_bytes(texts)) > _STEP_BYTES:
+                self._budget.check(size)
+            for pairs, text in zip(lists, texts, strict=True):
                 if text is not None:
                     pairs[:0] = label, text
         if self._highlighter is not None:
@@ -217,7 +217,7 @@ class SearchQuery:
             total = self._nearest.count
             if nearest := sorted([(_DISTANCE(row), _KEY(row)) for row in chain(*runs)])[:total]:
                 runs = [[row for row in run if (_DISTANCE(row), _KEY(row)) <= nearest[-1]] for run in runs]
-        rows = (yield from merged(runs, self._offset + self._count))[self._offset :]
+        rows = (yield from merged(runs, self._offset + self._count))[self._offset - self._skipped :]
         encode = self._flat if client.reply.version == 2 else self._mapped
         pieces = []
         for start in range(0, len(rows), 4 * _STEP_ROWS):

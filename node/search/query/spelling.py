@@ -14,11 +14,9 @@ from node.client.client import Client
 from node.proxy.query import Scope
 from node.resp.encode import array, bulk, simple
 from node.search.arguments import Arguments, shown
-from node.search.budget import Budget
 from node.search.index.schema import Kind
 from node.search.index.tokens import distance_between, fold
 from node.search.query import tree
-from node.search.query.matching import select
 from node.search.query.options import Options
 from node.search.query.parser import parse_query
 from node.search.service import Search
@@ -30,7 +28,6 @@ _TERMS_PER_STEP = 1024
 class _TermsQuery:
     def __init__(self, search: Search, client: Client, command: bytes, index: bytes) -> None:
         self._index = search.find(client, command, index)
-        self._budget = Budget(search.memory, client)
         self._options = Options(search.config)
 
     @property
@@ -90,9 +87,8 @@ class SpellCheckQuery(_TermsQuery):
         self._words = list(dict.fromkeys(_words(parse_query(argv[2], self._index.schema, self._options))))
 
     def part(self, _client: Client, scope: Scope) -> Steps[Any]:
-        documents = len(
-            (yield from select(self._index, tree.Everything(), self._options, scope, self._budget, False))
-        )
+        yield from self._index.scanned()
+        documents = yield from self._index.count(self._options, scope)
         similar = []
         for word in self._words:
             # Only the first selection reports its keys.

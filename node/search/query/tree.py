@@ -39,6 +39,7 @@ class Word(Node):
     text: bytes
     fields: frozenset[bytes] | None = None
     is_verbatim: bool = False  # neither its other forms nor its synonyms match
+    is_phonetic: bool | None = None  # $phonetic
 
 
 @dataclass(slots=True)

@@ -80,9 +80,9 @@ def test_a_live_import_follows_definitions(
 
 def test_the_forms_in_which_definitions_are_propagated(target: Any, call: Caller, tmp_path: Path) -> None:
     lines = ["FT._CREATEIFNX a SCHEMA t TEXT", "FT.CREATE b SCHEMA t TEXT", "HSET k t word"] * 2
-    lines += ["FT._DROPINDEXIFX b _FORCEKEEPDOCS", "FT.CREATE c SCHEMA t TEXT PHONETIC dm:en"]
+    lines += ["FT._DROPINDEXIFX b _FORCEKEEPDOCS", "FT.CREATE c LANGUAGE chinese SCHEMA t TEXT"]
     (tmp_path / "a.aof").write_bytes(b"".join(hiredis.pack_command(tuple(each.split())) for each in lines))
-    assert "search index 'c': PHONETIC" in target("import", str(tmp_path / "a.aof"), "--yes", status=1)
+    assert "search index 'c': Chinese" in target("import", str(tmp_path / "a.aof"), "--yes", status=1)
     assert call("FT._LIST") == [b"a"]
     assert call("FT.SEARCH", "a", "word", "NOCONTENT") == [1, b"k"]
 

@@ -64,8 +64,12 @@ class Indexed:
             self.index.work()
 
 
+def docs_of(selection) -> list[int]:
+    return [doc for docs in selection.batches() for doc in docs]
+
+
 def keys_of(selection) -> list[bytes]:
-    return sorted(selection.keys(selection.hits.docs()))
+    return sorted(selection.keys(docs_of(selection)))
 
 
 def floats(*numbers: float) -> bytes:
@@ -79,17 +83,19 @@ def vector_field(algorithm: str, dimensions: int, metric: str = "L2", element: s
 # Writes between the steps of a query
 
 
-def test_a_query_sees_the_documents_of_one_instant():
+def test_a_query_sees_the_documents_of_one_instant(monkeypatch):
+    monkeypatch.setattr("node.search.index.windows.STEP_WORK", 64)
     indexed, keys = Indexed("t TAG n NUMERIC w TEXT"), sorted(b"%d" % number for number in range(200))
     for key in keys:
         indexed.put(key, t=b"old", n=key, w=b"kettles")
-    steps = indexed.steps("@t:{old} (@n:[0 99] | @n:[100 199]) kettle")
+    selection = at_once(indexed.steps("@t:{old} (@n:[0 9] | @n:[10 199]) kettle"))
+    batches, docs = selection.batches(), []
     for round_ in range(4):
-        next(steps)
+        docs += next(batches)
         for key in keys:
             indexed.put(key, t=b"new", n=b"-%d" % (round_ + 1), w=b"teapot")
         indexed.settle()
-    assert keys_of(at_once(steps)) == keys
+    assert sorted(selection.keys(sum(batches, docs))) == keys
     assert indexed.keys("@t:{old} | @n:[0 199] | kettle") == []
     assert indexed.keys("@t:{new} teapot") == keys
 
@@ -135,7 +141,7 @@ def test_a_distance_does_not_depend_on_the_place_in_a_batch(metric, dimensions):
     for number in range(39):
         indexed.put(b"%d" % number, v=floats(*stored))
     selection = at_once(indexed.steps("*=>[KNN 39 @v $q AS d]", q=floats(*asked)))
-    (distance,) = set(selection.values(selection.hits.docs(), b"d"))
+    (distance,) = set(selection.values(docs_of(selection), b"d"))
     product = sum(one * other for one, other in zip(stored, asked, strict=True))
     assert distance == pytest.approx(
         math.dist(stored, asked) ** 2 if metric == "L2" else 1 - product, abs=1e-4
@@ -218,7 +224,7 @@ def test_each_type_of_component(element, blob):
     indexed = Indexed(vector_field("FLAT", 2, element=element))
     indexed.put(b"k", v=blob)
     selection = at_once(indexed.steps("*=>[KNN 1 @v $q AS d]", q=bytes(len(blob))))
-    assert selection.values(selection.hits.docs(), b"d") == [25]
+    assert selection.values(docs_of(selection), b"d") == [25]
 
 
 @pytest.mark.parametrize("number", [math.nan, math.inf])

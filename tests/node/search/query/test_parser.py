@@ -149,7 +149,7 @@ def test_queries_of_valkeys_clients_need_no_dialect() -> None:
         ("*=>[KNN 1 @v $q WHAT 1]", "Invalid option"),
         ("x=>{$what: 1}", "Invalid attribute what"),
         ("x=>{$weight: inf}", "Invalid value"),
-        ("x=>{$phonetic: true}", "not supported"),
+        ("x=>{$phonetic: maybe}", "phonetic"),
         ("@n:[nan 1]", "Bad lower range"),
         ("@n:[1 $p]", "Bad upper range"),
         ("@at:[181 0 1 m]", "Invalid value"),
