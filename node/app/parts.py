@@ -343,7 +343,13 @@ class Parts:
             lambda: not runs_in_parallel() and StateFlag.BUSY not in self.server_state,
         )
         self.spanning = SpanningQueries(
-            self.config, scheduler, core, self._started_proxy, self.search, lambda: self.table
+            self.config,
+            scheduler,
+            core,
+            self._started_proxy,
+            self.search,
+            self.search.memory,
+            lambda: self.table,
         )
         self.moving = self._make_moving()
         self.cluster_access = ClusterAccess(

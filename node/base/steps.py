@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 from contextlib import closing
+from io import BytesIO
 from time import monotonic
 from typing import TypeAlias, TypeVar
 
@@ -12,6 +13,7 @@ from node.base.errors import CommandError
 T = TypeVar("T")
 Steps: TypeAlias = Generator[None, None, T]
 """Each step takes about a millisecond or less; the result is what the generator returns."""
+_STEP_PIECES, _STEP_BYTES = 1024, 1 << 19
 LATE = b"Timeout limit was reached"
 
 
@@ -42,3 +44,26 @@ def until(steps: Steps[T], deadline_s: float) -> Steps[T]:
             if monotonic() >= deadline_s:
                 raise LateError
             yield
+
+
+def drained(items: list[T]) -> Iterator[T]:
+    """Empties a list from its start, so that the items are freed one by one."""
+    items.reverse()
+    while items:
+        yield items.pop()
+
+
+def joined(pieces: list[bytes], head: bytes = b"", tail: bytes = b"") -> Steps[bytes]:
+    """Concatenates strings. A long list is emptied on the way, so that they are not in memory twice."""
+    if len(pieces) <= _STEP_PIECES and sum(map(len, pieces)) <= _STEP_BYTES:
+        return b"".join([head, *pieces, tail])
+    out = BytesIO()
+    size = out.write(head)
+    pieces.reverse()
+    while pieces:
+        size += out.write(pieces.pop()) + _STEP_BYTES // _STEP_PIECES
+        if size >= _STEP_BYTES:
+            size = 0
+            yield
+    out.write(tail)
+    return out.getvalue()

@@ -4,20 +4,26 @@ a cluster `node.proxy.spanning` gathers those of all shards.
 
 from __future__ import annotations
 
+from bisect import bisect_right
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import partial
-from operator import itemgetter
+from heapq import merge
+from itertools import groupby, islice
+from operator import itemgetter, neg, pos
+from random import randrange
 
 from node.acl.service import Acl
 from node.base.errors import CommandError
-from node.base.steps import Steps
+from node.base.steps import Steps, drained, joined
 from node.client.blocks import Block
 from node.client.client import Client
 from node.engine.timeseries.queries import Shape, find_series, reduced
-from node.proxy.query import REPORTED, Scope
+from node.proxy.query import REPORTED, Budget, Scope
 from node.proxy.spanning import SpanningQueries
 from node.registry.spec import READONLY, Flag, Route, Trait, command
 from node.resp.encode import Encoder, array, bulk, bulks
+from node.search.budget import REPLY_COPIES
 
 _KEYWORDS = frozenset(
     (
@@ -29,8 +35,12 @@ _NAMES_AFTER = {b"GROUPBY": 3, b"AGGREGATION": 1, b"SELECTED_LABELS": 1}
 """So many arguments are no keywords: a label, a reducer and an aggregator may be named `count`."""
 _NOT_READABLE = b"NOPERM The filter matches a time series that the user has no permission to read"
 
+_STEP_ROWS, _STEP_SAMPLES = 512, 4096
+_ROW_BYTES, _SAMPLE_BYTES = 320, 16
+
 Row = tuple[bytes, int, bytes, bytes]
 """A key, its slot, its group and its content."""
+_ORDER = itemgetter(2, 0)
 
 
 @dataclass
@@ -39,6 +49,7 @@ class LabelQuery:
 
     name: bytes
     acl: Acl
+    budget: Budget
     shape: Shape
     range: list[bytes] = field(default_factory=lambda: [b"-", b"+"])
     filters: list[bytes] = field(default_factory=list)
@@ -54,17 +65,23 @@ class LabelQuery:
         return self.name == b"TS.MREVRANGE"
 
     def part(self, client: Client, scope: Scope) -> Steps[list[Row]]:
-        yield from ()
-        rows = self._find(client)
-        if scope.slots is not None:
-            excluded = set(scope.excluded)
-            rows = [row for row in rows if scope.slots[row[1]] and row[0] not in excluded]
-            scope.reported += [row[0] for row in rows if scope.slots[row[1]] == REPORTED]
-        return rows
+        found: list[Row] = []
+        names, offset, excluded = b"", 0, set(scope.excluded)
+        while True:
+            rows, names, offset = find_series(client, self, self.shape, names, offset)
+            rows = self._readable(client, rows)
+            if scope.slots is not None:
+                rows = [row for row in rows if scope.slots[row[1]] and row[0] not in excluded]
+                scope.reported += [row[0] for row in rows if scope.slots[row[1]] == REPORTED]
+            size = sum(_ROW_BYTES + len(key) + len(group) + len(content) for key, _, group, content in rows)
+            self.budget.charge(size if offset else size + len(names))
+            found += rows
+            if offset == len(names):
+                return found
+            yield
 
-    def _find(self, client: Client) -> list[Row]:
+    def _readable(self, client: Client, rows: list[Row]) -> list[Row]:
         """Only a list of names leaves out those that the user may not read."""
-        rows = find_series(client, self, self.shape)
         if client.permissions is None:
             return rows
         readable = [row for row in rows if self.acl.may_read(client, self.name, row[0])]
@@ -74,24 +91,45 @@ class LabelQuery:
 
     def reply(self, client: Client, parts: list[list[Row]], is_partial: bool) -> Steps[bytes]:
         assert not is_partial
-        yield from ()
-        rows = sorted([row for part in parts for row in part], key=itemgetter(0))
-        if self.shape == Shape.NAME:
-            return client.reply.set_of_bulks([row[0] for row in rows])
+        runs, entries = [], []
+        for part in parts:
+            while part:
+                runs.append(sorted(part[-_STEP_ROWS:], key=_ORDER))
+                del part[-_STEP_ROWS:]
+                if part:
+                    yield
+        rows = iter(runs[0] if len(runs) == 1 else merge(*map(drained, runs), key=_ORDER))
         if self.shape == Shape.SAMPLES:
-            groups: dict[bytes, list[Row]] = {}
-            for row in rows:
-                groups.setdefault(row[2], []).append(row)
-            entries = [self._group(client, value, groups[value]) for value in sorted(groups)]
-        else:
-            entries = [row[3] for row in rows]
-        head = b"*%d\r\n" if client.reply.version == 2 else b"%%%d\r\n"
-        return b"".join([head % len(entries), *entries])
+            for value, group in groupby(rows, itemgetter(2)):
+                entries.append((yield from self._group(client, value, group)))
+        while batch := list(islice(rows, _STEP_ROWS)):
+            encoded = [bulk(row[0]) if self.shape == Shape.NAME else row[3] for row in batch]
+            self.budget.charge((REPLY_COPIES - 1) * sum(map(len, encoded)))
+            entries += encoded
+            if len(batch) == _STEP_ROWS:
+                yield
+        kind = b"*" if client.reply.version == 2 else b"~" if self.shape == Shape.NAME else b"%"
+        return (yield from joined(entries, b"%b%d\r\n" % (kind, len(entries))))
 
-    def _group(self, client: Client, value: bytes, rows: list[Row]) -> bytes:
-        encoder, reducer, sources = client.reply, self.reducer.lower(), [row[0] for row in rows]
+    def _reduced(self, client: Client, contents: list[bytes]) -> Steps[bytes]:
+        pieces, count = [], 0
+        for samples in _by_time(contents, self.is_reverse):
+            if samples:
+                piece, count = reduced(client, self, samples, count)
+                self.budget.charge(REPLY_COPIES * len(piece))
+                pieces.append(piece)
+            yield
+        return (yield from joined(pieces, b"*%d\r\n" % count))
+
+    def _group(self, client: Client, value: bytes, rows: Iterator[Row]) -> Steps[bytes]:
+        encoder, reducer, sources, contents = client.reply, self.reducer.lower(), [], []
+        for key, _, _, content in rows:
+            sources.append(key)
+            contents.append(content)
+            if not len(sources) % _STEP_ROWS:
+                yield
         name = bulk(b"%b=%b" % (self.group_label, value))
-        samples = reduced(client, self, b"".join([row[3] for row in rows]))
+        samples = yield from self._reduced(client, contents)
         labels = {self.group_label: value}
         if encoder.version == 2:
             labels |= {b"__reducer__": reducer, b"__source__": b",".join(sources)}
@@ -112,6 +150,29 @@ class LabelQuery:
         return array([array(pair) for pair in pairs]) if encoder.version == 2 else encoder.map(pairs)
 
 
+def _by_time(contents: list[bytes], is_reverse: bool) -> Iterator[bytes]:
+    """Yields the samples of all series for one span of time after another; nothing where a step ends."""
+    size = max(_STEP_SAMPLES, 8 * len(contents))
+    if sum(map(len, contents)) <= size * _SAMPLE_BYTES:
+        yield b"".join(contents)
+        return
+    order, stride, times, marks = neg if is_reverse else pos, size // 8, [], list[int]()
+    for number, content in enumerate(contents):
+        times.append(memoryview(content).cast("q")[::2])
+        marks += map(order, times[-1][randrange(stride) :: stride])
+        if not number % _STEP_ROWS:
+            yield b""
+    starts = [0] * len(contents)
+    for last in [*dict.fromkeys(sorted(marks)[7::8]), 1 << 63]:
+        pieces = []
+        for number, start in enumerate(starts):
+            end = starts[number] = bisect_right(times[number], last, start, key=order)
+            pieces.append(contents[number][start * _SAMPLE_BYTES : end * _SAMPLE_BYTES])
+            if not number % _STEP_ROWS:
+                yield b""
+        yield b"".join(pieces)
+
+
 def _clauses(args: list[bytes]) -> list[tuple[bytes, list[bytes]]]:
     """Each keyword with the arguments that follow it. The keyword of those before the first is empty."""
     clauses: list[tuple[bytes, list[bytes]]] = [(b"", [])]
@@ -125,16 +186,20 @@ def _clauses(args: list[bytes]) -> list[tuple[bytes, list[bytes]]]:
     return clauses
 
 
-def _parse(name: bytes, acl: Acl, argv: list[bytes]) -> LabelQuery:
+def _parse(name: bytes, acl: Acl, budget: Budget, argv: list[bytes]) -> LabelQuery:
     if name == b"TS.QUERYINDEX":
-        return LabelQuery(name, acl, Shape.NAME, filters=argv[1:])
+        return LabelQuery(name, acl, budget, Shape.NAME, filters=argv[1:])
     has_range = name != b"TS.MGET"
     (_, span), *clauses = _clauses(argv[1:])
     if b"FILTER" not in dict(clauses):
         raise CommandError(b"ERR wrong number of arguments for '%b' command" % name.lower())
     if len(span) != 2 * has_range:
         raise CommandError(b"ERR syntax error")
-    query = LabelQuery(name, acl, Shape.ROWS, span) if has_range else LabelQuery(name, acl, Shape.LAST_SAMPLE)
+    query = (
+        LabelQuery(name, acl, budget, Shape.ROWS, span)
+        if has_range
+        else LabelQuery(name, acl, budget, Shape.LAST_SAMPLE)
+    )
     for keyword, values in clauses:
         if keyword == b"FILTER":
             query.filters += values
@@ -155,7 +220,7 @@ def _parse(name: bytes, acl: Acl, argv: list[bytes]) -> LabelQuery:
 
 def _declare(name: bytes, summary: str, arity: int, since: str, complexity: str) -> None:
     def answer(queries: SpanningQueries, acl: Acl, client: Client, argv: list[bytes]) -> bytes | Block:
-        return queries.answer(client, argv, partial(_parse, name, acl))
+        return queries.answer(client, argv, partial(_parse, name, acl, queries.memory.budget(client)))
 
     answer.__doc__ = summary
     command(

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
 from io import BytesIO
 from typing import Any
 
 import msgpack
 
-from node.base.steps import Steps
+from node.base.steps import Steps, joined
 
 _STEP_BYTES = 1 << 16
+_OBJECT_BYTES = 64
 _SHORT_ARRAYS = range(0x90, 0xA0)  # their first bytes
 _LONG_ARRAYS = (0xDC, 0xDD)
 
@@ -20,51 +22,62 @@ def pack(value: Any) -> bytes:
     return packed
 
 
-def packed_bulk(value: Any) -> Steps[bytes]:
+def packed_bulk(items: list[Any], charge: Callable[[int], None]) -> Steps[bytes]:
     """Encodes a list as a bulk string of RESP."""
-    chunks = [bytearray()]
-    yield from _pack(msgpack.Packer(buf_size=1024), value, chunks)
-    out = BytesIO()
-    out.write(b"$%d\r\n" % sum(map(len, chunks)))
-    chunks.reverse()
-    while chunks:
-        out.write(chunks.pop())
-        yield
-    out.write(b"\r\n")
-    return out.getvalue()
-
-
-def _pack(packer: msgpack.Packer, items: Any, chunks: list[bytearray]) -> Steps[None]:
-    chunks[-1] += packer.pack_array_header(len(items))
-    is_record = len(items) < len(_SHORT_ARRAYS)
-    for number, item in enumerate(items, 1):
-        if is_record and isinstance(item, list | tuple):
-            yield from _pack(packer, item, chunks)
-        else:
-            chunks[-1] += packer.pack(item)
-        if len(chunks[-1]) >= _STEP_BYTES or not number % 1024:
-            chunks.append(bytearray())
+    chunks, chunk = [], bytearray()
+    for number, piece in enumerate(_pieces(msgpack.Packer(buf_size=4096), items), 1):
+        chunk += piece
+        if len(chunk) >= _STEP_BYTES or not number % 512:
+            charge(2 * len(chunk))
+            chunks.append(bytes(chunk))
+            chunk.clear()
             yield
+    chunks.append(bytes(chunk))
+    return (yield from joined(chunks, b"$%d\r\n" % sum(map(len, chunks)), b"\r\n"))
 
 
-def unpacked_bulk(frame: bytes) -> Steps[Any]:
+def _pieces(packer: msgpack.Packer, value: Any) -> Iterator[bytes]:
+    if isinstance(value, list | tuple) and len(value) < len(_SHORT_ARRAYS):
+        yield packer.pack_array_header(len(value))
+        for item in value:
+            yield from _pieces(packer, item)
+    elif isinstance(value, list):
+        yield packer.pack_array_header(len(value))
+        yield from map(packer.pack, value)
+    else:
+        yield packer.pack(value)
+
+
+def unpacked_bulk(frame: bytes, charge: Callable[[int], None]) -> Steps[Any]:
     """Decodes the result of `packed_bulk`."""
     start = frame.index(b"\n") + 1
-    if len(frame) <= _STEP_BYTES:
+    if len(frame) <= _STEP_BYTES // 8:
         return msgpack.unpackb(frame[start:-2], strict_map_key=False)
+
+    def charged(items: list[Any]) -> list[Any]:
+        charge(_OBJECT_BYTES * (len(items) + 1))
+        return items
+
+    charge(2 * len(frame))
     source = BytesIO(frame)
     source.seek(start)
-    unpacker = msgpack.Unpacker(source, read_size=_STEP_BYTES, strict_map_key=False, max_buffer_size=0)
-    return (yield from _unpack(unpacker, memoryview(frame)[start:]))
+    unpacker = msgpack.Unpacker(
+        source, read_size=_STEP_BYTES, strict_map_key=False, max_buffer_size=0, list_hook=charged
+    )
+    value = yield from _unpack(unpacker, memoryview(frame)[start:], charge)
+    charge(-len(frame))
+    return value
 
 
-def _unpack(unpacker: msgpack.Unpacker, data: memoryview) -> Steps[Any]:
+def _unpack(unpacker: msgpack.Unpacker, data: memoryview, charge: Callable[[int], None]) -> Steps[Any]:
     start, items = unpacker.tell(), []
     if data[start] in _SHORT_ARRAYS:
         for _ in range(unpacker.read_array_header()):
-            items.append((yield from _unpack(unpacker, data)))  # noqa: PERF401
+            items.append((yield from _unpack(unpacker, data, charge)))  # noqa: PERF401
     elif data[start] in _LONG_ARRAYS:
-        for _ in range(unpacker.read_array_header()):
+        count = unpacker.read_array_header()
+        charge(_OBJECT_BYTES * count)
+        for _ in range(count):
             items.append(unpacker.unpack())
             if unpacker.tell() - start >= _STEP_BYTES // 4:
                 start = unpacker.tell()

@@ -21,7 +21,17 @@ from node.engine.core.crc16 import key_slot
 from node.proxy.courier import Courier, Parcel
 from node.proxy.packing import pack, packed_bulk, unpacked_bulk
 from node.proxy.pool import NoLinkError, Pool
-from node.proxy.query import COUNTED, PART, REPORTED, OldNodeError, Query, Scope, deadline_of
+from node.proxy.query import (
+    COUNTED,
+    PART,
+    REPORTED,
+    Budget,
+    OldNodeError,
+    Query,
+    QueryMemory,
+    Scope,
+    deadline_of,
+)
 from node.proxy.running import SLICE_S, Job
 from node.proxy.topology import SELF, Address
 from node.registry.args import SYNTAX
@@ -35,6 +45,7 @@ WAIT_S_MIN = 1.0
 PARTIAL_WAIT_S = 0.1  # enough for the nodes to agree on a slot that has just moved
 PAUSE_S_MIN, PAUSE_S_MAX = 0.002, 0.25
 DELETED_AT_ONCE = 128
+_UNCHARGED_BYTES = 8192
 _NOT_READY = (b"LOADING", b"MASTERDOWN")
 _NO_SLOTS, _ALL_SLOTS = SlotSet(), SlotSet.all()
 _slots_in = lru_cache(maxsize=256)(SlotSet.from_bitmap)
@@ -84,6 +95,7 @@ class Shard(NamedTuple):
 
     core: Core
     config: Config
+    memory: QueryMemory
     indexed: Callable[[list[bytes]], Steps[None]]
 
     def gathering(
@@ -97,8 +109,11 @@ class Shard(NamedTuple):
         start_s = monotonic()
         slots, *others = yield from self.part(query, client, argv, Wanted.decode(wanted), deadline_of(query))
         if monotonic() - start_s < SLICE_S:  # what is made quickly is small
-            return bulk(pack([slots.bitmap(), *others]))
-        return (yield from packed_bulk([slots.bitmap(), *others]))
+            reply = bulk(pack([slots.bitmap(), *others]))
+            if len(reply) > _UNCHARGED_BYTES:
+                self.memory.budget(client).charge(2 * len(reply))
+            return reply
+        return (yield from packed_bulk([slots.bitmap(), *others], self.memory.budget(client).charge))
 
     def part(
         self, query: Query, client: Client, argv: list[bytes], wanted: Wanted, deadline_s: float
@@ -159,6 +174,7 @@ class Gathering:
     """The `Shards` of one request in a cluster. The steps raise CommandError."""
 
     is_partial = False
+    _received: Budget | None = None  # for the long parts of the latest attempt
 
     def __init__(
         self,
@@ -220,7 +236,7 @@ class Gathering:
         primaries = topology.primaries()
         if len(primaries) < len(self._shard.core.state.voters()) and not self._query.allows_partial:
             return False
-        self._parts, self._imported, self._refusal = kept, {}, INCOMPLETE
+        self._parts, self._imported, self._refusal, self._received = kept, {}, INCOMPLETE, None
         if (
             yield from self._ask_all(dict.fromkeys(primaries, Wanted(None, (), argument)), kept)
         ) != _ALL_SLOTS:
@@ -242,14 +258,16 @@ class Gathering:
     def _ask_all(self, wanted: dict[Address, Wanted], parts: dict[Address, Part]) -> Steps[SlotSet]:
         """Adds the missing parts that overlap no other, and returns the slots of all."""
         asked = wanted.keys() - parts.keys() - self._late
-        pool, calls = self._proxy.lend_pool(self._client), _Calls(self._job, self._client)
+        pool = self._proxy.lend_pool(self._client)
+        calls = _Calls(self._job, self._client, pool)
+        self._shard.memory.arriving.add(calls.size_bytes)
         try:
             last, request, (name, *args) = None, b"", self._argv
             for node in asked - {SELF}:
                 if wanted[node] is not last:
                     last = wanted[node]
                     request = command([name, PART, last.encode(), self._version, *args])
-                calls.send(pool, node, request)
+                calls.send(node, request)
             if SELF in asked:
                 try:
                     parts[SELF] = yield from self._shard.part(
@@ -263,7 +281,7 @@ class Gathering:
                     continue
                 node, reply = calls.replies.popitem()
                 if not reply.startswith(b"-"):
-                    bitmap, migrating, reported, content = yield from unpacked_bulk(reply)
+                    bitmap, migrating, reported, content = yield from unpacked_bulk(reply, self._charge)
                     parts[node] = Part(_slots_in(bitmap), migrating, reported, content)
                 elif reply[1:-2] == SYNTAX and wanted[node].argument is not None:
                     raise OldNodeError
@@ -271,6 +289,7 @@ class Gathering:
                     self._refused(node, reply[1:-2])
             self._late |= calls.awaited
         finally:
+            self._shard.memory.arriving.remove(calls.size_bytes)
             if calls.awaited:
                 pool.close()  # which ends the other nodes' work
             else:
@@ -282,6 +301,11 @@ class Gathering:
             else:
                 del parts[node]
         return covered
+
+    def _charge(self, size_bytes: int) -> None:
+        if self._received is None:
+            self._received = self._shard.memory.budget()
+        self._received.charge(size_bytes)
 
     def _refused(self, node: Address, text: bytes) -> None:
         if text.startswith(_NOT_READY):
@@ -295,22 +319,28 @@ class Gathering:
 class _Calls:
     """Requests to several nodes. An error or the last reply wakes the job. A lost link gives no reply."""
 
-    def __init__(self, job: Job, client: Client) -> None:
+    def __init__(self, job: Job, client: Client, pool: Pool) -> None:
         self._job = job
+        self._pool = pool
         self._client = client
         self.awaited: set[Address] = set()
         self.replies: dict[Address, bytes] = {}
 
-    def send(self, pool: Pool, node: Address, request: bytes) -> None:
+    def size_bytes(self) -> int:
+        """Returns the memory of the replies so far. A link's buffer grows by doubling."""
+        arriving = sum(link.pending_bytes() for link in self._pool.links.values())
+        return 2 * arriving + sum(map(len, self.replies.values()))
+
+    def send(self, node: Address, request: bytes) -> None:
         self.awaited.add(node)
-        if (link := pool.ready_to(node)) is not None:
+        if (link := self._pool.ready_to(node)) is not None:
             link.ask(request, 1, partial(self._take, node))
         else:
-            self._job.start_task(partial(self._connect_and_call, pool, node, request))
+            self._job.start_task(partial(self._connect_and_call, node, request))
 
-    async def _connect_and_call(self, pool: Pool, node: Address, request: bytes) -> None:
+    async def _connect_and_call(self, node: Address, request: bytes) -> None:
         try:
-            replies = await (await pool.link_to(node, self._client)).call(request, 1)
+            replies = await (await self._pool.link_to(node, self._client)).call(request, 1)
         except NoLinkError as failed:
             replies = None if failed.reply is None else [failed.reply]
         self._take(node, replies, is_in_loop=False)

@@ -87,6 +87,19 @@ def deadline_of(query: Query) -> float:
     return monotonic() + query.timeout_ms / 1000 if query.timeout_ms else math.inf
 
 
+class Budget(Protocol):
+    def charge(self, size_bytes: int) -> None:
+        """Raises CommandError."""
+
+
+class QueryMemory(Protocol):
+    """See `node.search.budget`."""
+
+    arriving: set[Callable[[], int]]
+
+    def budget(self, client: Client | None = None) -> Budget: ...
+
+
 class Definitions(Protocol):
     """What each node has a copy of, and queries depend on: the definitions of search indexes."""
 

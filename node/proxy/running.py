@@ -87,6 +87,11 @@ class Job:
             self._scheduler.schedule(self)
         return None
 
+    def start(self, steps: Steps[bytes]) -> None:
+        """Like `run_slice`, for a client that is blocked already."""
+        self._steps = steps
+        self.resume()
+
     def resume(self) -> None:
         if self._steps is None:
             return
@@ -97,7 +102,7 @@ class Job:
         except Exception as failed:  # noqa: BLE001  a bug costs only this client
             self._scheduler.clients.abort(failed, [self._client])
             return
-        if reply is not None and self._client.blocked is not None:
+        if reply and self._client.blocked is not None:
             self._deliver(self._client, reply)
 
     def cancel(self) -> None:

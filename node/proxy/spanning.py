@@ -27,8 +27,18 @@ from node.base.steps import LateError, Steps, at_once, until
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import QUERYING
+from node.client.staging import StagedReply
 from node.config.config import Config
-from node.proxy.query import PART, Definitions, OneRound, Query, Scope, Shards, deadline_of
+from node.proxy.query import (
+    PART,
+    Definitions,
+    OneRound,
+    Query,
+    QueryMemory,
+    Scope,
+    Shards,
+    deadline_of,
+)
 from node.proxy.running import Job, Scheduler
 from node.registry.registry import Table
 from node.resp.encode import error
@@ -40,6 +50,7 @@ if TYPE_CHECKING:
 
 Parse = Callable[[list[bytes]], Query]
 
+LONG_REPLY_BYTES = 1 << 20
 CATCH_UPS_MAX, CATCH_UP_PAUSE_S = 8, 0.02
 _OTHER_DEFINITION = b"TRYAGAIN The nodes have different definitions of the index"
 _IN_UNIT = b"ERR '%b' asks every shard of the cluster, so it cannot run in a transaction or a script"
@@ -55,6 +66,7 @@ class SpanningQueries:
         core: Core | None,
         proxy: Callable[[trio.Nursery], Proxy],
         definitions: Definitions,
+        memory: QueryMemory,
         table: Callable[[], Table],
     ) -> None:
         self._config = config
@@ -63,6 +75,7 @@ class SpanningQueries:
         self._core = core
         self._proxy = proxy
         self._definitions = definitions
+        self.memory = memory
         self._table = table
 
     async def run(self) -> None:
@@ -74,7 +87,12 @@ class SpanningQueries:
         from node.proxy.parts import Shard  # only a node that gets such queries loads msgpack
 
         assert self._core is not None
-        return Shard(self._core, self._config, lambda argv: self._definitions.indexed(self._declared(argv)))
+        return Shard(
+            self._core,
+            self._config,
+            self.memory,
+            lambda argv: self._definitions.indexed(self._declared(argv)),
+        )
 
     def answer(self, client: Client, argv: list[bytes], parse: Parse) -> bytes | Block:
         """The reply to a request, or the client's block. Raises CommandError."""
@@ -95,7 +113,7 @@ class SpanningQueries:
         if not client.may_block:
             parse(argv)
             raise CommandError(_IN_UNIT % argv[0].lower())
-        job = Job(self._scheduler, client, self._clients.unblock)
+        job = Job(self._scheduler, client, self._deliver)
         return _started(job, self._gather(job, client, argv, parse))
 
     def _declared(self, argv: list[bytes]) -> list[bytes]:
@@ -157,7 +175,25 @@ class SpanningQueries:
         """Like `answer`, for steps that need no other node."""
         if self._scheduler.nursery is None or not client.may_block:
             return at_once(steps)
-        return _started(Job(self._scheduler, client, self._clients.unblock), steps)
+        return _started(Job(self._scheduler, client, self._deliver), steps)
+
+    def _deliver(self, client: Client, reply: bytes) -> None:
+        if len(reply) < LONG_REPLY_BYTES:
+            self._clients.unblock(client, reply)
+            return
+        job = Job(self._scheduler, client, self._clients.unblock)
+        self._clients.block(client, _block_for(job))
+        job.start(self._staged(client, reply))
+
+    def _staged(self, client: Client, reply: bytes) -> Steps[bytes]:
+        """Writes a long reply itself, and returns an empty one."""
+        budget, staged = self.memory.budget(client), StagedReply()
+        budget.charge(2 * len(reply))
+        yield from staged.fill(reply)
+        self._clients.end_block(client)
+        staged.answer(client)
+        client.resume()
+        return b""
 
     def block(self, client: Client, work: Callable[[], Awaitable[bytes]]) -> Block:
         """`work` gives the reply, or raises CommandError."""
@@ -199,9 +235,13 @@ class _OneNode:
             return []
 
 
+def _block_for(job: Job) -> Block:
+    return Block(QUERYING, None, bytes, job.cancel, may_time_out=False)
+
+
 def _started(job: Job, steps: Steps[bytes]) -> bytes | Block:
     reply = job.run_slice(steps)
-    return Block(QUERYING, None, bytes, job.cancel, may_time_out=False) if reply is None else reply
+    return _block_for(job) if reply is None else reply
 
 
 def _steps_of(query: Query, client: Client, shards: Shards) -> Steps[bytes]:

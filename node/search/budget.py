@@ -7,6 +7,7 @@ count what is charged, nor the replies that clients have yet to read, so a query
 from __future__ import annotations
 
 import mmap
+from collections.abc import Callable
 
 from node.base.errors import CommandError
 from node.client.client import Client
@@ -34,6 +35,10 @@ class QueryMemory:
         self._config = config
         self.charged_bytes = 0
         self.unread: dict[Client, int] = {}  # the most that replies take of each client's output buffer
+        self.arriving: set[Callable[[], int]] = set()  # each gives the size of parts that other nodes send
+
+    def budget(self, client: Client | None = None) -> Budget:
+        return Budget(self, client)
 
     def limit_bytes(self) -> int:
         """The limit of one query."""
@@ -43,9 +48,10 @@ class QueryMemory:
 
     def held_bytes(self) -> int:
         """Returns the total, and forgets the replies that have been sent."""
-        if not self.unread:
+        if not self.unread and not self.arriving:
             return self.charged_bytes
-        return self.charged_bytes + sum(map(self.unread_bytes, list(self.unread)))
+        arriving = sum(size() for size in self.arriving)
+        return self.charged_bytes + arriving + sum(map(self.unread_bytes, list(self.unread)))
 
     def unread_bytes(self, client: Client) -> int:
         most = self.unread.pop(client, 0)

@@ -4,7 +4,7 @@
 `node.commands.timeseries` has the commands. It gathers what each node has found, and builds the reply.
 
 A query starts from the filter that the fewest series in the index pass. A hit counts if its key in the client's
-database holds that very series.
+database holds that very series. Once the first step has done enough work, it only lists the other names for later steps.
 """
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
@@ -42,6 +42,9 @@ cpdef enum Shape:  # what a query wants of each series
 
 cdef enum:
     FILTERS_MAX = 256
+    STEP_WORK = 1 << 18  # in bytes of the reply
+    SERIES_WORK = 512
+    SAMPLE_WORK = 4
 
 
 cdef struct Filter:
@@ -57,6 +60,10 @@ cdef struct Query:  # its arguments are: a reducer, a label to group by, a range
     bint is_reverse, with_labels
     int selected_at, filters_at
     Buffer found  # a `Found` for each series
+    size_t work
+    Buffer deferred  # names, each after its size
+    Name resumed  # what is left of those in a later step
+    int64_t reduced_count  # rows of the group so far
 
 
 cdef struct Found:
@@ -174,11 +181,21 @@ cdef void _reply_samples(Request request, View view, Range* wanted) noexcept nog
     close_rows(&rows)
 
 
+cdef inline bint _has_worked_enough(Request request) noexcept nogil:
+    return _query.work + request.out_bytes >= STEP_WORK
+
+
 cdef void _take(Request request, const Series* series, Range* wanted) noexcept nogil:
     cdef Key key
     cdef Found found
+    cdef size_t size = series.name.size
     if stored_series(request, &key, series.name) != series or has_expired(request, &key):
         return
+    if _has_worked_enough(request):
+        append(&_query.deferred, &size, sizeof(size))
+        append(&_query.deferred, key.name, key.size)
+        return
+    _query.work += <size_t> SERIES_WORK + (SAMPLE_WORK * series.count if _query.shape in (ROWS, SAMPLES) else 0)
     found.key, found.slot, found.group = series.name, key.slot, Name(b"", 0)
     if _query.shape == SAMPLES:
         found.group = value_of_label(series, name_in(request, GROUP_AT))
@@ -220,6 +237,18 @@ cdef void _take_all(Request request, const Filter* filters, int count, Range* wa
                 label = label.next
 
 
+cdef void _take_deferred(Request request, const Filter* filters, int count, Range* wanted) noexcept nogil:
+    cdef const Series* series
+    cdef size_t size
+    cdef Key key
+    while _query.resumed.size and not request.error.size and not _has_worked_enough(request):
+        memcpy(&size, _query.resumed.start, sizeof(size))
+        series = stored_series(request, &key, Name(_query.resumed.start + sizeof(size), size))
+        _query.resumed = Name(_query.resumed.start + sizeof(size) + size, _query.resumed.size - sizeof(size) - size)
+        if series != NULL and _passes(series, filters, count):
+            _take(request, series, wanted)
+
+
 cdef int _parse_reducer(Request request, const Range* wanted) noexcept nogil:
     """0 if the request is refused."""
     cdef int reducer = aggregator_named(request.argv[REDUCER_AT], request.sizes[REDUCER_AT])
@@ -244,7 +273,9 @@ cdef int _find(Request request) noexcept nogil:
     cdef Filter* filters = <Filter*> allocate((count + 1) * sizeof(Filter))
     while parsed < count and _parse_filter(request, name_in(request, _query.filters_at + parsed), &filters[parsed]):
         parsed += 1
-    if parsed == count:
+    if parsed == count and _query.resumed.size:
+        _take_deferred(request, filters, count, &wanted)
+    elif parsed == count:
         _take_all(request, filters, count, &wanted)
     for at in range(<size_t> parsed):
         close_index(&filters[at].values)
@@ -266,7 +297,6 @@ cdef int _compare(const void* one, const void* other) noexcept nogil:
 cdef int _reduce(Request request) noexcept nogil:
     """The samples of all series are the last argument."""
     cdef size_t at, total = request.sizes[request.argc - 1] // sizeof(Sample)
-    cdef int64_t count = 0
     cdef Range wanted
     cdef Bucket bucket
     cdef double value
@@ -279,7 +309,7 @@ cdef int _reduce(Request request) noexcept nogil:
         ranked[at].rank = at
     qsort(ranked, total, sizeof(Ranked), _compare)
     at = 0
-    while at < total and count < wanted.count:
+    while at < total and _query.reduced_count < wanted.count:
         time = ranked[at].sample.time
         begin_bucket(&bucket, Sample(NO_TIME, 0), 0)
         while at < total and ranked[at].sample.time == time:
@@ -287,9 +317,8 @@ cdef int _reduce(Request request) noexcept nogil:
             at += 1
         value = NAN if reducer == SUM and not bucket.count else aggregate(&bucket, reducer, Sample(NO_TIME, 0), 0)
         reply_row(request, time, &value, 1)
-        count += 1
+        _query.reduced_count += 1
     free(ranked)
-    request.put_head(0, c"*", count)
     return 0
 
 
@@ -299,12 +328,16 @@ cdef int _reduce(Request request) noexcept nogil:
 _finding, _reducing = engine_handler(_find), engine_handler(_reduce)
 
 
-def find_series(client, query, Shape shape):
-    """The series of the client's database that a `LabelQuery` selects, as (key, slot, group, content). Raises CommandError."""
+def find_series(client, query, Shape shape, bytes names not None, size_t offset):
+    """Reads a step's share of the series that a `LabelQuery` selects, as (key, slot, group, content). Raises CommandError.
+
+    Also returns the `names` and the `offset` for the next step, which at first are empty and 0.
+    """
     cdef list argv = [query.reducer, query.group_label, *query.range], rows = []
     cdef const Found* found
     cdef size_t at, start = 0
     memset(&_query, 0, sizeof(_query))
+    _query.resumed = Name(<const char*> names + offset, len(names) - offset)
     _query.shape, _query.is_reverse, _query.with_labels = shape, query.is_reverse, query.with_labels
     _query.selected_at, _query.filters_at = len(argv), len(argv) + len(query.selected_labels)
     cdef Request request = run_args(_finding, client, argv + query.selected_labels + query.filters)
@@ -316,13 +349,17 @@ def find_series(client, query, Shape shape):
             content = PyBytes_FromStringAndSize(request.out + start, found.end - start)
             rows.append((found.key.start[:found.key.size], found.slot, found.group.start[:found.group.size], content))
             start = found.end
-        return rows
+        if _query.deferred.size:
+            return rows, _query.deferred.start[:_query.deferred.size], 0
+        return rows, names, len(names) - _query.resumed.size
     finally:
+        close(&_query.deferred)
         close(&_query.found)
         request.forget_reply()
 
 
-def reduced(client, query, bytes samples not None):
-    """The encoded samples of a group, from the contents of its series in the shape SAMPLES. Raises CommandError."""
-    _query.is_reverse = query.is_reverse
-    return _reducing(client, [query.reducer, query.group_label, *query.range, samples])
+def reduced(client, query, bytes samples not None, int64_t earlier):
+    """Encodes the rows of a group for some of its SAMPLES, and counts them with the `earlier` ones. Raises CommandError."""
+    _query.is_reverse, _query.reduced_count = query.is_reverse, earlier
+    rows = _reducing(client, [query.reducer, query.group_label, *query.range, samples])
+    return rows, _query.reduced_count

@@ -7,7 +7,7 @@ from typing import Any
 
 from node.base.errors import CommandError
 from node.base.integers import INT64_MAX
-from node.base.steps import Steps
+from node.base.steps import Steps, drained
 from node.client.client import Client
 from node.proxy.query import OldNodeError, Scope, Shards
 from node.registry.args import SYNTAX
@@ -15,7 +15,7 @@ from node.resp.encode import array, integer
 from node.search.aggregation.cursors import Cursor, Paging
 from node.search.aggregation.plan import Plan, Request, Section
 from node.search.aggregation.replies import encoded_rows, page
-from node.search.aggregation.tables import KEYS, Charge, Table, drained
+from node.search.aggregation.tables import KEYS, Charge, Table
 from node.search.arguments import Arguments
 from node.search.budget import REPLY_COPIES, Budget
 from node.search.functions import bytes_of

@@ -10,9 +10,9 @@ from sys import getsizeof
 from typing import Any
 
 from node.base.errors import CommandError
-from node.base.steps import Steps
+from node.base.steps import Steps, drained
 from node.search.aggregation.reducers import Reducer, scalars
-from node.search.aggregation.tables import BATCH, RANK, Charge, Table, drained
+from node.search.aggregation.tables import BATCH, RANK, Charge, Table
 from node.search.budget import Budget
 from node.search.functions import VALUE_BYTES, Column, bytes_of
 from node.search.query.ordering import rank_of

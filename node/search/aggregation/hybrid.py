@@ -12,7 +12,7 @@ from typing import Any
 
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
-from node.base.steps import Steps
+from node.base.steps import Steps, drained
 from node.client.client import Client
 from node.proxy.query import OldNodeError, Scope, Shards
 from node.resp.encode import array, bulk, integer
@@ -20,7 +20,7 @@ from node.search.aggregation.aggregating import PipelineQuery, Totals
 from node.search.aggregation.plan import Plan, Section
 from node.search.aggregation.replies import encoded_rows, warnings
 from node.search.aggregation.stages import Sort
-from node.search.aggregation.tables import KEYS, RANK, Charge, Table, drained
+from node.search.aggregation.tables import KEYS, RANK, Charge, Table
 from node.search.arguments import Arguments, shown
 from node.search.budget import REPLY_COPIES
 from node.search.index.schema import KEY

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from itertools import chain
 
-from node.base.steps import Steps
+from node.base.steps import Steps, drained
 from node.resp.encode import EMPTY_ARRAY, Encoder, array, integer, simple
 from node.search.aggregation.stages import Layout
-from node.search.aggregation.tables import STEP_BYTES, Charge, Table, drained
+from node.search.aggregation.tables import STEP_BYTES, Charge, Table
 from node.search.functions import VALUE_BYTES, Column, Value, text_of
 from node.search.index.reading import encode_strings
 from node.search.query.searching import PARTIAL

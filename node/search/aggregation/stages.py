@@ -9,8 +9,8 @@ from itertools import chain, compress, islice, repeat
 from operator import add, itemgetter
 from typing import Any, Protocol
 
-from node.base.steps import Steps
-from node.search.aggregation.tables import BATCH, DOCUMENT, RANK, STEP_BYTES, Charge, Reader, Table, drained
+from node.base.steps import Steps, drained
+from node.search.aggregation.tables import BATCH, DOCUMENT, RANK, STEP_BYTES, Charge, Reader, Table
 from node.search.budget import Budget
 from node.search.expressions import Expression
 from node.search.functions import VALUE_BYTES, Column, Value, bytes_of

@@ -7,14 +7,12 @@ puts the encoded values in front of it. So the order is total, and is the same w
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from node.base.steps import Steps
 from node.search.budget import Budget
 from node.search.functions import Column, bytes_of
 from node.search.query.ordering import merged
-
-T = TypeVar("T")
 
 BATCH = 1024
 RANK, DOCUMENT, KEYS = 0, 1, 1 << 16  # the columns of a plan are numbered between the last two
@@ -81,13 +79,6 @@ class Table(dict[int, Column]):
             for number, column in self.items():
                 self[number] = [column[row] for row in rows]
                 yield
-
-
-def drained(items: list[T]) -> Iterator[T]:
-    """Empties a list from its start, so that the items are freed one by one."""
-    items.reverse()
-    while items:
-        yield items.pop()
 
 
 def ordered(items: list[Any], count: int) -> Steps[list[Any]]:

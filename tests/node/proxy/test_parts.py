@@ -28,7 +28,7 @@ def shard_of(*slots: int) -> Shard:
     me = SimpleNamespace(slots=SlotSet(slots), is_primary=True)
     state = SimpleNamespace(me=me, migrating={}, importing={})
     core = SimpleNamespace(state=state, ok=True, copies=SimpleNamespace(original=None))
-    return Shard(core, {}, lambda _argv: (step for step in ()))
+    return Shard(core, {}, None, lambda _argv: (step for step in ()))
 
 
 @pytest.mark.parametrize(

@@ -52,7 +52,8 @@ def test_a_cursor_belongs_to_its_user_index_and_protocol(client, new_client):
 @pytest.mark.parametrize(
     "steps",
     [
-        "", "LIMIT 1 5", "LIMIT 4 9", "LIMIT 0 0", "LIMIT 0 6", "FILTER @n!=3 APPLY @n*2 AS m", "SORTBY 2 @n DESC",
+        "", "LIMIT 1 5", "LIMIT 4 9", "LIMIT 0 0", "LIMIT 0 6", "FILTER @n!=3 APPLY @n*2 AS m",
+        "SORTBY 2 @n DESC",
         "SORTBY 2 @n DESC MAX 5 APPLY @n%3 AS m SORTBY 1 @m LIMIT 1 3", "GROUPBY 1 @n", "ADDSCORES",
     ],
 )  # fmt: skip

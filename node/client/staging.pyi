@@ -1,0 +1,6 @@
+from node.base.steps import Steps
+from node.client.client import Client
+
+class StagedReply:
+    def fill(self, reply: bytes) -> Steps[None]: ...
+    def answer(self, client: Client) -> None: ...
