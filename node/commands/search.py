@@ -26,11 +26,12 @@ def query_command(
 @query_command(b"FT.SEARCH", arity=-3, since="1.0.0", complexity="O(N), N: documents that match a clause")
 def ft_search(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the documents of an index that match a query."""
-    return queries.answer(client, argv, partial(_search_query(), search, client))
+    return queries.answer(client, argv, partial(_search_query(search.exchange is not None), search, client))
 
 
 @cache  # an import statement in the command took 3 % of a small query's time
-def _search_query() -> Callable[[Search, Client, list[bytes]], Query]:
+def _search_query(is_in_cluster: bool) -> Callable[[Search, Client, list[bytes]], Query]:
     from node.search.query.searching import SearchQuery
+    from node.search.query.sharded import ShardedSearchQuery
 
-    return SearchQuery
+    return ShardedSearchQuery if is_in_cluster else SearchQuery

@@ -1,4 +1,4 @@
-"""FT.AGGREGATE, FT.CURSOR and FT.HYBRID. `node.search.aggregation` is imported with the first request."""
+"""FT.AGGREGATE, FT.CURSOR, FT.HYBRID and FT.PROFILE. Their code is imported with the first request."""
 
 from __future__ import annotations
 
@@ -56,10 +56,9 @@ def ft_cursor(queries: SpanningQueries, search: Search, client: Client, argv: li
     return OK
 
 
-@command(
-    b"FT.PROFILE", arity=-5, group="module", since="2.2.0", flags=READONLY | Flag.MODULE, complexity="O(1)",
-    categories=["search"], route=Route.FANOUT,
-)  # fmt: skip
-def ft_profile(_client: Client, _argv: list[bytes]) -> bytes:
-    """Is not supported."""
-    raise CommandError(b"FT.PROFILE is not supported: use FT.EXPLAIN and the slow log")
+@query_command(b"FT.PROFILE", arity=-5, since="2.2.0", complexity="That of the query")
+def ft_profile(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
+    """Runs a search or an aggregation, and reports its times and iterators."""
+    from node.search.profiling import ProfileQuery
+
+    return queries.answer(client, argv, partial(ProfileQuery, search, client))

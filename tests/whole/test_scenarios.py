@@ -58,6 +58,11 @@ SCENARIOS = {
             [Event("failover"), Event("failover", shard=1)],
         ],
     ),
+    "rankings while slots move": Scenario(
+        Setup(),
+        [Client("search")],
+        [[Event("reshard"), Event("failover", shard=2)], [Event("reshard-by-key", shard=1)]],
+    ),
     "a lost write without the durable mode": Scenario(
         Setup(limits=True, indexes=2),
         [Client("waiter"), Client("waiter", unsharded=True)],

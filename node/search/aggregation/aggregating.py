@@ -7,11 +7,11 @@ from typing import Any
 
 from node.base.errors import CommandError
 from node.base.integers import INT64_MAX
-from node.base.steps import Steps, drained
+from node.base.steps import Steps, drained, joined
 from node.client.client import Client
 from node.proxy.query import OldNodeError, Scope, Shards
 from node.registry.args import SYNTAX
-from node.resp.encode import array, integer
+from node.resp.encode import integer
 from node.search.aggregation.cursors import Cursor, Paging
 from node.search.aggregation.plan import Plan, Request, Section
 from node.search.aggregation.replies import encoded_rows, page
@@ -49,6 +49,11 @@ class PipelineQuery:
     @property
     def allows_partial(self) -> bool:
         return self._options.allows_partial
+
+    def trace(self) -> list[Any]:
+        """Returns the list that gets the iterators of the next part."""
+        self._options.traces = []
+        return self._options.traces
 
     def _round(self, scope: Scope) -> Round:
         if scope.argument is None and self._plan.computes_with_json:
@@ -111,6 +116,10 @@ class AggregateQuery(PipelineQuery):
         self._has_groups = len(self._bounds) < len(plan.sections)
         self._has_windows = self._paging is not None and not plan.is_arranged and len(plan.sections) == 1
 
+    @property
+    def has_cursor(self) -> bool:
+        return self._paging is not None
+
     def _take_options(self, args: Arguments) -> None:
         while args:
             match keyword := args.keyword():
@@ -168,14 +177,17 @@ class AggregateQuery(PipelineQuery):
         cursors, cursor = self._search.cursors, self._cursor
         if cursor is None:
             cursor = yield from self._open(client, shards)
-            reply = yield from self._page(shards, cursor)
-            return reply if self._paging is None else array([reply, integer(cursors.keep(cursor))])
-        cursors.claim(cursor)
-        try:
-            reply = yield from self._page(shards, cursor)
-        finally:  # after an error the same page can be read again
+            pieces = yield from self._page(shards, cursor)
+            if self._paging is None:
+                return (yield from joined(pieces))
             cursor_id = cursors.keep(cursor)
-        return array([reply, integer(cursor_id)])
+        else:
+            cursors.claim(cursor)
+            try:
+                pieces = yield from self._page(shards, cursor)
+            finally:  # after an error the same page can be read again
+                cursor_id = cursors.keep(cursor)
+        return b"".join([b"*2\r\n", *pieces, integer(cursor_id)])
 
     def _open(self, client: Client, shards: Shards) -> Steps[Cursor]:
         """Runs the rounds that precede the first page. Without WITHCURSOR, that page has all rows."""
@@ -232,7 +244,7 @@ class AggregateQuery(PipelineQuery):
         if is_last or cursor.ranked >= end - start:
             cursor.last_key = None
 
-    def _page(self, shards: Shards, cursor: Cursor) -> Steps[bytes]:
+    def _page(self, shards: Shards, cursor: Cursor) -> Steps[list[bytes]]:
         """Moves the cursor only at the end, when nothing can fail any more."""
         count, charge, used = cursor.paging.count, Charge(self._budget), 0
         rows: list[bytes] = []
@@ -250,10 +262,13 @@ class AggregateQuery(PipelineQuery):
             rows += batch
             yield
         cursor.is_partial |= shards.is_partial
-        reply = page(cursor.encoder, rows, cursor.total, cursor.is_partial)
+        while self._paging is None and cursor.items:  # so that the rows are freed in steps
+            del cursor.items[-16 * KEYS_MAX :]
+            yield
+        pieces = yield from page(cursor.encoder, rows, cursor.total, cursor.is_partial)
         if self._paging is not None:
             cursor.advance(used)
-        return reply
+        return pieces
 
     def _rows_of(
         self, shards: Shards, cursor: Cursor, keys: list[bytes], charge: Charge

@@ -12,10 +12,10 @@ from typing import Any
 
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
-from node.base.steps import Steps, drained
+from node.base.steps import Steps, drained, joined
 from node.client.client import Client
 from node.proxy.query import OldNodeError, Scope, Shards
-from node.resp.encode import array, bulk, integer
+from node.resp.encode import bulk, integer
 from node.search.aggregation.aggregating import PipelineQuery, Totals
 from node.search.aggregation.plan import Plan, Section
 from node.search.aggregation.replies import encoded_rows, warnings
@@ -228,14 +228,14 @@ class HybridQuery(PipelineQuery):
         results = yield from encoded_rows(client.reply, self._plan.layout(), tables, charge)
         budget.charge((REPLY_COPIES - 1) * charge.size_bytes)
         elapsed_ms = round((time.monotonic() - self._started_s) * 1000, 3)
-        return client.reply.map(
-            [
-                (bulk(b"total_results"), integer(totals.found)),
-                (bulk(b"results"), array(results)),
-                (bulk(b"warnings"), warnings(is_partial)),
-                (bulk(b"execution_time"), client.reply.double(elapsed_ms)),
-            ]
-        )
+        head = [client.reply.map_head(4), bulk(b"total_results"), integer(totals.found), bulk(b"results")]
+        tail = [
+            bulk(b"warnings"),
+            warnings(is_partial),
+            bulk(b"execution_time"),
+            client.reply.double(elapsed_ms),
+        ]
+        return (yield from joined(results, b"%b*%d\r\n" % (b"".join(head), len(results)), b"".join(tail)))
 
     def _combined(self, parts: list[Any]) -> Steps[list[Table]]:
         """Joins the two lists by their keys, and adds the combined scores."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import chain
 
 from node.base.steps import Steps, drained
-from node.resp.encode import EMPTY_ARRAY, Encoder, array, integer, simple
+from node.resp.encode import Encoder, array, simple
 from node.search.aggregation.stages import Layout
 from node.search.aggregation.tables import STEP_BYTES, Charge, Table
 from node.search.functions import VALUE_BYTES, Column, Value, text_of
@@ -63,18 +63,15 @@ def warnings(is_partial: bool) -> bytes:
     return array([simple(PARTIAL)] if is_partial else [])
 
 
-def page(encoder: Encoder, rows: list[bytes], total: int, is_partial: bool) -> bytes:
-    """The reply of FT.AGGREGATE, from encoded rows."""
+def page(encoder: Encoder, rows: list[bytes], total: int, is_partial: bool) -> Steps[list[bytes]]:
+    """Turns a list of encoded rows into the pieces of FT.AGGREGATE's reply."""
     if encoder.version == 2:
-        return array([integer(total), *rows])
-    head, tail = b"%2\r\n+extra_attributes\r\n", b"+values\r\n*0\r\n"
-    results = b"*%d\r\n%b%b%b" % (len(rows), head, (tail + head).join(rows), tail) if rows else EMPTY_ARRAY
-    return encoder.map(
-        [
-            (simple(b"attributes"), EMPTY_ARRAY),
-            (simple(b"format"), simple(b"STRING")),
-            (simple(b"results"), results),
-            (simple(b"total_results"), integer(total)),
-            (simple(b"warning"), warnings(is_partial)),
-        ]
-    )
+        rows.insert(0, b"*%d\r\n:%d\r\n" % (len(rows) + 1, total))
+        return rows
+    for at, row in enumerate(rows):
+        rows[at] = b"%%2\r\n+extra_attributes\r\n%b+values\r\n*0\r\n" % row
+        if at % 64 == 63:
+            yield
+    rows.insert(0, b"%%5\r\n+attributes\r\n*0\r\n+format\r\n+STRING\r\n+results\r\n*%d\r\n" % len(rows))
+    rows.append(b"+total_results\r\n:%d\r\n+warning\r\n%b" % (total, warnings(is_partial)))
+    return rows

@@ -12,9 +12,9 @@ _EXACT_MAX = 2.0**53
 def first_values(name: bytes, selection: Selection, docs: list[int]) -> Column:
     """Reads the first match of a field or a path. An integer that a double would round stays text."""
     if (source := selection.index.sources.get(name)) is not None:
-        return source.texts(selection.view, docs, False)
+        return source.texts(selection.view, docs, False, selection.budget.check)
     source = Source(name, True)
-    values: Column = source.texts(selection.view, docs, False)
+    values: Column = source.texts(selection.view, docs, False, selection.budget.check)
     for at, text in enumerate(values):
         number = number_of(text)
         if number is not None and (abs(number) < _EXACT_MAX or not text.lstrip(b"-").isdigit()):

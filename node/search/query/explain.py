@@ -65,7 +65,7 @@ class _Explainer:
             case tree.Word(text, fields, False) if not self._options.is_verbatim:
                 label = _label(fields)
                 return label + b"UNION ", (label + form for form in self._forms(text))
-        return _leaf(node), None
+        return leaf_text(node), None
 
     def _forms(self, word: bytes) -> Iterator[bytes]:
         yield word
@@ -78,10 +78,10 @@ def _label(fields: frozenset[bytes] | None) -> bytes:
 
 
 def _tag(value: bytes | tree.Pattern) -> bytes:
-    return (value or b'""') if isinstance(value, bytes) else _leaf(value)
+    return (value or b'""') if isinstance(value, bytes) else leaf_text(value)
 
 
-def _leaf(node: tree.Node) -> bytes:
+def leaf_text(node: tree.Node) -> bytes:
     match node:
         case tree.Word(text, fields):
             return _label(fields) + (text or b'""')

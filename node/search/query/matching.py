@@ -59,13 +59,14 @@ def select(
     budget: Budget,
     scores: bool = True,
     statistics: Statistics | None = None,
+    matcher: type[Matcher] | None = None,
 ) -> Steps[Selection]:
     """Opens the stream of a query's matches. Raises CommandError.
 
     Without `scores`, those of the selection mean nothing. Without `statistics`, this node's are used.
     """
     view = yield from _view_for(index, root, scope)
-    selection = yield from Matcher(index, view, options, budget, scores, statistics).select(root)
+    selection = yield from (matcher or Matcher)(index, view, options, budget, scores, statistics).select(root)
     if scope.slots is not None and REPORTED in scope.slots:
         for hits in selection.windows():
             scope.reported += view.keys_marked(hits, REPORTED)
@@ -78,6 +79,9 @@ def statistics_of(
 ) -> Steps[Statistics]:
     """Returns this node's share of the statistics that a query is scored with. Raises CommandError."""
     view = yield from _view_for(index, root, scope)
+    if scope.slots is not None and REPORTED in scope.slots:  # all their documents count, not only matches
+        for hits in windows(view, Everything(view)):
+            scope.reported += view.keys_marked(hits, REPORTED)
     frequencies = {}
     for node in tree.walk(root):
         for group in (yield from groups_of(index, options, node)) if isinstance(node, Text) else ():

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
 from node.config import table as directives
@@ -26,6 +28,7 @@ class Options:
     slop: int | None = None
     in_order = False
     in_fields: frozenset[bytes] | None = None
+    traces: list[Any] | None = None  # see `node.search.query.tracing`
     in_keys: list[bytes] | None = None
 
     def __init__(self, config: Config) -> None:

@@ -26,6 +26,7 @@ from node.search.query.matching import select, statistics_of
 from node.search.query.options import Options
 from node.search.query.selection import SCORE, Selection
 from node.search.query.statistics import Statistics
+from node.search.query.tracing import TracingMatcher
 
 STATISTICS, HIGHEST, RANKS, ROWS = range(4)
 DEEP_OFFSET = 64
@@ -64,7 +65,8 @@ class Round(NamedTuple):
         if self.keys is not None:
             options = copy(options)
             options.in_keys = self.keys
-        return select(index, root, options, scope, budget, scores, self.statistics)
+        matcher = None if options.traces is None else TracingMatcher
+        return select(index, root, options, scope, budget, scores, self.statistics, matcher)
 
     def scoring_part(
         self, index: Index, root: tree.Node, options: Options, scope: Scope, budget: Budget

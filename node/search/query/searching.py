@@ -1,4 +1,4 @@
-"""FT.SEARCH. Each node sends its count and its first rows with their content, so one round trip is enough."""
+"""FT.SEARCH. Each node finds its count and its first rows. `sharded.py` adds the rounds of a cluster."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from operator import add, itemgetter
 from typing import Any
 
 from node.base.errors import CommandError
-from node.base.steps import Steps
+from node.base.steps import Steps, joined
 from node.client.client import Client
 from node.config import table as directives
 from node.proxy.query import Scope
-from node.resp.encode import bulk, format_double
+from node.resp.encode import Encoder, array, bulk, format_double
 from node.search.arguments import Arguments, shown
 from node.search.budget import REPLY_COPIES, Budget
 from node.search.index.reading import encode_pairs, strings_bytes
@@ -21,21 +21,22 @@ from node.search.index.schema import FIELDS_MAX, KEY, Kind
 from node.search.query import tree
 from node.search.query.clauses import circle_of, range_of
 from node.search.query.highlight import Highlighter
-from node.search.query.matching import select
 from node.search.query.options import Options
 from node.search.query.ordering import Ranked, first_matches, merged
 from node.search.query.parser import parse_query
+from node.search.query.rounds import Round
 from node.search.query.selection import Selection
+from node.search.query.tracing import explanations
 from node.search.service import Search
 
 PARTIAL = b"Not every shard has answered in time, so the results are incomplete"
 
 _STEP_ROWS = 128
 _STEP_BYTES = 1 << 18
-_FLAGS = (b"NOCONTENT", b"WITHSCORES", b"WITHPAYLOADS", b"WITHSORTKEYS")
+_FLAGS = (b"NOCONTENT", b"WITHSCORES", b"WITHPAYLOADS", b"WITHSORTKEYS", b"EXPLAINSCORE")
 
 _Row = Sequence[Any]
-"""A `Ranked`, and then the other columns below."""
+"""A `Ranked`, and then the other columns below. EXPLAINSCORE adds one more."""
 _KEY, _DOCUMENT, _DISTANCE, _SCORE, _PAYLOAD, _SORT_KEY, _PAIRS = map(itemgetter, range(2, 9))
 
 
@@ -62,6 +63,10 @@ class SearchQuery:
                 raise args.unknown()
         if self._offset + self._count > (limit := search.config[directives.SEARCH_MAX_SEARCH_RESULTS]):
             raise CommandError(b"LIMIT exceeds maximum of %d" % limit)
+        if b"EXPLAINSCORE" in self._flags:
+            if b"WITHSCORES" not in self._flags:
+                raise CommandError(b"EXPLAINSCORE must be accompanied with WITHSCORES")
+            self.trace()
         self.timeout_ms, self.allows_partial = options.timeout_ms, options.allows_partial
         root = parse_query(argv[2], self._index.schema, options)
         if self._filters and type(root) is tree.Nearest:
@@ -92,8 +97,6 @@ class SearchQuery:
             self._highlighter.take(keyword, args)
         elif keyword in (b"FILTER", b"GEOFILTER"):
             self._filters.append(self._filter(keyword, args))
-        elif keyword == b"EXPLAINSCORE":
-            raise CommandError(b"EXPLAINSCORE is not supported")
         else:
             return keyword in (b"WITHCOUNT", b"WITHOUTCOUNT")  # the count is always exact
         return True
@@ -120,12 +123,30 @@ class SearchQuery:
 
     # On each node
 
-    def part(self, _client: Client, scope: Scope) -> Steps[tuple[int, list[_Row]]]:
-        """The count, and the sorted rows. After KNN all are sent: any may be among the nearest overall."""
+    def trace(self) -> list[Any]:
+        """Returns the list that gets the iterators of the next part."""
+        self._options.traces = []
+        return self._options.traces
+
+    @property
+    def _has_scores(self) -> bool:
+        return b"WITHSCORES" in self._flags or (self._sort_name is None and self._count > 0)
+
+    def part(self, _client: Client, scope: Scope) -> Steps[Any]:
+        return self._rows_part(Round.of(scope), scope)
+
+    def _select(self, asked: Round, scope: Scope) -> Steps[Selection]:
         if self._sort_name in self._index.schema.by_name:
             yield from self._index.wait_for([self._sort_name])
-        scores = b"WITHSCORES" in self._flags or (self._sort_name is None and self._count > 0)
-        selection = yield from select(self._index, self._tree, self._options, scope, self._budget, scores)
+        return (
+            yield from asked.select(
+                self._index, self._tree, self._options, scope, self._budget, self._has_scores
+            )
+        )
+
+    def _rows_part(self, asked: Round, scope: Scope) -> Steps[tuple[int, list[_Row]]]:
+        """The count, and the sorted rows. After KNN all are sent: any may be among the nearest overall."""
+        selection = yield from self._select(asked, scope)
         wanted = self._offset + self._count if self._count else 0
         if wanted and self._nearest is not None:
             wanted = self._nearest.count
@@ -147,6 +168,10 @@ class SearchQuery:
                 yield
             batch = self._rows(selection, ranked[start : start + count])
             self._budget.charge(REPLY_COPIES * (size := strings_bytes(batch)))
+            if self._options.traces and b"EXPLAINSCORE" in self._flags:
+                root, docs = self._options.traces[-1], list(map(_DOCUMENT, batch))
+                found = yield from explanations(selection, root, self._options.scorer, docs)
+                batch = [(*row, explanation) for row, explanation in zip(batch, found, strict=True)]
             rows += batch
             start, count = start + count, min(count * _STEP_BYTES // size + 1, _STEP_ROWS)
         return rows
@@ -218,24 +243,35 @@ class SearchQuery:
             if nearest := sorted([(_DISTANCE(row), _KEY(row)) for row in chain(*runs)])[:total]:
                 runs = [[row for row in run if (_DISTANCE(row), _KEY(row)) <= nearest[-1]] for run in runs]
         rows = (yield from merged(runs, self._offset + self._count))[self._offset - self._skipped :]
+        return (yield from self._encoded(client, total, rows, is_partial))
+
+    def _encoded(self, client: Client, total: int, rows: list[_Row], is_partial: bool) -> Steps[bytes]:
         encode = self._flat if client.reply.version == 2 else self._mapped
-        pieces = []
-        for start in range(0, len(rows), 4 * _STEP_ROWS):
+        pieces, size = [], 0
+        for start in range(0, len(rows), _STEP_ROWS // 2):
             if start:
                 yield
-            pieces += encode(client, rows[start : start + 4 * _STEP_ROWS])
+            pieces += (some := encode(client, rows[start : start + _STEP_ROWS // 2]))
+            size += strings_bytes(some)
+            if (more := REPLY_COPIES * size - self._budget.size_bytes) > 0:  # for the rows of other nodes
+                self._budget.charge(more)
         if client.reply.version == 2:
-            return b"*%d\r\n:%d\r\n%b" % (1 + len(pieces), total, b"".join(pieces))
+            return (yield from joined(pieces, b"*%d\r\n:%d\r\n" % (1 + len(pieces), total)))
+        head = b"%%5\r\n+attributes\r\n*0\r\n+format\r\n+STRING\r\n+results\r\n*%d\r\n" % len(pieces)
+        warnings = b"*1\r\n+%b\r\n" % PARTIAL if is_partial else b"*0\r\n"
         return (
-            b"%%5\r\n+attributes\r\n*0\r\n+format\r\n+STRING\r\n+results\r\n*%d\r\n%b+total_results\r\n:%d\r\n+warning\r\n%b"
-            % (len(pieces), b"".join(pieces), total, b"*1\r\n+%b\r\n" % PARTIAL if is_partial else b"*0\r\n")
+            yield from joined(pieces, head, b"+total_results\r\n:%d\r\n+warning\r\n%b" % (total, warnings))
         )
+
+    def _score(self, encoder: Encoder, row: _Row) -> bytes:
+        score = encoder.double(_SCORE(row))
+        return array([score, _nested(row[-1])]) if b"EXPLAINSCORE" in self._flags else score
 
     def _flat(self, client: Client, rows: list[_Row]) -> list[bytes]:
         flags, encoder = self._flags, client.reply
         columns = [list(map(bulk, map(_KEY, rows)))]
         if b"WITHSCORES" in flags:
-            columns.append([encoder.double(_SCORE(row)) for row in rows])
+            columns.append([self._score(encoder, row) for row in rows])
         if b"WITHPAYLOADS" in flags:
             columns.append([encoder.optional(_PAYLOAD(row)) for row in rows])
         if b"WITHSORTKEYS" in flags:
@@ -249,7 +285,7 @@ class SearchQuery:
         for row in rows:
             entries = [b"+id\r\n" + bulk(_KEY(row))]
             if b"WITHSCORES" in flags:
-                entries.append(b"+score\r\n" + encoder.double(_SCORE(row)))
+                entries.append(b"+score\r\n" + self._score(encoder, row))
             if b"WITHPAYLOADS" in flags:
                 entries.append(b"+payload\r\n" + encoder.optional(_PAYLOAD(row)))
             if b"WITHSORTKEYS" in flags:
@@ -258,6 +294,10 @@ class SearchQuery:
                 entries.append(b"+extra_attributes\r\n" + encode_pairs([pairs], True)[0])
             maps.append(b"%%%d\r\n%b+values\r\n*0\r\n" % (len(entries) + 1, b"".join(entries)))
         return maps
+
+
+def _nested(lines: Any) -> bytes:
+    return bulk(lines) if isinstance(lines, bytes) else array(list(map(_nested, lines)))
 
 
 def _without(pairs: list[bytes], name: bytes) -> list[bytes]:

@@ -116,8 +116,7 @@ class Selection:
             return [*self.index.numbers[name].values(docs)]
         if field is None:
             return [*self.texts(docs, name)]
-        is_multiple = self._lists_matches and not field.is_sortable
-        texts = self.index.sources[name].texts(self.view, docs, is_multiple, self.budget.check)
+        texts = self.index.sources[name].texts(self.view, docs, False, self.budget.check)
         if field.is_sortable and not field.is_unnormalized and not field.is_case_sensitive:
             return [text and fold(text) for text in texts]
         return [*texts]

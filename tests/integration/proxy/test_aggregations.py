@@ -18,13 +18,14 @@ REDUCERS = (
 )  # fmt: skip
 REQUESTS = (
     ("*", "LOAD *"),
+    ("red|wine", "ADDSCORES LOAD * SORTBY 2 @__score DESC LIMIT 70 9 SCORER BM25STD.NORM"),
     ("*", "LOAD 1 __key APPLY split(@g) AS l SORTBY 4 @l DESC @t ASC LIMIT 5 20"),
     ("red", "WITHCOUNT FILTER @n>0 LIMIT 3 30 GROUPBY 2 @t @g REDUCE COUNT 0"),
     ("*", "APPLY split(@g) AS l GROUPBY 1 @l REDUCE " + " REDUCE ".join(REDUCERS)),
     ("*", "GROUPBY 2 @g @t REDUCE SUM 1 @n AS s GROUPBY 0 REDUCE MAX 1 @s"),
     ("red=>[KNN 7 @v $q AS d]", "GROUPBY 1 @g REDUCE AVG 1 @d REDUCE COUNT 0 DIALECT 2"),
 )
-HYBRID = "SEARCH red SCORER DOCSCORE VSIM @v $q KNN 2 K 15 LOAD 3 @__key @__score @n LIMIT 0 30"
+HYBRID = "SEARCH red VSIM @v $q KNN 2 K 15 LOAD 3 @__key @__score @n LIMIT 0 30"
 PARAMS = ("PARAMS", 2, "q", struct.pack("<2f", 1, 0))
 
 

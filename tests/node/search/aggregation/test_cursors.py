@@ -75,7 +75,8 @@ def test_a_page_that_is_too_large_can_be_read_in_smaller_ones(client):
     client.call("CONFIG", "SET", "search-max-query-memory", "3mb")
     _, cursor = client.call(*REQUEST, "LOAD", "*")
     assert "memory" in client.error("FT.CURSOR", "READ", "i", cursor, "COUNT", 5)
-    assert client.call("FT.CURSOR", "READ", "i", cursor, "COUNT", 1)[0][1][:2] == ROWS[2]
+    [_, row], _ = client.call("FT.CURSOR", "READ", "i", cursor, "COUNT", 1)
+    assert row[row.index(b"n") + 1] == b"2"
 
 
 def test_cursors_are_limited(client, monkeypatch):
