@@ -192,6 +192,7 @@ bench: $(VENV)/installed-for-tests
 	@$(BIN)/python tests/bench/migration.py
 	@$(BIN)/python tests/bench/peaks.py
 	@$(BIN)/python tests/bench/large.py
+	@$(BIN)/python tests/bench/search_shards.py
 	@$(BIN)/python tests/bench/fragmentation.py
 
 package: $(VENV)/installed-for-tests
