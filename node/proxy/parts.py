@@ -46,6 +46,7 @@ PARTIAL_WAIT_S = 0.1  # enough for the nodes to agree on a slot that has just mo
 PAUSE_S_MIN, PAUSE_S_MAX = 0.002, 0.25
 DELETED_AT_ONCE = 128
 _UNCHARGED_BYTES = 8192
+_OF_OLD_NODES = (SYNTAX, b"FT.PROFILE is not supported", b"EXPLAINSCORE is not supported")
 _NOT_READY = (b"LOADING", b"MASTERDOWN")
 _NO_SLOTS, _ALL_SLOTS = SlotSet(), SlotSet.all()
 _slots_in = lru_cache(maxsize=256)(SlotSet.from_bitmap)
@@ -69,7 +70,7 @@ class Wanted(NamedTuple):
     def decode(cls, data: bytes) -> Wanted:
         """Raises CommandError."""
         if not data:
-            return cls()
+            return _OWN_SLOTS
         try:
             bitmap, excluded, *argument = msgpack.unpackb(data)
             if bitmap is None:
@@ -79,6 +80,9 @@ class Wanted(NamedTuple):
         except (ValueError, TypeError):
             raise CommandError(SYNTAX) from None
         raise CommandError(SYNTAX)
+
+
+_OWN_SLOTS = Wanted()
 
 
 class Part(NamedTuple):
@@ -128,7 +132,7 @@ class Shard(NamedTuple):
                     if monotonic() >= deadline_s:
                         raise LateError
                     yield
-                    if state.migrating or self._owned() != owned:
+                    if state.migrating or (self._owned() is not owned and self._owned() != owned):
                         break
             except StopIteration as done:
                 part: Part = done.value
@@ -168,6 +172,18 @@ def _marks(bitmap: bytes, migrating: tuple[int, ...]) -> bytes:
     for slot in migrating:
         marks[slot] = REPORTED
     return bytes(marks)
+
+
+@lru_cache(maxsize=16)
+def _coverage(*bitmaps: bytes) -> tuple[SlotSet, list[int]]:
+    """Returns the union of the sets but those that are empty or overlap, and their places from the last."""
+    covered, unusable = _NO_SLOTS, []
+    for at, slots in reversed(list(enumerate(map(_slots_in, bitmaps)))):
+        if slots and not slots & covered:
+            covered |= slots
+        else:
+            unusable.append(at)
+    return _ALL_SLOTS if covered == _ALL_SLOTS else covered, unusable
 
 
 class Gathering:
@@ -283,7 +299,7 @@ class Gathering:
                 if not reply.startswith(b"-"):
                     bitmap, migrating, reported, content = yield from unpacked_bulk(reply, self._charge)
                     parts[node] = Part(_slots_in(bitmap), migrating, reported, content)
-                elif reply[1:-2] == SYNTAX and wanted[node].argument is not None:
+                elif wanted[node].argument is not None and reply[1:].startswith(_OF_OLD_NODES):
                     raise OldNodeError
                 else:
                     self._refused(node, reply[1:-2])
@@ -294,12 +310,9 @@ class Gathering:
                 pool.close()  # which ends the other nodes' work
             else:
                 self._proxy.take_back(self._client, pool)
-        covered = _NO_SLOTS
-        for node, part in list(parts.items()):
-            if part.slots and not part.slots & covered:
-                covered |= part.slots
-            else:
-                del parts[node]
+        covered, unusable = _coverage(*[part.slots.bitmap() for part in parts.values()])
+        for at in unusable:
+            del parts[list(parts)[at]]
         return covered
 
     def _charge(self, size_bytes: int) -> None:

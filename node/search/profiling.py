@@ -10,11 +10,12 @@ from typing import Any
 from node.base.errors import CommandError
 from node.base.steps import Steps
 from node.client.client import Client
-from node.proxy.query import OldNodeError, Scope, Shards
+from node.proxy.query import Scope, Shards
 from node.resp.encode import Encoder, array, bulk, integer, simple
 from node.search.aggregation.aggregating import AggregateQuery
 from node.search.aggregation.hybrid import HybridQuery
 from node.search.arguments import Arguments
+from node.search.query.rounds import Round
 from node.search.query.sharded import ShardedSearchQuery
 from node.search.query.tracing import Clause
 from node.search.service import Search
@@ -103,17 +104,8 @@ class _TimedShards:
         self.rounds: list[Profile] = []
 
     def ask(self, argument: Any = None, keeps: Callable[[Any], bool] | None = None) -> Steps[list[Any]]:
-        if argument is None:
-            raise OldNodeError
-        start_s = perf_counter()
-        try:
-            parts = yield from self._shards.ask(
-                argument, None if keeps is None else lambda part: keeps(part[0])
-            )
-        except CommandError as refused:
-            if refused.text.startswith(b"FT.PROFILE is not supported"):
-                raise OldNodeError from None
-            raise
+        start_s, argument = perf_counter(), argument or Round()
+        parts = yield from self._shards.ask(argument, None if keeps is None else lambda part: keeps(part[0]))
         self.is_partial = self._shards.is_partial
         self.rounds.append({b"Type": _GOALS[argument.goal], b"Time": _since(start_s)})
         if argument.keys is None:

@@ -204,6 +204,8 @@ class AggregateQuery(PipelineQuery):
             wanted = Round(ROWS if cursor.has_rows else RANKS, cursor.statistics)
             parts = yield from shards.ask(wanted)
         except OldNodeError:
+            if self._plan.computes_with_json:
+                raise
             cursor.has_rows, wanted = True, Round()
             parts = yield from shards.ask()
         tables, totals = yield from self._results(wanted, parts)

@@ -54,7 +54,9 @@ class ShardedSearchQuery(SearchQuery):
         return self._rows_part(wanted, scope)
 
     def _differs_from_earlier_releases(self) -> bool:
-        """Whether their rows would be in another order, so that the two cannot be merged."""
+        """Whether their rows have other columns or another order, so that the two cannot be merged."""
+        if b"EXPLAINSCORE" in self._flags:
+            return True
         schema = self._index.schema
         field = schema.by_name.get(self._sort_name or b"")
         return schema.is_json and field is not None and field.kind is not Kind.NUMERIC
@@ -100,10 +102,13 @@ class ShardedSearchQuery(SearchQuery):
             if self._offset >= DEEP_OFFSET and self._count and self._nearest is None and shards.are_several:
                 total, rows = yield from self._deep_page(shards, statistics)
                 return (yield from self._encoded(client, total, rows, shards.is_partial))
-            follows_statistics = statistics is not None and statistics.highest is None
-            parts = yield from shards.ask(Round(ROWS, statistics), _is_empty if follows_statistics else None)
+            if statistics is not None:
+                keeps = _is_empty if statistics.highest is None else None  # else the last round was HIGHEST
+                parts = yield from shards.ask(Round(ROWS, statistics), keeps)
+            else:
+                parts = yield from shards.ask(Round() if self._differs_from_earlier_releases() else None)
         except OldNodeError:
-            if b"EXPLAINSCORE" in self._flags:
+            if self._differs_from_earlier_releases():
                 raise
             parts = yield from shards.ask()
         return (yield from self.reply(client, [part[:2] for part in parts], shards.is_partial))
