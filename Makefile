@@ -184,6 +184,7 @@ bench: $(VENV)/installed-for-tests
 	@$(BIN)/python tests/bench/workers.py
 	@$(BIN)/python tests/bench/workers.py --others
 	@$(BIN)/python tests/bench/proxy.py
+	@$(BIN)/python tests/bench/search.py
 	@$(BIN)/python tests/bench/messages.py --cpu 0
 	@$(BIN)/python tests/bench/testing.py
 	@$(BIN)/python tests/bench/connecting.py --cpu 0

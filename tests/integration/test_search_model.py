@@ -113,16 +113,19 @@ class Trial:
         scores = {key.decode(): float(score) for key, score in zip(rows[::2], rows[1::2], strict=True)}
         assert (total, sorted(scores)) == (len(expected), sorted(expected)), (text, queries.params)
         assert list(scores) == sorted(scores, key=lambda key: (-scores[key], key)), text
-        if queries.has_scores and len(self.clients) == 1:  # a shard scores by its own statistics
+        start, size = self.rng.randrange(40), self.rng.randint(1, 10)
+        page = self.search(queries, text, "NOCONTENT", "WITHSCORES", "LIMIT", start, size)
+        assert page == [total, *rows[2 * start : 2 * (start + size)]], text
+        if len(self.clients) == 1:  # a shard scores by its own statistics
             assert scores == pytest.approx(expected, rel=1e-4), (text, queries.params)
 
     def check_page(self, queries: model.Queries, text: str, expected: model.Scores) -> None:
-        field, order = self.rng.choice(["n", "m", "title"]), self.rng.choice(["ASC", "DESC"])
+        field, order = self.rng.choice(["n", "m", "title", "body"]), self.rng.choice(["ASC", "DESC"])
         start, size = self.rng.randrange(12), self.rng.randint(1, 30)
         values = {key: self.stored[key][field] for key in sorted(expected) if field in self.stored[key]}
         keys = sorted(
             values,
-            key=lambda key: values[key].lower() if field == "title" else values[key],
+            key=lambda key: values[key].lower() if field == "title" and not self.is_json else values[key],
             reverse=order == "DESC",
         )
         keys += sorted(expected.keys() - values.keys())

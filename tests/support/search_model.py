@@ -158,6 +158,20 @@ def bm25(documents: Documents, words: list[str], fields: list[str], weighs: bool
     }
 
 
+def wildcard(documents: Documents) -> Scores:
+    """As a word with a rarity of 1 that each document has once."""
+    lengths = {key: frequency(document, None, list(WEIGHTS)) for key, document in documents.items()}
+    mean = sum(lengths.values()) / max(1, len(documents))
+    return {key: 2.2 / (1 + 1.2 * (0.25 + 0.75 * length / mean)) for key, length in lengths.items()}
+
+
+def stemmed(documents: Documents, word: str, fields: list[str]) -> Scores:
+    """Redis has three terms for a word, and the weights of fields apply only to the first."""
+    inflected = [form for form in forms_of(word) if form in STEMS]
+    terms = [([word], fields, True), (inflected, fields, False), ([STEMS.get(word, "")], fields, False)]
+    return any_of([bm25(documents, *term) for term in terms])
+
+
 def any_of(parts: list[Scores]) -> Scores:
     return {key: sum(part.get(key, 0) for part in parts) for each in parts for key in each}
 
@@ -179,12 +193,11 @@ def where(text: str, holds: Callable[[Document], Any]) -> Query:
 
 
 class Queries:
-    """Makes one random query. `has_scores` is whether the model knows the scores of all its clauses."""
+    """Makes one random query."""
 
     def __init__(self, rng: random.Random) -> None:
         self.rng = rng
         self.params: list[str | bytes] = []
-        self.has_scores = True
 
     def parameter(self, value: str | bytes) -> str:
         name = f"p{len(self.params)}"
@@ -194,7 +207,7 @@ class Queries:
     def query(self, depth: int) -> Query:
         rng = self.rng
         if depth == 0:
-            return rng.choice([self.word, self.word, self.word, self.unscored])()
+            return rng.choice([self.word, self.other])()
         parts = [self.query(rng.randrange(depth)) for _ in range(rng.randint(2, 3))]
         texts, (text, matches) = [f"({part.text})" for part in parts], parts[0]
         return rng.choice([
@@ -217,13 +230,9 @@ class Queries:
         if self.rng.random() < 0.3:
             return Query(f'{label}"{word}"', lambda docs: bm25(docs, [word], fields))
         text = self.rng.choice([word, word.upper(), self.parameter(word)])
-        inflected = [form for form in forms_of(word) if form in STEMS]
-        # Redis has three terms for a word, and the weights of fields apply only to the first.
-        terms = [([word], fields, True), (inflected, fields, False), ([STEMS.get(word, "")], fields, False)]
-        return Query(label + text, lambda docs: any_of([bm25(docs, *term) for term in terms]))
+        return Query(label + text, lambda docs: stemmed(docs, word, fields))
 
-    def unscored(self) -> Query:
-        self.has_scores = False
+    def other(self) -> Query:
         kinds = [
             self.pattern,
             self.phrase,
@@ -235,7 +244,7 @@ class Queries:
         ]
         field = self.rng.choice(["body", "tags", "n"])
         missing = where(f"ismissing(@{field})", lambda document: field not in document)
-        return self.rng.choice([*kinds, lambda: missing, lambda: where("*", lambda _: True)])()
+        return self.rng.choice([*kinds, lambda: missing, lambda: Query("*", wildcard)])()
 
     def pattern(self) -> Query:
         (label, fields), word = self.fields(), self.rng.choice(WORDS)
@@ -245,11 +254,11 @@ class Queries:
         text, words = glob, [each for each in WORDS if fnmatchcase(each, glob.removeprefix("w'").rstrip("'"))]
         if marks := self.rng.choice(["", "", "%", "%%"]):
             text, words = marks + word + marks, [each for each in WORDS if edits(word, each) <= len(marks)]
-        return where(label + text, lambda document: frequency(document, words, fields))
+        return Query(label + text, lambda docs: any_of([bm25(docs, [each], fields) for each in words]))
 
     def phrase(self) -> Query:
         (label, fields), words = self.fields(), self.rng.sample(WORDS, self.rng.choice([2, 2, 3]))
-        if self.rng.random() < 0.5:
+        if is_exact := self.rng.random() < 0.5:
             text, slop, in_order, forms = (
                 '"{}"'.format(" of ".join(words)),
                 0,
@@ -266,7 +275,14 @@ class Queries:
             near = (each for each in places if max(each) - min(each) < slop + len(each))
             return any(not in_order or all(a < b for a, b in pairwise(each)) for each in near)
 
-        return where(label + text, lambda doc: any(is_in(words_of(doc.get(field, ""))) for field in fields))
+        def matches(docs: Documents) -> Scores:
+            placed = where(text, lambda doc: any(is_in(words_of(doc.get(field, ""))) for field in fields))
+            scores = [
+                bm25(docs, [word], fields) if is_exact else stemmed(docs, word, fields) for word in words
+            ]
+            return all_of([placed.matches(docs), *scores])
+
+        return Query(label + text, matches)
 
     def tags(self) -> Query:
         field = self.rng.choice(["tags", "code"])

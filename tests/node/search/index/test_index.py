@@ -10,6 +10,7 @@ from itertools import product
 
 import pytest
 
+import search_model as model
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.steps import at_once
@@ -26,6 +27,7 @@ from node.search.index.tokens import distance_between, fold, words_in
 from node.search.query import nearest
 from node.search.query.matching import select
 from node.search.query.options import Options
+from node.search.query.ordering import first_matches
 from node.search.query.parser import parse_query
 from search_model import edits
 
@@ -100,6 +102,63 @@ def test_a_query_sees_the_documents_of_one_instant(monkeypatch):
     assert indexed.keys("@t:{new} teapot") == keys
 
 
+def test_long_lists_in_small_windows_agree_with_the_model(monkeypatch):
+    """Terms have several blocks and runs, and writes and purges come between the windows."""
+    monkeypatch.setattr("node.search.index.windows.STEP_WORK", 200)
+    rng, documents = random.Random(5), {}
+    indexed = Indexed(" ".join(f"{name} {kind}" for name, kind in model.FIELDS.items()))
+
+    def encoded(value):
+        return value if isinstance(value, bytes) else value.encode()
+
+    def write(count):
+        for key in map(str, rng.sample(range(900), count)):
+            documents[key] = new = model.random_document(rng)
+            new.pop("graph", None)
+            indexed.put(key.encode(), **{name: encoded(model.stored(name, new[name], False)) for name in new})
+        if indexed.index.has_work():
+            indexed.index.work()
+
+    write(900)
+    for _ in range(40):
+        text, matches = (queries := model.Queries(rng)).query(rng.randrange(3))
+        params = dict(zip(queries.params[::2], map(encoded, queries.params[1::2]), strict=True))
+        expected, selection, found = matches(documents), at_once(indexed.steps(text, **params)), []
+        for number, docs in enumerate(selection.batches()):
+            found += zip(selection.keys(docs), selection.scores(docs), strict=True)
+            write(15 if number < 8 else 0)
+        assert {key.decode(): score for key, score in found} == pytest.approx(expected, rel=1e-4), text
+        start = rng.randrange(len(found) + 1)
+        page = at_once(first_matches(selection, None, False, start, start + 300))
+        assert [row[1:3] for row in page] == sorted((-score, key) for key, score in found)[
+            start : start + 300
+        ]
+        assert selection.scores([row[3] for row in page]) == [-row[1] for row in page]
+    assert selection.view.end < indexed.index.documents.made / 2
+
+
+def test_an_intersection_skips_to_each_document_of_a_long_list():
+    indexed = Indexed("id TAG w TEXT")
+    for number in range(3000):
+        indexed.put(b"%d" % number, id=b"%d" % number, w=b"pot " * (number % 7 if number % 500 else 400))
+    for number in range(0, 3000, 5):
+        selection = at_once(indexed.steps(f"pot @id:{{{number}}}"))
+        assert selection.matches.work < 100
+        assert keys_of(selection) == [b"%d" % number] * bool(number % 7 or not number % 500)
+
+
+def test_scores_count_only_the_documents_in_scope():
+    whole, part, slots = Indexed("w TEXT"), Indexed("w TEXT"), bytes(slot % 2 for slot in range(16384))
+    for number in range(60):
+        key, text = b"%d" % (number % 40), b"pots " * (number % 3) + b"tea"
+        whole.put(key, w=text)
+        if slots[whole.db.key_slot(key)] and number % 40 > 5:
+            part.put(key, w=text)
+        one = at_once(whole.steps("pot", Scope(slots, [b"%d" % each for each in range(6)])))
+        other = at_once(part.steps("pot"))
+        assert one.scores(docs_of(one)) == other.scores(docs_of(other))
+
+
 def test_nearest_vectors_include_keys_that_were_written_meanwhile():
     indexed = Indexed("t TAG " + vector_field("FLAT", 1))
     for number in range(5):
@@ -149,7 +208,7 @@ def test_a_distance_does_not_depend_on_the_place_in_a_batch(metric, dimensions):
 
 
 def test_dead_documents_are_purged_and_their_numbers_used_again():
-    indexed, sizes = Indexed("t TAG n NUMERIC w TEXT"), []
+    indexed, sizes = Indexed("t TAG SORTABLE n NUMERIC w TEXT"), []
     for round_ in range(12):
         for number in range(300):
             indexed.put(

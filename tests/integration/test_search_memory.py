@@ -1,0 +1,103 @@
+"""A query stays within its memory budget, and neither it nor its reply evicts a key."""
+
+from __future__ import annotations
+
+import re
+import resource
+from collections.abc import Iterator
+
+import hiredis
+import psutil
+import pytest
+
+from connections import RawClient, raw_client
+from shoal.testing import Node
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+COUNT = 5000
+EVERYTHING = ("FT.SEARCH", "i", "*", "LIMIT", 0, COUNT)
+
+
+@pytest.fixture(scope="module")
+def filled() -> Iterator[Node]:
+    with Node(config={"maxmemory-policy": "allkeys-lru"}) as node:
+        node.call("FT.CREATE", "i", "SCHEMA", "n", "NUMERIC", "t", "TAG", "pad", "TEXT", "NOINDEX")
+        script = "for n = 1, ARGV[1] do redis.call('HSET', n, 'n', n, 't', 'tag' .. n, 'pad', ARGV[2]) end"
+        node.call("EVAL", script, 0, COUNT, "x" * 4000)
+        node.call("FT.SEARCH", "i", "*")
+        yield node
+
+
+@pytest.fixture
+def full(filled: Node) -> Iterator[RawClient]:
+    """A client of a cache with room only for a few connections."""
+    client = raw_client(filled)
+    limit = figure(client, "used_memory") + 600_000
+    client.call("CONFIG", "SET", "maxmemory", limit, "search-max-query-memory", "80mb")
+    yield client
+    wait_until(lambda: not figure(client, "mem_not_counted_for_evict"), "all budgets are released")
+    assert (figure(client, "evicted_keys"), client.call("DBSIZE")) == (0, COUNT)
+    client.call("MEMORY", "STATS")
+
+
+def figure(client: RawClient, name: str) -> int:
+    return int(re.findall(rf"\n{name}:(\d+)", client.call("INFO").decode())[0])
+
+
+def test_the_last_page_loads_only_its_rows(full: RawClient) -> None:
+    full.call("CONFIG", "SET", "search-max-query-memory", "1mb")
+    total, *rows = full.call("FT.SEARCH", "i", "*", "SORTBY", "n", "LIMIT", COUNT - 2, 10)
+    assert (total, rows[::2]) == (COUNT, [b"4999", b"5000"])
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "* LIMIT 0 1000",
+        "* SORTBY pad LIMIT 4000 1 NOCONTENT",
+        "@t:{ta*} NOCONTENT",
+        "* RETURN 3000 " + " ".join(f"pad AS a{n}" for n in range(1000)),
+    ],
+    ids=["rows", "sorting", "terms", "fields"],
+)
+def test_a_query_beyond_its_budget_is_refused(full: RawClient, query: str) -> None:
+    full.call("CONFIG", "SET", "search-max-query-memory", "2mb")
+    assert "raise search-max-query-memory" in str(full.call("FT.SEARCH", "i", *query.split()))
+
+
+@pytest.mark.parametrize(
+    "options", ["NOCONTENT WITHSCORES", "RETURN 2 n t", "SORTBY pad NOCONTENT LIMIT 4000 9", ""]
+)
+def test_queries_beside_each_other_evict_nothing(filled: Node, full: RawClient, options: str) -> None:
+    readers = [raw_client(filled) for _ in range(2)]
+    for reader in readers:
+        reader.send(hiredis.pack_command((*EVERYTHING, *options.split())))
+    while figure(full, "blocked_clients"):
+        assert full.call("EXISTS", 1)
+    assert [reader.reply()[0] for reader in readers] == [COUNT] * 2
+
+
+def test_unread_replies_are_bounded_and_leave_room_for_small_queries(filled: Node, full: RawClient) -> None:
+    readers = [raw_client(filled) for _ in range(12)]
+    for reader in readers:
+        reader.send(hiredis.pack_command(EVERYTHING))
+        full.call("PING")
+        wait_until(lambda: not figure(full, "blocked_clients"), "the query is answered")
+    assert figure(full, "mem_not_counted_for_evict") < 160 << 20
+    assert full.call("FT.SEARCH", "i", "*")[0] == COUNT
+    assert "try again later" in str(readers[-1].reply())
+    assert len(readers[0].reply()) == 1 + 2 * COUNT
+    for reader in readers:
+        reader.close()
+
+
+@pytest.mark.skipif(not hasattr(resource, "prlimit"), reason="needs prlimit")
+def test_a_query_that_the_system_has_no_memory_for_is_refused(filled: Node, full: RawClient) -> None:
+    limits = resource.prlimit(filled.pid, resource.RLIMIT_AS)
+    size = psutil.Process(filled.pid).memory_info().vms
+    resource.prlimit(filled.pid, resource.RLIMIT_AS, (size + (26 << 20), limits[1]))
+    reply = full.call(*EVERYTHING)
+    resource.prlimit(filled.pid, resource.RLIMIT_AS, limits)
+    assert "The system has too little memory" in str(reply)[:100]
