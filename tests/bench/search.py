@@ -1,7 +1,7 @@
-"""FT.SEARCH on real text, beside tantivy: the server's CPU for a query, and the longest wait of another client.
+"""FT.SEARCH on real text, beside tantivy: the CPU for a query, and the longest wait of another client.
 
-The documents are paragraphs of GCIDE, the GNU Collaborative International Dictionary of English, which derives
-from Webster's dictionary of 1913 (GPL; Debian's package dict-gcide). No query is sent twice. tantivy
+The documents are paragraphs of GCIDE, the GNU Collaborative International Dictionary of English, based
+on Webster's of 1913 (GPL; Debian's package dict-gcide). No query is sent twice. tantivy
 (`pip install tantivy`) runs in this process on one segment, counts its matches, and loads the same ten rows.
 A wait is the CPU time that the server spends between a request and its reply, so other load does not count.
 """
@@ -173,7 +173,7 @@ def measure_waits(bench: Bench, count: int, common: list[str]) -> None:
         "the middle page by a SORTABLE tag": request_of("*", f"SORTBY head LIMIT {count // 2} 10"),
         "top ten by text that is not SORTABLE": request_of("*", "SORTBY body"),
         "10,000 rows": request_of("*", "LIMIT 0 10000"),
-        "all keys": request_of("*", f"NOCONTENT LIMIT 0 {count} TIMEOUT 0"),
+        "all keys": request_of("*", f"NOCONTENT LIMIT 0 {count}"),
         "FT.DROPINDEX DD": ("FT.DROPINDEX", "i", "DD"),
     }.items():
         begin_s = cpu_s(bench.pid)
@@ -192,7 +192,7 @@ def main() -> None:
     texts = list(paragraphs(args.text))[: args.documents]
     counts = Counter(word for text in texts[::10] for word in text.lower().split())
     common = [word for word, _ in counts.most_common() if word.encode() not in STOP_WORDS][:COMMON_WORDS]
-    with Node() as node:
+    with Node(config={"search-timeout": 0}) as node:
         bench = Bench(node)
         fill(bench.client, texts)
         print(f"{len(texts):,} documents, indexed in {cpu_s(bench.pid):.1f} s")

@@ -140,8 +140,13 @@ def forms_of(word: str) -> list[str]:
 
 def frequency(document: Document, words: list[str] | None, fields: list[str], weighs: bool = True) -> int:
     """None: of all words."""
-    found = ((field, word) for field in fields for word in words_of(document.get(field, "")))
-    return sum(WEIGHTS[field] if weighs else 1 for field, word in found if words is None or word in words)
+    total = 0
+    for field in fields:
+        found = words_of(document.get(field, ""))
+        total += (WEIGHTS[field] if weighs else 1) * (
+            len(found) if words is None else sum(map(found.count, words))
+        )
+    return total
 
 
 def bm25(documents: Documents, words: list[str], fields: list[str], weighs: bool = True) -> Scores:

@@ -13,16 +13,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
 import msgpack
 
 from node.base.errors import CommandError
 from node.search.catalog.definitions import arguments_of, parse_definition
+from node.search.index.index import Index
 from node.search.index.schema import Schema
-
-if TYPE_CHECKING:
-    from node.search.service import Search
 
 INDEX, ALIAS, SYNONYM, WORD = b"index", b"alias", b"synonym", b"word"
 _SHAPES = {INDEX: (2, None), ALIAS: (2, 2), SYNONYM: (4, 1), WORD: (3, 0)}  # lengths of key and value
@@ -93,6 +91,23 @@ def _is_valid(entry: Entry) -> bool:
     return is_removed or value_size in (None, len(value))
 
 
+class Owner(Protocol):
+    """What a catalog, its exchange and its files need of `node.search.service.Search`."""
+
+    indexes: dict[bytes, Index]
+    dictionaries: dict[bytes, set[bytes]]
+    catalog: Catalog | None
+    may_be_stale: bool
+
+    @property
+    def exchange(self) -> object | None: ...
+    def open_catalog(self) -> Catalog: ...
+    def now_ms(self) -> int: ...
+    def named(self, name: bytes) -> Index | None: ...
+    def put(self, schema: Schema, *, scans: bool = True) -> Index: ...
+    def drop(self, name: bytes) -> None: ...
+
+
 class Catalog:
     """Keeps the indexes and dictionaries of `search` equal to its entries.
 
@@ -100,7 +115,7 @@ class Catalog:
     that must not depend on time.
     """
 
-    def __init__(self, search: Search, *, remembers_removals: bool) -> None:
+    def __init__(self, search: Owner, *, remembers_removals: bool) -> None:
         self._search = search
         self._remembers_removals = remembers_removals
         self._entries: dict[Key, Entry] = {}

@@ -41,8 +41,7 @@ from node.cluster.service import Cluster
 from node.dispatch.propagation import TO_FILES, PropagationLog
 from node.keyspace.changes import Changes
 from node.observe.log import Log
-from node.search.catalog.catalog import BUCKETS, Entry, decode, encode
-from node.search.service import Search
+from node.search.catalog.catalog import BUCKETS, Entry, Owner, decode, encode
 
 WAIT_S_MAX = 5.0
 RESEND_S = 0.25
@@ -72,7 +71,7 @@ class Exchange:
 
     def __init__(
         self,
-        search: Search,
+        search: Owner,
         cluster: Cluster,
         state: ServerState,
         timers: Timers,

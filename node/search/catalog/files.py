@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 import msgpack
 
@@ -17,13 +16,10 @@ from node.observe.log import Log
 from node.rdb import search as layout
 from node.rdb.file import Aux, RdbWriter
 from node.rdb.foreign import BEFORE_KEYS, CATALOG, DICTIONARIES, GRAPH, INDEXES, ModuleAux
-from node.search.catalog.catalog import BUCKETS
+from node.search.catalog.catalog import BUCKETS, Owner
 from node.search.catalog.definitions import flags_of, parse_definition
 from node.search.index.schema import Field, Kind, Schema, VectorOptions
 from node.search.index.tokens import fold
-
-if TYPE_CHECKING:
-    from node.search.service import Search
 
 Items = Iterator[int | float | bytes]
 
@@ -35,7 +31,7 @@ _KIND_CODES = {Kind(name): code for code, name in layout.KINDS.items()}
 _ELEMENT_BYTES = (4, 8, 2, 2, 1, 1)
 
 
-def saved_records(search: Search, writer: RdbWriter, when: int, is_for_redis: bool) -> Iterator[bytes]:
+def saved_records(search: Owner, writer: RdbWriter, when: int, is_for_redis: bool) -> Iterator[bytes]:
     if when == BEFORE_KEYS:
         yield writer.aux(CATALOG, search.open_catalog().dump())
         if is_for_redis and search.indexes:
@@ -49,7 +45,7 @@ def saved_records(search: Search, writer: RdbWriter, when: int, is_for_redis: bo
             yield writer.aux(GRAPH, msgpack.packb((name, field, piece)))
 
 
-def take_records(search: Search, records: Sequence[Aux | ModuleAux], log: Log) -> None:
+def take_records(search: Owner, records: Sequence[Aux | ModuleAux], log: Log) -> None:
     """Replaces all definitions. What cannot be read is logged and left out.
 
     A node of a cluster may have heard of changes since the snapshot, and keeps those.
@@ -61,7 +57,7 @@ def take_records(search: Search, records: Sequence[Aux | ModuleAux], log: Log) -
     catalog.merge(known)
 
 
-def _take(search: Search, records: Sequence[Aux | ModuleAux], log: Log) -> None:
+def _take(search: Owner, records: Sequence[Aux | ModuleAux], log: Log) -> None:
     own = [record for record in records if isinstance(record, Aux)]
     for record in own:
         if record.name == CATALOG:
@@ -77,7 +73,7 @@ def _take(search: Search, records: Sequence[Aux | ModuleAux], log: Log) -> None:
             _take_definitions(search, layout.read_definitions(theirs), log)
 
 
-def _take_graphs(search: Search, values: list[bytes], log: Log) -> None:
+def _take_graphs(search: Owner, values: list[bytes], log: Log) -> None:
     damaged: set[tuple[bytes, bytes]] = set()
     for value in values:
         name = field = b""
@@ -93,7 +89,7 @@ def _take_graphs(search: Search, values: list[bytes], log: Log) -> None:
             log.warning(f"A vector graph of {layout.shown(name)} is damaged, and is built again: {wrong}.")
 
 
-def _take_definitions(search: Search, found: layout.Definitions, log: Log) -> None:
+def _take_definitions(search: Owner, found: layout.Definitions, log: Log) -> None:
     catalog = search.open_catalog()
     for loss in found.losses:
         log.warning(loss)

@@ -34,6 +34,8 @@ cdef class Documents:
     cdef Document* all
     cdef uint32_t end, capacity  # of `all`
     cdef char* states  # of each number
+    cdef float* _lengths  # those of `all`, close together for scoring
+    cdef bint has_expiries  # a document has had one
     cdef uint32_t _next  # where the search for a free number begins
     cdef Buffer dead  # numbers, in the order of their death
     cdef bytes _slots  # of the latest view that had any

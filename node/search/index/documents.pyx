@@ -64,6 +64,7 @@ cdef class Documents:
                 self.capacity += self.capacity // 4 + 16
                 self.all = <Document*> resized(self.all, self.capacity * sizeof(Document))
                 self.states = <char*> resized(self.states, self.capacity)
+                self._lengths = <float*> resized(self._lengths, self.capacity * sizeof(float))
             self.end += 1
         self.states[doc], self._next = CURRENT, doc + 1
         self.version += 1
@@ -78,6 +79,7 @@ cdef class Documents:
 
     cdef void tally(self, uint32_t doc, int sign) noexcept:
         """Adds a document to the totals, or subtracts it."""
+        self._lengths[doc] = self.all[doc].length
         self.total_length = self.total_length + sign * self.all[doc].length if self.count else 0
         _tally_outside(self, doc, sign)
 
@@ -108,7 +110,7 @@ cdef class Documents:
         ]
 
     def memory_bytes(self):
-        return self.capacity * (sizeof(Document) + 1) + self._key_bytes + table_bytes(&self.table)
+        return self.capacity * (sizeof(Document) + sizeof(float) + 1) + self._key_bytes + table_bytes(&self.table)
 
     @property
     def has_readers(self):
@@ -176,7 +178,8 @@ cdef bint _close_some(Documents documents) noexcept:
     if not kept:
         free(documents.all)
         free(documents.states)
-        documents.all, documents.states = NULL, NULL
+        free(documents._lengths)
+        documents.all, documents.states, documents._lengths = NULL, NULL, NULL
         close(&documents.dead)
     return kept
 
@@ -298,6 +301,8 @@ cdef class View:
         """Removes the hits that have expired or are outside the scope."""
         cdef size_t at
         cdef size_t kept = 0
+        if not self._has_outside and not self.documents.has_expiries:
+            return hits
         for at in range(hits.count):
             if is_in_scope(self, hits.items[at].doc):
                 hits.items[kept] = hits.items[at]
@@ -321,17 +326,16 @@ cdef class View:
             rarity = logb(1 + self.count / having)
         for at in range(hits.count):
             document, frequency = &self.documents.all[hits.items[at].doc], hits.items[at].score
-            prefetch(&self.documents.all[hits.items[min(at + 24, hits.count - 1)].doc].length)
             if not frequency:
                 continue
             if scorer == BM25STD:
-                relative = 1 - _B + _B * document.length / (mean_length or 1)
+                relative = 1 - _B + _B * self.documents._lengths[hits.items[at].doc] / (mean_length or 1)
                 frequency = rarity * frequency * (_K1 + <float> 1) / (frequency + _K1 * relative)
             elif scorer == BM25:
                 frequency *= rarity / (frequency + _K1 * (0.5 + 0.5 * mean_length))
             elif scorer != FREQUENCY and having:
                 frequency *= rarity / ((document.top_frequency if scorer == TFIDF else document.length) or 1)
-            hits.items[at].score = weight * frequency
+            hits.items[at].score = 0 if isnan(weight * frequency) else weight * frequency
         return hits
 
     def finish_scores(self, Hits hits not None, bint are_own, double tanh_factor):

@@ -227,6 +227,7 @@ cdef class Indexer:
                     column.sort_keys.add(doc, column.source.text(record, peek_int64(&self._clock.now_ms), False))
             documents.tally(doc, 1)
         documents.all[doc].expire_at_ms = expiry_of(record) if record[0] & TIMED else INT64_MAX
+        documents.has_expiries |= record[0] & TIMED != 0
 
     cdef bint _read(self, bytes key, const char* record, float* score, int* language) except -1:
         """False if the key is not to be indexed."""

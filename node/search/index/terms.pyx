@@ -182,9 +182,10 @@ cdef inline void _read_until(Reader* shared, uint64_t end, View view, const char
     cdef uint32_t doc, last = NO_DOC
     cdef double weight, frequency = 0
     cdef size_t count = hits.count
+    cdef bint sees_all = view.version == view.documents.version and not view.documents.dead.size
     while reader.place < end:
         doc, weight = <uint32_t> reader.place, _weight_of(&reader, weights)
-        if weight >= 0 and was_current(view, doc):
+        if weight >= 0 and (sees_all or was_current(view, doc)):
             if count == hits.capacity:
                 hits.count = count
                 reserve_hits(hits, 1)

@@ -9,7 +9,7 @@ from node.search.index.documents import View
 from node.search.index.hits import Hits
 from node.search.index.iterators import Matches
 
-STEP_WORK = 8192
+STEP_WORK = 16384
 _UNEVEN_WORK = 1 << 18  # of a window in which every clause matches every document
 
 

@@ -135,7 +135,8 @@ class Matcher:
             matches = yield from self._nearest(
                 root, (yield from self._collect([matches])) if is_filtered else None
             )
-        if self._scorer is not None:
+        has_own_scores = self._index.schema.score != 1 or self._index.schema.score_field is not None
+        if self._scorer is not None and (has_own_scores or options.scorer in (b"DOCSCORE", b"BM25STD.TANH")):
             tanh_factor = _TANH_FACTOR if options.scorer == b"BM25STD.TANH" else 0
             matches = Scored(matches, view.finish_scores, options.scorer == b"DOCSCORE", tanh_factor)
         selection = Selection(

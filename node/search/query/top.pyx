@@ -13,7 +13,7 @@ from libc.string cimport memcmp
 from node.engine.core.memory cimport free, resized
 from node.engine.core.records cimport TRUE, free_record, key_bytes, key_of, new_record, record_bytes
 from node.search.index.documents cimport View
-from node.search.index.hits cimport Hits
+from node.search.index.hits cimport Hit, Hits
 from node.search.index.sort_keys cimport SortKeys, sort_key_of
 
 cdef enum:
@@ -58,11 +58,15 @@ cdef class Top:
     def add(self, Hits hits not None):
         """Adds them with their sort keys, or else with their scores as the values."""
         cdef size_t at
+        cdef const Hit* items = hits.items
+        cdef double sign = self._sign, last = NAN
         for at in reversed(range(hits.count)):  # values often grow with the numbers, and the newest are wanted
-            if self._sort_keys is None:
-                self._add(Row(self._sign * hits.items[at].score, NULL, hits.items[at].doc))
-            else:
-                self._add_text(sort_key_of(self._sort_keys, hits.items[at].doc), hits.items[at].doc)
+            if self._sort_keys is not None:
+                self._add_text(sort_key_of(self._sort_keys, items[at].doc), items[at].doc)
+            elif not sign * items[at].score > last:
+                self._add(Row(sign * items[at].score, NULL, items[at].doc))
+                if self._limit and not self._unordered:
+                    last = self._rows[0].value
 
     def add_texts(self, list docs not None, list texts not None):
         """Adds documents with these values, for a field that has no sort keys."""
