@@ -400,7 +400,7 @@ class Parts:
         self.eviction = Eviction(
             self.config, self.log, self.stats, self.server_state, self.databases, self.lazyfree, self.memory,
             self.accesses, self.timers, self.propagation, self.aof.writer, self.replication, self.migrations,
-            self.search.memory.held_bytes, self.apply_changes,
+            self.search.memory, self.apply_changes,
         )  # fmt: skip
         client_eviction = ClientEviction(self.config, self.log, self.stats, self.clients.__iter__)
         self.cron.every_round += [self.eviction.relieve, client_eviction.tick]

@@ -31,7 +31,7 @@ from __future__ import annotations
 import random
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from node.base.state import ServerState, StateFlag
 from node.base.timers import Timers
@@ -66,6 +66,14 @@ _MARGIN_BYTES_MAX = 256 << 10
 _WAIT_BYTES = 64 << 10  # of growth, before a node that may not evict asks again
 
 
+class Queries(Protocol):
+    """See `node.search.budget`. `released_bytes` grows as queries free memory, and eviction resets it."""
+
+    released_bytes: int
+
+    def held_bytes(self) -> int: ...
+
+
 class Eviction:
     """One per node. `apply_removed` applies removals, as after expiry."""
 
@@ -84,7 +92,7 @@ class Eviction:
         aof_writer: AofWriter,
         replication: Replication,
         migrations: Migrations | None,
-        query_bytes: Callable[[], int],
+        queries: Queries,
         apply_removed: Callable[[], None],
     ) -> None:
         self._config = config
@@ -95,7 +103,7 @@ class Eviction:
         self._watch = watch
         self._accesses = accesses
         self._apply_removed = apply_removed
-        self._query_bytes = query_bytes
+        self._queries = queries
         self._timers = timers
         self._propagation = propagation
         self._aof_writer = aof_writer
@@ -169,7 +177,7 @@ class Eviction:
         for each in self._replication.replicas:
             queued += each.client.output_bytes()
             shared += each.client.shared_output_bytes()
-        return held_bytes(queued, shared) + self._query_bytes()
+        return held_bytes(queued, shared) + self._queries.held_bytes()
 
     def _over_bytes(self, not_counted_bytes: int) -> int:
         return self._watch.used_bytes() - not_counted_bytes - self._limit_bytes
@@ -213,6 +221,9 @@ class Eviction:
         not_counted_bytes = self.not_counted_bytes() + input_bytes
         over_bytes, is_full = self._over_bytes(not_counted_bytes), False
         if over_bytes > 0 and self.is_allowed():
+            if self._queries.released_bytes > _MARGIN_BYTES_MAX:  # the last figure may include their objects
+                self._queries.released_bytes = 0
+                self._watch.measure()
             self._watch.measure(SHARE)
             is_full = not self._free(not_counted_bytes)
             not_counted_bytes = self.not_counted_bytes() + input_bytes
@@ -224,7 +235,8 @@ class Eviction:
         state.set(StateFlag.OUT_OF_MEMORY, is_full)
         state.memory_limit_bytes = counted - over_bytes
         state.memory_alarm_bytes = counted + _WAIT_BYTES if over_bytes > 0 else counted - over_bytes
-        if not_counted_bytes > _WAIT_BYTES:  # the alarm is too high once these buffers have been sent
+        # The alarm is too high once these buffers have been sent. A cursor may stay for minutes.
+        if not_counted_bytes - self._queries.held_bytes() > _WAIT_BYTES:
             self._go_on_soon()
 
     def _free(self, not_counted_bytes: int) -> bool:

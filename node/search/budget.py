@@ -33,7 +33,7 @@ class QueryMemory:
 
     def __init__(self, config: Config) -> None:
         self._config = config
-        self.charged_bytes = 0
+        self.charged_bytes = self.released_bytes = 0
         self.unread: dict[Client, int] = {}  # the most that replies take of each client's output buffer
         self.arriving: set[Callable[[], int]] = set()  # each gives the size of parts that other nodes send
 
@@ -80,6 +80,7 @@ class Budget:
     def __del__(self) -> None:
         memory = self._memory
         memory.charged_bytes -= self.size_bytes
+        memory.released_bytes += self.size_bytes - _BASE_BYTES
         if self._client is not None:
             memory.unread[self._client] = memory.unread.get(self._client, 0) + self.size_bytes
 
@@ -89,6 +90,8 @@ class Budget:
             self._check(size_bytes)
         self.size_bytes += size_bytes
         self._memory.charged_bytes += size_bytes
+        if size_bytes < 0:
+            self._memory.released_bytes -= size_bytes
 
     def check(self, size_bytes: int) -> None:
         """Like `charge`, for memory that is freed or charged before the step ends."""

@@ -116,8 +116,7 @@ class Trial:
         start, size = self.rng.randrange(40), self.rng.randint(1, 10)
         page = self.search(queries, text, "NOCONTENT", "WITHSCORES", "LIMIT", start, size)
         assert page == [total, *rows[2 * start : 2 * (start + size)]], text
-        if len(self.clients) == 1:  # a shard scores by its own statistics
-            assert scores == pytest.approx(expected, rel=1e-4), (text, queries.params)
+        assert scores == pytest.approx(expected, rel=1e-4), (text, queries.params)
 
     def check_page(self, queries: model.Queries, text: str, expected: model.Scores) -> None:
         field, order = self.rng.choice(["n", "m", "title", "body"]), self.rng.choice(["ASC", "DESC"])

@@ -244,7 +244,8 @@ cdef class Phrase(Matches):
 
     def __cinit__(self, Matches child not None, list words not None, double slop, bint in_order):
         self._child, self._words, self._slop, self._in_order = child, words, slop, in_order
-        self.estimate, self.work, self.check_work, self.has_scores = child.estimate, 2 * child.work, 2 * child.check_work, child.has_scores
+        self.estimate, self.work, self.check_work = child.estimate, 2 * child.work, 2 * child.check_work
+        self.has_scores = child.has_scores
 
     cpdef Hits read(self, uint32_t low, uint32_t high, Hits among):
         cdef Hits hits = self._child.read(low, high, among), positions

@@ -121,7 +121,8 @@ cdef inline void _open_block(Reader* reader, size_t block) noexcept:
 cdef inline Reader _reader(Terms terms, const char* record) noexcept:
     """Returns a reader at the first entry."""
     cdef Postings* postings = _postings_of(record)
-    cdef Reader reader = Reader(<const unsigned char*> _entries(postings), NULL, NULL, postings.size, 0, 0, terms._has_positions, 0, 0, 0)
+    cdef const unsigned char* start = <const unsigned char*> _entries(postings)
+    cdef Reader reader = Reader(start, NULL, NULL, postings.size, 0, 0, terms._has_positions, 0, 0, 0)
     _open_block(&reader, 0)
     _advance(&reader)
     return reader

@@ -160,20 +160,21 @@ class SearchQuery:
         return (yield from selection.count()), (yield from self._loaded(selection, ranked))
 
     def _loaded(self, selection: Selection, ranked: list[Ranked]) -> Steps[list[_Row]]:
-        """Adds the other columns, for as many rows in a step as their size allows."""
+        """Adds the other columns, for as many rows in a step as their size allows. Empties the list."""
         rows: list[_Row] = []
-        start, count = 0, _STEP_ROWS // 8
-        while start < len(ranked):
-            if start:
+        count, size = _STEP_ROWS // 8, 0
+        ranked.reverse()
+        while ranked:
+            if size:
                 yield
-            batch = self._rows(selection, ranked[start : start + count])
+            batch = self._rows(selection, _popped(ranked, count))
             self._budget.charge(REPLY_COPIES * (size := strings_bytes(batch)))
             if self._options.traces and b"EXPLAINSCORE" in self._flags:
                 root, docs = self._options.traces[-1], list(map(_DOCUMENT, batch))
                 found = yield from explanations(selection, root, self._options.scorer, docs)
                 batch = [(*row, explanation) for row, explanation in zip(batch, found, strict=True)]
             rows += batch
-            start, count = start + count, min(count * _STEP_BYTES // size + 1, _STEP_ROWS)
+            count = min(count * _STEP_BYTES // size + 1, _STEP_ROWS)
         return rows
 
     def _rows(self, selection: Selection, ranked: list[Ranked]) -> list[_Row]:
@@ -242,16 +243,18 @@ class SearchQuery:
             total = self._nearest.count
             if nearest := sorted([(_DISTANCE(row), _KEY(row)) for row in chain(*runs)])[:total]:
                 runs = [[row for row in run if (_DISTANCE(row), _KEY(row)) <= nearest[-1]] for run in runs]
-        rows = (yield from merged(runs, self._offset + self._count))[self._offset - self._skipped :]
+        rows = runs[0] if len(runs) == 1 else (yield from merged(runs, self._offset + self._count))
+        del rows[: self._offset - self._skipped], rows[self._count :]
         return (yield from self._encoded(client, total, rows, is_partial))
 
     def _encoded(self, client: Client, total: int, rows: list[_Row], is_partial: bool) -> Steps[bytes]:
         encode = self._flat if client.reply.version == 2 else self._mapped
         pieces, size = [], 0
-        for start in range(0, len(rows), _STEP_ROWS // 2):
-            if start:
+        rows.reverse()
+        while rows:
+            if size:
                 yield
-            pieces += (some := encode(client, rows[start : start + _STEP_ROWS // 2]))
+            pieces += (some := encode(client, _popped(rows, _STEP_ROWS // 2)))
             size += strings_bytes(some)
             if (more := REPLY_COPIES * size - self._budget.size_bytes) > 0:  # for the rows of other nodes
                 self._budget.charge(more)
@@ -294,6 +297,13 @@ class SearchQuery:
                 entries.append(b"+extra_attributes\r\n" + encode_pairs([pairs], True)[0])
             maps.append(b"%%%d\r\n%b+values\r\n*0\r\n" % (len(entries) + 1, b"".join(entries)))
         return maps
+
+
+def _popped(rows: list[Any], count: int) -> list[Any]:
+    """Takes rows from the end, the last first. Freeing a long list at once would delay other clients."""
+    last = rows[: -count - 1 : -1]
+    del rows[-count:]
+    return last
 
 
 def _nested(lines: Any) -> bytes:
