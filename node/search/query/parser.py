@@ -117,7 +117,7 @@ def _with_parameters(text: bytes, schema: Schema, options: Options) -> Node:
     """A kept tree is used again if the parameters in it have the same values."""
     settings = options.dialect, options.names_dialect, options.has_stop_words, options.in_fields
     key = text, settings, *options.params
-    kept = schema.trees.get(key)
+    kept: tuple[Node, dict[bytes, bytes]] | None = schema.trees.get(key)
     if kept is not None and kept[1].items() <= options.params.items():
         return kept[0]
     parser = _Parser(text, schema, options)
