@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime
+from itertools import chain
 from types import NoneType
 from typing import Any, NamedTuple
 
@@ -31,6 +32,7 @@ PIECES_MAX = 1024
 TIME_BYTES_MAX = 128
 EARTH_RADIUS_M = 6372797.560856
 _FAILURES = (ArithmeticError, ValueError, OSError, re.error)
+_FLATTENED_MAX = 1 << 16
 _DAY_S = 86400
 _PLACEHOLDER = re.compile(rb"%(.?)", re.DOTALL)
 
@@ -66,6 +68,8 @@ def bytes_of(value: Any) -> int:
         return VALUE_BYTES * (len(value) + 1)
     if kinds == {bytes}:
         return VALUE_BYTES * (len(value) + 1) + sum(map(len, filter(None, value)))
+    if kinds == {list} and sum(map(len, filter(None, value))) <= _FLATTENED_MAX:
+        return VALUE_BYTES * len(value) + bytes_of(list(chain.from_iterable(filter(None, value))))
     total = VALUE_BYTES
     for each in value:
         total = checked(total + bytes_of(each))

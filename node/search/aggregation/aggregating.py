@@ -114,7 +114,7 @@ class AggregateQuery(PipelineQuery):
         plan.follow(self._request)
         self._bounds = [section.bounds for section in plan.sections if section.bounds is not None]
         self._has_groups = len(self._bounds) < len(plan.sections)
-        self._has_windows = self._paging is not None and not plan.is_arranged and len(plan.sections) == 1
+        self._has_windows = self.has_cursor and not plan.is_arranged and len(plan.sections) == 1
 
     @property
     def has_cursor(self) -> bool:

@@ -17,7 +17,7 @@ from node.search.query.ordering import merged
 BATCH = 1024
 RANK, DOCUMENT, KEYS = 0, 1, 1 << 16  # the columns of a plan are numbered between the last two
 
-STEP_BYTES = 1 << 19
+STEP_BYTES = 1 << 18
 
 Reader = Callable[[int, list[int]], Iterator[Column]]
 """Reads a column of some documents, in pieces that are each about a step's work."""
