@@ -19,6 +19,7 @@ from node.acl.service import Acl
 from node.app.command_table import command_table
 from node.base.clock import Clock
 from node.base.faults import Faults
+from node.base.parallel import runs_in_parallel
 from node.base.state import ServerState, StateFlag
 from node.base.timers import Timers
 from node.client.client import Client
@@ -82,6 +83,7 @@ from node.persistence.reload import Reload
 from node.persistence.saving import Saving
 from node.persistence.snapshot import Snapshots, StreamPosition
 from node.proxy.acceptor import LINKS, Acceptor
+from node.proxy.running import Scheduler
 from node.proxy.spanning import SpanningQueries
 from node.replication.service import Replication
 from node.replication.stream import Stream
@@ -100,7 +102,7 @@ if TYPE_CHECKING:
     from node.proxy.service import Proxy
     from node.proxy.shared_state import SharedState
     from node.proxy.survey import ServerDeps
-    from node.search.exchange import Exchange
+    from node.search.catalog.exchange import Exchange
     from node.sentinel.service import Sentinels
     from node.slot_migration.service import Migrations
 
@@ -335,13 +337,19 @@ class Parts:
             )
         self.searches = Searches(self.config, self.clients, self.loop.end_turn)
         core = None if self.cluster is None else self.cluster.core
+        scheduler = Scheduler(
+            self.clients,
+            self.timers,
+            self.loop.end_turn,
+            lambda: not runs_in_parallel() and StateFlag.BUSY not in self.server_state,
+        )
         self.spanning = SpanningQueries(
             self.config,
-            self.clients,
+            scheduler,
             core,
             self._started_proxy,
-            self.loop.end_turn,
             self.search,
+            self.search.memory,
             lambda: self.table,
         )
         self.moving = self._make_moving()
@@ -387,7 +395,7 @@ class Parts:
         self.cron.every_second.append(counts.every_second)
 
     def _make_exchange(self, cluster: Cluster) -> Exchange:
-        from node.search.exchange import Exchange  # only a cluster that uses search loads it
+        from node.search.catalog.exchange import Exchange  # only a cluster that uses search loads it
 
         return Exchange(
             self.search, cluster, self.server_state, self.timers, self.propagation, self.changes, self.log
@@ -397,7 +405,7 @@ class Parts:
         self.eviction = Eviction(
             self.config, self.log, self.stats, self.server_state, self.databases, self.lazyfree, self.memory,
             self.accesses, self.timers, self.propagation, self.aof.writer, self.replication, self.migrations,
-            self.apply_changes,
+            self.search.memory, self.apply_changes,
         )  # fmt: skip
         client_eviction = ClientEviction(self.config, self.log, self.stats, self.clients.__iter__)
         self.cron.every_round += [self.eviction.relieve, client_eviction.tick]

@@ -21,6 +21,7 @@ a primary holds such keys, the import fails, and eviction waits until they are d
 
 An eviction is propagated to replicas and the AOF as DEL, or UNLINK with lazyfree-lazy-eviction. Replica and
 AOF buffers are not counted: a burst of evictions fills them, and would otherwise cause more evictions.
+Nor is the memory of search queries, which has a limit of its own (`node.search.budget`).
 
 Source: https://redis.io/docs/reference/eviction/
 """
@@ -30,7 +31,7 @@ from __future__ import annotations
 import random
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from node.base.state import ServerState, StateFlag
 from node.base.timers import Timers
@@ -65,6 +66,14 @@ _MARGIN_BYTES_MAX = 256 << 10
 _WAIT_BYTES = 64 << 10  # of growth, before a node that may not evict asks again
 
 
+class Queries(Protocol):
+    """See `node.search.budget`. `released_bytes` grows as queries free memory, and eviction resets it."""
+
+    released_bytes: int
+
+    def held_bytes(self) -> int: ...
+
+
 class Eviction:
     """One per node. `apply_removed` applies removals, as after expiry."""
 
@@ -83,6 +92,7 @@ class Eviction:
         aof_writer: AofWriter,
         replication: Replication,
         migrations: Migrations | None,
+        queries: Queries,
         apply_removed: Callable[[], None],
     ) -> None:
         self._config = config
@@ -93,6 +103,7 @@ class Eviction:
         self._watch = watch
         self._accesses = accesses
         self._apply_removed = apply_removed
+        self._queries = queries
         self._timers = timers
         self._propagation = propagation
         self._aof_writer = aof_writer
@@ -161,12 +172,12 @@ class Eviction:
     # Measuring
 
     def not_counted_bytes(self) -> int:
-        """The size of the replica and AOF buffers, which evicting more keys would only grow."""
+        """The memory of queries, and the replica and AOF buffers, which evicting would only grow."""
         queued, shared = self._aof_writer.buffer_bytes, self._aof_writer.shared_bytes
         for each in self._replication.replicas:
             queued += each.client.output_bytes()
             shared += each.client.shared_output_bytes()
-        return held_bytes(queued, shared)
+        return held_bytes(queued, shared) + self._queries.held_bytes()
 
     def _over_bytes(self, not_counted_bytes: int) -> int:
         return self._watch.used_bytes() - not_counted_bytes - self._limit_bytes
@@ -210,6 +221,9 @@ class Eviction:
         not_counted_bytes = self.not_counted_bytes() + input_bytes
         over_bytes, is_full = self._over_bytes(not_counted_bytes), False
         if over_bytes > 0 and self.is_allowed():
+            if self._queries.released_bytes > _MARGIN_BYTES_MAX:  # the last figure may include their objects
+                self._queries.released_bytes = 0
+                self._watch.measure()
             self._watch.measure(SHARE)
             is_full = not self._free(not_counted_bytes)
             not_counted_bytes = self.not_counted_bytes() + input_bytes
@@ -221,7 +235,8 @@ class Eviction:
         state.set(StateFlag.OUT_OF_MEMORY, is_full)
         state.memory_limit_bytes = counted - over_bytes
         state.memory_alarm_bytes = counted + _WAIT_BYTES if over_bytes > 0 else counted - over_bytes
-        if not_counted_bytes > _WAIT_BYTES:  # the alarm is too high once these buffers have been sent
+        # The alarm is too high once these buffers have been sent. A cursor may stay for minutes.
+        if not_counted_bytes - self._queries.held_bytes() > _WAIT_BYTES:
             self._go_on_soon()
 
     def _free(self, not_counted_bytes: int) -> bool:

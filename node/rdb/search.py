@@ -1,7 +1,8 @@
 """The records of search in an RDB file. Both the node and ctl read them.
 
 Redis saves its indexes' definitions as module data of the type `ft_index0`, and its spelling dictionaries as
-`scdtype00`. `node.search.files` writes them. Shoal's own records are AUX fields, which other servers ignore.
+`scdtype00`. `node.search.catalog.files` writes them.
+Shoal's own records are AUX fields, which other servers ignore.
 
 Source: files of RediSearch 2.4 to 8.0 (versions 20 to 24 of `ft_index0`); 25 to 27 were read from its source.
 """
@@ -45,7 +46,7 @@ _CLEARED_BY = {b"NOOFFSETS": 0x41, b"NOHL": 0x40, b"NOFIELDS": 0x2, b"NOFREQS": 
 _USUAL_FLAGS = 0x8C053  # those bits, and three that only make Redis look for a kind of field
 _WIDE, _TEMPORARY, _HAS_SHAPES = 0x80, 0x200, 0x40000
 _NARROW_TEXTS_MAX = 32
-HAS_STOP_WORDS, HAS_SYNONYMS = 0x8, 0x100
+HAS_STOP_WORDS, HAS_SYNONYMS, HAS_PHONETIC = 0x8, 0x100, 0x400
 KINDS = {1: b"TEXT", 2: b"NUMERIC", 4: b"GEO", 8: b"TAG", 16: b"VECTOR", 32: b"GEOSHAPE"}
 OPTIONS = {
     b"NOSTEM": 2, b"WITHSUFFIXTRIE": 0x40, b"INDEXEMPTY": 0x100, b"INDEXMISSING": 0x200, b"SORTABLE": 1,
@@ -55,7 +56,7 @@ ELEMENTS = (b"FLOAT32", b"FLOAT64", b"BFLOAT16", b"FLOAT16", b"INT8", b"UINT8")
 METRICS = (b"L2", b"IP", b"COSINE")
 FLAT, TIERED, HNSW = 0, 2, 1
 CASE_SENSITIVE = 1
-_PHONETIC = 8
+PHONETIC = 8
 _SVS_VAMANA = 3
 _RULE_OPTIONS = (b"FILTER", b"LANGUAGE_FIELD", b"SCORE_FIELD", b"PAYLOAD_FIELD")
 _SHOWN_BYTES = 64
@@ -206,7 +207,7 @@ class _IndexReader:
             )
         elif kind == b"VECTOR":
             args += self._vector(name)
-        if options & _PHONETIC:
+        if options & PHONETIC:
             args += [b"PHONETIC", b"dm:en"]  # the file does not say which matcher
         if kind not in (b"TEXT", b"TAG"):
             options &= ~OPTIONS[b"UNF"]  # Redis adds it by itself

@@ -1,4 +1,4 @@
-"""The indexes of a node, and their upkeep. A node without indexes imports nothing else of this package."""
+"""The indexes of a node, and their upkeep. A node without indexes imports only this and `budget.py`."""
 
 from __future__ import annotations
 
@@ -23,13 +23,14 @@ from node.observe.log import Log
 from node.rdb.file import Aux, RdbWriter
 from node.rdb.foreign import ModuleAux
 from node.rdb.primitives import FieldExpiry
+from node.search.budget import QueryMemory
 
 if TYPE_CHECKING:
     from node.search.aggregation.cursors import Cursors
-    from node.search.catalog import Catalog
-    from node.search.exchange import Exchange
-    from node.search.index import Index
-    from node.search.schema import Schema
+    from node.search.catalog.catalog import Catalog
+    from node.search.catalog.exchange import Exchange
+    from node.search.index.index import Index
+    from node.search.index.schema import Schema
 
 _SCANS_MAX = 2  # in the background; each holds a batch of key names, which counts towards maxmemory
 _NOT_READABLE = b"NOPERM User does not have the required permissions to query the index"
@@ -53,10 +54,12 @@ class Search:
         propagation: PropagationLog,
     ) -> None:
         self.config = config
+        self.memory = QueryMemory(config)
         self.indexes: dict[bytes, Index] = {}
         self.dictionaries: dict[bytes, set[bytes]] = {}
         self.catalog: Catalog | None = None
         self.exchange: Callable[[], Exchange] | None = None
+        self.may_be_stale = False
         self._by_name: dict[bytes, Index] = {}  # also by alias
         self._dropped: list[Index] = []
         self._clock = clock
@@ -72,7 +75,7 @@ class Search:
 
     def open_catalog(self) -> Catalog:
         if self.catalog is None:
-            from node.search.catalog import Catalog
+            from node.search.catalog.catalog import Catalog
 
             self.catalog = Catalog(self, remembers_removals=self.exchange is not None)
         return self.catalog
@@ -98,13 +101,14 @@ class Search:
     async def catch_up(self) -> None:
         assert self.exchange is not None
         await self.exchange().round()
+        self.may_be_stale = False
 
     def saved_records(
         self, writer: RdbWriter, when: int, reader: FieldExpiry, is_sync: bool
     ) -> Iterator[bytes]:
         """For `node.persistence.snapshot.Keyless`, like `saved_commands`."""
         if self.catalog is not None:
-            from node.search.files import saved_records
+            from node.search.catalog.files import saved_records
 
             # A member of a cluster may lack Redis's search module, and would not be sent later changes.
             is_for_redis = reader is FieldExpiry.REDIS and not (is_sync and self.exchange is not None)
@@ -115,25 +119,25 @@ class Search:
 
     def losses_of(self, record: Aux | ModuleAux) -> Iterator[str]:
         """For `node.persistence.rdb.Losses`."""
-        from node.search.files import losses_of
+        from node.search.catalog.files import losses_of
 
         return losses_of(record)
 
     def take_records(self, records: Sequence[Aux | ModuleAux], log: Log) -> None:
         """Replaces all definitions with those of a file."""
         if records or self.catalog is not None:
-            from node.search.files import take_records
+            from node.search.catalog.files import take_records
 
             take_records(self, records, log)
 
     def flushed(self, client: Client) -> None:
-        """Database 0 is emptied. In a cluster only an owner of slots speaks for all, and only once."""
+        """Database 0 is emptied. In a cluster the definitions stay until every shard has been flushed."""
         if self.catalog is None:
             return
         if self.exchange is None:
             self.catalog.merge([self.catalog.removed(each, 0) for each in self.catalog.present()])
         elif not client.from_primary:
-            self.exchange().remove_all()
+            self.exchange().flushed()
 
     @cached_property
     def cursors(self) -> Cursors:
@@ -169,7 +173,7 @@ class Search:
 
         Without `scans`, a new index ignores the keys that exist.
         """
-        from node.search.index import Index
+        from node.search.index.index import Index
 
         index = self.indexes.get(schema.name)
         if index is None or not index.extend(schema):
@@ -192,6 +196,7 @@ class Search:
             self._timer = self._timers.after(1, self._work)
 
     def every_second(self) -> None:
+        self.memory.held_bytes()  # lets go of clients
         if not self.catalog or StateFlag.LOADING in self._state:
             return
         if self.exchange is not None:

@@ -8,7 +8,7 @@ import pytest
 import redis
 from redis.exceptions import NoPermissionError
 
-from node.search.catalog import encode
+from node.search.catalog.catalog import encode
 from shoal.testing import Cluster, Node
 
 ADMINISTRATIVE = """
@@ -33,7 +33,7 @@ OF_THE_CONNECTION = """
 WITHOUT_USER_DATA = """
     ACL|CAT ACL|GENPASS CLUSTER|INFO CLUSTER|KEYSLOT CLUSTER|LINKS CLUSTER|MYID CLUSTER|MYSHARDID
     CLUSTER|NODES CLUSTER|SHARDS CLUSTER|SLOTS COMMAND|COUNT COMMAND|DOCS COMMAND|GETKEYS
-    COMMAND|GETKEYSANDFLAGS COMMAND|INFO COMMAND|LIST FT.PROFILE INFO LOLWUT MEMORY|DOCTOR MEMORY|MALLOC-STATS
+    COMMAND|GETKEYSANDFLAGS COMMAND|INFO COMMAND|LIST INFO LOLWUT MEMORY|DOCTOR MEMORY|MALLOC-STATS
     MEMORY|PURGE MEMORY|STATS TIME
 """
 # As in Redis, whoever may run these sees the names and counts of all users, but no values.
@@ -56,6 +56,7 @@ OF_A_TENANT = [
     "FT.SEARCH {0}-alias *",
     "FT.AGGREGATE {0} * LOAD *",
     "FT.HYBRID {0} SEARCH word VSIM @v $v PARAMS 2 v abcd",
+    "FT.PROFILE {0} SEARCH QUERY word",
     "FT.INFO {0}",
     "FT.EXPLAIN {0} word",
     "FT.EXPLAINCLI {0} word",

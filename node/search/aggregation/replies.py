@@ -4,21 +4,21 @@ from __future__ import annotations
 
 from itertools import chain
 
-from node.base.steps import Steps
-from node.resp.encode import EMPTY_ARRAY, Encoder, array, integer, simple
+from node.base.steps import Steps, drained
+from node.resp.encode import Encoder, array, simple
 from node.search.aggregation.stages import Layout
-from node.search.aggregation.tables import Table
-from node.search.functions import Column, Value, checked, text_of
-from node.search.reading import encode_strings
-from node.search.searching import PARTIAL
+from node.search.aggregation.tables import STEP_BYTES, Charge, Table
+from node.search.functions import VALUE_BYTES, Column, Value, text_of
+from node.search.index.reading import encode_strings
+from node.search.query.searching import PARTIAL
 
 _STEP_VALUES = 2048
 
 
 class _Writer:
-    def __init__(self, encoder: Encoder) -> None:
-        self._encoder = encoder
-        self._values = self._size_bytes = 0
+    def __init__(self, encoder: Encoder, charge: Charge) -> None:
+        self._encoder, self._charge = encoder, charge
+        self._values = 0
 
     def encoded(self, values: list[Value] | dict[bytes, Value]) -> Steps[bytes]:
         items: Column
@@ -44,17 +44,17 @@ class _Writer:
         return b"".join(pieces)
 
     def _counted(self, piece: bytes) -> bytes:
-        self._size_bytes = checked(self._size_bytes + len(piece))
+        self._charge.add(VALUE_BYTES + len(piece))
+        self._values += len(piece) * _STEP_VALUES // STEP_BYTES
         return piece
 
 
-def encoded_rows(encoder: Encoder, layout: Layout, tables: list[Table]) -> Steps[list[bytes]]:
-    """A map for each row. Raises CommandError."""
-    writer, rows = _Writer(encoder), []
-    for table in tables:
+def encoded_rows(encoder: Encoder, layout: Layout, tables: list[Table], charge: Charge) -> Steps[list[bytes]]:
+    """Turns each row into a map, and empties `tables`. Raises CommandError."""
+    writer, rows = _Writer(encoder, charge), []
+    for table in drained(tables):
         for record in layout.records(table):
             rows.append((yield from writer.encoded(record)))  # noqa: PERF401
-        table.clear()
         yield
     return rows
 
@@ -63,18 +63,15 @@ def warnings(is_partial: bool) -> bytes:
     return array([simple(PARTIAL)] if is_partial else [])
 
 
-def page(encoder: Encoder, rows: list[bytes], total: int, is_partial: bool) -> bytes:
-    """The reply of FT.AGGREGATE, from encoded rows."""
+def page(encoder: Encoder, rows: list[bytes], total: int, is_partial: bool) -> Steps[list[bytes]]:
+    """Turns a list of encoded rows into the pieces of FT.AGGREGATE's reply."""
     if encoder.version == 2:
-        return array([integer(total), *rows])
-    head, tail = b"%2\r\n+extra_attributes\r\n", b"+values\r\n*0\r\n"
-    results = b"*%d\r\n%b%b%b" % (len(rows), head, (tail + head).join(rows), tail) if rows else EMPTY_ARRAY
-    return encoder.map(
-        [
-            (simple(b"attributes"), EMPTY_ARRAY),
-            (simple(b"format"), simple(b"STRING")),
-            (simple(b"results"), results),
-            (simple(b"total_results"), integer(total)),
-            (simple(b"warning"), warnings(is_partial)),
-        ]
-    )
+        rows.insert(0, b"*%d\r\n:%d\r\n" % (len(rows) + 1, total))
+        return rows
+    for at, row in enumerate(rows):
+        rows[at] = b"%%2\r\n+extra_attributes\r\n%b+values\r\n*0\r\n" % row
+        if at % 64 == 63:
+            yield
+    rows.insert(0, b"%%5\r\n+attributes\r\n*0\r\n+format\r\n+STRING\r\n+results\r\n*%d\r\n" % len(rows))
+    rows.append(b"+total_results\r\n:%d\r\n+warning\r\n%b" % (total, warnings(is_partial)))
+    return rows

@@ -1,0 +1,445 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""An inverted index: words or tags in alphabetical order, each with the documents that have it.
+
+A term has an *entry* for each occurrence, in the order in which they were added, so a write only appends. Numbers of
+documents are reused: where they start over, a new *run* begins, and a purge merges the runs. An entry's *place* is
+its run and its document as one number, and never falls.
+
+An entry is the difference from the previous place as a varint, and for words a byte for the field and a varint for the
+position. The first entry of each *block* has its whole place, so a reader skips by a binary search of the blocks.
+
+`weights` has a double for each field, which is negative if the field is left out. Tags have None.
+"""
+
+cimport cython
+from libc.stdint cimport UINT64_MAX
+from libc.string cimport memcmp, memcpy, memset
+
+from node.base.borrowed cimport text_of
+from node.engine.core.glob cimport matches
+from node.engine.core.memory cimport allocate, free, resized
+from node.engine.core.ranking cimport (
+    Position, add_entry, close_chunks, entry_in, locate, move_on, rank_of, ranking_bytes, take_entries, take_entry,
+)
+from node.engine.core.records cimport STRING, free_record, key_bytes, key_of, new_record, record_bytes, value_of
+from node.engine.core.table cimport close_some, find, hash_of, insert, open_table, record_at, table_bytes, take
+from node.search.index.documents cimport NO_DOC, is_in_scope, is_purged, was_current
+from node.search.index.hits cimport add_hit, reserve_hits, seek_hit
+from node.search.index.tokens cimport distance_within
+
+cdef extern from *:
+    int __builtin_clzll(unsigned long long value) nogil
+
+cdef enum:
+    ENTRY_BYTES_MAX = 12
+    BLOCK_BYTES = 512
+    LAST_START = BLOCK_BYTES - ENTRY_BYTES_MAX  # of an entry in its block
+    STEP_TERMS = 4096
+    STEP_BYTES = 1 << 18
+    TERM_BYTES = 128  # a term takes as long to purge as entries of this size
+
+
+cdef struct Reader:
+    const unsigned char* start
+    const unsigned char* at
+    const unsigned char* stop  # no entry of the block begins here or later
+    size_t size, block
+    uint64_t next_place  # the first of the next block
+    bint has_positions
+    # The current entry
+    uint64_t place  # UINT64_MAX: there is none
+    uint32_t position
+    int field
+
+
+cdef inline Postings* _postings_of(const char* record) noexcept:
+    return <Postings*> value_of(record)
+
+
+cdef inline char* _entries(Postings* postings) noexcept:
+    return <char*> postings if postings.size <= INLINE_BYTES else postings.memory
+
+
+cdef inline size_t _capacity(size_t size) noexcept:
+    """What is allocated for entries of this size: at most a quarter more."""
+    if size <= INLINE_BYTES:
+        return 0
+    cdef size_t step = <size_t> 1 << 61 - __builtin_clzll(size | 64)
+    return (size + step - 1) & ~(step - 1)
+
+
+cdef inline char* _write_varint(char* to, uint64_t value) noexcept:
+    while value > 127:
+        to[0] = <char> (value | 128)
+        to, value = to + 1, value >> 7
+    to[0] = <char> value
+    return to + 1
+
+
+cdef inline uint64_t _read_varint(const unsigned char** at) noexcept:
+    cdef uint64_t byte = at[0][0], value = byte & 127
+    cdef int shift = 0
+    at[0] += 1
+    while byte > 127:
+        byte, shift = at[0][0], shift + 7
+        value |= (byte & 127) << shift
+        at[0] += 1
+    return value
+
+
+cdef inline void _append(Terms terms, Postings* postings, uint32_t doc, int field, uint32_t position) noexcept:
+    cdef uint64_t previous = <uint64_t> postings.last_run << 32 | postings.last_doc
+    cdef size_t offset = postings.size
+    cdef char[ENTRY_BYTES_MAX] entry
+    if doc != postings.last_doc or not offset:
+        postings.count += 1
+        postings.last_run += doc < postings.last_doc
+        postings.last_doc, postings.frequency = doc, 0
+    if offset % BLOCK_BYTES > LAST_START:
+        offset += BLOCK_BYTES - offset % BLOCK_BYTES
+    cdef char* end = _write_varint(entry, (<uint64_t> postings.last_run << 32 | doc) - (previous if offset % BLOCK_BYTES else 0))
+    if terms._has_positions:
+        end[0] = <char> field
+        end = _write_varint(end + 1, position)
+    _resize(terms, postings, offset + (end - entry))
+    memcpy(_entries(postings) + offset, entry, end - entry)
+
+
+cdef inline uint64_t _first_place(const Reader* reader, size_t block) noexcept:
+    if block * BLOCK_BYTES >= reader.size:
+        return UINT64_MAX
+    cdef const unsigned char* at = reader.start + block * BLOCK_BYTES
+    return _read_varint(&at)
+
+
+cdef inline void _open_block(Reader* reader, size_t block) noexcept:
+    reader.block, reader.at, reader.place = block, reader.start + block * BLOCK_BYTES, 0
+    reader.stop = reader.start + min(block * BLOCK_BYTES + LAST_START + 1, reader.size)
+    reader.next_place = _first_place(reader, block + 1)
+
+
+cdef inline Reader _reader(Terms terms, const char* record) noexcept:
+    """Returns a reader at the first entry."""
+    cdef Postings* postings = _postings_of(record)
+    cdef const unsigned char* start = <const unsigned char*> _entries(postings)
+    cdef Reader reader = Reader(start, NULL, NULL, postings.size, 0, 0, terms._has_positions, 0, 0, 0)
+    _open_block(&reader, 0)
+    _advance(&reader)
+    return reader
+
+
+cdef inline void _advance(Reader* reader) noexcept:
+    if reader.at >= reader.stop:
+        if reader.next_place == UINT64_MAX:
+            reader.place = UINT64_MAX
+            return
+        _open_block(reader, reader.block + 1)
+    cdef const unsigned char* at = reader.at
+    reader.place += _read_varint(&at)
+    if reader.has_positions:
+        reader.field = at[0]
+        at += 1
+        reader.position = <uint32_t> _read_varint(&at)
+    reader.at = at
+
+
+cdef inline void _skip(Reader* reader, uint64_t place) noexcept:
+    """Moves on to the first entry that is not before the place."""
+    cdef size_t block = reader.block + 1, step = 1
+    if reader.next_place < place:
+        while _first_place(reader, block + step) < place:
+            block, step = block + step, 2 * step
+        while step > 1:
+            step //= 2
+            if _first_place(reader, block + step) < place:
+                block += step
+        _open_block(reader, block)
+    while reader.place < place:
+        _advance(reader)
+
+
+cdef inline bint _skip_among(Reader* reader, uint64_t run, Hits among, size_t* at) noexcept:
+    """Moves both on to the next document that they share in this run; False if there is none."""
+    while at[0] < among.count:
+        _skip(reader, run << 32 | among.items[at[0]].doc)
+        if reader.place >> 32 != run:
+            return False
+        if <uint32_t> reader.place == among.items[at[0]].doc:
+            return True
+        at[0] = seek_hit(among, at[0] + 1, <uint32_t> reader.place)
+    return False
+
+
+cdef inline double _weight_of(const Reader* reader, const char* weights) noexcept:
+    cdef double weight = 0
+    if weights != NULL:
+        memcpy(&weight, weights + reader.field * sizeof(double), sizeof(double))
+    return weight
+
+
+cdef inline void _read_until(Reader* shared, uint64_t end, View view, const char* weights, Hits hits) noexcept:
+    """Adds the documents before a place. The loop avoids branches on the data, which cannot be predicted."""
+    cdef Reader reader = shared[0]
+    cdef uint32_t doc, last = NO_DOC
+    cdef double weight, frequency = 0
+    cdef size_t count = hits.count
+    cdef bint sees_all = view.version == view.documents.version and not view.documents.dead.size
+    while reader.place < end:
+        doc, weight = <uint32_t> reader.place, _weight_of(&reader, weights)
+        if weight >= 0 and (sees_all or was_current(view, doc)):
+            if count == hits.capacity:
+                hits.count = count
+                reserve_hits(hits, 1)
+            count += doc != last
+            hits.items[count - 1].doc = doc
+            frequency = weight + _kept_if(frequency, doc == last)
+            hits.items[count - 1].score, last = frequency, doc
+        _advance(&reader)
+    hits.count, shared[0] = count, reader
+
+
+cdef inline double _kept_if(double value, bint is_kept) noexcept:
+    """Returns the value or 0."""
+    cdef uint64_t bits
+    memcpy(&bits, &value, sizeof(bits))
+    bits &= 0 - <uint64_t> is_kept
+    memcpy(&value, &bits, sizeof(bits))
+    return value
+
+
+cdef void _resize(Terms terms, Postings* postings, size_t size) noexcept:
+    """Keeps the entries if it grows."""
+    cdef size_t before = _capacity(postings.size), after = _capacity(size)
+    cdef char* memory
+    if before and not after:
+        free(postings.memory)
+    elif before != after:
+        memory = <char*> resized(postings.memory if before else NULL, after)
+        if not before:
+            memcpy(memory, postings, postings.size)
+        postings.memory = memory
+    terms._bytes += after - before
+    postings.size = size
+
+
+cdef inline const char* _record_of(Terms terms, bytes name):
+    cdef uint64_t* entry = find(&terms._table, name, len(name), hash_of(name, len(name)))
+    return NULL if entry == NULL else record_at(entry)
+
+
+cdef inline bytes _name(const char* record):
+    return key_of(record)[:key_bytes(record)]
+
+
+cdef Py_ssize_t _seek(Terms terms, bytes start, Position* position):
+    """Returns how many terms are not before `start`."""
+    cdef Py_ssize_t rank = rank_of(&terms._order, 0, start, len(start))
+    if rank < terms._order.count:
+        locate(&terms._order, rank, position)
+    return terms._order.count - rank
+
+
+@cython.final
+@cython.no_gc
+cdef class Terms:
+    def __cinit__(self, Documents documents not None, bint has_positions):
+        self._documents, self._has_positions, self._has_table = documents, has_positions, True
+        open_table(&self._table)
+
+    def __dealloc__(self):
+        while _close_some(self):
+            pass
+
+    def __len__(self):
+        return self._order.count
+
+    def memory_bytes(self):
+        return self._bytes + table_bytes(&self._table) + ranking_bytes(&self._order)
+
+    cdef Postings* add(self, const char* name, size_t size, uint64_t hashed, uint32_t doc, int field, uint32_t position) noexcept:
+        cdef uint64_t* entry = find(&self._table, name, size, hashed)
+        cdef Postings empty
+        cdef char* record
+        if entry == NULL:
+            record = new_record(name, size, STRING, <const char*> memset(&empty, 0, sizeof(empty)), sizeof(empty), 0, NULL)
+            insert(&self._table, record, hashed)
+            add_entry(&self._order, record, 0)
+            self._bytes += record_bytes(record)
+        else:
+            record = record_at(entry)
+        _append(self, _postings_of(record), doc, field, position)
+        self.occurrences += 1
+        return _postings_of(record)
+
+    cdef uint32_t measure(self, bytes name, double* documents, double* entries) noexcept:
+        """Counts a term's documents, with the dead ones, and estimates its entries. Returns a number that none is below."""
+        cdef const char* record = _record_of(self, name)
+        documents[0] = entries[0] = 0
+        if record == NULL:
+            return NO_DOC
+        documents[0], entries[0] = _postings_of(record).count, _postings_of(record).size // (3 if self._has_positions else 1)
+        return 0 if _postings_of(record).last_run else <uint32_t> _reader(self, record).place
+
+    cdef uint32_t read(self, bytes name, View view, bytes weights, uint32_t low, uint32_t high, Hits among, Hits hits) noexcept:
+        """Adds the term's documents in a window, run by run, each with the sum of the weights of its occurrences.
+
+        Returns a number that no document after the window is below. `among` None: all.
+        """
+        cdef const char* record = _record_of(self, name)
+        if record == NULL:
+            return NO_DOC
+        cdef const char* weighed = <const char*> NULL if weights is None else text_of(weights)
+        cdef Reader reader = _reader(self, record)
+        cdef uint32_t following = NO_DOC
+        cdef uint64_t run
+        cdef size_t at
+        for run in range(<uint64_t> _postings_of(record).last_run + 1):
+            if among is None:
+                _skip(&reader, run << 32 | low)
+                _read_until(&reader, run << 32 | high, view, weighed, hits)
+            else:
+                at = 0
+                while _skip_among(&reader, run, among, &at):
+                    _read_until(&reader, reader.place + 1, view, weighed, hits)
+                    at += 1
+            if reader.place >> 32 == run:
+                following = min(following, <uint32_t> reader.place)
+        return following
+
+    cdef void read_positions(self, bytes name, bytes weights, Hits among, Hits hits) noexcept:
+        """Adds a hit for each occurrence in these documents. Positions in different fields are far apart."""
+        cdef const char* record = _record_of(self, name)
+        if record == NULL:
+            return
+        cdef Reader reader = _reader(self, record)
+        cdef uint64_t run
+        cdef size_t at
+        for run in range(<uint64_t> _postings_of(record).last_run + 1):
+            at = 0
+            while _skip_among(&reader, run, among, &at):
+                if _weight_of(&reader, text_of(weights)) >= 0:
+                    add_hit(hits, <uint32_t> reader.place, (<uint64_t> reader.field << POSITION_BITS + 1) + reader.position)
+                _advance(&reader)
+
+    def matching(self, bytes start not None, bytes prefix not None, bytes glob not None):
+        """One step of a search from the term `start` on. Returns its matches, and the next start or None."""
+        cdef Position position
+        cdef const char* record
+        cdef list found = []
+        cdef size_t work = 0
+        for _ in range(_seek(self, start, &position)):
+            record = entry_in(&self._order, &position).record
+            if key_bytes(record) < <size_t> len(prefix) or memcmp(key_of(record), <const char*> prefix, len(prefix)):
+                break
+            if work > STEP_BYTES:
+                return found, _name(record)
+            if matches(glob, len(glob), key_of(record), key_bytes(record), False):
+                found.append(_name(record))
+            work += 64 + key_bytes(record) * (1 + len(glob) // 16)
+            move_on(&self._order, &position)
+        return found, None
+
+    def similar(self, bytes start not None, bytes word not None, int distance):
+        """Like `matching`, for the terms within an edit distance."""
+        cdef str wanted = word.decode("utf-8", "surrogateescape")
+        cdef Position position
+        cdef const char* record
+        cdef list found = []
+        cdef Py_ssize_t number
+        for number in range(_seek(self, start, &position)):
+            record = entry_in(&self._order, &position).record
+            if number == STEP_TERMS:
+                return found, _name(record)
+            if len(wanted) - distance <= <Py_ssize_t> key_bytes(record) <= len(word) + 4 * distance:
+                term = key_of(record)[:key_bytes(record)].decode("utf-8", "surrogateescape")
+                if distance_within(wanted, term, distance) <= distance:
+                    found.append(_name(record))
+            move_on(&self._order, &position)
+        return found, None
+
+    def is_used(self, View view not None, bytes name not None):
+        """Whether a document in the view's scope has the term."""
+        cdef const char* record = _record_of(self, name)
+        if record == NULL:
+            return False
+        cdef Reader reader = _reader(self, record)
+        while reader.place != UINT64_MAX:
+            if was_current(view, <uint32_t> reader.place) and is_in_scope(view, <uint32_t> reader.place):
+                return True
+            _advance(&reader)
+        return False
+
+    def purge(self, bytes start not None):
+        """Like `matching`; returns the terms that are gone and had a stem or a sound."""
+        cdef Position position
+        cdef list empty = [], stemmed = []
+        cdef size_t work = 0
+        cdef char* record
+        cdef bytes name, following = None
+        for _ in range(_seek(self, start, &position)):
+            record = entry_in(&self._order, &position).record
+            if work > STEP_BYTES:
+                following = _name(record)
+                break
+            work += TERM_BYTES + _postings_of(record).size
+            _purge(self, record)
+            if not _postings_of(record).size:
+                empty.append(_name(record))
+            move_on(&self._order, &position)
+        for name in empty:
+            record = take(&self._table, name, len(name), hash_of(name, len(name)))
+            if _postings_of(record).language or _postings_of(record).has_sound:
+                stemmed.append(name)
+            take_entry(&self._order, record, 0)
+            self._bytes -= record_bytes(record)
+            free_record(record)
+        return stemmed, following
+
+    def close_some(self):
+        """False when nothing is left to free."""
+        return _close_some(self)
+
+
+cdef void _purge(Terms terms, const char* record) noexcept:
+    """Rewrites a term's entries as one run, without those of purged documents."""
+    cdef Postings* postings = _postings_of(record)
+    cdef Postings kept = Postings(NULL, 0, 0, 0, 0, 0, postings.has_sound, postings.language)
+    cdef Reader first = _reader(terms, record)
+    cdef uint64_t run, runs = <uint64_t> postings.last_run + 1
+    cdef Reader* readers = &first if runs == 1 else <Reader*> allocate(runs * sizeof(Reader))
+    cdef Reader* lowest
+    for run in range(runs):
+        _skip(&first, run << 32)
+        readers[run] = first
+    while True:
+        lowest = NULL
+        for run in range(runs):
+            if readers[run].place >> 32 == run and (lowest == NULL or <uint32_t> readers[run].place < <uint32_t> lowest.place):
+                lowest = &readers[run]
+        if lowest == NULL:
+            break
+        if is_purged(terms._documents, <uint32_t> lowest.place):
+            terms.occurrences -= 1
+        else:
+            _append(terms, &kept, <uint32_t> lowest.place, lowest.field, lowest.position)
+        _advance(lowest)
+    if readers != &first:
+        free(readers)
+    _resize(terms, postings, 0)
+    postings[0] = kept
+
+
+cdef bint _close_some(Terms terms) noexcept:
+    cdef Py_ssize_t kept = max(terms._order.count - STEP_TERMS, 0)
+    cdef Position position
+    if terms._order.count:
+        locate(&terms._order, kept, &position)
+        for _ in range(terms._order.count - kept):
+            _resize(terms, _postings_of(entry_in(&terms._order, &position).record), 0)
+            move_on(&terms._order, &position)
+        take_entries(&terms._order, kept, terms._order.count)
+        return True
+    if terms._has_table:
+        terms._has_table = close_some(&terms._table, &terms._closed_at)
+        return True
+    return close_chunks(&terms._order)
