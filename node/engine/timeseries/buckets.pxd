@@ -32,6 +32,7 @@ cdef struct Grid:  # how time is divided into buckets
 cdef struct Bucket:
     int64_t count, nan_count  # `count` and all that follows leave out NaN
     double sum, squares, least, most, first
+    double shifted_sum, shifted_squares  # of the differences from `first`
     Sample last  # without samples, the last of an earlier bucket; its time may be NO_TIME
     # For TWA
     double area  # under the line through the samples, from the time `since` to the last sample
@@ -50,4 +51,5 @@ cdef int64_t bucket_last(Grid grid, int64_t time) noexcept nogil
 cdef void begin_bucket(Bucket* bucket, Sample previous, int64_t edge) noexcept nogil
 cdef void add_samples(Bucket* bucket, const Sample* samples, size_t count, bint weighs) noexcept nogil
 cdef bint has_samples(const Bucket* bucket, int aggregator) noexcept nogil
+cdef bint loses_digits(const Bucket* bucket) noexcept nogil
 cdef double aggregate(const Bucket* bucket, int aggregator, Sample following, int64_t edge) noexcept nogil

@@ -40,7 +40,7 @@ cdef int64_t bucket_last(Grid grid, int64_t time) noexcept nogil:
 
 
 cdef void begin_bucket(Bucket* bucket, Sample previous, int64_t edge) noexcept nogil:
-    bucket[0] = Bucket(0, 0, 0, 0, DBL_MAX, -DBL_MAX, 0, previous, 0, edge)
+    bucket[0] = Bucket(0, 0, 0, 0, DBL_MAX, -DBL_MAX, 0, 0, 0, previous, 0, edge)
 
 
 cdef inline double _height_at(int64_t time, Sample one, Sample other) noexcept nogil:
@@ -81,11 +81,15 @@ cdef void add_samples(Bucket* bucket, const Sample* samples, size_t count, bint 
         if not bucket.count:
             bucket.first = bucket.least = bucket.most = samples[first].value
     cdef double value, total = bucket.sum, squares = bucket.squares, least = bucket.least, most = bucket.most
+    cdef double origin = bucket.first, shifted_sum = bucket.shifted_sum, shifted_squares = bucket.shifted_squares
     for at in range(first, end):
         value = samples[at].value
         if not isnan(value):
             total, squares, least, most = total + value, squares + value * value, min(least, value), max(most, value)
+            value -= origin
+            shifted_sum, shifted_squares = shifted_sum + value, shifted_squares + value * value
             numbers += 1
+    bucket.shifted_sum, bucket.shifted_squares = shifted_sum, shifted_squares
     bucket.sum, bucket.squares, bucket.least, bucket.most = total, squares, least, most
     bucket.count += numbers
     bucket.nan_count += count - numbers
@@ -109,9 +113,21 @@ cdef double _weighted_mean(const Bucket* bucket, Sample following, int64_t edge)
     return (bucket.area + _area(bucket.last, end)) / fabs(<double> (end.time - bucket.since))
 
 
+cdef inline double _deviations(double total, double squares, double count) noexcept nogil:
+    """The sum of the squared differences from the mean."""
+    cdef double mean = total / count
+    return squares - 2 * mean * total + mean * mean * count
+
+
+cdef bint loses_digits(const Bucket* bucket) noexcept nogil:
+    """Whether the values are too close together for a variance from the plain sums, which Redis uses."""
+    return bucket.count > 1 and not _deviations(bucket.sum, bucket.squares, <double> bucket.count) >= 1e-6 * bucket.squares
+
+
 cdef double _variance(const Bucket* bucket, bint of_sample) noexcept nogil:
-    cdef double count = <double> bucket.count, mean = bucket.sum / count
-    cdef double deviations = bucket.squares - 2 * mean * bucket.sum + mean * mean * count
+    cdef double count = <double> bucket.count, deviations = _deviations(bucket.sum, bucket.squares, count)
+    if loses_digits(bucket):
+        deviations = _deviations(bucket.shifted_sum, bucket.shifted_squares, count)
     return 0 if deviations < 0 or bucket.count == 1 else deviations / (count - of_sample)
 
 

@@ -165,11 +165,12 @@ cdef bint _read_bucket(Rows* rows, int64_t time) noexcept nogil:
     cdef Reader* reader = &rows.reader
     cdef int64_t start = bucket_start(wanted.grid, time)
     cdef int64_t low = max(start, wanted.low), high = min(bucket_last(wanted.grid, time), wanted.high)
+    cdef int64_t edge = min(later(high, 1), wanted.high)  # of TWA: the next bucket, or the end of the range
     cdef Sample following = Sample(NO_TIME, 0)
     cdef Sample* end
     cdef bint counts = False
     cdef int at
-    begin_bucket(&rows.bucket, rows.bucket.last, later(high, 1) if wanted.is_reverse else low)
+    begin_bucket(&rows.bucket, rows.bucket.last, edge if wanted.is_reverse else low)
     while has_next(reader) and low <= reader.at.time <= high:
         end = _end_of_run(reader.at, reader.end, low, high)
         add_samples(&rows.bucket, reader.at, end - reader.at, rows.weighs)
@@ -178,7 +179,7 @@ cdef bint _read_bucket(Rows* rows, int64_t time) noexcept nogil:
         following = _next_number(&rows.ahead, low, high)
     for at in range(wanted.aggregator_count):
         counts |= has_samples(&rows.bucket, wanted.aggregators[at])
-        rows.values[at] = aggregate(&rows.bucket, wanted.aggregators[at], following, low if wanted.is_reverse else later(high, 1))
+        rows.values[at] = aggregate(&rows.bucket, wanted.aggregators[at], following, low if wanted.is_reverse else edge)
     rows.time = max(later(start, wanted.shown_offset), 0)
     if wanted.shows_empty:
         rows.next_time = NO_TIME if low <= rows.final_time <= high else low - 1 if wanted.is_reverse else high + 1

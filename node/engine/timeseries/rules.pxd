@@ -6,7 +6,7 @@ from node.engine.request cimport Key, Request
 from node.engine.timeseries.chunks cimport Sample
 from node.engine.timeseries.labels cimport Name
 from node.engine.timeseries.ranges cimport View
-from node.engine.timeseries.value cimport Rule, Series
+from node.engine.timeseries.value cimport Late, Rule, Series
 
 
 cdef bint leaves_to_main(Request request, int arg) noexcept nogil
@@ -20,5 +20,6 @@ cdef void rename_links(Request request, const char* record, const Key* renamed) 
 
 cdef bint stays_in_buckets(const Series* series, int64_t time) noexcept nogil
 cdef void compact_added(Request request, Series* series, Sample sample, bint is_last) noexcept nogil
+cdef void compact_late(Request request, Series* series, const Late* late, size_t count) noexcept nogil
 cdef void compact_removed(Request request, Series* series, int64_t low, int64_t high) noexcept nogil
 cdef View view_of(Request request, const Series* series, bint wants_latest) noexcept nogil

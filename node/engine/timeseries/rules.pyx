@@ -16,19 +16,21 @@ from libc.math cimport isnan
 from libc.stdint cimport INT64_MAX, uint64_t
 
 from node.base.parallel cimport is_parallel
+from node.engine.core.buffer cimport Buffer, append, close
 from node.engine.core.records cimport TIMED, expiry_of
 from node.engine.core.table cimport hash_of, record_at
 from node.engine.request cimport Located
 from node.engine.timeseries.buckets cimport (
-    COUNT, COUNT_NAN, NO_TIME, TWA, add_samples, aggregate, begin_bucket, bucket_last, bucket_start, has_samples, later,
+    COUNT, COUNT_NAN, NO_TIME, STD_P, TWA, VAR_S, Bucket, add_samples, aggregate, begin_bucket, bucket_last, bucket_start, has_samples,
+    later, loses_digits,
 )
 from node.engine.timeseries.labels cimport is_same
 from node.engine.timeseries.ranges cimport (
     Range, Reader, Rows, close_reader, close_rows, has_next, neighbour, next_row, open_reader, open_rows, whole_range,
 )
 from node.engine.timeseries.value cimport (
-    KEEP_LAST, drop_rule, is_series, last_sample, note_links, oldest_time, put_sample, remove_samples, rules_cross_slots, series_in,
-    set_name,
+    KEEP_LAST, drop_rule, is_series, last_sample, note_links, oldest_time, put_late, put_sample, remove_samples, rules_cross_slots,
+    series_in, set_name,
 )
 
 
@@ -143,8 +145,21 @@ cdef inline int64_t _start_for(const Rule* rule, int64_t time) noexcept nogil:
     return max(bucket_start(rule.grid, time), 0)
 
 
-cdef double _open_value(const Rule* rule, Sample following) noexcept nogil:
-    return aggregate(&rule.bucket, rule.aggregator, following, later(bucket_last(rule.grid, rule.start), 1))
+cdef double _open_value(const Series* series, const Rule* rule, Sample following) noexcept nogil:
+    """The aggregate of the open bucket.
+
+    Files have only its plain sums. Where those are too coarse for a variance, the source is read again if it
+    still has the same samples. So the result does not depend on when a node has loaded the rule.
+    """
+    cdef Bucket bucket = rule.bucket
+    cdef Rule again
+    if STD_P <= rule.aggregator <= VAR_S and loses_digits(&bucket):
+        again = rule[0]
+        _refill_open(series, &again)
+        bucket.shifted_sum, bucket.shifted_squares = bucket.sum, bucket.squares
+        if again.bucket.count == bucket.count:
+            bucket = again.bucket
+    return aggregate(&bucket, rule.aggregator, following, later(bucket_last(rule.grid, rule.start), 1))
 
 
 cdef void _write(Series* target, Sample sample) noexcept nogil:
@@ -156,17 +171,25 @@ cdef void _rewrite_closed(Request request, const Series* series, const Rule* rul
     cdef Key key
     cdef Range wanted
     cdef Rows rows
+    cdef Late row
+    cdef Buffer late = Buffer(NULL, 0, 0)
     cdef Series* target = target_of(request, &key, series, rule)
     if target == NULL:
         return
     whole_range(&wanted)
-    wanted.low, wanted.high, wanted.grid = low, high, rule.grid
+    wanted.low, wanted.high, wanted.grid = low, high + 1, rule.grid  # TWA reaches to the start of the next bucket
     wanted.aggregator_count, wanted.aggregators[0] = 1, rule.aggregator
     remove_samples(target, max(low, oldest_time(target)), high)
     open_rows(&rows, _all_stored(series), &wanted)
-    while next_row(&rows):
-        _write(target, Sample(rows.time, rows.values[0]))
+    while next_row(&rows) and rows.time <= high:
+        row = Late(target, Sample(rows.time, rows.values[0]), 0, False, False)
+        if oldest_time(target) <= rows.time <= last_sample(target).time:
+            append(&late, &row, sizeof(row))
+        else:
+            _write(target, row.sample)
     close_rows(&rows)
+    put_late(target, <Late*> late.start, late.size // sizeof(Late), KEEP_LAST)
+    close(&late)
     request.changed(&key, c"d", b"ts.add:dest")
 
 
@@ -184,6 +207,8 @@ cdef void _refill_open(const Series* series, Rule* rule) noexcept nogil:
 cdef void _revise(Request request, const Series* series, Rule* rule, int64_t low, int64_t high) noexcept nogil:
     """Computes the buckets again that depend on the samples from `low` to `high`."""
     cdef int64_t time
+    if rule.start == NO_TIME:
+        rule.start = rule.bucket.since = _start_for(rule, last_sample(series).time)
     if rule.aggregator == TWA:
         if (time := neighbour(_all_stored(series), NULL, low, True).time) != NO_TIME:
             low = time
@@ -218,7 +243,7 @@ cdef void _advance(Request request, const Series* series, Rule* rule, Sample sam
     cdef Key key
     if start > rule.start:
         if has_samples(&rule.bucket, rule.aggregator) and (target := target_of(request, &key, series, rule)) != NULL:
-            _write(target, Sample(rule.start, _open_value(rule, sample if is_number else Sample(NO_TIME, 0))))
+            _write(target, Sample(rule.start, _open_value(series, rule, sample if is_number else Sample(NO_TIME, 0))))
             request.changed(&key, c"d", b"ts.add:dest")
         begin_bucket(&rule.bucket, rule.bucket.last if rule.aggregator == TWA else Sample(NO_TIME, 0), start)
         rule.start = start
@@ -237,9 +262,48 @@ cdef void compact_added(Request request, Series* series, Sample sample, bint is_
         if is_last and sample.time >= rule.start:
             _advance(request, series, rule, sample)
         else:
-            if rule.start == NO_TIME:
-                rule.start = rule.bucket.since = _start_for(rule, last_sample(series).time)
             _revise(request, series, rule, sample.time, sample.time)
+
+
+cdef size_t _run_length(const Series* target, const Rule* rule, const Late* late, size_t count) noexcept nogil:
+    """How many of the samples can be revised as one span: other buckets in it must be empty in both series."""
+    cdef int64_t start, end, written = NO_TIME  # the target's next sample
+    cdef size_t at
+    for at in range(1, count):
+        start, end = _start_for(rule, late[at].sample.time), bucket_last(rule.grid, late[at - 1].sample.time)
+        if start - 1 <= end:
+            continue
+        if not late[at].is_adjacent:
+            return at
+        if written <= end:
+            written = _time_after(target, end)
+        if written < start:
+            return at
+    return count
+
+
+cdef int64_t _time_after(const Series* series, int64_t time) noexcept nogil:
+    """The time of the next sample; the highest time if there is none, or no series."""
+    cdef Reader reader
+    if series == NULL:
+        return INT64_MAX
+    open_reader(&reader, _all_stored(series), NULL, time + 1, INT64_MAX, False)
+    time = reader.at.time if has_next(&reader) else INT64_MAX
+    close_reader(&reader)
+    return time
+
+
+cdef void compact_late(Request request, Series* series, const Late* late, size_t count) noexcept nogil:
+    """Revises the buckets of samples that `put_late` has stored."""
+    cdef size_t at, first, end
+    cdef Rule* rule
+    cdef Key key
+    for at in range(series.rule_count):
+        rule, first = &series.rules[at], 0
+        while first < count:
+            end = first + _run_length(target_of(request, &key, series, rule), rule, late + first, count - first)
+            _revise(request, series, rule, late[first].sample.time, late[end - 1].sample.time)
+            first = end
 
 
 cdef void compact_removed(Request request, Series* series, int64_t low, int64_t high) noexcept nogil:
@@ -256,5 +320,5 @@ cdef View view_of(Request request, const Series* series, bint wants_latest) noex
     cdef const Rule* rule = NULL if source == NULL else rule_for(source, series.name)
     if rule != NULL and rule.start > last_sample(series).time:
         if has_samples(&rule.bucket, rule.aggregator) or rule.aggregator == COUNT or rule.aggregator >= COUNT_NAN:
-            view.latest = Sample(rule.start, _open_value(rule, Sample(NO_TIME, 0)))
+            view.latest = Sample(rule.start, _open_value(source, rule, Sample(NO_TIME, 0)))
     return view

@@ -55,6 +55,15 @@ cdef struct Series:
     size_t label_count
 
 
+cdef struct Late:  # a sample that is not after the last of its series
+    Series* series
+    Sample sample
+    size_t number  # among those of its request
+    # Set by `put_late`
+    bint is_refused
+    bint is_adjacent  # no other sample lies between the previous late one and this
+
+
 cdef Type series_type
 
 cdef bint is_series(const char* record) noexcept nogil
@@ -76,5 +85,6 @@ cdef Sample last_sample(const Series* series) noexcept nogil
 cdef int64_t oldest_time(const Series* series) noexcept nogil
 cdef size_t chunk_from(const Series* series, int64_t time) noexcept nogil
 cdef void insert_chunk(Series* series, size_t index, Chunk* chunk) noexcept nogil
+cdef void put_late(Series* series, Late* late, size_t count, int policy) noexcept nogil
 cdef bint put_sample(Series* series, Sample sample, int policy) noexcept nogil
 cdef size_t remove_samples(Series* series, int64_t low, int64_t high) noexcept nogil

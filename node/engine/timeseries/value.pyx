@@ -193,10 +193,10 @@ cdef void _replace_chunk(Series* series, size_t index, const Sample* samples, si
         _encode(series, index, samples, count, (count + 1) // 2)
 
 
-cdef Sample* _decoded(const Chunk* chunk) noexcept nogil:
-    """Its samples, with space for one more. The caller frees them."""
-    cdef Sample* samples = <Sample*> allocate((chunk.count + 1) * sizeof(Sample))
-    read_samples(chunk, INT64_MAX, samples)
+cdef Sample* _decoded(const Chunk* chunk, size_t spare) noexcept nogil:
+    """Space for `spare` samples, followed by those of the chunk. The caller frees it."""
+    cdef Sample* samples = <Sample*> allocate((spare + chunk.count) * sizeof(Sample))
+    read_samples(chunk, INT64_MAX, samples + spare)
     return samples
 
 
@@ -218,26 +218,45 @@ cdef bint _resolve(double* stored, double value, int policy) noexcept nogil:
     return True
 
 
-cdef bint _put_late(Series* series, Sample sample, int policy) noexcept nogil:
-    cdef size_t index = chunk_from(series, sample.time), count = series.chunks[index].count
-    cdef Sample* samples = _decoded(series.chunks[index])
-    cdef size_t at = _sample_from(samples, count, sample.time)
-    cdef bint is_taken = True
-    if samples[at].time == sample.time:
-        is_taken = _resolve(&samples[at].value, sample.value, policy)
-    else:
-        memmove(samples + at + 1, samples + at, (count - at) * sizeof(Sample))
-        samples[at], count = sample, count + 1
-    if is_taken:
-        _replace_chunk(series, index, samples, count)
+cdef void _merge(Series* series, size_t index, Late* late, size_t count, int policy) noexcept nogil:
+    """Merges samples into a chunk."""
+    cdef Sample* samples = _decoded(series.chunks[index], count)
+    cdef size_t at, merged = 0, old = count, end = count + series.chunks[index].count
+    cdef bint has_changed = False
+    for at in range(count):
+        late[at].is_refused, late[at].is_adjacent = False, at > 0
+        while old < end and samples[old].time <= late[at].sample.time:
+            samples[merged], late[at].is_adjacent = samples[old], False
+            merged, old = merged + 1, old + 1
+        if merged and samples[merged - 1].time == late[at].sample.time:
+            late[at].is_refused = not _resolve(&samples[merged - 1].value, late[at].sample.value, policy)
+        else:
+            samples[merged] = late[at].sample
+            merged += 1
+        has_changed |= not late[at].is_refused
+    if has_changed:
+        memmove(samples + merged, samples + old, (end - old) * sizeof(Sample))
+        _replace_chunk(series, index, samples, merged + end - old)
     free(samples)
-    return is_taken
+
+
+cdef void put_late(Series* series, Late* late, size_t count, int policy) noexcept nogil:
+    """Stores samples that are sorted by time, and encodes each affected chunk once."""
+    cdef size_t index, size
+    while count:
+        index, size = chunk_from(series, late.sample.time), 1
+        while size < count and late[size].sample.time <= series.chunks[index].tail.time:
+            size += 1
+        _merge(series, index, late, size, policy)
+        late, count = late + size, count - size
 
 
 cdef bint put_sample(Series* series, Sample sample, int policy) noexcept nogil:
     """False if there is a sample with that time, and `policy` refuses another."""
+    cdef Late late = Late(series, sample, 0, False, False)
     if sample.time <= last_sample(series).time:
-        return _put_late(series, sample, policy)
+        put_late(series, &late, 1, policy)
+        return not late.is_refused
     if series.chunk_count and append_sample(&series.chunks[series.chunk_count - 1], sample):
         series.count += 1
     else:
@@ -249,7 +268,7 @@ cdef bint put_sample(Series* series, Sample sample, int policy) noexcept nogil:
 
 cdef void _remove_within(Series* series, size_t index, int64_t low, int64_t high) noexcept nogil:
     cdef size_t count = series.chunks[index].count
-    cdef Sample* samples = _decoded(series.chunks[index])
+    cdef Sample* samples = _decoded(series.chunks[index], 0)
     cdef size_t first = _sample_from(samples, count, low), end = first
     while end < count and samples[end].time <= high:
         end += 1

@@ -3,10 +3,13 @@
 
 from libc.math cimport NAN, fabs, isfinite, isnan
 from libc.stdint cimport int64_t
+from libc.stdlib cimport qsort
 from libc.string cimport memchr, strlen
 
 from node.engine.command cimport engine_handler
+from node.engine.core.buffer cimport Buffer, append, close
 from node.engine.core.doubles cimport parse_double
+from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer, write_integer
 from node.engine.core.records cimport VALUE
 from node.engine.request cimport Key, Request
@@ -16,12 +19,13 @@ from node.engine.timeseries.common cimport existing_series, is_time, name_in, pa
 from node.engine.timeseries.labels cimport Name, is_same
 from node.engine.timeseries.ranges cimport Range
 from node.engine.timeseries.rules cimport (
-    compact_added, compact_removed, leaves_to_main, prune_links, rule_for, source_of, stays_in_buckets, target_of,
+    compact_added, compact_late, compact_removed, leaves_to_main, prune_links, rule_for, source_of, stays_in_buckets, stored_series,
+    target_of,
 )
 from node.engine.timeseries.value cimport (
-    BLOCK, CHUNK_BYTES, CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, KEEP_LAST, KEEP_SUM, LABELS_MAX, NO_POLICY, Rule, Series, Settings,
-    add_rule, append_label, drop_rule, is_series, last_sample, new_series, note_links, oldest_time, put_sample, remove_samples,
-    reset_labels, series_in, set_name,
+    BLOCK, CHUNK_BYTES, CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, KEEP_LAST, KEEP_SUM, LABELS_MAX, NO_POLICY, Late, Rule, Series, Settings,
+    add_rule, append_label, drop_rule, is_series, last_sample, new_series, note_links, oldest_time, put_late, put_sample,
+    remove_samples, reset_labels, series_in, set_name,
 )
 
 from node.registry.keyspec import key as key_at, keys
@@ -38,6 +42,17 @@ cdef struct Options:
     int labels, labels_end  # arguments; 0: not given
     int on_duplicate
     int timestamp  # its argument, or 0
+
+
+cdef struct Outcome:  # of a sample of TS.MADD
+    const char* error
+    int64_t time
+
+
+cdef struct Batch:  # the state of TS.MADD
+    Outcome* outcomes
+    Buffer late  # a `Late` for each sample that is not stored yet
+    bint writes_targets  # the last series with a link was the target of a rule
 
 
 cdef (const char*)[KEEP_SUM + 1] _POLICIES = [b"", b"block", b"last", b"first", b"min", b"max", b"sum"]
@@ -75,12 +90,36 @@ cdef bint _parse_ignore(Request request, int arg, Settings* settings) noexcept n
     return True
 
 
-cdef bint _parse_labels(Request request, int first, Options* options) noexcept nogil:
-    """They reach to the end of the request, or to a final IGNORE, which is where redis-py puts that."""
-    cdef int arg, end = request.argc
+cdef bint _ends_labels(Request request, int arg, int allowed) noexcept nogil:
+    """Whether an option stands where the name of a label could. redis-py sends IGNORE and ON_DUPLICATE there.
+
+    An ordinary word is an option only if it is in capitals and has a fitting value, or if it cannot be a label.
+    """
+    cdef int left = request.argc - arg
+    cdef bint is_capital = request.sizes[arg] > 1 and request.argv[arg][1] <= c"Z"
+    cdef int64_t number
+    cdef bint has_number = left > 1 and parse_integer(request.argv[arg + 1], request.sizes[arg + 1], &number)
+    cdef Settings unused
+    if request.arg_is(arg, b"on_duplicate"):
+        return allowed & ON_DUPLICATE
+    if request.arg_is(arg, b"ignore"):
+        return has_number and left > 2 and parse_double(request.argv[arg + 2], request.sizes[arg + 2], &unused.ignored_value)
+    if request.arg_is(arg, b"retention") or request.arg_is(arg, b"chunk_size"):
+        return is_capital and has_number
+    if allowed & TIMESTAMP and request.arg_is(arg, b"timestamp"):
+        return is_capital and left > 1 and (has_number or _is_now(request, arg + 1))
+    if allowed & ENCODING and request.arg_is(arg, b"encoding"):
+        return is_capital and left > 1 and _parse_encoding(request, arg + 1, &unused)
+    if allowed & ENCODING and _parse_encoding(request, arg, &unused):
+        return left == 1 or (is_capital and left % 2)
+    return request.arg_is(arg, b"duplicate_policy")
+
+
+cdef bint _parse_labels(Request request, int first, int allowed, Options* options) noexcept nogil:
+    cdef int arg, end = first
     cdef size_t size = 0
-    if (end - first) % 2 and end - first >= 3 and request.arg_is(end - 3, b"ignore"):
-        end -= 3
+    while end < request.argc and not _ends_labels(request, end, allowed):
+        end = min(end + 2, request.argc)
     options.labels, options.labels_end = first, end
     if end - first > 2 * LABELS_MAX:
         return request.reply_error(b"ERR TSDB: a series has at most 1024 labels")
@@ -124,7 +163,7 @@ cdef bint _parse_options(Request request, int arg, int allowed, Settings before,
     options[0] = Options(before, 0, 0, NO_POLICY, 0)
     while arg < request.argc and not request.error.size:
         if request.arg_is(arg, b"labels"):
-            _parse_labels(request, arg + 1, options)
+            _parse_labels(request, arg + 1, allowed, options)
             arg = options.labels_end
         elif allowed & ENCODING and (request.arg_is(arg, b"uncompressed") or request.arg_is(arg, b"compressed")):
             _parse_encoding(request, arg, &options.settings)
@@ -280,11 +319,68 @@ cdef int add(Request request) noexcept nogil:
     return request.reply_integer(sample.time)
 
 
+cdef int _compare_late(const void* first, const void* second) noexcept nogil:
+    cdef const Late* one = <const Late*> first
+    cdef const Late* other = <const Late*> second
+    if one.series != other.series:
+        return -1 if <size_t> one.series < <size_t> other.series else 1
+    if one.sample.time != other.sample.time:
+        return -1 if one.sample.time < other.sample.time else 1
+    return (one.number > other.number) - (one.number < other.number)
+
+
+cdef void _store_late(Request request, Batch* batch) noexcept nogil:
+    """Stores the samples that were put off, series by series."""
+    cdef Late* late = <Late*> batch.late.start
+    cdef size_t left = batch.late.size // sizeof(Late), count, stored, at
+    cdef bint is_adjacent = True
+    cdef Series* series
+    cdef Key key
+    if left:
+        qsort(late, left, sizeof(Late), _compare_late)
+    while left:
+        series, count, stored = late.series, 1, 0
+        while count < left and late[count].series == series:
+            count += 1
+        put_late(series, late, count, series.settings.policy)
+        for at in range(count):
+            if late[at].is_refused:
+                batch.outcomes[late[at].number].error, is_adjacent = DUPLICATE, False
+            else:
+                late[stored] = late[at]
+                late[stored].is_adjacent &= is_adjacent
+                stored, is_adjacent = stored + 1, True
+        compact_late(request, series, late, stored)
+        stored_series(request, &key, name_in(request, 1 + 3 * <int> late.number))
+        for _ in range(stored):
+            request.changed(&key, c"d", b"ts.add")
+        late, left = late + count, left - count
+    batch.late.size = 0
+
+
+cdef const char* _add_to_batch(Request request, Batch* batch, Key* key, Sample* sample, size_t number) noexcept nogil:
+    """Like `_add`, but puts off a late sample until the order matters: to a rule's target, the retention or IGNORE."""
+    cdef Series* series = series_in(key.record)
+    cdef const Settings* settings = &series.settings
+    cdef Late late = Late(series, sample[0], number, False, False)
+    cdef bint is_target = series.source.start != NULL, ignores = settings.ignored_time != 0 or settings.ignored_value != 0
+    if (is_target or series.rule_count) and is_target != batch.writes_targets:
+        _store_late(request, batch)
+        batch.writes_targets = is_target
+    if sample.time <= last_sample(series).time - ignores and sample.time >= oldest_time(series):
+        append(&batch.late, &late, sizeof(late))
+        return NULL
+    if settings.retention and series.chunk_count and series.chunks[0].tail.time < sample.time - settings.retention:
+        _store_late(request, batch)
+    return _add(request, key, sample, settings.policy, b"ts.add")
+
+
 cdef int madd(Request request) noexcept nogil:
     """Each sample has its own reply. Those that fail here fail on replicas too."""
+    cdef size_t number, count = request.argc // 3
     cdef const char* error
     cdef bint has_now = False
-    cdef Sample sample
+    cdef Sample sample = Sample(0, 0)
     cdef Key key
     cdef int arg
     if request.argc % 3 != 1:
@@ -293,19 +389,25 @@ cdef int madd(Request request) noexcept nogil:
         if leaves_to_main(request, arg):
             return 0
         has_now |= _is_now(request, arg + 1)
-    request.reply_length(c"*", request.argc // 3)
+    cdef Batch batch = Batch(<Outcome*> allocate(count * sizeof(Outcome)), Buffer(NULL, 0, 0), False)
     for arg in range(1, request.argc, 3):
         error = _parse_sample(request, arg + 1, &sample)
         if error == NULL and (not request.find(&key, arg) or not is_series(key.record)):
             error = NOT_A_SERIES
         if error == NULL:
-            error = _add(request, &key, &sample, series_in(key.record).settings.policy, b"ts.add")
-        if error == NULL:
-            request.reply_integer(sample.time)
+            error = _add_to_batch(request, &batch, &key, &sample, arg // 3)
+        batch.outcomes[arg // 3] = Outcome(error, sample.time)
+    _store_late(request, &batch)
+    request.reply_length(c"*", count)
+    for number in range(count):
+        if (error := batch.outcomes[number].error) == NULL:
+            request.reply_integer(batch.outcomes[number].time)
         else:
             reply_text(request, b"-")
             reply_text(request, error)
             reply_text(request, b"\r\n")
+    free(batch.outcomes)
+    close(&batch.late)
     if has_now:
         _rewrite_times(request, 2, request.argc)
     return 0

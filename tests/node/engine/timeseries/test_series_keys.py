@@ -259,3 +259,25 @@ def test_bad_requests_change_nothing(client: Any) -> None:
         assert error in client.error(*line.split()), line
     assert (run(client, "DUMP k"), run(client, "DBSIZE")) == (before, 1)
     assert len(run(client, "TS.RANGE k - + COUNT 3 AGGREGATION count 1 EMPTY")) == 3
+
+
+@pytest.mark.parametrize(
+    ("command", "options"),
+    [
+        ("TS.ADD {} 1 2", "ON_DUPLICATE sum"),
+        ("TS.ADD {} 1 2", "IGNORE 5 0.5 on_duplicate sum"),
+        ("TS.ADD {} 1 2", "UNCOMPRESSED DUPLICATE_POLICY sum"),
+        ("TS.ADD {} 1 2", "RETENTION 9 DUPLICATE_POLICY sum"),
+        ("TS.INCRBY {} 2", "TIMESTAMP 1"),
+        ("TS.INCRBY {} 2", "ENCODING UNCOMPRESSED TIMESTAMP 1"),
+        ("TS.INCRBY {} 2", "CHUNK_SIZE 64 TIMESTAMP 1"),
+    ],
+)
+def test_options_may_follow_labels(client: Any, command: str, options: str) -> None:
+    labels = "LABELS retention 30 ENCODING utf8 kind ON_DUPLICATE ignore 1 compressed yes"
+    for _ in range(2):
+        client.call(*f"{command.format('a')} {options} {labels}".split())
+        client.call(*f"{command.format('b')} {labels} {options}".split())
+    assert float(client.call("TS.GET", "b")[1]) == 4
+    assert client.call("TS.INFO", "a") == client.call("TS.INFO", "b")
+    assert len(client.call("TS.MGET", "WITHLABELS", "FILTER", "retention=30")[1][1]) == 5

@@ -6,7 +6,8 @@ import math
 import random
 import statistics
 from dataclasses import dataclass, field
-from itertools import pairwise
+from itertools import combinations_with_replacement, pairwise
+from time import process_time
 from typing import Any
 
 import pytest
@@ -32,8 +33,8 @@ RESOLVE = {
 }
 
 
-def weighted_mean(line: Samples, low: int, end: int) -> float:
-    """Of the line through all samples, as far as it lies between `low` and `end`."""
+def weighted_mean(line: Samples, low: int, end: int, high: int) -> float:
+    """Of the line through all samples, as far as it lies between `low` and `end`, and not after `high`."""
     inside = [sample for sample in line if low <= sample[0] < end]
     before, after = [s for s in line if s[0] < low][-1:], [s for s in line if s[0] >= end][:1]
     points = before + inside + after
@@ -44,12 +45,14 @@ def weighted_mean(line: Samples, low: int, end: int) -> float:
         return time, one[1] + (other[1] - one[1]) * (time - one[0]) / (other[0] - one[0])
 
     cut = [at(low, *points[:2])] if before else []
-    cut += inside + ([at(end, *points[-2:])] if after else [])
+    cut += inside + ([at(min(end, high), *points[-2:])] if after else [])
     area = sum((a[1] + b[1]) * (b[0] - a[0]) / 2 for a, b in pairwise(cut))
     return area / (cut[-1][0] - cut[0][0]) if cut[-1][0] > cut[0][0] else cut[-1][1]
 
 
-def bucket_value(name: str, samples: Samples, low: int, end: int, step: int) -> tuple[bool, float]:
+def bucket_value(
+    name: str, samples: Samples, low: int, end: int, step: int, high: int = MAX
+) -> tuple[bool, float]:
     """Whether the bucket has samples that count, and its value. `step` is -1 in reverse."""
     line = [sample for sample in samples if not math.isnan(sample[1])]
     values = [value for time, value in line[::step] if low <= time < end]
@@ -58,7 +61,7 @@ def bucket_value(name: str, samples: Samples, low: int, end: int, step: int) -> 
     if name in counts:
         return counts[name] > 0, counts[name]
     if name in ("twa", "sum"):
-        return bool(values), weighted_mean(line, low, end) if name == "twa" else sum(values)
+        return bool(values), weighted_mean(line, low, end, high) if name == "twa" else sum(values)
     if name == "last" and not values:
         earlier = [value for time, value in line[::step] if (time < low if step > 0 else time >= end)]
         return False, earlier[-1] if earlier else NAN
@@ -115,7 +118,7 @@ class Ask:
             starts = range(first - (first - self.alignment) % self.duration, last + 1, self.duration)
             for start in starts if first <= last else ():
                 edges = max(start, self.low), min(start + self.duration, self.high + 1)
-                found = [bucket_value(name, samples, *edges, self.step) for name in self.names]
+                found = [bucket_value(name, samples, *edges, self.step, self.high) for name in self.names]
                 if self.shows_empty or any(counts for counts, _ in found):
                     rows.append([max(start, 0), *[value for _, value in found]])
         return rows[:: self.step][: self.count]
@@ -242,3 +245,65 @@ def test_groups_reduce_the_samples_of_their_series(client: Any, seed: int) -> No
                 )
                 expected.append([time, value if counts or "count" in reducer else NAN])
             assert_rows(group[2], expected, (reducer, ask))
+
+
+@pytest.mark.parametrize("step", [1, -1])
+def test_each_aggregator_at_the_ends_of_a_range(client: Any, step: int) -> None:
+    series, command = {3: 1.0, 10: 8.0, 14: -2.0, 19: 5.0, 41: 7.0}, "TS.RANGE" if step > 0 else "TS.REVRANGE"
+    for time, value in series.items():
+        client.call("TS.ADD", "k", time, value)
+    assert float(client.call(command, "k", 3, 5, "AGGREGATION", "twa", 10)[0][1]) == 2
+    for low, high in combinations_with_replacement((0, 3, 9, 10, 12, 19, 20, 25, 41, 50), 2):
+        for shows_empty in (False, True):
+            ask = Ask(low, high, step, AGGREGATORS, 10, shows_empty=shows_empty)
+            assert_rows(client.call(command, "k", *ask.arguments()), ask.rows(series), ask)
+
+
+def test_variance_of_large_values_that_are_close_together(client: Any) -> None:
+    client.call("TS.CREATE", "k")
+    client.call("TS.CREATE", "target")
+    client.call("TS.CREATERULE", "k", "target", "AGGREGATION", "var.s", 3)
+    for time in range(4):
+        client.call("TS.ADD", "k", time, 1e12 + time)
+        reload(client, "k")
+    assert float(client.call("TS.RANGE", "k", 0, 2, "AGGREGATION", "var.s", 3)[0][1]) == 1
+    assert float(client.call("TS.GET", "target")[1]) == 1
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_madd_equals_single_additions(client: Any, seed: int) -> None:
+    rng = random.Random(seed)
+    options = ["DUPLICATE_POLICY", rng.choice(("BLOCK", "LAST", *RESOLVE)), "CHUNK_SIZE", 64]
+    options += rng.choice(([], ["IGNORE", 3, 2]))
+    rule = rng.choice(("sum", "twa", "last", "countnan")), rng.choice((2, 20))
+    for key in "ab":
+        client.call("TS.CREATE", key, *options)
+        client.call("TS.CREATE", f"{key}:brief", "RETENTION", 60, *options)
+        client.call("TS.CREATE", f"{key}:target", *options)
+        client.call("TS.CREATERULE", key, f"{key}:target", "AGGREGATION", *rule)
+    weights = {"": 20, ":brief": 10, ":target": rule[0] != "twa"}
+    for end in (30, 200, 400):
+        samples = [
+            (name, rng.randrange(end), rng.choice((NAN, *range(9))))
+            for name in rng.choices([*weights], [*weights.values()], k=60)
+        ]
+        replies = b"".join([client.raw("TS.ADD", "a" + name, *sample) for name, *sample in samples])
+        arguments = [part for name, *sample in samples for part in ("b" + name, *sample)]
+        assert client.raw("TS.MADD", *arguments) == b"*60\r\n" + replies
+        for name in weights:
+            rows = [[time, float(value)] for time, value in client.call("TS.RANGE", "a" + name, "-", "+")]
+            assert_rows(client.call("TS.RANGE", "b" + name, "-", "+"), rows, name)
+
+
+@pytest.mark.parametrize("duration", [1, 100_000])
+def test_descending_samples_cost_about_as_much_as_ascending_ones(client: Any, duration: int) -> None:
+    costs_s = []
+    for key, step in (("up", 1), ("down", -1)):
+        client.call("TS.CREATE", key)
+        client.call("TS.CREATE", f"{key}:sum")
+        client.call("TS.CREATERULE", key, f"{key}:sum", "AGGREGATION", "sum", duration)
+        start_s = process_time()
+        client.raw("TS.MADD", *[part for time in range(20_000)[::step] for part in (key, 10 * time, 1)])
+        costs_s.append(process_time() - start_s)
+    assert client.raw("TS.RANGE", "down:sum", "-", "+") == client.raw("TS.RANGE", "up:sum", "-", "+")
+    assert costs_s[1] < 5 * costs_s[0] + 0.1
