@@ -5,6 +5,9 @@ Links are bidirectional, so a removed node knows which nodes link to it. A new n
 different directions: a candidate is skipped if it is nearer to an already chosen node than to the new one. A
 node with too many links selects among them again in the same way, but keeps links to nodes that have few.
 
+With `chains_copies`, only the first of equal vectors gets such links. Its *copies* form a chain that starts at it,
+in the lowest layer. Otherwise they would use up each other's links, and a search could not leave them.
+
 A node's level is derived from the number of nodes added before it, and nothing is random. So the same
 commands build the same graph on a primary, on its replicas, and when replayed from a file.
 
@@ -13,18 +16,21 @@ World graphs, algorithms 1 and 4.
 """
 
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
-from libc.string cimport memcpy, memset
+from libc.string cimport memcmp, memcpy, memset
 
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.random cimport next_random
 from node.engine.core.records cimport value_of
 from node.engine.vectors.nodes cimport (
-    LEVEL_MAX, LINKS_MAX, Node, distance_to, free_last, links_in, new_node, node_at, own_slot, point_at,
+    LEVEL_MAX, LINKS_MAX, Node, are_copies, distance_to, free_last, links_in, new_node, node_at, own_slot, point_at, vector_at,
 )
 from node.engine.vectors.search cimport descend, key_of, position_in, search_layer, sort_keys
 from node.engine.vectors.shared cimport last_goes, node_moved
 
+cdef uint32_t NO_NODE = <uint32_t> -1
+
 cdef enum:
+    COPY_EFFORT = 32  # of the search for an equal vector, before a node gets a level above 0
     SMALL_SHARE = 4  # thinning leaves a neighbour at least `links_max` / SMALL_SHARE links
 
     # Bounds on the work for nodes with thousands of links; typical nodes have 32
@@ -176,6 +182,50 @@ cdef void _join(const Graph* graph, uint32_t position, int layer, uint64_t* keys
         _squeeze_in(graph, position, position_in(keys[0]), layer)
 
 
+# Copies
+
+
+cdef uint32_t _equal_found(const Graph* graph, const Search* search, const Point* point) noexcept nogil:
+    """The node with this very vector among the nearest of a search, or NO_NODE."""
+    cdef size_t at
+    for at in range(min(search.found.count, <size_t> COPY_EFFORT)):
+        if memcmp(vector_at(graph, position_in(search.found.keys[at])), point.vector, graph.vector_bytes) == 0:
+            return position_in(search.found.keys[at])
+    return NO_NODE
+
+
+cdef uint32_t _next_copy(const Graph* graph, uint32_t position) noexcept nogil:
+    """A neighbour that is a copy in a chain, or NO_NODE."""
+    cdef uint32_t count, at
+    cdef uint32_t* links = links_in(graph, node_at(graph, position), 0, &count)
+    for at in range(count):
+        if _degree(graph, links[at], 0) <= 2 and are_copies(graph, position, links[at]):
+            return links[at]
+    return NO_NODE
+
+
+cdef void _chain(const Graph* graph, uint32_t position, uint32_t original) noexcept nogil:
+    """Links a new node as the first copy of another."""
+    cdef uint32_t following = _next_copy(graph, original)
+    if following != NO_NODE:
+        _unlink(graph, original, following, 0)
+        _link(graph, position, following, 0)
+    if _has_capacity(graph, original, 0):
+        _link(graph, position, original, 0)
+    else:
+        _squeeze_in(graph, position, original, 0)
+
+
+cdef uint32_t _trade_with_copy(const Graph* graph, uint32_t position) noexcept nogil:
+    """Swaps the records of a node and its next copy, if it has one. Returns where its record is then."""
+    cdef uint32_t other = _next_copy(graph, position)
+    if other == NO_NODE:
+        return position
+    node_at(graph, position).record, node_at(graph, other).record = node_at(graph, other).record, node_at(graph, position).record
+    memcpy(value_of(node_at(graph, position).record), &position, sizeof(position))
+    return other
+
+
 # Nodes
 
 
@@ -232,7 +282,11 @@ cdef uint32_t add_node(
 ) noexcept nogil:
     """Adds a member's vector, searching for `effort` neighbours. Returns its index, also set in `record`."""
     cdef int level = _level_of(graph), layer = graph.top
-    cdef uint32_t position = new_node(graph, point, length, record, level), start = 0
+    cdef uint32_t position, original, start = 0
+    if level and graph.chains_copies and graph.count:
+        search_layer(graph, search, point, descend(graph, point, 0, layer, 0), 0, COPY_EFFORT, NULL)
+        level *= _equal_found(graph, search, point) == NO_NODE
+    position = new_node(graph, point, length, record, level)
     graph.last_id += 1
     if position and level > graph.top:  # searches start at node 0
         move_node(graph, 0, position)
@@ -243,7 +297,10 @@ cdef uint32_t add_node(
         for layer in range(min(level, layer), -1, -1):
             search_layer(graph, search, point, start, layer, effort, NULL)
             start = position_in(search.found.keys[0])
-            _join(graph, position, layer, search.found.keys, search.found.count)
+            if graph.chains_copies and not level and (original := _equal_found(graph, search, point)) != NO_NODE:
+                _chain(graph, position, original)
+            else:
+                _join(graph, position, layer, search.found.keys, search.found.count)
     graph.top = max(graph.top, level)
     return position
 
@@ -313,6 +370,8 @@ cdef uint32_t _first_after(Graph* graph) noexcept nogil:
 cdef void remove_node(Graph* graph, uint32_t position) noexcept nogil:
     """Removes a node. The caller frees its record."""
     cdef uint32_t[2 * LINKS_MAX] near
+    if graph.chains_copies:
+        position = _trade_with_copy(graph, position)
     cdef Node* node = node_at(graph, position)
     cdef uint32_t count, at, first = _first_after(graph) if position == 0 and graph.count > 1 else 0
     cdef int layer

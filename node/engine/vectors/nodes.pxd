@@ -1,6 +1,7 @@
 """Stored vectors and their links: see nodes.pyx."""
 
 from libc.stdint cimport int8_t, int32_t, uint8_t, uint16_t, uint32_t, uint64_t
+from libc.string cimport memcmp
 
 from node.engine.core.memory cimport prefetch
 
@@ -29,7 +30,7 @@ cdef enum:
 
 cdef struct Point:  # a vector in one of these forms
     const char* vector
-    float peak  # for BYTES: the largest absolute component, which maps to 127
+    float peak  # for BYTES: the largest absolute component, which maps to 127; with `has_lengths`: see `distances_to`
 
 
 cdef struct Attributes:
@@ -59,6 +60,9 @@ cdef struct Graph:
     int shift
     uint32_t count  # of nodes, which have the indices 0 to `count` - 1
     int form
+    # Only in search indexes
+    bint has_lengths  # FLOATS that are not normalised; each node's `length` is that of its vector, and not 0
+    bint chains_copies  # see graph.pyx
     uint32_t dimensions, links_max
     int level_bits  # one node in 2^`level_bits` is also in the next layer up
     int top  # the highest layer; node 0 is in it and is the entry point of searches
@@ -103,7 +107,13 @@ cdef inline const char* attributes_of(const Node* node, size_t* size) noexcept n
 cdef inline Point point_at(const Graph* graph, uint32_t position) noexcept nogil:
     cdef Point point
     point.vector, point.peak = vector_at(graph, position), peak_at(graph, position)
+    if graph.has_lengths:
+        point.peak = node_at(graph, position).length
     return point
+
+
+cdef inline bint are_copies(const Graph* graph, uint32_t one, uint32_t other) noexcept nogil:
+    return memcmp(slot_at(graph, one), slot_at(graph, other), graph.slot_bytes) == 0
 
 
 cdef inline uint32_t* links_in(const Graph* graph, Node* node, int layer, uint32_t* count) noexcept nogil:
@@ -120,7 +130,13 @@ cdef inline uint32_t* links_in(const Graph* graph, Node* node, int layer, uint32
 cdef inline void distances_to(
     const Graph* graph, const Point* point, const uint32_t* positions, size_t count, float* to
 ) noexcept nogil:
-    """Between normalised vectors it is from 0 for the same direction to 2 for the opposite one."""
+    """Between normalised vectors it is from 0 for the same direction to 2 for the opposite one.
+
+    With `has_lengths`, a query has the `peak` 0, and its distance is 1 less the inner product. Links cannot be chosen
+    by that: every node would want the same few long vectors. So a node has its length as its `peak`, and the distance
+    between nodes is |a - b|² / (|a| |b|), which joins those of similar direction and length.
+    """
+    cdef float[MEASURED_MAX] lengths
     cdef (const float*)[MEASURED_MAX] vectors
     cdef size_t at
     if graph.form == BYTES or graph.form == BITS:
@@ -132,6 +148,13 @@ cdef inline void distances_to(
         prefetch(vectors[at])  # it also keeps gcc from vectorising this loop, which made it slower
     if graph.form == COORDINATES:
         products.of_differences(<const float*> point.vector, vectors, count, graph.dimensions, to)
+        return
+    if graph.has_lengths and point.peak != 0:
+        for at in range(count):
+            lengths[at] = node_at(graph, positions[at]).length
+        products.of_differences(<const float*> point.vector, vectors, count, graph.dimensions, to)
+        for at in range(count):
+            to[at] /= point.peak * lengths[at]
         return
     products.of_floats(<const float*> point.vector, vectors, count, graph.dimensions, to)
     for at in range(count):

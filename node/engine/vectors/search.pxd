@@ -17,6 +17,7 @@ cdef struct Search:  # a search's state; the graph is only read. Must be zeroed 
     size_t seen_capacity
     Heap ahead  # nodes whose links are yet to be followed
     Heap found  # the nearest nodes; the keys are negated until `finish`
+    Heap copies  # with `chains_copies`: nodes that were reached from an equal one, and put off
     size_t effort  # how many more nodes may have their links followed
     uint32_t next  # for a scan: nodes from this index on have been checked
     int is_stopped  # ends the search before its next step; any thread may set it
@@ -56,6 +57,9 @@ cdef uint32_t descend(const Graph* graph, const Point* point, uint32_t position,
 cdef void search_layer(
     const Graph* graph, Search* search, const Point* point, uint32_t start, int layer, size_t count,
     const Condition* condition
+) noexcept nogil
+cdef void follow_copies(
+    const Graph* graph, Search* search, const Point* point, size_t count, const Condition* condition
 ) noexcept nogil
 cdef void begin_layer(
     const Graph* graph, Search* search, const Point* point, uint32_t start, const Condition* condition

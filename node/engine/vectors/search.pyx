@@ -16,7 +16,7 @@ from libc.string cimport memset
 
 from node.base.atomics cimport peek_int
 from node.engine.core.memory cimport free, prefetch, resized
-from node.engine.vectors.nodes cimport LINKS_MAX, MEASURED_MAX, distance_to, distances_to, links_in, node_at, slot_at
+from node.engine.vectors.nodes cimport LINKS_MAX, MEASURED_MAX, are_copies, distance_to, distances_to, links_in, node_at, slot_at
 
 cdef enum:
     LINE_BYTES = 64
@@ -166,7 +166,7 @@ cdef void make_seen_capacity(Search* search, uint32_t capacity) noexcept nogil:
 cdef void _begin(const Graph* graph, Search* search) noexcept nogil:
     make_seen_capacity(search, graph.count)
     memset(search.seen, 0, search.seen_capacity * sizeof(uint64_t))
-    search.ahead.count = search.found.count = 0
+    search.ahead.count = search.found.count = search.copies.count = 0
     search.next = graph.count
 
 
@@ -192,9 +192,12 @@ cdef inline uint32_t _unseen(const Graph* graph, Search* search, uint32_t positi
 
 cdef inline void _consider(
     const Graph* graph, Search* search, const Point* point, const uint32_t* positions, uint32_t size, size_t count,
-    const Condition* condition, bint follows
+    const Condition* condition, const uint64_t* origin
 ) noexcept nogil:
-    """Keeps the nodes that are among the `count` nearest so far. With `follows`, their links will be followed."""
+    """Keeps the nodes that are among the `count` nearest so far.
+
+    `origin` is the key of the node that links to them, and their links will be followed too. It is NULL in a scan.
+    """
     cdef float[MEASURED_MAX] distances
     cdef uint64_t[MEASURED_MAX] keys
     cdef Heap* found = &search.found
@@ -210,7 +213,10 @@ cdef inline void _consider(
         if found.count == count and key > ~found.keys[0]:
             continue
         node = node_at(graph, position_in(key))
-        if follows:
+        if origin != NULL:
+            if key >> 32 == origin[0] >> 32 and graph.chains_copies and are_copies(graph, position_in(key), position_in(origin[0])):
+                _push(&search.copies, key)
+                continue
             _push(&search.ahead, key)
             if search.ahead.keys[0] == key:
                 _fetch(<const char*> node, graph.node_bytes)
@@ -249,7 +255,7 @@ cdef bint follow(
     if search.ahead.count:  # prefetch the next node, unless one of these neighbours turns out nearer
         _fetch(<const char*> node_at(graph, position_in(search.ahead.keys[0])), graph.node_bytes)
     while at < size:
-        _consider(graph, search, point, chosen + at, min(size - at, <uint32_t> MEASURED_MAX), count, condition, True)
+        _consider(graph, search, point, chosen + at, min(size - at, <uint32_t> MEASURED_MAX), count, condition, &key)
         at += MEASURED_MAX
     return True
 
@@ -268,6 +274,28 @@ cdef void search_layer(
     finish(search)
 
 
+cdef void follow_copies(
+    const Graph* graph, Search* search, const Point* point, size_t count, const Condition* condition
+) noexcept nogil:
+    """Like `follow` in the lowest layer until the search ends, and then also from the copies that it has put off.
+
+    Taken earlier, they would fill the results, and end the search before it has come near the point.
+    """
+    cdef Heap* found = &search.found
+    cdef uint64_t key
+    while True:
+        while follow(graph, search, point, 0, count, condition):
+            pass
+        if not search.copies.count:
+            return
+        key = _pop(&search.copies)
+        if found.count == count and key >> 32 >= ~found.keys[0] >> 32:
+            return
+        _push(&search.ahead, key)
+        if condition == NULL or condition.accepts(condition.what, node_at(graph, position_in(key))):
+            keep(found, key, count)
+
+
 cdef void begin_scan(const Graph* graph, Search* search) noexcept nogil:
     """Starts a linear scan of all nodes; `scan` and `finish` do the rest."""
     _begin(graph, search)
@@ -283,7 +311,7 @@ cdef bint scan(const Graph* graph, Search* search, const Point* point, size_t co
         chosen[size] = search.next
         size += _see(search.seen, search.next)
     if size:
-        _consider(graph, search, point, chosen, size, count, condition, False)
+        _consider(graph, search, point, chosen, size, count, condition, NULL)
     return search.next != 0 and not peek_int(&search.is_stopped)
 
 
@@ -300,6 +328,7 @@ cdef void close_search(Search* search) noexcept nogil:
         search.seen, search.seen_capacity = NULL, 0
     _shrink(&search.ahead)
     _shrink(&search.found)
+    _shrink(&search.copies)
 
 
 cdef void forget_search(Search* search) noexcept nogil:
@@ -307,4 +336,5 @@ cdef void forget_search(Search* search) noexcept nogil:
     free(search.seen)
     free(search.ahead.keys)
     free(search.found.keys)
+    free(search.copies.keys)
     memset(search, 0, sizeof(Search))

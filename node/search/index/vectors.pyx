@@ -10,7 +10,7 @@ vectors of its keys.
 """
 
 cimport cython
-from libc.math cimport INFINITY, isfinite, isnan, ldexpf
+from libc.math cimport INFINITY, isfinite, isnan, ldexpf, sqrt
 from libc.stdint cimport int8_t, uint8_t, uint16_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
@@ -23,7 +23,8 @@ from node.engine.vectors.nodes cimport (
     links_in, new_node, node_at, open_graph, vector_at,
 )
 from node.engine.vectors.search cimport (
-    Condition, Heap, close_search, descend, distance_in, forget_search, keep, key_of as packed_key, position_in, search_layer,
+    Condition, Heap, begin_layer, close_search, descend, distance_in, finish, follow_copies, forget_search, keep,
+    key_of as packed_key, position_in,
 )
 from node.search.index.documents cimport NO_DOC, View, is_in_scope, was_current
 from node.search.index.hits cimport MIN, Hits, add_hit, seek_hit
@@ -90,6 +91,19 @@ cdef char* _new_owner(const char* key, size_t size, uint32_t position) noexcept:
     return new_record(key, size, STRING, <const char*> &owner, sizeof(owner), 0, NULL)
 
 
+cdef float _length_of(const Graph* graph, const char* vector) noexcept:
+    """A node's `length`, bounded so that the product of two is a positive float. The vector need not be aligned."""
+    cdef double squares = 0
+    cdef float component
+    cdef size_t at
+    if not graph.has_lengths:
+        return 1
+    for at in range(graph.dimensions):
+        memcpy(&component, vector + at * sizeof(float), sizeof(float))
+        squares += <double> component * component
+    return <float> min(max(sqrt(squares), 1e-18), 1e18)
+
+
 @cython.final
 @cython.no_gc
 cdef class Vectors:
@@ -102,6 +116,7 @@ cdef class Vectors:
         self._is_cosine = options.metric == b"COSINE"
         links = options.links if options.algorithm == b"HNSW" else 0
         open_graph(&self.graph, COORDINATES if options.metric == b"L2" else FLOATS, options.dimensions, links)
+        self.graph.has_lengths, self.graph.chains_copies = options.metric == b"IP" and links > 0, True
         self._draft = self.graph
         reserve(&self._scratch, 2 * self.graph.vector_bytes)
 
@@ -177,7 +192,8 @@ cdef class Vectors:
                 record = _new_owner(key, len(key), self.graph.count)
                 owner = _owner(record)
                 if self.graph.links_max:
-                    add_node(&self.graph, &self._search, &point, 1, record, self._effort)
+                    point.peak = _length_of(&self.graph, point.vector)
+                    add_node(&self.graph, &self._search, &point, point.peak, record, self._effort)
                 else:
                     new_node(&self.graph, &point, 1, record, 0)
             owner.doc, owner.next = doc, NULL
@@ -244,7 +260,9 @@ cdef class Vectors:
         cdef uint32_t start = descend(&self.graph, &point, 0, self.graph.top, 0)
         cdef int attempt
         for attempt in range(among is not None, 2):  # mostly all documents are in scope, and checking fewer is faster
-            search_layer(&self.graph, &self._search, &point, start, 0, kept, &condition if attempt else NULL)
+            begin_layer(&self.graph, &self._search, &point, start, &condition if attempt else NULL)
+            follow_copies(&self.graph, &self._search, &point, kept, &condition if attempt else NULL)
+            finish(&self._search)
             if _take_found(self, &filter, count, hits):
                 break
         close_search(&self._search)
@@ -425,7 +443,7 @@ cdef bint _load_nodes(Graph* graph, const Head* head, Input* data) noexcept:
         if not (_read(data, NULL, size) and _read(data, &level, 1) and level <= LEVEL_MAX and _read(data, NULL, graph.vector_bytes)):
             return False
         point.vector = data.at - graph.vector_bytes
-        node = node_at(graph, new_node(graph, &point, 1, _new_owner(key, size, graph.count), level))
+        node = node_at(graph, new_node(graph, &point, _length_of(graph, point.vector), _new_owner(key, size, graph.count), level))
         for layer in range(level + 1):
             links = links_in(graph, node, layer, &unused)
             if not _read(data, &size, sizeof(size)) or size > graph.links_max << (layer == 0) or not _read(data, links, 4 * size):
