@@ -19,9 +19,7 @@ Attributes = Iterable[tuple[bytes, bytes]]
 
 _METRES = {b"m": 1.0, b"km": 1000.0, b"mi": 1609.34, b"ft": 0.3048}
 _ESCAPE = re.compile(rb"\\(.)", re.DOTALL)
-_GLOB_SPECIAL = re.compile(rb"[*?\[\\]")
-_BEFORE_WILDCARD = re.compile(rb"(?:[^*?\\]++|\\.)*", re.DOTALL)
-_ESCAPE_OR_SPECIAL = re.compile(rb"\\.|[?\[]", re.DOTALL)
+_BEFORE_WILDCARD = re.compile(rb"(?:[^*?\\]++|\\.)*+", re.DOTALL)
 _INVALID_OPTION = b"Error parsing vector similarity parameters: Invalid option"
 
 
@@ -31,14 +29,15 @@ def unescaped(text: bytes) -> bytes:
 
 def escaped(text: bytes) -> bytes:
     """For `pattern_of`, which then takes it literally."""
-    return _GLOB_SPECIAL.sub(rb"\\\g<0>", text)
+    return text.replace(b"\\", rb"\\").replace(b"*", rb"\*").replace(b"?", rb"\?").replace(b"[", rb"\[")
 
 
 def pattern_of(text: bytes, wildcards: bytes, fields: frozenset[bytes] | None = None) -> Pattern:
     """`text` has its escapes. `wildcards` is `*` or `*?`."""
-    glob = _ESCAPE_OR_SPECIAL.sub(
-        lambda found: found[0] if found[0] in wildcards else escaped(found[0][-1:]), text
-    )
+    chars = text.decode("latin-1").replace(r"\\", "\u0100")  # no byte, so each backslash left is an escape
+    for plain in "[" if b"?" in wildcards else "[?":
+        chars = chars.replace("\\" + plain, plain).replace(plain, "\\" + plain)
+    glob = chars.replace("\u0100", r"\\").encode("latin-1")
     literal = _BEFORE_WILDCARD.match(glob)
     assert literal is not None
     return Pattern(unescaped(literal[0]), glob, fields)

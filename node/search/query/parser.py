@@ -83,10 +83,12 @@ _TOKEN = _compile(
       | (?P<other>.) )"""
 )
 _TAG = _compile(
-    rb"""\s*+ (?: (LETTER++) | ("IN_DOUBLE"|'IN_SINGLE') | w'(IN_SINGLE)' | ((?:\s*+(?:[^\s|{}\\]++|\\.))+) )
+    rb"""\s*+ (?: (LETTER++) | (\*? (?:\s*+(?:"IN_DOUBLE"|'IN_SINGLE'))++ \*?) | w'(IN_SINGLE)'
+                | ((?:\s*+(?:[^\s|{}\\]++|\\.))++) )
     \s*+ (?: (\|) | \} )"""
 )
-_TAG_PARAMETER = _compile(rb"(\*?)(\$LETTER+)(\*?)")
+_QUOTED = _compile(rb""" "IN_DOUBLE" | 'IN_SINGLE' """)
+_TAG_PARAMETER = _compile(rb"(?<![^\s*]) (\$LETTER++) (?![^\s*])")
 _ESCAPE_OR_HYPHEN = _compile(rb"\\. | (?<=\S)-\d?")
 _ESCAPE = _compile(rb"\\.")
 _OPERAND = _compile(rb"\s*+([-+]?\$?[\w.]++(?:(?<=[eE])[-+]\d+)?)")
@@ -389,10 +391,10 @@ class _Parser:
         folded = bytes if field is None or field.is_case_sensitive else fold
         while found := _TAG.match(self.text, at):
             word, quoted, wildcards, other, has_more = found.groups()
-            if word or quoted:
-                values.append(folded(word or unescaped(quoted[1:-1]).strip()))
-            elif other:
-                text, is_pattern = self._tag(other, at)
+            if word:
+                values.append(folded(word))
+            elif quoted or other:
+                text, is_pattern = _quoted_tag(quoted) if quoted else self._tag(other, at)
                 values.append(pattern_of(folded(text), b"*") if is_pattern else folded(text.strip()))
             else:
                 values.append(pattern_of(folded(self._wildcards(wildcards)), b"*?"))
@@ -407,16 +409,24 @@ class _Parser:
 
     def _tag(self, text: bytes, at: int) -> tuple[bytes, bool]:
         """The value of a tag without quotes, and whether it is a pattern, which keeps its escapes."""
-        if (found := _TAG_PARAMETER.fullmatch(text)) and self._is_parameter(found[2]):
-            value = self._value(found[2])
-            return (found[1] + escaped(value) + found[3], True) if found[1] or found[3] else (value, False)
-        syntax = _ESCAPE.sub(b"_", text) if _BACKSLASH in text else text
-        if _HYPHEN in syntax and self.options.names_dialect:
-            # Redis reads `ab-1` as the word `ab` and the number `-1`, and refuses `ab-c`.
-            if b"-" in _ESCAPE_OR_HYPHEN.findall(text):
-                raise self._error(at)
-            text = _ESCAPE_OR_HYPHEN.sub(lambda each: b" " * (each[0][0] == _HYPHEN) + each[0], text)
-        return (text, True) if _STAR in syntax else (unescaped(text), False)
+        pieces = _TAG_PARAMETER.split(text) if _DOLLAR in text else [text]
+        self._count(len(pieces) // 4)
+        is_pattern = _STAR in text and _STAR in _ESCAPE.sub(b"_", text)
+        for number, piece in enumerate(pieces):
+            if number % 2 and self._is_parameter(piece):
+                pieces[number] = escaped(self._value(piece)) if is_pattern else self._value(piece)
+            else:
+                literal = self._hyphenated(piece, at) if _HYPHEN in piece else piece
+                pieces[number] = literal if is_pattern else unescaped(literal)
+        return b"".join(pieces), is_pattern
+
+    def _hyphenated(self, text: bytes, at: int) -> bytes:
+        """Redis reads `ab-1` as the word `ab` and the number `-1`, and refuses `ab-c`."""
+        if not self.options.names_dialect or _HYPHEN not in _ESCAPE.sub(b"_", text):
+            return text
+        if b"-" in _ESCAPE_OR_HYPHEN.findall(text):
+            raise self._error(at)
+        return _ESCAPE_OR_HYPHEN.sub(lambda each: b" " * (each[0][0] == _HYPHEN) + each[0], text)
 
     def _words_in_brackets(self) -> list[bytes]:
         """Consumes them, with the token that ends with the opening bracket."""
@@ -462,6 +472,13 @@ class _Parser:
         if self.kind == "attributes":
             self._attributes(node)
         return node
+
+
+def _quoted_tag(text: bytes) -> tuple[bytes, bool]:
+    """Like `_Parser._tag`, for strings in quotes, which a star may precede and follow."""
+    value = b" ".join([unescaped(each[1:-1]) for each in _QUOTED.findall(text)])
+    start, end = text[0] == _STAR, text[-1] == _STAR
+    return (b"*" * start + escaped(value) + b"*" * end, True) if start or end else (value, False)
 
 
 def _check_empty(fields: list[Field]) -> None:
