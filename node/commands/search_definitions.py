@@ -9,6 +9,7 @@ from node.acl.service import Acl
 from node.base.errors import CommandError
 from node.client.blocks import Block
 from node.client.client import Client
+from node.client.registry import Clients
 from node.commands.search import query_command
 from node.config.config import Config
 from node.config.table import FT_CONFIG_NAMES
@@ -22,16 +23,21 @@ def _declare_change(
     name: bytes, arity: int, since: str, summary: str, flags: int = DENYOOM, categories: Sequence[str] = ()
 ) -> None:
     def change(
-        queries: SpanningQueries, search: Search, acl: Acl, client: Client, argv: list[bytes]
+        queries: SpanningQueries,
+        search: Search,
+        acl: Acl,
+        clients: Clients,
+        client: Client,
+        argv: list[bytes],
     ) -> bytes | Block:
         from node.search.catalog.changing import Change
 
-        return Change(name, queries, search, acl, client, argv).run()
+        return Change(name, queries, search, acl, clients, client, argv).run()
 
     change.__doc__ = summary
     command(
         name, arity=arity, group="module", since=since, flags=WRITE | Flag.MODULE | flags, waits=True,
-        categories=["search", *categories], needs=(SpanningQueries, Search, Acl),
+        categories=["search", *categories], needs=(SpanningQueries, Search, Acl, Clients),
         complexity="O(N), N: size of the definition, and any documents that are deleted",
         route=Route.ONE_NODE if flags & ADMIN else Route.SESSION,
     )(change)  # fmt: skip

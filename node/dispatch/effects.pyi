@@ -5,6 +5,7 @@ from node.client.client import Client
 from node.dispatch.blocking import Blocking
 from node.dispatch.invalidation import Invalidation
 from node.dispatch.notifications import Notifications
+from node.dispatch.prefixes import Tree
 from node.dispatch.propagation import PropagationLog
 from node.dispatch.watches import Watches
 from node.keyspace.changes import Changes, Watcher
@@ -13,7 +14,7 @@ from node.keyspace.database import Database
 class Effects:
     watchers: list[Watcher]
     slot_watchers: list[Watcher]
-    indexers: list[tuple[bytes, Callable[[bytes], None]]]
+    indexers: Tree
     on_failure: Callable[[Exception, Client | None], None]
     def __init__(
         self,

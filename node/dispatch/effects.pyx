@@ -15,9 +15,9 @@ cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from cpython.object cimport PyObject
 from libc.stdint cimport uint32_t, uint64_t
-from libc.string cimport memcmp, strcmp
+from libc.string cimport memchr, memcmp, strcmp
 
-from node.base.borrowed cimport count_in, item_at, length_of, member_of, size_of, text_of
+from node.base.borrowed cimport count_in, item_at, length_of, size_of, text_of
 from node.base.parallel cimport add_count, lock_node
 from node.client.topics cimport has_topics, may_have_topic
 from node.dispatch.call cimport append_bulk, append_length
@@ -37,14 +37,17 @@ from node.engine.events import EventClass
 cdef enum:
     DATABASE = 0  # the class of a change to a whole database
 
+cdef enum:  # the items of a node of `indexers`
+    PREFIX, FUNCTIONS, NEXT_BYTES, FIRST_CHILD
+
 cdef dict _CLASSES = {kind.value: kind for kind in EventClass}
 
 
 @cython.final
 cdef class Effects:
     """The `watchers` get a list of all changes (`node.keyspace.changes.Change`); the `slot_watchers` get those
-    in held slots and those of whole databases. `indexers` are pairs of a prefix and a function, which gets
-    each changed key of database 0 that has the prefix. `on_failure` gets their exceptions, and the client.
+    in held slots and those of whole databases. `indexers` is a tree of functions (`prefixes.py`), which get
+    each changed key of database 0 that has their prefix. `on_failure` gets their exceptions, and the client.
     """
 
     def __init__(
@@ -230,21 +233,37 @@ cdef class Effects:
             self._record_modification(change, client)
 
     cdef void _reindex(self, const Change* change, Client client) noexcept nogil:
-        cdef Py_ssize_t number
-        cdef PyObject* prefix
-        cdef size_t size
-        for number in range(length_of(self.indexers)):
-            prefix = member_of(<tuple> item_at(self.indexers, number), 0)
-            size = size_of(<bytes> prefix)
-            if size <= change.size and memcmp(text_of(<bytes> prefix), change.key, size) == 0:
+        cdef PyObject* node = <PyObject*> self.indexers
+        cdef PyObject* text
+        cdef const char* found
+        cdef size_t size = 0, depth = 0
+        while True:
+            if length_of(<list> item_at(<list> node, FUNCTIONS)):
                 lock_node()
-                self._call_indexer(number, change, client)
+                self._call_indexer(depth, change, client)
+            if size == change.size:
+                return
+            text = item_at(<list> node, NEXT_BYTES)
+            found = <const char*> memchr(text_of(<bytes> text), change.key[size], size_of(<bytes> text))
+            if found == NULL:
+                return
+            node = item_at(<list> node, FIRST_CHILD + (found - text_of(<bytes> text)))
+            text = item_at(<list> node, PREFIX)
+            size, depth = size_of(<bytes> text), depth + 1
+            if size > change.size or memcmp(text_of(<bytes> text), change.key, size):
+                return
 
     cdef void _call_indexer(self, Py_ssize_t number, const Change* change, Client client) noexcept with gil:
-        try:
-            self.indexers[number][1](change.key[:change.size])
-        except Exception as failed:  # the command has run, and is propagated
-            self.on_failure(failed, client)
+        """Calls the functions of the node that is `number` levels down the key's path."""
+        cdef bytes key = change.key[:change.size]
+        cdef list node = self.indexers
+        for _ in range(number):
+            node = node[FIRST_CHILD + node[NEXT_BYTES].index(key[len(node[PREFIX])])]
+        for function in node[FUNCTIONS]:
+            try:
+                function(key)
+            except Exception as failed:  # the command has run, and is propagated
+                self.on_failure(failed, client)
 
     cdef void _show(self, const Change* change, bint is_held) noexcept with gil:
         """Keeps a change for the watchers."""

@@ -16,6 +16,7 @@ from node.base.timers import Timer, Timers
 from node.client.client import Client
 from node.config.config import Config
 from node.dispatch.effects import Effects
+from node.dispatch.prefixes import add_function, remove_function
 from node.dispatch.propagation import PropagationLog
 from node.keyspace.database import Database
 from node.observe.info import Fields
@@ -28,6 +29,7 @@ from node.search.budget import QueryMemory
 if TYPE_CHECKING:
     from node.search.aggregation.cursors import Cursors
     from node.search.catalog.catalog import Catalog
+    from node.search.catalog.deleting import Deletions
     from node.search.catalog.exchange import Exchange
     from node.search.index.index import Index
     from node.search.index.schema import Schema
@@ -139,6 +141,12 @@ class Search:
 
         return Cursors(self._timers)
 
+    @cached_property
+    def deletions(self) -> Deletions:
+        from node.search.catalog.deleting import Deletions
+
+        return Deletions(self._timers)
+
     def named(self, name: bytes) -> Index | None:
         """By its name or an alias."""
         return self._by_name.get(name)
@@ -173,15 +181,17 @@ class Search:
         if index is None or not index.extend(schema):
             new = Index(schema, self._database, self._clock)
             if index is not None:
-                self._dropped.append(index)
+                self._retire(index)
             index = self.indexes[schema.name] = new
+            for prefix in index.indexer.prefixes:
+                add_function(self._effects.indexers, prefix, index.indexer.update)
             if scans:
                 index.rescan(None)
         self._follow()
         return index
 
     def drop(self, name: bytes) -> None:
-        self._dropped.append(self.indexes.pop(name))
+        self._retire(self.indexes.pop(name))
         self._follow()
 
     def tick(self) -> None:
@@ -223,14 +233,15 @@ class Search:
             ("search_used_memory_indexes", sum(sizes)),
         ]
 
+    def _retire(self, index: Index) -> None:
+        for prefix in index.indexer.prefixes:
+            remove_function(self._effects.indexers, prefix, index.indexer.update)
+        index.is_dropped = True
+        self._dropped.append(index)
+
     def _follow(self) -> None:
         indexes = self.indexes.values()
         self._by_name = {alias: index for index in indexes for alias in index.schema.aliases} | self.indexes
-        self._effects.indexers[:] = [
-            (prefix, index.indexer.update) for index in indexes for prefix in index.indexer.prefixes
-        ]
-        for index in self._dropped:
-            index.is_dropped = True
         self.tick()
 
     def _rescan(self, slots: list[int] | None) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import socket
+
 import pytest
 import redis
 
@@ -136,3 +138,29 @@ def test_a_replica_follows_every_change(ready_node):
     assert replica("KEYS *") == ["q:1"]
     run("FLUSHALL")
     assert ask("FT._LIST") == replica("FT._LIST") == replica("FT.DICTDUMP d") == []
+
+
+def test_documents_are_deleted_in_batches_between_other_requests(ready_node):
+    node = ready_node("--appendonly", "yes", "--appendfsync", "always", "--enable-debug-command", "yes")
+    ask = connect(node)
+    with (
+        redis.Redis(port=node.port) as client,
+        socket.create_connection(("127.0.0.1", node.port)) as dropping,
+    ):
+        client.eval("for n = 1, 3000 do redis.call('HSET', 'p:' .. n, 't', 'x') end", 0)
+        for line in ("HSET q:1 t x", "FT.CREATE i PREFIX 1 p: SCHEMA t TAG", "FT.CREATE j SCHEMA t TAG"):
+            ask(line)
+        ask("FT.ALIASADD a i")
+        ask("CLIENT PAUSE 60000 WRITE")
+        dropping.sendall(b"FT.DROPINDEX a DD\r\n")
+        wait_until(lambda: client.info()["blocked_clients"] == 1, "the request waits")
+        with socket.create_connection(("127.0.0.1", node.port)) as moving, dropping.makefile("rb") as replies:
+            moving.sendall(b"FT.ALIASUPDATE a j\r\n")
+            wait_until(lambda: client.info()["blocked_clients"] == 2, "the other waits behind it")
+            ask("CLIENT UNPAUSE")
+            assert replies.readline().startswith(b"-The index was replaced")
+            dropping.sendall(b"FT.DROPINDEX i DD\r\nDBSIZE\r\n")
+            assert (replies.readline(), replies.readline()) == (b"+OK\r\n", b":1\r\n")
+    assert ask("FT.SEARCH j * NOCONTENT") == [1, "q:1"]
+    ask("DEBUG LOADAOF")
+    assert (ask("FT._LIST"), ask("KEYS *")) == (["j"], ["q:1"])

@@ -12,6 +12,18 @@ Edge cases, as in redis-server (command KEYS):
 """
 
 
+cdef enum:
+    UNDECIDED = -1
+    STEP_TRIES = 1 << 17
+
+
+cdef struct Progress:  # of a match
+    const char* pattern
+    const char* text
+    const char* behind_star
+    const char* tried  # the end of the text that the last star has consumed
+
+
 cdef inline signed char _folded(signed char byte, bint nocase) noexcept nogil:
     return byte | 0x20 if nocase and 65 <= byte <= 90 else byte
 
@@ -53,14 +65,12 @@ cdef inline bint _matches_one(const char** pattern, const char* end, char byte, 
     return _folded(at[0], nocase) == _folded(byte, nocase)
 
 
-cdef bint matches(const char* pattern, size_t pattern_size, const char* text, size_t size, bint nocase) noexcept nogil:
-    """Whether a pattern matches the whole text; `nocase` ignores the case of ASCII letters."""
-    cdef const char* end = pattern + pattern_size
-    cdef const char* behind_star = NULL
-    cdef const char* text_end = text + size
-    cdef const char* tried = NULL  # the end of the text that the last star has consumed
-    if not size:
-        return not pattern_size
+cdef inline int _advance(Progress* progress, const char* end, const char* text_end, bint nocase, size_t tries) noexcept nogil:
+    """Whether the rest of a pattern matches the rest of a text; UNDECIDED if that takes more `tries`."""
+    cdef const char* pattern = progress.pattern
+    cdef const char* text = progress.text
+    cdef const char* behind_star = progress.behind_star
+    cdef const char* tried = progress.tried
     while text < text_end:
         if pattern < end and pattern[0] == c"*":
             while pattern < end and pattern[0] == c"*":
@@ -72,12 +82,37 @@ cdef bint matches(const char* pattern, size_t pattern_size, const char* text, si
             text += 1
         elif behind_star != NULL:
             tried += 1
+            if tries <= <size_t> (pattern - behind_star):
+                progress[0] = Progress(behind_star, tried, behind_star, tried)
+                return UNDECIDED
+            tries -= pattern - behind_star
             pattern, text = behind_star, tried
         else:
             return False
     while pattern < end and pattern[0] == c"*":
         pattern += 1
     return pattern == end
+
+
+cdef bint matches(const char* pattern, size_t pattern_size, const char* text, size_t size, bint nocase) noexcept nogil:
+    """Whether a pattern matches the whole text; `nocase` ignores the case of ASCII letters."""
+    cdef Progress progress = Progress(pattern, text, NULL, NULL)
+    if not size:
+        return not pattern_size
+    return _advance(&progress, pattern + pattern_size, text + size, nocase, <size_t> -1)
+
+
+def matches_in_steps(bytes pattern not None, bytes text not None):
+    """Like `glob_matches`, as `node.base.steps.Steps`."""
+    cdef Progress progress = Progress(pattern, text, NULL, NULL)
+    cdef int result
+    if not text:
+        return not pattern
+    while True:
+        result = _advance(&progress, <const char*> pattern + len(pattern), <const char*> text + len(text), False, STEP_TRIES)
+        if result != UNDECIDED:
+            return bool(result)
+        yield
 
 
 def glob_matches(bytes pattern not None, bytes text not None, bint nocase=False):

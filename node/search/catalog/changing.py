@@ -16,6 +16,7 @@ from node.base.errors import CommandError
 from node.base.steps import Steps
 from node.client.blocks import Block
 from node.client.client import Client
+from node.client.registry import Clients
 from node.keyspace.changes import EventClass
 from node.proxy.query import PART, Scope
 from node.proxy.spanning import SpanningQueries
@@ -45,6 +46,7 @@ class Change:
         queries: SpanningQueries,
         search: Search,
         acl: Acl,
+        clients: Clients,
         client: Client,
         argv: list[bytes],
     ) -> None:
@@ -52,6 +54,7 @@ class Change:
         self._queries = queries
         self._search = search
         self._acl = acl
+        self._clients = clients
         self._client = client
         self._argv = argv
 
@@ -110,20 +113,25 @@ class Change:
         if not self._acl.covers(self._client, b"DEL", prefixes, Access.WRITE):
             raise CommandError(b"NOPERM User does not have the required permissions to delete the documents")
 
-    def _run_alone(self) -> bytes:
-        client, deletes, edit = self._client, self._deletes(), self._edit(0)
-        keys = []
+    def _run_alone(self) -> bytes | Block:
+        search, client, deletes, edit = self._search, self._client, self._deletes(), self._edit(0)
+        commands = []
         if deletes:
             self._check_deleting()
-            keys = self._search.find(client, self._name, self._argv[1]).keys()
-        self._search.open_catalog().merge(edit.entries, scans=edit.scans or client.is_loader)
+            index = search.find(client, self._name, self._argv[1])
+            keys, are_last = search.deletions.next_keys(client, self._argv, index)
+            commands = [[b"DEL", key] for key in keys if client.remove(key) is not None]
+            for _, key in commands:
+                client.changed(EventClass.GENERIC, b"del", key)
+            if not are_last:
+                if commands:
+                    client.rewrite(*commands)
+                return search.deletions.postpone(self._clients, client)
+        search.open_catalog().merge(edit.entries, scans=edit.scans or client.is_loader)
         if edit.entries:
             client.changed(EventClass.GENERIC, b"", b"")
         if self._name in _DROPPING:
-            keys = [key for key in keys if client.remove(key) is not None]
-            for key in keys:
-                client.changed(EventClass.GENERIC, b"del", key)
-            client.rewrite([b"FT.DROPINDEX", self._argv[1]], *([b"DEL", key] for key in keys))
+            client.rewrite([b"FT.DROPINDEX", self._argv[1]], *commands)
         return edit.reply
 
     def _replay(self) -> bytes:
