@@ -71,7 +71,11 @@ def _listing(name: bytes, arity: int, since: str, *categories: str) -> Callable[
 @_listing(b"FT._LIST", 1, "2.0.0", "admin")
 def ft_list(queries: SpanningQueries, search: Search, client: Client, _argv: list[bytes]) -> bytes | Block:
     """Returns the names of all indexes."""
-    return queries.when_current(client, lambda: client.reply.set([*map(status, sorted(search.indexes))]))
+    from node.search.clients import encoder_for
+
+    return queries.when_current(
+        client, lambda: encoder_for(client).set([*map(status, sorted(search.indexes))])
+    )
 
 
 @_listing(b"FT.SYNDUMP", 2, "1.2.0")

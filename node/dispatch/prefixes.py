@@ -25,7 +25,7 @@ def add_function(tree: Tree, prefix: bytes, function: Callable[[bytes], None]) -
             node.append([prefix, [], b""])
         node = node[_FIRST_CHILD + node[_NEXT_BYTES].index(prefix[size])]
         if not prefix.startswith(node[_PREFIX]):
-            shared = commonprefix([prefix, node[_PREFIX]])
+            shared = commonprefix([prefix, node[_PREFIX]])  # noqa: RUF071  they are not paths
             node[:] = shared, [], node[_PREFIX][len(shared) :][:1], node.copy()
     node[_FUNCTIONS].append(function)
 

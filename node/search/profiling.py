@@ -15,6 +15,7 @@ from node.resp.encode import Encoder, array, bulk, integer, simple
 from node.search.aggregation.aggregating import AggregateQuery
 from node.search.aggregation.hybrid import HybridQuery
 from node.search.arguments import Arguments
+from node.search.clients import encoder_for
 from node.search.query.rounds import Round
 from node.search.query.sharded import ShardedSearchQuery
 from node.search.query.tracing import Clause
@@ -88,10 +89,10 @@ class ProfileQuery:
         timed = _TimedShards(shards)
         results = yield from self._query.run(client, timed)
         coordinator = {b"Total Coordinator time": _since(self._start_s), b"Rounds": timed.rounds}
-        profile = _encoded(client.reply, {b"Shards": timed.profiles, b"Coordinator": coordinator})
-        if client.reply.version == 2:
+        profile = _encoded(encoder_for(client), {b"Shards": timed.profiles, b"Coordinator": coordinator})
+        if encoder_for(client).version == 2:
             return array([results, profile])
-        return client.reply.map([(simple(b"Results"), results), (simple(b"Profile"), profile)])
+        return encoder_for(client).map([(simple(b"Results"), results), (simple(b"Profile"), profile)])
 
 
 class _TimedShards:

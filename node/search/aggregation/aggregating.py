@@ -18,6 +18,7 @@ from node.search.aggregation.replies import encoded_rows, page
 from node.search.aggregation.tables import KEYS, Charge, Table
 from node.search.arguments import Arguments
 from node.search.budget import REPLY_COPIES, Budget
+from node.search.clients import encoder_for
 from node.search.functions import bytes_of
 from node.search.query import tree
 from node.search.query.options import Options
@@ -102,6 +103,7 @@ class AggregateQuery(PipelineQuery):
         self._paging: Paging | None = None
         self._adds_scores = self._counts = False
         self._take_options(Arguments(argv, 3))
+        self._index.dialects.add(self._options.dialect)
         self._tree = parse_query(argv[2], self._schema, self._options)
         plan = self._plan = Plan(self._schema, self._options.params)
         for name in tree.distances_of(self._tree):
@@ -195,7 +197,7 @@ class AggregateQuery(PipelineQuery):
         charge = Charge(self._budget if self._paging is None else Budget(self._search.memory))
         charge.add(bytes_of(argv))
         paging = self._paging or Paging(INT64_MAX)
-        cursor = Cursor(client.user, self._schema.identity, client.reply, argv, paging, charge)
+        cursor = Cursor(client.user, self._schema.identity, encoder_for(client), argv, paging, charge)
         is_deep = sum(start for start, _ in self._bounds) >= DEEP_OFFSET
         cursor.has_rows = self._has_groups or (self._paging is None and not is_deep)
         try:
@@ -210,7 +212,7 @@ class AggregateQuery(PipelineQuery):
             parts = yield from shards.ask()
         tables, totals = yield from self._results(wanted, parts)
         cursor.total = totals.passed if self._counts and totals.passed is not None else totals.found
-        if client.reply.version == 2 and not (self._counts or self._plan.is_arranged):
+        if encoder_for(client).version == 2 and not (self._counts or self._plan.is_arranged):
             cursor.total = min(cursor.total, 1)  # as in Redis, which starts its reply after the first row
         if not cursor.has_rows:
             yield from self._add_keys(cursor, tables)

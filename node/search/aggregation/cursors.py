@@ -16,6 +16,7 @@ from node.client.client import Client
 from node.resp.encode import Encoder
 from node.search.aggregation.tables import Charge
 from node.search.arguments import Arguments
+from node.search.clients import encoder_for
 from node.search.functions import VALUE_BYTES
 from node.search.index.schema import Schema
 from node.search.query.statistics import Statistics
@@ -96,7 +97,7 @@ class Cursors:
         """Returns the cursor of FT.CURSOR READ, with the options applied."""
         if (cursor := self._own(client, schema, cursor_id)) is None:
             raise CommandError(_NOT_FOUND % cursor_id)
-        if cursor.encoder is not client.reply:
+        if cursor.encoder is not encoder_for(client):
             raise CommandError(b"The cursor was opened with RESP%d" % cursor.encoder.version)
         paging = Paging(cursor.paging.count, cursor.paging.idle_ms)
         paging.take(args)
@@ -105,6 +106,10 @@ class Cursors:
             raise args.unknown()
         cursor.paging = paging
         return cursor
+
+    def counts(self, schema: Schema) -> tuple[int, int]:
+        """Returns how many there are of this index, and of all."""
+        return sum(each.index_identity == schema.identity for each in self._open.values()), len(self._open)
 
     def claim(self, cursor: Cursor) -> None:
         """Hides a cursor from other readers, until `keep`."""

@@ -23,6 +23,7 @@ from node.search.aggregation.stages import Sort
 from node.search.aggregation.tables import KEYS, RANK, Charge, Table
 from node.search.arguments import Arguments, shown
 from node.search.budget import REPLY_COPIES
+from node.search.clients import encoder_for
 from node.search.index.schema import KEY
 from node.search.query import tree
 from node.search.query.parser import parse_query
@@ -225,15 +226,20 @@ class HybridQuery(PipelineQuery):
             shards.is_partial,
         )
         tables = yield from totals.run(self._plan.sections, tables, budget)
-        results = yield from encoded_rows(client.reply, self._plan.layout(), tables, charge)
+        results = yield from encoded_rows(encoder_for(client), self._plan.layout(), tables, charge)
         budget.charge((REPLY_COPIES - 1) * charge.size_bytes)
         elapsed_ms = round((time.monotonic() - self._started_s) * 1000, 3)
-        head = [client.reply.map_head(4), bulk(b"total_results"), integer(totals.found), bulk(b"results")]
+        head = [
+            encoder_for(client).map_head(4),
+            bulk(b"total_results"),
+            integer(totals.found),
+            bulk(b"results"),
+        ]
         tail = [
             bulk(b"warnings"),
             warnings(is_partial),
             bulk(b"execution_time"),
-            client.reply.double(elapsed_ms),
+            encoder_for(client).double(elapsed_ms),
         ]
         return (yield from joined(results, b"%b*%d\r\n" % (b"".join(head), len(results)), b"".join(tail)))
 

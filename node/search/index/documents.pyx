@@ -110,7 +110,10 @@ cdef class Documents:
         ]
 
     def memory_bytes(self):
-        return self.capacity * (sizeof(Document) + sizeof(float) + 1) + self._key_bytes + table_bytes(&self.table)
+        return self.capacity * (sizeof(Document) + sizeof(float) + 1) + self._key_bytes
+
+    def key_table_bytes(self):
+        return table_bytes(&self.table)
 
     @property
     def has_readers(self):

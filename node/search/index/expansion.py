@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from node.base.steps import Steps
+from node.engine.core.glob import matches_in_steps
 from node.search.index.terms import Terms
 
 
@@ -10,7 +11,9 @@ def matching_terms(terms: Terms, prefix: bytes, glob: bytes) -> Steps[list[bytes
     found, start = terms.matching(prefix, prefix, glob)
     while start is not None:
         yield
-        more, start = terms.matching(start, prefix, glob)
+        if (yield from matches_in_steps(glob, start)):  # this one term may be too long for a step
+            found.append(start)
+        more, start = terms.matching(start + b"\0", prefix, glob)
         found += more
     return found
 

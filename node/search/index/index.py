@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import math
 from array import array
+from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from time import monotonic_ns
 
 from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.clock import Clock
@@ -47,6 +49,8 @@ class Index:
     def __init__(self, schema: Schema, database: Database, clock: Clock) -> None:
         self.schema = schema
         self.uses, self.used_ms = 0, clock.now_ms
+        self.dialects: set[int] = set()  # of its queries
+        self._purges = Counter[str]()
         self.is_dropped = self.is_closed = False
         self.documents = Documents(database)
         self.words = Terms(self.documents, True)
@@ -189,6 +193,10 @@ class Index:
             "numbers_bytes": sum(each.memory_bytes() for each in self.numbers.values()),
             "vectors_bytes": sum(each.memory_bytes() for each in self.vectors.values()),
             "documents_bytes": self.documents.memory_bytes(),
+            "key_table_bytes": self.documents.key_table_bytes(),
+            "indexing_ns": self.indexer.indexing_ns,
+            "purging": self._upkeep is not None,
+            **self._purges,
             "unscanned_slots": min(len(self._unscanned) + self._slots_left, SLOT_COUNT),
         }
 
@@ -248,10 +256,19 @@ class Index:
             self.is_closed = not any(store.close_some() for store in stores)
         elif self._unscanned or self._scan:
             self._scan_some()
-        elif next(upkeep := self._upkeep or self._purge(), True):
-            self._upkeep = None
         else:
-            self._upkeep = upkeep
+            self._purge_some()
+
+    def _purge_some(self) -> None:
+        stores: list[Terms | Numbers | Documents] = [*self._terms(), *self.numbers.values(), self.documents]
+        before, start_ns = sum(each.memory_bytes() for each in stores), monotonic_ns()
+        if self._upkeep is None:
+            self._upkeep, self._purges["last_purge_ns"] = self._purge(), 0
+            self._purges["purges"] += 1
+        if next(self._upkeep, True):
+            self._upkeep = None
+        spent_ns, freed = monotonic_ns() - start_ns, before - sum(each.memory_bytes() for each in stores)
+        self._purges.update(purge_ns=spent_ns, last_purge_ns=spent_ns, bytes_purged=freed)
 
     def _terms(self) -> list[Terms]:
         return [self.words, self.missing, *self.tags.values()]

@@ -17,6 +17,7 @@ class Column:
 class Indexer:
     prefixes: tuple[bytes, ...]
     columns: list[Column]
+    indexing_ns: int
     failures: dict[bytes, tuple[int, bytes, bytes]]
     field_expiries: FieldExpiries
     def __init__(

@@ -165,6 +165,7 @@ cdef class Indexer:
     cdef readonly tuple prefixes
     cdef readonly list columns
     cdef readonly dict failures
+    cdef readonly int64_t indexing_ns
     cdef readonly object field_expiries
     cdef Documents _documents
     cdef Terms _missing
@@ -209,6 +210,7 @@ cdef class Indexer:
         cdef Column column
         if record == NULL or not (is_document(record) if self._is_json else is_hash(record)):
             return self._remove(key, hashed, old)
+        cdef int64_t start_ns = now_ns()
         if not self._is_json and next_expiry(record):
             self._watch_fields(key, record)
         if not self._read(key, record, &score, &language):
@@ -228,6 +230,7 @@ cdef class Indexer:
             documents.tally(doc, 1)
         documents.all[doc].expire_at_ms = expiry_of(record) if record[0] & TIMED else INT64_MAX
         documents.has_expiries |= record[0] & TIMED != 0
+        self.indexing_ns += now_ns() - start_ns
 
     cdef bint _read(self, bytes key, const char* record, float* score, int* language) except -1:
         """False if the key is not to be indexed."""

@@ -322,7 +322,7 @@ cdef class Terms:
                 _advance(&reader)
 
     def matching(self, bytes start not None, bytes prefix not None, bytes glob not None):
-        """One step of a search from the term `start` on. Returns its matches, and the next start or None."""
+        """One step of a search from the term `start` on. Returns its matches, and the next term to compare or None."""
         cdef Position position
         cdef const char* record
         cdef list found = []
@@ -331,11 +331,11 @@ cdef class Terms:
             record = entry_in(&self._order, &position).record
             if key_bytes(record) < <size_t> len(prefix) or memcmp(key_of(record), <const char*> prefix, len(prefix)):
                 break
+            work += 64 + len(glob) + key_bytes(record) * (1 + (len(glob) - len(prefix)) // 2)
             if work > STEP_BYTES:
                 return found, _name(record)
             if matches(glob, len(glob), key_of(record), key_bytes(record), False):
                 found.append(_name(record))
-            work += 64 + key_bytes(record) * (1 + len(glob) // 16)
             move_on(&self._order, &position)
         return found, None
 
@@ -345,11 +345,12 @@ cdef class Terms:
         cdef Position position
         cdef const char* record
         cdef list found = []
-        cdef Py_ssize_t number
-        for number in range(_seek(self, start, &position)):
+        cdef size_t work = 0
+        for _ in range(_seek(self, start, &position)):
             record = entry_in(&self._order, &position).record
-            if number == STEP_TERMS:
+            if work > STEP_BYTES:
                 return found, _name(record)
+            work += 64 + 8 * key_bytes(record)
             if len(wanted) - distance <= <Py_ssize_t> key_bytes(record) <= len(word) + 4 * distance:
                 term = key_of(record)[:key_bytes(record)].decode("utf-8", "surrogateescape")
                 if distance_within(wanted, term, distance) <= distance:

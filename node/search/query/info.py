@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from dataclasses import replace
 from typing import Any
@@ -12,8 +13,10 @@ from node.base.steps import Steps
 from node.client.client import Client
 from node.proxy.query import Scope
 from node.resp.encode import Encoder, array, bulk, bulks, integer, simple, status
+from node.search.aggregation.cursors import CURSORS_MAX
 from node.search.arguments import Arguments, shown
 from node.search.catalog.definitions import flags_of
+from node.search.clients import encoder_for
 from node.search.index.schema import Field, Kind, Schema
 from node.search.query.options import Options
 from node.search.service import Search
@@ -23,9 +26,14 @@ _SIZES = {
     b"inverted_sz_mb": "terms_bytes",
     b"vector_index_sz_mb": "vectors_bytes",
     b"doc_table_size_mb": "documents_bytes",
+    b"sortable_values_size_mb": "sort_keys_bytes",
+    b"key_table_size_mb": "key_table_bytes",
     b"tag_overhead_sz_mb": "tags_bytes",
     b"numeric_sz_mb": "numbers_bytes",
 }
+_NOT_STORED = (b"offset_vectors_sz_mb", b"text_overhead_sz_mb", b"geoshapes_sz_mb")
+"""Words and their positions are part of the inverted index, and shapes have no index."""
+_ALWAYS_SO = (b"PRIMARY", b"CLUSTER", b"CONSISTENT", b"INCONSISTENT")  # Valkey's options
 _NO_FAILURE = (0, b"N/A", b"N/A")
 
 Pairs = list[tuple[bytes, bytes]]
@@ -41,18 +49,22 @@ class InfoQuery:
         if search.named(argv[1]) is None or client.db.index:
             raise CommandError(b"Unknown index name: index '%b' not found" % shown(argv[1]))
         self._index = search.find(client, b"FT.INFO", argv[1])
+        self._cursors = search.cursors
         self._options = Options(search.config)
         self.allows_partial = self._options.allows_partial
         args = Arguments(argv, 2)
         while args:
             keyword = args.keyword()
-            if keyword not in (b"ALLSHARDS", b"SOMESHARDS"):
+            if keyword in (b"ALLSHARDS", b"SOMESHARDS"):
+                self.allows_partial = keyword == b"SOMESHARDS"
+            elif keyword not in _ALWAYS_SO and (keyword != b"LOCAL" or search.exchange is not None):
                 raise args.unknown()
-            self.allows_partial = keyword == b"SOMESHARDS"
 
     def part(self, _client: Client, scope: Scope) -> Steps[Any]:
         index = self._index
-        own = {}
+        own = {f"dialect_{dialect}": 1 for dialect in index.dialects}
+        own |= {f"memory of {name!r}": vectors.memory_bytes() for name, vectors in index.vectors.items()}
+        own["cursors"], own["all_cursors"] = self._cursors.counts(index.schema)
         if scope.slots is not None:  # it may have keys that are not its own
             own["documents"] = yield from index.count(self._options, scope)
         figures = index.statistics() | own
@@ -67,7 +79,7 @@ class InfoQuery:
                 failures[name] = (failures.pop(name, _NO_FAILURE)[0] + count, message, key)
         unscanned = max((counted["unscanned_slots"] for counted, _, _ in parts), default=0)
         uses = max((uses for _, uses, _ in parts), default=0)
-        return _Writer(client.reply).info(self._index.schema, figures, failures, unscanned, uses)
+        return _Writer(encoder_for(client)).info(self._index.schema, figures, failures, unscanned, uses)
 
 
 class _Writer:
@@ -92,23 +104,60 @@ class _Writer:
             (b"num_records", integer(figures["occurrences"])),
             *((name, double(figures[size] / MB)) for name, size in _SIZES.items()),
             (b"total_index_memory_sz_mb", double(sum(figures[size] for size in _SIZES.values()) / MB)),
+            *((name, double(0.0)) for name in _NOT_STORED),
             (b"records_per_doc_avg", double(figures["occurrences"] / max(figures["documents"], 1))),
+            (b"bytes_per_record_avg", double(figures["terms_bytes"] / (figures["occurrences"] or math.inf))),
+            (b"offsets_per_term_avg", double(float(figures["occurrences"] > 0))),  # a record has one position
             (b"hash_indexing_failures", integer(failed)),
+            (b"total_indexing_time", double(figures["indexing_ns"] / 1e6)),
             (b"indexing", integer(unscanned > 0)),
             (b"percent_indexed", double(1 - unscanned / SLOT_COUNT)),
             (b"number_of_uses", integer(uses)),
+            *self._activity(figures),
+            # Valkey's clients wait for these.
+            (b"backfill_in_progress", bulk(b"%d" % (unscanned > 0))),
+            (b"backfill_complete_percent", bulk(b"%f" % (1 - unscanned / SLOT_COUNT))),
+            (b"state", simple(b"backfill_in_progress" if unscanned else b"ready")),
         ]
         if schema.own_stop_words is not None:
             pairs.append((b"stopwords_list", bulks(sorted(schema.own_stop_words))))
-        by_field = [
-            self._map(
-                [*_names(field), (b"Index Errors", self._map(_errors(failures.get(field.name, _NO_FAILURE))))]
-            )
-            for field in schema.fields
-        ]
+        by_field = [self._statistics(field, figures, failures) for field in schema.fields]
         return self._map(
             [*pairs, (b"Index Errors", self._map(errors)), (b"field statistics", array(by_field))]
         )
+
+    def _activity(self, figures: Counter[str]) -> Pairs:
+        purges = {
+            b"bytes_collected": figures["bytes_purged"],
+            b"total_ms_run": figures["purge_ns"] / 1e6,
+            b"total_cycles": figures["purges"],
+            b"average_cycle_time_ms": figures["purge_ns"] / 1e6 / max(figures["purges"], 1),
+            b"last_run_time_ms": figures["last_purge_ns"] / 1e6,
+            b"gc_numeric_trees_missed": 0,  # a purge skips nothing
+            b"gc_blocks_denied": 0,
+        }
+        cursors = {
+            b"global_idle": figures["all_cursors"],
+            b"global_total": figures["all_cursors"],
+            b"index_capacity": CURSORS_MAX,
+            b"index_total": figures["cursors"],
+        }
+        dialects = [(b"dialect_%d" % each, integer(figures[f"dialect_{each}"] > 0)) for each in range(1, 5)]
+        return [
+            (b"cleaning", integer(figures["purging"] > 0)),
+            (b"gc_stats", self._map([(name, self._reply.double(float(n))) for name, n in purges.items()])),
+            (b"cursor_stats", self._map([(name, integer(n)) for name, n in cursors.items()])),
+            (b"dialect_stats", self._map(dialects)),
+        ]
+
+    def _statistics(self, field: Field, figures: Counter[str], failures: dict[bytes, Failure]) -> bytes:
+        pairs = [*_names(field), (b"Index Errors", self._map(_errors(failures.get(field.name, _NO_FAILURE))))]
+        if field.vector is not None:  # a vector is removed at once, and never only marked
+            pairs += (
+                (b"memory", integer(figures[f"memory of {field.name!r}"])),
+                (b"marked_deleted", integer(0)),
+            )
+        return self._map(pairs)
 
     def _map(self, pairs: Pairs) -> bytes:
         return self._reply.map([(simple(name), value) for name, value in pairs])

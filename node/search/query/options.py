@@ -70,6 +70,8 @@ class Options:
                 self.timeout_ms = args.integer(keyword)
             case b"SOMESHARDS" | b"ALLSHARDS":
                 self.allows_partial = keyword == b"SOMESHARDS"
+            case b"CONSISTENT" | b"INCONSISTENT":
+                pass  # Valkey's; here the shards always agree on the definition
             case _:
                 return False
         return True

@@ -121,7 +121,7 @@ def _with_parameters(text: bytes, schema: Schema, options: Options) -> Node:
     key = text, settings, *options.params
     kept: tuple[Node, dict[bytes, bytes]] | None = schema.trees.get(key)
     if kept is not None and kept[1].items() <= options.params.items():
-        return kept[0]
+        return cast(Node, kept[0])
     parser = _Parser(text, schema, options)
     root = parser.query()
     names = chain(options.params, options.in_fields or ())

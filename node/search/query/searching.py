@@ -16,6 +16,7 @@ from node.proxy.query import Scope
 from node.resp.encode import Encoder, array, bulk, format_double
 from node.search.arguments import Arguments, shown
 from node.search.budget import REPLY_COPIES, Budget
+from node.search.clients import encoder_for, is_glide
 from node.search.index.reading import encode_pairs, strings_bytes
 from node.search.index.schema import FIELDS_MAX, KEY, Kind
 from node.search.query import tree
@@ -38,6 +39,7 @@ _FLAGS = (b"NOCONTENT", b"WITHSCORES", b"WITHPAYLOADS", b"WITHSORTKEYS", b"EXPLA
 _Row = Sequence[Any]
 """A `Ranked`, and then the other columns below. EXPLAINSCORE adds one more."""
 _KEY, _DOCUMENT, _DISTANCE, _SCORE, _PAYLOAD, _SORT_KEY, _PAIRS = map(itemgetter, range(2, 9))
+_DISTANCE_AND_KEY = itemgetter(4, 2)
 
 
 class SearchQuery:
@@ -69,6 +71,7 @@ class SearchQuery:
             self.trace()
         self.timeout_ms, self.allows_partial = options.timeout_ms, options.allows_partial
         root = parse_query(argv[2], self._index.schema, options)
+        self._index.dialects.add(options.dialect)
         if self._filters and type(root) is tree.Nearest:
             root = replace(root, among=tree.And([root.among, *self._filters]))
         elif self._filters:
@@ -243,12 +246,15 @@ class SearchQuery:
             total = self._nearest.count
             if nearest := sorted([(_DISTANCE(row), _KEY(row)) for row in chain(*runs)])[:total]:
                 runs = [[row for row in run if (_DISTANCE(row), _KEY(row)) <= nearest[-1]] for run in runs]
+        is_for_valkey = not self._options.names_dialect or is_glide(client)
+        if self._nearest is not None and self._sort_name is None and is_for_valkey:
+            runs = [sorted(chain(*runs), key=_DISTANCE_AND_KEY)]
         rows = runs[0] if len(runs) == 1 else (yield from merged(runs, self._offset + self._count))
         del rows[: self._offset - self._skipped], rows[self._count :]
         return (yield from self._encoded(client, total, rows, is_partial))
 
     def _encoded(self, client: Client, total: int, rows: list[_Row], is_partial: bool) -> Steps[bytes]:
-        encode = self._flat if client.reply.version == 2 else self._mapped
+        encode = self._flat if encoder_for(client).version == 2 else self._mapped
         pieces, size = [], 0
         rows.reverse()
         while rows:
@@ -258,7 +264,7 @@ class SearchQuery:
             size += strings_bytes(some)
             if (more := REPLY_COPIES * size - self._budget.size_bytes) > 0:  # for the rows of other nodes
                 self._budget.charge(more)
-        if client.reply.version == 2:
+        if encoder_for(client).version == 2:
             return (yield from joined(pieces, b"*%d\r\n:%d\r\n" % (1 + len(pieces), total)))
         head = b"%%5\r\n+attributes\r\n*0\r\n+format\r\n+STRING\r\n+results\r\n*%d\r\n" % len(pieces)
         warnings = b"*1\r\n+%b\r\n" % PARTIAL if is_partial else b"*0\r\n"
@@ -271,7 +277,7 @@ class SearchQuery:
         return array([score, _nested(row[-1])]) if b"EXPLAINSCORE" in self._flags else score
 
     def _flat(self, client: Client, rows: list[_Row]) -> list[bytes]:
-        flags, encoder = self._flags, client.reply
+        flags, encoder = self._flags, encoder_for(client)
         columns = [list(map(bulk, map(_KEY, rows)))]
         if b"WITHSCORES" in flags:
             columns.append([self._score(encoder, row) for row in rows])
@@ -284,7 +290,7 @@ class SearchQuery:
         return list(chain.from_iterable(zip(*columns, strict=True)))
 
     def _mapped(self, client: Client, rows: list[_Row]) -> list[bytes]:
-        flags, encoder, maps = self._flags, client.reply, []
+        flags, encoder, maps = self._flags, encoder_for(client), []
         for row in rows:
             entries = [b"+id\r\n" + bulk(_KEY(row))]
             if b"WITHSCORES" in flags:
