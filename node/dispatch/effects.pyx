@@ -15,7 +15,7 @@ cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from cpython.object cimport PyObject
 from libc.stdint cimport uint32_t, uint64_t
-from libc.string cimport memchr, memcmp, strcmp
+from libc.string cimport strcmp
 
 from node.base.borrowed cimport count_in, item_at, length_of, size_of, text_of
 from node.base.parallel cimport add_count, lock_node
@@ -235,23 +235,24 @@ cdef class Effects:
     cdef void _reindex(self, const Change* change, Client client) noexcept nogil:
         cdef PyObject* node = <PyObject*> self.indexers
         cdef PyObject* text
-        cdef const char* found
-        cdef size_t size = 0, depth = 0
+        cdef size_t size = 0, depth = 0, at
         while True:
             if length_of(<list> item_at(<list> node, FUNCTIONS)):
                 lock_node()
                 self._call_indexer(depth, change, client)
             if size == change.size:
                 return
-            text = item_at(<list> node, NEXT_BYTES)
-            found = <const char*> memchr(text_of(<bytes> text), change.key[size], size_of(<bytes> text))
-            if found == NULL:
+            text, at = item_at(<list> node, NEXT_BYTES), 0
+            while at < <size_t> size_of(<bytes> text) and text_of(<bytes> text)[at] != change.key[size]:
+                at += 1
+            if at == <size_t> size_of(<bytes> text):
                 return
-            node = item_at(<list> node, FIRST_CHILD + (found - text_of(<bytes> text)))
+            node, depth = item_at(<list> node, FIRST_CHILD + at), depth + 1
             text = item_at(<list> node, PREFIX)
-            size, depth = size_of(<bytes> text), depth + 1
-            if size > change.size or memcmp(text_of(<bytes> text), change.key, size):
-                return
+            while size < <size_t> size_of(<bytes> text):
+                if size == change.size or text_of(<bytes> text)[size] != change.key[size]:
+                    return
+                size += 1
 
     cdef void _call_indexer(self, Py_ssize_t number, const Change* change, Client client) noexcept with gil:
         """Calls the functions of the node that is `number` levels down the key's path."""

@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from node.search.index.schema import Schema
 
 _SCANS_MAX = 2  # in the background; each holds a batch of key names, which counts towards maxmemory
+_POLLED = 16  # indexes in one tick
 _NOT_READABLE = b"NOPERM User does not have the required permissions to query the index"
 
 
@@ -64,6 +65,7 @@ class Search:
         self.may_be_stale = False
         self._by_name: dict[bytes, Index] = {}  # also by alias
         self._dropped: list[Index] = []
+        self._unpolled: list[Index] = []
         self._clock = clock
         self._state = state
         self._timers = timers
@@ -195,6 +197,14 @@ class Search:
         self._follow()
 
     def tick(self) -> None:
+        """Looks for background work, in a few indexes at a time."""
+        if self._timer is None and (self.indexes or self._dropped):
+            self._unpolled = self._unpolled or list(self.indexes.values())
+            polled, self._unpolled = self._unpolled[:_POLLED], self._unpolled[_POLLED:]
+            if self._dropped or any(each.has_work() for each in polled):
+                self._start_work()
+
+    def _start_work(self) -> None:
         """Starts background work if there is any."""
         if self._timer is None and (self.indexes or self._dropped) and self._busy():
             self._timer = self._timers.after(1, self._work)
@@ -236,13 +246,13 @@ class Search:
     def _retire(self, index: Index) -> None:
         for prefix in index.indexer.prefixes:
             remove_function(self._effects.indexers, prefix, index.indexer.update)
-        index.is_dropped = True
+        index.is_dropped, self._unpolled = True, []
         self._dropped.append(index)
 
     def _follow(self) -> None:
         indexes = self.indexes.values()
         self._by_name = {alias: index for index in indexes for alias in index.schema.aliases} | self.indexes
-        self.tick()
+        self._start_work()
 
     def _rescan(self, slots: list[int] | None) -> None:
         for index in self.indexes.values():
@@ -264,4 +274,4 @@ class Search:
             index.work()
             if index.is_closed:
                 self._dropped.remove(index)
-        self.tick()
+        self._start_work()

@@ -155,7 +155,7 @@ def test_documents_are_deleted_in_batches_between_other_requests(ready_node):
         dropping.sendall(b"FT.DROPINDEX a DD\r\n")
         wait_until(lambda: client.info()["blocked_clients"] == 1, "the request waits")
         with socket.create_connection(("127.0.0.1", node.port)) as moving, dropping.makefile("rb") as replies:
-            moving.sendall(b"FT.ALIASUPDATE a j\r\n")
+            moving.sendall(b"BLPOP none 0.008\r\nFT.ALIASUPDATE a j\r\n")  # fewer milliseconds than batches
             wait_until(lambda: client.info()["blocked_clients"] == 2, "the other waits behind it")
             ask("CLIENT UNPAUSE")
             assert replies.readline().startswith(b"-The index was replaced")

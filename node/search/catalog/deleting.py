@@ -16,7 +16,7 @@ from node.client.client import Client
 from node.client.registry import Clients
 from node.search.index.index import Index
 
-BATCH_KEYS = 256
+BATCH_KEYS = 128
 _GRAPH_COST = 16  # removing a node from a graph takes as long as deleting so many keys
 _READS_MAX = 256  # of ranges of numbers in one batch; most may be unused
 _ALL_SLOTS = b"\1" * SLOT_COUNT
@@ -24,7 +24,7 @@ _ALL_SLOTS = b"\1" * SLOT_COUNT
 
 @dataclass
 class _Progress:
-    command: bytes  # the very object, which tells a postponed request from a new one
+    name: bytes  # in the request
     identity: bytes  # of the index
     count: int  # of the documents that were left after the last batch
     position: int = 0
@@ -45,9 +45,9 @@ class Deletions:
         documents, progress = index.documents, self._running.pop(client, None)
         if not client.may_block or client.from_primary:
             return index.keys(), True
-        if progress is None or progress.command is not argv[0]:
+        if progress is None or progress.name != argv[1]:
             self._running = {other: each for other, each in self._running.items() if not other.closing}
-            progress = _Progress(argv[0], index.schema.identity, documents.count)
+            progress = _Progress(argv[1], index.schema.identity, documents.count)
         elif progress.identity != index.schema.identity:
             raise CommandError(b"The index was replaced while its documents were being deleted")
         keys: list[bytes] = []

@@ -79,7 +79,7 @@ class Node:
         )
         queries = SimpleNamespace(block=lambda _client, work: work())
         try:
-            return await Change(argv[0], queries, self, None, client, argv).run()
+            return await Change(argv[0], queries, self, None, None, client, argv).run()
         except CommandError as error:
             return str(error)
 
