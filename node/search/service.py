@@ -16,6 +16,7 @@ from node.base.timers import Timer, Timers
 from node.client.client import Client
 from node.config.config import Config
 from node.dispatch.effects import Effects
+from node.dispatch.prefixes import add_function, remove_function
 from node.dispatch.propagation import PropagationLog
 from node.keyspace.database import Database
 from node.observe.info import Fields
@@ -28,11 +29,13 @@ from node.search.budget import QueryMemory
 if TYPE_CHECKING:
     from node.search.aggregation.cursors import Cursors
     from node.search.catalog.catalog import Catalog
+    from node.search.catalog.deleting import Deletions
     from node.search.catalog.exchange import Exchange
     from node.search.index.index import Index
     from node.search.index.schema import Schema
 
 _SCANS_MAX = 2  # in the background; each holds a batch of key names, which counts towards maxmemory
+_POLLED = 16  # indexes in one tick
 _NOT_READABLE = b"NOPERM User does not have the required permissions to query the index"
 
 
@@ -62,6 +65,7 @@ class Search:
         self.may_be_stale = False
         self._by_name: dict[bytes, Index] = {}  # also by alias
         self._dropped: list[Index] = []
+        self._unpolled: list[Index] = []
         self._clock = clock
         self._state = state
         self._timers = timers
@@ -145,6 +149,12 @@ class Search:
 
         return Cursors(self._timers)
 
+    @cached_property
+    def deletions(self) -> Deletions:
+        from node.search.catalog.deleting import Deletions
+
+        return Deletions(self._timers)
+
     def named(self, name: bytes) -> Index | None:
         """By its name or an alias."""
         return self._by_name.get(name)
@@ -179,18 +189,28 @@ class Search:
         if index is None or not index.extend(schema):
             new = Index(schema, self._database, self._clock)
             if index is not None:
-                self._dropped.append(index)
+                self._retire(index)
             index = self.indexes[schema.name] = new
+            for prefix in index.indexer.prefixes:
+                add_function(self._effects.indexers, prefix, index.indexer.update)
             if scans:
                 index.rescan(None)
         self._follow()
         return index
 
     def drop(self, name: bytes) -> None:
-        self._dropped.append(self.indexes.pop(name))
+        self._retire(self.indexes.pop(name))
         self._follow()
 
     def tick(self) -> None:
+        """Looks for background work, in a few indexes at a time."""
+        if self._timer is None and (self.indexes or self._dropped):
+            self._unpolled = self._unpolled or list(self.indexes.values())
+            polled, self._unpolled = self._unpolled[:_POLLED], self._unpolled[_POLLED:]
+            if self._dropped or any(each.has_work() for each in polled):
+                self._start_work()
+
+    def _start_work(self) -> None:
         """Starts background work if there is any."""
         if self._timer is None and (self.indexes or self._dropped) and self._busy():
             self._timer = self._timers.after(1, self._work)
@@ -229,15 +249,16 @@ class Search:
             ("search_used_memory_indexes", sum(sizes)),
         ]
 
+    def _retire(self, index: Index) -> None:
+        for prefix in index.indexer.prefixes:
+            remove_function(self._effects.indexers, prefix, index.indexer.update)
+        index.is_dropped, self._unpolled = True, []
+        self._dropped.append(index)
+
     def _follow(self) -> None:
         indexes = self.indexes.values()
         self._by_name = {alias: index for index in indexes for alias in index.schema.aliases} | self.indexes
-        self._effects.indexers[:] = [
-            (prefix, index.indexer.update) for index in indexes for prefix in index.indexer.prefixes
-        ]
-        for index in self._dropped:
-            index.is_dropped = True
-        self.tick()
+        self._start_work()
 
     def _rescan(self, slots: list[int] | None) -> None:
         for index in self.indexes.values():
@@ -259,4 +280,4 @@ class Search:
             index.work()
             if index.is_closed:
                 self._dropped.remove(index)
-        self.tick()
+        self._start_work()
