@@ -120,7 +120,7 @@ def _with_parameters(text: bytes, schema: Schema, options: Options) -> Node:
     key = text, settings, options.affix_min, *options.params
     kept: tuple[Node, dict[bytes, bytes]] | None = schema.trees.get(key)
     if kept is not None and kept[1].items() <= options.params.items():
-        return cast(Node, kept[0])
+        return kept[0]
     parser = _Parser(text, schema, options)
     root = parser.query()
     names = chain(options.params, options.in_fields or ())
