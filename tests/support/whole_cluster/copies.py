@@ -6,15 +6,12 @@ import os
 import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from pathlib import Path
+from itertools import product
 
-from ctl.execute.lock import KEY as LOCK_KEY
 from gossip.slots import database_slot, key_slot
-from live_imports import Import, started
 from random_commands.copies import compare, compare_alive
 from random_commands.data_set import DataSet, read_data_set
 from random_commands.nodes import Inspector
-from shoal import testing
 from waiting import wait_until
 from whole_cluster.deployment import MAXMEMORY_BYTES, Deployment, Shard
 from whole_cluster.operator import Operator
@@ -66,21 +63,25 @@ def verify_replicas(operator: Operator) -> None:
 def compare_imported_files(operator: Operator, original: DataSet) -> None:
     """Empties the cluster and imports its RDBs, then the same with its AOFs. Call it after a `reload`.
 
-    It takes one node of each shard, primaries and replicas in turn. An AOF with renamed commands can be read
-    only by a server that knows their names.
+    It takes one node of each shard, primaries and replicas in turn; a soak run goes through all nodes. An AOF
+    with renamed commands can be read only by a server that knows their names.
     """
     deployment, setup = operator.deployment, operator.deployment.setup
-    folders = []
-    for number, shard in enumerate(deployment.shards()):
-        server = [shard.primary, *shard.replicas][-(number % 2)]
-        folders.append(shutil.copytree(server.directory, operator.directory / f"files-{server.port}"))
+    shards = [
+        [
+            shutil.copytree(each.directory, operator.directory / f"files-{each.port}")
+            for each in (primary, *replicas)
+        ]
+        for primary, replicas, _ in deployment.shards()
+    ]
+    turns = max(map(len, shards)) if "SHOAL_SOAK_S" in os.environ else 1
     has_aof = (setup.aof or setup.durable) and not setup.renamed
-    for name in ("dump.rdb", "appendonlydir") if has_aof else ("dump.rdb",):
+    for turn, name in product(range(turns), ("dump.rdb", "appendonlydir") if has_aof else ("dump.rdb",)):
         with _about(f"the import of {name}"):
             with deployment.connect(deployment.proxy_port) as cluster:
                 cluster.call("FLUSHALL")
-            for folder in folders:
-                operator.ctl("import", folder / name, "--skip-existing", "--yes")
+            for number, folders in enumerate(shards, turn):
+                operator.ctl("import", folders[number % len(folders)] / name, "--skip-existing", "--yes")
             compare_refilled(deployment, original)
 
 
@@ -109,28 +110,13 @@ def _read_shard(shard: Shard, primary: Inspector, *replicas: Inspector) -> DataS
 def _compare_files(node: Inspector, original: DataSet) -> None:
     wait_until(lambda: {*map(node.info("persistence").get, _CHILDREN)} == {"0"}, "no child is at work")
     node.call("SAVE")
-    has_aof = node.info("persistence")["aof_enabled"] == "1"
-    if os.environ.get("SHOAL_SOAK_S") or os.environ.get("SHOAL_IMPORT_FILES"):
-        _compare_imports(node, original, ["dbfilename", *["appenddirname"] * has_aof])
-    if has_aof:
+    if node.info("persistence")["aof_enabled"] == "1":
         with _about(f"the AOF of {node.name}"):
             node.call("DEBUG", "LOADAOF")
             compare_alive(original, read_data_set(node))
     with _about(f"the RDB of {node.name}"):
         node.call("DEBUG", "RELOAD", "NOSAVE")
         compare_alive(original, read_data_set(node))
-
-
-def _compare_imports(node: Inspector, original: DataSet, directives: list[str]) -> None:
-    """Imports the files that the directives name."""
-    folder, *names = (node.call("CONFIG", "GET", each)[1].decode() for each in ("dir", *directives))
-    with started(testing.Cluster(shards=1, replicas=0, proxy=True)) as target:
-        target.nodes[0].call("CONFIG", "SET", *node.call("CONFIG", "GET", "stream-idmp-*"))
-        for name in names:
-            target.clear()
-            with _about(f"an import of {name} of {node.name}"), Import(Path(folder, name), target) as running:
-                running.result()
-                compare_alive({at: key for at, key in original.items() if at[1] != LOCK_KEY}, target.data())
 
 
 def _check_statistics(node: Inspector) -> None:
