@@ -183,7 +183,9 @@ cdef class Routing(ReplyOrder):
         cdef int route = call.command.route
         if call.command.is_queued:
             call.locate_keys()
-            if route == AT_ONCE or route == ANYWHERE or (_slot_of(call) != NO_SLOT and not call.is_cross_slot and route <= SESSION):
+            if route == AT_ONCE or route == ANYWHERE:
+                return QUEUED
+            if (call.command.has_keys or _slot_of(call) != NO_SLOT) and not call.is_cross_slot and route <= SESSION:  # or malformed
                 return QUEUED
         lock_node()
         if not call.command.is_queued and self.awaited and self.is_exclusive:  # the transaction's end must not overtake WATCH

@@ -329,9 +329,14 @@ def test_a_stopped_shard_delays_only_its_own_requests(start_cluster):
 
 
 @pytest.mark.parametrize("database", [0, 1])
-def test_a_malformed_write_gets_its_own_error_at_a_replica(cluster, start_single, database):
+def test_a_malformed_request_gets_its_own_error_at_a_replica(cluster, start_single, database):
     client, single = cluster.connect(3), start_single()()
-    for write in (("CMS.MERGE", "k", "-", "k"), ("LMPOP", "x"), ("LMPOP", "x", "k", "LEFT")):
+    for write in (
+        ("CMS.MERGE", "k", "-", "k"),
+        ("ZDIFF", 9, "k"),
+        ("LMPOP", "x"),
+        ("LMPOP", "x", "k", "LEFT"),
+    ):
         requests = (("SELECT", database), write, ("MULTI",), write, ("EXEC",))
         assert client.pipeline(*requests) == single.pipeline(*requests)
 
