@@ -144,4 +144,4 @@ class Host(Protocol):
         """On a primary, how many replicas have reported the same data as ours."""
 
     def has_pending_writes(self) -> bool:
-        """On a primary, whether accepted writes have yet to run, or to be acknowledged by replicas."""
+        """On a primary, whether writes have yet to run or be acknowledged, or slots are changing hands."""

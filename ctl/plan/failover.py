@@ -153,7 +153,11 @@ def unmet_condition(failover: Failover, snapshot: ClusterSnapshot) -> str | None
         line = next((line for line in view.lines if line.node_id == failover.replica.node_id), None)
         if line is None or not line.is_primary:
             return f"{view.address} does not know of the promotion yet"
-        if failover.primary.line.slots - line.slots:
+        missing = failover.primary.line.slots
+        for other in view.lines:  # a reshard may have given some to another shard
+            if other.node_id != failover.primary.node_id:
+                missing -= other.slots
+        if missing:
             return f"{view.address} does not know yet who owns the slots"
     return None
 

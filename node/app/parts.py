@@ -174,6 +174,10 @@ class Parts:
     def _is_moving_slot(self) -> bool:
         return self.migrations is not None and self.migrations.is_holding
 
+    def _may_change_in_pause(self) -> bool:
+        is_handing_over = self.migrations is not None and self.migrations.source.is_handing_over
+        return is_handing_over or self.reservations.has_writes()
+
     def _has_primary(self) -> bool:
         return not self.replication.is_primary
 
@@ -320,7 +324,7 @@ class Parts:
 
     def _make_cluster_side(self) -> None:
         """The cluster, and key and slot migration; MIGRATE also works outside a cluster."""
-        host = DataHost(self.clock, self.databases, self.replication, self.aof, self.reservations)
+        host = DataHost(self.clock, self.databases, self.replication, self.aof, self._may_change_in_pause)
         self.cluster = self._make_cluster(host) if self.config[directives.CLUSTER_ENABLED] else None
         self.acceptor = Acceptor(self.config, self.loop, self.clients, self.acl, self.cluster)
         if self.cluster is not None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import cache
 
 from gossip.settings import StreamState
@@ -9,7 +10,6 @@ from node.base.clock import Clock
 from node.base.platform import boot_id
 from node.client.client import Client
 from node.client.transaction import CombinedCommand
-from node.dispatch.reservations import Reservations
 from node.keyspace.database import Database, count_in_slots
 from node.persistence.aof.service import Aof
 from node.registry.command import Command
@@ -41,9 +41,10 @@ class DataHost:
         databases: list[Database],
         replication: Replication,
         aof: Aof,
-        reservations: Reservations,
+        may_change: Callable[[], bool],
     ) -> None:
-        self._reservations = reservations
+        """`may_change` returns whether the data or the slots may still change in spite of a pause."""
+        self._may_change = may_change
         self._clock = clock
         self._databases = databases
         self._replication = replication
@@ -87,7 +88,7 @@ class DataHost:
         return self._replication.replicas_in_step()
 
     def has_pending_writes(self) -> bool:
-        return self._replication.primary.confirmation.is_pending or self._reservations.has_writes()
+        return self._replication.primary.confirmation.is_pending or self._may_change()
 
 
 def count_keys(client: Client, command: Command, keys: list[bytes]) -> int:

@@ -44,6 +44,9 @@ def _begin(slots: SlotSet, target: str, core: Core, now_ms: int) -> None:
     core.slots_begin_to_leave(slots, target, now_ms)
 
 
+_FAILOVER_POLL_S = 0.01
+
+
 class Source:
     """One per node in cluster mode. `start` starts a task. `on_change` follows an export's start and end."""
 
@@ -266,8 +269,16 @@ class Source:
         if not self._exports:
             self._flushes.end()
 
-    async def wait_for_transactions(self, slots: SlotSet) -> None:
+    async def wait_for_turn(self, slots: SlotSet) -> None:
+        """Returns when a hand-over may begin. During a failover, our successor would serve the slots too."""
         await self._reservations.wait_until_free(slots)
+        while self._cluster.core.pausing_for_failover:
+            await trio.sleep(_FAILOVER_POLL_S)
+            await self._reservations.wait_until_free(slots)
+
+    @property
+    def is_handing_over(self) -> bool:
+        return any(each.job.state in (State.PAUSED, State.GRANTED) for each in self._exports.values())
 
     def hold(self, slots: SlotSet, *, reads: bool) -> None:
         self._slot_pause.close(slots, reads=reads)

@@ -113,6 +113,8 @@ def test_converged_when_every_view_has_the_replica_with_the_slots(clusters: Any)
     assert unmet_condition(planned, clusters.build(*after)) is None
     late = clusters.build(*after, edit={("z", "x"): {"slots": clusters.slots("")}})
     assert unmet_condition(planned, late) == "10.0.0.6:7005 does not know yet who owns the slots"
+    after[3].slots, after[1].slots = "0-5459", "5460-10922"  # resharded meanwhile
+    assert unmet_condition(planned, clusters.build(*after)) is None
 
 
 def test_the_probe_key_is_in_the_shard(clusters: Any) -> None:

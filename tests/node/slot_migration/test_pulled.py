@@ -112,7 +112,7 @@ class FakeNode:
     def throttle(self, _slots: SlotSet) -> None:
         self.did.append("throttle")
 
-    async def wait_for_transactions(self, _slots: SlotSet) -> None:
+    async def wait_for_turn(self, _slots: SlotSet) -> None:
         pass
 
     def unthrottle(self, _slots: SlotSet) -> None:
