@@ -33,7 +33,7 @@ def slot_pause(node: Node, monkeypatch: pytest.MonkeyPatch) -> SlotPause:
     """Is consulted for the node's requests, as in a cluster."""
     made = SlotPause(node.server_state, node.clients.end_block)
     migrations = SimpleNamespace(
-        slot_pause=lambda client, command, _, slot: made.check(client, command, slot)
+        slot_pause=lambda client, command, _, slots: made.check(client, command, *slots)
     )
     monkeypatch.setattr(node, "migrations", migrations)
     node.dispatcher = node.make_dispatcher()

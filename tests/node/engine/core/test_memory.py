@@ -59,7 +59,7 @@ def test_pages_go_back_with_their_last_record() -> None:
 
 def test_only_the_engine_uses_the_allocator_of_the_c_library() -> None:
     """A block that one of them allocates and the other frees would make used_memory drift. These are not
-    counted: Lua's heap, the shared read buffer, the poller's list, what lies below the engine, and
+    counted: Lua's heap, the shared read buffers, the poller's list, what lies below the engine, and
     the free chunks that a trim of the heap takes for a moment.
     """
     root = Path(__file__).parents[4]
@@ -67,4 +67,5 @@ def test_only_the_engine_uses_the_allocator_of_the_c_library() -> None:
     direct = re.compile(r"libc\.stdlib cimport .*\b(free|malloc|calloc|realloc)\b")
     users = {path.name for path in sources if direct.search(path.read_text())}
     below = ("counters.pyx", "state.pyx", "timetable.pyx")
-    assert users == {"memory.pyx", "heap.pxd", "connections.pyx", "turns.pyx", "heap_trim.pyx", *below}
+    loop = ("connections.pyx", "link.pyx", "turns.pyx")
+    assert users == {"memory.pyx", "heap.pxd", "heap_trim.pyx", *loop, *below}
