@@ -138,12 +138,18 @@ def uninformed(failover: Failover, snapshot: ClusterSnapshot) -> list[Address]:
 
 
 def unlinked(failover: Failover, snapshot: ClusterSnapshot) -> str | None:
-    """A message if the replica lacks the bus link to its primary that a graceful fail-over needs, or None."""
+    """A message if the replica lacks a bus link that a graceful failover needs, or None.
+
+    Redis asks for votes only once, and a MEET makes the other node close the link that it had before.
+    """
+    voters = {view.myself.node_id for view in snapshot.views if view.myself.slots}
     for view in snapshot.views:
         if failover.mode == "graceful" and view.myself.node_id == failover.replica.node_id:
             up = {line.node_id for line in view.lines if line.link_up}
             if failover.primary.node_id not in up:
                 return f"{view.address} has no bus link to its primary"
+            if voters - up or any(line.in_handshake for line in view.lines):
+                return f"{view.address} is still connecting to the other primaries"
     return None
 
 

@@ -93,9 +93,10 @@ def test_voters_that_do_not_know_the_replica_are_reported(clusters: Any) -> None
     assert [str(address) for address in uninformed(planned, late)] == ["10.0.0.2:7001"]
 
 
-def test_a_graceful_failover_waits_for_the_bus_link_to_the_primary(clusters: Any) -> None:
+@pytest.mark.parametrize("primary", "ab")
+def test_a_graceful_failover_waits_for_the_bus_link_to_each_primary(clusters: Any, primary: str) -> None:
     specs = clusters.three_shards()
-    snapshot = clusters.build(*specs, edit={("x", "a"): {"link_up": False}})
+    snapshot = clusters.build(*specs, edit={("x", primary): {"link_up": False}})
     assert unlinked(plan_failover(snapshot, "7003", "graceful"), snapshot) is not None
     assert unlinked(plan_failover(snapshot, "7003", "force"), snapshot) is None
 
