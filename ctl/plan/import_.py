@@ -60,15 +60,14 @@ class CommandInfo:
 class Contents:
     """What the source's files hold: `base_keys` keys, and then a number of `commands`.
 
-    `snapshot` is an RDB file with the result; None if the files are empty. `deletions` is a file of the keys
-    that the commands delete. `torn` says what is truncated, and `skipped` why commands failed.
+    `snapshot` is an RDB file with the result; None if the files are empty. `torn` says what is truncated,
+    and `skipped` why commands failed.
     """
 
     snapshot: Path | None
     files: int = 1
     base_keys: int = 0
     commands: int = 0
-    deletions: Path | None = None
     torn: str = ""
     skipped: Mapping[str, str] = field(default_factory=dict)
 
@@ -210,8 +209,8 @@ def plan_import(
             f"Import it without --cutover, or make it accept writes again first: `{origin.reopening}`.",
         )
     there = check_target(snapshot, "skip", 0)
-    if there and existing != "replace":
-        _require_no_overwriting(origin, existing, resumes=resumes)
+    if resumes and there and existing != "replace":
+        raise PlanError(f"an earlier import from {origin.title} has ended without a cut-over", RESUME)
     targets = [member.name for member in snapshot.primaries if member.line.slots]
     lines = [_what(origin, mode), f"into {count(len(targets), 'primary')}: {', '.join(targets)}"]
     if selected := str(databases.selection):
@@ -225,17 +224,6 @@ def plan_import(
     if not keeps_expired:
         risks.append("The cluster cannot use import-mode, so each key whose TTL changes is copied again.")
     return Restore(f"import from {origin.title}", tuple(lines), tuple(risks))
-
-
-def _require_no_overwriting(origin: Origin, existing: Existing, *, resumes: bool) -> None:
-    if resumes:
-        raise PlanError(f"an earlier import from {origin.title} has ended without a cut-over", RESUME)
-    if origin.contents is not None and origin.contents.commands and existing == "refuse":
-        raise PlanError(
-            f"{origin.title} holds commands, not only keys: they would change existing keys",
-            "Import it into an empty cluster, or give --replace. For the files of several shards, give "
-            "--skip-existing.",
-        )
 
 
 def _what(origin: Origin, mode: Mode) -> str:
@@ -262,8 +250,6 @@ def _risks(
         yield from at_risk(there, existing, "source")
     elif there:
         yield f"The cluster has {count(there, 'key')}; keys that exist in both are not touched."
-    if there and existing == "replace" and origin.contents is not None and origin.contents.commands:
-        yield "Keys that its commands delete are deleted in the cluster, even if they only changed shards."
     if others:
         yield f"Left out: {count(len(others), 'other database')} ({', '.join(map(str, others))})."
     if origin.contents is not None and not origin.size_bytes and not origin.contents.torn:

@@ -15,11 +15,9 @@ from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
-from itertools import islice
 from pathlib import Path
 from typing import IO
 
-import msgpack
 import trio
 
 from ctl.errors import CtlError, UsageError
@@ -28,17 +26,14 @@ from ctl.execute.backup.rdb import Cutter, Entry, Item
 from ctl.execute.backup.take import Meter
 from ctl.execute.importing.replay import replay
 from ctl.execute.importing.run import GO_ON, Order
-from ctl.execute.importing.target import delete_keys
-from ctl.execute.lock import KEY
-from ctl.execute.restore.load import BATCH_KEYS, Functions, Loader, Reading
-from ctl.execute.restore.routes import Routes
+from ctl.execute.restore.load import Functions, Loader, Reading
 from ctl.execute.restore.run import databases_of, pieces_of, stoppable, target_of, unreadable
 from ctl.execute.restore.trial import temporary_home
 from ctl.plan.backup import MANIFEST, Transfer
 from ctl.plan.findings.finding import count
-from ctl.plan.import_ import IGNORED, RESUME, Argv, Contents, Origin, database, databases
+from ctl.plan.import_ import IGNORED, Argv, Contents, Origin, database, databases
 from ctl.plan.import_rare import Rare
-from ctl.plan.restore import Databases, Outcome
+from ctl.plan.restore import Outcome
 from ctl.plan.selection import Selection
 from node.aof.manifest import Manifest, ManifestError, parse
 from node.aof.scan import AofFormatError, Batch, Scanner, ends_in_zeros
@@ -128,9 +123,9 @@ async def look_at_files(
     try:
         size_bytes = sum(file.stat().st_size for file in files)
         async with temporary_home() as home:
-            aof, deletions = home / "commands.aof", scratch / "deletions"
-            with aof.open("wb") as commands, deletions.open("wb") as deleted:
-                survey = _Survey(commands, deleted)
+            aof = home / "commands.aof"
+            with aof.open("wb") as commands:
+                survey = _Survey(commands)
                 await Meter(on_progress, "checking", size_bytes).in_thread(partial(read_files, survey, files))
             tally = survey.base
             contents = Contents(survey.snapshot, len(files), tally.keys.total(), torn=survey.torn)
@@ -142,9 +137,7 @@ async def look_at_files(
                 snapshot, tally = Path(shutil.move(result, scratch)), _Tally()
                 await Meter(on_progress, "counting").in_thread(partial(tally.read, snapshot))
                 number = survey.commands.total()
-                contents = replace(
-                    contents, snapshot=snapshot, commands=number, deletions=deletions, skipped=skipped
-                )
+                contents = replace(contents, snapshot=snapshot, commands=number, skipped=skipped)
     except OSError as error:
         if error.filename is not None and Path(error.filename) in files:
             raise unreadable(error.filename, error) from error
@@ -214,18 +207,15 @@ class _Tally:
 
 
 class _Survey:
-    """Checks a sequence of files. If they have commands, it joins their intact parts in `aof`, and lists the
-    keys of DEL and UNLINK in `deletions`.
-    """
+    """Checks a sequence of files. If they have commands, it joins their intact parts in `aof`."""
 
-    def __init__(self, aof: IO[bytes], deletions: IO[bytes]) -> None:
+    def __init__(self, aof: IO[bytes]) -> None:
         self.snapshot: Path | None = None
         self.base = _Tally()
         self.commands: Counter[bytes] = Counter()
         self.databases = {0}
         self.torn = ""
         self._aof = aof
-        self._deletions = deletions
         self._selected = self._selected_in_aof = 0
 
     def read(self, path: Path, on_bytes: Callable[[int], None], *, last: bool) -> None:
@@ -296,8 +286,6 @@ class _Survey:
         self._aof.write(encode_command(argv))
         self.commands[name] += 1
         self.databases |= databases(argv, self._selected)
-        if name in (b"del", b"unlink"):
-            self._deletions.write(msgpack.packb((self._selected, argv[1:])))
 
 
 def _unusable(path: Path, error: RdbError) -> CtlError:
@@ -340,24 +328,11 @@ async def import_files(order: Order, origin: Origin, on_progress: Callable[[Tran
         reading = Reading(loader, Functions(routes, order.into.existing, outcome), databases)
 
         async def work() -> None:
-            if contents.deletions and order.into.existing == "replace":
-                await _repeat_deletions(contents.deletions, routes, databases)
             if contents.snapshot:
                 await loader.run(partial(reading.feed, pieces_of(contents.snapshot, meter)))
 
-        await stoppable(work, outcome, RESUME if contents.commands else GO_ON)
+        await stoppable(work, outcome, GO_ON)
         outcome.commands, outcome.torn = contents.commands, contents.torn
         outcome.skipped |= contents.skipped
         outcome.took_ms = round((trio.current_time() - meter.started) * 1000)
     return outcome
-
-
-async def _repeat_deletions(path: Path, routes: Routes, databases: Databases) -> None:
-    """Deletes the keys that the files delete, which the cluster may have from an earlier import."""
-    with path.open("rb") as file:
-        records = msgpack.Unpacker(file, max_buffer_size=0)
-        while some := list(islice(records, BATCH_KEYS)):
-            for db in {db for db, _ in some}:
-                if (goal := databases.goal(db)) is not None:
-                    keys = {key for its_db, keys in some if its_db == db for key in keys} - {KEY}
-                    await delete_keys(routes, goal, list(filter(databases.selection.matches, keys)))

@@ -402,7 +402,8 @@ def test_files_are_imported(server: Redis, target: Any, tmp_path: Path) -> None:
     aof.write_bytes(
         b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*5\r\n$4\r\nMSET\r\n$1\r\na\r\n$1\r\n1\r\n$1\r\nb\r\n$1\r\n2\r\n"
     )
-    assert "they would change existing keys" in target("import", str(aof), "--yes", status=1)
+    target("import", str(aof), "--yes")
+    assert "2 keys were already there" in target("import", str(aof), "--yes", status=1)
     assert target.json("import", str(aof), "--yes", "--replace")["commands"] == 1
     aof.write_bytes(aof.read_bytes() + b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n")
     assert "in the middle of a command" in target("import", str(aof), "--yes", "--replace", status=1)

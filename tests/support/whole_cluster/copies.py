@@ -81,7 +81,7 @@ def compare_imported_files(operator: Operator, original: DataSet) -> None:
             with deployment.connect(deployment.proxy_port) as cluster:
                 cluster.call("FLUSHALL")
             for number, folders in enumerate(shards, turn):
-                operator.ctl("import", folders[number % len(folders)] / name, "--skip-existing", "--yes")
+                operator.ctl("import", folders[number % len(folders)] / name, "--replace", "--yes")
             compare_refilled(deployment, original)
 
 

@@ -92,6 +92,13 @@ def test_a_file_gives_the_same_data_each_time(target: Side, tmp_path: Path) -> N
         assert [target.call("GET", key) for key in ("k", "balance")] == [b"v", b"100"]
 
 
+@pytest.mark.parametrize("options", [(), ("--replace",), ("--skip-existing",)])
+def test_a_file_deletes_nothing_in_the_cluster(options: tuple[str], target: Side, tmp_path: Path) -> None:
+    target.call("SET", "moved", "new")
+    imported(file_of(tmp_path, "FLUSHALL", "MSET moved old stayed 1", "DEL moved"), target, *options)
+    assert [target.call("GET", key) for key in ("moved", "stayed")] == [b"new", b"1"]
+
+
 def test_commands_of_a_file_that_fail_are_named(target: Side, tmp_path: Path) -> None:
     done = imported(file_of(tmp_path, "SET k v", "LPUSH k v"), target, status=1)
     assert "WRONGTYPE" in done["skipped"]["LPUSH k"]
