@@ -63,6 +63,7 @@ class Search:
         self.catalog: Catalog | None = None
         self.exchange: Callable[[], Exchange] | None = None
         self.may_be_stale = False
+        self.started_ms, self.unreported_flush_ms = clock.now_ms, 0
         self._by_name: dict[bytes, Index] = {}  # also by alias
         self._dropped: list[Index] = []
         self._unpolled: list[Index] = []
@@ -136,12 +137,14 @@ class Search:
 
     def flushed(self, client: Client) -> None:
         """Database 0 is emptied. In a cluster the definitions stay until every shard has been flushed."""
-        if self.catalog is None:
-            return
         if self.exchange is None:
-            self.catalog.merge([self.catalog.removed(each, 0) for each in self.catalog.present()])
+            if self.catalog is not None:
+                self.catalog.merge([self.catalog.removed(each, 0) for each in self.catalog.present()])
         elif not client.from_primary:
-            self.exchange().flushed()
+            if self.catalog is None:
+                self.unreported_flush_ms = self.now_ms()
+            else:
+                self.exchange().flushed(self.catalog.clock_ms)
 
     @cached_property
     def cursors(self) -> Cursors:

@@ -98,6 +98,8 @@ class Owner(Protocol):
     dictionaries: dict[bytes, set[bytes]]
     catalog: Catalog | None
     may_be_stale: bool
+    started_ms: int
+    unreported_flush_ms: int
 
     @property
     def exchange(self) -> object | None: ...

@@ -21,6 +21,8 @@ answers only when it has finished, and says "wait" until then. Older releases an
 
 Flushing one server removes its definitions. A cluster is flushed shard by shard, so each primary reports its
 flush to all nodes. A node that has recent reports of all shards removes the definitions that preceded them.
+A node that has just started may lack some, so its report covers all that precede its start. If it has none at
+all, it reports only once another node does: a cluster without search sends nothing.
 """
 
 from __future__ import annotations
@@ -110,12 +112,13 @@ class Exchange:
             self.apply(entries, scans=scans)
             self._send(self._peers(), 0, 0, entries, scans=scans)
 
-    def flushed(self) -> None:
+    def flushed(self, catalog_ms: int) -> None:
         """Reports a flush, unless the node has no slots: it is flushed when it leaves or joins."""
-        catalog, me = self._search.open_catalog(), self._cluster.core.state.me
+        catalog_ms, me = max(catalog_ms, self._search.started_ms), self._cluster.core.state.me
+        self._search.unreported_flush_ms = 0
         if me.slots:
-            self._send(self._peers(), _FLUSHED_STEP, catalog.clock_ms, ())
-            self._count_flush(me.node_id, catalog.clock_ms)
+            self._send(self._peers(), _FLUSHED_STEP, catalog_ms, ())
+            self._count_flush(me.node_id, catalog_ms)
 
     def _count_flush(self, node_id: str, catalog_ms: int) -> None:
         catalog, now_ms = self._search.open_catalog(), self._search.now_ms()
@@ -196,6 +199,8 @@ class Exchange:
             return
         step, number, scans, *digests = _HEAD.unpack_from(payload)
         if step == _FLUSHED_STEP:
+            if self._search.now_ms() - self._search.unreported_flush_ms <= FLUSHES_WITHIN_MS:
+                self.flushed(0)
             self._count_flush(sender, number)
             return
         if step == _WAIT_STEP:

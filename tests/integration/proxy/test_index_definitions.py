@@ -232,3 +232,17 @@ def test_definitions_stay_until_every_shard_is_flushed(cluster, flush):
     for _ in range(10):
         replies = client.pipeline(CREATE, (flush,), ("FT.SEARCH", "i", "*"), ("FT._LIST",))
         assert replies == [b"OK", b"OK", "-No such index i", []]
+
+
+def test_the_flush_of_a_primary_that_has_yet_to_learn_the_definitions_counts(start_cluster):
+    cluster = start_cluster()
+    client = cluster.connect(0)
+    assert client.ask(*CREATE) == b"OK"
+    cluster.nodes[2].kill()
+    restart(cluster, 2)
+    behind = cluster.admins[2]
+    assert behind.ask("DEBUG", "DROP-CLUSTER-PACKET-FILTER", MODULE_MESSAGES) == b"OK"
+    wait_until(lambda: behind.ask("SET", "a", 1) == b"OK", "the cluster is up")
+    assert behind.pipeline(("DEBUG", "DROP-CLUSTER-PACKET-FILTER", -1), ("FLUSHALL",)) == [b"OK"] * 2
+    assert [admin.ask("FLUSHALL") for admin in cluster.admins[:2]] == [b"OK"] * 2
+    wait_until(lambda: client.ask("FT._LIST") == [], "the index is removed")
