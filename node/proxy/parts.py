@@ -139,7 +139,10 @@ class Shard(NamedTuple):
                 return part
             finally:
                 steps.close()
-        yield from until(self.indexed(argv), deadline_s)
+        for _ in until(self.indexed(argv), deadline_s) if self._owned() is not None else ():
+            yield
+            if self._owned() is None:  # a full sync may replace the index
+                break
         return at_once(until(self._part(query, client, wanted, self._owned()), deadline_s))
 
     def _owned(self) -> SlotSet | None:

@@ -132,9 +132,6 @@ class Index:
             self._scan_some()
             yield
         view = self._view(scope)
-        if scope.slots is not None and REPORTED in scope.slots:
-            for hits in windows(view, Everything(view)):
-                scope.reported += view.keys_marked(view.restrict(hits), REPORTED)
         return (yield from count_in_scope(view, Everything(view)))
 
     def wait_for(self, names: list[bytes]) -> Steps[None]:
@@ -205,7 +202,12 @@ class Index:
         if self.indexer.field_expiries:
             for key in list(self.indexer.field_expiries.due(now_ms)):
                 self.indexer.update(key)
-        return View(self.documents, now_ms, scope.slots, scope.excluded)
+        view = View(self.documents, now_ms, scope.slots, scope.excluded)
+        if scope.slots is not None and not scope.reported and REPORTED in scope.slots:
+            # Not only matches: after a failed MIGRATE, the other node may have an outdated copy that matches.
+            for hits in windows(view, Everything(view)):
+                scope.reported += view.keys_marked(hits, REPORTED)
+        return view
 
     # Files
 

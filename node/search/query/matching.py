@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 
 from node.base.steps import Steps
-from node.proxy.query import REPORTED, Scope
+from node.proxy.query import Scope
 from node.search.budget import Budget
 from node.search.index.documents import Scorer, View
 from node.search.index.expansion import matching_terms
@@ -66,12 +66,7 @@ def select(
     Without `scores`, those of the selection mean nothing. Without `statistics`, this node's are used.
     """
     view = yield from _view_for(index, root, scope)
-    selection = yield from (matcher or Matcher)(index, view, options, budget, scores, statistics).select(root)
-    if scope.slots is not None and REPORTED in scope.slots:
-        for hits in selection.windows():
-            scope.reported += view.keys_marked(hits, REPORTED)
-            yield
-    return selection
+    return (yield from (matcher or Matcher)(index, view, options, budget, scores, statistics).select(root))
 
 
 def statistics_of(
@@ -79,9 +74,6 @@ def statistics_of(
 ) -> Steps[Statistics]:
     """Returns this node's share of the statistics that a query is scored with. Raises CommandError."""
     view = yield from _view_for(index, root, scope)
-    if scope.slots is not None and REPORTED in scope.slots:  # all their documents count, not only matches
-        for hits in windows(view, Everything(view)):
-            scope.reported += view.keys_marked(hits, REPORTED)
     frequencies = {}
     for node in tree.walk(root):
         for group in (yield from groups_of(index, options, node)) if isinstance(node, Text) else ():

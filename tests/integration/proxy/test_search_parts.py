@@ -78,6 +78,17 @@ def test_each_document_counts_once_while_slots_move(start_cluster):
             assert_each_once(client)
 
 
+def test_an_outdated_copy_on_the_importing_node_is_not_found(start_cluster):
+    cluster = start_cluster(*PATIENT)
+    client, source, target = cluster.connect(0), cluster.admins[1], cluster.admins[2]
+    fill(cluster)
+    assert target.ask("CLUSTER", "SETSLOT", SLOT, "IMPORTING", cluster.ids[1]) == b"OK"
+    assert source.ask("CLUSTER", "SETSLOT", SLOT, "MIGRATING", cluster.ids[2]) == b"OK"
+    assert source.ask("MIGRATE", "127.0.0.1", cluster.nodes[2].port, KEYS[-1], 0, 60_000, "COPY") == b"OK"
+    assert client.ask("HSET", KEYS[-1], "t", "other") == 0
+    assert client.ask(*SEARCH) == [len(KEYS) - 1, *KEYS[:-1]]
+
+
 def test_each_document_counts_once_during_failovers(start_cluster):
     cluster = start_cluster(*PATIENT, "--cluster-manual-failover-timeout", "60000")
     fill(cluster)

@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from typing import Any
+
 from gossip.slots import key_slot
+from whole_cluster.connection import checked
 from whole_cluster.effects import Effects
+from whole_cluster.session import NotExecutedError
 from whole_cluster.workloads.base import Workload
 
 _COLOURS = ("red", "green", "blue")
@@ -15,7 +20,7 @@ _RANKED = (
     "FT.SEARCH ~{0} WITHSCORES SCORER TFIDF LIMIT 64 5",
     "FT.AGGREGATE {0}|{1} ADDSCORES LOAD 1 @__key SORTBY 2 @__score DESC MAX 8",
     "FT.AGGREGATE {0} ADDSCORES GROUPBY 1 @colour REDUCE SUM 1 @__score",
-    "FT.AGGREGATE * ADDSCORES LOAD * WITHCURSOR",
+    "FT.AGGREGATE * ADDSCORES LOAD * WITHCURSOR COUNT 30",
 )
 _INDEX, _ALIAS = "j", "alias"
 """Names that the tenant's random commands use too. It must not be able to take them."""
@@ -69,7 +74,16 @@ class Search(Workload):
         name, *query = *template.format(*self.rng.sample(_WORDS, 2)).split(), "TIMEOUT", 0
         ours = self._session.call(name, _ALIAS, *query, key=self.name)
         theirs = self._single.call(name, self.name, *query)
+        if "WITHCURSOR" in query:
+            theirs = _pages(theirs, self.name, self._single.call)
+            try:
+                ours = _pages(ours, _ALIAS, self._call_same_node)
+            except NotExecutedError:
+                return
         assert ours == theirs, f"{name} {query} gets {ours}, but from one server {theirs}"
+
+    def _call_same_node(self, *request: bytes | str | int) -> Any:
+        return checked(request, self._session.attempt(self.name, request, on=self._session.current)[0])
 
     def finish(self) -> None:
         for key in sorted(self._in_doubt):
@@ -82,3 +96,8 @@ class Search(Workload):
     def close(self) -> None:
         super().close()
         self._single.close()
+
+
+def _pages(reply: list, index: bytes | str, call: Callable[..., Any]) -> list:
+    page, cursor = reply
+    return [page, *(_pages(call("FT.CURSOR", "READ", index, cursor), index, call) if cursor else ())]
