@@ -184,7 +184,7 @@ class MemoryWatch:
 
     def estimate(self) -> Usage:
         """The usage, for display. Page counts may be a tenth of a second old, and so may the rest while no
-        key has changed. Python's small objects, which are not data, are those of the last measurement.
+        key has changed. Python's small objects, such as indexes' terms, are those of the last measurement.
         """
         now_s, changes = time.monotonic(), self._changes()
         before, since_s = self._estimated

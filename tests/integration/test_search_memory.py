@@ -34,12 +34,12 @@ def filled() -> Iterator[Node]:
 def full(filled: Node) -> Iterator[RawClient]:
     """A client of a cache with room only for a few connections."""
     client = raw_client(filled)
+    client.call("CONFIG", "SET", "maxmemory", "1gb")  # measures, or used_memory could lack the newest terms
     limit = figure(client, "used_memory") + 600_000
     client.call("CONFIG", "SET", "maxmemory", limit, "search-max-query-memory", "80mb")
     yield client
     wait_until(lambda: not figure(client, "mem_not_counted_for_evict"), "all budgets are released")
     assert (figure(client, "evicted_keys"), client.call("DBSIZE")) == (0, COUNT)
-    client.call("MEMORY", "STATS")
 
 
 def figure(client: RawClient, name: str) -> int:
@@ -75,7 +75,7 @@ def test_queries_beside_each_other_evict_nothing(filled: Node, full: RawClient, 
     for reader in readers:
         reader.send(hiredis.pack_command((*EVERYTHING, *options.split())))
     while figure(full, "blocked_clients"):
-        full.call("MEMORY", "STATS")  # measures the objects of the queries
+        full.call("CONFIG", "SET", "maxmemory", figure(full, "maxmemory") ^ 1)  # measures the objects of the queries
     assert [reader.reply()[0] for reader in readers] == [COUNT] * 2
 
 
