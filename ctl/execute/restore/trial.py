@@ -130,11 +130,12 @@ async def temporary_home() -> AsyncIterator[Path]:
     """A folder for the nodes, locked while they are needed."""
     await _sweep()
     try:
-        home = Path(tempfile.mkdtemp(prefix=PREFIX))
-        lock = os.open(home, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        hidden = Path(tempfile.mkdtemp(prefix=f".{PREFIX}"))  # from another ctl's sweep, until it is locked
+        lock = os.open(hidden, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        home = hidden.rename(hidden.with_name(hidden.name[1:]))
     except OSError as error:
         raise CtlError(f"cannot write to {tempfile.gettempdir()}: {error.strerror}") from error
-    fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     try:
         yield home
     finally:

@@ -130,13 +130,14 @@ def test_nodes_are_notified_of_the_last_good_backup(source: Any, tmp_path: Path)
     assert re.search(r"last backup \d+ s ago", source("status"))
 
 
-def test_a_backup_is_tested_by_a_restore(source: Any, tmp_path: Path) -> None:
+def test_a_backup_is_tested_by_a_restore(source: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(restore_trial.tempfile, "tempdir", str(tmp_path))
     folder = tmp_path / "backups"
     made = source.json("backup", str(folder), "--keep-last", "5", "--test-restore")
     assert made["tested_keys"] == made["keys"] == KEYS
     assert [each["good"] for each in source.json("backup", str(folder), "--list")["backups"]] == [True]
     assert "tested" in source("backup", str(folder), "--list")
-    assert not list(Path(restore_trial.tempfile.gettempdir()).glob(f"{restore_trial.PREFIX}*"))
+    assert not list(tmp_path.glob(f"*{restore_trial.PREFIX}*"))
 
 
 def test_a_value_that_a_restore_changes_fails_the_test(
