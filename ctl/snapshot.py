@@ -11,6 +11,7 @@ Source of the formats: the pages of CLUSTER NODES, CLUSTER INFO and INFO.
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -23,6 +24,8 @@ FEW_NODES = 30
 """A cluster with more nodes is large: they join by gossip, and are summarised instead of listed."""
 LINES_PER_S = 30_000
 """How many lines of CLUSTER NODES a polling loop reads. One poll of N nodes has N * N."""
+_SECRET_AS_HOST = re.compile(r"(\n.{40} [0-9a-f]{40})(?s:.*?)(?=:\d+@\d)")
+"""Valkey takes the secret of a Redis 8 node for its address, and prints it with whatever bytes follow."""
 
 
 class Address(NamedTuple):
@@ -376,6 +379,7 @@ def poll_period_s(views: Iterable[NodeView]) -> float:
 
 def parse_cluster_nodes(text: str) -> tuple[NodeLine, ...]:
     """The lines of CLUSTER NODES. Raises ValueError for text that is not in its format."""
+    text = _SECRET_AS_HOST.sub(r"\1", "\n" + text)
     return tuple(_parse_line(line) for line in text.splitlines() if line)
 
 

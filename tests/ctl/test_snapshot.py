@@ -41,6 +41,12 @@ def test_text_that_is_not_cluster_nodes_is_a_value_error(text: str) -> None:
         parse_cluster_nodes(text)
 
 
+@pytest.mark.parametrize("stray", ["", ":3\nx", " \x0b"])
+def test_stray_bytes_after_a_secret_that_valkey_shows_as_an_address(stray: str) -> None:
+    line = f"{'a' * 40} {'f' * 40}{stray}:7000@17000 master - 0 0 1 connected\n"
+    assert [each.address for each in parse_cluster_nodes(line * 2)] == [Address("f" * 40, 7000)] * 2
+
+
 def test_info_fields() -> None:
     text = "# Replication\r\nrole:slave\r\n\r\nslave0:ip=1.1.1.1,port=1\r\n"
     assert parse_info(text) == {"role": "slave", "slave0": "ip=1.1.1.1,port=1"}
