@@ -20,7 +20,12 @@ from ctl.text import listed
 
 async def source_users(fleet: Fleet, origin: Origin, *, are_wanted: bool) -> tuple[dict[str, str], list[str]]:
     """The users that all primaries share, and the names of the others. Raises CtlError."""
-    found = [await users_of(fleet, node) for node in origin.nodes]
+    found = []
+    for node in origin.nodes:
+        try:
+            found.append(await users_of(fleet, node))
+        except UnreachableError as error:
+            raise UnreachableError(f"lost the connection to {node} before all data was read") from error
     if are_wanted and None in found:
         raise CtlError(f"{origin.title} does not list its users", "--users needs ACL LIST at the source.")
     return shared({name: each[name] for name in each if name != "default"} for each in found if each)
