@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from contextlib import closing
 from functools import lru_cache, partial
+from itertools import groupby, islice
 from time import monotonic
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgpack
+import trio
 
 from gossip.core import Core
 from gossip.slots import SLOT_COUNT, SlotSet
@@ -20,7 +21,7 @@ from node.config.config import Config
 from node.engine.core.crc16 import key_slot
 from node.proxy.courier import Courier, Parcel
 from node.proxy.packing import pack, packed_bulk, unpacked_bulk
-from node.proxy.pool import NoLinkError, Pool
+from node.proxy.pool import NoLinkError, Pool, PoolLink
 from node.proxy.query import (
     COUNTED,
     PART,
@@ -371,13 +372,23 @@ class _Calls:
             self._job.wake(at_once=is_in_loop)
 
 
-async def delete_keys(proxy: Proxy, config: Config, client: Client, keys: list[bytes]) -> None:
+async def delete_keys(proxy: Proxy, config: Config, client: Client, keys: Sequence[bytes]) -> None:
     """By ordinary commands, which follow the keys while slots move. Raises CommandError."""
-    courier = Courier(config, proxy.topology, client)
-    with closing(proxy.lend_pool(client)) as pool:
-        for start in range(0, len(keys), DELETED_AT_ONCE):
-            batch = keys[start : start + DELETED_AT_ONCE]
-            parcels = [Parcel(key_slot(key), pool.requests.encode(b"DEL", key)) for key in batch]
-            for reply in await courier.deliver_all(pool, parcels):
-                if reply.startswith(b"-"):
-                    raise CommandError(reply[1:-2])
+    courier, pool = Courier(config, proxy.topology, client), proxy.lend_pool(client)
+    parcels = (Parcel(key_slot(key), pool.requests.encode(b"DEL", key)) for key in keys)
+    try:
+        await trio.lowlevel.checkpoint()
+        for node, run in groupby(parcels, lambda parcel: proxy.topology.owner(parcel.slot)):
+            while batch := list(islice(run, DELETED_AT_ONCE)):
+                link, replies = await courier.reach(pool, node, courier.patience()), None
+                if isinstance(link, PoolLink):
+                    replies = await link.call(b"".join(parcel.request for parcel in batch), len(batch))
+                for at, parcel in enumerate(batch):
+                    if replies is None or replies[at].startswith(b"-"):
+                        reply, _ = await courier.deliver(pool, parcel)
+                        if reply.startswith(b"-"):
+                            raise CommandError(reply[1:-2])
+    except BaseException:
+        pool.close()
+        raise
+    proxy.take_back(client, pool)

@@ -15,7 +15,7 @@ for the slot after the owner has answered, and leaves out the keys that the owne
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import cached_property
 from time import monotonic
 from typing import TYPE_CHECKING, Any
@@ -164,7 +164,7 @@ class SpanningQueries:
 
         return self.block(client, later) if self._core is not None and client.may_block else reply()
 
-    async def delete(self, client: Client, keys: list[bytes]) -> None:
+    async def delete(self, client: Client, keys: Sequence[bytes]) -> None:
         """Deletes keys of the whole cluster in the client's name. Raises CommandError."""
         from node.proxy.parts import delete_keys
 

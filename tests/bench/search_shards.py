@@ -33,6 +33,7 @@ WAITS = {
     "a group for each document": "FT.AGGREGATE i * GROUPBY 1 @id REDUCE SUM 1 @n LIMIT 0 10",
     "distinct values": "FT.AGGREGATE i * GROUPBY 0 REDUCE COUNT_DISTINCT 1 @id REDUCE QUANTILE 2 @n 0.5",
     "the last page of a search": "FT.SEARCH i * SORTBY n LIMIT {0} 10",
+    "FT.DROPINDEX DD": "FT.DROPINDEX i DD",
 }
 
 
@@ -106,16 +107,14 @@ def measure_costs(setups: list[Setup]) -> None:
 def measure_waits(setups: list[Setup], documents: int) -> None:
     print("longest wait of another client, ms (goal: 10)")
     for name, request in WAITS.items():
-        one, three = (
-            setup.longest_wait_ms(f"{request.format(documents - 10)} TIMEOUT 0") for setup in setups
-        )
+        one, three = (setup.longest_wait_ms(request.format(documents - 10)) for setup in setups)
         print(f"  {name:<42}{one:10.1f}{three:10.1f}", flush=True)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--documents", type=int, default=300_000)
-    documents, config = parser.parse_args().documents, {"search-max-query-memory": "1gb"}
+    documents, config = parser.parse_args().documents, {"search-max-query-memory": "1gb", "search-timeout": 0}
     with (
         Node(config=config) as node,
         Cluster(

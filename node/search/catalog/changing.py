@@ -8,27 +8,22 @@ it. A change that loses against one without the lock is judged again.
 from __future__ import annotations
 
 from functools import partial
-from typing import Any
 
 from node.acl.service import Acl
 from node.acl.uses import Access
 from node.base.errors import CommandError
-from node.base.steps import Steps
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import Clients
 from node.keyspace.changes import EventClass
-from node.proxy.query import PART, Scope
+from node.proxy.query import PART
 from node.proxy.spanning import SpanningQueries
 from node.rdb.search_commands import check_done_before, ordinary_commands
 from node.resp.encode import OK
-from node.search.budget import Budget
 from node.search.catalog.catalog import INDEX, Entry
 from node.search.catalog.definitions import parse_definition
+from node.search.catalog.deleting import BatchQuery, Progress
 from node.search.catalog.edits import COMMANDS, Edit, Editor, schema_named
-from node.search.query.matching import select
-from node.search.query.options import Options
-from node.search.query.tree import Everything
 from node.search.service import Search
 
 ATTEMPTS_MAX = 8
@@ -69,7 +64,7 @@ class Change:
         if search.exchange is None:
             return self._replay() if client.from_primary and not self._deletes() else self._run_alone()
         if self._name in _DROPPING and self._argv[1] == PART and len(self._argv) > 4:
-            return self._queries.answer(client, self._argv, partial(_Documents, search, client, self._name))
+            return self._queries.answer(client, self._argv, partial(self._batch_query, None))
         if client.from_primary:
             return self._replay()
         if search.exchange().is_in_minority:
@@ -169,10 +164,13 @@ class Change:
 
     async def _delete_documents(self) -> None:
         self._check_deleting()
-        keys: list[bytes] = []
-        parse = partial(_Documents, self._search, self._client, self._name, found=keys)
-        await self._queries.gather(self._client, self._argv, parse)
-        await self._queries.delete(self._client, keys)
+        progress = Progress(self._argv[1], schema_named(self._search, self._argv[1]).identity)
+        while progress.left:
+            await self._queries.gather(self._client, self._argv, partial(self._batch_query, progress))
+            await self._queries.delete(self._client, progress.keys)
+
+    def _batch_query(self, progress: Progress | None, argv: list[bytes]) -> BatchQuery:
+        return BatchQuery(self._search.find(self._client, self._name, argv[1]), progress)
 
     def _has_lost(self, edit: Edit, entry: Entry) -> bool:
         """Whether a simultaneous change has replaced this entry with one that lacks the edit."""
@@ -183,39 +181,3 @@ class Change:
             return kept.value != entry.value
         fields = schema_named(self._search, entry.key[1]).fields
         return kept.identity != entry.identity or not {*edit.added_fields} <= {*fields}
-
-
-class _Documents:
-    """The query that adds the keys of all documents of an index to `found`."""
-
-    timeout_ms = 0
-    allows_partial = False
-
-    def __init__(
-        self,
-        search: Search,
-        client: Client,
-        command: bytes,
-        argv: list[bytes],
-        found: list[bytes] | None = None,
-    ) -> None:
-        self._index = search.find(client, command, argv[1])
-        self._budget = Budget(search.memory, client)
-        self._options = Options(search.config)
-        self._found = [] if found is None else found
-
-    def part(self, _client: Client, scope: Scope) -> Steps[list[bytes]]:
-        selection = yield from select(
-            self._index, Everything(), self._options, scope, self._budget, scores=False
-        )
-        keys = []
-        for docs in selection.batches():
-            keys += selection.keys(docs)
-            yield
-        return keys
-
-    def reply(self, _client: Client, parts: list[Any], _is_partial: bool) -> Steps[bytes]:
-        for keys in parts:
-            self._found += keys
-            yield
-        return OK

@@ -1,64 +1,86 @@
-"""Deletes the documents of an index in batches, for FT.DROPINDEX DD outside a cluster.
+"""Deletes the documents of an index in batches, for FT.DROPINDEX DD.
 
-After each batch the request is postponed, and then runs again. So every batch is an ordinary write: it is
-propagated, waits for a pause to end, and is refused once the node is a replica.
+Outside a cluster the request is postponed after each batch, and then runs again. So every batch is an
+ordinary write: it is propagated, waits for a pause to end, and is refused once the node is a replica.
+In a cluster a query gets a batch from each shard, and the node that was asked sends a DEL for each key.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import Any, NamedTuple
 
 from gossip.slots import SLOT_COUNT
 from node.base.errors import CommandError
+from node.base.steps import Steps
 from node.base.timers import Timers
 from node.client.blocks import POSTPONED, Block
 from node.client.client import Client
 from node.client.registry import Clients
+from node.proxy.query import OldNodeError, Scope, Shards
+from node.registry.args import SYNTAX
+from node.resp.encode import OK
 from node.search.index.index import Index
 
 BATCH_KEYS = 128
 _GRAPH_COST = 16  # removing a node from a graph takes as long as deleting so many keys
 _READS_MAX = 256  # of ranges of numbers in one batch; most may be unused
+_NUMBERS = 1 << 31  # of documents
 _ALL_SLOTS = b"\1" * SLOT_COUNT
 
 
+class _Batch(NamedTuple):
+    keys: list[bytes]
+    left: int  # documents
+    position: int  # of the next batch; numbers are reused, so 0 follows the last
+
+
 @dataclass
-class _Progress:
+class Progress:
+    """Of one request. A batch grows by what other clients have added, so the deletion always ends."""
+
     name: bytes  # in the request
     identity: bytes  # of the index
-    count: int  # of the documents that were left after the last batch
+    keys: Sequence[bytes] = ()  # to delete now
+    left: int = _NUMBERS
+    added: int = 0
     position: int = 0
+
+    def batch_size(self, index: Index) -> int:
+        """Raises CommandError."""
+        if self.identity != index.schema.identity:
+            raise CommandError(b"The index was replaced while its documents were being deleted")
+        return max(BATCH_KEYS // (_GRAPH_COST * len(index.vectors) or 1), 1) + self.added
+
+    def advance(self, batches: list[_Batch]) -> None:
+        """Takes one batch of each shard."""
+        self.keys, left = [key for batch in batches for key in batch.keys], sum(each.left for each in batches)
+        self.added, self.left = max(left + len(self.keys) - self.left, 0), left
+        self.position = min((batch.position for batch in batches if batch.position), default=0)
 
 
 class Deletions:
-    """One per node."""
+    """One per node outside a cluster."""
 
     def __init__(self, timers: Timers) -> None:
         self._timers = timers
-        self._running: dict[Client, _Progress] = {}
+        self._running: dict[Client, Progress] = {}
 
-    def next_keys(self, client: Client, argv: list[bytes], index: Index) -> tuple[list[bytes], bool]:
-        """Returns the keys to delete now, and whether they are the last. Raises CommandError.
-
-        A batch grows by what other clients have added since the last, so the deletion always ends.
-        """
-        documents, progress = index.documents, self._running.pop(client, None)
+    def next_keys(self, client: Client, argv: list[bytes], index: Index) -> tuple[Sequence[bytes], bool]:
+        """Returns the keys to delete now, and whether they are the last. Raises CommandError."""
+        progress = self._running.pop(client, None)
         if not client.may_block or client.from_primary:
             return index.keys(), True
         if progress is None or progress.name != argv[1]:
             self._running = {other: each for other, each in self._running.items() if not other.closing}
-            progress = _Progress(argv[1], index.schema.identity, documents.count)
-        elif progress.identity != index.schema.identity:
-            raise CommandError(b"The index was replaced while its documents were being deleted")
-        keys: list[bytes] = []
+            progress = Progress(argv[1], index.schema.identity)
+        size, progress.keys = progress.batch_size(index), ()
         if next(index.scanned(), True):
-            size = max(BATCH_KEYS // (_GRAPH_COST * len(index.vectors) or 1), 1)
-            size += max(documents.count - progress.count, 0)
-            if documents.count <= size:
-                return index.keys(), True
-            keys = _read_keys(index, progress, size)
-        progress.count, self._running[client] = documents.count - len(keys), progress
-        return keys, False
+            progress.advance([_read_batch(index, _ALL_SLOTS, index.documents.count, progress.position, size)])
+        if progress.left:
+            self._running[client] = progress
+        return progress.keys, not progress.left
 
     def postpone(self, clients: Clients, client: Client) -> Block:
         """Returns the block that repeats the request in a later turn."""
@@ -71,13 +93,47 @@ class Deletions:
         return Block(POSTPONED, None, bytes, timer.cancel, retry=True, may_time_out=False)
 
 
-def _read_keys(index: Index, progress: _Progress, size: int) -> list[bytes]:
-    """Returns about `size` keys. Numbers are reused, so it starts again after the last."""
+class BatchQuery:
+    """The `node.proxy.query.Query` that advances `progress`, which only the node that was asked has.
+
+    Earlier releases know no batches: they ask for all keys, and send all.
+    """
+
+    timeout_ms = 0
+    allows_partial = False
+
+    def __init__(self, index: Index, progress: Progress | None) -> None:
+        self._index = index
+        self._progress = progress
+
+    def part(self, _client: Client, scope: Scope) -> Steps[Any]:
+        view, slots = (yield from self._index.view_for(set, scope)), scope.slots or _ALL_SLOTS
+        match scope.argument:
+            case None:
+                return _read_batch(self._index, slots, int(view.count), 0, _NUMBERS).keys
+            case [int(position), int(size)] if 0 <= position < _NUMBERS and 0 < size < _NUMBERS:
+                return _read_batch(self._index, slots, int(view.count), position, size)
+        raise CommandError(SYNTAX)
+
+    def run(self, _client: Client, shards: Shards) -> Steps[bytes]:
+        assert self._progress is not None
+        try:
+            parts = yield from shards.ask((self._progress.position, self._progress.batch_size(self._index)))
+        except OldNodeError:
+            parts = [(keys, 0, 0) for keys in (yield from shards.ask())]
+        self._progress.advance([_Batch(*part) for part in parts])
+        return OK
+
+
+def _read_batch(index: Index, slots: bytes, count: int, position: int, size: int) -> _Batch:
+    """Returns about `size` of the `count` keys in these slots."""
+    if count <= size:
+        return _Batch((count and index.documents.keys_in(slots, 0, _NUMBERS)) or [], 0, 0)
     keys: list[bytes] = []
     for _ in range(_READS_MAX):
-        more = index.documents.keys_in(_ALL_SLOTS, progress.position, size)
-        progress.position = 0 if more is None else progress.position + size
+        more = index.documents.keys_in(slots, position, size)
+        position = 0 if more is None else position + size
         keys += more or ()
         if more is None or len(keys) >= size:
             break
-    return keys
+    return _Batch(keys, max(count - len(keys), 1), position)  # only a read of all numbers is the last

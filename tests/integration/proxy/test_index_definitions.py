@@ -7,6 +7,7 @@ from redis import Redis
 from redis.cluster import RedisCluster
 from redis.commands.search.field import TextField
 
+from gossip.slots import key_slot
 from programs import program
 from shoal.testing import Cluster
 from waiting import wait_until
@@ -246,3 +247,18 @@ def test_the_flush_of_a_primary_that_has_yet_to_learn_the_definitions_counts(sta
     assert behind.pipeline(("DEBUG", "DROP-CLUSTER-PACKET-FILTER", -1), ("FLUSHALL",)) == [b"OK"] * 2
     assert [admin.ask("FLUSHALL") for admin in cluster.admins[:2]] == [b"OK"] * 2
     wait_until(lambda: client.ask("FT._LIST") == [], "the index is removed")
+
+
+def test_documents_are_deleted_in_batches_while_a_slot_moves(start_cluster):
+    cluster = start_cluster("--search-max-query-memory", "1mb")
+    client, source, target = cluster.connect(3), cluster.admins[1], cluster.admins[2]
+    adding = "for n = 1, ARGV[1] do redis.call('HSET', KEYS[1] .. n, 't', 'x') end"
+    assert client.pipeline(CREATE, ("HSET", "other", "t", "x")) == [b"OK", 1]
+    for prefix, count in (("{a}" + "x" * 1000, 3000), ("{b}", 5), ("{c}", 600)):
+        assert client.ask("EVAL", adding, 1, prefix, count) is None
+    assert target.ask("CLUSTER", "SETSLOT", key_slot(b"c"), "IMPORTING", cluster.ids[1]) == b"OK"
+    assert source.ask("CLUSTER", "SETSLOT", key_slot(b"c"), "MIGRATING", cluster.ids[2]) == b"OK"
+    moved = [f"{{c}}{number}" for number in range(1, 600, 2)]
+    assert source.ask("MIGRATE", "127.0.0.1", cluster.nodes[2].port, "", 0, 60_000, "KEYS", *moved) == b"OK"
+    assert cluster.admins[0].ask("FT.DROPINDEX", "i", "DD") == b"OK"
+    assert [key for admin in cluster.admins[:3] for key in admin.ask("KEYS", "*")] == [b"other"]
