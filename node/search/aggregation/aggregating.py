@@ -56,8 +56,11 @@ class PipelineQuery:
         self._options.traces = []
         return self._options.traces
 
+    def _differs_from_earlier_releases(self) -> bool:
+        return self._options.differs_from_earlier_releases or self._plan.computes_with_json
+
     def _round(self, scope: Scope) -> Round:
-        if scope.argument is None and self._plan.computes_with_json:
+        if scope.argument is None and self._differs_from_earlier_releases():
             raise OldNodeError
         return Round.of(scope)
 
@@ -206,7 +209,7 @@ class AggregateQuery(PipelineQuery):
             wanted = Round(ROWS if cursor.has_rows else RANKS, cursor.statistics)
             parts = yield from shards.ask(wanted)
         except OldNodeError:
-            if self._plan.computes_with_json:
+            if self._differs_from_earlier_releases():
                 raise
             cursor.has_rows, wanted = True, Round()
             parts = yield from shards.ask()

@@ -218,6 +218,8 @@ class HybridQuery(PipelineQuery):
                 statistics = yield from gather_statistics(shards, self._trees[0], self._options)
             parts = yield from shards.ask(Round(ROWS, statistics))
         except OldNodeError:
+            if self._differs_from_earlier_releases():
+                raise
             parts = yield from shards.ask()
         tables = yield from self._combined(self._verified(parts))
         totals, charge, is_partial = (

@@ -21,6 +21,7 @@ class Options:
 
     params: dict[bytes, bytes] = {}
     names_dialect = False
+    differs_from_earlier_releases = False  # in its matches, columns or order, so parts cannot be merged
     is_verbatim = False
     has_stop_words = True
     language: str | None = None

@@ -124,7 +124,8 @@ def _with_parameters(text: bytes, schema: Schema, options: Options) -> Node:
     parser = _Parser(text, schema, options)
     root = parser.query()
     names = chain(options.params, options.in_fields or ())
-    if parser.has_vector and parser.size + sum(map(len, names)) <= KEPT_BYTES_MAX:
+    may_keep = parser.has_vector and not options.differs_from_earlier_releases
+    if may_keep and parser.size + sum(map(len, names)) <= KEPT_BYTES_MAX:
         if len(schema.trees) == KEPT_MAX:
             schema.trees.clear()
         schema.trees[key] = root, parser.values
@@ -394,6 +395,8 @@ class _Parser:
             if word:
                 values.append(folded(word))
             elif quoted or other:
+                if quoted and not _QUOTED.fullmatch(quoted):
+                    self.options.differs_from_earlier_releases = True
                 text, is_pattern = _quoted_tag(quoted) if quoted else self._tag(other, at)
                 values.append(pattern_of(folded(text), b"*") if is_pattern else folded(text.strip()))
             else:
@@ -414,6 +417,7 @@ class _Parser:
         is_pattern = _STAR in text and _STAR in _ESCAPE.sub(b"_", text)
         for number, piece in enumerate(pieces):
             if number % 2 and self._is_parameter(piece):
+                self.options.differs_from_earlier_releases |= piece != text.strip(b"*")
                 pieces[number] = escaped(self._value(piece)) if is_pattern else self._value(piece)
             else:
                 literal = self._hyphenated(piece, at) if _HYPHEN in piece else piece

@@ -34,6 +34,7 @@ from node.search.query.statistics import Statistics
 
 _FEW_CANDIDATES = 256
 _QUICK = (tree.Word, tree.Tags, tree.Range, tree.And, tree.Or, tree.Not)  # to turn into iterators
+_LONG_PAGE = 128  # rows; beyond it, another round costs less than a whole page from each shard
 _STEP_ROWS = 1024
 _ORDER, _KEY = itemgetter(0, 1, 2), itemgetter(2)
 
@@ -55,7 +56,7 @@ class ShardedSearchQuery(SearchQuery):
 
     def _differs_from_earlier_releases(self) -> bool:
         """Whether their rows have other columns or another order, so that the two cannot be merged."""
-        if b"EXPLAINSCORE" in self._flags:
+        if self._options.differs_from_earlier_releases or b"EXPLAINSCORE" in self._flags:
             return True
         schema = self._index.schema
         field = schema.by_name.get(self._sort_name or b"")
@@ -99,7 +100,10 @@ class ShardedSearchQuery(SearchQuery):
                     return (yield from self._encoded(client, total, rows, shards.is_partial))
                 shares = [part[2] for part in parts]
                 statistics = yield from gather_statistics(shards, self._tree, self._options, shares)
-            if self._offset >= DEEP_OFFSET and self._count and self._nearest is None and shards.are_several:
+            is_deep = self._offset >= DEEP_OFFSET or (
+                self._count > _LONG_PAGE and b"NOCONTENT" not in self._flags
+            )
+            if is_deep and self._count and self._nearest is None and shards.are_several:
                 total, rows = yield from self._deep_page(shards, statistics)
                 return (yield from self._encoded(client, total, rows, shards.is_partial))
             if statistics is not None:
