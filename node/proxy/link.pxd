@@ -40,9 +40,10 @@ cdef class Link(Client):
     cdef bint _is_paused
     cdef readonly Client origin
     cdef public bytes refusal
-    cdef public object on_push
+    cdef public object on_push, on_long_reply
 
     cdef void forward(self, Sent* sent) noexcept nogil
+    cdef int _announce(self, size_t size) except -1 with gil
     cdef bint _must_pause(self) noexcept nogil
     cdef int _pause(self) except -1 with gil
     cdef int _set_paused(self, bint is_paused) except -1

@@ -16,6 +16,7 @@ class Forwarded(Place):
 
 class Link(Client):
     on_push: Callable[[bytes], None] | None
+    on_long_reply: Callable[[int], None] | None
     origin: Client
     refusal: bytes | None
     is_idle: bool

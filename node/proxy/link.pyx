@@ -51,6 +51,7 @@ cdef class Forwarded(Place):
 cdef class Link(Client):
     """`origin` is the client that it works for. `on_push` gets each frame that answers no request.
 
+    `on_long_reply` gets the size of a long bulk string before it is buffered, and may close the link.
     `refusal` is the error if the other node has refused the link, and so has run none of its requests.
     """
 
@@ -111,6 +112,10 @@ cdef class Link(Client):
         try:
             while at < size and not self.closing:
                 more = scan(&self._scanner, data + at, size - at)
+                if self.on_long_reply is not None and not self._frames.size and more + self._scanner.bulk_bytes > COPIED_BYTES_MAX:
+                    self._announce(more + self._scanner.bulk_bytes)
+                    if self.closing:
+                        return size
                 append(&self._frames, data + at, more)
                 at += more
                 is_long |= self._frames.size >= SHARED_BYTES_MIN
@@ -124,6 +129,10 @@ cdef class Link(Client):
         if is_long and not self._is_paused and self._must_pause():
             self._pause()
         return at
+
+    cdef int _announce(self, size_t size) except -1 with gil:
+        self.on_long_reply(size)
+        return 0
 
     cpdef size_t pending_bytes(self) except? 0:
         return self._frames.size

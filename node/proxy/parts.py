@@ -36,7 +36,7 @@ from node.proxy.query import (
 from node.proxy.running import SLICE_S, Job
 from node.proxy.topology import SELF, Address
 from node.registry.args import SYNTAX
-from node.resp.encode import bulk, command
+from node.resp.encode import bulk, command, error
 
 if TYPE_CHECKING:
     from node.proxy.service import Proxy
@@ -47,6 +47,7 @@ PARTIAL_WAIT_S = 0.1  # enough for the nodes to agree on a slot that has just mo
 PAUSE_S_MIN, PAUSE_S_MAX = 0.002, 0.25
 DELETED_AT_ONCE = 128
 _UNCHARGED_BYTES = 8192
+_ARRIVING_COPIES = 3  # a link's buffer grows by doubling, and is then copied
 _OF_OLD_NODES = (SYNTAX, b"FT.PROFILE is not supported", b"EXPLAINSCORE is not supported")
 _NOT_READY = (b"LOADING", b"MASTERDOWN")
 _NO_SLOTS, _ALL_SLOTS = SlotSet(), SlotSet.all()
@@ -279,8 +280,7 @@ class Gathering:
         """Adds the missing parts that overlap no other, and returns the slots of all."""
         asked = wanted.keys() - parts.keys() - self._late
         pool = self._proxy.lend_pool(self._client)
-        calls = _Calls(self._job, self._client, pool)
-        self._shard.memory.arriving.add(calls.size_bytes)
+        calls = _Calls(self._job, self._client, pool, self._charge)
         try:
             last, request, (name, *args) = None, b"", self._argv
             for node in asked - {SELF}:
@@ -299,7 +299,7 @@ class Gathering:
                 if not calls.replies:
                     yield from self._job.wait(self._deadline_s)
                     continue
-                node, reply = calls.replies.popitem()
+                node, reply = calls.pop_reply()
                 if not reply.startswith(b"-"):
                     bitmap, migrating, reported, content = yield from unpacked_bulk(reply, self._charge)
                     parts[node] = Part(_slots_in(bitmap), migrating, reported, content)
@@ -309,7 +309,6 @@ class Gathering:
                     self._refused(node, reply[1:-2])
             self._late |= calls.awaited
         finally:
-            self._shard.memory.arriving.remove(calls.size_bytes)
             if calls.awaited:
                 pool.close()  # which ends the other nodes' work
             else:
@@ -336,40 +335,57 @@ class Gathering:
 class _Calls:
     """Requests to several nodes. An error or the last reply wakes the job. A lost link gives no reply."""
 
-    def __init__(self, job: Job, client: Client, pool: Pool) -> None:
+    def __init__(self, job: Job, client: Client, pool: Pool, charge: Callable[[int], None]) -> None:
         self._job = job
         self._pool = pool
         self._client = client
+        self._charge = charge
+        self._charged: dict[Address, int] = {}
         self.awaited: set[Address] = set()
         self.replies: dict[Address, bytes] = {}
-
-    def size_bytes(self) -> int:
-        """Returns the memory of the replies so far. A link's buffer grows by doubling."""
-        arriving = sum(link.pending_bytes() for link in self._pool.links.values())
-        return 2 * arriving + sum(map(len, self.replies.values()))
 
     def send(self, node: Address, request: bytes) -> None:
         self.awaited.add(node)
         if (link := self._pool.ready_to(node)) is not None:
-            link.ask(request, 1, partial(self._take, node))
+            self._ask(link, request)
         else:
-            self._job.start_task(partial(self._connect_and_call, node, request))
+            self._job.start_task(partial(self._connect_and_ask, node, request))
 
-    async def _connect_and_call(self, node: Address, request: bytes) -> None:
+    def pop_reply(self) -> tuple[Address, bytes]:
+        node, reply = self.replies.popitem()
+        if node in self._charged:
+            self._charge(-self._charged.pop(node))
+        return node, reply
+
+    async def _connect_and_ask(self, node: Address, request: bytes) -> None:
         try:
-            replies = await (await self._pool.link_to(node, self._client)).call(request, 1)
+            self._ask(await self._pool.link_to(node, self._client), request)
         except NoLinkError as failed:
-            replies = None if failed.reply is None else [failed.reply]
-        self._take(node, replies, is_in_loop=False)
+            self._take(node, None, None if failed.reply is None else [failed.reply])
 
-    def _take(self, node: Address, replies: list[bytes] | None, *, is_in_loop: bool = True) -> None:
+    def _ask(self, link: PoolLink, request: bytes) -> None:
+        link.on_long_reply = partial(self._admit, link)
+        link.ask(request, 1, partial(self._take, link.node, link))
+
+    def _admit(self, link: PoolLink, size_bytes: int) -> None:
+        """Charges for a part before it arrives: those of all nodes together may be too large."""
+        try:
+            self._charge(_ARRIVING_COPIES * size_bytes)
+            self._charged[link.node] = _ARRIVING_COPIES * size_bytes
+        except CommandError as refused:
+            self.replies[link.node] = error(refused.text)
+            link.close()
+
+    def _take(self, node: Address, link: PoolLink | None, replies: list[bytes] | None) -> None:
         self.awaited.remove(node)
+        if link is not None:
+            link.on_long_reply = None
         if replies is not None:
             self.replies[node] = replies[0]
         if replies is None or replies[0].startswith(b"-"):
             self._job.wake()
         elif not self.awaited:
-            self._job.wake(at_once=is_in_loop)
+            self._job.wake(at_once=True)
 
 
 async def delete_keys(proxy: Proxy, config: Config, client: Client, keys: Sequence[bytes]) -> None:

@@ -95,8 +95,6 @@ class Budget(Protocol):
 class QueryMemory(Protocol):
     """See `node.search.budget`."""
 
-    arriving: set[Callable[[], int]]
-
     def budget(self, client: Client | None = None) -> Budget: ...
 
 

@@ -50,7 +50,7 @@ if TYPE_CHECKING:
 
 Parse = Callable[[list[bytes]], Query]
 
-LONG_REPLY_BYTES = 1 << 20
+RETURNED_BYTES_MAX, LONG_REPLY_BYTES = 1 << 17, 1 << 20
 CATCH_UPS_MAX, CATCH_UP_PAUSE_S = 8, 0.02
 _OTHER_DEFINITION = b"TRYAGAIN The nodes have different definitions of the index"
 _IN_UNIT = b"ERR '%b' asks every shard of the cluster, so it cannot run in a transaction or a script"
@@ -114,7 +114,7 @@ class SpanningQueries:
             parse(argv)
             raise CommandError(_IN_UNIT % argv[0].lower())
         job = Job(self._scheduler, client, self._deliver)
-        return _started(job, self._gather(job, client, argv, parse))
+        return self._started(job, client, self._gather(job, client, argv, parse))
 
     def _declared(self, argv: list[bytes]) -> list[bytes]:
         """The request with its command's name before rename-command."""
@@ -175,7 +175,20 @@ class SpanningQueries:
         """Like `answer`, for steps that need no other node."""
         if self._scheduler.nursery is None or not client.may_block:
             return at_once(steps)
-        return _started(Job(self._scheduler, client, self._deliver), steps)
+        return self._started(Job(self._scheduler, client, self._deliver), client, steps)
+
+    def _started(self, job: Job, client: Client, steps: Steps[bytes]) -> bytes | Block:
+        reply = job.run_slice(steps)
+        if reply is not None and len(reply) > RETURNED_BYTES_MAX:
+            reply = job.run_slice(self._deferred(job, client, reply))
+        return _block_for(job) if reply is None else reply
+
+    def _deferred(self, job: Job, client: Client, reply: bytes) -> Steps[bytes]:
+        """Bypasses the reply buffer of commands, which would stay that large and count towards maxmemory."""
+        budget = self.memory.budget(client)
+        budget.charge(2 * len(reply))
+        yield from job.wait(monotonic())
+        return reply
 
     def _deliver(self, client: Client, reply: bytes) -> None:
         if len(reply) < LONG_REPLY_BYTES:
@@ -237,11 +250,6 @@ class _OneNode:
 
 def _block_for(job: Job) -> Block:
     return Block(QUERYING, None, bytes, job.cancel, may_time_out=False)
-
-
-def _started(job: Job, steps: Steps[bytes]) -> bytes | Block:
-    reply = job.run_slice(steps)
-    return _block_for(job) if reply is None else reply
 
 
 def _steps_of(query: Query, client: Client, shards: Shards) -> Steps[bytes]:

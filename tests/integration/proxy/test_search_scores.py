@@ -23,7 +23,7 @@ TEXTS = (
     "id7", "id7 ~run", "id7|id8", "id7|id10", "absent", '"red wine"', "red=>[KNN 9 @v $q]",
 )  # fmt: skip
 COMMON = ("DIALECT", 2, "PARAMS", 2, "q", struct.pack("<f", 0.5))
-OPTIONS = ["", "LIMIT 1 3", "WITHSCORES LIMIT 70 9", "SORTBY t DESC LIMIT 64 5 HIGHLIGHT"]
+OPTIONS = ["", "LIMIT 1 3", "LIMIT 0 140", "WITHSCORES LIMIT 70 9", "SORTBY t DESC LIMIT 64 5 HIGHLIGHT"]
 OPTIONS += [f"WITHSCORES NOCONTENT SCORER {scorer.decode()}" for scorer in SCORERS]
 REQUESTS = [("FT.SEARCH", "i", text, *options.split(), *COMMON) for text in TEXTS for options in OPTIONS]
 REQUESTS += [("FT.SEARCH", "i", "red|wine", "WITHSCORES", "EXPLAINSCORE")]
@@ -116,6 +116,7 @@ def test_large_parts_and_replies_evict_nothing(cluster):
     assert client.ask(*aggregate, "LIMIT", 0, 0) == [1]
     try:
         for admin in cluster.admins[:3]:
+            assert admin.ask("CONFIG", "SET", "maxmemory", "1gb") == b"OK"  # measures the code just loaded
             limit = int(admin.info("memory")["used_memory"]) + 1_000_000
             assert admin.ask("CONFIG", "SET", "maxmemory", limit, "maxmemory-policy", "allkeys-lru") == b"OK"
         client.post(aggregate, (*search, 0, 3000), ("PING",))
@@ -128,6 +129,10 @@ def test_large_parts_and_replies_evict_nothing(cluster):
         assert client.ask(*search, 2998, 10)[1::2] == [b"2998", b"2999"]
         assert len(client.ask(*aggregate, "WITHCURSOR", "COUNT", 10)[0]) == 11
         assert client.ask(*search, 0, 0) == [3000]
+        replica = cluster.admins[3]  # all its parts come from other nodes
+        assert replica.ask("CONFIG", "SET", "search-max-query-memory", "2mb") == b"OK"
+        assert "search-max-query-memory" in replica.ask(*aggregate)
+        assert len(replica.ask(*search, 0, 200)) == 401  # a page from each shard would be too much
     finally:
         for admin in cluster.admins:
             admin.ask("CONFIG", "SET", "maxmemory", 0, "search-max-query-memory", 0)
