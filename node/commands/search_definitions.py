@@ -12,6 +12,7 @@ from node.client.client import Client
 from node.client.registry import Clients
 from node.commands.search import query_command
 from node.config.config import Config
+from node.config.redis_modules import from_older_form
 from node.config.table import FT_CONFIG_NAMES
 from node.proxy.spanning import SpanningQueries
 from node.registry.spec import ADMIN, DENYOOM, READONLY, WRITE, Flag, HandlerT, Route, command
@@ -119,7 +120,8 @@ def ft_config(config: Config, acl: Acl, client: Client, argv: list[bytes]) -> by
         assert config_set is not None
         if refusal := acl.refusal(client, config_set, [b"CONFIG", b"SET", FT_CONFIG_NAMES[option], argv[3]]):
             raise CommandError(refusal)
-        config.set_many([(FT_CONFIG_NAMES[option], argv[3])], allow_protected=False, is_loading=False)
+        value = from_older_form(FT_CONFIG_NAMES[option], argv[3])
+        config.set_many([(FT_CONFIG_NAMES[option], value)], allow_protected=False, is_loading=False)
         return OK
     if (action, len(argv)) != (b"GET", 3):
         raise CommandError(b"ERR FT.CONFIG takes GET option, or SET option value")

@@ -50,11 +50,8 @@ _IGNORED: dict[str, dict[str, _Default]] = {
         "ts-libmr-protocol": "", "ts-topology-events": True,
     },
     "a query has Shoal's own limits, and gets an error beyond them": {
-        "search-max-aggregate-results": 1 << 31, "search-max-aggregate-groups": 1_000_000,
+        "search-max-aggregate-groups": 1_000_000,
         "search-on-oom": "fail", "search-_max-foreground-timeout-limit": 60_000,
-    },
-    "a node keeps 1,024 cursors, each for at most 5 idle minutes": {
-        "search-index-cursor-limit": 128, "search-cursor-max-idle": 300_000,
     },
     "a series is compressed unless the command that creates it says otherwise": {"ts-encoding": "compressed"},
 }  # fmt: skip
@@ -123,6 +120,9 @@ def settings_of(
             raise ConfigError(f"'{shown}' needs a value")
         if isinstance(directive.default, bool):
             value = _SWITCHES.get(value.lower(), value)
-        elif value == b"-1" and directive.name.endswith("-results"):  # no limit
-            value = b"%d" % (1 << 31)
-        yield directive, value
+        yield directive, from_older_form(directive.name.encode(), value)
+
+
+def from_older_form(name: bytes, value: bytes) -> bytes:
+    """In a module's arguments and in FT.CONFIG, -1 results means no limit."""
+    return b"%d" % (1 << 31) if value == b"-1" and name.endswith(b"-results") else value

@@ -418,6 +418,22 @@ SEARCH_ON_TIMEOUT = choice(
 SEARCH_MAX_SEARCH_RESULTS = integer(
     "search-max-search-results", 1000000, "Highest offset plus count in the LIMIT of FT.SEARCH.", high=1 << 31
 )
+SEARCH_MAX_AGGREGATE_RESULTS = integer(
+    "search-max-aggregate-results",
+    1 << 31,
+    "Highest count in a LIMIT of FT.AGGREGATE; the default means no limit.",
+    high=1 << 31,
+)
+SEARCH_CURSOR_MAX_IDLE = integer(
+    "search-cursor-max-idle",
+    300000,
+    "Most milliseconds that an unread cursor stays open.",
+    low=1,
+    high=LONG_MAX,
+)
+SEARCH_INDEX_CURSOR_LIMIT = integer(
+    "search-index-cursor-limit", 1024, "Most open cursors of one index on a node.", high=LONG_MAX
+)
 SEARCH_MAX_QUERY_MEMORY = memory(
     "search-max-query-memory", 0, "Bytes that a query may hold; 0 for a quarter of maxmemory, 32 to 256 MB."
 )
@@ -904,6 +920,9 @@ FT_CONFIG_NAMES = {
     b"TIMEOUT": b"search-timeout",
     b"ON_TIMEOUT": b"search-on-timeout",
     b"MAXSEARCHRESULTS": b"search-max-search-results",
+    b"MAXAGGREGATERESULTS": b"search-max-aggregate-results",
+    b"CURSOR_MAX_IDLE": b"search-cursor-max-idle",
+    b"INDEX_CURSOR_LIMIT": b"search-index-cursor-limit",
     b"MAXEXPANSIONS": b"search-max-prefix-expansions",
     b"MAXPREFIXEXPANSIONS": b"search-max-prefix-expansions",
 }

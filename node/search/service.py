@@ -150,7 +150,7 @@ class Search:
     def cursors(self) -> Cursors:
         from node.search.aggregation.cursors import Cursors
 
-        return Cursors(self._timers)
+        return Cursors(self._timers, self.config)
 
     @cached_property
     def deletions(self) -> Deletions:

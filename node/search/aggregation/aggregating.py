@@ -9,6 +9,7 @@ from node.base.errors import CommandError
 from node.base.integers import INT64_MAX
 from node.base.steps import Steps, drained, joined
 from node.client.client import Client
+from node.config.table import SEARCH_MAX_AGGREGATE_RESULTS
 from node.proxy.query import OldNodeError, Scope, Shards
 from node.registry.args import SYNTAX
 from node.resp.encode import integer
@@ -106,6 +107,9 @@ class AggregateQuery(PipelineQuery):
         self._paging: Paging | None = None
         self._adds_scores = self._counts = False
         self._take_options(Arguments(argv, 3))
+        limit = search.config[SEARCH_MAX_AGGREGATE_RESULTS]
+        if limit < min(self._request.largest_limit, SEARCH_MAX_AGGREGATE_RESULTS.default):
+            raise CommandError(b"LIMIT exceeds maximum of %d" % limit)
         self._index.dialects.add(self._options.dialect)
         self._tree = parse_query(argv[2], self._schema, self._options)
         plan = self._plan = Plan(self._schema, self._options.params)

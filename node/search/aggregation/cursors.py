@@ -13,6 +13,8 @@ from functools import partial
 from node.base.errors import CommandError
 from node.base.timers import Timer, Timers
 from node.client.client import Client
+from node.config import table as directives
+from node.config.config import Config
 from node.resp.encode import Encoder
 from node.search.aggregation.tables import Charge
 from node.search.arguments import Arguments
@@ -21,8 +23,7 @@ from node.search.functions import VALUE_BYTES
 from node.search.index.schema import Schema
 from node.search.query.statistics import Statistics
 
-CURSORS_MAX = 1024
-IDLE_MS_MAX = 300_000
+_FOREVER_MS = 1 << 53  # a timer can still hold it
 _NOT_FOUND = b"Cursor not found, id: %d"
 _ID_MAX = 10**14 - 1  # clients keep it in a double, which Lua prints with 14 digits
 
@@ -30,7 +31,7 @@ _ID_MAX = 10**14 - 1  # clients keep it in a double, which Lua prints with 14 di
 @dataclass
 class Paging:
     count: int = 1000
-    idle_ms: int = IDLE_MS_MAX
+    idle_ms: int = _FOREVER_MS
 
     def take(self, args: Arguments) -> None:
         """Reads COUNT and MAXIDLE, where 0 changes nothing. Raises CommandError."""
@@ -40,7 +41,7 @@ class Paging:
             elif args.skips(b"MAXIDLE"):
                 if (idle_ms := args.number(b"MAXIDLE")) < 0:  # redis-py sends a fraction
                     raise CommandError(b"Bad arguments for MAXIDLE: Value is outside acceptable bounds")
-                self.idle_ms = int(min(idle_ms, IDLE_MS_MAX)) or self.idle_ms
+                self.idle_ms = int(min(idle_ms, _FOREVER_MS)) or self.idle_ms
             else:
                 return
 
@@ -78,19 +79,26 @@ class Cursor:
 class Cursors:
     """The cursors that are not being read. The methods raise CommandError."""
 
-    def __init__(self, timers: Timers) -> None:
+    def __init__(self, timers: Timers, config: Config) -> None:
+        self._config = config
         self._timers = timers
         self._open: dict[int, Cursor] = {}
+
+    @property
+    def limit(self) -> int:
+        """For each index."""
+        return self._config[directives.SEARCH_INDEX_CURSOR_LIMIT]
 
     def keep(self, cursor: Cursor) -> int:
         """Keeps a cursor for its next page, and returns its ID; 0 if it is at its end."""
         if not cursor.items and cursor.last_key is None:
             return 0
-        if not cursor.id and len(self._open) >= CURSORS_MAX:
-            raise CommandError(b"Too many cursors: a node keeps at most %d" % CURSORS_MAX)
+        if not cursor.id and self._count(cursor.index_identity) >= self.limit:
+            raise CommandError(b"Too many cursors: search-index-cursor-limit is %d" % self.limit)
         cursor.id = cursor.id or secrets.randbelow(_ID_MAX) + 1
         self._open[cursor.id] = cursor
-        cursor.timer = self._timers.after(cursor.paging.idle_ms, partial(self._close, cursor.id))
+        idle_ms = min(cursor.paging.idle_ms, self._config[directives.SEARCH_CURSOR_MAX_IDLE])
+        cursor.timer = self._timers.after(idle_ms, partial(self._close, cursor.id))
         return cursor.id
 
     def find(self, client: Client, schema: Schema, cursor_id: int, args: Arguments) -> Cursor:
@@ -109,7 +117,10 @@ class Cursors:
 
     def counts(self, schema: Schema) -> tuple[int, int]:
         """Returns how many there are of this index, and of all."""
-        return sum(each.index_identity == schema.identity for each in self._open.values()), len(self._open)
+        return self._count(schema.identity), len(self._open)
+
+    def _count(self, index_identity: bytes) -> int:
+        return sum(each.index_identity == index_identity for each in self._open.values())
 
     def claim(self, cursor: Cursor) -> None:
         """Hides a cursor from other readers, until `keep`."""

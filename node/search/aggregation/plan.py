@@ -83,6 +83,7 @@ class Request:
         self.loads_all = False
         self.steps: list[Callable[[Plan], None]] = []
         self.limit_end: int | None = None
+        self.largest_limit = 0
         self._limit_at: int | None = None
         self._groupings = self._expressions_bytes = 0
 
@@ -104,6 +105,7 @@ class Request:
             case b"LIMIT":
                 start = args.integer(keyword)
                 end = self.limit_end = start + args.integer(keyword)
+                self.largest_limit = max(self.largest_limit, end - start)
                 self._limit_at = len(self.steps)
                 self.steps.append(lambda plan: plan.limit(start, end))
             case b"FORMAT":

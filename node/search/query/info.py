@@ -13,7 +13,6 @@ from node.base.steps import Steps
 from node.client.client import Client
 from node.proxy.query import Scope
 from node.resp.encode import Encoder, array, bulk, bulks, integer, simple, status
-from node.search.aggregation.cursors import CURSORS_MAX
 from node.search.arguments import Arguments, shown
 from node.search.catalog.definitions import flags_of
 from node.search.clients import encoder_for
@@ -79,6 +78,7 @@ class InfoQuery:
                 failures[name] = (failures.pop(name, _NO_FAILURE)[0] + count, message, key)
         unscanned = max((counted["unscanned_slots"] for counted, _, _ in parts), default=0)
         uses = max((uses for _, uses, _ in parts), default=0)
+        figures["cursor_limit"] = self._cursors.limit
         return _Writer(encoder_for(client)).info(self._index.schema, figures, failures, unscanned, uses)
 
 
@@ -139,7 +139,7 @@ class _Writer:
         cursors = {
             b"global_idle": figures["all_cursors"],
             b"global_total": figures["all_cursors"],
-            b"index_capacity": CURSORS_MAX,
+            b"index_capacity": figures["cursor_limit"],
             b"index_total": figures["cursors"],
         }
         dialects = [(b"dialect_%d" % each, integer(figures[f"dialect_{each}"] > 0)) for each in range(1, 5)]

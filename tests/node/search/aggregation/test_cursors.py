@@ -79,8 +79,31 @@ def test_a_page_that_is_too_large_can_be_read_in_smaller_ones(client):
     assert row[row.index(b"n") + 1] == b"2"
 
 
-def test_cursors_are_limited(client, monkeypatch):
-    monkeypatch.setattr("node.search.aggregation.cursors.CURSORS_MAX", 1)
+@pytest.mark.parametrize("option", [(), ("MAXIDLE", 900_000)])
+def test_the_idle_time_is_limited(client, node, option):
+    client.call("CONFIG", "SET", "search-cursor-max-idle", 2**63 - 1)
+    _, kept = client.call(*REQUEST, *option)
+    client.call("CONFIG", "SET", "search-cursor-max-idle", 1000)
+    _, closed = client.call(*REQUEST, *option)
+    node.timers.run_due(node.clock.steady_ms + 1001)
+    assert client.error("FT.CURSOR", "DEL", "i", closed) == "Cursor does not exist"
+    node.timers.run_due(node.clock.steady_ms + 600_000)
+    assert client.call("FT.CURSOR", "DEL", "i", kept) == b"OK"
+
+
+def test_the_count_of_a_limit_is_limited(client):
+    assert client.call(*REQUEST, "LIMIT", 0, 2**40)
+    client.call("CONFIG", "SET", "search-max-aggregate-results", 3)
+    assert client.call(*REQUEST, "LIMIT", 2, 3)
+    assert client.error(*REQUEST, "LIMIT", 0, 4) == "LIMIT exceeds maximum of 3"
+    client.call("FT.CONFIG", "SET", "MAXAGGREGATERESULTS", -1)
+    assert client.call(*REQUEST, "LIMIT", 0, 4)
+
+
+def test_the_cursors_of_each_index_are_limited(client):
+    client.call("CONFIG", "SET", "search-index-cursor-limit", 1)
+    client.call("FT.CREATE", "j", "SCHEMA", "n", "NUMERIC")
+    assert client.call("FT.AGGREGATE", "j", *REQUEST[2:])[1]
     _, cursor = client.call(*REQUEST)
     assert "Too many cursors" in client.error(*REQUEST)
     client.call("FT.CURSOR", "DEL", "i", cursor)
