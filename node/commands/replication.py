@@ -184,6 +184,7 @@ def _describe(replication: Replication, client: Client, option: bytes, name: byt
     elif option == b"capa":
         replica.understands_eof |= value.lower() == b"eof"
         replica.understands_psync2 |= value.lower() == b"psync2"
+        replica.is_observer |= value.lower() == b"observer"
         replica.has_rdb_channel |= value.lower() == b"rdb-channel-repl"
     elif option == b"version":
         replica.version = tuple(parse_integer(number) or 0 for number in value.split(b"."))

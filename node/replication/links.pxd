@@ -9,7 +9,7 @@ from node.client.topics cimport Topic
 
 cdef class Link:
     cdef readonly Client client
-    cdef public bint is_online, starts_on_ack, has_loaded
+    cdef public bint is_online, is_observer, starts_on_ack, has_loaded
     cdef public int64_t ack_offset, synced_offset, ack_ms
 
 

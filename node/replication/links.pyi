@@ -6,6 +6,7 @@ from node.replication.replicas import Replica
 class Link:
     client: Client
     is_online: bool
+    is_observer: bool
     is_streaming: bool
     starts_on_ack: bool
     has_loaded: bool

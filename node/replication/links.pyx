@@ -18,6 +18,10 @@ cdef class Link:
         return self.is_online and not self.starts_on_ack
 
 
+cdef inline bint _counts(Link link) noexcept nogil:
+    return link.is_online and not link.is_observer
+
+
 cdef class Wait(Block):
     """A client's wait until `count` replicas have acknowledged `offset`."""
 
@@ -62,12 +66,12 @@ cdef class Links:
     cdef Py_ssize_t having(self, int64_t offset) noexcept nogil:
         cdef Py_ssize_t at, found = 0
         for at in range(length_of(self.all)):
-            found += (<Link> item_at(self.all, at)).is_online and (<Link> item_at(self.all, at)).ack_offset >= offset
+            found += _counts(<Link> item_at(self.all, at)) and (<Link> item_at(self.all, at)).ack_offset >= offset
         return found
 
     def count_synced(self, int64_t offset):
         """How many replicas have `offset` on disk."""
-        return sum([(<Link> link).is_online and (<Link> link).synced_offset >= offset for link in self.all])
+        return sum([_counts(<Link> link) and (<Link> link).synced_offset >= offset for link in self.all])
 
     cdef int64_t acknowledged_by(self, Py_ssize_t count) noexcept nogil:
         """The highest offset that `count` replicas have acknowledged; -1 if there are fewer."""
@@ -75,7 +79,7 @@ cdef class Links:
         cdef Py_ssize_t at
         for at in range(length_of(self.all)):
             offset = (<Link> item_at(self.all, at)).ack_offset
-            if (<Link> item_at(self.all, at)).is_online and offset > highest and self.having(offset) >= count:
+            if _counts(<Link> item_at(self.all, at)) and offset > highest and self.having(offset) >= count:
                 highest = offset
         return highest
 

@@ -237,7 +237,11 @@ class Primary(Sender):
         """The replicas that are still syncing while writes are refused for lack of replicas."""
         if not self.has_too_few:
             return []
-        return [r for r in self.replicas if r.acknowledges and not r.snapshot_only and not r.has_loaded]
+        return [
+            r
+            for r in self.replicas
+            if r.acknowledges and not (r.snapshot_only or r.is_observer or r.has_loaded)
+        ]
 
     def alike(self, waiting: list[Replica]) -> list[Replica]:
         """The replicas that can read the same snapshot format as the first one."""
@@ -389,9 +393,9 @@ class Primary(Sender):
 
     def _drop_silent(self, now_ms: int) -> None:
         limit_ms = self._config[directives.REPL_TIMEOUT] * 1000
-        for replica in self.replicas.online():
+        for replica in self.replicas:
             heard_ms = max(replica.ack_ms, replica.client.last_seen_ms)  # it sends newlines while loading
-            if replica.acknowledges and now_ms - heard_ms > limit_ms:
+            if replica.is_online and replica.acknowledges and now_ms - heard_ms > limit_ms:
                 self._log.warning(f"Disconnecting timedout replica (streaming sync): {replica.name}")
                 replica.client.close()
 

@@ -41,6 +41,8 @@ class State(Enum):
 class Replica(Link):
     """`ack_offset` is the last acknowledged offset and `ack_ms` its Unix time. `synced_offset` is the offset
     that the replica has on disk, or -1 if it has no append-only file.
+
+    A tool such as an import `is_observer`. It can never take over, so its acknowledgements confirm nothing.
     """
 
     __slots__ = (
@@ -195,7 +197,8 @@ class Replicas(Links):
         return replica if replica.state is not State.GREETING else None
 
     def online(self) -> list[Replica]:
-        return [r for r in self if r.state is State.ONLINE]
+        """Without observers."""
+        return [r for r in self if r.state is State.ONLINE and not r.is_observer]
 
     def waiting(self) -> list[Replica]:
         return [r for r in self if r.state is State.WAITING]

@@ -40,7 +40,7 @@ from node.persistence.snapshot import Snapshots, StreamPosition
 from node.replication.failover import Failover
 from node.replication.follower import Follower
 from node.replication.primary import Primary
-from node.replication.replicas import Replica, State
+from node.replication.replicas import Replica
 from node.replication.stream import Stream
 from node.resp.encode import command, error
 from node.tls.contexts import Tls
@@ -375,7 +375,7 @@ class Replication:
         All replicas read the same stream, and the others skip the command. A replica that has not sent its
         node id does not know the command and would fail on it; with such a replica, nothing is sent.
         """
-        replicas = [replica for replica in self.primary.replicas if replica.state is State.ONLINE]
+        replicas = self.primary.replicas.online()
         if not all(replica.node_id for replica in replicas):
             self._log.notice("Unable to perform auto failover on shutdown since there are legacy replicas.")
             return

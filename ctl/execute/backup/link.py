@@ -33,6 +33,8 @@ from node.resp.client import (
 from node.resp.snapshot import SnapshotFrame
 
 PIECE_BYTES = 256 * 1024
+CAPABILITIES = ("capa", "eof", "capa", "psync2", "capa", "observer")
+"""Shoal does not count an observer as a copy of its data. Other servers ignore that capability."""
 _NOT_NOW = (b"-NOMASTERLINK", b"-LOADING", b"-MASTERDOWN")
 
 
@@ -125,7 +127,7 @@ async def open_link(
     """
     client = await fleet.connect(node)
     try:
-        options = [["capa", "eof", "capa", "psync2"]]
+        options = [[*CAPABILITIES]]
         options += [["version", version]] * bool(version) + [["rdb-only", "1"]] * snapshot_only
         for args in options:
             try:

@@ -22,7 +22,7 @@ import trio
 
 from ctl.errors import CtlError
 from ctl.execute.backup.files import READ_BYTES
-from ctl.execute.backup.link import open_link
+from ctl.execute.backup.link import CAPABILITIES, open_link
 from ctl.execute.backup.rdb import Entry
 from ctl.execute.backup.take import Meter, naming
 from ctl.execute.fleet import Fleet, concurrently
@@ -131,7 +131,7 @@ class Follower(AsyncExitStack):
 
     async def _reconnect(self) -> BufferedStream:
         client = await self.enter_async_context(await self._fleet.connect(self.node))
-        options = (("capa", "eof", "capa", "psync2"), ("version", SHOAL_AS_REPLICA))
+        options = (CAPABILITIES, ("version", SHOAL_AS_REPLICA))
         await client.pipeline([("REPLCONF", *each) for each in options])
         await client.stream.send(encode_command(["PSYNC", self._replication_id, self.received + 1]))
         with trio.move_on_after(self._order.timeout_s):
