@@ -56,6 +56,7 @@ def main(keys: int = 200_000, writes: int = 300_000) -> None:
             print(f"{writes / (end_s - start_s):,.0f} writes/s; lag {time.monotonic() - end_s:.2f} s")
             for name, pids in parts.items():
                 print(f"{name}: {(cpu_s(pids) - before[name]) / writes * 1e6:.1f} µs of CPU per write")
+            live.stop()
         with Import(source.address, target, "--cutover", "--replace") as cutover:
             while cutover.is_running:
                 write(20)
