@@ -31,17 +31,20 @@ from ctl.commands.source_options import (
     source_options,
     without_url,
 )
-from ctl.errors import UsageError
+from ctl.errors import EXIT_FAILED, CtlError, UsageError
 from ctl.execute.importing.cutover import reopen
 from ctl.execute.importing.defaults import defaults_of
+from ctl.execute.importing.dry_run import predict
 from ctl.execute.importing.file import files_of, import_files, look_at_files
 from ctl.execute.importing.live import LiveImport
 from ctl.execute.importing.run import Order, at_source, look_at_server, look_at_target, run_import
 from ctl.execute.restore.run import Into
 from ctl.plan.import_ import Mode, Origin, plan_reopening
+from ctl.plan.restore import Restore
 from ctl.render import backup as show
 from ctl.render import machine
-from ctl.render.console import say
+from ctl.render.console import say, stdout
+from ctl.text import count
 
 SECONDS = click.FloatRange(0.1)
 COPYING = ("live", "cutover", "scan", "db", "match", "exclude", "users", "replace", "skip_existing")
@@ -73,7 +76,7 @@ COPYING = ("live", "cutover", "scan", "db", "match", "exclude", "users", "replac
 @click.option(
     "--timeout", default=60.0, type=SECONDS, show_default=True, help="Seconds to wait for a silent source."
 )
-@click.option("--dry-run", is_flag=True, help="Only check source and cluster.")
+@click.option("--dry-run", is_flag=True, help="Only read the source, and report what would fail.")
 @maxmemory_option
 @target_options
 @yes_option
@@ -97,8 +100,10 @@ def command(source: str, dry_run: bool, **options: Any) -> None:
     order = _order(options)
     origin = _origin(source, order, as_json=as_json)
     plan = run(lambda: look_at_target(order, origin))
-    if not wanted(plan, dry_run=dry_run, yes=options["yes"], as_json=as_json):
+    if dry_run:
+        _dry_run(order, origin, plan, as_json=as_json)
         return
+    wanted(plan, dry_run=False, yes=options["yes"], as_json=as_json)
     with show.transfer_progress(quiet=as_json) as on_progress:
         if order.follows:
             outcome = run(LiveImport(order, origin, on_progress, _notice).run, ends=ENDS)
@@ -106,6 +111,24 @@ def command(source: str, dry_run: bool, **options: Any) -> None:
             carry = run_import if origin.contents is None else import_files
             outcome = run(lambda: carry(order, origin, on_progress), ends=ENDS)
     finish(outcome, as_json=as_json)
+
+
+def _dry_run(order: Order, origin: Origin, plan: Restore, *, as_json: bool) -> None:
+    """Shows the plan, and fails if the import would leave something out."""
+    if not as_json:
+        show.print_restore(stdout(), plan)
+    with show.transfer_progress(quiet=as_json) as on_progress:
+        outcome = run(lambda: predict(order, origin, on_progress), ends=ENDS)
+    lines = [*map(str.strip, show.left_out_lines(outcome)), *filter(None, [outcome.torn])]
+    if as_json:
+        say(machine.text({**show.restore_document(plan), "left_out": [*lines]}))
+        click.get_current_context().exit(EXIT_FAILED if lines else 0)
+    if lines:
+        say("would not be written:", err=True)
+        for line in lines:
+            say(f"  {line}", err=True)
+        raise CtlError("the import would be incomplete", show.left_out(outcome)[1])
+    say(f"{count(outcome.restored, 'key')} can be imported; nothing was changed")
 
 
 def _notice(text: str) -> None:

@@ -1,5 +1,8 @@
 """Random commands run on a source while an import is started, killed and resumed. After the cut-over, the
 cluster has the source's data.
+
+The seed fixes the commands, however slow the machine is. SHOAL_RANDOM_COMMANDS=3400000 runs 17 seeds on each
+of the six sources.
 """
 
 from __future__ import annotations
@@ -25,14 +28,16 @@ from wire import SETTLED, SETTLED_REPLY, Wire
 SERVERS = {"redis": "redis-8/redis-server", "valkey": "valkey-9/valkey-server", "shoal": None}
 STEPS_PER_SEED = 2000
 STEPS_PER_TURN = 50
-SEEDS = seeds(17 * STEPS_PER_SEED, STEPS_PER_SEED)
+CUTOVER_TURNS = 80
+SEEDS = seeds(3 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.01)
+_CONFIG = {**SYNC_AT_ONCE, "cluster-node-timeout": 600_000}
 _NOT_COPIED = {b"STREAM-IDMP-MAXSIZE", b"HLL-SPARSE-MAX-BYTES"}  # directives that show in new values
 _ENDING_A_SYNC = {b"FLUSHALL", b"FLUSHDB", b"SWAPDB"}
 
 
 @pytest.fixture(scope="module")
 def target() -> Iterator[Side]:
-    config = {**SYNC_AT_ONCE, "cluster-databases": 16, "stream-idmp-duration": 86_400}
+    config = {**_CONFIG, "cluster-databases": 16, "stream-idmp-duration": 86_400}
     with started(testing.Cluster(shards=2, replicas=0, config=config)) as side:
         yield side
 
@@ -97,25 +102,24 @@ def run_seed(seed: int, server: str, source: Side, target: Side) -> None:
                 if rng.random() < 0.06:
                     rng.choice(source.nodes).call("CLIENT", "KILL", "TYPE", "replica")
             if rng.random() < 0.5:  # shows the stream's own result, which a verification would repair
-                first.catch_up(source)
+                first.catch_up(source, (b"{a}mark", b"{b}mark"))
                 first.stop()
                 compare_sides(source, target)
             else:
                 writers.write(rng.randrange(200))
         writers.write(STEPS_PER_SEED // 8)
         with Import(source.address, target, "--cutover", "--replace") as last:
-            deadline_s = time.monotonic() + DEADLINE_S
-            while last.is_running:
-                assert time.monotonic() < deadline_s, last.output
+            for _ in range(CUTOVER_TURNS):
                 writers.write(4, _ENDING_A_SYNC | _not_streamed(server, source))
-                time.sleep(10 * PACE_S)
+                if last.is_running:
+                    time.sleep(20 * PACE_S)
             assert last.result()["verified"]
-    compare_sides(source, target)
+    compare_sides(source, target, is_verified=True)
 
 
 def run_seeds(numbers: range, server: str, shards: int, target: Side) -> None:
     path = program(name) if (name := SERVERS[server]) else None
-    config = {**SYNC_AT_ONCE, **({} if server == "valkey" else {"stream-idmp-duration": 86_400})}
+    config = {**_CONFIG, **({} if server == "valkey" else {"stream-idmp-duration": 86_400})}
     setup = (
         testing.Cluster(shards=shards, replicas=0, config=config, server=path)
         if shards

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import signal
+import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -13,7 +14,7 @@ import hiredis
 
 from ctl.execute.lock import KEY as LOCK_KEY
 from random_commands.copies import compare_alive
-from random_commands.data_set import DataSet, Key, read_data_set
+from random_commands.data_set import DataSet, read_data_set
 from random_commands.nodes import Node
 from shoal import testing
 from shoal.testing.forks import Fork, ctl_server
@@ -70,30 +71,37 @@ def started(setup: testing.Node | testing.Cluster) -> Iterator[Side]:
         yield side
 
 
-def compare_sides(source: Side, target: Side) -> None:
+def compare_sides(source: Side, target: Side, *, is_verified: bool = False) -> None:
+    """A copy that `is_verified` by a cut-over has even the vectors that were not propagated."""
     original, copy = source.data(), target.data()
-    is_shoal = source.nodes[0].info("server").get("server_name") == "shoal"
+    server = source.nodes[0].info("server").get("server_name", "redis")
     for key in (*original.values(), *copy.values()):
-        if key.kind == b"string" and key.content[0].startswith(b"HYLL"):
-            key.content[0] = key.content[0][:8] + key.content[0][16:]  # a read caches its estimate there
-        elif not is_shoal:
-            _drop_unreplicated(key)
-    for at in original.keys() & copy.keys():
+        if key.kind == b"string" and key.content[0].startswith(b"HYLL") and is_verified:
+            # PFCOUNT caches its estimate there, even once the source refuses writes.
+            key.content[0] = key.content[0][:8] + key.content[0][16:]
+        elif key.kind == b"vectorset" and server == "redis":
+            del key.content[b"attributes-count"]  # Redis misses those of VADD with CAS; its replica does not
+            for vector in (each for each in key.content[b"vectors"] if isinstance(each, list)):
+                vector[2:] = [float(text).hex() for text in vector[2:]]  # the 17th digit may be a tie
+            if not is_verified:
+                del key.content[b"vectors"]  # a VADD that replaces a vector is not propagated
+        elif key.kind == b"stream" and server != "shoal":
+            for group in key.content[b"groups"]:
+                _drop_unreplicated(group)
+                if server == "valkey":
+                    del group[b"lag"]  # it is derived, and after a trim not as in Redis and Shoal
+    for at in original.keys() & copy.keys() if server != "shoal" else ():
         if original[at].kind in (b"stream", b"vectorset"):
             copy[at] = copy[at]._replace(content=_as_reported_by(original[at].content, copy[at].content))
     compare_alive(original, copy)
 
 
-def _drop_unreplicated(key: Key) -> None:
-    """Redis and Valkey do not propagate a replacing VADD, a consumer that has claimed nothing, or that
-    pending entries were read again. Valkey derives a group's lag in another way.
-    Redis does not count the attributes of a VADD with CAS.
+def _drop_unreplicated(group: dict[bytes, Any]) -> None:
+    """Redis and Valkey do not propagate a consumer that has claimed nothing, or that pending entries were
+    read again. The other consumers are compared as the owners of entries.
     """
-    if key.kind == b"vectorset":
-        del key.content[b"vectors"], key.content[b"attributes-count"]
-    for group in key.content[b"groups"] if key.kind == b"stream" else ():
-        del group[b"consumers"], group[b"lag"]
-        group[b"pending"] = [(id, consumer) for id, consumer, *_ in group[b"pending"]]
+    del group[b"consumers"]
+    group[b"pending"] = [(id, consumer) for id, consumer, *_ in group[b"pending"]]
 
 
 def _as_reported_by(original: Any, copy: Any) -> Any:
@@ -143,13 +151,19 @@ class Import:
         self.process.send_signal(signal.SIGINT)
         return self.result()
 
-    def catch_up(self, source: Side) -> None:
-        """Two writes in turn, since the first may arrive with the snapshot."""
+    def catch_up(self, source: Side, keys: tuple[bytes, ...] = (b"mark",)) -> None:
+        """Waits until the import follows the shards of `keys`, and has applied their writes.
+
+        That takes two writes in one sync, since the first may arrive with the snapshot.
+        """
 
         def has_arrived() -> bool:
             assert self.is_running, self.output
-            return self._target.call("GET", "mark") == source.call("GET", "mark")
+            return all(self._target.call("GET", key) == source.call("GET", key) for key in keys)
 
-        for _ in range(2):
-            source.call("INCR", "mark")
-            wait_until(has_arrived, "the import has caught up", timeout_s=DEADLINE_S)
+        notices = None
+        while notices != (notices := self.output):
+            for _ in range(2):
+                for key in keys:
+                    source.call("SET", key, time.time_ns())
+                wait_until(has_arrived, "the import has caught up", timeout_s=DEADLINE_S)

@@ -208,6 +208,11 @@ def _kind_of(code: int, data: bytes, body: int) -> str:
     return foreign.kind_of(Reader(data, body)) if code in foreign.CODES else EXPIRING_FIELDS
 
 
+def kind_in(payload: bytes) -> str:
+    """The `kind` of an Entry with this DUMP payload."""
+    return _kind_of(payload[0], payload, 1) if payload[0] in _RARE else ""
+
+
 def functions_payload(libraries: list[Library]) -> bytes:
     """The payload for FUNCTION RESTORE."""
     body = b"".join(library.record for library in libraries) + (10).to_bytes(2, "little")

@@ -18,7 +18,7 @@ import hiredis
 from ctl.errors import CtlError
 from ctl.execute.importing.journal import ImportJournal
 from ctl.execute.importing.keys import Keys
-from ctl.execute.importing.target import LiveTarget, ResyncError
+from ctl.execute.importing.target import DatabaseReplacedError, LiveTarget, ResyncError
 from ctl.execute.lock import KEY
 from ctl.execute.restore.load import Functions
 from ctl.plan import import_ as rules
@@ -162,7 +162,7 @@ class Applier:
         if name == b"select":
             self.select(rules.database(argv[1]))
         elif rules.moves_slots(name):
-            raise ResyncError("the source is moving slots")
+            raise ResyncError("the source is moving slots or failing over")
         elif name == b"function":
             await self._into.functions.follow(argv)
         elif rules.DEFINING(name):
@@ -186,10 +186,8 @@ class Applier:
         return True
 
     async def _write(self, name: bytes, argv: Argv, keys: Keys | None) -> None:
-        if name in rules.FLUSHING:  # if it was a mistake, the cluster has the only copy
-            raise CtlError(f"the source received {title_of(name)}, which cannot be imported")
-        if name == b"swapdb":
-            raise ResyncError("the source received SWAPDB")
+        if name in rules.FLUSHING or name == b"swapdb":  # the command would hit the cluster's own keys too
+            raise DatabaseReplacedError(f"the source received {title_of(name)}")
         if name in (b"move", b"copy"):
             for db in rules.databases(argv, self._selected):
                 self.mark_stale(db, [argv[1 if name == b"move" else 2]])

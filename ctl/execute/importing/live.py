@@ -29,7 +29,7 @@ from ctl.execute.importing.follower import Follower
 from ctl.execute.importing.journal import ImportJournal
 from ctl.execute.importing.keys import commands_of
 from ctl.execute.importing.run import Order, look_at_server, offsets_of
-from ctl.execute.importing.target import LiveLoader, LiveTarget, ResyncError
+from ctl.execute.importing.target import DatabaseReplacedError, LiveLoader, LiveTarget, ResyncError
 from ctl.execute.importing.users import copy_users
 from ctl.execute.lock import LockLostError, locked
 from ctl.execute.restore.load import Functions
@@ -123,14 +123,15 @@ class LiveImport:
             if origin is not None and target is not None:
                 now = [each for each in (origin.snapshot, target) if each is not None]
                 if before and not any(map(changed, before, now)):
-                    self._follow(origin)
+                    self._follow(origin, cause)
                     return True
                 before, deadline = now, trio.current_time() + self.order.timeout_s
             await trio.sleep(STABLE_S)
         return False
 
-    def _follow(self, origin: Origin) -> None:
-        if self.outcome.restored and not origin.databases:
+    def _follow(self, origin: Origin, cause: CtlError) -> None:
+        has_written = self.outcome.restored or self.outcome.commands
+        if has_written and not origin.databases and not isinstance(cause, DatabaseReplacedError):
             raise CtlError(
                 f"{origin.title} is empty now, so the cluster may have the only copy of its data",
                 "Resuming removes that copy.",

@@ -21,7 +21,7 @@ import trio
 
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.backup.link import open_link
-from ctl.execute.backup.rdb import Entry, Library
+from ctl.execute.backup.rdb import Entry, Library, kind_in
 from ctl.execute.backup.take import Meter, naming
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Credentials, Fleet, concurrently
@@ -53,7 +53,7 @@ GO_ON = "To continue, import again with --skip-existing or --replace."
 SOURCE_HINTS = {
     "NOAUTH": "Give --source-password (and --source-user), or set SHOAL_SOURCE_PASSWORD.",
     "WRONGPASS": "Check --source-user and --source-password (or SHOAL_SOURCE_USER, SHOAL_SOURCE_PASSWORD).",
-    NO_PASSWORD: "The source has no password: leave --source-password out.",
+    NO_PASSWORD: "The source has no password: leave --source-password out, or unset SHOAL_SOURCE_PASSWORD.",
     "connection refused": "Check the source's address, and that it is running.",
 }
 """Hints, keyed by a substring of the error's text."""
@@ -284,29 +284,40 @@ async def run_import(order: Order, origin: Origin, on_progress: Callable[[Transf
         loader = Loader(routes, order.into.existing, outcome, lambda _, keys: meter.add(0, keys))
         functions = Functions(routes, order.into.existing, outcome)
 
-        async def one(node: Address) -> None:
-            if order.mode == "scan":
-                await _scan(fleet, node, loader, functions, order, databases, meter)
-                return
-            with naming(node, ""):
-                link = await open_link(fleet, node, timeout_s=order.timeout_s, version=SHOAL_AS_REPLICA)
-                try:
-                    await link.begin()
-                    await Reading(loader, functions, databases).feed(_metered(link.snapshot(), meter))
-                finally:
-                    await link.aclose()
-
-        async def fill() -> None:
-            await concurrently(partial(one, node) for node in origin.nodes)
-
         async def work() -> None:
-            await loader.run(fill)
+            await read_servers(fleet, order, origin, loader, functions, databases, meter)
             await unmoved(fleet, origin)
             await copy_users(order.users, fleet, origin, routes, order.into.existing, outcome)
 
         await stoppable(work, outcome, GO_ON)
         outcome.took_ms = round((trio.current_time() - meter.started) * 1000)
     return outcome
+
+
+async def read_servers(
+    fleet: Fleet,
+    order: Order,
+    origin: Origin,
+    loader: Loader,
+    functions: Functions,
+    databases: Databases,
+    meter: Meter,
+) -> None:
+    """Passes the data of all sources to `loader` and `functions`. Raises CtlError."""
+
+    async def one(node: Address) -> None:
+        if order.mode == "scan":
+            await _scan(fleet, node, loader, functions, order, databases, meter)
+            return
+        with naming(node, ""):
+            link = await open_link(fleet, node, timeout_s=order.timeout_s, version=SHOAL_AS_REPLICA)
+            try:
+                await link.begin()
+                await Reading(loader, functions, databases).feed(_metered(link.snapshot(), meter))
+            finally:
+                await link.aclose()
+
+    await loader.run(partial(concurrently, [partial(one, node) for node in origin.nodes]))
 
 
 async def unmoved(fleet: Fleet, origin: Origin) -> None:
@@ -421,5 +432,5 @@ async def _dumped(
                 raise reply
         if isinstance(payload, bytes) and isinstance(time_ms, int) and time_ms >= -1:
             at_ms = now_ms + time_ms if time_ms >= 0 else None
-            entries.append(Entry(key, payload, at_ms, None, None, goal))
+            entries.append(Entry(key, payload, at_ms, None, None, goal, kind=kind_in(payload)))
     return entries

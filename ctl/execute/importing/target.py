@@ -44,6 +44,10 @@ class ResyncError(UnreachableError):
     """The import cannot continue exactly where it is, and needs a full sync."""
 
 
+class DatabaseReplacedError(ResyncError):
+    """The source was told to flush or swap a database, so it may be empty on purpose."""
+
+
 class LiveTarget(Routes):
     """`own_keys` has, by database, the keys of the cluster that did not come from the source."""
 

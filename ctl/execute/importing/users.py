@@ -32,7 +32,14 @@ async def source_users(fleet: Fleet, origin: Origin, *, are_wanted: bool) -> tup
 
 
 async def copy_users(
-    are_wanted: bool, source: Fleet, origin: Origin, routes: Routes, existing: Existing, outcome: Outcome
+    are_wanted: bool,
+    source: Fleet,
+    origin: Origin,
+    routes: Routes,
+    existing: Existing,
+    outcome: Outcome,
+    *,
+    dry_run: bool = False,
 ) -> None:
     """Unless they `are_wanted`, only notes the users that the cluster lacks. Raises CtlError."""
     fleet = routes.fleet
@@ -57,6 +64,8 @@ async def copy_users(
             outcome.notes.append(f"The ACL user {name} was skipped: {why}.")
         elif is_other and existing == "refuse" and name not in outcome.users:
             outcome.skipped[f"ACL user {name}"] = "the cluster has another; --replace replaces it"
+        elif dry_run:
+            continue
         elif why := await _give(fleet, snapshot.views, name, rules):
             outcome.skipped[f"ACL user {name}"] = why
         else:

@@ -129,10 +129,13 @@ class Indexes:
     async def _refusal(self, argv: Argv) -> str:
         """Sends a command. Empty if it succeeds."""
         try:
-            await self._routes.fleet.call(self._routes.owner(0), *argv, timeout_s=CALL_TIMEOUT_S)
+            await self._send(argv)
         except ReplyError as error:
             return error.text.partition(", with args")[0]
         return ""
+
+    async def _send(self, argv: Argv) -> None:
+        await self._routes.fleet.call(self._routes.owner(0), *argv, timeout_s=CALL_TIMEOUT_S)
 
 
 def _with_terms(head: Argv, terms: Argv) -> Iterator[Argv]:

@@ -279,7 +279,7 @@ class Functions:
         if isinstance(library, Library):
             command = ["FUNCTION", "RESTORE", functions_payload([library]), *policy]
         there = {}
-        for node, error in await self._to_all(*command):
+        for node, error in await self._create(name, command):
             if "already exists" not in error.text:
                 reason = error.text.partition(", with args")[0]  # it repeats the library
                 raise CtlError(f"{node} refused a function library: {reason}")
@@ -289,6 +289,12 @@ class Functions:
             self._names.add(name)
             self._on_created((b"FUNCTION", b"DELETE", name))
         await self._compare(name, code, there)
+
+    async def _create(
+        self, _name: bytes, command: Sequence[str | bytes], /
+    ) -> list[tuple[Address, ReplyError]]:
+        """Sends the command that loads a library. A dry run overrides this."""
+        return await self._to_all(*command)
 
     async def _compare(self, name: bytes, code: bytes, there: Mapping[Address, str]) -> None:
         """Records why the library was skipped, unless the nodes that have it have identical code."""

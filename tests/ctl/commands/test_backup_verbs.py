@@ -488,21 +488,6 @@ def test_writes_are_followed_until_the_cut_over(
         writer.join()
 
 
-def test_a_live_import_stops_at_a_destructive_command(server: Redis, target: Any) -> None:
-    def flush_when_followed() -> None:
-        await_follower(server)
-        server.set("a", 1)
-        server.flushall()
-
-    flusher = threading.Thread(target=flush_when_followed)
-    flusher.start()
-    said = target("import", address(server), "--yes", "--live", status=1)
-    flusher.join()
-    assert "FLUSHALL, which cannot be imported" in said
-    with cluster(target) as client:
-        assert client.get("integer") == b"12345"
-
-
 def test_a_source_that_dies_midway_is_reported(server: Redis, target: Any) -> None:
     def die_when_followed() -> None:
         await_follower(server)

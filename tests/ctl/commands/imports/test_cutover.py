@@ -64,7 +64,7 @@ def test_a_source_refuses_writes_after_the_cut_over(name: str, start: Any, targe
         assert int(cluster.get("counter")) == seen["acknowledged"] == int(source.get("counter"))
     with pytest.raises(ResponseError, match="Not enough good replicas"):
         source.set("a", 2)
-    assert "refuses writes after a cut-over" in target("import", source.address, "--dry-run")
+    assert "refuses writes after a cut-over" in target("import", source.address, "--dry-run", "--replace")
     assert "already refuses writes" in target("import", source.address, "--cutover", "--yes", status=1)
 
     said = target("import", source.address, "--reopen", "--yes")

@@ -169,6 +169,39 @@ def test_a_compaction_rule_across_slots_is_reported(source: Side, target: Side) 
     assert list(imported(source.address, target, status=1)["skipped"]) == ["compaction rule from 'a' to 'b'"]
 
 
+@pytest.mark.parametrize("way", [(), ("--cutover",), ("--scan",)])
+def test_a_dry_run_names_what_the_run_leaves_out(way: tuple[str], source: Side, target: Side) -> None:
+    run(source, "TS.CREATE a", "TS.CREATE b", "TS.CREATERULE a b AGGREGATION sum 10", "MSET own 1 new 1")
+    source.nodes[0].call("FUNCTION", "LOAD", LIBRARY)
+    target.nodes[0].call("FUNCTION", "LOAD", f"{LIBRARY} -- another")
+    target.call("SET", "own", 2)
+    lines = imported(source.address, target, "--dry-run", *way, status=1)["left_out"]
+    assert [line.split(":")[0] for line in lines] == [
+        "own",
+        "library gone",
+        "compaction rule from 'a' to 'b'",
+    ]
+    assert not imported(source.address, target, "--dry-run", "--replace", "--exclude", "[ab]", *way)[
+        "left_out"
+    ]
+    assert list(target.data()) == [(0, b"own")]
+    assert not target.nodes[1].call("FUNCTION", "LIST")
+
+
+@pytest.mark.parametrize("line", ["FLUSHALL", "FLUSHDB", "SWAPDB 0 1"])
+def test_a_flush_or_swap_affects_only_the_imported_keys(line: str, source: Side, target: Side) -> None:
+    target.call("SET", "own", 1)
+    run(source, "SET zero 0", "SELECT 1", "SET one 1", "SELECT 0")
+    with Import(source.address, target, "--live") as running:
+        running.catch_up(source)
+        run(source, "SET later 1", line)
+        wait_until(lambda: not target.call("EXISTS", "zero"), "the import has followed")
+        running.catch_up(source)
+        running.stop()
+    assert target.call("DEL", "own") == 1
+    compare_sides(source, target)
+
+
 def test_filters_and_databases(source: Side, target: Side) -> None:
     run(source, "MSET app:1 1 app:tmp 2 other 3", "SELECT 9", "MSET app:2 4 app:3 5", "SELECT 0")
     options = ("--match", "app:*", "--match", "mark", "--exclude", "*tmp", "--db", "0", "--db", "9:2")

@@ -129,7 +129,9 @@ def test_a_truncated_aof_is_imported_up_to_its_last_complete_command(
     folder = source.directory / "appendonlydir"
     [increment] = folder.glob("*.incr.*")
     increment.write_bytes(increment.read_bytes() + tail)
-    assert f"its end is left out ({len(tail):,} bytes)" in target("import", str(folder), "--dry-run")
+    assert f"its end is left out ({len(tail):,} bytes)" in target(
+        "import", str(folder), "--dry-run", status=1
+    )
     said = target("import", str(folder), "--yes", status=1)
     assert "ends in the middle of a command" in said
     assert "To continue" not in said, "there is nothing more to be had"

@@ -38,7 +38,8 @@ def test_templates_series_and_indexes_arrive(target: Any, tmp_path: Path) -> Non
 )
 def test_what_cannot_be_read_fails_the_import(target: Any, tmp_path: Path, data: bytes, named: str) -> None:
     (tmp_path / "file").write_bytes(data)
-    assert named in " ".join(target("import", str(tmp_path / "file"), "--yes", status=1).split())
+    for option in ("--dry-run", "--yes"):
+        assert named in " ".join(target("import", str(tmp_path / "file"), option, status=1).split())
 
 
 def test_a_live_import_needs_the_same_defaults(target: Any, start: Any) -> None:

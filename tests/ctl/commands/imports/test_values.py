@@ -109,7 +109,7 @@ def test_a_dry_run_lists_what_cannot_be_imported(start: Any, target: Any, others
         said = target("import", origin, "--dry-run")
         assert "Left out" not in said
         assert "Left out" not in newest("import", origin, "--dry-run")
-        said = oldest("import", origin, "--dry-run")
+        said = oldest("import", origin, "--dry-run", status=1)
         assert "Left out: 1 value of type hash with fields that expire" in said
         assert "Left out: 1 value of type array, such as 'my array'. The cluster has no such type." in said
     document = target.json("import", source.address, "--yes")
@@ -126,7 +126,7 @@ def test_values_of_modules_are_imported_backed_up_and_restored(
             return {key: client.dump(key) for key in client.scan_iter()}
 
     source = str(RECORDINGS / "bloom.rdb")
-    said = others(REDIS)("import", source, "--dry-run")
+    said = others(REDIS)("import", source, "--dry-run", status=1)
     assert "Left out: 1 value of type MBbloomCF, such as 'cf'. The cluster has no such type." in said
     assert "Left out" not in target("import", source, "--yes")
     imported = filters()
