@@ -61,7 +61,7 @@ cdef struct Graph:
     uint32_t count  # of nodes, which have the indices 0 to `count` - 1
     int form
     # Only in search indexes
-    bint has_lengths  # FLOATS that are not normalised; each node's `length` is that of its vector, and not 0
+    bint has_lengths  # vectors are not normalised; see `distances_to`
     bint chains_copies  # see graph.pyx
     uint32_t dimensions, links_max
     int level_bits  # one node in 2^`level_bits` is also in the next layer up
@@ -132,9 +132,10 @@ cdef inline void distances_to(
 ) noexcept nogil:
     """Between normalised vectors it is from 0 for the same direction to 2 for the opposite one.
 
-    With `has_lengths`, a query has the `peak` 0, and its distance is 1 less the inner product. Links cannot be chosen
-    by that: every node would want the same few long vectors. So a node has its length as its `peak`, and the distance
-    between nodes is |a - b|² / (|a| |b|), which joins those of similar direction and length.
+    With `has_lengths`, a query has the `peak` 0, and its distance is Euclidean, or 1 less the inner product. Links cannot be
+    chosen by that: every node would want the same few short or long vectors. So a node has its length as its `peak`, and
+    the distance between nodes is |a - b|² / (|a| |b|), which joins those of similar direction and length.
+    A Euclidean query is drawn to short vectors, so there the square roots of the lengths are used, and 0 counts as the other's.
     """
     cdef float[MEASURED_MAX] lengths
     cdef (const float*)[MEASURED_MAX] vectors
@@ -146,15 +147,15 @@ cdef inline void distances_to(
     for at in range(count):
         vectors[at] = <const float*> vector_at(graph, positions[at])
         prefetch(vectors[at])  # it also keeps gcc from vectorising this loop, which made it slower
-    if graph.form == COORDINATES:
-        products.of_differences(<const float*> point.vector, vectors, count, graph.dimensions, to)
-        return
     if graph.has_lengths and point.peak != 0:
         for at in range(count):
-            lengths[at] = node_at(graph, positions[at]).length
+            lengths[at] = node_at(graph, positions[at]).length or point.peak
         products.of_differences(<const float*> point.vector, vectors, count, graph.dimensions, to)
         for at in range(count):
             to[at] /= point.peak * lengths[at]
+        return
+    if graph.form == COORDINATES:
+        products.of_differences(<const float*> point.vector, vectors, count, graph.dimensions, to)
         return
     products.of_floats(<const float*> point.vector, vectors, count, graph.dimensions, to)
     for at in range(count):

@@ -59,7 +59,7 @@ cdef void search_layer(
     const Condition* condition
 ) noexcept nogil
 cdef void follow_copies(
-    const Graph* graph, Search* search, const Point* point, size_t count, const Condition* condition
+    const Graph* graph, Search* search, const Point* point, size_t count, size_t wanted, const Condition* condition
 ) noexcept nogil
 cdef void begin_layer(
     const Graph* graph, Search* search, const Point* point, uint32_t start, const Condition* condition

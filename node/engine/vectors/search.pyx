@@ -275,14 +275,16 @@ cdef void search_layer(
 
 
 cdef void follow_copies(
-    const Graph* graph, Search* search, const Point* point, size_t count, const Condition* condition
+    const Graph* graph, Search* search, const Point* point, size_t count, size_t wanted, const Condition* condition
 ) noexcept nogil:
     """Like `follow` in the lowest layer until the search ends, and then also from the copies that it has put off.
 
     Taken earlier, they would fill the results, and end the search before it has come near the point.
+    Copies that cannot be among the `wanted` nearest are left out.
     """
     cdef Heap* found = &search.found
-    cdef uint64_t key
+    cdef uint64_t key, checked = 0
+    cdef size_t at, nearer
     while True:
         while follow(graph, search, point, 0, count, condition):
             pass
@@ -291,6 +293,12 @@ cdef void follow_copies(
         key = _pop(&search.copies)
         if found.count == count and key >> 32 >= ~found.keys[0] >> 32:
             return
+        if key >> 32 > checked:
+            checked, nearer = key >> 32, 0
+            for at in range(found.count):
+                nearer += ~found.keys[at] >> 32 < checked
+            if nearer >= wanted:
+                return
         _push(&search.ahead, key)
         if condition == NULL or condition.accepts(condition.what, node_at(graph, position_in(key))):
             keep(found, key, count)

@@ -17,6 +17,7 @@ cdef class Vectors:
     cdef int _element
     cdef size_t _effort
     cdef bint _is_cosine
+    cdef bint _has_lists  # a document has had several vectors
     cdef readonly size_t blob_bytes
 
     cdef void read_blob(self, const char* blob, float* to) noexcept

@@ -92,7 +92,7 @@ cdef char* _new_owner(const char* key, size_t size, uint32_t position) noexcept:
 
 
 cdef float _length_of(const Graph* graph, const char* vector) noexcept:
-    """A node's `length`, bounded so that the product of two is a positive float. The vector need not be aligned."""
+    """A node's `length` (see `distances_to`), bounded so that the product of two fits a float. The vector need not be aligned."""
     cdef double squares = 0
     cdef float component
     cdef size_t at
@@ -101,6 +101,10 @@ cdef float _length_of(const Graph* graph, const char* vector) noexcept:
     for at in range(graph.dimensions):
         memcpy(&component, vector + at * sizeof(float), sizeof(float))
         squares += <double> component * component
+    if graph.form == COORDINATES:
+        if not squares:
+            return 0
+        squares = sqrt(squares)
     return <float> min(max(sqrt(squares), 1e-18), 1e18)
 
 
@@ -116,7 +120,7 @@ cdef class Vectors:
         self._is_cosine = options.metric == b"COSINE"
         links = options.links if options.algorithm == b"HNSW" else 0
         open_graph(&self.graph, COORDINATES if options.metric == b"L2" else FLOATS, options.dimensions, links)
-        self.graph.has_lengths, self.graph.chains_copies = options.metric == b"IP" and links > 0, True
+        self.graph.has_lengths, self.graph.chains_copies = not self._is_cosine and links > 0, True
         self._draft = self.graph
         reserve(&self._scratch, 2 * self.graph.vector_bytes)
 
@@ -180,6 +184,7 @@ cdef class Vectors:
         cdef char* record
         cdef Point point
         cdef size_t at
+        self._has_lists |= count > 1
         if left != NULL:
             (<Owner**> self._first.start)[old] = NULL
         elif self._unclaimed:
@@ -258,10 +263,11 @@ cdef class Vectors:
         cdef Condition condition = Condition(_accepts, &filter, effort)
         cdef Hits hits = Hits()
         cdef uint32_t start = descend(&self.graph, &point, 0, self.graph.top, 0)
+        cdef size_t wanted = kept if self._has_lists else count
         cdef int attempt
         for attempt in range(among is not None, 2):  # mostly all documents are in scope, and checking fewer is faster
             begin_layer(&self.graph, &self._search, &point, start, &condition if attempt else NULL)
-            follow_copies(&self.graph, &self._search, &point, kept, &condition if attempt else NULL)
+            follow_copies(&self.graph, &self._search, &point, kept, wanted, &condition if attempt else NULL)
             finish(&self._search)
             if _take_found(self, &filter, count, hits):
                 break

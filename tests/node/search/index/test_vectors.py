@@ -18,8 +18,8 @@ def create(client: Any, metric: str) -> None:
     client.call(*f"FT.CREATE i SCHEMA n NUMERIC v VECTOR {vector}".split())
 
 
-def vector(rng: random.Random, length: float = 1) -> bytes:
-    return struct.pack(f"{DIMENSIONS}f", *[length * rng.gauss() for _ in range(DIMENSIONS)])
+def vector(rng: random.Random, length: float = 1, dimensions: int = DIMENSIONS) -> bytes:
+    return struct.pack(f"{dimensions}f", *[length * rng.gauss() for _ in range(dimensions)])
 
 
 def distances(client: Any, query: bytes, among: str = "*", policy: str = "BATCHES") -> list[float]:
@@ -42,6 +42,15 @@ def test_inner_product_of_unequal_lengths(client: Any) -> None:
     for number in range(COUNT + 500):
         client.call("HSET", number % COUNT, "v", vector(rng, rng.lognormvariate(0, 0.5)))
     assert recall(client, [vector(rng) for _ in range(30)]) >= 0.95
+
+
+def test_euclidean_distance_of_unequal_lengths(client: Any) -> None:
+    """The same few short vectors are nearest to all. Linked by plain distance, the recall is about a half."""
+    rng, options = random.Random(1), "DIM 48 DISTANCE_METRIC L2 EF_CONSTRUCTION 100 EF_RUNTIME 20"
+    client.call(*f"FT.CREATE i SCHEMA v VECTOR HNSW 10 TYPE FLOAT32 {options}".split())
+    for number in range(5000):
+        client.call("HSET", number, "v", vector(rng, rng.uniform(0.2, 3), 48))
+    assert recall(client, [vector(rng, rng.uniform(0.2, 3), 48) for _ in range(100)]) >= 0.7
 
 
 @pytest.mark.parametrize("length", [0, 0.5])
