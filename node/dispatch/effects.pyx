@@ -248,7 +248,7 @@ cdef class Effects:
             if at == <size_t> size_of(<bytes> text):
                 return
             node, depth = item_at(<list> node, FIRST_CHILD + at), depth + 1
-            text = item_at(<list> node, PREFIX)
+            text, size = item_at(<list> node, PREFIX), size + 1
             while size < <size_t> size_of(<bytes> text):
                 if size == change.size or text_of(<bytes> text)[size] != change.key[size]:
                     return

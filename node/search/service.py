@@ -1,4 +1,4 @@
-"""The indexes of a node, and their upkeep. A node without indexes imports only this and `budget.py`."""
+"""The indexes of a node, and their upkeep. A node without indexes imports only this and `budget.pyx`."""
 
 from __future__ import annotations
 

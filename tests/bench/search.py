@@ -174,6 +174,7 @@ def measure_waits(bench: Bench, count: int, common: list[str]) -> None:
         "top ten by text that is not SORTABLE": request_of("*", "SORTBY body"),
         "10,000 rows": request_of("*", "LIMIT 0 10000"),
         "all keys": request_of("*", f"NOCONTENT LIMIT 0 {count}"),
+        "all values of a tag": ("FT.TAGVALS", "i", "id"),
         "FT.DROPINDEX DD": ("FT.DROPINDEX", "i", "DD"),
     }.items():
         begin_s = cpu_s(bench.pid)

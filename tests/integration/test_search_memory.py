@@ -22,11 +22,14 @@ EVERYTHING = ("FT.SEARCH", "i", "*", "LIMIT", 0, COUNT)
 
 @pytest.fixture(scope="module")
 def filled() -> Iterator[Node]:
-    with Node(config={"maxmemory-policy": "allkeys-lru"}) as node:
-        node.call("FT.CREATE", "i", "SCHEMA", "n", "NUMERIC", "t", "TAG", "pad", "TEXT", "NOINDEX")
-        script = "for n = 1, ARGV[1] do redis.call('HSET', n, 'n', n, 't', 'tag' .. n, 'pad', ARGV[2]) end"
+    with Node(config={"maxmemory-policy": "allkeys-lru", "maxmemory": "1gb"}) as node:
+        schema = "n NUMERIC t TAG pad TEXT NOINDEX v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"
+        node.call("FT.CREATE", "i", "SCHEMA", *schema.split())
+        fields = "'n', n, 't', ('tag%099d'):format(n), 'pad', ARGV[2], 'v', struct.pack('f', n)"
+        script = f"for n = 1, ARGV[1] do redis.call('HSET', n, {fields}) end"
         node.call("EVAL", script, 0, COUNT, "x" * 4000)
         node.call("FT.SEARCH", "i", "*")
+        node.call("FT.AGGREGATE", "i", "*", "LIMIT", 0, 1)  # the first of each kind imports modules
         yield node
 
 
@@ -34,12 +37,17 @@ def filled() -> Iterator[Node]:
 def full(filled: Node) -> Iterator[RawClient]:
     """A client of a cache with room only for a few connections."""
     client = raw_client(filled)
-    client.call("CONFIG", "SET", "maxmemory", "1gb")  # measures, or used_memory could lack the newest terms
+    measure(client)
     limit = figure(client, "used_memory") + 600_000
     client.call("CONFIG", "SET", "maxmemory", limit, "search-max-query-memory", "80mb")
     yield client
     wait_until(lambda: not figure(client, "mem_not_counted_for_evict"), "all budgets are released")
     assert (figure(client, "evicted_keys"), client.call("DBSIZE")) == (0, COUNT)
+
+
+def measure(client: RawClient) -> None:
+    """Makes the node count Python's small objects now, as it does for a new limit."""
+    client.call("CONFIG", "SET", "maxmemory", figure(client, "maxmemory") + 1)
 
 
 def figure(client: RawClient, name: str) -> int:
@@ -50,6 +58,27 @@ def test_the_last_page_loads_only_its_rows(full: RawClient) -> None:
     full.call("CONFIG", "SET", "search-max-query-memory", "1mb")
     total, *rows = full.call("FT.SEARCH", "i", "*", "SORTBY", "n", "LIMIT", COUNT - 2, 10)
     assert (total, rows[::2]) == (COUNT, [b"4999", b"5000"])
+
+
+def test_a_cursor_loads_only_its_page(full: RawClient) -> None:
+    full.call("CONFIG", "SET", "search-max-query-memory", "4mb")
+    rows, cursor = full.call("FT.AGGREGATE", "i", "*", "LOAD", "*", "WITHCURSOR", "COUNT", 10)
+    measure(full)
+    assert len(rows) == len(full.call("FT.CURSOR", "READ", "i", cursor)[0]) == 11
+    full.call("FT.CURSOR", "DEL", "i", cursor)
+
+
+def test_knn_loads_only_its_page(full: RawClient) -> None:
+    full.call("CONFIG", "SET", "search-max-query-memory", "4mb")
+    query = f"*=>[KNN {COUNT} @v $q]", "PARAMS", 2, "q", bytes(4)
+    total, *rows = full.call("FT.SEARCH", "i", *query, "LIMIT", 8, 2)
+    assert (total, rows[::2]) == (COUNT, [b"9", b"10"])
+
+
+def test_tag_values_have_a_budget(full: RawClient) -> None:
+    assert full.call("FT.TAGVALS", "i", "t") == [b"tag%099d" % n for n in range(1, COUNT + 1)]
+    full.call("CONFIG", "SET", "search-max-query-memory", "1mb")
+    assert "raise search-max-query-memory" in str(full.call("FT.TAGVALS", "i", "t"))[:200]
 
 
 @pytest.mark.parametrize(
@@ -75,7 +104,7 @@ def test_queries_beside_each_other_evict_nothing(filled: Node, full: RawClient, 
     for reader in readers:
         reader.send(hiredis.pack_command((*EVERYTHING, *options.split())))
     while figure(full, "blocked_clients"):
-        full.call("CONFIG", "SET", "maxmemory", figure(full, "maxmemory") ^ 1)  # measures the objects of the queries
+        measure(full)
     assert [reader.reply()[0] for reader in readers] == [COUNT] * 2
 
 

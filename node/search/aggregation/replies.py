@@ -10,7 +10,7 @@ from node.search.aggregation.stages import Layout
 from node.search.aggregation.tables import STEP_BYTES, Charge, Table
 from node.search.functions import VALUE_BYTES, Column, Value, text_of
 from node.search.index.reading import encode_strings
-from node.search.query.searching import PARTIAL
+from node.search.query.page import PARTIAL
 
 _STEP_VALUES = 2048
 

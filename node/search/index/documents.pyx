@@ -22,6 +22,7 @@ cdef enum:
     PURGED_MIN = 64
     PURGED_SHARE = 4  # a purge begins when there is a dead document for so many current ones
     STEP_DOCUMENTS = 8192
+    SCORED = 128  # hits in one batch
 
 cpdef enum Scorer:
     BM25STD
@@ -187,6 +188,21 @@ cdef bint _close_some(Documents documents) noexcept:
     return kept
 
 
+cdef void _score_bm25(Hit* hits, size_t count, const float* lengths, double mean_length, double rarity, double weight) noexcept:
+    """Works in batches, so that the compiler can vectorise the divisions."""
+    cdef double[SCORED] scores, scaled
+    cdef size_t at, size
+    while count:
+        size = min(count, <size_t> SCORED)
+        for at in range(size):
+            scores[at], scaled[at] = hits[at].score, _B * lengths[hits[at].doc]
+        for at in range(size):
+            scores[at] = weight * (rarity * scores[at] * (_K1 + <float> 1) / (scores[at] + _K1 * (1 - _B + scaled[at] / mean_length)))
+        for at in range(size):
+            hits[at].score = 0 if isnan(scores[at]) else scores[at]
+        hits, count = hits + size, count - size
+
+
 cdef inline bytes _key(const Document* document):
     return key_of(document.record)[:key_bytes(document.record)]
 
@@ -320,21 +336,21 @@ cdef class View:
         """
         cdef size_t at
         cdef const Document* document
-        cdef double frequency, relative, rarity = 1, mean_length = self.total_length / self.count if self.count else 0
+        cdef double frequency, rarity = 1, mean_length = self.total_length / self.count if self.count else 0
         cdef float odds
         if having and scorer == BM25STD:
             odds = <float> (self.count - having + 0.5) / <float> (having + 0.5)
             rarity = log(<float> 1 + odds)
         elif having and scorer != FREQUENCY:
             rarity = logb(1 + self.count / having)
+        if scorer == BM25STD:
+            _score_bm25(hits.items, hits.count, self.documents._lengths, mean_length or 1, rarity, weight)
+            return hits
         for at in range(hits.count):
             document, frequency = &self.documents.all[hits.items[at].doc], hits.items[at].score
             if not frequency:
                 continue
-            if scorer == BM25STD:
-                relative = 1 - _B + _B * self.documents._lengths[hits.items[at].doc] / (mean_length or 1)
-                frequency = rarity * frequency * (_K1 + <float> 1) / (frequency + _K1 * relative)
-            elif scorer == BM25:
+            if scorer == BM25:
                 frequency *= rarity / (frequency + _K1 * (0.5 + 0.5 * mean_length))
             elif scorer != FREQUENCY and having:
                 frequency *= rarity / ((document.top_frequency if scorer == TFIDF else document.length) or 1)

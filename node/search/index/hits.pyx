@@ -70,21 +70,20 @@ cdef class Hits:
         return self
 
     cpdef Hits settle(self, Merging merging):
-        cdef size_t at, kept = 0
-        cdef Hit* last
         _sort(self)
         if merging == KEEP or not self.count:
             return self
-        for at in range(1, self.count):
-            last = &self.items[kept]
-            if self.items[at].doc != last.doc:
-                kept += 1
-                self.items[kept] = self.items[at]
+        cdef Hit* last = self.items
+        cdef Hit hit
+        for hit in self.items[1:self.count]:
+            if hit.doc != last.doc:
+                last += 1
+                last[0] = hit
             elif merging == SUM:
-                last.score += self.items[at].score
-            elif (self.items[at].score > last.score) == (merging == MAX):
-                last.score = self.items[at].score
-        self.count = kept + 1
+                last.score += hit.score
+            elif (hit.score > last.score) == (merging == MAX):
+                last.score = hit.score
+        self.count = last + 1 - self.items
         return self
 
     def scale(self, double factor):

@@ -19,6 +19,7 @@ from node.base.errors import CommandError
 from node.base.steps import Steps, at_once
 from node.keyspace.database import Database
 from node.proxy.query import REPORTED, Scope
+from node.search.budget import Budget
 from node.search.index.documents import Documents, View
 from node.search.index.expansion import matching_terms, similar_terms
 from node.search.index.indexer import Column, Indexer
@@ -40,6 +41,7 @@ ALL_FIELDS, STEMMED_FIELDS, PHONETIC_FIELDS = range(3)
 
 _STEP_KEYS = 2048
 _WEIGHTS_MAX = 256
+_PURGE_DELAY_MS = 1000
 _ALL_SLOTS = b"\1" * SLOT_COUNT
 
 
@@ -51,6 +53,7 @@ class Index:
         self.uses, self.used_ms = 0, clock.now_ms
         self.dialects: set[int] = set()  # of its queries
         self._purges = Counter[str]()
+        self._purge_from_ms = 0
         self.is_dropped = self.is_closed = False
         self.documents = Documents(database)
         self.words = Terms(self.documents, True)
@@ -140,21 +143,24 @@ class Index:
             self._scan_some()
             yield
 
-    def tag_values(self, name: bytes, scope: Scope) -> Steps[list[bytes]]:
+    def tag_values(self, name: bytes, scope: Scope, budget: Budget) -> Steps[list[bytes]]:
+        """Returns the tags in use, sorted."""
         yield from self.scanned()
         view, tags, used = self._view(scope), self.tags[name], []
-        for number, tag in enumerate((yield from matching_terms(tags, b"", b"*")), 1):
+        for number, tag in enumerate((yield from matching_terms(tags, b"", b"*", budget)), 1):
             if tags.is_used(view, tag):
                 used.append(tag)
             if not number % _STEP_KEYS:
                 yield
         return used
 
-    def similar_terms(self, word: bytes, distance: int, scope: Scope) -> Steps[dict[bytes, int]]:
+    def similar_terms(
+        self, word: bytes, distance: int, scope: Scope, budget: Budget
+    ) -> Steps[dict[bytes, int]]:
         """The words within an edit distance, each with the number of documents that have it."""
         yield from self.scanned()
         view, counts = self._view(scope), {}
-        for term in (yield from similar_terms(self.words, word, distance)) if distance else [word]:
+        for term in (yield from similar_terms(self.words, word, distance, budget)) if distance else [word]:
             if count := (yield from count_in_scope(view, Term(self.words, view, term, None))):
                 counts[term] = count
         return counts
@@ -237,12 +243,18 @@ class Index:
     def is_scanning(self) -> bool:
         return self._scan is not None
 
+    def delay_purge(self) -> None:
+        """Keeps a purge from starting for a while, since the index is about to be dropped."""
+        self._purge_from_ms = self._clock.steady_ms + _PURGE_DELAY_MS
+
     def has_work(self, *, may_begin_scan: bool = True) -> bool:
         if self.is_dropped:
             return not self.documents.has_readers
         if self._unscanned and not self._scan:
             return may_begin_scan
-        return bool(self._scan or self._upkeep) or self.documents.needs_purge()
+        if self._scan or self._upkeep:
+            return True
+        return self.documents.needs_purge() and self._clock.steady_ms >= self._purge_from_ms
 
     def work(self) -> None:
         """One step."""

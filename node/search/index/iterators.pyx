@@ -97,6 +97,7 @@ cdef class Listed(Matches):
 
 
 @cython.final
+@cython.no_gc
 cdef class Term(Matches):
     """The documents with a word or tag, and its frequency in each. See terms.pyx for `weights`."""
 
@@ -113,7 +114,7 @@ cdef class Term(Matches):
         cdef Hits hits = Hits()
         if not _is_gap(self, low, high) and (among is None or among.count):
             self.gap_low, self.gap_high = high, self._terms.read(self._name, self._view, self._weights, low, high, among, hits)
-        return hits.settle(KEEP)
+        return hits
 
 
 @cython.final
@@ -141,6 +142,7 @@ cdef class Between(Matches):
 
 
 @cython.final
+@cython.no_gc
 cdef class Scored(Matches):
     """Passes the matches of its child, and the `arguments`, to a function that changes their scores."""
 

@@ -29,3 +29,6 @@ cdef class Source:
 
 
 cdef Found found_in(Item item) noexcept nogil
+cpdef size_t strings_bytes(strings) except? 0
+cdef void append_head(Buffer* out, char kind, Py_ssize_t length) noexcept
+cdef int append_string(Buffer* out, bytes string) except -1

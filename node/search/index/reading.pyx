@@ -204,31 +204,24 @@ cdef list _content(const char* record, int64_t now_ms, bint lists_matches):
 
 def encode_strings(list strings not None):
     """Consecutive bulk strings."""
-    return _encoded(strings, 0)
-
-
-def encode_pairs(lists, bint as_maps):
-    """Each list of names and values as an array or a map."""
-    return [_encoded(<list?> pairs, c"%" if as_maps else c"*") for pairs in lists]
-
-
-cdef bytes _encoded(list strings, char kind):
     cdef Buffer out = Buffer(NULL, 0, 0)
-    cdef bytes string
     try:
         reserve(&out, 512)
-        if kind:
-            _append_head(&out, kind, len(strings) >> (kind == c"%"))
         for string in strings:
-            _append_head(&out, c"$", len(string))
-            append(&out, <const char*> string, len(string))
-            append(&out, b"\r\n", 2)
+            append_string(&out, string)
         return out.start[:out.size]
     finally:
         close(&out)
 
 
-cdef inline void _append_head(Buffer* out, char kind, Py_ssize_t length) noexcept:
+cdef int append_string(Buffer* out, bytes string) except -1:
+    append_head(out, c"$", len(string))
+    append(out, <const char*> string, len(string))
+    append(out, b"\r\n", 2)
+    return 0
+
+
+cdef void append_head(Buffer* out, char kind, Py_ssize_t length) noexcept:
     reserve(out, HEAD_BYTES_MAX)[0] = kind
     out.size += 1 + write_integer(out.start + out.size + 1, length)
     append(out, b"\r\n", 2)

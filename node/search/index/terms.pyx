@@ -24,7 +24,7 @@ from node.engine.core.ranking cimport (
 from node.engine.core.records cimport STRING, free_record, key_bytes, key_of, new_record, record_bytes, value_of
 from node.engine.core.table cimport close_some, find, hash_of, insert, open_table, record_at, table_bytes, take
 from node.search.index.documents cimport NO_DOC, is_in_scope, is_purged, was_current
-from node.search.index.hits cimport add_hit, reserve_hits, seek_hit
+from node.search.index.hits cimport KEEP, add_hit, reserve_hits, seek_hit
 from node.search.index.tokens cimport distance_within
 
 cdef extern from *:
@@ -36,7 +36,9 @@ cdef enum:
     LAST_START = BLOCK_BYTES - ENTRY_BYTES_MAX  # of an entry in its block
     STEP_TERMS = 4096
     STEP_BYTES = 1 << 18
+    PURGE_BYTES = 1 << 17
     TERM_BYTES = 128  # a term takes as long to purge as entries of this size
+    STEM_BYTES = 256  # and likewise the removal of its stem
 
 
 cdef struct Reader:
@@ -281,7 +283,7 @@ cdef class Terms:
         return 0 if _postings_of(record).last_run else <uint32_t> _reader(self, record).place
 
     cdef uint32_t read(self, bytes name, View view, bytes weights, uint32_t low, uint32_t high, Hits among, Hits hits) noexcept:
-        """Adds the term's documents in a window, run by run, each with the sum of the weights of its occurrences.
+        """Adds the term's documents in a window, in order, each with the sum of the weights of its occurrences.
 
         Returns a number that no document after the window is below. `among` None: all.
         """
@@ -293,6 +295,8 @@ cdef class Terms:
         cdef uint32_t following = NO_DOC
         cdef uint64_t run
         cdef size_t at
+        if among is None:  # for an even spread
+            reserve_hits(hits, <uint64_t> _postings_of(record).count * (high - low) // (view.documents.end + 1) * 9 // 8 + 1)
         for run in range(<uint64_t> _postings_of(record).last_run + 1):
             if among is None:
                 _skip(&reader, run << 32 | low)
@@ -304,6 +308,8 @@ cdef class Terms:
                     at += 1
             if reader.place >> 32 == run:
                 following = min(following, <uint32_t> reader.place)
+        if _postings_of(record).last_run:
+            hits.settle(KEEP)
         return following
 
     cdef void read_positions(self, bytes name, bytes weights, Hits among, Hits hits) noexcept:
@@ -379,13 +385,15 @@ cdef class Terms:
         cdef bytes name, following = None
         for _ in range(_seek(self, start, &position)):
             record = entry_in(&self._order, &position).record
-            if work > STEP_BYTES:
+            if work > PURGE_BYTES:
                 following = _name(record)
                 break
             work += TERM_BYTES + _postings_of(record).size
             _purge(self, record)
             if not _postings_of(record).size:
                 empty.append(_name(record))
+                if _postings_of(record).language or _postings_of(record).has_sound:
+                    work += STEM_BYTES
             move_on(&self._order, &position)
         for name in empty:
             record = take(&self._table, name, len(name), hash_of(name, len(name)))

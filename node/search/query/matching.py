@@ -76,7 +76,7 @@ def statistics_of(
     view = yield from _view_for(index, root, scope)
     frequencies = {}
     for node in tree.walk(root):
-        for group in (yield from groups_of(index, options, node)) if isinstance(node, Text) else ():
+        for group in (yield from groups_of(index, options, node, budget)) if isinstance(node, Text) else ():
             if (label := group[3]) not in frequencies:
                 budget.charge(_ITERATOR_BYTES + len(label))
                 frequencies[label] = yield from document_frequency(index, view, group)
@@ -121,9 +121,10 @@ class Matcher:
             [] if options.in_keys is None else [self._listed(view.with_keys(options.in_keys))]
         )
         clause = root.among if type(root) is tree.Nearest else root
-        matches = intersection_of([*among, (yield from self._match(clause, among))])
+        is_filtered = type(clause) is not tree.Everything or among or view.excluded
+        if clause is root or is_filtered or options.traces is not None:
+            matches = intersection_of([*among, (yield from self._match(clause, among))])
         if type(root) is tree.Nearest:
-            is_filtered = type(clause) is not tree.Everything or among or view.excluded
             matches = yield from self._nearest(
                 root, (yield from self._collect([matches])) if is_filtered else None
             )
@@ -276,7 +277,7 @@ class Matcher:
             for name in (
                 [value]
                 if isinstance(value, bytes)
-                else (yield from matching_terms(tags, value.prefix, value.glob))
+                else (yield from matching_terms(tags, value.prefix, value.glob, self._budget))
             ):
                 terms[name] = Term(tags, self._view, name, None)
                 if self._ends_step(1):
@@ -314,7 +315,7 @@ class Matcher:
         """A word's frequency and rarity are those in all fields, even if it must be in some."""
         index, view, children = self._index, self._view, []
         placed = self._terms[id(node)] = []
-        for group in (yield from groups_of(index, self._options, node)):
+        for group in (yield from groups_of(index, self._options, node, self._budget)):
             names, _, weight, label = group
             terms = terms_of(index, view, group, node.fields)
             matches = union_of(terms)
@@ -322,11 +323,12 @@ class Matcher:
                 self._words += names
                 placed += terms
                 if self._scorer is not None:
+                    everywhere = matches
                     if node.fields is not None and len(index.text_fields) > 1:
                         everywhere = union_of(terms_of(index, view, group))
                         matches = intersection_of([Scored(matches, Hits.scale, 0), everywhere])
                     having = self._frequencies.get(label) or (
-                        yield from document_frequency(index, view, group)
+                        yield from document_frequency(index, view, group, everywhere)
                     )
                     matches = self._scored(matches, weight, having)
                 children.append(matches)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 from node.base.errors import CommandError
-from node.base.integers import parse_integer
 from node.config import table as directives
 from node.config.config import Config
 from node.search.arguments import Arguments, shown
@@ -14,6 +13,7 @@ from node.search.index.languages import language_named
 SCORERS = (
     b"BM25STD", b"BM25STD.NORM", b"BM25STD.TANH", b"BM25", b"TFIDF", b"TFIDF.DOCNORM", b"DISMAX", b"DOCSCORE",
 )  # fmt: skip
+_DIALECTS = {b"1": 1, b"2": 2, b"3": 3, b"4": 4}
 
 
 class Options:
@@ -32,19 +32,20 @@ class Options:
     in_keys: list[bytes] | None = None
 
     def __init__(self, config: Config) -> None:
-        self.scorer: bytes = config[directives.SEARCH_DEFAULT_SCORER].upper().encode()
-        self.affix_min: int = config[directives.SEARCH_MIN_PREFIX]
-        self.dialect: int = config[directives.SEARCH_DEFAULT_DIALECT]
-        self.timeout_ms: int = config[directives.SEARCH_TIMEOUT]  # 0: none
-        self.allows_partial: bool = config[directives.SEARCH_ON_TIMEOUT] == "return"
+        values = config.values
+        self.scorer: bytes = values[directives.SEARCH_DEFAULT_SCORER].upper().encode()
+        self.affix_min: int = values[directives.SEARCH_MIN_PREFIX]
+        self.dialect: int = values[directives.SEARCH_DEFAULT_DIALECT]
+        self.timeout_ms: int = values[directives.SEARCH_TIMEOUT]  # 0: none
+        self.allows_partial: bool = values[directives.SEARCH_ON_TIMEOUT] == "return"
 
     def take(self, keyword: bytes, args: Arguments) -> bool:
         """Reads the option that starts with `keyword`; False if there is no such option."""
         match keyword:
             case b"DIALECT":
-                self.dialect = parse_integer(args.text(keyword)) or 0
+                self.dialect = _DIALECTS.get(args.text(keyword), 0)
                 self.names_dialect = True
-                if not 1 <= self.dialect <= 4:
+                if not self.dialect:
                     raise CommandError(b"DIALECT requires a non negative integer >=1 and <= 4")
             case b"PARAMS":
                 self._take_params(args.counted(keyword))

@@ -46,6 +46,8 @@ def merged(runs: list[list[RowT]], count: int) -> Steps[list[RowT]]:
 def first_hits(view: View, hits: Hits, count: int, sign: float) -> Steps[list[Ranked]]:
     """Returns the first of a list, by their scores times `sign`."""
     top = Top(view, min(count, len(hits)), sign)
+    if len(hits) <= _STEP_POPS:
+        return top.first_of(hits, 0)
     for start in range(0, len(hits), _STEP_HITS):
         if start:
             yield
@@ -64,10 +66,13 @@ def first_matches(
 ) -> Steps[list[Ranked]]:
     """Returns the matches from `start` to before `end`, by a field or distance; None: by score."""
     index, budget, charged = selection.index, selection.budget, 0
-    sort_keys = None if name is None or name in selection.distances else index.sort_keys.get(name)
+    sort_keys, is_text = None, False
+    if name is not None and name not in selection.distances:
+        sort_keys, is_text = index.sort_keys.get(name), index.schema.by_name[name].kind is not Kind.NUMERIC
     top = Top(selection.view, end, -1 if name is None or is_descending else 1, sort_keys)
-    field = None if name is None or name in selection.distances else index.schema.by_name[name]
-    for number, _ in enumerate(_fill(top, selection, name)):
+    if not is_text and (hits := selection.only_window()) is not None:
+        return top.first_of(hits if name is None else _valued(selection, hits, name), start)
+    for number, _ in enumerate(_fill(top, selection, name, is_text)):
         if (more := top.memory_bytes() - charged) > _UNCHARGED_BYTES:
             budget.charge(more)
             charged += more
@@ -83,7 +88,7 @@ def first_matches(
         if rows:
             yield
         last = top.pop(min(len(top) - start, _STEP_POPS))
-        if field is not None and field.kind is not Kind.NUMERIC:
+        if is_text:
             ranks = ranks_of([None if row[0] else row[1] for row in last], is_descending)
             last = [(False, rank, row[2], row[3]) for rank, row in zip(ranks, last, strict=True)]
         budget.charge(2 * strings_bytes(last))
@@ -93,16 +98,20 @@ def first_matches(
     return rows
 
 
-def _fill(top: Top, selection: Selection, name: bytes | None) -> Iterator[None]:
+def _valued(selection: Selection, hits: Hits, name: bytes) -> Hits:
+    """Returns the hits with a distance or a NUMERIC field as their scores."""
+    if name in selection.distances:
+        return hits.valued(selection.distances[name])
+    return selection.index.numbers[name].for_sorting(hits)
+
+
+def _fill(top: Top, selection: Selection, name: bytes | None, is_text: bool) -> Iterator[None]:
     """Adds one batch of matches in each step."""
-    index = selection.index
     for hits in selection.windows():
-        if name is not None and name in selection.distances:
-            top.add(hits.valued(selection.distances[name]))
-        elif name is None or name in index.sort_keys:
+        if name is None or (is_text and name in selection.index.sort_keys):
             top.add(hits)
-        elif index.schema.by_name[name].kind is Kind.NUMERIC:
-            top.add(index.numbers[name].for_sorting(hits))
+        elif not is_text:
+            top.add(_valued(selection, hits, name))
         else:
             for start in range(0, len(hits), _STEP_POPS):
                 docs = hits.part(start, _STEP_POPS).docs()

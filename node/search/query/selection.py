@@ -14,10 +14,11 @@ from node.search.index.iterators import Matches
 from node.search.index.reading import Source, contents
 from node.search.index.schema import KEY, Kind
 from node.search.index.tokens import fold
-from node.search.index.windows import windows
+from node.search.index.windows import STEP_WORK, windows
 
 BATCH = 1024
 SCORE = b"__score"
+_UNCHARGED_HITS = 256
 
 Value = bytes | float | None
 
@@ -59,6 +60,15 @@ class Selection:
             count += len(hits)
             yield hits
         self._count = count
+
+    def only_window(self) -> Hits | None:
+        """Returns all matches if they are few and quick to find, which saves setting up a stream."""
+        matches, view = self.matches, self.view
+        if matches.estimate > _UNCHARGED_HITS or matches.work > STEP_WORK:
+            return None
+        hits = self._window = view.restrict(matches.read(0, view.end, None))
+        self._count = len(hits)
+        return hits
 
     def batches(self, size: int = BATCH) -> Iterator[list[int]]:
         """Streams the documents. A batch is about a step's work, and may be empty."""

@@ -9,11 +9,13 @@ from itertools import groupby, islice
 from typing import Any
 
 from node.base.errors import CommandError
-from node.base.steps import Steps
+from node.base.steps import Steps, drained, joined
 from node.client.client import Client
 from node.proxy.query import Scope
 from node.resp.encode import array, bulk, simple
 from node.search.arguments import Arguments, shown
+from node.search.budget import REPLY_COPIES, Budget
+from node.search.index.reading import encode_strings
 from node.search.index.schema import Kind
 from node.search.index.tokens import distance_between, fold
 from node.search.query import tree
@@ -29,6 +31,7 @@ class _TermsQuery:
     def __init__(self, search: Search, client: Client, command: bytes, index: bytes) -> None:
         self._index = search.find(client, command, index)
         self._options = Options(search.config)
+        self._budget = Budget(search.memory, client)
 
     @property
     def timeout_ms(self) -> int:
@@ -52,15 +55,17 @@ class TagValuesQuery(_TermsQuery):
             raise CommandError(b"No such field" if field is None else b"Not a tag field")
 
     def part(self, _client: Client, scope: Scope) -> Steps[list[bytes]]:
-        return sorted((yield from self._index.tag_values(self._name, scope)))
+        return self._index.tag_values(self._name, scope, self._budget)
 
     def reply(self, client: Client, parts: list[list[bytes]], _is_partial: bool) -> Steps[bytes]:
-        distinct = (value for value, _ in groupby(merge(*parts)))
-        values: list[bytes] = []
+        distinct = (value for value, _ in groupby(merge(*map(drained, parts))))
+        pieces, count, size = [], 0, 0
         while batch := list(islice(distinct, _TERMS_PER_STEP)):
-            values += batch
+            pieces.append(encode_strings(batch))
+            count, size = count + len(batch), size + REPLY_COPIES * len(pieces[-1])
+            self._budget.charge(max(size - self._budget.size_bytes, 0))  # for the tags of other nodes
             yield
-        return client.reply.set_of_bulks(values)
+        return (yield from joined(pieces, (b"~%d\r\n" if client.protocol == 3 else b"*%d\r\n") % count))
 
 
 class SpellCheckQuery(_TermsQuery):
@@ -93,8 +98,8 @@ class SpellCheckQuery(_TermsQuery):
         for word in self._words:
             # Only the first selection reports its keys.
             same = Scope(scope.slots, scope.excluded)
-            terms = yield from self._index.similar_terms(word, 0, same)
-            terms = terms or (yield from self._index.similar_terms(word, self._distance, same))
+            terms = yield from self._index.similar_terms(word, 0, same, self._budget)
+            terms = terms or (yield from self._index.similar_terms(word, self._distance, same, self._budget))
             similar.append(list(terms.items()))
             yield
         return documents, similar

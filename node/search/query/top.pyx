@@ -55,15 +55,17 @@ cdef class Top:
     def memory_bytes(self):
         return self._capacity * sizeof(Row) + self._text_bytes
 
-    def add(self, Hits hits not None):
+    cpdef add(self, Hits hits):
         """Adds them with their sort keys, or else with their scores as the values."""
         cdef size_t at
         cdef const Hit* items = hits.items
         cdef double sign = self._sign, last = NAN
-        for at in reversed(range(hits.count)):  # values often grow with the numbers, and the newest are wanted
-            if self._sort_keys is not None:
+        if self._sort_keys is not None:
+            for at in reversed(range(hits.count)):
                 self._add_text(sort_key_of(self._sort_keys, items[at].doc), items[at].doc)
-            elif not sign * items[at].score > last:
+            return
+        for at in reversed(range(hits.count)):  # values often grow with the numbers, and the newest are wanted
+            if not sign * items[at].score > last:
                 self._add(Row(sign * items[at].score, NULL, items[at].doc))
                 if self._limit and not self._unordered:
                     last = self._rows[0].value
@@ -119,12 +121,12 @@ cdef class Top:
                 self._drop(row)
         return levels >= STEP_LEVELS
 
-    def end(self):
+    cpdef end(self):
         """Marks the end of the stream. The heap must be settled once more."""
         if self._count < self._limit:
             self._limit = self._unordered = self._count
 
-    def pop(self, size_t count):
+    cpdef list pop(self, size_t count):
         """Removes the last rows. Returns `(is missing, text or value times sign, key, document)` of each, the last first."""
         cdef list rows = []
         cdef Row row
@@ -142,6 +144,16 @@ cdef class Top:
             self._limit = self._count
             self._sink(0, self._rows[self._count])
             self._drop(&row)
+        return rows
+
+    def first_of(self, Hits hits not None, size_t start):
+        """Sorts a whole stream in one step, and returns its rows from `start` on."""
+        self.add(hits)
+        self.end()
+        while self.settle_some():
+            pass
+        cdef list rows = self.pop(self._count - min(start, self._count))
+        rows.reverse()
         return rows
 
     cdef inline void _drop(self, const Row* row) noexcept:

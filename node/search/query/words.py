@@ -6,11 +6,12 @@ from collections.abc import Iterator, Sequence
 
 from node.base.errors import CommandError
 from node.base.steps import Steps
+from node.search.budget import Budget
 from node.search.index import windows
 from node.search.index.documents import View
 from node.search.index.expansion import matching_terms, similar_terms
 from node.search.index.index import ALL_FIELDS, PHONETIC_FIELDS, STEMMED_FIELDS, Index
-from node.search.index.iterators import Term, union_of
+from node.search.index.iterators import Matches, Term, union_of
 from node.search.index.languages import stemmer_of
 from node.search.index.phonetics import sound_of
 from node.search.query import tree
@@ -22,13 +23,13 @@ Group = tuple[Sequence[bytes], int, float, bytes]
 """Words that are scored as one; the kind of fields that count; their weight; their label in statistics."""
 
 
-def groups_of(index: Index, options: Options, node: Text) -> Steps[Iterator[Group]]:
+def groups_of(index: Index, options: Options, node: Text, budget: Budget) -> Steps[Iterator[Group]]:
     if isinstance(node, tree.Word):
         return _groups_of_word(index, options, node)
     if isinstance(node, tree.Pattern):
-        terms = yield from matching_terms(index.words, node.prefix, node.glob)
+        terms = yield from matching_terms(index.words, node.prefix, node.glob, budget)
     else:
-        terms = yield from similar_terms(index.words, node.text, node.distance)
+        terms = yield from similar_terms(index.words, node.text, node.distance, budget)
     return (([term], ALL_FIELDS, node.weight, b"=" + term) for term in terms)
 
 
@@ -60,9 +61,9 @@ def terms_of(index: Index, view: View, group: Group, fields: frozenset[bytes] | 
     return [Term(index.words, view, name, weights) for name in group[0]]
 
 
-def document_frequency(index: Index, view: View, group: Group) -> Steps[int]:
-    """Counts the documents in the view's slots that have any of the words."""
-    matches, count = union_of(terms_of(index, view, group)), 0
+def document_frequency(index: Index, view: View, group: Group, matches: Matches | None = None) -> Steps[int]:
+    """Counts the documents in the view's slots that have any of the words, whose union is `matches`."""
+    matches, count = matches or union_of(terms_of(index, view, group)), 0
     if type(matches) is Term and view.sees_all_entries() and group[1] not in index.partial_kinds:
         return int(matches.estimate)
     for hits in windows.windows(view, matches):

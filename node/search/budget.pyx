@@ -1,25 +1,25 @@
+# cython: language_level=3
 """The memory of queries: a limit for each, and twice that for all together.
 
 A query charges its `Budget` with an upper estimate of what it holds, before it yields. Eviction does not
 count what is charged, nor the replies that clients have yet to read, so a query evicts no key.
 """
 
-from __future__ import annotations
+cimport cython
+from libc.stdint cimport int64_t
 
 import mmap
-from collections.abc import Callable
 
 from node.base.errors import CommandError
-from node.client.client import Client
 from node.config import table as directives
-from node.config.config import Config
 
 REPLY_COPIES = 3
 """A reply is in memory as its rows, as one string, and in the client's output buffer."""
 
-_DEFAULT_BYTES_MIN, _DEFAULT_BYTES_MAX = 32 << 20, 256 << 20
-_BASE_BYTES = 16 << 10  # the objects that every query has
-_SMALL_BYTES = 1 << 20  # a client may hold this much, whatever the others hold
+cdef int64_t _DEFAULT_BYTES_MIN = 32 << 20, _DEFAULT_BYTES_MAX = 256 << 20
+cdef int64_t _BASE_BYTES = 16 << 10  # the objects that every query has
+cdef int64_t _SMALL_BYTES = 1 << 20  # a client may hold this much, whatever the others hold
+
 _REMEDY = b"ask for fewer rows or fields, or read them with FT.AGGREGATE WITHCURSOR"
 _TOO_LARGE = b"The query needs more than %d bytes of memory: %b, or raise search-max-query-memory"
 _TOO_MANY = (
@@ -28,32 +28,35 @@ _TOO_MANY = (
 )
 
 
-class QueryMemory:
+@cython.final
+cdef class QueryMemory:
     """The total of a node's budgets and unread replies."""
 
-    def __init__(self, config: Config) -> None:
-        self._config = config
-        self.charged_bytes = self.released_bytes = 0
-        self.unread: dict[Client, int] = {}  # the most that replies take of each client's output buffer
-        self.arriving: set[Callable[[], int]] = set()  # each gives the size of parts that other nodes send
+    cdef object _config
+    cdef public int64_t charged_bytes, released_bytes
+    cdef readonly dict unread  # by client: the most that replies take of its output buffer
+    cdef readonly set arriving  # functions; each gives the size of parts that other nodes send
 
-    def budget(self, client: Client | None = None) -> Budget:
+    def __cinit__(self, config):
+        self._config, self.unread, self.arriving = config, {}, set()
+
+    def budget(self, client=None):
         return Budget(self, client)
 
-    def limit_bytes(self) -> int:
+    def limit_bytes(self):
         """The limit of one query."""
-        share: int = self._config[directives.MAXMEMORY] // 4 or _DEFAULT_BYTES_MAX
-        chosen: int = self._config[directives.SEARCH_MAX_QUERY_MEMORY]
+        share = self._config[directives.MAXMEMORY] // 4 or _DEFAULT_BYTES_MAX
+        chosen = self._config[directives.SEARCH_MAX_QUERY_MEMORY]
         return chosen or min(max(share, _DEFAULT_BYTES_MIN), _DEFAULT_BYTES_MAX)
 
-    def held_bytes(self) -> int:
+    def held_bytes(self):
         """Returns the total, and forgets the replies that have been sent."""
         if not self.unread and not self.arriving:
             return self.charged_bytes
-        arriving = sum(size() for size in self.arriving)
+        arriving = sum([size() for size in self.arriving])
         return self.charged_bytes + arriving + sum(map(self.unread_bytes, list(self.unread)))
 
-    def unread_bytes(self, client: Client) -> int:
+    def unread_bytes(self, client):
         most = self.unread.pop(client, 0)
         if not most or not (output := client.output_bytes()):
             return 0
@@ -61,15 +64,19 @@ class QueryMemory:
         return size
 
 
-class Budget:
+@cython.final
+cdef class Budget:
     """The memory of one query or cursor. It is released with the last reference to this object.
 
     What is still charged then stands for the reply, until `client` has read it.
     """
 
-    __slots__ = ("_checked_bytes", "_client", "_memory", "size_bytes")
+    cdef QueryMemory _memory
+    cdef object _client
+    cdef int64_t _checked_bytes
+    cdef readonly int64_t size_bytes
 
-    def __init__(self, memory: QueryMemory, client: Client | None = None) -> None:
+    def __cinit__(self, QueryMemory memory not None, client=None):
         self._memory, self._client = memory, client
         self.size_bytes = _BASE_BYTES
         self._checked_bytes = _SMALL_BYTES
@@ -77,14 +84,16 @@ class Budget:
         if client is not None and client.output_bytes() > _SMALL_BYTES:
             self._checked_bytes = 0
 
-    def __del__(self) -> None:
-        memory = self._memory
+    def __del__(self):
+        cdef QueryMemory memory = self._memory
+        if memory is None:  # the constructor has refused its arguments
+            return
         memory.charged_bytes -= self.size_bytes
         memory.released_bytes += self.size_bytes - _BASE_BYTES
         if self._client is not None:
             memory.unread[self._client] = memory.unread.get(self._client, 0) + self.size_bytes
 
-    def charge(self, size_bytes: int) -> None:
+    cpdef charge(self, int64_t size_bytes):
         """Raises CommandError, and charges nothing, if that would exceed a limit."""
         if self.size_bytes + size_bytes > self._checked_bytes and size_bytes > 0:
             self._check(size_bytes)
@@ -93,15 +102,15 @@ class Budget:
         if size_bytes < 0:
             self._memory.released_bytes -= size_bytes
 
-    def check(self, size_bytes: int) -> None:
+    def check(self, int64_t size_bytes):
         """Like `charge`, for memory that is freed or charged before the step ends."""
         self.charge(size_bytes)
         self.release(size_bytes)
 
-    def release(self, size_bytes: int) -> None:
+    def release(self, int64_t size_bytes):
         self.charge(-size_bytes)
 
-    def _check(self, more_bytes: int) -> None:
+    cdef _check(self, int64_t more_bytes):
         size, limit = self.size_bytes + more_bytes, self._memory.limit_bytes()
         if size > limit:
             raise CommandError(_TOO_LARGE % (limit, _REMEDY))
