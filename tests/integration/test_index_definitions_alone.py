@@ -146,21 +146,32 @@ def test_documents_are_deleted_in_batches_between_other_requests(ready_node):
     with (
         redis.Redis(port=node.port) as client,
         socket.create_connection(("127.0.0.1", node.port)) as dropping,
+        dropping.makefile("rb") as replies,
     ):
-        client.eval("for n = 1, 3000 do redis.call('HSET', 'p:' .. n, 't', 'x') end", 0)
+        client.eval("for n = 1, 10000 do redis.call('HSET', 'p:' .. n, 't', 'x') end", 0)
         for line in ("HSET q:1 t x", "FT.CREATE i PREFIX 1 p: SCHEMA t TAG", "FT.CREATE j SCHEMA t TAG"):
             ask(line)
         ask("FT.ALIASADD a i")
-        ask("CLIENT PAUSE 60000 WRITE")
-        dropping.sendall(b"FT.DROPINDEX a DD\r\n")
-        wait_until(lambda: client.info()["blocked_clients"] == 1, "the request waits")
-        with socket.create_connection(("127.0.0.1", node.port)) as moving, dropping.makefile("rb") as replies:
-            moving.sendall(b"BLPOP none 0.008\r\nFT.ALIASUPDATE a j\r\n")  # fewer milliseconds than batches
-            wait_until(lambda: client.info()["blocked_clients"] == 2, "the other waits behind it")
-            ask("CLIENT UNPAUSE")
-            assert replies.readline().startswith(b"-The index was replaced")
-            dropping.sendall(b"FT.DROPINDEX i DD\r\nDBSIZE\r\n")
-            assert (replies.readline(), replies.readline()) == (b"+OK\r\n", b":1\r\n")
+
+        def interrupted(name: str, command: str) -> bytes:
+            """Worker threads resume clients in any order, so the other one polls for the first batch."""
+            ask(f"FT.SEARCH {name} *")  # waits for the scan
+            script = f"if redis.call('DBSIZE') < {ask('DBSIZE')} then redis.pcall(unpack(ARGV)) end"
+            ask("CLIENT PAUSE 60000 WRITE")
+            dropping.sendall(f"FT.DROPINDEX {name} DD\r\n".encode())
+            with socket.create_connection(("127.0.0.1", node.port)) as other:
+                other.sendall(f'BLPOP none 0.001\r\nEVAL "{script}" 0 {command}\r\n'.encode() * 500)
+                wait_until(lambda: client.info()["blocked_clients"] == 2, "both requests wait")
+                ask("CLIENT UNPAUSE")
+                reply = replies.readline()
+                ask("CLIENT KILL ADDR {}:{}".format(*other.getsockname()))
+            return reply
+
+        assert interrupted("a", "FT.ALIASUPDATE a j").startswith(b"-The index was replaced")
+        assert interrupted("i", "FT.DROPINDEX i").startswith(b"-")
+        ask("FT.CREATE i PREFIX 1 p: SCHEMA t TAG")
+        dropping.sendall(b"FT.DROPINDEX i DD\r\nDBSIZE\r\n")
+        assert (replies.readline(), replies.readline()) == (b"+OK\r\n", b":1\r\n")
     assert ask("FT.SEARCH j * NOCONTENT") == [1, "q:1"]
     ask("DEBUG LOADAOF")
     assert (ask("FT._LIST"), ask("KEYS *")) == (["j"], ["q:1"])

@@ -115,7 +115,7 @@ class Change:
         if deletes:
             self._check_deleting()
             index = search.find(client, self._name, self._argv[1])
-            keys, are_last = search.deletions.next_keys(client, self._argv, index)
+            keys, are_last = search.deletions.next_keys(client, index)
             commands = [[b"DEL", key] for key in keys if client.remove(key) is not None]
             for _, key in commands:
                 client.changed(EventClass.GENERIC, b"del", key)
@@ -164,7 +164,7 @@ class Change:
 
     async def _delete_documents(self) -> None:
         self._check_deleting()
-        progress = Progress(self._argv[1], schema_named(self._search, self._argv[1]).identity)
+        progress = Progress(schema_named(self._search, self._argv[1]).identity)
         while progress.left:
             await self._queries.gather(self._client, self._argv, partial(self._batch_query, progress))
             await self._queries.delete(self._client, progress.keys)

@@ -40,7 +40,6 @@ class _Batch(NamedTuple):
 class Progress:
     """Of one request. A batch grows by what other clients have added, so the deletion always ends."""
 
-    name: bytes  # in the request
     identity: bytes  # of the index
     keys: Sequence[bytes] = ()  # to delete now
     left: int = _NUMBERS
@@ -65,21 +64,21 @@ class Deletions:
 
     def __init__(self, timers: Timers) -> None:
         self._timers = timers
-        self._running: dict[Client, Progress] = {}
+        self._running: dict[Client, tuple[int, Progress]] = {}  # with the number of the client's request
 
-    def next_keys(self, client: Client, argv: list[bytes], index: Index) -> tuple[Sequence[bytes], bool]:
+    def next_keys(self, client: Client, index: Index) -> tuple[Sequence[bytes], bool]:
         """Returns the keys to delete now, and whether they are the last. Raises CommandError."""
-        progress = self._running.pop(client, None)
+        request, progress = self._running.pop(client, (0, None))
         if not client.may_block or client.from_primary:
             return index.keys(), True
-        if progress is None or progress.name != argv[1]:
+        if progress is None or request != client.total_commands:  # an error has ended the earlier one
             self._running = {other: each for other, each in self._running.items() if not other.closing}
-            progress = Progress(argv[1], index.schema.identity)
+            progress = Progress(index.schema.identity)
         size, progress.keys = progress.batch_size(index), ()
         if next(index.scanned(), True):
             progress.advance([_read_batch(index, _ALL_SLOTS, index.documents.count, progress.position, size)])
         if progress.left:
-            self._running[client] = progress
+            self._running[client] = client.total_commands, progress
         return progress.keys, not progress.left
 
     def postpone(self, clients: Clients, client: Client) -> Block:
@@ -127,6 +126,7 @@ class BatchQuery:
 
 def _read_batch(index: Index, slots: bytes, count: int, position: int, size: int) -> _Batch:
     """Returns about `size` of the `count` keys in these slots."""
+    index.delay_purge()
     if count <= size:
         return _Batch((count and index.documents.keys_in(slots, 0, _NUMBERS)) or [], 0, 0)
     keys: list[bytes] = []
