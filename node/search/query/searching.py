@@ -148,6 +148,8 @@ class SearchQuery:
     def _rows_part(self, asked: Round, scope: Scope) -> Steps[tuple[int, list[_Row]]]:
         """Returns the count, and the sorted rows."""
         selection = yield from self._select(asked, scope)
+        if not selection.matches.estimate:
+            return 0, []
         name, start, end, ranked = self._sort_name, 0, self._offset + self._count, []
         if scope.slots is None:
             self._has_all_rows, start = True, self._offset

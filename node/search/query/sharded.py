@@ -115,7 +115,7 @@ class ShardedSearchQuery(SearchQuery):
             if self._differs_from_earlier_releases():
                 raise
             parts = yield from shards.ask()
-        return (yield from self.reply(client, [part[:2] for part in parts], shards.is_partial))
+        return (yield from self.reply(client, [part[:2] for part in parts if part[0]], shards.is_partial))
 
     def _deep_page(self, shards: Shards, statistics: Statistics | None) -> Steps[tuple[int, list[Any]]]:
         parts = yield from shards.ask(Round(RANKS, statistics))
