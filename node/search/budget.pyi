@@ -1,5 +1,3 @@
-from collections.abc import Callable
-
 from node.client.client import Client
 from node.config.config import Config
 
@@ -9,7 +7,6 @@ class QueryMemory:
     charged_bytes: int
     released_bytes: int
     unread: dict[Client, int]
-    arriving: set[Callable[[], int]]
     def __init__(self, config: Config) -> None: ...
     def budget(self, client: Client | None = None) -> Budget: ...
     def limit_bytes(self) -> int: ...

@@ -35,10 +35,9 @@ cdef class QueryMemory:
     cdef object _config
     cdef public int64_t charged_bytes, released_bytes
     cdef readonly dict unread  # by client: the most that replies take of its output buffer
-    cdef readonly set arriving  # functions; each gives the size of parts that other nodes send
 
     def __cinit__(self, config):
-        self._config, self.unread, self.arriving = config, {}, set()
+        self._config, self.unread = config, {}
 
     def budget(self, client=None):
         return Budget(self, client)
@@ -51,10 +50,9 @@ cdef class QueryMemory:
 
     def held_bytes(self):
         """Returns the total, and forgets the replies that have been sent."""
-        if not self.unread and not self.arriving:
+        if not self.unread:
             return self.charged_bytes
-        arriving = sum([size() for size in self.arriving])
-        return self.charged_bytes + arriving + sum(map(self.unread_bytes, list(self.unread)))
+        return self.charged_bytes + sum(map(self.unread_bytes, list(self.unread)))
 
     def unread_bytes(self, client):
         most = self.unread.pop(client, 0)
