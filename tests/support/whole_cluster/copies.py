@@ -76,12 +76,13 @@ def compare_imported_files(operator: Operator, original: DataSet) -> None:
     ]
     turns = max(map(len, shards)) if "SHOAL_SOAK_S" in os.environ else 1
     has_aof = (setup.aof or setup.durable) and not setup.renamed
+    existing = "--skip-existing" if setup.indexes else "--replace"  # each file has all the indexes
     for turn, name in product(range(turns), ("dump.rdb", "appendonlydir") if has_aof else ("dump.rdb",)):
         with _about(f"the import of {name}"):
             with deployment.connect(deployment.proxy_port) as cluster:
                 cluster.call("FLUSHALL")
             for number, folders in enumerate(shards, turn):
-                operator.ctl("import", folders[number % len(folders)] / name, "--replace", "--yes")
+                operator.ctl("import", folders[number % len(folders)] / name, existing, "--yes")
             compare_refilled(deployment, original)
 
 
