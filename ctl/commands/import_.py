@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 import tempfile
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -39,11 +40,13 @@ from ctl.execute.importing.file import files_of, import_files, look_at_files
 from ctl.execute.importing.live import LiveImport
 from ctl.execute.importing.run import Order, at_source, look_at_server, look_at_target, run_import
 from ctl.execute.restore.run import Into
+from ctl.plan.capacity import REMEDY
 from ctl.plan.import_ import Mode, Origin, plan_reopening
 from ctl.plan.restore import Restore
 from ctl.render import backup as show
 from ctl.render import machine
 from ctl.render.console import say, stdout
+from ctl.render.terminal import warn
 from ctl.text import count
 
 SECONDS = click.FloatRange(0.1)
@@ -118,16 +121,22 @@ def _dry_run(order: Order, origin: Origin, plan: Restore, *, as_json: bool) -> N
     if not as_json:
         show.print_restore(stdout(), plan)
     with show.transfer_progress(quiet=as_json) as on_progress:
-        outcome = run(lambda: predict(order, origin, on_progress), ends=ENDS)
+        prediction = run(lambda: predict(order, origin, on_progress), ends=ENDS)
+    outcome = prediction.outcome
     lines = [*map(str.strip, show.left_out_lines(outcome)), *filter(None, [outcome.torn])]
+    lines += [f"keys that do not fit: {text}" for text in prediction.shortages]
     if as_json:
+        plan = replace(plan, risks=(*plan.risks, *prediction.warnings))
         say(machine.text({**show.restore_document(plan), "left_out": [*lines]}))
         click.get_current_context().exit(EXIT_FAILED if lines else 0)
+    for warning in prediction.warnings:
+        warn(stdout(), warning)
     if lines:
         say("would not be written:", err=True)
         for line in lines:
             say(f"  {line}", err=True)
-        raise CtlError("the import would be incomplete", show.left_out(outcome)[1])
+        hint = REMEDY if prediction.shortages else show.left_out(outcome)[1]
+        raise CtlError("the import would be incomplete", hint)
     say(f"{count(outcome.restored, 'key')} can be imported; nothing was changed")
 
 

@@ -7,10 +7,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
-from ctl.text import name_of
+from ctl.text import count, name_of
 
 LISTED_MAX = 1000
-Subject = Literal["key", "library", "index"]
+Subject = Literal["key", "library", "index", "alias", "dictionary"]
 Kind = Literal["missing", "extra", "type", "value", "ttl", "field-ttl", "groups", "definition", "undecided"]
 _PHRASES: dict[Kind, str] = {
     "value": "the value differs",
@@ -23,18 +23,23 @@ _PHRASES: dict[Kind, str] = {
 class Content(NamedTuple):
     """A value or a definition, independent of its encoding. `parts` has a digest for each way to differ.
 
-    `inexact` is the name and digest of a part that only Shoal replicates exactly.
+    `inexact` is the name and digest of a part that only Shoal replicates exactly. `words` are those of a
+    dictionary.
     """
 
     type_name: str
     parts: tuple[tuple[Kind, int], ...]
     length: int | None = None
     inexact: tuple[str, int] | None = None
+    words: frozenset[bytes] = frozenset()
 
 
 class Mismatch(NamedTuple):
     kind: Kind
     detail: str
+
+
+NOT_IN_SOURCE = Mismatch("extra", "not in the source")
 
 
 class Difference(NamedTuple):
@@ -58,7 +63,7 @@ class Report:
 
     `undecided` are the keys that changed during every attempt to compare them. `tolerated` counts the values
     that differ only in an inexact part, by the name of that part. `unread` says which parts of a file
-    could not be read.
+    could not be read. `unlisted` says which definitions a server does not list; that is no failure.
     """
 
     keys: int = 0
@@ -69,6 +74,7 @@ class Report:
     undecided: list[Difference] = field(default_factory=list)
     tolerated: Counter[str] = field(default_factory=Counter)
     unread: list[str] = field(default_factory=list)
+    unlisted: str = ""
     notes: list[str] = field(default_factory=list)
 
     @property
@@ -86,7 +92,7 @@ class Report:
 def compare(source: Content | None, copy: Content | None, *, exact: bool) -> Mismatch | None:
     """How the copy differs; None stands for an absent value. Inexact parts count only if `exact`."""
     if source is None:
-        return None if copy is None else Mismatch("extra", "not in the source")
+        return None if copy is None else NOT_IN_SOURCE
     if copy is None:
         return Mismatch("missing", "missing")
     if source.type_name != copy.type_name:
@@ -98,7 +104,16 @@ def compare(source: Content | None, copy: Content | None, *, exact: bool) -> Mis
             return Mismatch(kind, f"{copy.type_name} of length {copy.length:,}, expected {source.length:,}")
     if exact and source.inexact and source.inexact != copy.inexact:
         return Mismatch(source.parts[-1][0], f"its {source.inexact[0]} differ")
-    return None
+    return None if source.words == copy.words else _compare_words(source.words, copy.words)
+
+
+def _compare_words(source: frozenset[bytes], copy: frozenset[bytes]) -> Mismatch:
+    missing = source - copy
+    words = missing or copy - source
+    number, example = count(len(words), "word"), f"such as '{name_of(min(words)[:200])}'"
+    if missing:
+        return Mismatch("definition", f"lacks {number}, {example}")
+    return Mismatch("extra", f"{number} not in the source, {example}")
 
 
 def compare_expiry(source_ms: int, copy_ms: int, now_ms: int, tolerance_ms: int) -> Mismatch | None:
@@ -111,4 +126,8 @@ def compare_expiry(source_ms: int, copy_ms: int, now_ms: int, tolerance_ms: int)
     return Mismatch("ttl", f"{found}, expected {expected}")
 
 
-Definitions = Mapping[tuple[Subject, bytes], Content]
+class Definitions(NamedTuple):
+    """What a node has besides keys. Unless it `is_complete`, its aliases and dictionaries are unknown."""
+
+    contents: Mapping[tuple[Subject, bytes], Content]
+    is_complete: bool = True

@@ -16,7 +16,7 @@ def report_lines(report: Report) -> Iterator[str]:
     yield from map(str, [*found, *sorted(report.undecided)][:SHOWN_MAX])
     if (more := report.counts.total() + len(report.undecided) - SHOWN_MAX) > 0:
         yield f"and {more:,} more; --json lists up to {LISTED_MAX:,}"
-    yield from (f"not compared: {each}" for each in report.unread)
+    yield from (f"not compared: {each}" for each in _not_compared(report))
     yield from _notes(report)
     compared = [count(report.keys, "key")]
     if report.libraries:
@@ -24,6 +24,10 @@ def report_lines(report: Report) -> Iterator[str]:
     if report.indexes:
         compared.append(f"{report.indexes:,} search index{'es' * (report.indexes > 1)}")
     yield f"{', '.join(compared)} compared: {_verdict(report)}"
+
+
+def _not_compared(report: Report) -> list[str]:
+    return [*report.unread, *filter(None, [report.unlisted])]
 
 
 def _verdict(report: Report) -> str:
@@ -52,7 +56,7 @@ def report_document(report: Report) -> dict[str, Any]:
         "differences": [*map(_document, report.differences)],
         "undecided_count": len(report.undecided),
         "undecided": [*map(_document, report.undecided[:LISTED_MAX])],
-        "not_compared": report.unread,
+        "not_compared": _not_compared(report),
         "notes": [*_notes(report)],
     }
 

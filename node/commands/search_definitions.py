@@ -79,6 +79,17 @@ def ft_list(queries: SpanningQueries, search: Search, client: Client, _argv: lis
     )
 
 
+@_listing(b"FT._NAMES", 1, "8.8.0", "admin")
+def ft_names(queries: SpanningQueries, search: Search, client: Client, _argv: list[bytes]) -> bytes | Block:
+    """Internal: returns all aliases, each with its index, and the names of all dictionaries."""
+
+    def reply() -> bytes:
+        aliases = ([alias, name] for name, index in search.indexes.items() for alias in index.schema.aliases)
+        return array([array([*map(bulks, sorted(aliases))]), bulks(sorted(search.dictionaries))])
+
+    return queries.when_current(client, reply)
+
+
 @_listing(b"FT.SYNDUMP", 2, "1.2.0")
 def ft_syndump(queries: SpanningQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the terms that have synonyms, each with its groups."""

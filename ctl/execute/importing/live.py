@@ -72,6 +72,7 @@ class LiveImport:
     uninterruptible: trio.CancelScope = field(default_factory=trio.CancelScope)
     writes: SourceWrites | None = None
     is_stopped: bool = False
+    resynced_for: set[Difference] = field(default_factory=set)
 
     async def run(self) -> Outcome:
         """Raises CtlError with a hint on how to resume."""
@@ -375,7 +376,13 @@ class Sync:
 
     async def _repair(self, differences: list[Difference]) -> None:
         if definition := next((each for each in differences if each.subject != "key"), None):
-            raise ResyncError(f"the cluster differs from the source: {definition}")
+            text = f"the cluster differs from the source: {definition}"
+            if definition in self._job.resynced_for:
+                raise CtlError(
+                    text, "Without --replace, an index that the cluster has already stays as it is."
+                )
+            self._job.resynced_for.add(definition)
+            raise ResyncError(text)
         for each in differences:
             owner = self._origin.owner_of(each.db, each.name)
             follower = next(follower for follower in self._followers if follower.node == owner)
@@ -449,6 +456,8 @@ class Sync:
             f"{count(number, 'value')} may differ in {part}, which the source does not replicate exactly."
             for part, number in report.tolerated.items()
         ]
+        if report.unlisted:
+            self._outcome.notes.append(f"Not compared: {report.unlisted}.")
         if report.undecided:
             self._outcome.notes.append(
                 f"{count(len(report.undecided), 'key')} changed too often to be verified, "
@@ -458,5 +467,5 @@ class Sync:
 
 
 def _differences(report: Report) -> list[Difference]:
-    """The cluster may have libraries and indexes of its own."""
+    """The cluster may have libraries and search definitions of its own."""
     return [each for each in report.differences if each.subject == "key" or each.kind != "extra"]

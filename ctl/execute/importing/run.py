@@ -207,7 +207,7 @@ async def look_at_target(order: Order, origin: Origin) -> Restore:
             snapshot, origin, order.into.existing, databases, order.mode, table,
             resumes=resumes, keeps_expired=keeps_expired,
         )  # fmt: skip
-        await _require_commands(fleet, snapshot.views[0].address, _NEEDED_AT_TARGET[order.mode])
+        await require_commands(fleet, snapshot.views[0].address, _NEEDED_AT_TARGET[order.mode])
     await _check_source(order, origin)
     return plan
 
@@ -216,14 +216,14 @@ async def _check_source(order: Order, origin: Origin) -> None:
     """Raises CtlError for what the source would refuse later."""
     async with Fleet(order.credentials) as fleet:
         for node in origin.nodes:
-            await _require_commands(fleet, node, _NEEDED_AT_SOURCE[order.mode])
+            await require_commands(fleet, node, _NEEDED_AT_SOURCE[order.mode])
         if order.users:
             await source_users(fleet, origin, are_wanted=True)
         if order.mode == "cutover":
             await SourceWrites(fleet, origin.nodes, origin.replicas).prepare()
 
 
-async def _require_commands(fleet: Fleet, node: Address, lines: Sequence[str]) -> None:
+async def require_commands(fleet: Fleet, node: Address, lines: Sequence[str]) -> None:
     """Raises CtlError if a command is unknown or forbidden. None of them runs: each is queued in a
     transaction, which is discarded. ACL DRYRUN answers for those that a transaction cannot have.
     """

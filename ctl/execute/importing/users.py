@@ -5,6 +5,8 @@ The default user and ctl's own are never changed, because ctl and the cluster's 
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable, Mapping
+
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather, some_are_silent
@@ -14,7 +16,7 @@ from ctl.inspection import user_digest
 from ctl.plan.import_ import Origin
 from ctl.plan.restore import Existing, Outcome
 from ctl.plan.users import shared
-from ctl.snapshot import NodeView, server_name
+from ctl.snapshot import Address, server_name
 from ctl.text import listed
 
 
@@ -38,10 +40,12 @@ async def copy_users(
     routes: Routes,
     existing: Existing,
     outcome: Outcome,
-    *,
-    dry_run: bool = False,
+    dry_run: Callable[[str, str], Awaitable[str]] | None = None,
 ) -> None:
-    """Unless they `are_wanted`, only notes the users that the cluster lacks. Raises CtlError."""
+    """Unless they `are_wanted`, only notes the users that the cluster lacks. Raises CtlError.
+
+    With `dry_run` nothing is written. It takes a name and rules, and predicts the result of `give_user`.
+    """
     fleet = routes.fleet
     users, differing = await source_users(source, origin, are_wanted=are_wanted)
     if not users and not differing:
@@ -56,6 +60,7 @@ async def copy_users(
     if snapshot.unreachable:
         raise some_are_silent(snapshot.unreachable)
     [login] = await fleet.pipeline(routes.owner(0), [("CONFIG", "GET", "masteruser")])
+    servers = {view.address: server_name(view.info) for view in snapshot.views}
     for name, rules in users.items():
         is_login = name == fleet.credentials.user or login == [b"masteruser", name.encode()]
         is_other = name in there and user_digest(there[name]) != user_digest(rules)
@@ -65,8 +70,9 @@ async def copy_users(
         elif is_other and existing == "refuse" and name not in outcome.users:
             outcome.skipped[f"ACL user {name}"] = "the cluster has another; --replace replaces it"
         elif dry_run:
-            continue
-        elif why := await _give(fleet, snapshot.views, name, rules):
+            if (is_other or name not in there) and (why := await dry_run(name, rules)):
+                outcome.skipped[f"ACL user {name}"] = why
+        elif why := await give_user(fleet, servers, name, rules):
             outcome.skipped[f"ACL user {name}"] = why
         else:
             outcome.users.add(name)
@@ -77,11 +83,11 @@ async def copy_users(
             outcome.notes.append(f"The ACL users last only until a restart: {error.text}.")
 
 
-async def _give(fleet: Fleet, views: tuple[NodeView, ...], name: str, rules: str) -> str:
+async def give_user(fleet: Fleet, servers: Mapping[Address, str], name: str, rules: str) -> str:
     """Returns why a node refused the user, if one did."""
     try:
-        for view in views:
-            await give_users(fleet, view.address, server_name(view.info), {name: rules})
+        for node, server in servers.items():
+            await give_users(fleet, node, server, {name: rules})
     except UnreachableError:
         raise
     except CtlError as error:

@@ -39,6 +39,7 @@ class Indexes:
         self._seen: set[Catalog | ModuleAux] = set()
         self._created: dict[bytes, Argv] = {}  # the FT.CREATE of each index
         self._left_out: set[bytes] = set()
+        self._aliases: set[bytes] = set()  # that came from the source
         self._lock = trio.Lock()
 
     async def load(self, record: Catalog | ModuleAux) -> None:
@@ -120,11 +121,26 @@ class Indexes:
     async def _change(self, argv: Argv) -> None:
         if argv[0] == b"FT.ALIASADD" and self._existing == "replace":
             argv = [b"FT.ALIASUPDATE", *argv[1:]]
+        if argv[0] == b"FT.ALIASADD" and await self._is_taken(argv[1], argv[-1]):
+            what, why = f"search alias {shown(argv[1])}", "the cluster uses it for another index"
+            if self._existing == "skip":
+                self._note(f"The {what} was skipped: {why}.")
+            else:
+                self._outcome.definitions[what] = f"{why}; --replace moves it"
+            return
+        if argv[0] in (b"FT.ALIASADD", b"FT.ALIASUPDATE"):
+            self._aliases.add(argv[1])
         if argv[0] == b"FT.DICTADD":
             self._on_created([b"FT.DICTDEL", *argv[1:]])
         why = await self._refusal(argv)
         if why and not was_done_before(why):
             self._outcome.definitions[f"{argv[0].decode()} {shown(argv[1])}"] = why
+
+    async def _is_taken(self, alias: bytes, index: bytes) -> bool:
+        if alias in self._aliases:
+            return False
+        [info] = await self._routes.fleet.pipeline(self._routes.owner(0), [("FT.INFO", alias)])
+        return isinstance(info, list) and info[:2] != [b"index_name", index]
 
     async def _refusal(self, argv: Argv) -> str:
         """Sends a command. Empty if it succeeds."""

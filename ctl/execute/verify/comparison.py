@@ -284,19 +284,23 @@ class Comparison:
         sources = await self.source.on_each(partial(read, self.source))
         await self.caught_up()
         copies = await self.copy.on_each(partial(read, self.copy))
-        expected = {name: content for each in sources.values() for name, content in each.items()}
+        expected = {name: content for each in sources.values() for name, content in each.contents.items()}
         self.report.indexes = sum(subject == "index" for subject, _ in expected)
-        self.report.libraries = len(expected) - self.report.indexes
+        self.report.libraries = sum(subject == "library" for subject, _ in expected)
+        names = set(expected).union(*(each.contents for each in copies.values()))
+        if silent := [node for node, each in (sources | copies).items() if not each.is_complete]:
+            self.report.unlisted = f"search aliases and dictionaries, which {silent[0]} does not list"
+            names = {name for name in names if name[0] not in ("alias", "dictionary")}
         differences = []
-        for name in sorted(expected if self.allows_extra else set(expected).union(*copies.values())):
+        for name in sorted(names):
             by_node = {
-                str(node): compare(expected.get(name), found.get(name), exact=self._is_exact)
+                str(node): compare(expected.get(name), found.contents.get(name), exact=self._is_exact)
                 for node, found in copies.items()
             }
             if len(alike := set(by_node.values())) == 1:
                 by_node = {self.node: alike.pop()}
             for node, each in by_node.items():
-                if each is not None:
+                if each is not None and not (self.allows_extra and each.kind == "extra"):
                     differences.append(Difference(name[0], name[1], each.kind, each.detail, node=node))
         return differences
 

@@ -25,7 +25,7 @@ from ctl.execute.verify.run import Verification
 from ctl.execute.verify.side import Cluster, Server, open_cluster, open_server
 from ctl.plan.backup import MANIFEST, Ownership, Transfer
 from ctl.plan.selection import EVERYTHING
-from ctl.plan.verify import Report, Subject
+from ctl.plan.verify import NOT_IN_SOURCE, Report, Subject
 from node.base.free_memory import free_bytes
 
 OnProgress = Callable[[Transfer], None]
@@ -67,9 +67,10 @@ async def _verify_backup(job: Verification, cluster: Cluster, path: Path, on_pro
             comparison = job.comparison(source, cluster, checkpoint)
             comparison.ignores, comparison.report = partial(_is_elsewhere, shard.ownership), report
             await comparison.run(on_progress, f"verifying {title}")
-            defined.update(await read_definitions(source, source.nodes[0], indexes=True))
+            defined.update((await read_definitions(source, source.nodes[0], indexes=True)).contents)
     # A restore gives every primary the definitions of all shards.
-    for difference in [each for each in report.differences if each.kind == "extra" and each[:2] in defined]:
+    extra = [each for each in report.differences if (each.kind, each.detail) == NOT_IN_SOURCE]
+    for difference in [each for each in extra if each[:2] in defined]:
         report.differences.remove(difference)
         report.counts["extra"] -= 1
     return report

@@ -1,4 +1,4 @@
-"""Reads keys, function libraries and search indexes from one side. All functions raise CtlError."""
+"""Reads keys, function libraries and search definitions from one side. All functions raise CtlError."""
 
 from __future__ import annotations
 
@@ -128,10 +128,24 @@ async def read_definitions(side: Server, node: Address, *, indexes: bool) -> Def
     for library in map(_pairs, await listing("FUNCTION", "LIST", "WITHCODE")):
         code = hash(library[b"library_code"])
         found["library", library[b"library_name"]] = Content("library", (("definition", code),))
-    for name in await listing("FT._LIST") if indexes else ():
+    if not indexes:
+        return Definitions(found)
+    for name in await listing("FT._LIST"):
         if info := _pairs(await listing("FT.INFO", name)):
             found["index", name] = _index(info, _pairs(await listing("FT.SYNDUMP", name)))
-    return found
+    [names] = await side.ask(node, [("FT._NAMES",)])
+    if isinstance(names, ReplyError):
+        if names.code not in ("ERR", "NOPERM"):
+            raise refusal(node, "FT._NAMES", names)
+        lacks_search = bool(errors_in(await side.ask(node, [("FT._LIST",)])))
+        return Definitions(found, is_complete=lacks_search)
+    aliases, dictionaries = names
+    for alias, index in aliases:
+        found["alias", alias] = Content("alias", (("definition", hash(index)),))
+    for name in dictionaries:
+        if words := frozenset(await side.call(node, "FT.DICTDUMP", name)):
+            found["dictionary", name] = Content("dictionary", (), words=words)
+    return Definitions(found)
 
 
 def _index(info: dict[bytes, Any], synonyms: dict[bytes, Any]) -> Content:

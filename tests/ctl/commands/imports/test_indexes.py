@@ -48,6 +48,28 @@ def test_a_file_of_redis_brings_its_indexes(target: Any, call: Caller) -> None:
     assert call("FT.SEARCH", "shop", "boiler", "NOCONTENT") == [1, b"p:1"]
     assert call("FT.SEARCH", "people", "ismissing(@skills)", "NOCONTENT", "DIALECT", 2) == [1, b"u:2"]
     assert call("FT.DICTDUMP", "words") == [b"kettle"]
+    assert "not compared" not in target("verify", str(RECORDINGS / "search.rdb"))
+    call("FT.ALIASDEL", "shop")
+    call("FT.DICTDEL", "words", "kettle")
+    report = target.json("verify", str(RECORDINGS / "search.rdb"), status=1)
+    assert [each["name"] for each in report["differences"]] == ["shop", "words"]
+
+
+def test_a_cutover_accepts_the_clusters_own_words(target: Any, call: Caller, source: Any) -> None:
+    call("FT.DICTADD", "words", "kettle")
+    assert target.json("import", source.address, "--cutover", "--yes")["verified"]
+
+
+def test_an_alias_that_is_taken_is_reported(target: Any, call: Caller, source: Any) -> None:
+    call("FT.CREATE", "own", "SCHEMA", "t", "TEXT")
+    call("FT.ALIASADD", "alias", "own")
+    for option in ("--dry-run", "--yes"):
+        assert "search alias 'alias'" in target("import", source.address, option, status=1)
+    said = target("import", source.address, "--cutover", "--yes", "--exclude", "*", status=1)
+    assert "alias 'alias': the definition differs" in said
+    assert said.count("starts over") == 1
+    target("import", source.address, "--cutover", "--yes", "--replace")
+    check(call)
 
 
 def test_a_server_and_its_aof_bring_their_indexes(target: Any, call: Caller, source: Any) -> None:

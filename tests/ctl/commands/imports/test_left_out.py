@@ -124,6 +124,17 @@ def older(shared_target: Any, tmp_path: Path, free_run: Callable[[int], int]) ->
     ctl("destroy", "--yes", "--timeout", "0.5")
 
 
+@pytest.mark.extended
+def test_a_dry_run_says_what_it_cannot_check_for_redis(start: Any, older: Any) -> None:
+    source = start("shoal")
+    source.function_load(CODE)
+    source.execute_command("ACL SETUSER", "app")
+    assert older.json("import", source.address, "--users", "--dry-run")["risks"] == [
+        "The code of function libraries was not checked: the cluster does not run Shoal.",
+        "The rules of ACL users were not checked: the cluster does not run Shoal.",
+    ]
+
+
 def test_rejected_values_are_reported_and_the_rest_is_imported(start: Any, older: Any) -> None:
     """From an append-only file, with the commands that follow for them; from a server; and in a cut-over."""
     source = start("valkey-9/valkey-server", "--appendonly", "yes")

@@ -152,6 +152,53 @@ def test_the_same_commands_give_equal_data_on_other_servers(
     assert found(verify, server.address) == {"stream": "groups"}
 
 
+@pytest.mark.parametrize(
+    "kind", ["server", *(pytest.param(k, marks=pytest.mark.extended) for k in ("rdb", "backup"))]
+)
+def test_aliases_synonyms_and_dictionaries_are_compared(
+    ctl: Any, verify: Verify, source: Node, cluster: Cluster, tmp_path: Path, kind: str
+) -> None:
+    for port in (source.port, cluster.proxy_port):
+        send(port, "FT.CREATE i SCHEMA t TEXT; FT.CREATE j SCHEMA t TEXT; FT.SYNUPDATE i g a b")
+        send(port, "FT.ALIASADD moved i; FT.ALIASADD gone i")
+        send(port, "FT.DICTADD fewer a b; FT.DICTADD more a; FT.DICTADD lost a")
+    source.call("SAVE")
+    name = str({"server": source.address, "rdb": source.directory / "dump.rdb"}.get(kind, tmp_path / "b"))
+    if kind == "backup":
+        ctl("backup", "--addr", cluster.nodes[0].address, name)
+    assert verify(name) == "0 keys, 2 search indexes compared: equal\n"
+    send(cluster.proxy_port, "FT.ALIASADD new i; FT.DICTADD more b; FT.DICTADD own a")
+    verify(name, "--ignore-extra")
+    send(cluster.proxy_port, "FT.ALIASUPDATE moved j; FT.ALIASDEL gone; FT.SYNUPDATE i g c")
+    send(cluster.proxy_port, "FT.DICTDEL fewer b; FT.DICTDEL lost a")
+    assert verify(name, status=1).splitlines()[:-1] == [
+        "dictionary 'fewer': lacks 1 word, such as 'b'",
+        "alias 'gone': missing",
+        "index 'i': the definition differs",
+        "dictionary 'lost': missing",
+        "dictionary 'more': 1 word not in the source, such as 'b'",
+        "alias 'moved': the definition differs",
+        "alias 'new': not in the source",
+        "dictionary 'own': not in the source",
+    ]
+    verify()
+
+
+@pytest.mark.parametrize(
+    "arguments", ["--rename-command FT._NAMES other", "--user default on nopass ~* +@all -ft._names"]
+)
+def test_definitions_that_a_source_does_not_list_are_reported(
+    ctl: Any, verify: Verify, start: Any, cluster: Cluster, arguments: str
+) -> None:
+    server = start("shoal", *arguments.split())
+    send(server.port, "FT.CREATE i SCHEMA t TEXT; FT.ALIASADD a i; FT.DICTADD d a")
+    text = f"search aliases and dictionaries, which {server.address} does not list"
+    said = ctl("import", server.address, "--addr", cluster.nodes[0].address, "--cutover", "--yes")
+    assert text in " ".join(said.split())
+    assert f"not compared: {text}" in verify(server.address)
+    assert json.loads(verify(server.address, "--json"))["not_compared"] == [text]
+
+
 def test_filters_and_mapped_databases(verify: Verify, source: Node, cluster: Cluster) -> None:
     send(source.port, "SET zero 1; SELECT 2; MSET a:1 1 a:2 2 b 3")
     send(cluster.proxy_port, "MSET a:1 1 own 1")
