@@ -18,6 +18,7 @@ from node.base.errors import CommandError
 from node.base.steps import Steps, drained, joined
 from node.client.blocks import Block
 from node.client.client import Client
+from node.engine.timeseries.files import TimeSeries
 from node.engine.timeseries.queries import Shape, find_series, reduced
 from node.proxy.query import REPORTED, Budget, Scope
 from node.proxy.spanning import SpanningQueries
@@ -77,8 +78,26 @@ class LabelQuery:
             self.budget.charge(size if offset else size + len(names))
             found += rows
             if offset == len(names):
-                return found
+                break
             yield
+        if scope.slots is not None and REPORTED in scope.slots:
+            scope.reported += yield from self._other_moving_series(client, scope.slots, set(scope.reported))
+        return found
+
+    def _other_moving_series(self, client: Client, slots: bytes, matches: set[bytes]) -> Steps[list[bytes]]:
+        """After a failed MIGRATE, the importing node may have copies of these whose old labels match."""
+        moving = [slot for slot, mark in enumerate(slots) if mark == REPORTED]
+        keys = (key for slot in moving for key in client.db.slot_keys(slot, client.db.count))
+        series: list[bytes] = []
+        while batch := list(islice(keys, _STEP_ROWS)):
+            others = (key for key in batch if key not in matches and type(client.peek(key)) is TimeSeries)
+            series += (
+                key
+                for key in others
+                if client.permissions is None or self.acl.may_read(client, self.name, key)
+            )
+            yield
+        return series
 
     def _readable(self, client: Client, rows: list[Row]) -> list[Row]:
         """Only a list of names leaves out those that the user may not read."""

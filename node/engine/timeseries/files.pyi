@@ -1,1 +1,3 @@
 """Time series in RDB files. Importing this module registers the loader."""
+
+class TimeSeries: ...

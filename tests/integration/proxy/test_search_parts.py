@@ -82,9 +82,13 @@ def test_an_outdated_copy_on_the_importing_node_is_not_found(start_cluster):
     cluster = start_cluster(*PATIENT)
     client, source, target = cluster.connect(0), cluster.admins[1], cluster.admins[2]
     fill(cluster)
+    assert client.ask("TS.CREATE", "{c}series", "LABELS", "room", "old") == b"OK"
     assert target.ask("CLUSTER", "SETSLOT", SLOT, "IMPORTING", cluster.ids[1]) == b"OK"
     assert source.ask("CLUSTER", "SETSLOT", SLOT, "MIGRATING", cluster.ids[2]) == b"OK"
-    assert source.ask("MIGRATE", "127.0.0.1", cluster.nodes[2].port, KEYS[-1], 0, 60_000, "COPY") == b"OK"
+    for key in (KEYS[-1], "{c}series"):
+        assert source.ask("MIGRATE", "127.0.0.1", cluster.nodes[2].port, key, 0, 60_000, "COPY") == b"OK"
+    assert client.ask("TS.ALTER", "{c}series", "LABELS", "room", "new") == b"OK"
+    assert [client.ask("TS.QUERYINDEX", f"room={room}") for room in ("old", "new")] == [[], [b"{c}series"]]
     assert client.ask("HSET", KEYS[-1], "t", "other") == 0
     assert client.ask(*SEARCH) == [len(KEYS) - 1, *KEYS[:-1]]
 
