@@ -25,7 +25,7 @@ from click.core import ParameterSource
 from ctl.commands.addresses import Addresses as Addresses
 from ctl.commands.addresses import addresses, login_in_urls
 from ctl.errors import EXIT_INTERRUPTED, EXIT_STATUSES, CtlError, UsageError
-from ctl.execute.fleet import Credentials, Fleet, allow_connections, primary_exception
+from ctl.execute.fleet import Credentials, Fleet, allow_connections, as_ctl_errors
 from ctl.execute.gather import gather
 from ctl.execute.local.cluster import LocalCluster, load, require_original
 from ctl.execute.tls import TlsOptions
@@ -375,10 +375,8 @@ def run(
     cancellation into a CtlError.
     """
     allow_connections()
-    try:
+    with as_ctl_errors():
         return trio.run(_interruptible, function, ends)
-    except BaseExceptionGroup as group:
-        raise primary_exception(group) from None
 
 
 async def _interruptible(function: Callable[[], Awaitable[Result]], ends: Sequence[signal.Signals]) -> Result:

@@ -23,7 +23,7 @@ import trio
 from ctl.errors import CtlError, RevertedError, StoppedByUserError
 from ctl.execute import steps
 from ctl.execute.deployment import Deployment
-from ctl.execute.fleet import Credentials, Fleet
+from ctl.execute.fleet import Credentials, Fleet, as_ctl_errors
 from ctl.execute.journal import Journal, Unfinished, journals_of, unfinished
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.lock import locked
@@ -222,8 +222,9 @@ class Run:
     async def execute(self, direction: Callable[[], Awaitable[None]]) -> Result:
         """Runs `direction` and returns the result. If it stops, raises a CtlError that says what to do."""
         try:
-            await direction()
-            await self._verify(backward=direction == self.backward)
+            with as_ctl_errors():
+                await direction()
+                await self._verify(backward=direction == self.backward)
         except trio.Cancelled:
             raise StoppedByUserError(f"stopped{self._progress()}", self._hint) from None
         except CtlError as error:

@@ -8,16 +8,18 @@ from __future__ import annotations
 
 import resource
 import shlex
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from types import TracebackType
 from typing import Self
 
 import trio
 
+from ctl.errors import CtlError, UnreachableError
 from ctl.execute.tls import TlsOptions, tls_client
 from ctl.snapshot import Address
-from node.resp.client import Client, Reply, ReplyError
+from node.resp.client import Client, LinkError, Reply, ReplyError
 
 DEFAULT_TIMEOUT_S = 5.0
 OPEN_FILES = 8192
@@ -165,6 +167,20 @@ async def concurrently(tasks: Iterable[Callable[[], Awaitable[None]]]) -> None:
                 nursery.start_soon(task)
     except BaseExceptionGroup as group:
         raise primary_exception(group) from None
+
+
+@contextmanager
+def as_ctl_errors() -> Iterator[None]:
+    """Unwraps exception groups, and raises CtlError for a node that is lost or refuses a command."""
+    try:
+        try:
+            yield
+        except BaseExceptionGroup as group:
+            raise primary_exception(group) from None
+    except LinkError as error:
+        raise UnreachableError(str(error)) from error
+    except ReplyError as error:
+        raise CtlError(f"a node refused a command: {error.text}") from error
 
 
 def primary_exception(group: BaseExceptionGroup[BaseException]) -> BaseException:

@@ -21,7 +21,7 @@ import trio
 
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.backup.take import Meter
-from ctl.execute.fleet import Fleet, concurrently, primary_exception
+from ctl.execute.fleet import Fleet, as_ctl_errors, concurrently
 from ctl.execute.gather import gather
 from ctl.execute.importing.apply import Destination
 from ctl.execute.importing.cutover import SourceWrites
@@ -44,7 +44,6 @@ from ctl.plan.restore import Outcome, check_target
 from ctl.plan.verify import Difference, Report
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count, listed, name_of
-from node.resp.client import LinkError, ReplyError
 
 LOOK_EVERY_S = 1.0
 POLL_S = 0.005
@@ -196,17 +195,10 @@ class Sync:
 
     async def run(self) -> None:
         """Raises CtlError."""
-        try:
-            try:
-                async with AsyncExitStack() as stack:
-                    await self._open(stack)
-                    await self._replicate()
-            except BaseExceptionGroup as group:
-                raise primary_exception(group) from None
-        except LinkError as error:
-            raise UnreachableError(str(error)) from error
-        except ReplyError as error:
-            raise CtlError(f"a command of the import was refused: {error.text}") from error
+        with as_ctl_errors():
+            async with AsyncExitStack() as stack:
+                await self._open(stack)
+                await self._replicate()
 
     async def _open(self, stack: AsyncExitStack) -> None:
         order, origin, into = self._order, self._origin, self._order.into

@@ -130,7 +130,9 @@ def test_nodes_are_notified_of_the_last_good_backup(source: Any, tmp_path: Path)
     assert re.search(r"last backup \d+ s ago", source("status"))
 
 
-def test_a_backup_is_tested_by_a_restore(source: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_backup_is_tested_by_a_restore(
+    source: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(restore_trial.tempfile, "tempdir", str(tmp_path))
     folder = tmp_path / "backups"
     made = source.json("backup", str(folder), "--keep-last", "5", "--test-restore")

@@ -15,6 +15,17 @@ from ctl.commands import common
 from ctl.commands.addresses import address, addresses
 from ctl.errors import CtlError, UsageError
 from ctl.snapshot import Address
+from node.resp.client import LinkError, ReplyError
+
+
+@pytest.mark.parametrize(("error", "status"), [(LinkError("host:1", "reset"), 3), (ReplyError("LOADING"), 1)])
+def test_a_lost_or_refusing_node_ends_any_verb_with_a_message(error: Exception, status: int) -> None:
+    async def work() -> None:
+        raise error
+
+    with pytest.raises(CtlError, match=str(error)) as raised:
+        common.run(work)
+    assert raised.value.status == status
 
 
 def test_ctrl_c_is_acknowledged_while_a_step_finishes(
