@@ -147,6 +147,9 @@ class SpanningQueries:
                 shards = self._shard.gathering(self._proxy(nursery), job, client, query, argv, version or b"")
                 return (yield from _in_time(query, _steps_of(query, client, shards)))
             except CommandError as refused:
+                if version == b"" and self._core is not None and not self._core.state.assigned:
+                    # A node that was removed, or has yet to join, cannot tell which indexes exist.
+                    raise CommandError(b"CLUSTERDOWN Hash slot not served") from None
                 may_differ = refused.text == _OTHER_DEFINITION or (query is None and not attempt)
                 if version is None or not may_differ or attempt == CATCH_UPS_MAX:
                     raise

@@ -9,7 +9,7 @@ from redis.commands.search.field import TextField
 
 from gossip.slots import key_slot
 from programs import program
-from shoal.testing import Cluster
+from shoal.testing import Cluster, Error
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -180,6 +180,8 @@ def test_a_node_without_slots_neither_drops_nor_brings_back_an_index(pair):
     assert spare.call("FT._LIST") == first.call("FT._LIST") == [b"i"]
     spare.call("CLUSTER", "RESET", "SOFT")
     assert listed(spare) == []
+    with pytest.raises(Error, match="CLUSTERDOWN"):
+        spare.call("FT.SEARCH", "i", "*")
     spare.call("FLUSHALL")
     pair.join(spare)
     wait_until(lambda: listed(spare) == [b"i"], "it learns again")
