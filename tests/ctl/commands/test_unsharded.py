@@ -113,10 +113,10 @@ def test_a_backup_restores_it_with_and_without_the_setting(
 
 
 def test_an_import_runs_commands_on_several_keys_as_they_are(filled: Any, tmp_path: Path) -> None:
-    requests = ("SELECT 1", "SET a 1", "RENAME a b", "DEL k1 k2")
+    requests = ("SELECT 1", "SET a 1", "RENAME a b", "MSET c 1 d 2", "DEL c d k1")
     (tmp_path / "commands.aof").write_bytes(b"".join(pack_command(tuple(each.split())) for each in requests))
     filled("import", str(tmp_path / "commands.aof"), "--replace", "--yes")
-    assert contents(filled) == {b"b": b"1"} | {k: v for k, v in DATA.items() if k not in (b"k1", b"k2")}
+    assert contents(filled) == {b"b": b"1"} | DATA  # a file deletes only its own keys
 
 
 def test_no_redis_node_gets_one(

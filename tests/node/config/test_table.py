@@ -105,6 +105,7 @@ def constants_read() -> frozenset[str]:
             found |= {node.id for node in nodes if isinstance(node, ast.Name)}
             found |= {node.attr for node in nodes if isinstance(node, ast.Attribute)}
     for path in PACKAGE.rglob("*.pyx"):
+        found |= set(re.findall(r"\bdirectives\.(\w+)", path.read_text()))
         for names in re.findall(r"^from node\.config\.table import (.+)", path.read_text(), re.M):
             found |= set(names.split(", "))
     return frozenset(found)
