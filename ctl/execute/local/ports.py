@@ -9,7 +9,7 @@ from __future__ import annotations
 import errno
 import socket
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 
 from ctl.errors import CtlError, UsageError
@@ -105,15 +105,16 @@ def choose_base_port(host: str, wanted: int | None, count: int, use: Use) -> tup
 def reserved(host: str, count: int, first_port: int) -> Iterator[int]:
     """The first port of a free range that no other caller gets meanwhile, in any process. Raises CtlError.
 
-    Nodes need a moment to bind their ports. So the port after the range is held as a lock.
+    Nodes need a moment to bind their ports. So the UDP twin of each bus port is held as a lock.
     """
-    for base_port in range(first_port, PORT_MAX - count, count + 1):
-        try:
-            lock = socket.create_server((host, base_port + count))
-        except OSError:
-            continue
-        with lock:
+    for base_port in range(first_port, PORT_MAX - count + 1, count):
+        with ExitStack() as locks:
+            try:
+                for port in range(base_port, base_port + count):
+                    locks.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind((host, port + BUS_OFFSET))
+            except OSError:
+                continue
             if not taken(host, base_port, count):
                 yield base_port
                 return
-    raise CtlError(f"cannot find {count + 1} consecutive free ports on {host}")
+    raise CtlError(f"cannot find {count} consecutive free ports on {host}")
