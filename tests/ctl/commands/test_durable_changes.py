@@ -57,7 +57,7 @@ def proxy_client(ctl: Any, avoided: list[int]) -> redis.Redis:
     """A client of the proxy port, on a node that stays up."""
     while True:
         client = connect(ctl.cluster.nodes[0].port - 1)
-        if int(client.config_get("port")["port"]) not in avoided:
+        if int(client.config_get("dir")["dir"].rpartition("/")[2]) not in avoided:
             return client
         client.close()
 
