@@ -209,7 +209,11 @@ async def _leave(site: Site, step: Leave) -> None:
     if followers or (member is not None and member.line.slots):
         kept = f"replicas ({', '.join(followers)})" if followers else "slots"
         raise CtlError(f"{member.name if member else step.node[:8]} still has {kept}")
-    if step.address is not None and step.address not in addresses(snapshot):
+    if step.address is not None and step.stop:
+        await local_growth.end_node(_local(site), step.address.port, remove=False)
+        site.seeds = tuple(address for address in addresses(snapshot) if address != step.address)
+        snapshot = await site.look()
+    elif step.address is not None and step.address not in addresses(snapshot):
         # The other nodes may have forgotten the leaving node already, but it needs its commands too.
         alone = await gather_only(site.fleet, [step.address])
         snapshot = ClusterSnapshot((*snapshot.views, *alone.views), snapshot.unreachable)

@@ -82,11 +82,16 @@ class Join:
 
 @dataclass(frozen=True, slots=True)
 class Leave:
-    """All members forget `node`. If `node` is reachable, it forgets them too (a soft reset)."""
+    """All members forget `node`. If `node` is reachable, it forgets them too (a soft reset).
+
+    With `stop`, the local cluster's node is stopped first. After a reset it would answer CLUSTERDOWN to its
+    remaining clients, whereas a closed connection sends them to another node.
+    """
 
     kind: ClassVar[str] = "leave"
     node: str
     address: Address | None
+    stop: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -106,7 +106,7 @@ def plan_remove(snapshot: ClusterSnapshot, member: Member, own: Sequence[Address
     # replicas for a moment, and the cluster might move that primary's own replica away.
     moves = sorted(moves, key=lambda move: move.target in added)
     steps[:0] = moves
-    steps.append(Leave(member.node_id, member.address))
+    steps.append(Leave(member.node_id, member.address, stop=member.address in own))
     if member.address is not None and member.address in own:
         steps.append(Stop(member.address, remove=True))
     return tuple(steps)

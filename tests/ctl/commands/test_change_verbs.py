@@ -5,12 +5,13 @@ from __future__ import annotations
 import json
 import os
 import signal
+import socket
 import subprocess
 import sys
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import Any
 
@@ -215,6 +216,32 @@ def test_a_node_joins_a_cluster_that_was_named_by_a_host_name(made: Any, start_r
     removed = made("remove-node", str(new), *addr_option, "--yes")  # it goes on to run, and knows nobody
     assert "all 6 nodes agree" in removed
     assert "2 primaries will be left" in made("remove-node", str(ports(made)[0]), "--dry-run")
+
+
+def test_a_local_node_redirects_its_clients_until_it_is_removed(made: Any) -> None:
+    made("add-node", "--yes")
+    new = ports(made)[-1]
+    errors = set()
+    removed = threading.Event()
+    with socket.create_connection(("127.0.0.1", new)) as connection, connection.makefile("rb") as replies:
+
+        def error() -> bytes:
+            connection.sendall(b"GET k\r\n")
+            return replies.readline().partition(b" ")[0]
+
+        def read() -> None:
+            with suppress(ConnectionError):
+                while not removed.wait(PACE_S):
+                    errors.add(error())
+
+        wait_until(lambda: error() == b"-MOVED", "the new node knows the slots")
+        (reader := threading.Thread(target=read)).start()
+        try:
+            made("remove-node", str(new), "--yes")
+        finally:
+            removed.set()
+            reader.join()
+    assert errors - {b""} == {b"-MOVED"}
 
 
 @pytest.mark.slow
