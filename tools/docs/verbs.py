@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import re
 import textwrap
 from collections import Counter
 from collections.abc import Iterator
@@ -27,7 +28,8 @@ def blocks() -> Iterator[str]:
     yield "# ctl reference"
     yield _INTRODUCTION
     yield table(("verb", "what it does"), ((heading_link(ctx.command_path), _summary(ctx)) for ctx in verbs))
-    yield from _paragraphs(EXIT_STATUSES)
+    yield "## Exit status"
+    yield table(("status", "meaning"), re.findall(r"(?m)^ +(\d+) +(.+)", EXIT_STATUSES))
     yield "## Common options"
     yield "Each verb lists those that it takes. A verb with `--json` accepts `--yes` even if it never asks."
     yield table(_HEAD, common)
