@@ -13,7 +13,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import nullcontext
 from difflib import get_close_matches
 from importlib import import_module
-from keyword import iskeyword
 from typing import Any, NoReturn
 
 import click
@@ -86,6 +85,26 @@ DRILL_VERBS = {
     "report": "Audit a recorded drill, and report again.",
 }
 NODE_VERBS = {"start": "Run one node in the foreground."}
+_PREFIXES = {
+    "cluster": "ctl.commands.",
+    "sentinel": "ctl.sentinel.commands.",
+    "drill": "ctl.drill.commands.",
+    "node": "ctl.commands.node_",
+}
+"""A verb's module is its group's prefix and its name, unless `_MODULES` lists it."""
+_MODULES = {
+    "cluster backup": "ctl.backup.commands.backup",
+    "cluster dashboard": "ctl.dashboard.commands.dashboard",
+    "cluster doctor": "ctl.doctor.commands",
+    "cluster explain": "ctl.explain.commands",
+    "cluster hot-keys": "ctl.hot_keys.commands",
+    "cluster import": "ctl.importing.commands",
+    "cluster memory": "ctl.memory.commands",
+    "cluster restore": "ctl.backup.commands.restore",
+    "cluster verify": "ctl.verify.commands",
+    "cluster watch": "ctl.watch.commands",
+    "simulate": "ctl.simulate.commands",
+}
 OTHER_NAMES = {
     # names in redis-cli --cluster
     "del-node": "remove-node",
@@ -193,30 +212,42 @@ def _print_usage_error(error: click.UsageError, *, as_json: bool) -> None:
             say(f"ctl: {one_line(text)}\n     {hint}", err=True)
 
 
-class LazyGroup(click.Group):
-    """A group that loads each verb as `command` from module `<prefix><verb>`. Help needs only the table."""
+def _load(path: str) -> click.Command:
+    """Imports a verb, such as `cluster add-node`, and returns the `command` of its module."""
+    group, _, verb = path.partition(" ")
+    command = import_module(_MODULES.get(path) or _PREFIXES[group] + verb.replace("-", "_")).command
+    assert isinstance(command, click.Command)
+    return command
 
-    def __init__(self, name: str, help: str, prefix: str, verbs: Mapping[str, str]) -> None:
+
+def load_all_verbs() -> None:
+    """Imports every verb, for a process that forks to run them."""
+    for name, command in cli.commands.items():
+        if isinstance(command, LazyVerb):
+            _load(name)
+        elif isinstance(command, LazyGroup):
+            for verb in command.verbs:
+                _load(f"{name} {verb}")
+
+
+class LazyGroup(click.Group):
+    """A group that imports each verb on first use. Help needs only the table."""
+
+    def __init__(self, name: str, help: str, verbs: Mapping[str, str]) -> None:
         super().__init__(name, help=help, epilog=EXIT_STATUSES, no_args_is_help=True)
-        self._prefix = prefix
-        self._verbs = verbs
+        self.verbs = verbs
 
     def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002
-        return list(self._verbs)
+        return list(self.verbs)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:  # noqa: ARG002
-        if cmd_name not in self._verbs:
-            return None
-        name = cmd_name.replace("-", "_") + ("_" if iskeyword(cmd_name) else "")
-        command = import_module(f"{self._prefix}{name}").command
-        assert isinstance(command, click.Command)
-        return command
+        return _load(f"{self.name} {cmd_name}") if cmd_name in self.verbs else None
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        if args and args[0] not in self._verbs and not args[0].startswith("-") and not ctx.resilient_parsing:
-            verbs = {ctx.command_path: self._verbs, ctx.find_root().command_path: ["simulate"]}
+        if args and args[0] not in self.verbs and not args[0].startswith("-") and not ctx.resilient_parsing:
+            verbs = {ctx.command_path: self.verbs, ctx.find_root().command_path: ["simulate"]}
             raise MistypedError(args[0], ctx, _meant(args[0], verbs))
         return super().resolve_command(ctx, args)
 
@@ -226,13 +257,13 @@ class LazyGroup(click.Group):
             return click.Command.shell_complete(self, ctx, incomplete)
         return [
             CompletionItem(verb, help=help_text)
-            for verb, help_text in self._verbs.items()
+            for verb, help_text in self.verbs.items()
             if verb.startswith(incomplete)
         ]
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002
         with formatter.section("Commands"):
-            formatter.write_dl(list(self._verbs.items()))
+            formatter.write_dl(list(self.verbs.items()))
 
 
 class LazyVerb(click.Command):
@@ -241,9 +272,7 @@ class LazyVerb(click.Command):
     def make_context(
         self, info_name: str | None, args: list[str], parent: click.Context | None = None, **extra: Any
     ) -> click.Context:
-        command = import_module(f"ctl.commands.{self.name}").command
-        assert isinstance(command, click.Command)
-        return command.make_context(info_name, args, parent, **extra)
+        return _load(str(self.name)).make_context(info_name, args, parent, **extra)
 
 
 class Program(click.Group):
@@ -300,15 +329,11 @@ def cli() -> None:
     """Create, watch and repair clusters of Shoal, Redis or Valkey nodes."""
 
 
-cli.add_command(LazyGroup("cluster", "Manage a whole cluster.", "ctl.commands.", CLUSTER_VERBS))
-cli.add_command(
-    LazyGroup("sentinel", "Manage a primary that sentinels watch.", "ctl.commands.sentinel_", SENTINEL_VERBS)
-)
-cli.add_command(
-    LazyGroup("drill", "Rehearse failures under load, and report.", "ctl.commands.drill_", DRILL_VERBS)
-)
+cli.add_command(LazyGroup("cluster", "Manage a whole cluster.", CLUSTER_VERBS))
+cli.add_command(LazyGroup("sentinel", "Manage a primary that sentinels watch.", SENTINEL_VERBS))
+cli.add_command(LazyGroup("drill", "Rehearse failures under load, and report.", DRILL_VERBS))
 cli.add_command(LazyVerb("simulate", help="Predict what a failure would do; exit 1 if slots stay down."))
-cli.add_command(LazyGroup("node", "Run a single node.", "ctl.commands.node_", NODE_VERBS))
+cli.add_command(LazyGroup("node", "Run a single node.", NODE_VERBS))
 
 
 @cli.command("version")

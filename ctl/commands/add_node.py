@@ -8,20 +8,20 @@ from typing import Any
 import click
 
 from ctl.commands.addresses import address, node_name
-from ctl.commands.changing import Terms, build, change_options, make_change
+from ctl.commands.change import Terms, build, change_options, make_change
 from ctl.commands.common import Verb, maxmemory_option
 from ctl.errors import UsageError
 from ctl.execute.create import resolve
 from ctl.execute.fleet import Fleet
 from ctl.execute.inspection import inspection_of
-from ctl.execute.local.growth import next_port
+from ctl.execute.local.membership import next_port
 from ctl.execute.steps import view_of
+from ctl.plan.add_remove import check_role, neediest, plan_add, zone_of
 from ctl.plan.change import Change
+from ctl.plan.copy_users import plan_equipment
 from ctl.plan.create import require_empty
 from ctl.plan.engines import check_compatible
-from ctl.plan.equip import plan_equipment
 from ctl.plan.failover import find_one
-from ctl.plan.grow import check_role, neediest, plan_add, zone_of
 from ctl.plan.steps import PlanError, SilentError
 from ctl.plan.unsharded import require_agreement
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView

@@ -23,7 +23,7 @@ from ctl.execute.create import ip_of
 from ctl.execute.local import ports
 from ctl.execute.local.adopt import Adopted, adopt_folders, adopt_local, without_data
 from ctl.execute.local.cluster import LocalCluster
-from ctl.render import machine
+from ctl.render import json_output
 from ctl.render.console import as_typed, say
 from ctl.render.formatting import plural
 
@@ -97,7 +97,7 @@ def _ports(cluster: LocalCluster, host: str, base_port: int | None) -> Sequence[
 def _print_adopted(adopted: Sequence[Adopted], next_steps: Sequence[str], *, as_json: bool) -> None:
     if as_json:
         nodes = [{"node": each.location, "id": each.node_id, "former_id": each.former_id} for each in adopted]
-        say(machine.text({"adopted": nodes, "notes": list(next_steps)}))
+        say(json_output.text({"adopted": nodes, "notes": list(next_steps)}))
         return
     for each in adopted:
         say(f"{each.location}  {each.node_id}  (was {each.former_id[:8]})")

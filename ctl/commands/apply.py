@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from ctl.commands.changing import Terms, ask_and_run, run_options
+from ctl.commands.change import Terms, ask_and_run, run_options
 from ctl.commands.common import Verb, maxmemory_option
 from ctl.errors import UsageError
 from ctl.plan.change import Change

@@ -8,12 +8,12 @@ import click
 
 from ctl.commands.addresses import node_name
 from ctl.commands.common import Addresses, json_option, run, target, target_options
-from ctl.commands.passing import PassingVerb
+from ctl.commands.passthrough import PassingVerb
 from ctl.errors import EXIT_FAILED
 from ctl.execute.call import Answer, call_each
 from ctl.execute.gather import gather
 from ctl.plan.failover import find_one
-from ctl.render import machine, replies
+from ctl.render import json_output, replies
 from ctl.render.console import say
 from ctl.snapshot import ClusterSnapshot, Member
 
@@ -50,7 +50,7 @@ def command(
 
     answers = run(ask)
     if as_json:
-        say(machine.text({str(answer.node): replies.to_json(answer.reply) for answer in answers}))
+        say(json_output.text({str(answer.node): replies.to_json(answer.reply) for answer in answers}))
     else:
         for answer in answers:
             _show(answer, alone=len(answers) == 1)

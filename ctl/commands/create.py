@@ -41,10 +41,10 @@ from ctl.execute.inspection import inspection_of
 from ctl.execute.local.cluster import server_command
 from ctl.execute.local.node_conf import Directive, parse_options
 from ctl.execute.local.start import start_nodes
+from ctl.plan.copy_users import differences
 from ctl.plan.create import Layout, plan_layout
 from ctl.plan.durable import durable_directives
 from ctl.plan.engines import check_compatible
-from ctl.plan.equip import differences
 from ctl.plan.proxy import proxy_directives
 from ctl.plan.steps import Note, OnEvent
 from ctl.plan.unsharded import require_agreement

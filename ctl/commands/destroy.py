@@ -18,7 +18,7 @@ from ctl.commands.common import (
 from ctl.errors import CtlError
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster
-from ctl.render import machine
+from ctl.render import json_output
 from ctl.render.console import say
 from ctl.render.formatting import plural
 
@@ -56,6 +56,6 @@ def destroy(cluster: LocalCluster, timeout: float, *, yes: bool, as_json: bool) 
     run(lambda: local.sweep(cluster))
     local.remove(cluster)
     if as_json:
-        say(machine.text({"destroyed": [str(address) for address in cluster.addresses]}))
+        say(json_output.text({"destroyed": [str(address) for address in cluster.addresses]}))
     else:
         say(f"{count} removed from {cluster.directory}")

@@ -23,7 +23,7 @@ from ctl.execute.failover import FailoverReport, run_failover
 from ctl.execute.fleet import Fleet
 from ctl.plan.failover import Failover, Mode, already_promoted, plan_failover
 from ctl.plan.steps import OnEvent, StageStarted, Waiting
-from ctl.render import machine
+from ctl.render import json_output
 from ctl.render.console import say
 from ctl.render.formatting import duration, write_outcome
 from ctl.render.progress import progress
@@ -69,7 +69,7 @@ def command(
     snapshot = run(lambda: look(where))
     if mode != "graceful" and (promoted := already_promoted(snapshot, node)):
         if as_json:
-            say(machine.text(_document(mode, promoted, None, FailoverReport(0, 0, None))))
+            say(json_output.text(_document(mode, promoted, None, FailoverReport(0, 0, None))))
         else:
             say(f"nothing to do: {promoted.name} is already a primary")
         return
@@ -95,7 +95,7 @@ async def _carry_out(
 
 def _document(
     mode: Mode, promoted: Member, former: Member | None, report: FailoverReport
-) -> dict[str, machine.Json]:
+) -> dict[str, json_output.Json]:
     return {
         "mode": mode,
         "promoted": promoted.name,
@@ -110,7 +110,7 @@ def _document(
 
 def _show(planned: Failover, report: FailoverReport, *, as_json: bool) -> None:
     if as_json:
-        say(machine.text(_document(planned.mode, planned.replica, planned.primary, report)))
+        say(json_output.text(_document(planned.mode, planned.replica, planned.primary, report)))
         return
     say(f"{planned.replica.name} is primary in place of {planned.primary.name}")
     if report.writes_refused_ms is not None:

@@ -10,11 +10,12 @@ import click
 
 from ctl.errors import EXIT_FAILED
 from ctl.plan.findings.finding import Finding
-from ctl.render import machine, sentinel
+from ctl.render import json_output
 from ctl.render.cluster import print_findings, print_findings_briefly, summary
 from ctl.render.console import say, stdout
 from ctl.render.formatting import plural
-from ctl.sentinels import SentinelSnapshot
+from ctl.sentinel import render as sentinel
+from ctl.sentinel.snapshot import SentinelSnapshot
 from ctl.snapshot import ClusterSnapshot
 
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
@@ -36,7 +37,7 @@ def report_findings(
     *,
     fail_on: str,
     as_json: bool,
-    facts: Mapping[str, machine.Json],
+    facts: Mapping[str, json_output.Json],
     footer: str = "",
     advice: bool = False,
     brief: bool = False,
@@ -50,12 +51,12 @@ def report_findings(
     if isinstance(snapshot, SentinelSnapshot):
         cluster_document, headline = sentinel.document(snapshot), sentinel.summary(snapshot)
     else:
-        cluster_document, headline = machine.cluster(snapshot), summary(snapshot, known)
+        cluster_document, headline = json_output.cluster(snapshot), summary(snapshot, known)
     problems = [finding for finding in findings if finding.is_problem]
     if as_json:
-        listed = [machine.finding(finding) for finding in findings]
+        listed = [json_output.finding(finding) for finding in findings]
         document = {"ok": not problems, "findings": listed, **facts, **cluster_document}
-        say(machine.text(document))
+        say(json_output.text(document))
     else:
         console = stdout()
         console.print(headline)

@@ -8,7 +8,7 @@ from typing import cast
 import click
 
 from ctl.commands.addresses import node_name
-from ctl.commands.changing import write_plan
+from ctl.commands.change import write_plan
 from ctl.commands.common import (
     Addresses,
     Target,
@@ -28,7 +28,7 @@ from ctl.plan.findings.stopped import suggest_start
 from ctl.plan.fix import Diagnosis, Wishes, plan_fix
 from ctl.plan.repairs import Keep
 from ctl.plan.steps import OnEvent
-from ctl.render import machine
+from ctl.render import json_output
 from ctl.render.cluster import print_findings
 from ctl.render.console import say, stderr, stdout
 from ctl.render.fix import document, print_diagnosis, print_left
@@ -106,7 +106,7 @@ def command(
         print_diagnosis(stdout() if stops else stderr(), diagnosis, looked.snapshot)
     if stops:
         if as_json:
-            say(machine.text({"done": False, **document(diagnosis)}))
+            say(json_output.text({"done": False, **document(diagnosis)}))
         elif not diagnosis.change.steps:
             say("nothing to repair" if not diagnosis.left else "nothing was done")
         ctx.exit(EXIT_FAILED if diagnosis.left else 0)
@@ -145,9 +145,9 @@ async def _repair(
 def _report(where: Target, done: Diagnosis, looked: Inspection, after: Diagnosis, *, as_json: bool) -> None:
     findings = suggest_start(check(looked), looked.snapshot, where.startable)
     if as_json:
-        listed: list[machine.Json] = [machine.finding(finding) for finding in findings]
+        listed: list[json_output.Json] = [json_output.finding(finding) for finding in findings]
         left = document(after)["left"]
-        say(machine.text({**document(done), "done": True, "left": left, "findings": listed}))
+        say(json_output.text({**document(done), "done": True, "left": left, "findings": listed}))
     else:
         say(f"{plural(len(done.change.steps), 'step')} done")
         print_left(stdout(), after)

@@ -8,7 +8,7 @@ import click
 
 from ctl.commands.common import Verb
 from ctl.errors import CtlError
-from ctl.execute.local.forerunner import OWN_SERVER
+from ctl.execute.local.prefork import OWN_SERVER
 
 
 @click.command(

@@ -17,7 +17,7 @@ from ctl.commands.common import (
     target,
     target_options,
 )
-from ctl.render import machine
+from ctl.render import json_output
 from ctl.render.cluster import print_nodes
 from ctl.render.console import say, stdout
 
@@ -36,6 +36,6 @@ def command(
     where = target(addr, directory, user, password)
     snapshot = run(lambda: look(where, patience_s=GLANCE_S))
     if as_json:
-        say(machine.text([machine.member(member) for member in snapshot.members]))
+        say(json_output.text([json_output.member(member) for member in snapshot.members]))
         return
     print_nodes(stdout(), snapshot)

@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from ctl.commands.addresses import node_name
-from ctl.commands.changing import Terms, build, change_options, make_change
+from ctl.commands.change import Terms, build, change_options, make_change
 from ctl.commands.common import Verb, maxmemory_option
 from ctl.errors import UsageError
 from ctl.execute.fleet import Fleet

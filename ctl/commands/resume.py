@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from ctl.commands.changing import Terms, carry_out, run_options
+from ctl.commands.change import Terms, carry_out, run_options
 from ctl.commands.common import Verb, maxmemory_option
 from ctl.commands.unfinished import find_unfinished, nothing_unfinished
 from ctl.execute.change import resume

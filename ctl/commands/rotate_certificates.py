@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 import click
 
-from ctl.commands.changing import Terms, change_options, propose
+from ctl.commands.change import Terms, change_options, propose
 from ctl.commands.common import Verb, run
 from ctl.commands.rotate_password import counted
 from ctl.errors import UsageError
@@ -17,7 +17,7 @@ from ctl.execute.tls import bundle, check_certificate
 from ctl.plan.certificates import AUTHORITY, DIRECTIVES, plan_certificates
 from ctl.plan.change import Change, Roster
 from ctl.plan.passwords import NODES, SENTINELS
-from ctl.sentinels import WatchedSnapshot
+from ctl.sentinel.snapshot import WatchedSnapshot
 
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
 

@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 import click
 
-from ctl.commands.changing import NEW_PASSWORD, Terms, change_options, propose
+from ctl.commands.change import NEW_PASSWORD, Terms, change_options, propose
 from ctl.commands.common import Verb, run
 from ctl.errors import UsageError
 from ctl.execute.deployment import Deployment
@@ -32,7 +32,7 @@ from ctl.plan.passwords import (
     risks_of_rotation,
 )
 from ctl.render.formatting import plural
-from ctl.sentinels import WatchedSnapshot
+from ctl.sentinel.snapshot import WatchedSnapshot
 from ctl.snapshot import ClusterSnapshot
 
 QUIET_S = 10.0

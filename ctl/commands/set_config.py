@@ -7,13 +7,13 @@ from typing import Any
 
 import click
 
-from ctl.commands.changing import Terms, build, change_options, make_change
-from ctl.commands.passing import PassingVerb
+from ctl.commands.change import Terms, build, change_options, make_change
+from ctl.commands.passthrough import PassingVerb
 from ctl.execute.fleet import Fleet
 from ctl.execute.settings import current_settings
 from ctl.plan.change import Change
 from ctl.plan.set_config import pairs_of, plan_set_config, risks_of, with_masterauth
-from ctl.plan.wording import shown_value
+from ctl.plan.step_titles import shown_value
 from ctl.render.formatting import plural
 from ctl.snapshot import ClusterSnapshot
 

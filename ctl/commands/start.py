@@ -9,7 +9,7 @@ import click
 from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, directory_option, finished_cluster, json_option, run
 from ctl.execute.local.start import start_nodes
-from ctl.render import machine
+from ctl.render import json_output
 from ctl.render.cluster import print_status
 from ctl.render.console import say, stdout
 from ctl.render.progress import progress_with_notes
@@ -34,6 +34,6 @@ def command(nodes: tuple[str, ...], directory: Path, timeout: float, as_json: bo
         snapshot = run(lambda: start_nodes(cluster, wanted, on_event, timeout_s=timeout))
     if as_json:
         started = [str(cluster.address(node)) for node in wanted]
-        say(machine.text({"started": started, "notes": notes, **machine.cluster(snapshot)}))
+        say(json_output.text({"started": started, "notes": notes, **json_output.cluster(snapshot)}))
         return
     print_status(stdout(), snapshot)

@@ -22,7 +22,7 @@ from ctl.commands.unfinished import unfinished_findings
 from ctl.inspection import Inspection
 from ctl.plan.check import condition
 from ctl.plan.findings.copies import copies, refused_copies
-from ctl.render import machine
+from ctl.render import json_output
 from ctl.render.cluster import print_findings, print_status
 from ctl.render.console import say, stdout
 
@@ -50,12 +50,12 @@ def command(
     begun = unfinished_findings(where.local, snapshot)
     if as_json:
         say(
-            machine.text(
+            json_output.text(
                 {
                     "condition": condition(snapshot, begun),
-                    **machine.cluster(snapshot),
-                    "copies": [machine.finding(each) for each in found],
-                    "unfinished": [machine.finding(each) for each in begun],
+                    **json_output.cluster(snapshot),
+                    "copies": [json_output.finding(each) for each in found],
+                    "unfinished": [json_output.finding(each) for each in begun],
                 }
             )
         )

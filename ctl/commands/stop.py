@@ -12,8 +12,8 @@ from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.keep import keep
-from ctl.render import machine
+from ctl.execute.local.save_state import keep
+from ctl.render import json_output
 from ctl.render.console import say
 from ctl.render.formatting import plural
 
@@ -53,7 +53,7 @@ def stop_nodes(cluster: LocalCluster, names: tuple[str, ...], timeout: float, *,
             f"They may be saving; see `{cluster.program} logs`.",
         )
     if as_json:
-        say(machine.text({"stopped": [str(cluster.address(node)) for node in running], "notes": notes}))
+        say(json_output.text({"stopped": [str(cluster.address(node)) for node in running], "notes": notes}))
     else:
         say(f"{plural(len(running), 'node')} stopped" if running else "no node was running")
 

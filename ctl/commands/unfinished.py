@@ -9,12 +9,12 @@ from ctl.execute.journal import Unfinished, at_work, journals_of, unfinished
 from ctl.execute.local.cluster import LocalCluster
 from ctl.plan.findings.finding import Finding
 from ctl.plan.findings.unfinished import begun, left_open
-from ctl.render import machine
+from ctl.render import json_output
 from ctl.render.console import say
 from ctl.snapshot import ClusterSnapshot
 
 if TYPE_CHECKING:
-    from ctl.commands.changing import Terms  # loads all code for changes; `status` and `check` need none
+    from ctl.commands.change import Terms  # loads all code for changes; `status` and `check` need none
 
 
 def find_unfinished(terms: Terms) -> Unfinished | None:
@@ -37,7 +37,7 @@ def unfinished_findings(local: LocalCluster | None, snapshot: ClusterSnapshot) -
 
 def nothing_unfinished(terms: Terms) -> None:
     if terms.as_json:
-        say(machine.text({"done": False, "title": "nothing is unfinished"}))
+        say(json_output.text({"done": False, "title": "nothing is unfinished"}))
     else:
         open_slots = "" if terms.watch else ", and no slot is open"
         say(f"nothing is unfinished: there is no journal{open_slots}")

@@ -22,14 +22,12 @@ import trio
 
 from ctl.errors import CtlError, RevertedError, StoppedByUserError
 from ctl.execute import steps
+from ctl.execute.context import Site, addresses
 from ctl.execute.deployment import Deployment
 from ctl.execute.fleet import Credentials, Fleet, as_ctl_errors
 from ctl.execute.journal import Journal, Unfinished, journals_of, unfinished
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.lock import locked
-from ctl.execute.sentinel.deployment import WatchedDeployment
-from ctl.execute.sentinel.gather import Watch
-from ctl.execute.site import Site, addresses
 from ctl.execute.slots.capacity import find_shortages
 from ctl.execute.slots.move_step import Meter, Movers, Numbered
 from ctl.execute.slots.slot_move import agreed
@@ -37,10 +35,12 @@ from ctl.execute.upgrade import revive
 from ctl.plan.capacity import require_no_shortages
 from ctl.plan.change import Attach, Change, Move, Pause, Restart, Step, check_current, is_lasting, undo_of
 from ctl.plan.findings.finding import a
-from ctl.plan.leftover import plan_leftover
+from ctl.plan.open_moves import plan_leftover
 from ctl.plan.progress import OnChangeEvent
+from ctl.plan.step_titles import step_title
 from ctl.plan.steps import Note, StageDone, StageStarted, Waiting
-from ctl.plan.wording import step_title
+from ctl.sentinel.execute.deployment import WatchedDeployment
+from ctl.sentinel.execute.gather import Watch
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count
 

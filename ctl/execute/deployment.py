@@ -1,7 +1,7 @@
 """The processes that a change applies to: how ctl finds them and connects to them.
 
 This module covers the nodes of a cluster, which all accept the same login. For a primary with replicas and
-sentinels, see `ctl.execute.sentinel.deployment`.
+sentinels, see `ctl.sentinel.execute.deployment`.
 """
 
 from __future__ import annotations

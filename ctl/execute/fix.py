@@ -12,8 +12,9 @@ from contextlib import asynccontextmanager
 import trio
 
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.copies import find_collisions
+from ctl.execute.context import Site
 from ctl.execute.deployment import Deployment
+from ctl.execute.duplicate_keys import find_collisions
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather
 from ctl.execute.inspection import inspect
@@ -21,7 +22,6 @@ from ctl.execute.lock import KEY as LOCK_KEY
 from ctl.execute.lock import locked
 from ctl.execute.repairs import mend
 from ctl.execute.runner import run
-from ctl.execute.site import Site
 from ctl.inspection import Inspection
 from ctl.plan.change import Change, Leave, Step
 from ctl.plan.check import check
@@ -29,8 +29,8 @@ from ctl.plan.findings.slots import open_anywhere, strays
 from ctl.plan.fix import Collision
 from ctl.plan.membership import plan_leave
 from ctl.plan.repairs import Bump, Introduce, Settle
+from ctl.plan.step_titles import step_title
 from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting
-from ctl.plan.wording import step_title
 from ctl.snapshot import Address
 from gossip.slots import key_slot
 from node.resp.client import LinkError, ReplyError

@@ -16,10 +16,10 @@ from functools import partial
 import trio
 
 from ctl.errors import CtlError, RevertedError
+from ctl.execute.context import Site
 from ctl.execute.deployment import Deployment
 from ctl.execute.fleet import concurrently
 from ctl.execute.gather import refused
-from ctl.execute.site import Site
 from ctl.inspection import parse_map, text_of
 from ctl.plan.passwords import (
     DEFAULT,

@@ -21,12 +21,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from ctl.errors import UnreachableError
-from ctl.execute.copies import asking, keys_of, read_copy
+from ctl.execute.context import Site, addresses, primary_addresses
 from ctl.execute.databases import filled_databases, require_databases
+from ctl.execute.duplicate_keys import asking, keys_of, read_copy
 from ctl.execute.gather import refused
 from ctl.execute.inspection import count_keys_in
 from ctl.execute.runner import run
-from ctl.execute.site import Site, addresses, primary_addresses
 from ctl.execute.slots.slot_move import (
     CALL_TIMEOUT_S,
     MIGRATE_TIMEOUT_MS,

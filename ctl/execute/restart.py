@@ -11,7 +11,7 @@ from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.keep import keep
+from ctl.execute.local.save_state import keep
 from ctl.execute.shell import run_shell
 from ctl.snapshot import Member, parse_info
 from node.resp.client import LinkError, ReplyError

@@ -5,22 +5,23 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from ctl.errors import CtlError, PausedError, RevertedError, UnreachableError
+from ctl.execute.context import Site, addresses
 from ctl.execute.durable import write_alone
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import ask, gather_only, refused
-from ctl.execute.local import growth as local_growth
+from ctl.execute.local import membership as local_growth
 from ctl.execute.local.cluster import LocalCluster, wait_ready
-from ctl.execute.local.keep import keep
 from ctl.execute.local.ports import require_free
 from ctl.execute.local.reservations import reserved_ports
+from ctl.execute.local.save_state import keep
 from ctl.execute.local.trial import try_out
 from ctl.execute.passwords import Rotation
 from ctl.execute.repairs import mend
 from ctl.execute.runner import run
-from ctl.execute.site import Site, addresses
 from ctl.execute.upgrade import restart
 from ctl.execute.users import give_users, save, shared_users, take_users
 from ctl.inspection import parse_library_codes
+from ctl.plan.add_remove import is_needed_there
 from ctl.plan.change import (
     Attach,
     Configure,
@@ -36,7 +37,6 @@ from ctl.plan.change import (
     Trial,
 )
 from ctl.plan.create import require_empty
-from ctl.plan.grow import is_needed_there
 from ctl.plan.membership import plan_attach, plan_join, plan_leave
 from ctl.plan.passwords import AddPassword, AwaitLogins, DropPasswords
 from ctl.plan.repairs import Bump, Introduce, Settle

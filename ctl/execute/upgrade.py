@@ -19,19 +19,19 @@ from typing import NoReturn
 import trio
 
 from ctl.errors import CtlError, RevertedError, UnreachableError
+from ctl.execute.context import Site
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather_only, pause_after
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.keep import keep
 from ctl.execute.local.node_files import DataFiles, data_files, read_directives, translate, users_file
+from ctl.execute.local.save_state import keep
 from ctl.execute.local.versions import servers_of, version_of
 from ctl.execute.restart import OperatorRestarts
 from ctl.execute.rolling import lacking, out_of_service, unwell
-from ctl.execute.site import Site
 from ctl.execute.users import give_users, save, users_of
+from ctl.plan.bus_contact import STEADY_S, Hearing
 from ctl.plan.change import Change, Restart
-from ctl.plan.hearing import STEADY_S, Hearing
 from ctl.plan.users import Users, is_changed
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 from ctl.text import listed

@@ -32,8 +32,8 @@ from itertools import combinations, pairwise, permutations
 
 from ctl.plan.allocate import even_ranges
 from ctl.plan.anti_affinity import assign_replicas, deal
+from ctl.plan.bus_contact import heard
 from ctl.plan.durable import awaits_first_ack
-from ctl.plan.hearing import heard
 from ctl.plan.steps import Await, AwaitEach, Lack, Plan, PlanError, Send, Stage, Step, first_unmet
 from ctl.snapshot import FEW_NODES, ClusterSnapshot, NodeLine, NodeView
 from ctl.text import count

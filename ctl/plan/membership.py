@@ -15,9 +15,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from ctl.plan.bus_contact import STEADY_S, Hearing
 from ctl.plan.create import PRIMARY_UNKNOWN, meet_command
 from ctl.plan.durable import unacknowledged
-from ctl.plan.hearing import STEADY_S, Hearing
 from ctl.plan.steps import Await, Plan, Send, Stage, first_unmet
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
 

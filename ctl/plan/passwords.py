@@ -24,7 +24,7 @@ from typing import ClassVar, NamedTuple
 
 from ctl.inspection import Value, parse_map, parse_time_ms, text_of
 from ctl.plan.steps import ArgumentError, PlanError, SilentError
-from ctl.sentinels import SENTINEL, WatchedSnapshot
+from ctl.sentinel.snapshot import SENTINEL, WatchedSnapshot
 from ctl.snapshot import ClusterSnapshot, Member, parse_info
 from ctl.text import count, listed
 

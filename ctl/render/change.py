@@ -10,9 +10,9 @@ from rich.text import Text
 from ctl.plan.change import Change, Configure, Move, Step
 from ctl.plan.change_file import to_json
 from ctl.plan.passwords import PasswordStep
-from ctl.plan.wording import shown_value, step_title
+from ctl.plan.step_titles import shown_value, step_title
 from ctl.render.formatting import duration, memory, plural, rate
-from ctl.render.machine import Json
+from ctl.render.json_output import Json
 from ctl.render.terminal import warn
 from ctl.text import shortened
 

@@ -6,13 +6,13 @@ from collections.abc import Sequence
 
 from ctl.plan.change import Change
 from ctl.plan.progress import Progress
-from ctl.plan.watch import owners
-from ctl.plan.wording import step_title
+from ctl.plan.step_titles import step_title
 from ctl.render import html
 from ctl.render.change import cost
 from ctl.render.formatting import duration, memory
 from ctl.render.html import Html
 from ctl.snapshot import ClusterSnapshot
+from ctl.watch.plan.events import owners
 
 STEPS = 200
 

@@ -10,9 +10,9 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from ctl.dashboard.plan.hot_spots import CostlyKey
 from ctl.plan.check import Condition, condition, condition_by, lasting
 from ctl.plan.findings.finding import Finding
-from ctl.plan.hot_spots import CostlyKey
 from ctl.plan.proxy import proxy_urls
 from ctl.render.formatting import health, memory, plural, primary_of, state_of, urgency
 from ctl.snapshot import ClusterSnapshot, Member

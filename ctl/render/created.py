@@ -12,7 +12,7 @@ from pathlib import Path
 
 from ctl.plan.create import Layout
 from ctl.plan.proxy import TRANSACTIONS, has_transactions, proxy_addresses
-from ctl.render import machine
+from ctl.render import json_output
 from ctl.render.cluster import print_layout, print_status
 from ctl.render.console import say, stderr, stdout
 from ctl.snapshot import ClusterSnapshot
@@ -25,7 +25,7 @@ def show_layout(layout: Layout) -> None:
 
 def show(snapshot: ClusterSnapshot, notes: Sequence[str] = (), *, as_json: bool) -> None:
     if as_json:
-        say(machine.text({**machine.cluster(snapshot), "notes": notes}))
+        say(json_output.text({**json_output.cluster(snapshot), "notes": notes}))
         return
     _print_cluster(snapshot)
 
@@ -50,7 +50,7 @@ def show_local(
     this cluster.
     """
     if as_json:
-        say(machine.text({**machine.cluster(snapshot), "directory": str(directory), "notes": notes}))
+        say(json_output.text({**json_output.cluster(snapshot), "directory": str(directory), "notes": notes}))
         return
     _print_cluster(snapshot)
     address = snapshot.primaries[0].address

@@ -8,9 +8,9 @@ from rich.text import Text
 from ctl.plan.change_file import step_to_json
 from ctl.plan.fix import Collision, Copy, Diagnosis
 from ctl.plan.repairs import Bump, Settle
-from ctl.plan.wording import step_title
+from ctl.plan.step_titles import step_title
 from ctl.render.formatting import memory
-from ctl.render.machine import Json, ranges
+from ctl.render.json_output import Json, ranges
 from ctl.snapshot import ClusterSnapshot
 from ctl.text import count, name_of, one_line
 

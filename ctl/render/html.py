@@ -19,7 +19,7 @@ Html = NewType("Html", str)
 
 WIDTH = 1000.0
 HEIGHT = 60.0
-_STYLE = (files("ctl.render") / "page" / "report.css").read_text()
+_STYLE = (files("ctl.render") / "report.css").read_text()
 
 
 def page(title: str, parts: Iterable[Html]) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol, TypeAlias, runtime_checkable
 
-from ctl.render.machine import Json
+from ctl.render.json_output import Json
 
 
 @runtime_checkable

@@ -77,12 +77,9 @@ def _load_supervisor() -> Program:
 
 
 def _load_ctl() -> Program:
-    import pkgutil
+    from ctl import cli
 
-    from ctl import cli, commands
-
-    for module in pkgutil.iter_modules(commands.__path__, "ctl.commands."):
-        import_module(module.name)
+    cli.load_all_verbs()
     return lambda arguments, _descriptors: int(cli.cli(arguments, prog_name="ctl"))
 
 

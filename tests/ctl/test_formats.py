@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from ctl.backup.execute.files import read_manifest, verify
 from ctl.commands.apply import read_plan
 from ctl.execute import journal
-from ctl.execute.backup.files import read_manifest, verify
-from ctl.execute.backup.rdb import Cutter, Entry, Item, Library
 from ctl.execute.local import cluster as local
+from ctl.execute.rdb import Cutter, Entry, Item, Library
 from ctl.plan.change import Change
 
 FORMATS = Path(__file__).parents[1] / "fixtures" / "formats"

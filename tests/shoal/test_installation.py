@@ -104,7 +104,9 @@ def test_an_installed_shoal_serves_a_cluster(
     for foreign in ("node", "gossip", "ctl"):  # modules of the user's own, in the folder where they work
         (tmp_path / f"{foreign}.py").write_text("raise SystemExit('the wrong module')\n")
     run(scratch / "shoal-node", "--version", cwd=tmp_path)
-    page = "from importlib.resources import files; print((files('ctl.render') / 'page/index.html').is_file())"
+    page = (
+        "from importlib.resources import files; print((files('ctl.dashboard') / 'page/index.html').is_file())"
+    )
     assert run(scratch / "python", "-P", "-c", page, cwd=tmp_path).strip() == "True"
     (tmp_path / "test_user.py").write_text(USERS_TEST)
     assert "2 passed" in run(scratch / "pytest", "test_user.py", cwd=tmp_path)

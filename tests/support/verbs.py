@@ -17,7 +17,7 @@ DEADLINE_S = 120.0  # a machine may be shared by many
 
 @contextmanager
 def begun(ctl: Any, *args: str, **env: str) -> Iterator[subprocess.Popen[str]]:
-    """`ctl` is a fixture of tests/ctl/commands, `args` are the verb and its arguments."""
+    """`ctl` is a fixture of tests/ctl, `args` are the verb and its arguments."""
     with subprocess.Popen(
         [sys.executable, "-m", "ctl.cli", ctl.group, *args],
         cwd=ROOT,

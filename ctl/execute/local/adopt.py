@@ -19,7 +19,7 @@ from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import JOURNALS, LocalCluster, LocalNode
 from ctl.execute.local.node_conf import relocated
 from ctl.execute.local.proxy_port import ports_for_copy
-from ctl.plan.renewal import new_id, own_id, renew
+from ctl.plan.new_ids import new_id, own_id, renew
 
 NODES_CONF = "nodes.conf"
 SUFFIX = ".adopted"

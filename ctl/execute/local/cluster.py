@@ -38,8 +38,8 @@ import trio
 
 from ctl.errors import CtlError, UsageError
 from ctl.execute.fleet import Credentials, Fleet, concurrently
-from ctl.execute.local.forerunner import OWN_SERVER, begun
 from ctl.execute.local.node_conf import Directive, directory_of, render, shifted
+from ctl.execute.local.prefork import OWN_SERVER, begun
 from ctl.execute.local.processes import Process, is_running, spawn, spawn_forks, terminate
 from ctl.execute.tls import TlsOptions
 from ctl.plan.log_lines import parse_line

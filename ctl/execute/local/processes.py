@@ -18,7 +18,7 @@ from subprocess import DEVNULL, Popen
 
 import trio
 
-from ctl.execute.local.forerunner import Forking
+from ctl.execute.local.prefork import Forking
 from node.base.platform import birth_of
 
 LOOK_EVERY_S = 0.02

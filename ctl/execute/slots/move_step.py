@@ -19,9 +19,9 @@ from functools import partial
 import trio
 
 from ctl.errors import CtlError, UnreachableError
+from ctl.execute.context import Site, addresses, primary_addresses
 from ctl.execute.fleet import concurrently
 from ctl.execute.gather import gather_only
-from ctl.execute.site import Site, addresses, primary_addresses
 from ctl.execute.slots.atomic_import import IMPORT, ImportMover, mover_class
 from ctl.execute.slots.atomic_move import AtomicMover, knows_atomic
 from ctl.execute.slots.estimate import count_keys

@@ -13,8 +13,8 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather_only, some_are_silent
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.growth import end_node
 from ctl.execute.local.limits import read_limits
+from ctl.execute.local.membership import end_node
 from ctl.execute.local.node_conf import render, shifted
 from ctl.execute.local.ports import CLUSTER, is_free
 from ctl.execute.local.proxy_port import leave_shared_port, wait_listening

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
-from ctl.execute.local.forerunner import OWN_SERVER
-from ctl.execute.sentinel.convergence import wait_for_convergence
-from ctl.execute.sentinel.failover import fail_over
-from ctl.execute.sentinel.gather import Party, ask_sentinel
-from ctl.execute.sentinel.local import SentinelSpec, create_watched, watch_of
-from ctl.sentinels import SentinelSnapshot, SentinelView, primary_address
+from ctl.execute.local.prefork import OWN_SERVER
+from ctl.sentinel.execute.convergence import wait_for_convergence
+from ctl.sentinel.execute.failover import fail_over
+from ctl.sentinel.execute.gather import Party, ask_sentinel
+from ctl.sentinel.execute.local import SentinelSpec, create_watched, watch_of
+from ctl.sentinel.snapshot import SentinelSnapshot, SentinelView, primary_address
 from shoal.testing.setups import HOST, PRIMARY_NAME, TIMEOUT_S
 from shoal.testing.supervisor.rig import Rig, ignore
 

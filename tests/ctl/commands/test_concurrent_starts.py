@@ -15,7 +15,7 @@ from ctl.execute.create import LocalSpec, create_local
 from ctl.execute.fleet import Credentials, concurrently
 from ctl.execute.local import cluster as local
 from ctl.execute.local import ports
-from ctl.execute.local.forerunner import OWN_SERVER
+from ctl.execute.local.prefork import OWN_SERVER
 from ctl.execute.local.start import start_nodes
 from ctl.plan.proxy import proxy_directives
 from waiting import TIMEOUT_S

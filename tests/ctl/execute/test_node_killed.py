@@ -27,7 +27,7 @@ from ctl.execute.gather import gather
 from ctl.execute.journal import unfinished
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.forerunner import OWN_SERVER
+from ctl.execute.local.prefork import OWN_SERVER
 from ctl.execute.local.processes import is_running, send_signal
 from ctl.execute.slots import move_step, slot_move
 from ctl.execute.slots.move_step import open_slots

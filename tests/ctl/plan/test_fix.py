@@ -12,8 +12,8 @@ from ctl.plan.change_file import change_of, to_json
 from ctl.plan.check import check
 from ctl.plan.fix import Collision, Copy, Diagnosis, Wishes, plan_fix, same
 from ctl.plan.repairs import Bump, Introduce, Settle
+from ctl.plan.step_titles import step_title
 from ctl.plan.steps import PlanError
-from ctl.plan.wording import step_title
 from ctl.snapshot import Address, ClusterSnapshot
 
 

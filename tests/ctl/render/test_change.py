@@ -1,4 +1,4 @@
-"""ctl.render.change and ctl.plan.wording"""
+"""ctl.render.change and ctl.plan.step_titles"""
 
 from __future__ import annotations
 

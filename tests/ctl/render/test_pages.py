@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
 
-from ctl.plan.backup import Manifest, Shard
+from ctl.backup.plan.backup import Manifest, Shard
+from ctl.backup.render.page import backup_page
 from ctl.plan.change import Change, Move, Roster
 from ctl.plan.progress import Progress
 from ctl.render import html
-from ctl.render.backup_page import backup_page
 from ctl.render.change_page import change_page
 
 MARKUP = "<img src=x onerror=alert(1)>"

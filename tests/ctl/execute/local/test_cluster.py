@@ -15,9 +15,9 @@ import pytest
 from ctl.errors import CtlError, UsageError
 from ctl.execute.fleet import Credentials
 from ctl.execute.local import cluster as local
-from ctl.execute.local import growth as local_growth
+from ctl.execute.local import membership as local_growth
 from ctl.execute.local.cluster import LocalCluster
-from ctl.execute.local.forerunner import OWN_SERVER
+from ctl.execute.local.prefork import OWN_SERVER
 from ctl.execute.local.processes import Process
 
 

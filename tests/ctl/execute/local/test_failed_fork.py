@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from ctl.execute.local.forerunner import begin
+from ctl.execute.local.prefork import begin
 from ctl.execute.local.processes import spawn_forks
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from ctl.execute.local.forerunner import begin
+from ctl.execute.local.prefork import begin
 from ctl.execute.local.processes import Process, is_running, send_signal, spawn, spawn_forks, terminate
 from waiting import wait_until_async
 

@@ -7,7 +7,7 @@ from typing import Any
 from ctl.inspection import Inspection
 from ctl.plan.check import condition
 from ctl.plan.findings.backups import no_backup, old_backup
-from ctl.render import machine
+from ctl.render import json_output
 from ctl.snapshot import ClusterSnapshot
 
 NOW_S = 1_782_874_800
@@ -40,7 +40,7 @@ def test_one_that_is_too_old_is_a_warning(clusters: Any) -> None:
     assert found.code == "backup-too-old"
     assert found.text == "the last good backup is 3 days old, and should be at most 24 h"
     assert condition(snapshot) == "warning"
-    reported = machine.cluster(snapshot)["last_backup"]
+    reported = json_output.cluster(snapshot)["last_backup"]
     assert reported == {
         "at_s": NOW_S - 3 * DAY_S, "age_s": 3 * DAY_S, "max_age_s": DAY_S, "too_old": True,
     }  # fmt: skip

@@ -1,0 +1,149 @@
+"""`ctl cluster backup`"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import click
+
+from ctl.backup.commands.check import check_folder, check_one, list_folder, show_one
+from ctl.backup.commands.options import keep_of, keep_options, seconds, store_of, store_options
+from ctl.backup.commands.series import Repeating
+from ctl.backup.execute.files import check_new, remove_abandoned
+from ctl.backup.execute.schedule import RestoreTest, Schedule
+from ctl.backup.execute.series import is_folder_of_backups
+from ctl.backup.execute.store import Store
+from ctl.backup.execute.take import Ask, plan_backup, take_backup
+from ctl.backup.plan.backup import Manifest
+from ctl.backup.plan.series import Taken
+from ctl.backup.render import report as show
+from ctl.backup.render.page import backup_page
+from ctl.commands.common import ENDS, Verb, json_option, run, target, target_options
+from ctl.commands.report_files import html_option, require_writable, write_pages
+from ctl.errors import UsageError
+from ctl.execute.local.cluster import server_command
+from ctl.render import json_output
+from ctl.render.console import say, stdout
+
+DAILY_S = 26 * 3600.0
+"""One day, plus some time for the backup itself."""
+EXAMPLE = "ctl cluster backup /backups --keep-daily 7 --keep-weekly 4 --test-restore"
+
+
+@click.command("backup", cls=Verb, example=EXAMPLE)
+@click.argument("where", metavar="DIR", type=click.Path(path_type=Path))
+@click.option("--from-replicas", is_flag=True, help="Read the data from replicas, not primaries.")
+@click.option("--test-restore", is_flag=True, help="Restore it into temporary nodes, and compare.")
+@click.option("--server", metavar="CMD", help="Server program for --test-restore.  [default: Shoal]")
+@keep_options
+@click.option("--every", type=seconds, metavar="TIME", help="Repeat until Ctrl-C, every 90m, 6h, 1d.")
+@click.option(
+    "--max-age",
+    type=seconds,
+    metavar="TIME",
+    help="Maximum age of the last good backup, for --list, `status` and metrics.  "
+    "[default: twice --every, or 26h]",
+)
+@store_options
+@click.option("--verify", "verify_only", is_flag=True, help="Only check what is in DIR.")
+@click.option("--list", "list_only", is_flag=True, help="Only list the backups in DIR.")
+@click.option("--dry-run", is_flag=True, help="Show which node would provide what.")
+@click.option(
+    "--timeout",
+    default=60.0,
+    type=click.FloatRange(0.1),
+    show_default=True,
+    help="Seconds to wait for a silent node.",
+)
+@html_option
+@target_options
+@json_option
+def command(where: Path, **options: Any) -> None:
+    """Back up all shards at once into one directory.
+
+    DIR gets an RDB file for each shard, and a manifest with slots, offsets and checksums. It appears only
+    when the backup is complete. ctl requests each snapshot as a replica would, and writes nothing to the
+    nodes. If slots move meanwhile, the backup is aborted. `ctl cluster restore DIR` restores it into any
+    cluster.
+
+    With --keep-…, --every or --store-with, DIR is a folder with a series of backups, each named
+    by its time. Old ones are removed only after a new one has succeeded.
+    """
+    where = Path(where.absolute())
+    keep, store = keep_of(options), store_of(options)
+    test = RestoreTest(server_command(options["server"]), store) if options["test_restore"] else None
+    if options["server"] and test is None:
+        raise UsageError("--server is for --test-restore", "Add it, or leave --server out.")
+    if options["verify_only"] or options["list_only"]:
+        _only_look(where, test, store, options)
+        return
+    repeats = bool(keep or store.store or options["every"])
+    if not repeats:
+        _check_max_age(options)
+        check_new(where)
+    if options["html"] is not None:
+        require_writable([options["html"]])
+    cluster = target(options["addr"], options["directory"], options["user"], options["password"])
+    ask = Ask(cluster.seeds, cluster.credentials, where, options["from_replicas"], options["timeout"])
+    if options["dry_run"]:
+        _show_sources(ask, as_json=options["as_json"])
+    elif repeats:
+        every_s = options["every"]
+        max_age_s = options["max_age"] or (2 * every_s if every_s else DAILY_S)
+        schedule = Schedule(where, keep, store, test, max_age_s)
+        Repeating(ask, schedule, every_s, options["html"], options["as_json"]).run()
+    else:
+        _take_one(ask, test, options["html"], as_json=options["as_json"])
+
+
+def _only_look(where: Path, test: RestoreTest | None, store: Store, options: Mapping[str, Any]) -> None:
+    """--verify and --list."""
+    as_json, option = options["as_json"], "--list" if options["list_only"] else "--verify"
+    if options["from_replicas"] or options["dry_run"] or options["every"] or keep_of(options):
+        raise UsageError(f"{option} does not take a backup", "Leave out the options for taking one.")
+    html, is_folder = options["html"], options["list_only"] or is_folder_of_backups(where)
+    if html is not None and is_folder:
+        raise UsageError("--html shows one backup", f"Name it: ctl cluster backup --verify {where}/NAME")
+    if html is not None:
+        require_writable([html])
+    if options["list_only"]:
+        list_folder(where, options["max_age"], as_json=as_json)
+    elif is_folder:
+        check_folder(where, store, test, options["max_age"], as_json=as_json)
+    else:
+        _check_max_age(options)
+        _write_page(html, check_one(where, test, as_json=as_json), where, as_json=as_json)
+
+
+def _check_max_age(options: Mapping[str, Any]) -> None:
+    """Rejects --max-age where it would have no effect. Raises UsageError."""
+    if options["max_age"]:
+        raise UsageError("--max-age is for a folder of backups", "Add --keep-daily N, or leave it out.")
+
+
+def _write_page(html: Path | None, manifest: Manifest, where: Path, *, as_json: bool) -> None:
+    if html is not None:
+        write_pages({html: backup_page(manifest, where)}, quiet=as_json)
+
+
+def _show_sources(ask: Ask, *, as_json: bool) -> None:
+    sources = run(lambda: plan_backup(ask))
+    if as_json:
+        say(json_output.text(show.sources_document(sources, ask.directory)))
+    else:
+        show.print_sources(stdout(), sources, ask.directory)
+
+
+def _take_one(ask: Ask, test: RestoreTest | None, html: Path | None, *, as_json: bool) -> None:
+    where, compared = ask.directory, None
+    for path in remove_abandoned(where.parent):
+        say(f"ctl: removed {path}, left over from a backup that was killed", err=True)
+    with show.transfer_progress(quiet=as_json) as on_progress:
+        manifest = run(lambda: take_backup(ask, on_progress), ends=ENDS)
+        if test is not None:
+            taken = Taken(where.name, manifest)
+            _, compared = run(lambda: test.run(where.parent, taken, on_progress), ends=ENDS)
+    show_one(manifest, where, {"done": True}, compared, as_json=as_json)
+    _write_page(html, manifest, where, as_json=as_json)

@@ -1,0 +1,122 @@
+"""`ctl cluster backup --verify` and `--list`: examines existing backups."""
+
+from __future__ import annotations
+
+import time
+from contextlib import ExitStack, suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+import click
+
+from ctl.backup.execute.files import partial_directory, read_manifest, verify
+from ctl.backup.execute.schedule import RestoreTest
+from ctl.backup.execute.series import is_here, read_all, read_record, write_record
+from ctl.backup.execute.store import Store
+from ctl.backup.execute.take import Meter
+from ctl.backup.plan.backup import BackupError, Manifest
+from ctl.backup.plan.series import PARTLY_REMOVED, Taken, latest_good
+from ctl.backup.render import report as show
+from ctl.commands.common import ENDS, run
+from ctl.errors import EXIT_FAILED
+from ctl.render import json_output
+from ctl.render.console import say, stdout
+
+
+def check(where: Path, *, as_json: bool) -> Manifest:
+    """Verifies that every file of a backup is intact, and returns the manifest. Raises BackupError."""
+    manifest = read_manifest(where)
+
+    async def read() -> None:
+        meter = Meter(on_progress, "checking", manifest.size_bytes)
+        await meter.in_thread(partial(verify, where, manifest))
+
+    with show.transfer_progress(quiet=as_json) as on_progress:
+        run(read)
+    return manifest
+
+
+def check_one(where: Path, test: RestoreTest | None, *, as_json: bool) -> Manifest:
+    """Raises BackupError."""
+    manifest, compared = check(where, as_json=as_json), None
+    if test is not None:
+        compared = _test(where, test, as_json=as_json)
+    show_one(manifest, where, {"verified": True}, compared, as_json=as_json)
+    if not as_json:
+        say("all files are intact")
+    return manifest
+
+
+def show_one(
+    manifest: Manifest,
+    where: Path,
+    details: dict[str, json_output.Json],
+    compared: int | None,
+    *,
+    as_json: bool,
+) -> None:
+    """`compared` is the number of keys that matched in a test restore; None if there was no test."""
+    if as_json:
+        tested = {} if compared is None else {"tested_keys": compared}
+        say(json_output.text({**details, **show.manifest_document(manifest, where), **tested}))
+        return
+    show.print_manifest(stdout(), manifest, where)
+    if compared is not None:
+        say(show.tested_line(compared))
+
+
+def _test(where: Path, test: RestoreTest, *, as_json: bool) -> int:
+    """How many keys were compared. Raises CtlError."""
+    taken = Taken(where.name, read_manifest(where), read_record(where))
+    with show.transfer_progress(quiet=as_json) as on_progress:
+        return run(lambda: test.run(where.parent, taken, on_progress), ends=ENDS)[1]
+
+
+def list_folder(folder: Path, max_age_s: float | None, *, as_json: bool) -> None:
+    """Exits with status 1 if a backup is damaged, or the latest good one is older than `max_age_s`."""
+    (backups, wrong), now_s = read_all(folder), time.time()
+    backups.sort(key=lambda each: (each.manifest.number, each.manifest.started_ms))
+    last = latest_good(backups)
+    too_old = max_age_s is not None and (last is None or now_s - last.manifest.started_ms / 1000 > max_age_s)
+    if as_json:
+        say(json_output.text({**show.series_document(backups, wrong), "too_old": too_old}))
+    elif backups or wrong:
+        show.print_series(stdout(), backups, wrong, now_s)
+    else:
+        say(f"no backups in {folder}")
+    if too_old and not as_json:
+        say("ctl: the last good backup is too old" if last else "ctl: there is no good backup", err=True)
+    if too_old or wrong or any(each.record.failure for each in backups):
+        click.get_current_context().exit(EXIT_FAILED)
+
+
+def check_folder(
+    folder: Path, store: Store, test: RestoreTest | None, max_age_s: float | None, *, as_json: bool
+) -> None:
+    """Checks each backup in the folder and records any damage, so that `restore` and --keep-… skip it.
+    Backups in a store are checked only if there is a command to fetch them.
+    """
+    for taken in read_all(folder)[0]:
+        if taken.record.failure == PARTLY_REMOVED:
+            continue
+        is_elsewhere = taken.record.stored and not is_here(folder, taken)
+        if is_elsewhere and not store.fetch:
+            say(f"ctl: {taken.name} is in the store and was not checked: --fetch-with gets it", err=True)
+            continue
+        with ExitStack() as stack:
+            where = folder / taken.name
+            try:
+                if is_elsewhere:
+                    copy = stack.enter_context(partial_directory(where))
+                    run(partial(store.get, taken.name, copy), ends=ENDS)
+                check(copy if is_elsewhere else where, as_json=as_json)
+                failure = ""
+            except BackupError as error:
+                failure = error.text
+        if failure != taken.record.failure:
+            write_record(where, replace(taken.record, failure=failure))
+        if test is not None and not failure:
+            with suppress(BackupError):  # the backup's record reports the failure
+                _test(where, test, as_json=as_json)
+    list_folder(folder, max_age_s, as_json=as_json)

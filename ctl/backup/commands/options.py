@@ -1,0 +1,80 @@
+"""Options of `backup` and `restore` for backup folders and object stores."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from typing import Any, TypeVar
+
+import click
+
+from ctl.backup.execute.store import FILE_TIMEOUT_S, Store
+from ctl.backup.plan.series import Keep
+from ctl.errors import UsageError
+
+Decorated = TypeVar("Decorated", bound=Callable[..., object])
+
+_SECONDS = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86_400.0, "w": 604_800.0}
+_duration = re.compile(r"(\d+(?:\.\d+)?)([smhdw])").fullmatch
+
+
+def seconds(text: str | float) -> float:
+    """A click type: `90m`, `6h`, `1d`."""
+    found = _duration(text) if isinstance(text, str) else None
+    if found is None or not float(found[1]):
+        raise click.BadParameter(f"{text!r} is not a duration. Write 90m, 6h or 1d.")
+    return float(found[1]) * _SECONDS[found[2]]
+
+
+def keep_options(function: Decorated) -> Decorated:
+    """Adds the options that `keep_of` reads."""
+    for name, what in (
+        ("monthly", "each of the last N months"),
+        ("weekly", "each of the last N weeks"),
+        ("daily", "each of the last N days"),
+        ("last", ""),
+    ):
+        text = f"Keep the latest backup of {what}." if what else "Keep the last N backups."
+        function = click.option(f"--keep-{name}", type=click.IntRange(1), metavar="N", help=text)(function)
+    return function
+
+
+def keep_of(options: Mapping[str, Any]) -> Keep:
+    return Keep(*(options[f"keep_{name}"] or 0 for name in ("last", "daily", "weekly", "monthly")))
+
+
+def store_options(function: Decorated) -> Decorated:
+    """Adds all the options that `store_of` reads."""
+    timeout = click.option(
+        "--store-timeout",
+        type=seconds,
+        default="1h",
+        show_default=True,
+        metavar="TIME",
+        help="Time limit for each store command, per file.",
+    )
+    remove = _command("remove", "Command that removes $BACKUP_NAME from the store.")
+    store = _command("store", "Command that puts the file $BACKUP_FILE into a store as $BACKUP_NAME.")
+    return store(fetch_option(remove(timeout(function))))
+
+
+def fetch_option(function: Decorated) -> Decorated:
+    """Adds only --fetch-with, for verbs that just read from a store."""
+    return _command("fetch", "Command that gets $BACKUP_NAME from the store into the file $BACKUP_FILE.")(
+        function
+    )
+
+
+def _command(verb: str, text: str) -> Callable[[Decorated], Decorated]:
+    variable = f"SHOAL_{verb.upper()}_WITH"
+    return click.option(f"--{verb}-with", metavar="COMMAND", envvar=variable, show_envvar=True, help=text)
+
+
+def store_of(options: Mapping[str, Any]) -> Store:
+    """Raises UsageError if --test-restore is used with a store but without --fetch-with."""
+    store, fetch, remove = (options.get(f"{verb}_with") or "" for verb in ("store", "fetch", "remove"))
+    if store and not fetch and options.get("test_restore"):
+        raise UsageError(
+            "--test-restore needs to fetch the files from the store", "Give --fetch-with COMMAND."
+        )
+    return Store(store, fetch, remove, options.get("store_timeout", FILE_TIMEOUT_S))

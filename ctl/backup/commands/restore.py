@@ -1,0 +1,129 @@
+"""`ctl cluster restore`"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import click
+
+from ctl.backup.commands.check import check
+from ctl.backup.commands.options import fetch_option, store_of
+from ctl.backup.execute.files import partial_directory, read_manifest
+from ctl.backup.execute.restore.run import Into, look_at, restore
+from ctl.backup.execute.series import is_folder_of_backups, is_here, read_all, read_record
+from ctl.backup.execute.store import Store
+from ctl.backup.plan.backup import BackupError
+from ctl.backup.plan.restore import Existing, Outcome, Restore
+from ctl.backup.plan.series import Taken, latest_good
+from ctl.backup.render import report as show
+from ctl.commands.common import (
+    ENDS,
+    Verb,
+    confirm,
+    json_option,
+    maxmemory_option,
+    run,
+    target,
+    target_options,
+    yes_option,
+)
+from ctl.errors import EXIT_FAILED, CtlError, UsageError
+from ctl.render import json_output
+from ctl.render.console import say, stderr, stdout
+from ctl.render.formatting import plural
+
+
+@click.command("restore", cls=Verb, example="ctl cluster restore ../backup-1 --replace")
+@click.argument("where", metavar="DIR", type=click.Path(path_type=Path))
+@click.option("--replace", is_flag=True, help="Replace existing keys.")
+@click.option("--skip-existing", is_flag=True, help="Keep existing keys.")
+@click.option("--dry-run", is_flag=True, help="Only check the backup and the cluster.")
+@maxmemory_option
+@fetch_option
+@target_options
+@yes_option
+@json_option
+def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **options: Any) -> None:
+    """Restore a backup into a cluster of any shape.
+
+    DIR is a backup, or a folder of them: then the latest good one is restored. It is checked completely
+    first. The cluster has to be empty unless --replace or --skip-existing says which values to keep. To
+    continue an interrupted restore, run it again with one of them.
+    """
+    as_json = options["as_json"]
+    existing = existing_of(replace=replace, skip=skip_existing)
+    cluster = target(options["addr"], options["directory"], options["user"], options["password"])
+    into = Into(cluster.seeds, cluster.credentials, existing, options["ignore_maxmemory"])
+    where = found(Path(where.absolute()), store_of(options))
+    manifest = check(where, as_json=as_json)
+    plan = run(lambda: look_at(into, manifest))
+    if not wanted(plan, dry_run=dry_run, yes=options["yes"], as_json=as_json):
+        return
+    with show.transfer_progress(quiet=as_json) as on_progress:
+        outcome = run(lambda: restore(into, where, manifest, on_progress))
+    finish(outcome, as_json=as_json)
+
+
+def found(where: Path, store: Store) -> Path:
+    """The directory with the backup's files: `where`, the latest good backup in it, or a copy fetched from
+    the store. The copy is removed when ctl exits. Raises CtlError.
+    """
+    if is_folder_of_backups(where):
+        taken = latest_good(read_all(where)[0])
+        if taken is None:
+            raise BackupError(
+                f"every backup in {where} is damaged", "`ctl cluster backup --list` shows the damage."
+            )
+        where /= taken.name
+    if where.is_dir():
+        taken = Taken(where.name, read_manifest(where), read_record(where))
+        if not taken.record.stored or is_here(where.parent, taken):
+            return where
+    if not store.fetch:
+        if where.is_dir():
+            raise UsageError(f"the files of {where.name} are in a store", "Give --fetch-with COMMAND.")
+        return where  # `check` will report that it cannot be read
+    copy = click.get_current_context().with_resource(partial_directory(where))
+    say(f"ctl: fetching {where.name} from the store", err=True)
+    run(lambda: store.get(where.name, copy), ends=ENDS)
+    return copy
+
+
+def wanted(plan: Restore, *, dry_run: bool, yes: bool, as_json: bool) -> bool:
+    """Shows the plan and asks for confirmation; False for a dry run. Raises what `confirm` raises."""
+    if dry_run and as_json:
+        say(json_output.text(show.restore_document(plan)))
+    elif dry_run or not as_json:
+        show.print_restore(stdout() if dry_run else stderr(), plan)
+    if not dry_run:
+        confirm("Do this?", yes=yes, as_json=as_json)
+    return not dry_run
+
+
+def existing_of(*, replace: bool, skip: bool) -> Existing:
+    """Raises UsageError if both are set."""
+    if replace and skip:
+        raise UsageError("--replace and --skip-existing are mutually exclusive", "Give only one of them.")
+    return "replace" if replace else "skip" if skip else "refuse"
+
+
+def finish(outcome: Outcome, *, as_json: bool) -> None:
+    """Shows the outcome. Fails if anything was not written to the cluster."""
+    outcome.notes += [
+        f"Not imported: {plural(number, noun)} in database {db}."
+        for (db, noun), number in sorted(outcome.others.items())
+    ]
+    if as_json:
+        say(json_output.text(show.outcome_document(outcome)))
+    else:
+        show.print_outcome(stdout(), outcome)
+    if outcome.is_complete:
+        return
+    if as_json:
+        click.get_current_context().exit(EXIT_FAILED)
+    if lines := show.left_out_lines(outcome):
+        say("not written:", err=True)
+    for line in lines:
+        say(line, err=True)
+    raise CtlError(*show.left_out(outcome))

@@ -1,0 +1,190 @@
+"""Creates the search indexes, aliases, synonyms and dictionaries of a source in a cluster.
+
+They are sent as ordinary commands, so they count as new: also an index that the cluster has dropped since
+comes back. One primary gets them, and passes them on. Every shard of a source has them all, so each arrives
+several times.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from itertools import groupby
+
+import msgpack
+import trio
+
+from ctl.backup.plan.restore import Existing, Outcome
+from ctl.execute.rdb import Catalog
+from ctl.execute.routes import CALL_TIMEOUT_S, Routes
+from node.base.errors import CommandError
+from node.rdb.foreign import ModuleAux
+from node.rdb.search import Argv, Definitions, read_definitions, shown
+from node.rdb.search_commands import commands_of, ordinary_commands, was_done_before
+from node.resp.client import ReplyError
+
+TERMS_PER_COMMAND = 1000
+_CATALOG_FORMAT = 1
+
+
+class Indexes:
+    """An existing index is replaced, or else kept with a note. The methods raise LinkError."""
+
+    def __init__(
+        self, routes: Routes, existing: Existing, outcome: Outcome, on_created: Callable[[Argv], None]
+    ) -> None:
+        self._on_created = on_created
+        self._routes = routes
+        self._existing = existing
+        self._outcome = outcome
+        self._seen: set[Catalog | ModuleAux] = set()
+        self._created: dict[bytes, Argv] = {}  # the FT.CREATE of each index
+        self._left_out: set[bytes] = set()
+        self._aliases: set[bytes] = set()  # that came from the source
+        self._lock = trio.Lock()
+
+    async def load(self, record: Catalog | ModuleAux) -> None:
+        """For a record of a snapshot."""
+        async with self._lock:
+            if record in self._seen:
+                return
+            self._seen.add(record)
+            if isinstance(record, Catalog):
+                await self._apply(self._of_catalog(record.data, with_removals=False))
+            else:
+                found = read_definitions(record)
+                self._note(*found.notes)
+                for what, _, why in (loss.partition(" cannot be read: ") for loss in found.losses):
+                    self._outcome.definitions[what] = why
+                await self._apply(list(_commands_of(found)))
+
+    def leave_out(self) -> None:
+        """For a record of a snapshot whose database 0 does not become the cluster's."""
+        self._note("Not imported: search indexes, which belong to database 0.")
+
+    async def follow(self, argv: Argv) -> None:
+        """For a command of a stream that is DEFINING."""
+        async with self._lock:
+            if argv[0].upper() == b"FT._MERGE":
+                for data in argv[1:]:
+                    await self._apply(self._of_catalog(data, with_removals=True))
+                return
+            try:
+                commands = ordinary_commands(argv)
+            except CommandError as refused:
+                self._outcome.definitions["search indexes"] = refused.text.decode().removeprefix("ERR ")
+            else:
+                await self._apply(commands)
+
+    def _note(self, *notes: str) -> None:
+        self._outcome.notes += [note for note in notes if note not in self._outcome.notes]
+
+    def _of_catalog(self, data: bytes, *, with_removals: bool) -> list[Argv]:
+        try:
+            return list(_catalog_commands(data, with_removals))
+        except (ValueError, TypeError, LookupError):
+            self._outcome.definitions["search indexes"] = "their record is damaged, or of a newer Shoal"
+            return []
+
+    async def _apply(self, commands: list[Argv]) -> None:
+        for argv in commands:
+            command, index = argv[0], argv[-1 if argv[0] in (b"FT.ALIASADD", b"FT.ALIASUPDATE") else 1]
+            if command == b"FT.CREATE":
+                await self._create(argv)
+            elif index not in self._left_out or command in (b"FT.DICTADD", b"FT.DICTDEL", b"FT.ALIASDEL"):
+                if command.startswith(b"FT.DROP"):
+                    self._created.pop(index, None)
+                await self._change(argv)
+
+    async def _create(self, argv: Argv) -> None:
+        name = argv[1]
+        if name in self._left_out:
+            return
+        if (known := self._created.get(name)) is not None:
+            if len(argv) > len(known) and argv[: len(known)] == known:  # a catalog has no FT.ALTER
+                self._created[name] = argv
+                await self._change([b"FT.ALTER", name, b"SCHEMA", b"ADD", *argv[len(known) :]])
+            return
+        why = await self._refusal(argv)
+        if "already exists" in why and self._existing == "replace":
+            why = await self._refusal([b"FT.DROPINDEX", name]) or await self._refusal(argv)
+        if not why:
+            self._created[name] = argv
+            self._outcome.indexes += 1
+            self._on_created([b"FT.DROPINDEX", name])
+            return
+        self._left_out.add(name)
+        if "already exists" in why or "TEMPORARY" in why:
+            self._note(f"The search index {shown(name)} was skipped: {why}.")
+        else:
+            self._outcome.definitions[f"search index {shown(name)}"] = why
+
+    async def _change(self, argv: Argv) -> None:
+        if argv[0] == b"FT.ALIASADD" and self._existing == "replace":
+            argv = [b"FT.ALIASUPDATE", *argv[1:]]
+        if argv[0] == b"FT.ALIASADD" and await self._is_taken(argv[1], argv[-1]):
+            what, why = f"search alias {shown(argv[1])}", "the cluster uses it for another index"
+            if self._existing == "skip":
+                self._note(f"The {what} was skipped: {why}.")
+            else:
+                self._outcome.definitions[what] = f"{why}; --replace moves it"
+            return
+        if argv[0] in (b"FT.ALIASADD", b"FT.ALIASUPDATE"):
+            self._aliases.add(argv[1])
+        if argv[0] == b"FT.DICTADD":
+            self._on_created([b"FT.DICTDEL", *argv[1:]])
+        why = await self._refusal(argv)
+        if why and not was_done_before(why):
+            self._outcome.definitions[f"{argv[0].decode()} {shown(argv[1])}"] = why
+
+    async def _is_taken(self, alias: bytes, index: bytes) -> bool:
+        if alias in self._aliases:
+            return False
+        [info] = await self._routes.fleet.pipeline(self._routes.owner(0), [("FT.INFO", alias)])
+        return isinstance(info, list) and info[:2] != [b"index_name", index]
+
+    async def _refusal(self, argv: Argv) -> str:
+        """Sends a command. Empty if it succeeds."""
+        try:
+            await self._send(argv)
+        except ReplyError as error:
+            return error.text.partition(", with args")[0]
+        return ""
+
+    async def _send(self, argv: Argv) -> None:
+        await self._routes.fleet.call(self._routes.owner(0), *argv, timeout_s=CALL_TIMEOUT_S)
+
+
+def _with_terms(head: Argv, terms: Argv) -> Iterator[Argv]:
+    return ([*head, *terms[at : at + TERMS_PER_COMMAND]] for at in range(0, len(terms), TERMS_PER_COMMAND))
+
+
+def _commands_of(found: Definitions) -> Iterator[Argv]:
+    for index in found.indexes:
+        yield from commands_of(index)
+    for name, words in found.dictionaries.items():
+        yield from _with_terms([b"FT.DICTADD", name], words)
+
+
+def _catalog_commands(data: bytes, with_removals: bool) -> Iterator[Argv]:
+    """From the entries of node/search/catalog/catalog.py. Raises ValueError, TypeError or LookupError."""
+    version, _, rows = msgpack.unpackb(data)
+    if version != _CATALOG_FORMAT:
+        raise ValueError(version)
+    words = []
+    for key, _, _, is_removed, _, value in sorted(rows, key=lambda row: row[0][0] != b"index"):
+        if not all(type(each) is bytes for each in (*key, *value)):
+            raise TypeError(key)
+        if is_removed and not with_removals:
+            continue
+        if key[0] == b"index":
+            yield [b"FT.DROPINDEX", key[1]] if is_removed else [b"FT.CREATE", key[1], *value]
+        elif key[0] == b"alias" and is_removed:
+            yield [b"FT.ALIASDEL", key[1]]
+        elif key[0] == b"alias":
+            yield [b"FT.ALIASUPDATE" if with_removals else b"FT.ALIASADD", key[1], value[0]]
+        elif key[0] == b"word":
+            words.append(([b"FT.DICTDEL" if is_removed else b"FT.DICTADD", key[1]], key[2]))
+        elif not is_removed:
+            yield [b"FT.SYNUPDATE", value[0], key[3], key[2]]
+    for head, alike in groupby(sorted(words), key=lambda pair: pair[0]):
+        yield from _with_terms(head, [word for _, word in alike])

@@ -1,0 +1,365 @@
+"""Loads keys into a cluster: pipelined, to all primaries at once, in bounded memory.
+
+Keys are written by RESTORE, and plain strings by SET, which is faster.
+
+Keys are batched per node. A full batch goes to that node's worker, and the producer waits while the worker
+has two queued. So a file is read at the pace of the slowest node that it has keys for.
+
+An existing key does not stop the load: it is counted as a conflict or as skipped, as requested. Nor does a
+value that the cluster accepts in no format (`ctl.backup.execute.restore.reencode`): its key is left out and
+reported with the reason. If a batch is sent again after a lost link, keys that already exist are taken to be
+our own.
+"""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+import trio
+
+from ctl.backup.execute.restore.compaction_rules import NEEDS_ONE_SLOT, SERIES, source_of
+from ctl.backup.execute.restore.indexes import Indexes
+from ctl.backup.execute.restore.reencode import WAYS, Refits, is_unreadable, rewritten
+from ctl.backup.plan.backup import Ownership
+from ctl.backup.plan.restore import CHOOSE_DATABASE, Databases, Existing, Outcome
+from ctl.errors import CtlError
+from ctl.execute.call import call_each
+from ctl.execute.fleet import primary_exception
+from ctl.execute.lock import KEY
+from ctl.execute.rdb import Catalog, Cutter, Entry, Item, Library, functions_payload
+from ctl.execute.routes import Answer, Routes
+from ctl.execute.slots.slot_move import Command
+from ctl.snapshot import Address
+from ctl.text import name_of
+from node.rdb.foreign import ModuleAux
+from node.rdb.primitives import FieldExpiry, Reader
+from node.resp.client import Reply, ReplyError
+
+BATCH_KEYS = 500
+BATCH_BYTES = 1 << 20
+QUEUED_BATCHES = 2
+FOOTER_BYTES = 10
+"""The size of a payload's version and checksum."""
+
+
+@dataclass(slots=True)
+class Batch:
+    db: int
+    slots: list[int] = field(default_factory=list)
+    entries: list[Entry] = field(default_factory=list)
+    size_bytes: int = 0
+
+
+class Loader:
+    """Any number of tasks may `add` keys inside `run`; all are written when `run` returns."""
+
+    def __init__(
+        self,
+        routes: Routes,
+        existing: Existing,
+        outcome: Outcome,
+        on_written: Callable[[int, int], None] = lambda _bytes, _keys: None,
+    ) -> None:
+        self.routes = routes
+        self.outcome = outcome
+        self.expiring = 0
+        self.keeps_expired = False
+        self._existing = existing
+        self._on_written = on_written
+        self._refits = Refits()
+        self._batches: dict[tuple[Address, int], Batch] = {}
+        self._queues: dict[Address, trio.MemorySendChannel[Batch]] = {}
+
+    async def run(self, fill: Callable[[], Awaitable[None]]) -> None:
+        """Runs `fill`, which adds keys, and the workers until all is written. Raises CtlError."""
+        try:
+            async with trio.open_nursery() as self._nursery:
+                await self._fill(fill)
+        except BaseExceptionGroup as group:
+            raise primary_exception(group) from None
+        await self.routes.check_evictions()
+
+    async def _fill(self, fill: Callable[[], Awaitable[None]]) -> None:
+        await fill()
+        for address, db in list(self._batches):
+            await self._flush(address, db)
+        for queue in self._queues.values():
+            await queue.aclose()
+
+    async def add(self, entries: Iterable[Entry], owned: Ownership | None = None) -> None:
+        """Queues the entries, and waits while too many are pending. Each key goes into the database that its
+        entry names. It is skipped if it is not among the `owned`.
+        """
+        now_ms = 0 if self.keeps_expired else time.time() * 1000
+        outcome = self.outcome
+        for entry in entries:
+            if entry.expire_at_ms is not None and entry.expire_at_ms <= now_ms:
+                outcome.expired += 1
+                continue
+            if owned is not None and not owned.has(entry.db, entry.key):
+                outcome.foreign += 1
+                continue
+            if entry.key == KEY:
+                continue
+            slot = self.routes.slot_of(entry.db, entry.key)
+            source = source_of(entry.payload) if entry.kind == SERIES else None
+            if source is not None and self.routes.slot_of(entry.db, source) != slot:
+                rule = f"compaction rule from {name_of(source)!r} to {name_of(entry.key)!r}"
+                outcome.skipped[rule] = NEEDS_ONE_SLOT
+            address = self.routes.owner(slot)
+            batch = self._batches.get((address, entry.db))
+            if batch is None:
+                batch = self._batches[address, entry.db] = Batch(entry.db)
+            batch.slots.append(slot)
+            batch.entries.append(entry)
+            batch.size_bytes += _size_bytes(entry)
+            if len(batch.entries) >= BATCH_KEYS or batch.size_bytes >= BATCH_BYTES:
+                await self._flush(address, entry.db)
+
+    async def _flush(self, address: Address, db: int) -> None:
+        batch = self._batches.pop((address, db))
+        queue = self._queues.get(address)
+        if queue is None:
+            queue, receiver = trio.open_memory_channel[Batch](QUEUED_BATCHES)
+            self._queues[address] = queue
+            self._nursery.start_soon(self._work, receiver)
+        await queue.send(batch)
+
+    async def _work(self, receiver: trio.MemoryReceiveChannel[Batch]) -> None:
+        async for batch in receiver:
+            owners = [self.routes.owner(slot) for slot in batch.slots]
+            fit = await self._refits.fit(owners, batch.entries)
+            answers = await self._send(batch.slots, fit, batch.db)
+            for way in WAYS:
+                if not any(is_unreadable(answer.reply) for answer in answers):
+                    break
+                await self._send_anew(batch, answers, way)
+            for entry, answer in zip(batch.entries, answers, strict=True):
+                reply = answer.reply
+                if reply != b"OK" and not self._known(entry, reply, again=answer.again):
+                    continue
+                self.outcome.restored += 1
+                self.expiring += entry.expire_at_ms is not None
+                self.outcome.size_bytes += _size_bytes(entry)
+            self._on_written(batch.size_bytes, len(batch.entries))
+
+    async def _send(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[Answer]:
+        commands = [restore_command(entry, replace=self._existing == "replace") for entry in entries]
+        return await self.routes.send(slots, commands, db=db)
+
+    async def _send_anew(self, batch: Batch, answers: list[Answer], way: FieldExpiry) -> None:
+        """Resends the unreadable entries encoded in `way`; their new answers replace the old ones."""
+        numbers = [number for number, answer in enumerate(answers) if is_unreadable(answer.reply)]
+        old = [batch.entries[number] for number in numbers]
+        new = await trio.to_thread.run_sync(lambda: [rewritten(entry, way) for entry in old])
+        slots = [batch.slots[number] for number in numbers]
+        answered = await self._send(slots, new, batch.db)
+        for number, entry, answer in zip(numbers, old, answered, strict=True):
+            if not is_unreadable(answer.reply):
+                answers[number] = answer
+                self._refits.took(self.routes.owner(batch.slots[number]), entry, way)
+
+    def _known(self, entry: Entry, reply: Reply, *, again: bool) -> bool:
+        """Whether the key counts as written anyway. Raises CtlError if every other key would fail too."""
+        if isinstance(reply, ReplyError) and reply.code != "BUSYKEY":
+            if reply.code != "ERR" or "unknown command" in reply.text:
+                raise refused_key(entry.key, reply)
+            why = reply.text.removeprefix("ERR ")
+            self.outcome.record_refusal(
+                entry.db, entry.key, why if entry.kind in why else f"{why} ({entry.kind})"
+            )
+            return False
+        if again:
+            return True
+        if self._existing == "skip":
+            self.outcome.existing += 1
+        else:
+            self.outcome.conflict(entry.key)
+        return False
+
+
+def _size_bytes(entry: Entry) -> int:
+    return len(entry.payload) + len(entry.string or b"")
+
+
+def restore_command(entry: Entry, *, replace: bool) -> Command:
+    """The command for `entry`. It replies OK; if the key exists and not `replace`, BUSYKEY (null for SET)."""
+    if entry.string is not None:
+        args: Command = ("SET", entry.key, entry.string)
+        if not replace:
+            args += ("NX",)
+        if entry.expire_at_ms is not None:
+            args += ("PXAT", entry.expire_at_ms)
+        return args
+    args = ("RESTORE", entry.key, entry.expire_at_ms or 0, entry.payload)
+    if replace:
+        args += ("REPLACE",)
+    if entry.expire_at_ms is not None:
+        args += ("ABSTTL",)
+    if entry.idle_s is not None:
+        args += ("IDLETIME", entry.idle_s)
+    if entry.freq is not None:
+        args += ("FREQ", entry.freq)
+    return args
+
+
+def refused_key(key: bytes, reply: ReplyError) -> CtlError:
+    hint = ""
+    if reply.code == "OOM":
+        hint = "Give the nodes more memory (maxmemory), then continue."
+    elif reply.code == "NOPERM":
+        hint = "The user needs the command RESTORE, and all keys."
+    return CtlError(f"key {key.decode(errors='backslashreplace')!r:.100} was refused: {reply.text}", hint)
+
+
+class Functions:
+    """Loads function libraries, each once, on every primary. `indexes` loads what else belongs to no key.
+
+    `on_created` gets the command that would remove each new library or definition.
+    """
+
+    def __init__(
+        self,
+        routes: Routes,
+        existing: Existing,
+        outcome: Outcome,
+        on_created: Callable[[Sequence[bytes]], None] = lambda _command: None,
+    ) -> None:
+        self._on_created = on_created
+        self._names: set[bytes] = set()  # of the source's libraries
+        self._routes = routes
+        self._existing = existing
+        self._outcome = outcome
+        self.indexes = Indexes(routes, existing, outcome, on_created)
+        self._known: set[bytes] = set()
+        self._lock = trio.Lock()
+
+    async def load(self, library: Library) -> None:
+        """An existing library is replaced, or else kept and reported if it differs. Raises CtlError."""
+        async with self._lock:
+            if library.record in self._known:
+                return
+            self._known.add(library.record)
+            await self._load(library)
+
+    async def follow(self, argv: Sequence[bytes]) -> None:
+        """Applies a FUNCTION command of a stream to the source's libraries only. Raises CtlError."""
+        action = argv[1].lower()
+        async with self._lock:
+            if action == b"flush" or (action == b"restore" and argv[-1].lower() == b"flush"):
+                await self._delete(set(self._names))
+            if action == b"delete":
+                await self._delete(self._names & {argv[2]})
+            elif action == b"load":
+                await self._load(argv[-1])
+            elif action == b"restore":
+                for library in libraries_in(argv[2]):
+                    await self._load(library)
+
+    async def _delete(self, names: set[bytes]) -> None:
+        self._names -= names
+        for name in names:
+            for node, reply in await self._to_all("FUNCTION", "DELETE", name):
+                if "not found" not in reply.text:
+                    raise CtlError(f"{node} refused FUNCTION DELETE: {reply.text}")
+
+    async def _to_all(self, *args: str | bytes) -> list[tuple[Address, ReplyError]]:
+        """Sends a command to all primaries, and returns the errors."""
+        answers = await call_each(self._routes.fleet, self._routes.primaries, args)
+        return [(each.node, each.reply) for each in answers if isinstance(each.reply, ReplyError)]
+
+    async def _load(self, library: Library | bytes) -> None:
+        """Loads a library from its record or its code."""
+        code = library if isinstance(library, bytes) else Reader(library.record, 1).read_string()
+        name = found[1] if (found := _LIBRARY_NAME(code)) else b""
+        policy = ["REPLACE"] * (self._existing == "replace" or name in self._names)
+        command: list[str | bytes] = ["FUNCTION", "LOAD", *policy, code]
+        if isinstance(library, Library):
+            command = ["FUNCTION", "RESTORE", functions_payload([library]), *policy]
+        there = {}
+        for node, error in await self._create(name, command):
+            if "already exists" not in error.text:
+                reason = error.text.partition(", with args")[0]  # it repeats the library
+                raise CtlError(f"{node} refused a function library: {reason}")
+            there[node] = error.text.removeprefix("ERR ")
+        if len(there) < len(self._routes.primaries) and name not in self._names:
+            self._outcome.functions += 1
+            self._names.add(name)
+            self._on_created((b"FUNCTION", b"DELETE", name))
+        await self._compare(name, code, there)
+
+    async def _create(
+        self, _name: bytes, command: Sequence[str | bytes], /
+    ) -> list[tuple[Address, ReplyError]]:
+        """Sends the command that loads a library. A dry run overrides this."""
+        return await self._to_all(*command)
+
+    async def _compare(self, name: bytes, code: bytes, there: Mapping[Address, str]) -> None:
+        """Records why the library was skipped, unless the nodes that have it have identical code."""
+        listing = ("FUNCTION", "LIST", "LIBRARYNAME", name, "WITHCODE")
+        for answer in await call_each(self._routes.fleet, list(there), listing):
+            known = answer.reply[0] if isinstance(answer.reply, list) and answer.reply else []
+            if isinstance(known, list) and code in known:
+                continue
+            text = name.decode(errors="backslashreplace")
+            if self._existing == "skip":
+                self._outcome.notes.append(f"Function library {text} was skipped: {there[answer.node]}.")
+            else:
+                self._outcome.libraries[text] = there[answer.node]
+            return
+
+
+def libraries_in(dump: bytes) -> list[Library]:
+    """The libraries in a reply to FUNCTION DUMP."""
+    reader, libraries = Reader(dump), []
+    while (start := reader.pos) < len(dump) - FOOTER_BYTES:
+        reader.read_byte()
+        reader.read_string()
+        libraries.append(Library(dump[start : reader.pos]))
+    return libraries
+
+
+_LIBRARY_NAME = re.compile(rb"#!\S+[^\n]*?\sname=([^\s]+)").match
+
+
+class Reading:
+    """Reads an RDB file into a loader; `databases` says where its keys go."""
+
+    def __init__(self, loader: Loader, functions: Functions, databases: Databases) -> None:
+        self.cutter = Cutter()
+        self._loader = loader
+        self._functions = functions
+        self._databases = databases
+        self._has_catalog = False
+
+    async def feed(self, pieces: AsyncIterator[bytes], owned: Ownership | None = None) -> None:
+        """Reads the whole file. Raises RdbError if it is damaged or truncated; also CtlError."""
+        async for piece in pieces:
+            await self._take(list(self.cutter.feed(piece)), owned)
+        await self._take(list(self.cutter.close()), owned)
+
+    async def _take(self, items: list[Item], owned: Ownership | None) -> None:
+        entries, selection = [], self._databases.selection
+        is_filtered = selection.filters_keys
+        for item in items:
+            if isinstance(item, Library):
+                await self._functions.load(item)
+            elif isinstance(item, Catalog | ModuleAux):
+                if self._databases.goal(0) == 0 and not self._has_catalog:  # which has all, and comes first
+                    await self._functions.indexes.load(item)
+                elif not self._has_catalog:
+                    self._functions.indexes.leave_out()
+                self._has_catalog |= isinstance(item, Catalog)
+            elif is_filtered and not selection.matches(item.key):
+                self._loader.outcome.filtered += 1
+            elif (goal := self._databases.goal(item.db)) is not None:
+                entries.append(item if goal == item.db else item._replace(db=goal))
+            elif not selection.databases:
+                text = f"there are keys in database {item.db}, {self._databases.limit}"
+                raise CtlError(text, CHOOSE_DATABASE)
+            else:
+                self._loader.outcome.others[item.db, "key"] += 1
+        await self._loader.add(entries, owned)

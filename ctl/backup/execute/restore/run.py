@@ -1,0 +1,177 @@
+"""Restores a backup into a cluster of any shape: all files at once, functions first, then a key count check.
+
+To continue a restore that was stopped by Ctrl-C, an error or a kill, run it again with --skip-existing (or
+--replace). Each key is written atomically, so none is left half-written.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from ctl.backup.execute.files import READ_BYTES
+from ctl.backup.execute.restore.load import Functions, Loader, Reading
+from ctl.backup.execute.take import Meter
+from ctl.backup.plan.backup import BackupError, Manifest, Ownership, Transfer
+from ctl.backup.plan.restore import Databases, Existing, Outcome, Restore, absent_users, plan_restore
+from ctl.backup.plan.selection import EVERYTHING, Selection
+from ctl.errors import CtlError, StoppedByUserError, UnreachableError
+from ctl.execute.context import primary_addresses
+from ctl.execute.databases import database_count
+from ctl.execute.fleet import Credentials, Fleet, concurrently
+from ctl.execute.gather import gather
+from ctl.execute.lock import locked
+from ctl.execute.routes import Routes
+from ctl.execute.users import shared_users
+from ctl.snapshot import Address, ClusterSnapshot
+from ctl.text import count
+from node.rdb.errors import RdbError
+from node.resp.client import LinkError
+
+# The lock itself is a key of the cluster while a restore or an import works.
+LOCK_KEYS = 1
+
+
+@dataclass(frozen=True, slots=True)
+class Into:
+    """The target cluster, and what to do with keys that already exist in it. With `ignore_maxmemory`, its
+    nodes may evict keys to make room.
+    """
+
+    seeds: tuple[Address, ...]
+    credentials: Credentials
+    existing: Existing
+    ignore_maxmemory: bool = False
+
+
+async def look_at(into: Into, manifest: Manifest) -> Restore:
+    """Plans the restore. Raises CtlError if it is not possible."""
+    async with Fleet(into.credentials) as fleet:
+        snapshot = await gather(fleet, into.seeds)
+        databases = await databases_of(fleet, snapshot, EVERYTHING)
+        plan = plan_restore(manifest, snapshot, into.existing, 0, databases)
+        there = await shared_users(fleet, [view.address for view in snapshot.views])
+        return replace(plan, risks=(*plan.risks, *absent_users(manifest, there)))
+
+
+async def restore(
+    into: Into, directory: Path, manifest: Manifest, on_progress: Callable[[Transfer], None]
+) -> Outcome:
+    """Raises CtlError with a hint on how to continue. `verify` must have checked the files first."""
+    outcome = Outcome()
+    async with target_of(into, "restore") as (routes, snapshot):
+        databases = await databases_of(routes.fleet, snapshot, EVERYTHING)
+        plan_restore(manifest, snapshot, into.existing, LOCK_KEYS, databases)
+        meter = Meter(on_progress, count(len(manifest.shards), "shard"), manifest.size_bytes)
+        loader = Loader(routes, into.existing, outcome, lambda _, keys: meter.add(0, keys))
+
+        functions = Functions(routes, into.existing, outcome)
+
+        async def read_all() -> None:
+            await concurrently(
+                partial(
+                    _read,
+                    directory / shard.file,
+                    Reading(loader, functions, databases),
+                    shard.ownership,
+                    meter,
+                )
+                for shard in manifest.shards
+            )
+
+        async def work() -> None:
+            await loader.run(read_all)
+            await verify_counts(into, loader, meter)
+
+        option = "--replace" if into.existing == "replace" else "--skip-existing"
+        await stoppable(work, outcome, f"To continue, run the same restore again with {option}.")
+        outcome.took_ms = round((trio.current_time() - meter.started) * 1000)
+    return outcome
+
+
+async def databases_of(fleet: Fleet, snapshot: ClusterSnapshot, selection: Selection) -> Databases:
+    """Maps source databases to this cluster's. Raises CtlError."""
+    try:
+        return Databases(selection, await database_count(fleet, primary_addresses(snapshot)))
+    except LinkError as error:
+        raise UnreachableError(str(error)) from error
+
+
+@asynccontextmanager
+async def target_of(into: Into, verb: str) -> AsyncIterator[tuple[Routes, ClusterSnapshot]]:
+    """Takes ctl's lock on the target cluster and yields its routes and snapshot."""
+    async with Fleet(into.credentials) as fleet:
+        first = await gather(fleet, into.seeds)
+        primaries = tuple(primary_addresses(first))
+        async with locked(into.credentials, primaries, verb, node_count=len(first.views)) as lock:
+            snapshot = await gather(fleet, into.seeds)
+            yield Routes(fleet, snapshot, lock.check, may_evict=into.ignore_maxmemory), snapshot
+
+
+async def stoppable(work: Callable[[], Awaitable[None]], outcome: Outcome, hint: str) -> None:
+    """Runs `work`. If it is stopped, raises a CtlError that says how far it got and how to continue."""
+    try:
+        await work()
+    except trio.Cancelled:
+        written = count(outcome.restored, "key", "was")  # keys in flight may have arrived too
+        raise StoppedByUserError(f"stopped: at least {written} written", hint) from None
+    except CtlError as error:
+        if outcome.restored:
+            text = f"{error.text} (at least {count(outcome.restored, 'key', 'was')} written before)"
+            raise CtlError(text, f"{error.hint} {hint}".strip(), status=error.status) from error
+        raise
+
+
+async def _read(path: Path, reading: Reading, owned: Ownership, meter: Meter) -> None:
+    try:
+        await reading.feed(pieces_of(path, meter), owned)
+    except RdbError as error:
+        raise BackupError(f"{path.name} is damaged: {error}") from error
+
+
+async def pieces_of(
+    path: Path, meter: Meter, start: int = 0, end: int | None = None
+) -> AsyncGenerator[bytes, None]:
+    """A file's bytes, or those from `start` to `end`. Raises CtlError where it cannot be read."""
+    try:
+        async with await trio.open_file(path, "rb") as file:
+            await file.seek(start)
+            left = sys.maxsize if end is None else end - start
+            while piece := await file.read(min(READ_BYTES, left)):
+                left -= len(piece)
+                meter.add(len(piece))
+                yield piece
+    except OSError as error:
+        raise unreadable(path, error) from error
+
+
+def unreadable(path: Path | str, error: OSError) -> CtlError:
+    return CtlError(f"cannot read {path}: {(error.strerror or str(error)).lower()}")
+
+
+async def verify_counts(into: Into, loader: Loader, meter: Meter) -> None:
+    """Checks that a formerly empty cluster has as many keys as were written. Raises CtlError if not.
+
+    Keys with an expiry may be gone by now, or no longer counted.
+    """
+    outcome = loader.outcome
+    snapshot = await gather(loader.routes.fleet, into.seeds)
+    counts = [member.view.key_count for member in snapshot.primaries if member.view]
+    outcome.keys_in_cluster = sum(counts) - LOCK_KEYS
+    meter.keys = outcome.restored
+    if into.existing != "refuse" or outcome.conflict_count:
+        return
+    if not outcome.restored - loader.expiring <= outcome.keys_in_cluster <= outcome.restored:
+        raise CtlError(
+            f"{count(outcome.restored, 'key', 'was')} written, but the cluster has "
+            f"{outcome.keys_in_cluster:,}",
+            "A client may be writing or deleting, or a node evicting keys. `ctl cluster check` shows the "
+            "nodes' state.",
+        )
+    outcome.verified = True

@@ -1,0 +1,196 @@
+"""One run of a backup schedule: take → store → test by restoring → remove old backups.
+
+Each step needs the one before, so nothing is removed after a failure. Local files are kept until they are
+stored and, with a restore test, have come back from the store unchanged. Otherwise the next run stores them
+again.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from ctl.backup.execute.files import partial_directory, remove_abandoned, verify
+from ctl.backup.execute.restore.trial import try_restore
+from ctl.backup.execute.series import drop_files, is_here, locked, read_all, remove, write_record
+from ctl.backup.execute.store import Store
+from ctl.backup.execute.take import Ask, take_backup
+from ctl.backup.plan.backup import MANIFEST, BackupError, Manifest, Transfer
+from ctl.backup.plan.series import (
+    PARTLY_REMOVED,
+    Added,
+    Keep,
+    Taken,
+    name_at,
+    next_number,
+    outdated,
+    series_of,
+)
+from ctl.errors import CtlError, StoppedByUserError
+from ctl.execute.fleet import Fleet, concurrently
+from ctl.execute.gather import gather
+from ctl.snapshot import Address
+from node.resp.client import LinkError, ReplyError
+
+OnProgress = Callable[[Transfer], None]
+LEFT = "The backup is complete here, and the next run stores it. No older backup was removed."
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreTest:
+    """Restores a backup into nodes that run `server`. A stored backup is fetched from the store first."""
+
+    server: tuple[str, ...]
+    store: Store
+
+    async def run(self, folder: Path, taken: Taken, on_progress: OnProgress) -> tuple[Taken, int]:
+        """Returns the backup with its new record, and the number of keys compared. Raises BackupError, which
+        is also stored in the record, or another CtlError if the test could not run at all.
+        """
+        record = replace(taken.record, tested_at=datetime.now(UTC).isoformat(timespec="seconds"), failure="")
+        with ExitStack() as stack:
+            directory = folder / taken.name
+            try:
+                if taken.record.stored:
+                    directory = stack.enter_context(partial_directory(directory))
+                    await self._get(folder, taken, directory)
+                compared = await try_restore(directory, taken.manifest, self.server, on_progress)
+            except (trio.Cancelled, StoppedByUserError):
+                raise StoppedByUserError(
+                    f"interrupted: {taken.name} is complete, but was not tested",
+                    "`ctl cluster backup --verify DIR --test-restore` tests it.",
+                ) from None
+            except BackupError as error:
+                write_record(folder / taken.name, replace(record, failure=error.text))
+                raise
+        write_record(folder / taken.name, record)
+        return replace(taken, record=record), compared
+
+    async def _get(self, folder: Path, taken: Taken, directory: Path) -> None:
+        """Raises BackupError if the store returns files that differ from the originals. If the originals are
+        still here, marks them to be stored again and raises a plain CtlError instead.
+        """
+        try:
+            await self.store.get(taken.name, directory)
+            await trio.to_thread.run_sync(verify, directory, taken.manifest)
+        except BackupError as error:
+            if not is_here(folder, taken):
+                raise
+            write_record(folder / taken.name, replace(taken.record, stored=False))
+            raise CtlError(
+                f"the file fetched from the store differs from the one stored: {error.text}", LEFT
+            ) from error
+
+
+@dataclass(frozen=True, slots=True)
+class Schedule:
+    """After `max_age_s` without a new backup, nodes report that the last one is too old."""
+
+    folder: Path
+    keep: Keep
+    store: Store
+    test: RestoreTest | None
+    max_age_s: float
+
+
+async def add_backup(ask: Ask, schedule: Schedule, on_progress: OnProgress) -> Added:
+    """`ask.directory` is not used. Raises CtlError."""
+    folder = schedule.folder
+    with locked(folder):
+        left = remove_abandoned(folder)
+        there, damaged = read_all(folder)
+        name = name_at(round(time.time() * 1000), (each.name for each in folder.iterdir()))
+        ask = replace(ask, directory=folder / name, number=next_number(there))
+        added = Added(name, await take_backup(ask, on_progress))
+        added.notes += [f"Removed {path}, left by an interrupted run." for path in left]
+        added.notes += [f"Damaged, and left alone: {each}." for each in damaged]
+        series = series_of([*there, Taken(name, added.manifest)], added.manifest.nodes)
+        if schedule.store.store:
+            series = [await _store(folder, each, schedule.store, on_progress) for each in series]
+        if schedule.test is not None:
+            try:
+                series[0], added.compared = await schedule.test.run(folder, series[0], on_progress)
+            except BackupError as error:
+                raise CtlError(
+                    f"the restore test of {name} failed: {error.text}",
+                    "Restore will use the previous backup. No older backup was removed.",
+                ) from error
+        for each in series:
+            if each.record.stored:  # and any restore test found it intact there
+                drop_files(folder, each)
+        added.notes += await _notify_nodes(ask, added.manifest, schedule.max_age_s)
+        await _remove_old(series, schedule, added)
+        return added
+
+
+async def _notify_nodes(ask: Ask, manifest: Manifest, max_age_s: float) -> list[str]:
+    """Records the backup on the nodes, for `status` and metrics; other servers lack the directive.
+
+    Returns a note for each node that denied permission.
+    """
+    value = f"{manifest.started_ms // 1000} {round(max_age_s)}"
+    refusals: list[str] = []
+    async with Fleet(ask.credentials) as fleet:
+
+        async def notify(node: Address) -> None:
+            try:
+                await fleet.call(node, "CONFIG", "SET", "cluster-last-backup", value)
+            except ReplyError as error:
+                if error.code in ("NOPERM", "NOAUTH"):
+                    refusals.append(f"{node} refused to record the backup: {error.text}")
+            except LinkError:
+                return  # this node is down; the others have the record
+
+        snapshot = await gather(fleet, ask.seeds)
+        await concurrently(partial(notify, view.address) for view in snapshot.views)
+    return refusals
+
+
+async def _store(folder: Path, taken: Taken, store: Store, on_progress: OnProgress) -> Taken:
+    """Stores the backup unless it is stored already, and returns it updated. Raises CtlError."""
+    if taken.record.stored or taken.record.failure:
+        return taken
+    on_progress(Transfer(f"storing {taken.name}", 0, None, 0, 0.0))
+    try:
+        await store.put(folder / taken.name, taken.manifest)
+    except CtlError as error:
+        raise CtlError(error.text, LEFT) from error
+    stored = replace(taken, record=replace(taken.record, stored=True))
+    write_record(folder / taken.name, stored.record)
+    return stored
+
+
+async def _remove_old(series: Sequence[Taken], schedule: Schedule, added: Added) -> None:
+    """Raises CtlError.
+
+    Interrupted removals come last. A failure there probably means that the file is gone, but that is believed
+    only if the command has worked for some other file in this run.
+    """
+    going, store = outdated(series, schedule.keep), schedule.store
+    added.kept = len(series) - len(going)
+    command_works = False
+    for each in sorted(going, key=lambda taken: taken.record.failure == PARTLY_REMOVED):
+        if each.record.stored and not store.remove:
+            added.notes.append(f"The files of {each.name} stay in the store: there is no --remove-with.")
+        elif each.record.failure == PARTLY_REMOVED:
+            errors = await store.take_away_rest(each.name, each.manifest)
+            if not command_works and len(errors) > len(each.manifest.shards):  # the manifest too
+                raise errors[MANIFEST]
+            command_works = True
+            added.notes += [
+                f"{each.name}/{file} may still be in the store, unless it was removed before: {error.text}"
+                for file, error in errors.items()
+            ]
+        elif each.record.stored:
+            write_record(schedule.folder / each.name, replace(each.record, failure=PARTLY_REMOVED))
+            await store.take_away(each.name, each.manifest)
+            command_works = True
+        remove(schedule.folder / each.name)
+        added.removed.append(each.name)

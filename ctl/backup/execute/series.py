@@ -1,0 +1,131 @@
+"""A folder of backups on disk. One ctl at a time adds to it, and backups are removed atomically.
+
+The lock is on a file (`.lock`), not on the folder, because NFS only locks files. It ends with the process. A
+backup is renamed before it is deleted, so a killed ctl leaves nothing that looks like a backup. The next run
+removes such leftovers.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import secrets
+import shutil
+import socket
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import asdict
+from pathlib import Path
+
+from ctl.backup.execute.files import read_manifest, sync_directory
+from ctl.backup.plan.backup import MANIFEST, BackupError
+from ctl.backup.plan.series import RECORD, Record, Taken
+from ctl.errors import CtlError, UsageError
+
+LOCK = ".lock"
+
+
+@contextmanager
+def locked(folder: Path) -> Iterator[None]:
+    """Locks the folder and creates it if needed, but not its parent, which may be an unmounted disk. Raises
+    CtlError while another ctl is adding a backup.
+    """
+    if not folder.parent.is_dir():
+        raise UsageError(f"{folder.parent} is not a directory", "Create it first.")
+    try:
+        folder.mkdir(mode=0o700, exist_ok=True)
+        descriptor = os.open(folder / LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    except FileExistsError:
+        raise UsageError(f"{folder} is a file", "Backups need a folder.") from None
+    except OSError as error:
+        reason = (error.strerror or str(error)).lower()
+        raise CtlError(f"cannot write to {folder}: {reason}", "No backup was taken.") from error
+    with open(descriptor, "r+") as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            who = lock.read(200).strip() or "another ctl"
+            raise CtlError(f"{who} is adding a backup to {folder}", "Wait for it to finish.") from None
+        lock.truncate(0)
+        lock.write(f"process {os.getpid()} on {socket.gethostname()}")
+        lock.flush()
+        yield
+
+
+def is_folder_of_backups(path: Path) -> bool:
+    return path.is_dir() and not (path / MANIFEST).exists() and any(read_all(path))
+
+
+def read_all(folder: Path) -> tuple[list[Taken], list[str]]:
+    """The folder's backups sorted by name, and an error message for each damaged one. Raises CtlError."""
+    found, wrong = [], []
+    try:
+        names = sorted(each.name for each in folder.iterdir() if not each.name.startswith("."))
+    except OSError as error:
+        raise CtlError(f"cannot read {folder}: {(error.strerror or str(error)).lower()}") from error
+    for name in names:
+        if not (folder / name / MANIFEST).exists():
+            continue
+        try:
+            found.append(Taken(name, read_manifest(folder / name), read_record(folder / name)))
+        except BackupError as error:
+            wrong.append(f"{name}: {error.text}")
+    return found, wrong
+
+
+def read_record(directory: Path) -> Record:
+    """Whether the backup was stored and tested; without a record it was neither. Raises BackupError."""
+    try:
+        fields = json.loads((directory / RECORD).read_bytes())
+        return Record(*(kind(fields[name]) for name, kind in _FIELDS.items()))
+    except FileNotFoundError:
+        return Record()
+    except OSError as error:
+        raise BackupError(f"cannot read {directory / RECORD}: {error.strerror}") from error
+    except (ValueError, KeyError, TypeError) as error:
+        raise BackupError(f"{directory / RECORD} is damaged ({error})", "Remove the file.") from error
+
+
+_FIELDS = {"stored": bool, "tested_at": str, "failure": str}
+
+
+def write_record(directory: Path, record: Record) -> None:
+    """Writes the record atomically. Raises CtlError."""
+    temporary = directory / f".{RECORD}.{secrets.token_hex(4)}"
+    try:
+        with temporary.open("x") as file:
+            file.write(json.dumps(asdict(record), indent=1) + "\n")
+            file.flush()
+            os.fsync(file.fileno())
+        temporary.rename(directory / RECORD)
+        sync_directory(directory)
+    except OSError as error:
+        temporary.unlink(missing_ok=True)
+        reason = (error.strerror or str(error)).lower()
+        raise CtlError(f"cannot write {directory / RECORD}: {reason}", "The backup itself exists.") from error
+
+
+def is_here(folder: Path, taken: Taken) -> bool:
+    """Whether the backup's files are in the folder, not only in a store."""
+    return all((folder / taken.name / shard.file).exists() for shard in taken.manifest.shards)
+
+
+def drop_files(folder: Path, taken: Taken) -> None:
+    """Deletes all of the backup's files except the manifest and the record. Raises CtlError."""
+    for shard in taken.manifest.shards:
+        path = folder / taken.name / shard.file
+        try:
+            path.unlink(missing_ok=True)
+        except OSError as error:
+            raise CtlError(f"cannot remove {path}: {(error.strerror or str(error)).lower()}") from error
+
+
+def remove(directory: Path) -> None:
+    """Raises CtlError; any files left after that no longer count as a backup."""
+    going = directory.with_name(f".{directory.name}.partial-{secrets.token_hex(4)}")
+    try:
+        directory.rename(going)
+        shutil.rmtree(going)
+    except OSError as error:
+        raise CtlError(f"cannot remove {directory}: {(error.strerror or str(error)).lower()}") from error

@@ -1,0 +1,311 @@
+"""Takes a backup: the snapshots of all shards at once, into one directory.
+
+    read the slot map → PSYNC to all sources at the same time → write, parse and count the files as they come
+    → read the map again: slot owners must be unchanged → manifest, fsync, rename
+
+Each file is parsed while it is written, so a finished backup is known to be complete: its records, checksum
+and keys have been read once. Keys in slots that a node does not own (left by a fail-over or a move) are
+counted; `restore` skips them.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+
+import trio
+
+from ctl.backup.execute.files import READ_BYTES, Growing, new_directory
+from ctl.backup.plan.backup import (
+    KEPT_SETTINGS,
+    UNSHARDED,
+    Manifest,
+    Ownership,
+    Shard,
+    Source,
+    Tally,
+    Transfer,
+    changed,
+    choose_sources,
+    cluster_of,
+    format_of,
+    slots_text,
+)
+from ctl.errors import CtlError, UnreachableError
+from ctl.execute.fleet import Credentials, Fleet, concurrently, primary_exception
+from ctl.execute.gather import gather, refused
+from ctl.execute.rdb import Cutter, Entry, Library
+from ctl.execute.replication_link import Link, open_link
+from ctl.execute.settings import current_settings
+from ctl.execute.users import shared_users
+from ctl.inspection import user_digest
+from ctl.plan.engines import replica_version
+from ctl.snapshot import Address, ClusterSnapshot
+from ctl.text import count, listed
+from gossip.slots import SlotSet
+from node.rdb.errors import RdbError
+from node.resp.client import LinkError, ReplyError
+
+SHOW_EVERY_S = 0.1
+Read = TypeVar("Read")
+NOTHING_KEPT = "Nothing was kept. Try again when the node answers, or with --from-replicas."
+
+
+@dataclass
+class Meter:
+    """Counts the data received from all nodes and reports it at most ten times a second."""
+
+    on_progress: Callable[[Transfer], None]
+    title: str
+    size_total: int | None = None
+    size_bytes: int = 0
+    keys: int = 0
+    keys_total: int | None = None
+    started: float = field(default_factory=trio.current_time)
+    _shown: float = 0.0
+
+    def add(self, size_bytes: int, keys: int = 0) -> None:
+        self.size_bytes += size_bytes
+        self.keys += keys
+        now = trio.current_time()
+        if now - self._shown >= SHOW_EVERY_S:
+            self._shown = now
+            elapsed_s = now - self.started
+            self.on_progress(
+                Transfer(self.title, self.size_bytes, self.size_total, self.keys, elapsed_s, self.keys_total)
+            )
+
+    async def in_thread(self, read: Callable[[Callable[[int], None]], Read]) -> Read:
+        """Runs `read` in a thread, passing it a callback for bytes read. Ctrl-C takes effect in that call."""
+
+        def on_bytes(size_bytes: int) -> None:
+            trio.from_thread.check_cancelled()
+            trio.from_thread.run_sync(self.add, size_bytes)
+
+        result = await trio.to_thread.run_sync(read, on_bytes)
+        await trio.lowlevel.checkpoint()  # a Ctrl-C after the last bytes counts too
+        return result
+
+
+@dataclass(frozen=True, slots=True)
+class Ask:
+    """A request for a backup: of which cluster, and into which directory. `number` goes into the manifest."""
+
+    seeds: tuple[Address, ...]
+    credentials: Credentials
+    directory: Path
+    from_replicas: bool
+    timeout_s: float
+    number: int = 0
+
+
+async def plan_backup(ask: Ask) -> tuple[Source, ...]:
+    """The node that would supply each shard's snapshot. Raises CtlError."""
+    async with Fleet(ask.credentials) as fleet:
+        return choose_sources(await gather(fleet, ask.seeds), replicas=ask.from_replicas)
+
+
+async def take_backup(ask: Ask, on_progress: Callable[[Transfer], None]) -> Manifest:
+    """Creates the backup directory. Raises CtlError, and then leaves nothing on disk."""
+    with new_directory(ask.directory) as (temporary, commit):
+        return await _take(ask, temporary, commit, on_progress)
+
+
+async def _take(
+    ask: Ask, temporary: Path, commit: Callable[[Manifest], None], on_progress: Callable[[Transfer], None]
+) -> Manifest:
+    started_ms, started = round(time.time() * 1000), trio.current_time()
+    async with Fleet(ask.credentials) as fleet:
+        before = await gather(fleet, ask.seeds)
+        sources = choose_sources(before, replicas=ask.from_replicas)
+        settings, unreported = await _settings(fleet, before)
+        users = await shared_users(fleet, [view.address for view in before.views])
+        meter = Meter(on_progress, "waiting for snapshots")
+        async with AsyncExitStack() as stack:
+            takers = await _open_all(fleet, sources, ask.timeout_s, stack)
+            cuts = [taker.cut_at for taker in takers]
+            meter.title = count(len(takers), "shard")
+            await concurrently(partial(taker.take, temporary, meter) for taker in takers)
+        shards = tuple(taker.shard(settings) for taker in takers)
+        after = await gather(fleet, ask.seeds)
+        if (why := changed(before, after)) is not None:
+            raise CtlError(
+                f"the slot map changed while the backup was taken: {why}",
+                "Nothing was kept, since keys could be missing or duplicated. Try again when no slots move.",
+            )
+        manifest = Manifest(
+            made_at=datetime.fromtimestamp(started_ms / 1000, UTC).isoformat(timespec="seconds"),
+            started_ms=started_ms,
+            cut_within_ms=round((max(cuts) - min(cuts)) * 1000),
+            took_ms=round((trio.current_time() - started) * 1000),
+            cluster=cluster_of(before),
+            current_epoch=max(view.current_epoch for view in before.views),
+            shards=shards,
+            notes=(*unreported, *_notes(before, takers)),
+            users={name: user_digest(rules) for name, rules in users.items()},
+            nodes=tuple(member.node_id for member in before.members),
+            number=ask.number,
+            format=format_of(shards),
+        )
+        await trio.to_thread.run_sync(commit, manifest)
+        return manifest
+
+
+async def _settings(
+    fleet: Fleet, snapshot: ClusterSnapshot
+) -> tuple[dict[str, dict[str, str]], tuple[str, ...]]:
+    """The directives to keep, or a note if this user may not read them: the data is complete without them."""
+    try:
+        return await current_settings(fleet, snapshot, KEPT_SETTINGS), ()
+    except CtlError as error:
+        return {}, (f"The manifest has no settings: {error.text}.",)
+
+
+async def _open_all(
+    fleet: Fleet, sources: tuple[Source, ...], timeout_s: float, stack: AsyncExitStack
+) -> list[Taker]:
+    """Asks all sources at once, so that their snapshots are as close in time as possible."""
+    takers: dict[int, Taker] = {}
+
+    async def ask(number: int, source: Source) -> None:
+        version = replica_version(source.giver.server)  # to get its native format
+        with naming(source.address):
+            link = await open_link(fleet, source.address, timeout_s=timeout_s, version=version)
+        stack.push_async_callback(link.aclose)
+        takers[number] = Taker(source, link, number, trio.current_time())
+
+    await concurrently(partial(ask, number, source) for number, source in enumerate(sources))
+    return [takers[number] for number in range(len(sources))]
+
+
+class Taker:
+    """Writes one shard's snapshot into its file, and counts what is in it."""
+
+    def __init__(self, source: Source, link: Link, number: int, cut_at: float) -> None:
+        self.source = source
+        self.cut_at = cut_at
+        self.tally = Tally()
+        self.libraries: set[bytes] = set()
+        self._link = link
+        self._file = f"shard-{number:02d}.rdb"
+        self._cutter = Cutter(payloads=False)
+        self._slots: SlotSet = source.primary.line.slots
+        self._has_unsharded = bool(source.giver.view and source.giver.view.unsharded)
+        self._owned = Ownership(self._slots, has_unsharded=self._has_unsharded)
+        self._size_bytes = 0
+        self._sha256 = ""
+
+    async def take(self, directory: Path, meter: Meter) -> None:
+        """Raises CtlError."""
+        address = self.source.address
+        file = Growing(directory / self._file)
+        try:
+            with naming(address):
+                await self._link.begin()
+                if self._link.size_bytes is not None:
+                    meter.size_total = (meter.size_total or 0) + self._link.size_bytes
+                waiting, waiting_bytes = [], 0
+                async for piece in self._link.snapshot():
+                    waiting.append(piece)
+                    waiting_bytes += len(piece)
+                    if waiting_bytes >= READ_BYTES:
+                        await self._put(file, b"".join(waiting), meter)
+                        waiting, waiting_bytes = [], 0
+                await self._put(file, b"".join(waiting), meter)
+                self._count(b"", last=True)
+            self._size_bytes = file.size_bytes
+            self._sha256 = await trio.to_thread.run_sync(file.finish)
+        finally:
+            file.abandon()
+        await self._link.aclose()
+
+    async def _put(self, file: Growing, data: bytes, meter: Meter) -> None:
+        def work() -> int:
+            file.write(data)
+            return self._count(data)
+
+        meter.add(len(data), await trio.to_thread.run_sync(work))
+
+    def _count(self, data: bytes, *, last: bool = False) -> int:
+        """The number of keys whose records end in `data`. Raises RdbError."""
+        tally, count = self.tally, 0
+        for item in self._cutter.close() if last else self._cutter.feed(data):
+            if type(item) is Entry:
+                count += 1
+                tally.expiring += item.expire_at_ms is not None
+                tally.foreign += not self._owned.has(item.db, item.key)
+                name = str(item.db)
+                tally.databases[name] = tally.databases.get(name, 0) + 1
+            elif type(item) is Library:
+                tally.functions += 1
+                self.libraries.add(item[0])
+        tally.keys += count
+        return count
+
+    def shard(self, settings: dict[str, dict[str, str]]) -> Shard:
+        giver, tally = self.source.giver, self.tally
+        info = giver.view.info if giver.view else {}
+        server = info.get("server_name", "redis")
+        version = info.get(f"{server}_version") or info.get("redis_version", "")
+        return Shard(
+            file=self._file,
+            primary=self.source.primary.node_id,
+            slots=slots_text(self._slots),
+            source=giver.node_id,
+            source_address=giver.name,
+            source_role="primary" if giver.is_primary else "replica",
+            server=f"{server} {version}",
+            replication_id=self._link.position.replication_id,
+            offset=self._link.position.offset,
+            rdb_version=self._cutter.version,
+            size_bytes=self._size_bytes,
+            sha256=self._sha256,
+            keys=tally.keys,
+            expiring=tally.expiring,
+            foreign=tally.foreign,
+            databases=tally.databases,
+            functions=tally.functions,
+            took_ms=round((trio.current_time() - self.cut_at) * 1000),
+            settings=settings.get(giver.node_id, {}) | ({UNSHARDED: "yes"} if self._has_unsharded else {}),
+        )
+
+
+class naming:  # noqa: N801  a context manager that reads like a word
+    """Turns a link's errors into a CtlError that names the node."""
+
+    def __init__(self, address: Address, hint: str = NOTHING_KEPT) -> None:
+        self._address = address
+        self._hint = hint
+
+    def __enter__(self) -> None:
+        return None
+
+    def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
+        if isinstance(error, BaseExceptionGroup):
+            error = primary_exception(error)
+        if isinstance(error, LinkError):
+            raise UnreachableError(
+                f"lost the connection to {self._address} before all data was read: {error.reason}", self._hint
+            ) from error
+        if isinstance(error, ReplyError):
+            raise refused(self._address, "to send a snapshot", error) from error
+        if isinstance(error, RdbError):
+            raise CtlError(f"the snapshot of {self._address} cannot be read: {error}") from error
+
+
+def _notes(snapshot: ClusterSnapshot, takers: list[Taker]) -> list[str]:
+    notes = []
+    if len({frozenset(taker.libraries) for taker in takers}) > 1:
+        notes.append("Primaries have different functions; all of them are kept, in the shards' files.")
+    if foreign := sum(taker.tally.foreign for taker in takers):
+        keys = count(foreign, "key", "is")
+        notes.append(f"{keys} in slots that the node does not own; restore skips such keys.")
+    if snapshot.failed:
+        notes.append(f"Failed nodes at the time: {listed(m.name for m in snapshot.failed)}.")
+    return notes

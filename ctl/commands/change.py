@@ -1,0 +1,341 @@
+"""Shared by verbs that change a cluster: plan → show → confirm → run → outcome, and their options."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, TypeVar
+
+import click
+
+from ctl.commands.common import (
+    Target,
+    confirm,
+    json_option,
+    run,
+    target,
+    target_options,
+    yes_option,
+)
+from ctl.commands.report_files import html_option, require_writable, write_pages
+from ctl.errors import CtlError
+from ctl.execute.change import Result, Where, check_may_begin, run_change
+from ctl.execute.durable import required_replicas
+from ctl.execute.fleet import Fleet
+from ctl.execute.gather import gather
+from ctl.execute.journal import at_work, unfinished
+from ctl.execute.slots.capacity import find_shortages
+from ctl.execute.slots.estimate import costs_of
+from ctl.plan.capacity import may_evict, require_no_shortages
+from ctl.plan.change import Change, Move, Roster, Step
+from ctl.plan.change_file import to_json
+from ctl.plan.durable import require_writable_targets, write_risks
+from ctl.plan.moves import risks_of
+from ctl.plan.progress import ChangeEvent, OnChangeEvent, Progress
+from ctl.plan.unsharded import require_able_holders
+from ctl.render import json_output
+from ctl.render.change import outcome_line, plan_document, print_plan
+from ctl.render.change_page import change_page
+from ctl.render.console import as_typed, say, stderr, stdout
+from ctl.render.formatting import duration, plural, write_outcome
+from ctl.render.progress import progress_with_notes
+from ctl.sentinel import render as sentinel
+from ctl.sentinel.commands.common import sentinel_target, watch_options
+from ctl.sentinel.execute.gather import Watch
+from ctl.sentinel.snapshot import WatchedSnapshot
+from ctl.snapshot import FEW_NODES, ClusterSnapshot
+
+NEW_PASSWORD = "SHOAL_NEW_PASSWORD"  # not stored in plans, so `apply`, `resume` and `rollback` may need it
+Decorated = TypeVar("Decorated", bound=Callable[..., object])
+Planner = Callable[[Fleet, ClusterSnapshot], Awaitable[Change]]
+
+
+@dataclass(frozen=True, slots=True)
+class Terms:
+    """Settings that apply to any kind of change."""
+
+    where: Target
+    dry_run: bool
+    out: Path | None
+    timeout_s: float
+    atomic: bool
+    yes: bool
+    as_json: bool
+    html: Path | None
+    secrets: tuple[str, ...] = ()
+    watch: Watch | None = None
+    ignore_maxmemory: bool = False
+
+    @classmethod
+    def of(cls, options: dict[str, Any]) -> Terms:
+        """Builds the terms from `change_options`. Raises UsageError if there is no cluster."""
+        where = target(options["addr"], options["directory"], options["user"], options["password"])
+        return cls._of(options, where, None)
+
+    @classmethod
+    def of_watched(cls, options: dict[str, Any]) -> Terms:
+        """Builds the terms from `watched_change_options`. Raises UsageError if there are no sentinels."""
+        found = sentinel_target(options)
+        where = Target(found.watch.sentinels, found.watch.server_credentials, found.local)
+        return cls._of(options, where, found.watch)
+
+    @classmethod
+    def _of(cls, options: dict[str, Any], where: Target, watch: Watch | None) -> Terms:
+        return cls(
+            where,
+            options.get("dry_run", False),
+            options.get("out"),
+            options["timeout"],
+            not options.get("no_atomic"),
+            options["yes"],
+            options["as_json"],
+            options["html"],
+            tuple(filter(None, [os.environ.get(NEW_PASSWORD)])),
+            watch,
+            options.get("ignore_maxmemory", False),
+        )
+
+    @property
+    def program(self) -> str:
+        """The command prefix for this kind of deployment."""
+        return "ctl sentinel" if self.watch else "ctl cluster"
+
+    @property
+    def location(self) -> Where:
+        where = self.where
+        return Where(
+            where.seeds,
+            where.credentials,
+            where.local,
+            self.timeout_s,
+            self.atomic,
+            self.secrets,
+            self.watch,
+            self.ignore_maxmemory,
+        )
+
+
+def change_options(function: Decorated) -> Decorated:
+    """Adds --dry-run, --out and the `run_options`."""
+    return _plan_options(run_options(function))
+
+
+def watched_change_options(function: Decorated) -> Decorated:
+    """Like `change_options`, for a primary that sentinels watch."""
+    return _plan_options(watched_run_options(function))
+
+
+def _plan_options(function: Decorated) -> Decorated:
+    dry = click.option("--dry-run", is_flag=True, help="Show what would be done and what it costs.")
+    path = click.Path(path_type=Path, dir_okay=False)
+    out = click.option("--out", type=path, help="Write the plan to a file for `apply`; run nothing.")
+    return dry(out(function))
+
+
+def _timeout_option(help_text: str) -> Callable[[Decorated], Decorated]:
+    return click.option(
+        "--timeout", default=60.0, type=click.FloatRange(0.1), show_default=True, help=help_text
+    )
+
+
+def watched_run_options(function: Decorated) -> Decorated:
+    """Adds --timeout, --html, --yes, --json and the options that select the sentinels."""
+    timeout = _timeout_option("Seconds for each step, except waiting for clients.")
+    return timeout(html_option(watch_options(yes_option(json_option(function)))))
+
+
+def run_options(function: Decorated) -> Decorated:
+    """Adds --timeout, --html, --yes, --json and the options that select the cluster."""
+    timeout = _timeout_option("Seconds for each step, except moving slots.")
+    by_migrate = click.option(
+        "--no-atomic",
+        is_flag=True,
+        help="Move keys with MIGRATE even if the nodes support atomic slot migration.",
+    )
+    return timeout(by_migrate(html_option(target_options(yes_option(json_option(function))))))
+
+
+def make_change(terms: Terms, planner: Planner) -> None:
+    """Plans the change against the live cluster and proposes it. Raises CtlError."""
+
+    async def plan() -> Change:
+        async with terms.where.fleet() as fleet:
+            return await planner(fleet, await gather(fleet, terms.where.seeds))
+
+    propose(terms, run(plan))
+
+
+def propose(terms: Terms, change: Change) -> None:
+    """Shows the change, asks for confirmation, and carries it out. Raises CtlError."""
+    if not change.steps:
+        _nothing(change, as_json=terms.as_json)
+    elif terms.dry_run or terms.out is not None:
+        _show_only(change, terms)
+    else:
+        ask_and_run(change, terms)
+
+
+def ask_and_run(change: Change, terms: Terms) -> None:
+    """Checks that the change may start before asking for confirmation, then runs it. Raises CtlError."""
+    snapshot = run(terms.location.look)
+    # The lock rejects a change that is still running, and can name who runs it.
+    stopped = [each for each in unfinished(terms.location.journals, snapshot) if not at_work(each)]
+    check_may_begin(change, snapshot, stopped)
+    if not terms.as_json:
+        print_plan(stderr(), change, brief="dry_run" in click.get_current_context().params)
+    confirm("Do this?", yes=terms.yes, as_json=terms.as_json)
+    carry_out(terms, lambda on_event: run_change(terms.location, change, on_event))
+
+
+async def build(
+    fleet: Fleet, snapshot: ClusterSnapshot, verb: str, title: str, steps: tuple[Step, ...], *risks: str
+) -> Change:
+    """Builds a change from `steps`, with a cost estimate for each move. Raises CtlError, also if a node has
+    no capacity for what it would get.
+    """
+    require_able_holders(snapshot, steps)
+    moves = [step for step in steps if isinstance(step, Move)]
+    required = await required_replicas(fleet, snapshot)
+    require_writable_targets(snapshot, moves, required)
+    risks = (*write_risks(snapshot, steps, required), *risks)
+    costs = await costs_of(fleet, snapshot, moves)
+    priced = iter(costs.moves)
+    steps = tuple(next(priced) if isinstance(step, Move) else step for step in steps)
+    options = click.get_current_context().params
+    shortages = await find_shortages(fleet, snapshot, steps)
+    if options.get("ignore_maxmemory"):
+        by_key = any(may_evict(snapshot, move.target) for move in moves)
+    else:
+        by_key = False
+        require_no_shortages(shortages)
+    atomic = costs.atomic and not by_key and not options.get("no_atomic")
+    risks = (*risks_of(snapshot, moves, atomic=atomic), *(f"{text}." for text in shortages), *risks)
+    return Change(verb, title, Roster.of(snapshot), steps, risks)
+
+
+def _nothing(change: Change, *, as_json: bool) -> None:
+    if as_json:
+        say(json_output.text({**plan_document(change), "done": False}))
+    else:
+        say(f"nothing to do: {change.title}")
+
+
+def _show_only(change: Change, terms: Terms) -> None:
+    if terms.out is not None:
+        write_plan(terms.out, change)
+    if terms.as_json:
+        written = str(terms.out) if terms.out is not None else None
+        say(json_output.text({**plan_document(change), "done": False, "out": written}))
+        return
+    print_plan(stdout(), change)
+    if terms.out is not None:
+        say(as_typed(f"written to {terms.out}; run it with `{terms.program} apply {terms.out}`"))
+
+
+def write_plan(path: Path, change: Change) -> None:
+    """Writes the plan atomically. The file is private, since a plan may contain a password.
+
+    A device, a pipe or a link, such as /dev/stdout, is written through instead of being replaced.
+    """
+    try:
+        is_replaced = not path.is_symlink() and (path.is_file() or not path.exists())
+        written = path.with_name(path.name + ".tmp") if is_replaced else path
+        with open(os.open(written, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
+            if written.is_file():
+                os.fchmod(file.fileno(), 0o600)
+            file.write(json.dumps(to_json(change), indent=1) + "\n")
+        if is_replaced:
+            written.replace(path)
+    except OSError as error:
+        raise CtlError(f"cannot write {path}: {error.strerror}", "Nothing was done.") from error
+
+
+def carry_out(terms: Terms, running: Callable[[OnChangeEvent], Awaitable[Result]]) -> None:
+    """Runs the change and shows the outcome. Raises CtlError."""
+    reports: list[Progress] = []
+    if terms.html is not None:
+        require_writable([terms.html])
+    with progress_with_notes(quiet=terms.as_json) as (on_event, notes):
+
+        def record(event: ChangeEvent) -> None:
+            if isinstance(event, Progress):
+                reports.append(event)
+            on_event(event)
+
+        result = run(lambda: running(record))
+    if terms.html is not None:
+        text = change_page(result.change, result.direction, result.snapshot, result.took_ms, reports)
+        write_pages({terms.html: text}, quiet=terms.as_json)
+    if terms.as_json:
+        say(json_output.text({**_document(result), "notes": notes}))
+        return
+    change = result.change
+    done = "undone: " if result.direction == "rolled back" else ""
+    if change.moves:
+        say(
+            done
+            + outcome_line(
+                slots=result.slots,
+                keys=result.keys,
+                size_bytes=result.size_bytes,
+                atomic_slots=result.atomic_slots,
+                pause_ms=result.longest_pause_ms,
+                took_ms=result.took_ms,
+            )
+        )
+    elif change.restarts:
+        upgraded = [(each["node"], f"{each['before']} → {each['after']}") for each in _upgraded(result)]
+        if len(upgraded) > FEW_NODES:
+            upgraded = [(plural(n, "node"), how) for how, n in Counter(how for _, how in upgraded).items()]
+        for nodes, how in upgraded:
+            say(f"{nodes}  {how}")
+        if result.writes_refused_ms is not None:
+            outcome = write_outcome(result.write_errors)
+            say(f"writes {outcome} for at most {duration(result.writes_refused_ms)}")
+    else:
+        say(f"{done}{change.title}")
+    if (left := len(result.snapshot.views)) > 1 and terms.watch is None:
+        say(f"all {left} nodes agree on the slot map")
+
+
+def _upgraded(result: Result) -> list[dict[str, json_output.Json]]:
+    """The server version of each restarted node, before and after."""
+    now = {member.node_id: member.server for member in result.snapshot.members}
+    name = result.change.roster.name
+    return [
+        {"node": name(node), "id": node, "before": before, "after": now.get(node, "")}
+        for node, before in result.former.items()
+    ]
+
+
+def _document(result: Result) -> dict[str, json_output.Json]:
+    more: dict[str, json_output.Json] = {}
+    after = result.snapshot
+    cluster_document = (
+        sentinel.document(after.watched) if isinstance(after, WatchedSnapshot) else json_output.cluster(after)
+    )
+    if result.change.restarts:
+        more = {
+            "upgraded": _upgraded(result),
+            "writes_refused_ms": result.writes_refused_ms or 0,
+            "write_errors": list(result.write_errors),
+        }
+    return {
+        **more,
+        "verb": result.change.verb,
+        "title": result.change.title,
+        "done": True,
+        "direction": result.direction,
+        "plan": plan_document(result.change)["plan"],
+        "slots": result.slots,
+        "keys": result.keys,
+        "bytes": result.size_bytes,
+        "atomic_slots": result.atomic_slots,
+        "longest_pause_ms": result.longest_pause_ms,
+        "took_ms": result.took_ms,
+        **cluster_document,
+    }

@@ -1,0 +1,159 @@
+"""`ctl cluster dashboard`"""
+
+from __future__ import annotations
+
+import os
+import socket
+import ssl
+import sys
+import webbrowser
+from contextlib import aclosing, suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import click
+import trio
+
+from ctl.commands.addresses import LOOPBACK
+from ctl.commands.common import (
+    Addresses,
+    Target,
+    Verb,
+    addresses_argument,
+    json_option,
+    run,
+    target,
+    target_options,
+)
+from ctl.dashboard.commands.routes import Site
+from ctl.dashboard.execute.access import USER, AccessControl, is_this_machine
+from ctl.dashboard.execute.changes import Changer, environment_of
+from ctl.dashboard.execute.details import CloserLooks
+from ctl.dashboard.execute.observer import Observer
+from ctl.dashboard.execute.web import listen, port_of, serve
+from ctl.errors import UsageError
+from ctl.execute.tls import tls_server
+from ctl.render.console import say
+from ctl.snapshot import Address
+from ctl.text import json_text
+from ctl.watch.execute import Sampler
+
+PEM = click.Path(dir_okay=False)
+
+
+@click.command("dashboard", cls=Verb, example="ctl cluster dashboard --port 8700")
+@click.option(
+    "--port", default=0, type=click.IntRange(0, 65535), help="Port of the page.  [default: a free one]"
+)
+@click.option("--no-browser", is_flag=True, help="Only print the address.")
+@click.option(
+    "--interval", default=1.0, type=click.FloatRange(0.1), show_default=True, help="Seconds between updates."
+)
+@click.option("--allow-changes", is_flag=True, help="Let the page change the cluster: move slots, add nodes.")
+@click.option(
+    "--listen",
+    "host",
+    default=LOOPBACK,
+    show_default=True,
+    metavar="HOST",
+    help="Serve other hosts too; needs the three options below.",
+)
+@click.option("--page-cert", type=PEM, help="Certificate of the page, for TLS.")
+@click.option("--page-key", type=PEM, help="The key of --page-cert.")
+@click.option(
+    "--page-password",
+    envvar="SHOAL_PAGE_PASSWORD",
+    show_envvar=True,
+    help=f"Password for the browser, as user {USER}.",
+)
+@addresses_argument
+@target_options
+@json_option
+def command(
+    port: int,
+    no_browser: bool,
+    interval: float,
+    allow_changes: bool,
+    host: str,
+    page_cert: str | None,
+    page_key: str | None,
+    page_password: str | None,
+    addr: Addresses | None,
+    directory: Path,
+    user: str | None,
+    password: str | None,
+    as_json: bool,
+) -> None:
+    """Show the cluster on a page in the browser, live.
+
+    The page is served from this machine until Ctrl-C, to anybody who has its complete address. With
+    --allow-changes, changes can be planned, run, stopped, resumed and rolled back on the page.
+    """
+    where = target(addr, directory, user, password)
+    tls = _tls(page_cert, page_key)
+    if not is_this_machine(host) and (tls is None or not page_password):
+        raise UsageError(
+            f"other hosts can connect to {host}, so the page needs TLS and a password",
+            "Give --page-cert, --page-key and --page-password. Or serve it locally and use an SSH tunnel.",
+        )
+    if page_password and tls is None:
+        raise UsageError("a password needs TLS, or others can read it", "Add --page-cert and --page-key.")
+    show = Show(where, host, port, interval, allow_changes, tls, page_password, as_json, not no_browser)
+    with suppress(KeyboardInterrupt):
+        run(show.run)
+
+
+def _tls(certificate: str | None, key: str | None) -> ssl.SSLContext | None:
+    if bool(certificate) != bool(key):
+        raise UsageError("--page-cert and --page-key must be given together", "A certificate needs its key.")
+    return tls_server(certificate, key) if certificate and key else None
+
+
+@dataclass(frozen=True, slots=True)
+class Show:
+    """One run of the dashboard."""
+
+    where: Target
+    host: str
+    port: int
+    interval_s: float
+    allow_changes: bool
+    tls: ssl.SSLContext | None
+    password: str | None
+    as_json: bool
+    browser: bool
+
+    async def run(self) -> None:
+        """Runs until cancelled. Raises CtlError if no node answers or the port is in use."""
+        where = self.where
+        sampler = Sampler(where.credentials, where.seeds, interval_s=self.interval_s, times=True)
+        with TemporaryDirectory(prefix="shoal-dashboard-") as directory:
+            async with where.fleet() as fleet, aclosing(sampler), trio.open_nursery() as nursery:
+                observer = Observer(sampler.sample, CloserLooks(fleet).look, where.local, self.interval_s)
+                await observer.first()
+                access = AccessControl(self.password, self.tls is not None)
+                environment = environment_of(where.credentials, where.seeds, where.local)
+                changer = Changer(environment, nursery, Path(directory)) if self.allow_changes else None
+                site = Site(access, observer, changer, self.interval_s)
+                listeners = await listen(self.host, self.port)
+                nursery.start_soon(partial(serve, listeners, site.answer, tls=self.tls))
+                nursery.start_soon(observer.run)
+                root = self._root(port_of(listeners))
+                self._print_url(f"{root}/{access.token}/")
+                if self.browser and has_screen():
+                    await trio.to_thread.run_sync(webbrowser.open, f"{root}/{access.once}")
+
+    def _root(self, port: int) -> str:
+        host = socket.gethostname() if self.host in ("0.0.0.0", "::") else self.host
+        return f"{'https' if self.tls else 'http'}://{Address(host, port)}"
+
+    def _print_url(self, url: str) -> None:
+        say(json_text({"url": url}) if self.as_json else url)
+        sys.stdout.flush()
+
+
+def has_screen() -> bool:
+    """Whether there is a graphical display. Without one, Python would start a browser in this terminal."""
+    return sys.platform == "darwin" or bool(os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY"))

@@ -1,0 +1,149 @@
+"""The routes of the dashboard's server: the page's files, a stream of cluster samples, and changes."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncGenerator
+from importlib.resources import files
+
+from ctl.dashboard import render as dashboard
+from ctl.dashboard.execute.access import HEADERS, AccessControl, text
+from ctl.dashboard.execute.changes import Changer
+from ctl.dashboard.execute.observer import Observer
+from ctl.dashboard.execute.web import Reply, Request
+from ctl.dashboard.render import event
+from ctl.errors import CtlError, UsageError
+from ctl.render.json_output import Json
+from ctl.text import json_text
+
+KINDS = {
+    "css": "text/css; charset=utf-8",
+    "html": "text/html; charset=utf-8",
+    "js": "text/javascript; charset=utf-8",
+    "svg": "image/svg+xml",
+}
+FIRST = "index.html"
+CHANGES = "changes/"
+
+
+class Site:
+    """Answers the requests that `access` admits. Without a `changer` the site is read-only."""
+
+    def __init__(
+        self, access: AccessControl, observer: Observer, changer: Changer | None, interval_s: float
+    ) -> None:
+        self._access = access
+        self._observer = observer
+        self._changer = changer
+        self._interval_s = interval_s
+        self._files = {
+            each.name: Reply(200, KINDS[each.name.rpartition(".")[2]], each.read_bytes(), HEADERS)
+            for each in (files("ctl.dashboard") / "page").iterdir()
+            if each.name.rpartition(".")[2] in KINDS
+        }
+
+    async def answer(self, request: Request) -> Reply:
+        if refusal := self._access.refusal(request):
+            return refusal
+        _, _, name = request.path.lstrip("/").partition("/")
+        if request.method == "POST" and name.startswith(CHANGES):
+            return await self._change(name.removeprefix(CHANGES), request.body)
+        if request.method not in ("GET", "HEAD"):
+            return text(405, "Nothing can be changed here.", Allow="GET, HEAD")
+        if name == "events":
+            return Reply(200, "text/event-stream", self._events(), HEADERS)
+        return self._files.get(name or FIRST) or text(404, "There is no such page.")
+
+    async def _events(self) -> AsyncGenerator[bytes, None]:
+        """Streams the current state, then each new sample, plus new inspections and fail-overs."""
+        observer = self._observer
+        look, closer, takeovers = observer.look, None, None
+        allowed = self._changer is not None
+        yield event("start", dashboard.start(self._interval_s, allowed, observer.events, observer.figures))
+        while True:
+            seen = dashboard.look(
+                look.before,
+                look.now,
+                look.happened,
+                look.figures,
+                look.under_way,
+                look.trouble,
+                observer.startable,
+            )
+            yield event("look", {**seen, "doing": self._doing()})
+            if observer.closer is not None and observer.closer is not closer:
+                closer = observer.closer
+                document = dashboard.closer(
+                    closer.examination, closer.busiest, closer.costliest, moving=closer.moving
+                )
+                yield event("closer", document)
+            if observer.takeovers is not takeovers:
+                takeovers = observer.takeovers
+                yield event("failovers", dashboard.failovers(takeovers))
+            look = await observer.after(look.number)
+
+    async def _change(self, what: str, body: bytes) -> Reply:
+        changer = self._changer
+        if changer is None:
+            return _json_reply(
+                403, {"error": "this page is read-only", "hint": "Start it with --allow-changes."}
+            )
+        try:
+            match what:
+                case "plan":
+                    verb, values = _wish(body)
+                    number, planned = await changer.plan(verb, values)
+                    return _json_reply(
+                        200, {"number": number, "command": planned.command, **planned.document}
+                    )
+                case "run":
+                    changer.run(_number(body))
+                case "resume":
+                    changer.resume()
+                case "rollback":
+                    changer.rollback()
+                case "stop":
+                    changer.stop()
+                case _:
+                    return text(404, "There is no such change.")
+        except CtlError as error:
+            return _json_reply(409, {"error": error.text, "hint": error.hint or None})
+        return _json_reply(202, self._doing())
+
+    def _doing(self) -> Json:
+        """The state of the change requested on the page, and the outcome of the last one."""
+        changer = self._changer
+        if changer is None:
+            return None
+        document: Json = None
+        if ended := changer.outcome:
+            document = {"command": ended.command, "status": ended.status, **ended.document}
+        return {"running": changer.running, "stopping": changer.stopping, "outcome": document}
+
+
+def _json_reply(status: int, document: Json) -> Reply:
+    return Reply(status, "application/json", json_text(document).encode(), HEADERS)
+
+
+def _wish(body: bytes) -> tuple[str, dict[str, str]]:
+    """Parses `{"verb": …, "values": {name: text}}`. Raises UsageError for anything else."""
+    match _parsed(body):
+        case {"verb": str(verb), "values": dict(values)}:
+            if all(isinstance(value, str) and "\0" not in value for value in values.values()):
+                return verb, values
+    raise UsageError("invalid change request")
+
+
+def _number(body: bytes) -> int:
+    """Parses `{"number": …}`. Raises UsageError for anything else."""
+    match _parsed(body):
+        case {"number": int(number)}:
+            return number
+    raise UsageError("the request names no plan")
+
+
+def _parsed(body: bytes) -> object:
+    try:
+        return json.loads(body)
+    except ValueError:
+        return None

@@ -1,0 +1,158 @@
+"""Polls a cluster for the dashboard: one series of polls, however many people watch.
+
+A poll (`Look`) costs each node as much as `ctl cluster watch` does. A detailed inspection, with
+configuration, users, keys per slot and sampled keys, runs periodically and soon after an event.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import TypeAlias
+
+import trio
+
+from ctl.dashboard.execute.details import Closer
+from ctl.dashboard.execute.log_events import LogMarks
+from ctl.dashboard.plan.change_progress import Progress, UnderWay
+from ctl.dashboard.plan.failovers import Takeover, takeovers
+from ctl.drill.plan.timeline import mark_of
+from ctl.errors import CtlError
+from ctl.execute.journal import at_work, journals_of, unfinished
+from ctl.execute.local.cluster import LocalCluster
+from ctl.plan.findings.unfinished import begun
+from ctl.snapshot import ClusterSnapshot
+from ctl.watch.execute import every
+from ctl.watch.plan.events import Happening, Sample, events
+from ctl.watch.plan.metrics import Figures, figures
+
+EVENTS_KEPT = 200
+FIGURES_KEPT = 300
+CLOSER_EVERY_S = 30.0
+CLOSER_AFTER_S = 5.0
+TAKEOVERS_KEPT = 5
+FAILOVER_EVENTS = ("role", "state", "failed", "recovered")
+"""Event kinds that may mean a new fail-over to report."""
+
+TakeSample: TypeAlias = Callable[[], Awaitable[Sample]]
+LookCloser: TypeAlias = Callable[[ClusterSnapshot], Awaitable[Closer | None]]
+
+
+@dataclass(frozen=True)
+class Look:
+    """One poll of the cluster, with the previous sample and the events in between."""
+
+    number: int
+    before: Sample | None
+    now: Sample
+    happened: Sequence[Happening]
+    figures: Mapping[str, Figures]
+    under_way: Sequence[UnderWay]
+    trouble: str
+
+
+class Observer:
+    """Call `first` before `run` or anything else. On an update, `closer` and `takeovers` are replaced, never
+    modified in place.
+    """
+
+    def __init__(
+        self, sample: TakeSample, look_closer: LookCloser, local: LocalCluster | None, interval_s: float
+    ) -> None:
+        """`local` is set if ctl started the cluster on this machine, so that its logs can be read."""
+        self._sample = sample
+        self._look_closer = look_closer
+        self._local = local
+        self.startable = local.addresses if local else []
+        self._logs = LogMarks(local) if local else None
+        self._interval_s = interval_s
+        self._progress = Progress()
+        self._looked = trio.Event()
+        self._stirred = trio.Event()
+        self.events: deque[tuple[float, Happening]] = deque(maxlen=EVENTS_KEPT)
+        self.figures: deque[tuple[float, Mapping[str, Figures]]] = deque(maxlen=FIGURES_KEPT)
+        self.closer: Closer | None = None
+        self.takeovers: list[Takeover] = []
+
+    async def first(self) -> None:
+        """Raises UnreachableError when no node answers."""
+        self.look = self._see(0, None, await self._sample())
+        self._read_takeovers()
+
+    async def run(self) -> None:
+        """Polls until cancelled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._run_closer)
+            started = trio.current_time()
+            while True:
+                number = self.look.number + 1
+                await every(self._interval_s, started, number)
+                self.look = self._see(number, self.look.now, await self._sample())
+                if any(each.kind in FAILOVER_EVENTS for each in self.look.happened):
+                    self._read_takeovers()
+                if self.look.happened:
+                    self._stirred.set()
+                self._looked.set()
+                self._looked = trio.Event()
+
+    async def after(self, number: int) -> Look:
+        """The latest poll, as soon as there is one newer than `number`."""
+        while self.look.number <= number:
+            await self._looked.wait()
+        return self.look
+
+    def _is_moving(self) -> bool:
+        return any(each.working for each in self.look.under_way)
+
+    async def _run_closer(self) -> None:
+        while True:
+            self._stirred = trio.Event()
+            moving = self._is_moving()
+            if found := await self._look_closer(self.look.now.snapshot):
+                self.closer = replace(found, moving=moving or self._is_moving())
+            await trio.sleep(CLOSER_AFTER_S)
+            with trio.move_on_after(CLOSER_EVERY_S - CLOSER_AFTER_S):
+                await self._stirred.wait()
+
+    def _see(self, number: int, before: Sample | None, now: Sample) -> Look:
+        happened = events(before, now) if before else []
+        self.events.extend((now.at_s, each) for each in happened)
+        members = now.snapshot.members
+        found = {member.node_id: figures(before, now, member) for member in members}
+        self.figures.append((now.at_s, found))
+        under_way, trouble = self._under_way(now)
+        now = replace(
+            now,
+            known=tuple(
+                begun(each.change, now.snapshot.program, under_way=each.working) for each in under_way
+            ),
+        )
+        return Look(number, before, now, happened, found, under_way, trouble)
+
+    def _under_way(self, now: Sample) -> tuple[list[UnderWay], str]:
+        """The unfinished changes in this machine's journals, and an error text if they cannot be read."""
+        try:
+            found = unfinished(journals_of(self._local), now.snapshot)
+        except CtlError as error:
+            return [], error.text
+        return [
+            self._progress.of(
+                str(each.path),
+                each.change,
+                now.snapshot,
+                now.clock_s,
+                working=at_work(each),
+                back=each.rolling_back,
+            )
+            for each in found
+        ], ""
+
+    def _read_takeovers(self) -> None:
+        """Finds fail-overs in the logs of a local cluster, or else in the observed events."""
+        names = {member.node_id: member.name for member in self.look.now.snapshot.members}
+        if self._logs is not None:
+            marks = self._logs.read(names)
+        else:
+            marks = [mark_of(each, names, at_s * 1000) for at_s, each in self.events]
+        self.takeovers = takeovers(marks, 0.0)[:TAKEOVERS_KEPT]

@@ -1,0 +1,193 @@
+"""The documents sent to the page as server-sent events. The page shows names as text, never as markup.
+
+`start` has the history that a newly opened page has missed. `look` is sent for each sample, `closer` after
+each inspection, and `failovers` when a new fail-over is known. Wall-clock times are in seconds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from ctl.dashboard.plan.change_progress import UnderWay
+from ctl.dashboard.plan.failovers import Takeover
+from ctl.dashboard.plan.hot_spots import BusySlot, CostlyKey, slow_log
+from ctl.doctor.plan.checklist import diagnose
+from ctl.doctor.plan.facts import Examination
+from ctl.memory.plan import ScannedKey
+from ctl.memory.render import prefix_label
+from ctl.plan.check import PASSING, check, lasting
+from ctl.plan.findings.finding import Finding
+from ctl.plan.findings.stopped import suggest_start
+from ctl.render import json_output
+from ctl.render.json_output import Json
+from ctl.snapshot import Address, Member
+from ctl.text import json_text, one_line
+from ctl.watch.plan.events import Happening, Sample
+from ctl.watch.plan.metrics import Figures
+from ctl.watch.render import document
+
+CHARTED = ("ops_per_s", "p50_us", "p99_us", "memory_bytes", "hit_percent", "evicted_per_s")
+
+SLOT_LOAD = "cluster-slot-stats-enabled"
+
+
+def event(name: str, document: Json) -> bytes:
+    """One event of a text/event-stream."""
+    return f"event: {name}\ndata: {json_text(document)}\n\n".encode()
+
+
+def start(
+    interval_s: float,
+    allow_changes: bool,
+    happened: Iterable[tuple[float, Happening]],
+    history: Sequence[tuple[float, Mapping[str, Figures]]],
+) -> dict[str, Json]:
+    """`history` is sent by node and figure, in columns of the same length as `at_s`."""
+    nodes = dict.fromkeys(node_id for _, figures in history for node_id in figures)
+    columns: dict[str, Json] = {
+        node_id: {
+            name: [_rounded(getattr(figures.get(node_id), name, None)) for _, figures in history]
+            for name in CHARTED
+        }
+        for node_id in nodes
+    }
+    return {
+        "interval_s": interval_s,
+        "allow_changes": allow_changes,
+        "events": [_happening(at_s, each) for at_s, each in happened],
+        "at_s": [at_s for at_s, _ in history],
+        "history": columns,
+    }
+
+
+def look(
+    before: Sample | None,
+    now: Sample,
+    happened: Sequence[Happening],
+    figures: Mapping[str, Figures],
+    under_way: Sequence[UnderWay],
+    trouble: str,
+    startable: Collection[Address],
+) -> dict[str, Json]:
+    """The document of `ctl cluster watch --json`, extended. `trouble` is a problem with the journals, and
+    `startable` are the nodes of a local cluster.
+    """
+    if now.silent:
+        action = "ctl cluster start" if startable else ""
+        findings = [Finding("error", "unreachable", f"no node answers: {now.silent}", "", action=action)]
+    else:
+        findings = suggest_start(lasting(now.snapshot, now.known), now.snapshot, startable)
+    return {
+        **document(before, now, happened),
+        "findings": [json_output.finding(each) for each in findings],
+        "at_s": now.at_s,
+        "happened": [_happening(now.at_s, each) for each in happened],
+        "figures": {
+            node_id: {name: _rounded(getattr(each, name)) for name in Figures.__slots__}
+            for node_id, each in figures.items()
+        },
+        "changes": [_under_way(each) for each in under_way],
+        "trouble": trouble or None,
+    }
+
+
+def closer(
+    examination: Examination,
+    busiest: Sequence[BusySlot],
+    costliest: Sequence[CostlyKey] = (),
+    *,
+    moving: bool,
+) -> dict[str, Json]:
+    """The findings that only `check` and `doctor` can make, and where load and memory are. Those that a
+    snapshot shows are left to `look`, so they are never out of date.
+
+    While slots are `moving`, the transient findings that this causes are left out. Warnings that only
+    `doctor` gives are `advice`: the cluster is healthy, but could be configured better.
+    """
+    found = {(each.code, each.text): each for each in check(examination.inspection)}
+    checked = frozenset(found)
+    found |= {(each.code, each.text): each for each in diagnose(examination)}
+    polled = {(each.code, each.nodes) for each in check(examination.snapshot)}
+    listed = [
+        (finding, finding.severity == "warning" and name not in checked)
+        for name, finding in found.items()
+        if (finding.code, finding.nodes) not in polled and not (moving and finding.code in PASSING)
+    ]
+    inspection, primaries, scan = examination.inspection, examination.snapshot.primaries, examination.scan
+    return {
+        "findings": [{**json_output.finding(finding), "advice": is_advice} for finding, is_advice in listed],
+        "zones": {member.node_id: inspection.zone_of(member) for member in examination.snapshot.members},
+        **json_output.sample(scan),
+        "slot_load": next(filter(None, (examination.directive(m, SLOT_LOAD) for m in primaries)), None),
+        "slots": [
+            {
+                "slot": each.slot,
+                "node": each.node_id,
+                "keys": each.keys,
+                "cpu_percent": _rounded(each.cpu_percent),
+            }
+            for each in busiest
+        ],
+        "big_keys": [_key(member, key) for member, key in scan.biggest()],
+        "hot_keys": [_key(member, key) for member, key in scan.hottest()],
+        "prefixes": [
+            {"prefix": prefix_label(prefix), "bytes": usage.size_bytes}
+            for prefix, usage in scan.prefixes.largest(scan.most)
+        ],
+        "slow_log": [
+            {
+                "address": member.name,
+                "command": one_line(each.name),
+                "took_us": each.took_us,
+                "age_s": each.age_s,
+            }
+            for member, each in slow_log(examination)
+        ],
+        "costly_keys": [json_output.costly_key(examination.snapshot, each) for each in costliest],
+    }
+
+
+def failovers(takeovers: Iterable[Takeover]) -> list[Json]:
+    return [
+        {
+            "node": each.node,
+            "at_s": each.began_at_s,
+            "took_ms": round(each.took_ms),
+            "phases": [
+                {"name": phase.name, "ms": round(phase.at_ms), "node": phase.node, "text": phase.text}
+                for phase in each.phases
+            ],
+        }
+        for each in takeovers
+    ]
+
+
+def _happening(at_s: float, each: Happening) -> dict[str, Json]:
+    return {"at_s": at_s, "kind": each.kind, "tone": each.tone, "text": each.text, "nodes": each.nodes}
+
+
+def _under_way(each: UnderWay) -> dict[str, Json]:
+    return {
+        "verb": each.change.verb,
+        "title": each.change.title,
+        "working": each.working,
+        "rolling_back": each.rolling_back,
+        "slots_done": each.slots_done,
+        "slots": each.slots,
+        "left_s": _rounded(each.left_s),
+    }
+
+
+def _key(member: Member, key: ScannedKey) -> dict[str, Json]:
+    return {
+        "key": key.text,
+        "node": member.node_id,
+        "slot": member.slot_of(key.db, key.name),
+        "bytes": key.size_bytes,
+        "frequency": key.frequency,
+    }
+
+
+def _rounded(value: float | None) -> float | None:
+    """Three digits are as much as a chart can show."""
+    return None if value is None else float(f"{value:.3g}") if abs(value) < 1000 else round(value)

@@ -1,0 +1,1 @@
+"""`ctl drill`: rehearses failures under load."""

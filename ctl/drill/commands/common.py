@@ -1,0 +1,153 @@
+"""What the drills share: plan → show → confirm → run → report → exit status, and their options."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any, TypeVar
+
+import click
+
+from ctl.commands.common import Target, confirm, json_option, run, target, target_options, yes_option
+from ctl.drill.commands.output import FILE, limits_of, pages_of, report_options, show
+from ctl.drill.execute.run import Terms, run_drill
+from ctl.drill.plan.audit import audit
+from ctl.drill.plan.drill import Drill, Kind, plan_drill
+from ctl.drill.plan.report import Limits
+from ctl.drill.render.report import print_plan
+from ctl.execute.durable import required_replicas
+from ctl.execute.gather import gather
+from ctl.execute.settings import node_timeout
+from ctl.plan.durable import restart_risks
+from ctl.plan.steps import PlanError
+from ctl.render.console import stderr
+from ctl.render.progress import progress
+from ctl.sentinel.commands.common import (
+    as_sentinel_options,
+    own_options,
+    reject_sentinel_options,
+    sentinel_target,
+)
+from ctl.sentinel.execute.gather import Watch
+from ctl.sentinel.plan.convergence import unmet_condition
+from ctl.sentinel.snapshot import SentinelSnapshot
+
+Decorated = TypeVar("Decorated", bound=Callable[..., object])
+
+
+def drill_options(function: Decorated) -> Decorated:
+    """Adds the options for limits, the workload, the report, and selecting the cluster."""
+    number = click.FloatRange
+    count = click.IntRange
+    for name, values, default, text in reversed(
+        (
+            ("--history", FILE, None, "Record every operation in FILE, for `ctl drill report`."),
+            ("--rate", number(1, 10_000), 100.0, "Writes per second and shard."),
+            ("--keys", count(1, 16384), 128, "Keys per shard."),
+            ("--client-timeout-ms", count(10), 500, "How long clients wait for a reply."),
+            ("--warm-up", number(0), 2.0, "Seconds of load before the fault."),
+            ("--timeout", number(0.1), 60.0, "Seconds allowed for recovery."),
+        )
+    ):
+        shown = default is not None
+        function = click.option(name, type=values, default=default, show_default=shown, help=text)(function)
+    return report_options(target_options(yes_option(json_option(function))))
+
+
+def duration_option(function: Decorated) -> Decorated:
+    text = "Seconds that the fault lasts; 2.5 node time-outs (at least 3 s) unless given."
+    return click.option("--duration", type=click.FloatRange(0.1, 3600), help=text)(function)
+
+
+def command_options(function: Decorated) -> Decorated:
+    """Adds --fault-command and --heal-command, for clusters that ctl did not start."""
+    fault = "Shell command that breaks $DRILL_NODE, if ctl cannot (also: $DRILL_HOST, $DRILL_PORT)."
+    heal = "Shell command that repairs it."
+    mend = click.option("--heal-command", metavar="COMMAND", help=heal)
+    return click.option("--fault-command", metavar="COMMAND", help=fault)(mend(function))
+
+
+def sentinel_options(function: Decorated) -> Decorated:
+    """Adds the options for a primary that sentinels watch."""
+    on = click.option(
+        "--sentinel", is_flag=True, help="Drill a Sentinel setup; --addr and --dir then name the sentinels."
+    )
+    return on(own_options(function))
+
+
+def drill(kind: Kind, options: dict[str, Any], **planning: Any) -> None:
+    """Plans, runs and reports a drill. Raises CtlError; exits with status 1 if a limit is exceeded."""
+    as_json = options["as_json"]
+    if options.get("sentinel"):
+        where, watch = _watched(options)
+    else:
+        reject_sentinel_options(options)
+        where = target(options["addr"], options["directory"], options["user"], options["password"])
+        watch = None
+    pages = pages_of(options, history=options["history"])
+    if watch is None:
+        planned, node_timeout_ms = run(lambda: _plan(where, kind, planning))
+        terms = _terms(planned, where, options, node_timeout_ms, None)
+    else:
+        planned, snapshot = run(lambda: _plan_watched(watch, kind, planning))
+        terms = _terms(planned, where, options, snapshot.down_after_ms, (watch, snapshot))
+    if not as_json:
+        print_plan(stderr(), planned)
+    confirm(f"Do this to {'these servers' if watch else 'the cluster'}?", yes=options["yes"], as_json=as_json)
+    with progress(quiet=as_json) as on_event:
+        records, failure = run(lambda: run_drill(planned, terms, on_event))
+    show(audit(records, terms.limits), pages, as_json=as_json, failure=failure)
+
+
+def _watched(options: dict[str, Any]) -> tuple[Target, Watch]:
+    """The servers as a `Target`, and the `Watch` for their sentinels."""
+    found = sentinel_target(as_sentinel_options(options))
+    return Target(found.watch.sentinels, found.watch.server_credentials, found.local), found.watch
+
+
+async def _plan_watched(watch: Watch, kind: Kind, planning: dict[str, Any]) -> tuple[Drill, SentinelSnapshot]:
+    async with watch.party() as party:
+        snapshot = await party.look()
+    if missing := unmet_condition(snapshot, len(snapshot.servers.members), snapshot.sentinel_count):
+        raise PlanError(
+            f"the servers are not healthy: {missing}",
+            "A drill needs healthy servers. See `ctl sentinel check`.",
+        )
+    timeout_ms = snapshot.down_after_ms
+    planned = plan_drill(snapshot.servers, kind, node_timeout_ms=timeout_ms, by_sentinels=True, **planning)
+    return planned, snapshot
+
+
+def _terms(
+    planned: Drill,
+    where: Target,
+    options: dict[str, Any],
+    node_timeout_ms: int,
+    sentinels: tuple[Watch, SentinelSnapshot] | None,
+) -> Terms:
+    return Terms(
+        credentials=where.credentials,
+        cluster=where.local,
+        sentinels=sentinels,
+        commands=(options.get("fault_command"), options.get("heal_command")),
+        limits=limits_of(options, Limits(lost=planned.lost_max)),
+        node_timeout_ms=node_timeout_ms,
+        warm_up_s=options["warm_up"],
+        recover_timeout_s=options["timeout"],
+        client_timeout_ms=options["client_timeout_ms"],
+        rate=options["rate"],
+        keys=options["keys"],
+        history=options["history"],
+    )
+
+
+async def _plan(where: Target, kind: Kind, planning: dict[str, Any]) -> tuple[Drill, int]:
+    async with where.fleet() as fleet:
+        snapshot = await gather(fleet, where.seeds)
+        node_timeout_ms = await node_timeout(fleet, [view.address for view in snapshot.views])
+        planned = plan_drill(snapshot, kind, node_timeout_ms=node_timeout_ms, **planning)
+        if kind == "restart-rolling":
+            nodes = {member.node_id for member in planned.victims}
+            risks = restart_risks(snapshot, nodes, await required_replicas(fleet, snapshot))
+            planned = replace(planned, risks=(*planned.risks, *risks))
+        return planned, node_timeout_ms

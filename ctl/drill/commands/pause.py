@@ -1,0 +1,27 @@
+"""`ctl drill pause`"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+
+from ctl.commands.addresses import node_name
+from ctl.commands.common import Verb
+from ctl.drill.commands.common import command_options, drill, drill_options, duration_option, sentinel_options
+
+
+@click.command("pause", cls=Verb, example="ctl drill pause --duration 5")
+@click.argument("node", type=node_name, required=False)
+@duration_option
+@sentinel_options
+@command_options
+@drill_options
+def command(node: str | None, duration: float | None, **options: Any) -> None:
+    """Pause a primary under load, resume it, and report.
+
+    Sends SIGSTOP and later SIGCONT to NODE, by default the first primary with a replica, for longer than the
+    node time-out, as when a machine swaps or a virtual one is migrated. The node still believes it is a
+    primary when it wakes up. Writes that it acknowledges before it learns of the fail-over are lost.
+    """
+    drill("pause", options, nodes=[node] if node else [], duration_s=duration)

@@ -1,0 +1,33 @@
+"""`ctl drill slow-disk`"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+
+from ctl.commands.addresses import node_name
+from ctl.commands.common import Verb
+from ctl.drill.commands.common import drill, drill_options
+
+
+@click.command("slow-disk", cls=Verb, example="ctl drill slow-disk 7000")
+@click.argument("nodes", type=node_name, nargs=-1, metavar="[NODE]...")
+@click.option(
+    "--delay-ms",
+    default=1000,
+    show_default=True,
+    type=click.IntRange(1, 60_000),
+    help="Milliseconds added to each sync.",
+)
+@click.option(
+    "--duration", type=click.FloatRange(0.1, 3600), help="Seconds that the fault lasts.  [default: 10]"
+)
+@drill_options
+def command(nodes: tuple[str, ...], delay_ms: int, duration: float | None, **options: Any) -> None:
+    """Slow down disk syncs on some nodes under load, and report.
+
+    Delays each sync of the append-only file and of nodes.conf on the named nodes, by default on the first
+    primary (DEBUG FAULT: Shoal nodes with enable-debug-command). Without appendonly only votes are delayed.
+    """
+    drill("slow-disk", options, nodes=nodes, duration_s=duration, sync_delay_ms=delay_ms)

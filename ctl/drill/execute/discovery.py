@@ -1,0 +1,54 @@
+"""Where a drill's clients get their slot map: from cluster nodes, or from sentinels."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from typing import TypeAlias
+
+from ctl.execute.fleet import Credentials
+from ctl.sentinel.execute.gather import Watch
+from ctl.snapshot import Address
+from gossip.slots import SLOT_COUNT
+from node.resp.client import Client
+
+Owners: TypeAlias = Sequence[tuple[int, int, Address]]
+"""Ranges of slots: first slot, last slot, and the node that serves them."""
+
+
+@dataclass(frozen=True, slots=True)
+class Guide:
+    """`ask` queries one of `seeds`; its result is empty if no owner is known. It raises LinkError,
+    ReplyError.
+    """
+
+    seeds: tuple[Address, ...]
+    credentials: Credentials
+    ask: Callable[[Client, Address], Awaitable[Owners]]
+
+
+def nodes_guide(nodes: Sequence[Address], credentials: Credentials) -> Guide:
+    """A guide that asks any node of a cluster for the map."""
+    return Guide(tuple(nodes), credentials, _cluster_slots)
+
+
+async def _cluster_slots(client: Client, node: Address) -> Owners:
+    ranges = await client.call("CLUSTER", "SLOTS")
+    owners = []
+    for each in ranges if isinstance(ranges, list) else []:
+        assert isinstance(each, list), "a range of CLUSTER SLOTS"
+        first, last, [host, port, *_] = each[0], each[1], each[2]  # type: ignore[misc]
+        owners.append((first, last, Address(host.decode() if host else node.host, port)))  # type: ignore[union-attr, arg-type]
+    return owners  # type: ignore[return-value]
+
+
+def sentinels_guide(watch: Watch, name: str) -> Guide:
+    """A guide that asks sentinels; their primary owns all slots."""
+
+    async def ask(client: Client, _sentinel: Address) -> Owners:
+        match await client.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", name):
+            case [bytes(host), bytes(port)]:
+                return [(0, SLOT_COUNT - 1, Address(host.decode(), int(port)))]
+        return []
+
+    return Guide(watch.sentinels, watch.sentinel_credentials, ask)

@@ -1,0 +1,359 @@
+"""Runs a drill, from the first write to the last record for its report.
+
+    clients write → all shards answer → fault → wait → heal → the cluster recovers → clients stop
+    → every key is read → keys are deleted
+
+Once the fault has started, it is always healed first, under a shield, whatever happens (an error, Ctrl-C, a
+signal that ends ctl). The first Ctrl-C ends the fault early and still produces a report; a second ends ctl.
+"""
+
+from __future__ import annotations
+
+import signal
+import time
+from collections.abc import Awaitable
+from contextlib import closing
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TypeVar
+
+import trio
+
+from ctl.drill.execute.clients import Group, Shard, Workload
+from ctl.drill.execute.discovery import Guide, nodes_guide, sentinels_guide
+from ctl.drill.execute.faults import Fault, fault_for
+from ctl.drill.execute.history_file import HistoryFile
+from ctl.drill.execute.logs import Logs
+from ctl.drill.plan.drill import Drill
+from ctl.drill.plan.records import Note, Reached, Records, Setup, Stage, Writer
+from ctl.drill.plan.report import Limits
+from ctl.drill.plan.timeline import Mark, mark_of, sentinel_marks
+from ctl.errors import CtlError
+from ctl.execute.fleet import Credentials, Fleet, primary_exception
+from ctl.execute.local.cluster import LocalCluster
+from ctl.execute.restart import OperatorCommands, OwnProcesses, Restarter
+from ctl.execute.rolling import Rolling, until_well
+from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting
+from ctl.sentinel.execute.convergence import wait_for_convergence
+from ctl.sentinel.execute.gather import Watch
+from ctl.sentinel.snapshot import SentinelSnapshot
+from ctl.snapshot import Member
+from ctl.watch.execute import Sampler
+from ctl.watch.plan.events import Sample, events
+
+WARM_UP_TIMEOUT_S = 20.0
+FINAL_READ_TIMEOUT_S = 20.0
+CLEAN_UP_TIMEOUT_S = 10.0
+HEAL_TIMEOUT_S = 90.0
+POLL_EVERY_S = 0.1
+LOOK_EVERY_S = 0.02
+READ_LOGS_EVERY_S = 0.25
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class Terms:
+    """The settings that apply to every kind of drill."""
+
+    credentials: Credentials
+    cluster: LocalCluster | None
+    sentinels: tuple[Watch, SentinelSnapshot] | None  # for a primary outside cluster mode
+    commands: tuple[str | None, str | None]
+    limits: Limits
+    node_timeout_ms: int
+    warm_up_s: float = 2.0
+    recover_timeout_s: float = 60.0
+    client_timeout_ms: int = 500
+    rate: float = 100.0
+    keys: int = 128
+    history: Path | None = None  # the file for the records
+
+
+class Run:
+    """One drill."""
+
+    def __init__(self, drill: Drill, terms: Terms, records: Records, fleet: Fleet, on_event: OnEvent) -> None:
+        self._drill, self._terms, self._fleet, self._on_event = drill, terms, fleet, on_event
+        self._records = records
+        self._interrupted = trio.Event()
+        self._fault_at_s = 0.0  # Unix time, as in logs
+        members = [member for side in drill.sides for member in side]
+        self._addresses = [member.address for member in members if member.address]
+        self._names = {member.node_id: member.name for member in members}
+        if terms.sentinels is not None:
+            self._names |= {view.sentinel_id: str(view.address) for view in terms.sentinels[1].sentinels}
+        self._shards = [Shard(m.name, m.line.slots) for m in members if m.line.slots]
+        timeout_s = terms.client_timeout_ms / 1000
+        self._groups = [Group(name, self._guide(), terms.credentials, timeout_s) for name in _groups(drill)]
+        self._workload = Workload(self._groups, self._shards, records, rate=terms.rate, keys=terms.keys)
+        self._logs = Logs(terms.cluster, fleet) if terms.cluster is not None else None
+        self._fault = self._make_fault()
+
+    def _guide(self) -> Guide:
+        if self._terms.sentinels is None:
+            return nodes_guide(self._addresses, self._terms.credentials)
+        watch, snapshot = self._terms.sentinels
+        return sentinels_guide(watch, snapshot.name)
+
+    async def check(self) -> None:
+        """Raises CtlError if the fault cannot be injected."""
+        await self._fault.check()
+
+    async def run(self) -> None:
+        """Raises CtlError, and KeyboardInterrupt when the user interrupts it before the fault or twice."""
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._heed_signals, nursery.cancel_scope)
+                await self._all()
+                nursery.cancel_scope.cancel()
+        except BaseExceptionGroup as group:
+            raise primary_exception(group) from None
+        if "end" not in self._records.reached_ms:
+            raise KeyboardInterrupt
+
+    async def _all(self) -> None:
+        if self._logs is not None:
+            await self._logs.raise_log_level()
+        try:
+            async with trio.open_nursery() as clients:
+                clients.start_soon(self._workload.run)
+                if self._logs is None:
+                    clients.start_soon(self._poll, clients.cancel_scope)
+                else:
+                    clients.start_soon(self._follow_logs)
+                try:
+                    await self._stages()
+                finally:
+                    self._workload.stop()
+            await self._stage("read every key", self._workload.read_all(FINAL_READ_TIMEOUT_S))
+        finally:
+            with trio.CancelScope(shield=True), trio.move_on_after(CLEAN_UP_TIMEOUT_S + 5):
+                await self._workload.remove_all(CLEAN_UP_TIMEOUT_S)
+                if self._logs is not None:
+                    await self._logs.restore()
+        self._read_logs()
+        self._reach("end")
+
+    async def _stages(self) -> None:
+        terms = self._terms
+        await self._stage("clients write to all shards", self._warm_up())
+        if self._interrupted.is_set():
+            raise KeyboardInterrupt
+        self._fault_at_s = time.time()
+        self._reach("fault")
+        try:
+            await self._stage(self._drill.title, self._break_it())
+        finally:
+            with trio.CancelScope(shield=True), trio.move_on_after(HEAL_TIMEOUT_S):
+                await self._heal()
+        try:
+            await self._stage("all is well again", self._recover(terms.recover_timeout_s))
+            self._reach("recovered")
+        except CtlError as error:
+            self._records.add(Note(error.text))
+        with trio.move_on_after(min(1.0, terms.warm_up_s)):
+            await self._interrupted.wait()
+        self._reach("stopped")
+
+    async def _stage(self, title: str, work: Awaitable[T]) -> T:
+        began_s = trio.current_time()
+        self._on_event(StageStarted(title))
+        result = await work
+        self._on_event(StageDone(title, round((trio.current_time() - began_s) * 1000)))
+        return result
+
+    async def _warm_up(self) -> None:
+        """Returns when all writers have had successes for a while. Raises CtlError."""
+        wanted = len(self._groups) * len(self._shards)
+        with trio.move_on_after(WARM_UP_TIMEOUT_S) as scope:
+            while len(self._workload.acked()) < wanted and not self._interrupted.is_set():
+                await trio.sleep(LOOK_EVERY_S)
+        if scope.cancelled_caught:
+            errors = self._records.errors
+            why = f": {errors[-1].text}" if errors else ""
+            raise CtlError(f"the clients could not write to all shards{why}", "No fault was injected.")
+        with trio.move_on_after(self._terms.warm_up_s):
+            await self._interrupted.wait()
+
+    async def _break_it(self) -> None:
+        """Injects the fault and waits for its duration."""
+        drill = self._drill
+        await self._fault.inject()
+        if drill.kind == "partition":
+            for group, side in zip(self._groups, drill.sides, strict=True):
+                near = {member.address for member in side}
+                group.cut = frozenset(address for address in self._addresses if address not in near)
+        end_s = self._records.reached_ms["fault"] / 1000 + drill.duration_s
+        with trio.move_on_at(end_s):
+            await self._interrupted.wait()
+
+    async def _heal(self) -> None:
+        if self._drill.kind != "restart-rolling":
+            self._records.add(Mark(_now_ms(), "", "step", "healing starts", "ctl"))
+        for group in self._groups:
+            group.cut = frozenset()
+        try:
+            await self._stage("heal", self._fault.heal())
+        except CtlError as error:
+            self._records.add(Note(f"healing failed: {error.text}"))
+        self._reach("healed")
+
+    async def _recover(self, timeout_s: float) -> None:
+        """Waits until the cluster is healthy and every writer has had a success. Raises CtlError."""
+        since_s = trio.current_time()
+        await self._until_well(timeout_s)
+        wanted = len(self._groups) * len(self._shards)
+        with trio.move_on_after(timeout_s):
+            while len(self._workload.acked(since_s)) < wanted:
+                await trio.sleep(LOOK_EVERY_S)
+            return
+        raise CtlError("some clients still cannot write")
+
+    async def _until_well(self, timeout_s: float) -> None:
+        if self._terms.sentinels is None:
+            await until_well(self._fleet, self._addresses, len(self._addresses), timeout_s)
+            return
+        watch, before = self._terms.sentinels
+        servers, sentinels = len(self._addresses), len(before.sentinels)
+        async with watch.party() as party:
+            await wait_for_convergence(
+                party, self._on_event, servers=servers, sentinels=sentinels, timeout_s=timeout_s
+            )
+
+    async def _heed_signals(self, everything: trio.CancelScope) -> None:
+        """The first signal ends the drill early; the second cancels everything that is not shielded."""
+        with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
+            async for _ in signals:
+                if self._interrupted.is_set():
+                    everything.cancel()
+                self._interrupted.set()
+                self._reach("interrupted")
+                self._on_event(Waiting("interrupted: healing first, then the report"))
+
+    async def _follow_logs(self) -> None:
+        """Reads the logs as they grow, so that a history that is cut short has its timeline."""
+        while not self._workload.stopped:
+            await trio.sleep(READ_LOGS_EVERY_S)
+            self._read_logs()
+
+    def _read_logs(self) -> None:
+        fault_ms = self._records.reached_ms.get("fault")
+        if self._logs is not None and fault_ms is not None:
+            for mark in self._logs.marks(self._names, self._fault_at_s):
+                self._records.add(replace(mark, at_ms=fault_ms + mark.at_ms))
+
+    async def _poll(self, clients: trio.CancelScope) -> None:
+        """Polls the nodes until the clients stop; used when their logs are not available."""
+        if self._terms.sentinels is not None:
+            await self._poll_sentinels(*self._terms.sentinels, clients)
+            return
+        sampler = Sampler(self._terms.credentials, self._addresses, interval_s=POLL_EVERY_S)
+        before: Sample | None = None
+        try:
+            while not self._workload.stopped and not clients.cancel_called:
+                now = await sampler.sample()
+                for each in events(before, now) if before is not None else ():
+                    self._records.add(mark_of(each, self._names, _now_ms()))
+                before = now
+                await trio.sleep(POLL_EVERY_S)
+        finally:
+            await sampler.aclose()
+
+    async def _poll_sentinels(
+        self, watch: Watch, before: SentinelSnapshot, clients: trio.CancelScope
+    ) -> None:
+        async with watch.party() as party:
+            known = before.sentinels
+            while not self._workload.stopped and not clients.cancel_called:
+                try:
+                    seen, _ = await party.look_at_sentinels()
+                except CtlError:
+                    seen = known  # nobody answered this time
+                at_ms = _now_ms()
+                for mark in sentinel_marks(known, seen):
+                    self._records.add(replace(mark, at_ms=at_ms))
+                known = seen
+                await trio.sleep(POLL_EVERY_S)
+
+    def _make_fault(self) -> Fault:
+        terms = self._terms
+        stop, start = terms.commands
+        if self._drill.kind != "restart-rolling":
+            return fault_for(self._drill, terms.cluster, self._fleet, stop, start)
+        restarter: Restarter
+        if stop is not None and start is not None:
+            restarter = OperatorCommands(stop, start)
+        elif terms.cluster is not None:
+            restarter = OwnProcesses(terms.cluster, self._fleet)
+        else:
+            # Raises the UsageError that says which options are missing.
+            return fault_for(self._drill, None, self._fleet, stop, start)
+        return Rolling(
+            self._drill.victims, self._addresses, restarter, self._fleet, self._record_step, self._interrupted
+        )
+
+    def _record_step(self, node: str, text: str) -> None:
+        self._records.add(Mark(_now_ms(), node, "step", text, "ctl"))
+        self._on_event(Waiting(text))
+
+    def _reach(self, stage: Stage) -> None:
+        self._records.add(Reached(stage, _now_ms()))
+
+
+def _now_ms() -> float:
+    return trio.current_time() * 1000
+
+
+def _groups(drill: Drill) -> list[str]:
+    """The names of the groups of clients: one for each side."""
+    return ["clients"] if len(drill.sides) == 1 else [f"side-{at + 1}" for at in range(len(drill.sides))]
+
+
+def _setup(drill: Drill, terms: Terms) -> Setup:
+    members = [member for side in drill.sides for member in side]
+
+    def may_be_served(at: int, primary: Member) -> bool:
+        """Whether a side has the majority, and the primary or a replica of it that can take over."""
+        has_copy = any(m is primary or m.line.primary_id == primary.node_id for m in drill.sides[at])
+        return len(drill.sides) == 1 or (at == drill.majority and has_copy)
+
+    return Setup(
+        drill=drill.outline,
+        began_at_s=time.time(),
+        servers=tuple(sorted({member.server for member in members if member.server})),
+        node_timeout_ms=terms.node_timeout_ms,
+        client_timeout_ms=terms.client_timeout_ms,
+        writers=tuple(
+            Writer(clients, member.name, may_be_served(at, member))
+            for at, clients in enumerate(_groups(drill))
+            for member in members
+            if member.line.slots
+        ),
+        limits=terms.limits,
+        settings=(
+            ("duration", f"{drill.duration_s:g} s"),
+            ("writes a second, to each shard", f"{terms.rate:g}"),
+            ("keys for each shard", str(terms.keys)),
+            ("warm-up", f"{terms.warm_up_s:g} s"),
+            ("time allowed for recovery", f"{terms.recover_timeout_s:g} s"),
+        ),
+    )
+
+
+async def run_drill(drill: Drill, terms: Terms, on_event: OnEvent) -> tuple[Records, CtlError | None]:
+    """The drill's records, and the error if their file could not be written to the end.
+
+    Raises CtlError; KeyboardInterrupt when it was interrupted before the fault, or twice.
+    """
+    records = Records(_setup(drill, terms))
+    async with Fleet(terms.credentials) as fleet:
+        run = Run(drill, terms, records, fleet, on_event)
+        await run.check()
+        if terms.history is None:
+            await run.run()
+            return records, None
+        with closing(HistoryFile(terms.history, records.setup)) as file:
+            records.on_add = file.append
+            await run.run()
+        return records, file.failure

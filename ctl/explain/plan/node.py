@@ -1,0 +1,327 @@
+"""Explains a node's state: who considers it failed and since when, and what blocks a replica's election.
+
+Failure is a matter of opinion. A node suspects (PFAIL) any node that does not answer its pings within the
+node time-out. Primaries report their suspicions to each other. Once a majority of the primaries with slots
+agrees, one of them declares FAIL, and all nodes follow. A replica of a failed primary then asks for votes,
+unless its own state forbids it. This module checks those conditions one by one, using the replica's figures.
+
+Source: the Redis cluster specification, "Failure detection" and "Replica election and promotion".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from ctl.explain.plan.slot import Explanation, Statement
+from ctl.inspection import Inspection
+from ctl.plan.findings.finding import count, names, role
+from ctl.plan.findings.streams import stream_error
+from ctl.snapshot import Member, NodeLine, NodeView
+from ctl.text import shortened
+from ctl.watch.plan.events import lag_bytes
+
+DEFAULT_NODE_TIMEOUT_MS = 15_000
+DEFAULT_VALIDITY_FACTOR = 10
+DEFAULT_PING_PERIOD_S = 10
+
+
+def explain_node(inspection: Inspection, member: Member, reports: Mapping[str, int]) -> Explanation:
+    """`reports` has the result of CLUSTER COUNT-FAILURE-REPORTS for `member`, by the queried node's id."""
+    statements = [*_identity(inspection, member), *_answering(member)]
+    statements += _opinions(inspection, member, reports)
+    statements += _own_state(member)
+    if member.is_primary:
+        statements += _succession(inspection, member)
+    else:
+        statements += _replica(inspection, member)
+    facts: dict[str, str | int | None] = {
+        "id": member.node_id,
+        "role": role(member),
+        "failed_by": len(member.failed_by),
+        "suspected_by": len(member.suspected_by),
+        "majority": _majority(inspection),
+        "epoch": member.line.config_epoch,
+    }
+    return Explanation("node", member.name, tuple(statements), facts)
+
+
+def _identity(inspection: Inspection, member: Member) -> Iterator[Statement]:
+    source = "its own report" if member.view else "the other nodes' reports"
+    evidence = (f"node id {member.node_id}", f"{source} (CLUSTER NODES)")
+    if member.is_primary:
+        what = f"a primary with {count(len(member.line.slots), 'slot')}"
+        slots = f" ({shortened(member.line.slots, 3)})" if member.line.slots else ""
+        epoch = f" and config epoch {member.line.config_epoch}"
+        yield Statement(f"{member.name} is {what}{slots}{epoch}.", evidence)
+        return
+    primary = inspection.snapshot.member(member.line.primary_id or "")
+    whose = primary.name if primary else f"{(member.line.primary_id or '')[:8]}, which no node knows"
+    yield Statement(f"{member.name} is a replica of {whose}.", evidence)
+
+
+def _answering(member: Member) -> Iterator[Statement]:
+    if member.view is None:
+        yield Statement("It does not answer ctl.", (member.reason or "it has no address",), "bad")
+        return
+    info = member.view.info
+    up = f"up for {info['uptime_in_seconds']} s" if "uptime_in_seconds" in info else "it answered"
+    yield Statement("It answers ctl.", (up,), "good")
+    if info.get("loading") == "1":
+        evidence = f"loading:1, {info.get('loading_loaded_perc', '?')} % read"
+        yield Statement("It is loading its data and refuses commands until it is done.", (evidence,), "bad")
+
+
+def _opinions(inspection: Inspection, member: Member, reports: Mapping[str, int]) -> Iterator[Statement]:
+    snapshot, majority = inspection.snapshot, _majority(inspection)
+    voters = {voter.node_id for voter in inspection.voters}
+    views = [view for view in snapshot.views if view.myself.node_id != member.node_id]
+    about = [(view, line) for view in views for line in view.others if line.node_id == member.node_id]
+    evidence = [_opinion(inspection, view, line) for view, line in about if _flag(line) or not line.link_up]
+    counted = [
+        f"{_name(inspection, node_id)} counts {count(number, 'failure report')}"
+        for node_id, number in reports.items()
+        if number
+    ]
+    asked = f"{count(len(inspection.voters), 'primary', 'has')} slots, so a majority is {majority}"
+    if member.failed_by:
+        consider = "considers" if len(member.failed_by) == 1 else "consider"
+        text = f"It is FAIL: {len(member.failed_by)} of {count(len(views), 'node')} {consider} it failed."
+        yield Statement(text, (*evidence, *counted, asked), "bad")
+        if member.reachable:
+            yield Statement(
+                "It still answers ctl: its bus port is unreachable, or it has just come back.",
+                (f"bus port {member.line.bus_port}",),
+            )
+    elif member.suspected_by:
+        accusing = len(member.suspected_by & voters)
+        text = (
+            f"It is suspected (PFAIL) by {count(len(member.suspected_by), 'node')}, {accusing} of them with a"
+            f" vote; it becomes FAIL when {count(majority, 'voter', 'agrees')}."
+        )
+        yield Statement(text, (*evidence, *counted, asked), "bad")
+    else:
+        links = sum(1 for _, line in about if line.link_up)
+        yet = "" if member.reachable else " yet"
+        linked = f"{links} of {count(len(views), 'node')} {'has' if links == 1 else 'have'} a link to it"
+        text = f"No node considers it failed{yet}. {linked}."
+        yield Statement(text, tuple(evidence), "good" if links == len(views) else "plain")
+    if strangers := [view for view in views if member.node_id not in {line.node_id for line in view.lines}]:
+        unknown = ", ".join(str(view.address) for view in strangers)
+        yield Statement(f"It is not known to {unknown}.", ("`ctl cluster fix` introduces them",), "bad")
+
+
+def _opinion(inspection: Inspection, view: NodeView, line: NodeLine) -> str:
+    """`10.0.0.1:7000 says fail, last pong 12.3 s ago, no link`."""
+    parts = [f"{view.address} says {_flag(line)}" if _flag(line) else f"{view.address} considers it healthy"]
+    now_ms = inspection.facts_of(view).now_ms
+    if now_ms is not None and line.pong_received_ms:
+        parts.append(f"last pong {(now_ms - line.pong_received_ms) / 1000:,.1f} s ago")
+    if now_ms is not None and line.ping_sent_ms:
+        parts.append(f"a ping unanswered for {(now_ms - line.ping_sent_ms) / 1000:,.1f} s")
+    outgoing = [link for link in inspection.facts_of(view).links or () if link.node_id == line.node_id]
+    if not line.link_up:
+        parts.append("no link")
+    elif outgoing and (queued := max(link.queued_bytes for link in outgoing)):
+        parts.append(f"{queued:,} bytes queued on its link")
+    return ", ".join(parts)
+
+
+def _flag(line: NodeLine) -> str:
+    return "FAIL" if line.failed else "PFAIL" if line.suspected else ""
+
+
+def _own_state(member: Member) -> Iterator[Statement]:
+    """Why the node reports cluster_state:fail, judging from its own view."""
+    view = member.view
+    if view is None or view.state_ok:
+        return
+    info = view.cluster_info
+    voters = [line for line in view.lines if line.is_primary and line.slots]
+    reached = [line for line in voters if "myself" in line.flags or not (line.failed or line.suspected)]
+    evidence = [
+        f"{name}:{info[name]}"
+        for name in (
+            "cluster_slots_assigned",
+            "cluster_slots_ok",
+            "cluster_slots_pfail",
+            "cluster_slots_fail",
+        )
+        if name in info
+    ]
+    needed = len(voters) // 2 + 1
+    if len(reached) < needed:
+        why = f"it reaches {len(reached)} of {count(len(voters), 'primary')}, and a majority is {needed}"
+    elif int(info.get("cluster_slots_assigned", "16384")) < 16384:
+        why = "it knows no owner for some slots, and cluster-require-full-coverage is on"
+    elif int(info.get("cluster_slots_fail", "0")):
+        why = "slots belong to a failed primary, and cluster-require-full-coverage is on"
+    else:
+        why = "it has only just regained contact with the majority"
+    yield Statement(f"It refuses commands (cluster_state:fail): {why}.", tuple(evidence), "bad")
+
+
+def _succession(inspection: Inspection, member: Member) -> Iterator[Statement]:
+    """What happens to a primary's slots: which replica can take over, or why none does."""
+    snapshot = inspection.snapshot
+    replicas = snapshot.replicas_of(member.node_id)
+    if not (member.failed_by or member.suspected_by or not member.reachable):
+        if member.line.slots and not replicas:
+            yield Statement("No node could take over: it has no replica.", (), "bad")
+        for replica in replicas:
+            obstacles = list(_obstacles(inspection, replica, member, failed=False))
+            if obstacles:
+                reasons = tuple(line for each in obstacles for line in (each.text, *each.evidence))
+                yield Statement(f"{replica.name} could not take over now.", reasons, "bad")
+            else:
+                behind = lag_bytes(snapshot, replica)
+                evidence = (f"{count(behind, 'byte')} behind",) if behind is not None else ()
+                yield Statement(f"{replica.name} could take over.", evidence, "good")
+        return
+    if not member.line.slots:
+        yield Statement("It owns no slots, so no replica has to take over.")
+        return
+    if not member.failed_by:
+        yield Statement("An election starts when it is FAIL.")
+    if not replicas:
+        yield Statement("No node takes over: it has no replica.", (), "bad")
+    for replica in replicas:
+        yield from _candidacy(inspection, replica, member)
+
+
+def _candidacy(inspection: Inspection, replica: Member, primary: Member) -> Iterator[Statement]:
+    obstacles = list(_obstacles(inspection, replica, primary, failed=True))
+    for obstacle in obstacles:
+        yield Statement(f"{replica.name} is not elected: {obstacle.text}.", obstacle.evidence, "bad")
+    if obstacles:
+        return
+    ahead = [
+        other
+        for other in inspection.snapshot.replicas_of(primary.node_id)
+        if other.reachable and (other.replication_offset or 0) > (replica.replication_offset or 0)
+    ]
+    evidence = [f"replication offset {replica.replication_offset}"]
+    if ahead:
+        evidence.append(f"{names(ahead, 'has')} received more and will ask for votes first")
+    timeout_ms = _timeout_ms(inspection, replica)
+    evidence.append(f"a failed election is retried after {timeout_ms * 4 / 1000:g} s (4 × node timeout)")
+    yield Statement(
+        f"Nothing prevents {replica.name} from being elected. It may happen any moment.",
+        (*evidence, f"`ctl cluster failover {replica.name} --force` does it now"),
+    )
+
+
+def _replica(inspection: Inspection, member: Member) -> Iterator[Statement]:
+    primary = inspection.snapshot.member(member.line.primary_id or "")
+    if member.view is not None:
+        info = member.view.info
+        down = info.get("master_link_down_since_seconds")
+        evidence = [f"master_link_status:{info.get('master_link_status', '?')}"]
+        if down is not None:
+            evidence.append(f"master_link_down_since_seconds:{down}")
+        behind = lag_bytes(inspection.snapshot, member)
+        if behind is not None:
+            evidence.append(f"{count(behind, 'byte')} behind its primary")
+        bad = member.link_state == "down"
+        text = f"Its replication link is {member.link_state}."
+        yield Statement(
+            text, tuple(evidence), "bad" if bad else "good" if member.link_state == "up" else "plain"
+        )
+    if primary is None:
+        return
+    if primary.failed_by and primary.line.slots:
+        yield from _candidacy(inspection, member, primary)
+        return
+    for obstacle in _obstacles(inspection, member, primary, failed=False):
+        text = f"It could not take the place of {primary.name} now: {obstacle.text}."
+        yield Statement(text, obstacle.evidence, "bad")
+
+
+def _obstacles(
+    inspection: Inspection, replica: Member, primary: Member, *, failed: bool
+) -> Iterator[Statement]:
+    """What prevents `replica` from being elected to replace `primary`. `failed`: the primary is down now."""
+    if replica.view is None:
+        yield Statement("it does not answer", (replica.reason,) if replica.reason else ())
+        return
+    facts = inspection.facts_of(replica)
+    if "nofailover" in replica.line.flags or _is_on(facts.config, "no-failover"):
+        yield Statement("it is configured never to fail over", ("cluster-replica-no-failover yes",))
+    if error := stream_error(replica):
+        yield Statement("it lacks writes that it could not apply", (f"master_stream_error:{error}",))
+    if failed:
+        line = next((line for line in replica.view.lines if line.node_id == primary.node_id), None)
+        if line is not None and not line.failed:
+            flags = ",".join(sorted(line.flags))
+            yield Statement(f"it does not see {primary.name} as FAIL", (f"flags that it sees: {flags}",))
+    yield from _stale(inspection, replica)
+    voters = [line for line in replica.view.lines if line.is_primary and line.slots]
+    able = [line for line in voters if not (line.failed or line.suspected) and line.link_up]
+    if not failed:
+        able = [line for line in able if line.node_id != primary.node_id]
+    needed = len(voters) // 2 + 1
+    if len(able) < needed:
+        lost = [str(line.address or line.node_id[:8]) for line in voters if line not in able]
+        yield Statement(
+            f"it could get {count(len(able), 'vote')} of the {needed} that are needed",
+            (f"primaries with slots: {len(voters)}", f"cannot vote for it: {', '.join(lost)}"),
+        )
+
+
+def _stale(inspection: Inspection, replica: Member) -> Iterator[Statement]:
+    """Checks the age of the replica's data against cluster-replica-validity-factor."""
+    assert replica.view is not None
+    info, facts = replica.view.info, inspection.facts_of(replica)
+    down = info.get("master_link_down_since_seconds", "0")
+    if info.get("master_link_status") == "up":
+        return
+    if down.startswith("-"):
+        yield Statement(
+            "it has never had a link to its primary, so its data is of unknown age",
+            (f"master_link_down_since_seconds:{down}",),
+        )
+        return
+    factor = _factor(facts.config)
+    if not factor:
+        return
+    timeout_ms = _timeout_ms(inspection, replica)
+    period_s = facts.number("repl-ping-replica-period") or DEFAULT_PING_PERIOD_S
+    limit_ms = factor * timeout_ms + period_s * 1000
+    age_ms = max(0, int(down) * 1000 - timeout_ms) if down.isdecimal() else 0
+    if age_ms > limit_ms:
+        yield Statement(
+            f"its data is {age_ms / 1000:g} s old, and the limit is {limit_ms / 1000:g} s",
+            (
+                f"master_link_down_since_seconds:{down}, less the node timeout",
+                f"allowed: cluster-replica-validity-factor {factor} × cluster-node-timeout {timeout_ms} ms"
+                f" + repl-ping-replica-period {period_s} s",
+                "0 for that factor allows any age",
+            ),
+        )
+
+
+def _factor(config: Mapping[str, str] | None) -> int:
+    text = _directive(config, "validity-factor")
+    return int(text) if text.isdecimal() else DEFAULT_VALIDITY_FACTOR
+
+
+def _is_on(config: Mapping[str, str] | None, ending: str) -> bool:
+    return _directive(config, ending) == "yes"
+
+
+def _directive(config: Mapping[str, str] | None, ending: str) -> str:
+    """The value of cluster-replica-<ending>, which older servers call cluster-slave-<ending>."""
+    known = config or {}
+    return known.get(f"cluster-replica-{ending}", known.get(f"cluster-slave-{ending}", ""))
+
+
+def _timeout_ms(inspection: Inspection, member: Member) -> int:
+    return inspection.facts_of(member).number("cluster-node-timeout") or DEFAULT_NODE_TIMEOUT_MS
+
+
+def _majority(inspection: Inspection) -> int:
+    return len(inspection.voters) // 2 + 1
+
+
+def _name(inspection: Inspection, node_id: str) -> str:
+    member = inspection.snapshot.member(node_id)
+    return member.name if member else node_id[:8]

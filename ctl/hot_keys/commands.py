@@ -1,0 +1,91 @@
+"""`ctl cluster hot-keys`"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import click
+
+from ctl.commands.common import (
+    Addresses,
+    Target,
+    Verb,
+    addresses_argument,
+    json_option,
+    run,
+    target,
+    target_options,
+)
+from ctl.dashboard.plan.hot_spots import CostlyKey, costliest
+from ctl.errors import CtlError
+from ctl.execute.gather import gather
+from ctl.hot_keys.execute import track
+from ctl.render import json_output
+from ctl.render.cluster import print_costly_keys
+from ctl.render.console import say, stdout
+from ctl.snapshot import ClusterSnapshot
+
+KEYS_MAX = 64  # the most keys that a node reports
+
+
+@click.command("hot-keys", cls=Verb, example="ctl cluster hot-keys --seconds 30 --by traffic")
+@click.option(
+    "--seconds", default=5, type=click.IntRange(1, 3600), show_default=True, help="How long to track."
+)
+@click.option(
+    "--count", default=10, type=click.IntRange(1, KEYS_MAX), show_default=True, help="How many keys to show."
+)
+@click.option(
+    "--by",
+    type=click.Choice(["cpu", "traffic"]),
+    default="cpu",
+    show_default=True,
+    help="Which cost to sort by.",
+)
+@click.option(
+    "--sample",
+    default=1,
+    type=click.IntRange(1, 1_000_000),
+    show_default=True,
+    help="Sample one in this many commands, to spare busy nodes.",
+)
+@addresses_argument
+@target_options
+@json_option
+def command(
+    seconds: int,
+    count: int,
+    by: str,
+    sample: int,
+    addr: Addresses | None,
+    directory: Path,
+    user: str | None,
+    password: str | None,
+    as_json: bool,
+) -> None:
+    """Track which keys cost most.
+
+    For some seconds the primaries measure each key's CPU time, and the bytes of its requests and replies.
+    Shoal and Redis since 8.6 can do that; they serve a little slower meanwhile.
+    """
+    where = target(addr, directory, user, password)
+    snapshot, found = run(lambda: _track(where, seconds, count, sample, by_traffic=by == "traffic"))
+    if as_json:
+        say(json_output.text([json_output.costly_key(snapshot, key) for key in found]))
+        return
+    print_costly_keys(stdout(), snapshot, found)
+
+
+async def _track(
+    where: Target, seconds: int, count: int, sample: int, *, by_traffic: bool
+) -> tuple[ClusterSnapshot, tuple[CostlyKey, ...]]:
+    async with where.fleet() as fleet:
+        snapshot = await gather(fleet, where.seeds)
+        primaries = [member for member in snapshot.primaries if member.view and member.line.slots]
+        tracked = await track(fleet, primaries, duration_s=seconds, most=count, sample_ratio=sample)
+    if not tracked:
+        raise CtlError(
+            "no primary can track keys",
+            "HOTKEYS needs Shoal or Redis 8.6. Under an LFU policy `ctl cluster doctor` finds hot keys.",
+        )
+    return snapshot, costliest(tracked, count, by_traffic=by_traffic)

@@ -1,0 +1,209 @@
+"""`ctl cluster import`"""
+
+from __future__ import annotations
+
+import sys
+import tempfile
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import click
+
+from ctl.backup.commands.restore import existing_of, finish, wanted
+from ctl.backup.execute.restore.run import Into
+from ctl.backup.plan.restore import Restore
+from ctl.backup.render import report as show
+from ctl.commands.common import (
+    ENDS,
+    Verb,
+    is_typed,
+    json_option,
+    maxmemory_option,
+    run,
+    target,
+    target_options,
+    yes_option,
+)
+from ctl.errors import EXIT_FAILED, CtlError, UsageError
+from ctl.importing.execute.cutover import reopen
+from ctl.importing.execute.dry_run import predict
+from ctl.importing.execute.file import files_of, import_files, look_at_files
+from ctl.importing.execute.live import LiveImport
+from ctl.importing.execute.run import Order, at_source, look_at_server, look_at_target, run_import
+from ctl.importing.plan import Mode, Origin, plan_reopening
+from ctl.plan.capacity import REMEDY
+from ctl.render import json_output
+from ctl.render.console import say, stdout
+from ctl.render.terminal import warn
+from ctl.sources.commands import (
+    is_path,
+    selection_of,
+    source_address,
+    source_credentials,
+    source_options,
+    without_url,
+)
+from ctl.sources.execute.defaults import defaults_of
+from ctl.text import count
+
+SECONDS = click.FloatRange(0.1)
+COPYING = ("live", "cutover", "scan", "db", "match", "exclude", "users", "replace", "skip_existing")
+
+
+@click.command("import", cls=Verb, example="ctl cluster import 10.0.0.9:6379 --cutover")
+@click.argument("source", metavar="HOST:PORT|FILE|FOLDER")
+@source_options
+@click.option("--users", is_flag=True, help="Copy the ACL users too, except the default user.")
+@click.option("--replace", is_flag=True, help="Replace existing keys; resume a live import.")
+@click.option("--skip-existing", is_flag=True, help="Keep existing keys.")
+@click.option("--live", is_flag=True, help="Keep following the source's writes until Ctrl-C.")
+@click.option(
+    "--cutover",
+    is_flag=True,
+    help="Like --live until the cluster is verified; then make the source refuse writes.",
+)
+@click.option(
+    "--pause",
+    default=30.0,
+    type=SECONDS,
+    show_default=True,
+    help="With --cutover: longest pause of the source's writes, in seconds.",
+)
+@click.option("--reopen", is_flag=True, help="Let a source accept writes again after --cutover.")
+@click.option(
+    "--scan", is_flag=True, help="Copy with SCAN and DUMP, for a server that does not allow replication."
+)
+@click.option(
+    "--timeout", default=60.0, type=SECONDS, show_default=True, help="Seconds to wait for a silent source."
+)
+@click.option("--dry-run", is_flag=True, help="Only read the source, and report what would fail.")
+@maxmemory_option
+@target_options
+@yes_option
+@json_option
+def command(source: str, dry_run: bool, **options: Any) -> None:
+    """Import keys from a server, a cluster or a file.
+
+    HOST:PORT, or a URL, is a standalone server or any node of another cluster. FILE is an RDB file, an
+    append-only file or its manifest; FOLDER contains an append-only file. Keys are copied, so the source
+    keeps them. Keys that exist in both are listed and not touched, unless --replace or --skip-existing is
+    given.
+    """
+    as_json = options["as_json"]
+    source, options = without_url(source, options)
+    if is_typed("pause") and not options["cutover"] and not as_json:
+        # Not an error: earlier versions accepted it.
+        say("warning: --pause has no effect without --cutover", err=True)
+    if options["reopen"]:
+        _reopen(source, dry_run=dry_run, options=options)
+        return
+    order = _order(options)
+    origin = _origin(source, order, as_json=as_json)
+    plan = run(lambda: look_at_target(order, origin))
+    if dry_run:
+        _dry_run(order, origin, plan, as_json=as_json)
+        return
+    wanted(plan, dry_run=False, yes=options["yes"], as_json=as_json)
+    with show.transfer_progress(quiet=as_json) as on_progress:
+        if order.follows:
+            outcome = run(LiveImport(order, origin, on_progress, _notice).run, ends=ENDS)
+        else:
+            carry = run_import if origin.contents is None else import_files
+            outcome = run(lambda: carry(order, origin, on_progress), ends=ENDS)
+    finish(outcome, as_json=as_json)
+
+
+def _dry_run(order: Order, origin: Origin, plan: Restore, *, as_json: bool) -> None:
+    """Shows the plan, and fails if the import would leave something out."""
+    if not as_json:
+        show.print_restore(stdout(), plan)
+    with show.transfer_progress(quiet=as_json) as on_progress:
+        prediction = run(lambda: predict(order, origin, on_progress), ends=ENDS)
+    outcome = prediction.outcome
+    lines = [*map(str.strip, show.left_out_lines(outcome)), *filter(None, [outcome.torn])]
+    lines += [f"keys that do not fit: {text}" for text in prediction.shortages]
+    if as_json:
+        plan = replace(plan, risks=(*plan.risks, *prediction.warnings))
+        say(json_output.text({**show.restore_document(plan), "left_out": [*lines]}))
+        click.get_current_context().exit(EXIT_FAILED if lines else 0)
+    for warning in prediction.warnings:
+        warn(stdout(), warning)
+    if lines:
+        say("would not be written:", err=True)
+        for line in lines:
+            say(f"  {line}", err=True)
+        hint = REMEDY if prediction.shortages else show.left_out(outcome)[1]
+        raise CtlError("the import would be incomplete", hint)
+    say(f"{count(outcome.restored, 'key')} can be imported; nothing was changed")
+
+
+def _notice(text: str) -> None:
+    with suppress(OSError):  # the terminal may be gone
+        print(f"ctl: {text}", file=sys.stderr)  # click.echo would write into the line of the progress display
+
+
+def _reopen(source: str, *, dry_run: bool, options: dict[str, Any]) -> None:
+    """Raises CtlError, or UsageError if an option for copying is given."""
+    if given := [name for name in COPYING if is_typed(name)]:
+        raise UsageError(f"--reopen copies nothing, so --{given[0].replace('_', '-')} makes no sense with it")
+    as_json = options["as_json"]
+    known = source_credentials(options)
+    node = source_address(source)
+    if not wanted(plan_reopening(str(node)), dry_run=dry_run, yes=options["yes"], as_json=as_json):
+        return
+    with at_source(known):
+        nodes = run(lambda: reopen(known, node), ends=ENDS)
+    if as_json:
+        say(json_output.text({"done": True, "take_writes": [str(node) for node in nodes]}))
+    else:
+        say(f"{node} accepts writes again")
+
+
+def _order(options: dict[str, Any]) -> Order:
+    """Raises UsageError for options that do not go together."""
+    existing = existing_of(replace=options["replace"], skip=options["skip_existing"])
+    live = options["live"] or options["cutover"]
+    if options["scan"] and live:
+        raise UsageError("--scan cannot follow writes", "Leave it out, or leave --live and --cutover out.")
+    if live and existing == "skip":
+        raise UsageError(
+            "--skip-existing cannot follow writes: they would change the keys that were skipped",
+            "Give --replace instead, or leave the option out.",
+        )
+    mode: Mode = (
+        "cutover" if options["cutover"] else "live" if live else "scan" if options["scan"] else "copy"
+    )
+    cluster = target(options["addr"], options["directory"], options["user"], options["password"])
+    return Order(
+        Into(cluster.seeds, cluster.credentials, existing, options["ignore_maxmemory"]),
+        source_credentials(options),
+        mode,
+        selection_of(options),
+        options["timeout"],
+        options["pause"],
+        options["users"],
+    )
+
+
+def _origin(source: str, order: Order, *, as_json: bool) -> Origin:
+    """Treats `source` as a file or folder if one exists, otherwise as a server. Raises CtlError."""
+    if not is_path(source):
+        node = source_address(source)
+        with at_source(order.credentials):
+            return run(lambda: look_at_server(order, node))
+    if order.mode != "copy":
+        raise UsageError("a file cannot be followed or scanned", "Leave --live, --cutover and --scan out.")
+    if order.users:
+        raise UsageError("a file has no ACL users", "Leave --users out, or import from the server.")
+    files = files_of(Path(source))
+    scratch = Path(
+        click.get_current_context().with_resource(tempfile.TemporaryDirectory(prefix="shoal-import-"))
+    )
+    with show.transfer_progress(quiet=as_json) as on_progress:
+        defaults = partial(defaults_of, order.into.seeds, order.into.credentials)
+        return run(
+            lambda: look_at_files(source, files, order.selection, scratch, on_progress, defaults), ends=ENDS
+        )

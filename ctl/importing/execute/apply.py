@@ -1,0 +1,296 @@
+"""Applies a replication stream to a cluster: each key's commands in order, and each command once.
+
+Most commands are pipelined to their keys' owners as they are. MSET, DEL and the like are split by key, and a
+move between two slots becomes a removal and an insertion.
+
+One rule covers all the rest. If the cluster cannot repeat a command, the keys that it writes become *stale*.
+That is so if its keys are in several slots or databases, if it uses a key that is filtered out or stale, or
+if it fails. `ctl.importing.execute.follower` then copies those keys from the source.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+import hiredis
+
+from ctl.backup.execute.restore.load import Functions
+from ctl.backup.plan.restore import CHOOSE_DATABASE, Databases, Outcome
+from ctl.errors import CtlError
+from ctl.execute.lock import KEY
+from ctl.importing import plan as rules
+from ctl.importing.execute.journal import ImportJournal
+from ctl.importing.execute.target import DatabaseReplacedError, LiveTarget, ResyncError
+from ctl.importing.plan import Argv, CommandInfo, title_of
+from ctl.sources.execute.keys import Keys
+from node.resp.client import Reply, ReplyError
+
+_FATAL_ERRORS = ("OOM", "NOPERM", "NOREPLICAS", "MISCONF")
+
+
+@dataclass(slots=True)
+class Queue:
+    """Commands, and for each the key that gives its slot."""
+
+    keys: list[bytes] = field(default_factory=list)
+    commands: list[tuple[bytes, ...]] = field(default_factory=list)
+    entries_read: dict[int, int] = field(default_factory=dict)  # by the position of an XINFO
+    score_checks: list[int] = field(default_factory=list)  # the positions of the first of two ZRANGEs
+
+    def add(self, key: bytes, argv: Argv) -> int:
+        self.keys.append(key)
+        self.commands.append(tuple(argv))
+        return len(self.keys) - 1
+
+
+@dataclass(slots=True)
+class Batch:
+    """The unsent commands of one database. A push of a list move needs the reply to its pop, so it waits in
+    `second`, and so do later commands on its key (`deferred`). `moves` pairs the positions of pops and
+    pushes. `derived` are the keys that commands with several keys write.
+    """
+
+    first: Queue = field(default_factory=Queue)
+    second: Queue = field(default_factory=Queue)
+    deferred: set[bytes] = field(default_factory=set)
+    moves: list[tuple[int, int]] = field(default_factory=list)
+    derived: set[bytes] = field(default_factory=set)
+
+
+@dataclass(slots=True)
+class Database:
+    """A selected database of the source. `goal` is its number in the cluster."""
+
+    goal: int
+    own_keys: set[bytes]
+    stale: set[bytes] = field(default_factory=set)
+    batch: Batch = field(default_factory=Batch)
+
+
+@dataclass(frozen=True, slots=True)
+class Destination:
+    """What the appliers of all sources share."""
+
+    target: LiveTarget
+    table: Mapping[bytes, CommandInfo]
+    databases: Databases
+    journal: ImportJournal
+    functions: Functions
+    outcome: Outcome
+
+
+class Applier:
+    """Applies the stream of one source. `databases` has the stale keys, by the source's numbers."""
+
+    def __init__(
+        self, into: Destination, find_keys: Callable[[Sequence[Argv]], Awaitable[list[Keys]]]
+    ) -> None:
+        self.databases: dict[int, Database] = {}
+        self._into = into
+        self._target = into.target
+        self._find_keys = find_keys
+        self._selection = into.databases.selection
+        self._is_filtered = self._selection.filters_keys
+        self._not_repeated = rules.NOT_REPEATABLE | (set() if into.target.keeps_expired else rules.RENEWING)
+        self._plain = {name for name, info in into.table.items() if info.has_one_key}
+        self._plain -= {name for name in self._plain if rules.is_special(name)} | self._not_repeated
+        self._plain.discard(b"zremrangebylex")
+        self._reader = hiredis.Reader()
+        self.select(0)
+
+    def select(self, db: int) -> None:
+        self._selected, self._database = db, self._database_of(db)
+
+    def _database_of(self, db: int) -> Database | None:
+        if db not in self.databases and (goal := self._into.databases.goal(db)) is not None:
+            self.databases[db] = Database(goal, self._target.own_keys[goal])
+        return self.databases.get(db)
+
+    def mark_stale(self, db: int, keys: Iterable[bytes]) -> None:
+        if (database := self._database_of(db)) is not None:
+            database.stale.update(filter(self._is_wanted, keys))
+
+    async def feed(self, data: bytes) -> None:
+        """Applies all commands that `data` completes. Raises CtlError, LinkError."""
+        commands = self._parse(data)
+        names = [argv[0].lower() for argv in commands]
+        plain = self._plain
+        unknown = [at for at, name in enumerate(names) if name not in plain and not rules.is_special(name)]
+        keys = dict(zip(unknown, await self._find_keys([commands[at] for at in unknown]), strict=True))
+        for at, (name, argv) in enumerate(zip(names, commands, strict=True)):
+            if name in plain and self._database is not None:
+                self._into.outcome.commands += self._add(self._database, argv)
+            elif name not in rules.IGNORED:
+                await self._take(name, argv, keys.get(at))
+        await self._flush_all()
+
+    def _parse(self, data: bytes) -> list[Argv]:
+        self._reader.feed(data)
+        commands: list[Argv] = []
+        try:
+            while (argv := self._reader.gets()) is not False:
+                if type(argv) is not list or not argv or type(argv[0]) is not bytes:
+                    raise CtlError(f"the stream contains something that is not a command: {argv!r:.60}")
+                commands.append(argv)
+        except hiredis.ProtocolError as error:
+            raise CtlError(f"the stream contains something that is not a command: {error}") from error
+        return commands
+
+    def _is_wanted(self, key: bytes) -> bool:
+        return key != KEY and (not self._is_filtered or self._selection.matches(key))
+
+    def _is_current(self, database: Database, key: bytes) -> bool:
+        """Whether the cluster has the key as the source had it at this point of the stream."""
+        if key in database.stale or key in database.own_keys:
+            return False
+        refused = self._into.outcome.refused_in
+        return not (refused and (database.goal, key) in refused)
+
+    def _add(self, database: Database, argv: Argv, key: bytes | None = None) -> bool:
+        """Queues a command with one key, by default its first argument. False if the key is left out."""
+        key, batch = argv[1] if key is None else key, database.batch
+        if not self._is_wanted(key):
+            return False
+        if self._is_current(database, key):
+            (batch.second if key in batch.deferred else batch.first).add(key, argv)
+        else:
+            database.stale.add(key)
+        return True
+
+    async def _take(self, name: bytes, argv: Argv, keys: Keys | None) -> None:
+        if name == b"select":
+            self.select(rules.database(argv[1]))
+        elif rules.moves_slots(name):
+            raise ResyncError("the source is moving slots or failing over")
+        elif name == b"function":
+            await self._into.functions.follow(argv)
+        elif rules.DEFINING(name):
+            if self._into.databases.goal(0) == 0:
+                await self._flush_all()
+                await self._into.functions.indexes.follow([*argv])
+        elif self._concerns_cluster(name, argv):
+            self._into.outcome.commands += 1
+            await self._write(name, argv, keys)
+
+    def _concerns_cluster(self, name: bytes, argv: Argv) -> bool:
+        """Whether a write touches a selected database. Raises CtlError if the cluster lacks one of them."""
+        touched = rules.databases(argv, self._selected)
+        missing = [db for db in touched if self._database_of(db) is None]
+        if missing and not self._selection.databases and name not in rules.FLUSHING:
+            where = f"in database {missing[0]}, {self._into.databases.limit}"
+            raise CtlError(f"the source received {title_of(name)} {where}", CHOOSE_DATABASE)
+        if len(missing) == len(touched) and name != b"flushall":
+            self._into.outcome.others[self._selected, "command"] += 1
+            return False
+        return True
+
+    async def _write(self, name: bytes, argv: Argv, keys: Keys | None) -> None:
+        if name in rules.FLUSHING or name == b"swapdb":  # the command would hit the cluster's own keys too
+            raise DatabaseReplacedError(f"the source received {title_of(name)}")
+        if name in (b"move", b"copy"):
+            for db in rules.databases(argv, self._selected):
+                self.mark_stale(db, [argv[1 if name == b"move" else 2]])
+            return
+        database = self._database
+        assert database is not None
+        if name in rules.LIST_MOVES:
+            await self._move(database, argv)
+        elif keys is None:
+            for part in rules.split(argv):
+                self._add(database, part)
+        elif name in self._not_repeated:
+            self.mark_stale(self._selected, keys.written)
+        elif len(keys.used) == 1:
+            if name == b"zremrangebylex":
+                self._check_scores(database, keys.used[0])
+            self._add(database, argv, keys.used[0])
+            if name == b"xgroup":
+                self._check_entries_read(database, keys.used[0], rules.entries_read(argv))
+        else:
+            await self._derive(database, argv, keys)
+
+    def _check_scores(self, database: Database, key: bytes) -> None:
+        """A range of members is defined only if all scores are equal. Otherwise servers differ."""
+        if self._may_read(database, key):
+            queue = database.batch.second if key in database.batch.deferred else database.batch.first
+            queue.score_checks.append(queue.add(key, (b"ZRANGE", key, b"0", b"0", b"WITHSCORES")))
+            queue.add(key, (b"ZRANGE", key, b"-1", b"-1", b"WITHSCORES"))
+
+    def _check_entries_read(self, database: Database, key: bytes, number: int) -> None:
+        """Redis may lower a number that exceeds the stream's entries, and still propagates the higher one."""
+        if number and self._may_read(database, key):
+            queue = database.batch.second if key in database.batch.deferred else database.batch.first
+            queue.entries_read[queue.add(key, (b"XINFO", b"STREAM", key))] = number
+
+    def _may_read(self, database: Database, key: bytes) -> bool:
+        return self._is_wanted(key) and self._is_current(database, key)
+
+    async def _derive(self, database: Database, argv: Argv, keys: Keys) -> None:
+        """Queues a command with several keys, if one node can run it on the same data as the source did."""
+        if not database.batch.deferred.isdisjoint(keys.used):
+            await self._flush(database)
+        has_one_slot = len({self._target.slot_of(database.goal, key) for key in keys.used}) == 1
+        if (
+            has_one_slot
+            and self._target.keeps_expired
+            and all(self._may_read(database, k) for k in keys.used)
+        ):
+            database.batch.first.add(keys.used[0], argv)
+            database.batch.derived.update(keys.written)
+        else:
+            self.mark_stale(self._selected, keys.written)
+
+    async def _move(self, database: Database, argv: Argv) -> None:
+        origin, goal = argv[1:3]
+        if origin == goal:  # a pop could delete the key, with its expiry time
+            self._add(database, argv)
+            return
+        if origin in database.batch.deferred:
+            await self._flush(database)
+        pop, push = rules.pop_and_push(argv)
+        if self._may_read(database, origin) and self._may_read(database, goal):
+            batch = database.batch
+            batch.moves.append((batch.first.add(origin, pop), batch.second.add(goal, push)))
+            batch.deferred.add(goal)
+            batch.derived.add(goal)
+        else:
+            self._add(database, pop)
+            self.mark_stale(self._selected, [goal])
+
+    async def _flush_all(self) -> None:
+        for database in list(self.databases.values()):
+            await self._flush(database)
+
+    async def _flush(self, database: Database) -> None:
+        batch, database.batch = database.batch, Batch()
+        self._into.journal.record_keys(database.goal, [*batch.first.keys, *batch.derived])
+        replies = await self._send(database, batch.first, batch.derived)
+        for pop, push in batch.moves:
+            if isinstance(element := replies[pop], bytes):  # without one the push fails
+                batch.second.commands[push] += (element,)
+        await self._send(database, batch.second, ())
+
+    async def _send(self, database: Database, queue: Queue, derived: Iterable[bytes]) -> list[Reply]:
+        """After a failure, the `derived` keys may have been made from wrong data."""
+        if not queue.keys:
+            return []
+        db, slot_of = database.goal, self._target.slot_of
+        replies = await self._target.run(db, [slot_of(db, key) for key in queue.keys], queue.commands)
+        for at in [at for at, reply in enumerate(replies) if type(reply) is ReplyError]:
+            error, key = replies[at], queue.keys[at]
+            assert isinstance(error, ReplyError)
+            if error.code in _FATAL_ERRORS:
+                name = title_of(queue.commands[at][0])
+                raise CtlError(f"the cluster refused {name} of {key[:60]!r}: {error.text}")
+            database.stale.update([key], derived)
+        for at in queue.score_checks:
+            match replies[at : at + 2]:
+                case [[_, lowest], [_, highest]] if lowest != highest:
+                    database.stale.update([queue.keys[at]], derived)
+        for at, number in queue.entries_read.items():
+            if isinstance(info := replies[at], list) and b"entries-added" in info:
+                added = info[info.index(b"entries-added") + 1]
+                if isinstance(added, int) and number > added:
+                    database.stale.update([queue.keys[at]], derived)
+        return replies

@@ -1,0 +1,338 @@
+"""Imports keys from files: an RDB file, a single-file AOF, or a multi-part AOF with its manifest.
+
+Everything is read before anything is written, so what is missing, damaged or cannot be imported is reported
+first. Commands are replayed on this machine (`ctl.sources.execute.replay`). The cluster gets only the keys
+that result, so importing a file again changes nothing.
+
+A crash, or copying the files of a server that is still writing, truncates the last file in the middle of a
+command. Like a server, ctl imports the complete commands and reports the truncation.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections import Counter, defaultdict
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import IO
+
+import trio
+
+from ctl.backup.execute.files import READ_BYTES
+from ctl.backup.execute.restore.load import Functions, Loader, Reading
+from ctl.backup.execute.restore.run import databases_of, pieces_of, stoppable, target_of, unreadable
+from ctl.backup.execute.restore.trial import temporary_home
+from ctl.backup.execute.take import Meter
+from ctl.backup.plan.backup import MANIFEST, Transfer
+from ctl.backup.plan.restore import Outcome
+from ctl.backup.plan.selection import Selection
+from ctl.errors import CtlError, UsageError
+from ctl.execute.rdb import Cutter, Entry, Item
+from ctl.importing.execute.run import GO_ON, Order
+from ctl.importing.plan import IGNORED, Argv, Contents, Origin, database, databases
+from ctl.plan.findings.finding import count
+from ctl.plan.optional_types import Rare
+from ctl.sources.execute.replay import replay
+from node.aof.manifest import Manifest, ManifestError, parse
+from node.aof.scan import AofFormatError, Batch, Scanner, ends_in_zeros
+from node.rdb.errors import RdbError, RdbTruncatedError
+from node.rdb.file import HEADER_BYTES, is_rdb
+from node.resp.client import encode_command
+
+SUFFIX = ".manifest"
+CHECK = "`shoal-node check-aof` shows details, and what can be recovered."
+LINE_ENDS = "Its line endings were changed in transfer: copy it again, as a binary file."
+_DROPPED = IGNORED - {b"script"}
+PACKED = {
+    b"\x1f\x8b": "gunzip",
+    b"\x28\xb5\x2f\xfd": "unzstd",
+    b"BZh": "bunzip2",
+    b"\xfd7zXZ": "unxz",
+    b"PK\x03\x04": "unzip",
+}
+"""The magic bytes of compressed files, and the tool that decompresses each."""
+
+
+def files_of(path: Path) -> list[Path]:
+    """The files of a data set, in order: `path` alone, or the files that a manifest lists.
+
+    `path` may be the manifest or its folder. Raises CtlError if it is only part of an AOF, or no data set.
+    """
+    if path.is_dir():
+        return _files_in(path)
+    if path.name.endswith(SUFFIX):
+        return _listed(path)
+    for manifest in sorted(path.absolute().parent.glob(f"*{SUFFIX}")):
+        try:
+            names = {file.name for file in _read(manifest).all_files}
+        except CtlError:  # some other program's manifest
+            continue
+        if path.name in names:
+            raise UsageError(
+                f"{path} is only a part of an append-only file",
+                f"To import all of it, name its manifest: {path.parent / manifest.name}",
+            )
+    return [path]
+
+
+def _files_in(folder: Path) -> list[Path]:
+    found = sorted(folder.glob(f"*{SUFFIX}"))
+    if len(found) == 1:
+        return _listed(found[0])
+    if found:
+        raise UsageError(f"{folder} has {len(found)} manifests", f"Name one of them, such as {found[0]}.")
+    if (folder / MANIFEST).is_file():
+        raise UsageError(f"{folder} is a ctl backup", f"`ctl cluster restore {folder}` imports it.")
+    inside = [*folder.glob(f"*/*{SUFFIX}"), *folder.glob("*.rdb"), *folder.glob("*.aof")]
+    hint = f"Name a file or folder in it, such as {min(inside)}." if inside else "Check the path."
+    raise UsageError(f"{folder} has no AOF manifest", hint)
+
+
+def _listed(path: Path) -> list[Path]:
+    files = [path.parent / file.name for file in _read(path).files]
+    if missing := [file for file in files if not file.is_file()]:
+        raise CtlError(f"{missing[0]} is listed in {path.name}, but missing", "Copy all files of the folder.")
+    return files
+
+
+def _read(path: Path) -> Manifest:
+    """Parses a manifest, tolerating hand edits: blank lines and a missing final newline."""
+    try:
+        lines = [line for line in path.read_bytes().splitlines() if line.strip()]
+        return parse(b"".join(line + b"\n" for line in lines))
+    except ManifestError as error:
+        raise CtlError(f"{path} cannot be used: {error}") from error
+    except OSError as error:
+        raise unreadable(path, error) from error
+
+
+async def look_at_files(
+    title: str,
+    files: Sequence[Path],
+    selection: Selection,
+    scratch: Path,
+    on_progress: Callable[[Transfer], None],
+    defaults: Callable[[], Awaitable[dict[str, str]]],
+) -> Origin:
+    """Reads everything, and replays any commands. The result refers to new files in the folder `scratch`.
+
+    Raises CtlError.
+    """
+    try:
+        size_bytes = sum(file.stat().st_size for file in files)
+        async with temporary_home() as home:
+            aof = home / "commands.aof"
+            with aof.open("wb") as commands:
+                survey = _Survey(commands)
+                await Meter(on_progress, "checking", size_bytes).in_thread(partial(read_files, survey, files))
+            tally = survey.base
+            contents = Contents(survey.snapshot, len(files), tally.keys.total(), torn=survey.torn)
+            if survey.commands:
+                Meter(on_progress, "replaying").add(0)
+                result, skipped = await replay(
+                    title, aof, survey.commands, 1 + max(survey.databases), await defaults()
+                )
+                snapshot, tally = Path(shutil.move(result, scratch)), _Tally()
+                await Meter(on_progress, "counting").in_thread(partial(tally.read, snapshot))
+                number = survey.commands.total()
+                contents = replace(contents, snapshot=snapshot, commands=number, skipped=skipped)
+    except OSError as error:
+        if error.filename is not None and Path(error.filename) in files:
+            raise unreadable(error.filename, error) from error
+        raise CtlError(
+            f"cannot prepare {title} in {scratch.parent}: {error.strerror}", "TMPDIR names another place."
+        ) from error
+    wanted = [db for db in sorted(tally.keys) if selection.target_db(db) is not None]
+    return Origin(
+        title,
+        keys=sum(tally.keys[db] for db in wanted),
+        size_bytes=size_bytes,
+        databases=frozenset(tally.keys),
+        rare=tally.rare_in(wanted),
+        contents=contents,
+    )
+
+
+def read_files(survey: _Survey, files: Sequence[Path], on_bytes: Callable[[int], None]) -> None:
+    for file in files:
+        survey.read(file, on_bytes, last=file == files[-1])
+
+
+def _pieces(path: Path, start: int, on_bytes: Callable[[int], None]) -> Iterator[bytes]:
+    with path.open("rb") as file:
+        file.seek(start)
+        while piece := file.read(READ_BYTES):
+            on_bytes(len(piece))
+            yield piece
+
+
+class _Tally:
+    """Counts the keys of a snapshot, by database."""
+
+    def __init__(self) -> None:
+        self.keys: Counter[int] = Counter()
+        self.size_bytes = 0
+        self._rare: dict[int, dict[str, Rare]] = defaultdict(dict)
+
+    def read(self, path: Path, on_bytes: Callable[[int], None]) -> None:
+        """Reads the snapshot at the start of a file. Raises CtlError for damage, OSError."""
+        cutter = Cutter(payloads=False)
+        try:
+            for piece in _pieces(path, 0, on_bytes):
+                self.size_bytes += len(piece)
+                self._count(cutter.feed(piece))
+                if cutter.ended:
+                    break
+            self._count(cutter.close())
+        except RdbError as error:
+            raise _unusable(path, error) from error
+        self.size_bytes -= len(cutter.rest)
+
+    def _count(self, items: Iterator[Item]) -> None:
+        for item in items:
+            if isinstance(item, Entry):
+                self.keys[item.db] += 1
+                if item.kind:
+                    rare = self._rare[item.db]
+                    rare[item.kind] = rare.get(item.kind, Rare(0)) + Rare(1, item.key)
+
+    def rare_in(self, wanted: Sequence[int]) -> dict[str, Rare]:
+        found: dict[str, Rare] = {}
+        for db in wanted:
+            for kind, rare in self._rare[db].items():
+                found[kind] = found.get(kind, Rare(0)) + rare
+        return found
+
+
+class _Survey:
+    """Checks a sequence of files. If they have commands, it joins their intact parts in `aof`."""
+
+    def __init__(self, aof: IO[bytes]) -> None:
+        self.snapshot: Path | None = None
+        self.base = _Tally()
+        self.commands: Counter[bytes] = Counter()
+        self.databases = {0}
+        self.torn = ""
+        self._aof = aof
+        self._selected = self._selected_in_aof = 0
+
+    def read(self, path: Path, on_bytes: Callable[[int], None], *, last: bool) -> None:
+        """Raises CtlError for damage, OSError."""
+        self._selected = start = 0
+        with path.open("rb") as file:
+            head = file.read(HEADER_BYTES)
+        _check_format(path, head)
+        if is_rdb(head):
+            if self.snapshot or self.commands:
+                raise CtlError(f"{path} holds a snapshot, and it is not the first file", CHECK)
+            self.base.read(path, on_bytes)
+            self.snapshot, start = path, self.base.size_bytes
+            self.databases.update(self.base.keys)
+        end = self._read_commands(path, _pieces(path, start, on_bytes), start)
+        if end < (size := path.stat().st_size):
+            if not last:
+                raise CtlError(f"{path} ends in the middle of a command, and it is not the last file", CHECK)
+            left_out = count(size - end, "byte")
+            self.torn = f"{path} ends in the middle of a command; its end is left out ({left_out})"
+
+    def _read_commands(self, path: Path, pieces: Iterator[bytes], offset: int) -> int:
+        """Counts the commands and returns their end offset. An unfinished transaction is left out."""
+        scanner = Scanner(offset, skips_empty_lines=True)
+        waiting: list[Argv] = []  # since MULTI
+        begun: tuple[Batch, int] | None = None
+        try:
+            for piece in pieces:
+                for item in scanner.feed(piece):
+                    if not isinstance(item, Batch):
+                        continue
+                    for index, argv in enumerate(item.commands):
+                        name = argv[0].lower()
+                        if name == b"multi":
+                            begun = item, index
+                        elif name == b"exec":
+                            begun = None
+                        elif name == b"discard":
+                            begun, waiting = None, []
+                            continue
+                        waiting.append(argv)
+                        if begun is None:
+                            self._take(waiting)
+                            waiting = []
+            scanner.check_rest()
+        except AofFormatError as error:
+            if not ends_in_zeros(str(path), scanner.offset):
+                hint = CHECK if b"\r\n" in scanner.rest else LINE_ENDS
+                raise CtlError(f"{path} is damaged at byte {error.offset:,}: {error}", hint) from error
+        return scanner.offset if begun is None else begun[0].offset_of(begun[1])
+
+    def _take(self, commands: Sequence[Argv]) -> None:
+        for argv in commands:
+            name = argv[0].lower()
+            if name == b"select":
+                self._selected = database(argv[-1])
+            elif name not in _DROPPED and (name != b"cluster" or b"".join(argv[1:2]).lower() == b"flushslot"):
+                self._write(name, argv)
+
+    def _write(self, name: bytes, argv: Argv) -> None:
+        if self.snapshot and not self.commands:
+            with self.snapshot.open("rb") as file:
+                while piece := file.read(min(READ_BYTES, self.base.size_bytes - file.tell())):
+                    self._aof.write(piece)
+        if self._selected != self._selected_in_aof:
+            self._selected_in_aof = self._selected
+            self._aof.write(encode_command([b"SELECT", self._selected]))
+        self._aof.write(encode_command(argv))
+        self.commands[name] += 1
+        self.databases |= databases(argv, self._selected)
+
+
+def _unusable(path: Path, error: RdbError) -> CtlError:
+    """The error for a truncated, too new or damaged snapshot. Nothing has been written at this point."""
+    if isinstance(error, RdbTruncatedError):
+        return CtlError(
+            f"{path} is truncated: it ends early, after {count(path.stat().st_size, 'byte')}",
+            "Nothing was imported. Copy it again, when the server has finished saving.",
+        )
+    if error.offset < HEADER_BYTES:
+        return CtlError(
+            f"{path} cannot be imported: {error.text.partition(' (')[0]}",
+            "A newer server has probably written it. Upgrade Shoal, or import from that server with --scan.",
+        )
+    return CtlError(
+        f"{path} cannot be imported: {error}",
+        f"Nothing was imported. It may be damaged: `redis-check-rdb {path}` says more.",
+    )
+
+
+def _check_format(path: Path, head: bytes) -> None:
+    """Raises CtlError for a file that is not in a format that servers write."""
+    if packed := next((undo for magic, undo in PACKED.items() if head.startswith(magic)), ""):
+        raise CtlError(f"{path} is compressed", f"Decompress it first: {packed} {path}")
+    if head and not head.startswith((b"*", b"#", b"\r\n", b"\n")) and not is_rdb(head):
+        raise CtlError(
+            f"{path} is neither an RDB file nor an append-only file",
+            "Name a file that a server saved, such as dump.rdb.",
+        )
+
+
+async def import_files(order: Order, origin: Origin, on_progress: Callable[[Transfer], None]) -> Outcome:
+    """Raises CtlError with a hint on how to continue."""
+    contents, outcome = origin.contents, Outcome()
+    assert contents is not None
+    async with target_of(order.into, "import") as (routes, target):
+        databases = await databases_of(routes.fleet, target, order.selection)
+        meter = Meter(on_progress, origin.title, contents.snapshot.stat().st_size if contents.snapshot else 0)
+        loader = Loader(routes, order.into.existing, outcome, lambda _, keys: meter.add(0, keys))
+        reading = Reading(loader, Functions(routes, order.into.existing, outcome), databases)
+
+        async def work() -> None:
+            if contents.snapshot:
+                await loader.run(partial(reading.feed, pieces_of(contents.snapshot, meter)))
+
+        await stoppable(work, outcome, GO_ON)
+        outcome.commands, outcome.torn = contents.commands, contents.torn
+        outcome.skipped |= contents.skipped
+        outcome.took_ms = round((trio.current_time() - meter.started) * 1000)
+    return outcome

@@ -1,0 +1,73 @@
+"""Predicts whether the keys of an import fit below each node's maxmemory.
+
+An estimate of their size gives a warning. Only a lower bound gives a refusal.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from ctl.backup.execute.restore.run import Into
+from ctl.backup.execute.restore.trial import KEY_BYTES
+from ctl.execute.rdb import Entry
+from ctl.plan.capacity import Capacity, limited_nodes
+from ctl.snapshot import Address, ClusterSnapshot
+from node.rdb.errors import RdbError
+from node.rdb.value import load_payload
+
+LASTING_S = 3600  # a key with a shorter TTL may expire during the import
+
+
+@dataclass(slots=True)
+class _Shard:
+    limited: Sequence[Capacity]
+    may_free_memory: bool
+    estimated_bytes: int = 0
+    least_bytes: int = 0
+    largest_bytes: int = 0
+
+
+class Footprint:
+    def __init__(self, snapshot: ClusterSnapshot, into: Into) -> None:
+        self._may_evict = into.ignore_maxmemory
+        self._lasting_ms = (time.time() + LASTING_S) * 1000
+        self._shards = {
+            member.address: _Shard(limited, into.existing == "replace" and member.view.key_count > 0)
+            for member in snapshot.primaries
+            if member.view and (limited := limited_nodes(snapshot, member.node_id))
+        }
+
+    def add(self, primary: Address, entry: Entry) -> None:
+        if (shard := self._shards.get(primary)) is None:
+            return
+        least, estimated = (len(entry.key) + each for each in _value_bytes(entry))
+        shard.estimated_bytes += KEY_BYTES + estimated
+        if entry.expire_at_ms is None or entry.expire_at_ms > self._lasting_ms:
+            shard.least_bytes += least
+            shard.largest_bytes = max(shard.largest_bytes, least)
+
+    def shortages(self) -> Iterator[tuple[str, bool]]:
+        """A sentence for each node that seems to lack room, and whether that is sure to stop the import."""
+        for primary, shard in self._shards.items():
+            for node in shard.limited:
+                if text := node.shortage(shard.estimated_bytes):
+                    needed = shard.least_bytes - shard.largest_bytes  # the last write may exceed the limit
+                    needed += 0 if shard.may_free_memory else node.used_bytes
+                    stops = node.address == primary and not (node.evicts and self._may_evict)
+                    yield text, stops and needed > node.limit_bytes
+
+
+def _value_bytes(entry: Entry) -> tuple[int, int]:
+    """A lower bound and an estimate. The bound allows for a cluster with more compact encodings."""
+    try:
+        value = load_payload(entry.payload, relaxed=True) if entry.string is None else entry.string
+    except RdbError:
+        return 0, len(entry.payload)
+    if isinstance(value, bytes | bytearray):
+        return len(value), len(value)
+    if not hasattr(value, "memory_bytes"):  # an integer
+        return 0, 0
+    estimated = value.memory_bytes()
+    return min(estimated, len(entry.payload)) // 2, estimated

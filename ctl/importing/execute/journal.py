@@ -1,0 +1,104 @@
+"""The journal of a live import: all that it has put into the cluster, so that a resume can remove it first.
+
+The file is a sequence of MessagePack records, in ctl's state directory:
+
+    [FORMAT, source addresses, target node ids, selection]    first; identifies the import
+    [database, keys]                                          written before the keys are sent
+    [None, command]                                           removes a library or a search definition
+
+A record that a kill has truncated is ignored, since its keys were not sent. A cut-over removes the file.
+"""
+
+from __future__ import annotations
+
+import os
+import secrets
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import msgpack
+
+from ctl.backup.plan.selection import Selection
+from ctl.errors import CtlError
+from ctl.execute.journal import state_directory
+from ctl.importing.plan import Origin
+from ctl.snapshot import ClusterSnapshot
+
+FORMAT = 1
+SUFFIX = ".import"
+REMEMBERED_KEYS = 250_000
+"""Of each database, so that a key that changes often is recorded seldom."""
+
+
+class ImportJournal:
+    """Finds the journal of an earlier run, if there is one. All methods raise CtlError."""
+
+    def __init__(self, origin: Origin, target: ClusterSnapshot, selection: Selection) -> None:
+        self._sources = {str(node) for node in (*origin.nodes, *origin.replicas)}
+        self._targets = {member.node_id for member in target.members}
+        self._selection = str(selection)
+        self._recorded: dict[int, set[bytes]] = defaultdict(set)
+        self._directory = state_directory()
+        earlier = next(filter(self._is_ours, sorted(self._directory.glob(f"*{SUFFIX}"))), None)
+        self.exists = earlier is not None
+        self.path = earlier or self._directory / f"{secrets.token_hex(8)}{SUFFIX}"
+
+    def _is_ours(self, path: Path) -> bool:
+        """One common node on each side is enough, since either may have changed its members."""
+        match next(self._read(path), None):
+            case [version, list(sources), list(targets), self._selection] if version == FORMAT:
+                return not self._sources.isdisjoint(sources) and not self._targets.isdisjoint(targets)
+        return False
+
+    def records(self) -> Iterator[tuple[int | None, list[bytes]]]:
+        if self.exists:
+            yield from (record for record in self._read(self.path) if len(record) == 2)
+
+    def begin(self) -> None:
+        """Starts an empty journal. It is private, because the name of a key may be a secret."""
+        with self._accessing():
+            self._directory.mkdir(parents=True, exist_ok=True)
+            os.close(os.open(self.path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600))
+        self._append(FORMAT, sorted(self._sources), sorted(self._targets), self._selection)
+
+    def record_keys(self, db: int, keys: Iterable[bytes]) -> None:
+        recorded = self._recorded[db]
+        if new := set(keys) - recorded:
+            self._append(db, list(new))
+            if len(recorded) > REMEMBERED_KEYS:
+                recorded.clear()
+            recorded |= new
+
+    def record_removal(self, command: Sequence[bytes]) -> None:
+        self._append(None, command)
+
+    def remove(self) -> None:
+        with self._accessing():
+            self.path.unlink(missing_ok=True)
+
+    def _append(self, *record: object) -> None:
+        with self._accessing(), self.path.open("ab") as file:
+            file.write(msgpack.packb(record))
+
+    def _read(self, path: Path) -> Iterator[Any]:
+        with self._accessing(), path.open("rb") as file:
+            try:
+                yield from map(tuple, msgpack.Unpacker(file, max_buffer_size=0))
+            except (ValueError, TypeError) as error:
+                raise CtlError(
+                    f"{path}, the journal of an import, is damaged",
+                    "Remove it, and the keys which that import has written.",
+                ) from error
+
+    @contextmanager
+    def _accessing(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            raise CtlError(
+                f"cannot keep the import's journal in {self._directory}: {error.strerror}",
+                "XDG_STATE_HOME names another place.",
+            ) from error

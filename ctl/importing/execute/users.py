@@ -1,0 +1,95 @@
+"""Copies a source's ACL users to all nodes of the cluster.
+
+The default user and ctl's own are never changed, because ctl and the cluster's replicas log in with them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+
+from ctl.backup.plan.restore import Existing, Outcome
+from ctl.errors import CtlError, UnreachableError
+from ctl.execute.fleet import Fleet
+from ctl.execute.gather import gather, some_are_silent
+from ctl.execute.routes import Routes
+from ctl.execute.users import give_users, save, users_of
+from ctl.importing.plan import Origin
+from ctl.inspection import user_digest
+from ctl.plan.users import shared
+from ctl.snapshot import Address, server_name
+from ctl.text import listed
+
+
+async def source_users(fleet: Fleet, origin: Origin, *, are_wanted: bool) -> tuple[dict[str, str], list[str]]:
+    """The users that all primaries share, and the names of the others. Raises CtlError."""
+    found = []
+    for node in origin.nodes:
+        try:
+            found.append(await users_of(fleet, node))
+        except UnreachableError as error:
+            raise UnreachableError(f"lost the connection to {node} before all data was read") from error
+    if are_wanted and None in found:
+        raise CtlError(f"{origin.title} does not list its users", "--users needs ACL LIST at the source.")
+    return shared({name: each[name] for name in each if name != "default"} for each in found if each)
+
+
+async def copy_users(
+    are_wanted: bool,
+    source: Fleet,
+    origin: Origin,
+    routes: Routes,
+    existing: Existing,
+    outcome: Outcome,
+    dry_run: Callable[[str, str], Awaitable[str]] | None = None,
+) -> None:
+    """Unless they `are_wanted`, only notes the users that the cluster lacks. Raises CtlError.
+
+    With `dry_run` nothing is written. It takes a name and rules, and predicts the result of `give_user`.
+    """
+    fleet = routes.fleet
+    users, differing = await source_users(source, origin, are_wanted=are_wanted)
+    if not users and not differing:
+        return
+    there = await users_of(fleet, routes.owner(0)) or {}
+    if not are_wanted:
+        if absent := sorted({*users, *differing} - set(there)):
+            outcome.notes.append(f"Not imported: ACL users ({listed(absent)}). --users copies them.")
+        return
+    outcome.skipped |= {f"ACL user {name}": "it differs between the source's nodes" for name in differing}
+    snapshot = await gather(fleet, routes.primaries)
+    if snapshot.unreachable:
+        raise some_are_silent(snapshot.unreachable)
+    [login] = await fleet.pipeline(routes.owner(0), [("CONFIG", "GET", "masteruser")])
+    servers = {view.address: server_name(view.info) for view in snapshot.views}
+    for name, rules in users.items():
+        is_login = name == fleet.credentials.user or login == [b"masteruser", name.encode()]
+        is_other = name in there and user_digest(there[name]) != user_digest(rules)
+        if is_other and (is_login or existing == "skip"):
+            why = "ctl or the replicas log in with it" if is_login else "the cluster has another"
+            outcome.notes.append(f"The ACL user {name} was skipped: {why}.")
+        elif is_other and existing == "refuse" and name not in outcome.users:
+            outcome.skipped[f"ACL user {name}"] = "the cluster has another; --replace replaces it"
+        elif dry_run:
+            if (is_other or name not in there) and (why := await dry_run(name, rules)):
+                outcome.skipped[f"ACL user {name}"] = why
+        elif why := await give_user(fleet, servers, name, rules):
+            outcome.skipped[f"ACL user {name}"] = why
+        else:
+            outcome.users.add(name)
+    for view in snapshot.views if outcome.users else ():
+        try:
+            await save(fleet, view.address)
+        except CtlError as error:
+            outcome.notes.append(f"The ACL users last only until a restart: {error.text}.")
+
+
+async def give_user(fleet: Fleet, servers: Mapping[Address, str], name: str, rules: str) -> str:
+    """Returns why a node refused the user, if one did."""
+    try:
+        for node, server in servers.items():
+            await give_users(fleet, node, server, {name: rules})
+    except UnreachableError:
+        raise
+    except CtlError as error:
+        return str(error.__cause__).removeprefix("ERR ")
+    return ""

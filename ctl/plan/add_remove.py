@@ -1,0 +1,174 @@
+"""Adding or removing a node: which primary gets a new replica, and what must happen before a node leaves.
+
+A replica goes to the primary with the fewest live replicas. Ties go first to a shard with no node on the
+replica's host, then to one with no node in its availability zone, then to the primary with the most slots.
+The zone comes from INFO (availability_zone); if a node reports none, only hosts count.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from ctl.plan.change import Attach, Equip, Join, Leave, Move, Start, Step, Stop
+from ctl.plan.copy_users import Equipment
+from ctl.plan.failover import find_one
+from ctl.plan.findings.finding import count
+from ctl.plan.moves import moves_of, owners_of, require_stable_slots
+from ctl.plan.steps import PlanError, SilentError
+from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
+
+VOTERS_MIN = 3
+"""With two primaries, the survivor of a failure is not a majority."""
+
+
+def zone_of(view: NodeView | None) -> str:
+    """The availability zone that a node reports; empty if it reports none."""
+    return view.info.get("availability_zone", "") if view else ""
+
+
+def neediest(
+    snapshot: ClusterSnapshot, host: str, zone: str, *, but: str = "", added: Mapping[str, int] | None = None
+) -> Member:
+    """The best primary, other than `but`, for a replica on `host` in `zone`. Raises PlanError if none exists.
+
+    `added` counts the replicas that the same plan has already given to each primary.
+    """
+    able = [m for m in snapshot.primaries if m.healthy and m.line.slots and m.node_id != but]
+    if not able:
+        raise PlanError("no primary with slots answers, so there is none to replicate")
+
+    def need(primary: Member) -> tuple[int, int, int, int]:
+        replicas = [r for r in snapshot.replicas_of(primary.node_id) if r.healthy and r.node_id != but]
+        shard = [primary, *replicas]
+        return (
+            len(replicas) + (added or {}).get(primary.node_id, 0),
+            sum(member.host == host for member in shard),
+            sum(zone != "" and zone_of(member.view) == zone for member in shard),
+            -len(primary.line.slots),
+        )
+
+    return min(able, key=need)
+
+
+def check_role(snapshot: ClusterSnapshot, member: Member, replica_of: str | None) -> None:
+    """For adding a node that is already a member: raises PlanError unless it follows `replica_of`, if set."""
+    if replica_of is not None and member.line.primary_id != find_one(snapshot, replica_of).node_id:
+        followed = snapshot.member(member.line.primary_id or "")
+        role = f"a replica of {followed.name}" if followed else "a primary"
+        raise PlanError(
+            f"{member.name} is already a member of the cluster, as {role}",
+            f"If it has no slots, change its role: ctl cluster call --node {member.name} "
+            "CLUSTER REPLICATE ID",
+        )
+
+
+def plan_add(
+    snapshot: ClusterSnapshot,
+    address: Address,
+    view: NodeView | None,
+    primary: Member | None,
+    equipment: Equipment,
+) -> tuple[Step, ...]:
+    """`view` is the new node's; None if it is yet to be started. `primary` is the node it will replicate."""
+    node = view.myself.node_id if view else ""
+    if any(member.node_id == node or member.address == address for member in snapshot.members):
+        raise PlanError(f"{address} is already a member of the cluster")
+    steps: list[Step] = [] if view else [Start(address, equipment.unsure)]
+    if view and equipment.users:
+        steps.append(Equip(address, equipment.users, equipment.added))
+    steps.append(Join(node, address))
+    if primary is not None:
+        steps.append(Attach(node, address, primary.node_id, None))
+    return tuple(steps)
+
+
+def plan_remove(snapshot: ClusterSnapshot, member: Member, own: Sequence[Address]) -> tuple[Step, ...]:
+    """Moves the member's slots and replicas to other primaries, then has all nodes forget it.
+
+    `own` are the addresses of the nodes that ctl started; such a node is also stopped. Raises PlanError.
+    """
+    steps: list[Step] = []
+    moves: Sequence[Move] = ()
+    if member.line.slots:
+        require_stable_slots(snapshot)
+        moves = _emptied(snapshot, member)
+    added: dict[str, int] = {}
+    for replica in snapshot.replicas_of(member.node_id):
+        if not replica.reachable:
+            raise SilentError(
+                f"its replica {replica.name} does not answer: {replica.reason}",
+                "Bring it back, or remove it first.",
+            )
+        to = neediest(snapshot, replica.host, zone_of(replica.view), but=member.node_id, added=added)
+        added[to.node_id] = added.get(to.node_id, 0) + 1
+        steps.append(Attach(replica.node_id, replica.address, to.node_id, member.node_id))
+    # The member and its replicas follow whoever gets its last slot. Anywhere else they would be spare
+    # replicas for a moment, and the cluster might move that primary's own replica away.
+    moves = sorted(moves, key=lambda move: move.target in added)
+    steps[:0] = moves
+    steps.append(Leave(member.node_id, member.address, stop=member.address in own))
+    if member.address is not None and member.address in own:
+        steps.append(Stop(member.address, remove=True))
+    return tuple(steps)
+
+
+def is_needed_there(snapshot: ClusterSnapshot, replica: Member, step: Attach) -> bool:
+    """Whether `replica` should stay with its current primary instead of following `step`. The cluster moves
+    replicas to orphaned primaries by itself, for example after a primary gave away its last slot. The replica
+    stays if its current primary has no other replica, while the primary in `step` now has one.
+    """
+    own = replica.line.primary_id
+    if own is None or own in (step.primary, step.former):
+        return False
+    leaving = (replica.node_id, step.former)
+
+    def others(primary: str) -> bool:
+        return any(r.healthy and r.node_id not in leaving for r in snapshot.replicas_of(primary))
+
+    return others(step.primary) and not others(own)
+
+
+def after_removal(snapshot: ClusterSnapshot, member: Member) -> tuple[str, ...]:
+    """Sentences about the failures that the cluster can no longer survive without `member`."""
+    left = [m for m in snapshot.primaries if m.line.slots and m.node_id != member.node_id]
+    risks = []
+    if member.is_primary and member.line.slots and len(left) < VOTERS_MIN:
+        risks.append(
+            f"{count(len(left), 'primary')} will be left: if one fails, no majority is left to elect its "
+            "replica."
+        )
+    primary = snapshot.member(member.line.primary_id or "")
+    if primary is not None and len(snapshot.replicas_of(primary.node_id)) == 1:
+        risks.append(f"{primary.name} will have no replica: if it fails, its slots are unavailable.")
+    return tuple(risks)
+
+
+def _emptied(snapshot: ClusterSnapshot, member: Member) -> tuple[Move, ...]:
+    """Distributes the member's slots so that the others end up even. No slot moves between the others."""
+    others = [m for m in snapshot.primaries if m.healthy and m.line.slots and m.node_id != member.node_id]
+    if not others:
+        raise PlanError(
+            f"{member.name} owns all slots, and there is no other primary to take them",
+            "Add one first: `ctl cluster add-node`.",
+        )
+    to: dict[int, str] = {}
+    slots = sorted(member.line.slots)
+    for node, number in filled({m.node_id: len(m.line.slots) for m in others}, len(slots)).items():
+        to.update(dict.fromkeys(slots[:number], node))
+        slots = slots[number:]
+    return moves_of(owners_of(snapshot), to)
+
+
+def filled(levels: Mapping[str, int], count: int) -> dict[str, int]:
+    """Splits `count` among the nodes so that their levels end up as even as possible, lowest first."""
+    heights = dict(levels)
+    while count:
+        low = min(heights.values())
+        lowest = [node for node, height in heights.items() if height == low]
+        above = [height - low for height in heights.values() if height > low]
+        step = max(min([*above, count // len(lowest)]), 1)
+        for node in lowest:
+            take = min(step, count)
+            heights[node] += take
+            count -= take
+    return {node: heights[node] - level for node, level in levels.items()}

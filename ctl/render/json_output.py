@@ -1,0 +1,111 @@
+"""The --json forms. Keys are stable: one may be added, none changes its meaning."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import TypeAlias
+
+from ctl.dashboard.plan.hot_spots import CostlyKey
+from ctl.memory.plan import MemoryScan
+from ctl.plan.findings.finding import Finding
+from ctl.plan.proxy import proxy_urls
+from ctl.render.formatting import health
+from ctl.snapshot import ClusterSnapshot, Member
+from ctl.text import json_text, name_of
+from gossip.slots import SLOT_COUNT, SlotSet, database_slot
+
+Json: TypeAlias = "str | int | float | bool | Sequence[Json] | Mapping[str, Json] | None"
+
+
+def text(document: Json) -> str:
+    return json_text(document, indent=2)
+
+
+def costly_key(snapshot: ClusterSnapshot, key: CostlyKey) -> dict[str, Json]:
+    node = snapshot.member(key.node_id)
+    return {
+        "key": name_of(key.name),
+        "slot": key.slot,
+        "node": key.node_id,
+        "address": str(node.address) if node and node.address else None,
+        "cpu_percent": None if key.cpu_percent is None else round(key.cpu_percent, 3),
+        "bytes_per_s": None if key.bytes_per_s is None else round(key.bytes_per_s),
+    }
+
+
+def sample(scan: MemoryScan) -> dict[str, Json]:
+    return {"sampled_keys": scan.total.keys, "total_keys": scan.total_keys, "all_keys_sampled": scan.complete}
+
+
+def member(node: Member) -> dict[str, Json]:
+    view = node.view
+    memory = view.info.get("used_memory", "") if view else ""
+    pid = view.info.get("process_id", "") if view else ""
+    return {
+        "id": node.node_id,
+        "address": str(node.address) if node.address else None,
+        "bus_port": node.line.bus_port,
+        "hostname": node.line.hostname or None,
+        "role": "primary" if node.is_primary else "replica",
+        "primary_id": node.line.primary_id,
+        "slots": ranges(node.line.slots),
+        "slot_count": len(node.line.slots),
+        "migrating": {str(slot): to for slot, to in node.line.migrating.items()},
+        "importing": {str(slot): origin for slot, origin in node.line.importing.items()},
+        "config_epoch": node.line.config_epoch,
+        "flags": sorted(node.line.flags - {"myself"}),
+        "health": health(node),
+        "reachable": node.reachable,
+        "reason": node.reason or None,
+        "failed_by": sorted(node.failed_by),
+        "suspected_by": sorted(node.suspected_by),
+        "link": node.link_state or None,
+        "replication_offset": node.replication_offset,
+        "state": view.cluster_info.get("cluster_state") if view else None,
+        "keys": view.key_count if view else None,
+        "memory_bytes": int(memory) if memory.isdecimal() else None,
+        "pid": int(pid) if pid.isdecimal() else None,
+        "server": node.server or None,
+    }
+
+
+def cluster(snapshot: ClusterSnapshot) -> dict[str, Json]:
+    return {
+        "state": "ok" if all(view.state_ok for view in snapshot.views) else "fail",
+        "slots_covered": SLOT_COUNT - len(snapshot.uncovered),
+        "slots_uncovered": ranges(snapshot.uncovered),
+        "last_backup": last_backup(snapshot),
+        "current_epoch": max((view.current_epoch for view in snapshot.views), default=0),
+        "proxy_urls": proxy_urls(snapshot),
+        "unsharded_databases": [{"db": db, "slot": database_slot(db)} for db in snapshot.unsharded],
+        "nodes": [member(node) for node in snapshot.members],
+    }
+
+
+def last_backup(snapshot: ClusterSnapshot) -> dict[str, Json] | None:
+    last = snapshot.last_backup
+    if last is None:
+        return None
+    return {
+        "at_s": last.at_s,
+        "age_s": round(last.age_s),
+        "max_age_s": last.max_age_s or None,
+        "too_old": last.too_old,
+    }
+
+
+def finding(found: Finding) -> dict[str, Json]:
+    return {
+        "severity": found.severity,
+        "code": found.code,
+        "text": found.text,
+        "explanation": found.explanation,
+        "action": found.action or None,
+        "nodes": found.nodes,
+        "slots": ranges(found.slots),
+    }
+
+
+def ranges(slots: SlotSet) -> list[Json]:
+    """Inclusive ranges, `[[0, 5460]]`."""
+    return [[first, last] for first, last in slots.ranges()]

@@ -1,0 +1,1 @@
+"""`ctl sentinel`: a primary that sentinels monitor."""

@@ -1,0 +1,75 @@
+"""`ctl sentinel add`"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+
+from ctl.commands.addresses import address
+from ctl.commands.common import Verb, confirm, json_option, run, yes_option
+from ctl.errors import UsageError
+from ctl.plan.steps import OnEvent
+from ctl.render.console import say
+from ctl.render.progress import progress
+from ctl.sentinel.commands.common import SentinelTarget, sentinel_target, watch_options
+from ctl.sentinel.commands.status import look
+from ctl.sentinel.execute.membership import start_one_more, take_in, until_joined
+from ctl.sentinel.plan.membership import AlreadyThereError
+from ctl.sentinel.render import show
+from ctl.sentinel.snapshot import SentinelSnapshot
+from ctl.snapshot import Address
+
+
+@click.command("add", cls=Verb, example="ctl sentinel add 10.0.0.4:6379")
+@click.argument("where", type=address, required=False, metavar="[HOST:PORT]")
+@click.option("--sentinel", is_flag=True, help="Add a sentinel, not a replica.")
+@click.option(
+    "--timeout", default=60.0, type=click.FloatRange(0.1), show_default=True, help="Seconds to wait."
+)
+@watch_options
+@yes_option
+@json_option
+def command(
+    where: Address | None, sentinel: bool, timeout: float, yes: bool, as_json: bool, **options: Any
+) -> None:
+    """Add a replica or a sentinel, or start one.
+
+    HOST:PORT is a running, empty server or a running sentinel. Without it, ctl starts another local one.
+    Returns when all sentinels know it.
+    """
+    target = sentinel_target(options)
+    if where is None and target.local is None:
+        raise UsageError("no address given", "ctl can only start new processes in a local setup.")
+    before = run(lambda: look(target.watch))
+    what = "watch" if sentinel else "replicate"
+    if where is not None:
+        confirm(f"Have {where} {what} {before.primary.name}?", yes=yes, as_json=as_json)
+    try:
+        with progress(quiet=as_json) as on_event:
+            added, snapshot = run(lambda: _add(target, before, where, sentinel, on_event, timeout))
+    except AlreadyThereError as already:
+        if as_json:
+            show(before, as_json=True, added=None)
+        else:
+            say(f"nothing to do: {already.text}")
+        return
+    show(snapshot, as_json=as_json, added=str(added))
+
+
+async def _add(
+    target: SentinelTarget,
+    before: SentinelSnapshot,
+    where: Address | None,
+    is_sentinel: bool,
+    on_event: OnEvent,
+    timeout_s: float,
+) -> tuple[Address, SentinelSnapshot]:
+    async with target.watch.party() as party:
+        if where is None:
+            assert target.local is not None, "checked above"
+            _, where = await start_one_more(target.local, before, is_sentinel=is_sentinel)
+        else:
+            await take_in(party, before, where, is_sentinel=is_sentinel)
+        snapshot = await until_joined(party, before, on_event, is_sentinel=is_sentinel, timeout_s=timeout_s)
+        return where, snapshot

@@ -1,0 +1,153 @@
+"""`ctl sentinel create`"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import click
+from click.core import ParameterSource
+
+from ctl.commands.common import credentials, credentials_options, json_option, run
+from ctl.commands.create import (
+    DIRECTIVES,
+    CreateVerb,
+    check_host,
+    durable_option,
+    with_durable,
+)
+from ctl.errors import UsageError
+from ctl.execute.fleet import for_redis_cli
+from ctl.execute.local.cluster import server_command
+from ctl.execute.local.node_conf import Directive, parse_options, quoted
+from ctl.render.formatting import plural
+from ctl.render.progress import progress_with_notes
+from ctl.sentinel.commands.common import directory_option
+from ctl.sentinel.execute.local import SentinelSpec, create_watched
+from ctl.sentinel.render import show_created
+
+
+@click.command("create", cls=CreateVerb, example="ctl sentinel create --replicas 2 --sentinels 3")
+@click.option(
+    "--replicas", default=2, type=click.IntRange(0, 100), show_default=True, help="How many replicas."
+)
+@click.option(
+    "--sentinels", default=3, type=click.IntRange(1, 100), show_default=True, help="Number of sentinels."
+)
+@click.option(
+    "--quorum",
+    type=click.IntRange(1),
+    help="Sentinels that must agree that the primary is down.  [default: a majority]",
+)
+@click.option("--name", default="mymaster", show_default=True, help="Name of the primary for clients.")
+@click.option(
+    "--base-port", type=int, help="First port of the servers.  [default: 6379, or where ports are free]"
+)
+@click.option(
+    "--sentinel-port",
+    type=int,
+    help="First port of the sentinels.  [default: 26379, or where ports are free]",
+)
+@click.option(
+    "--down-after",
+    default=5000,
+    type=click.IntRange(100),
+    show_default=True,
+    help="Milliseconds without an answer until a server is considered down.",
+)
+@directory_option
+@click.option("--server", help="Run another server: redis-server, valkey-server.")
+@click.option("--host", default="127.0.0.1", show_default=True, help="Address that all of them listen on.")
+@durable_option
+@click.option(
+    "--node-option", multiple=True, metavar="NAME=VALUE", help="Directive for every server; repeatable."
+)
+@click.option(
+    "--timeout",
+    default=60.0,
+    type=click.FloatRange(0.1),
+    show_default=True,
+    help="Seconds for the whole command.",
+)
+@credentials_options
+@json_option
+@click.pass_context
+def command(
+    ctx: click.Context,
+    /,
+    replicas: int,
+    sentinels: int,
+    quorum: int | None,
+    name: str,
+    base_port: int | None,
+    sentinel_port: int | None,
+    down_after: int,
+    directory: Path,
+    server: str | None,
+    host: str,
+    durable: bool,
+    node_option: tuple[str, ...],
+    timeout: float,
+    user: str | None,
+    password: str | None,
+    as_json: bool,
+) -> None:
+    """Start a primary, its replicas and sentinels on this machine.
+
+    They run in the background, in their own directory. If the primary fails, the sentinels promote a replica
+    and tell clients its address. Directives for the servers may also follow after --, for example: ctl
+    sentinel create -- --appendonly yes
+
+    With --password, servers and sentinels require it.
+    """
+    _check_options(name, sentinels, quorum, user)
+    directives: list[Directive] = parse_options(node_option, ctx.meta.get(DIRECTIVES, []))
+    if password and "requirepass" not in dict(directives):
+        directives.append(("requirepass", quoted(password)))
+    check_host(host, directives)
+    if durable:
+        directives = with_durable(directives, replicas, server)
+    spec = SentinelSpec(
+        directory=directory,
+        host=host,
+        base_port=base_port,
+        sentinel_port=sentinel_port,
+        replicas=replicas,
+        sentinels=sentinels,
+        name=name,
+        quorum=quorum or sentinels // 2 + 1,
+        down_after_ms=down_after,
+        failover_timeout_ms=max(60_000, 2 * down_after),
+        server=server_command(server),
+        directives=tuple(directives),
+        credentials=credentials(None, password),
+    )
+    with progress_with_notes(quiet=as_json) as (on_event, notes):
+        cluster, snapshot = run(lambda: create_watched(spec, on_event, timeout_s=timeout))
+    show_created(
+        snapshot,
+        cluster.directory,
+        notes,
+        options=for_redis_cli(cluster.credentials),
+        has_password=cluster.credentials.password is not None,
+        named=ctx.get_parameter_source("directory") == ParameterSource.COMMANDLINE,
+        as_json=as_json,
+    )
+
+
+def _check_options(name: str, sentinels: int, quorum: int | None, user: str | None) -> None:
+    """Raises UsageError."""
+    if not name or any(char in ", " or not char.isprintable() for char in name):
+        raise UsageError(
+            f"--name {name!r} is invalid", "A name must not contain spaces, commas or control characters."
+        )
+    if quorum is not None and quorum > sentinels:
+        raise UsageError(
+            f"a quorum of {quorum} cannot be reached by {plural(sentinels, 'sentinel')}",
+            "Give a smaller --quorum.",
+        )
+    given = click.get_current_context().get_parameter_source("user") == ParameterSource.COMMANDLINE
+    if user is not None and given:
+        raise UsageError(
+            "--user is for servers that are already running",
+            "New servers use the default user, with --password.",
+        )

@@ -1,0 +1,53 @@
+"""`ctl sentinel doctor`"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+
+from ctl.commands.common import Verb, addresses_argument, json_option, run
+from ctl.commands.findings import fail_on_option, report_findings
+from ctl.doctor.commands import sample_option
+from ctl.doctor.execute import examination_of
+from ctl.doctor.plan.facts import Examination
+from ctl.execute.inspection import inspection_of
+from ctl.memory.render import coverage
+from ctl.render import json_output
+from ctl.sentinel.commands.common import sentinel_target, watch_options
+from ctl.sentinel.execute.gather import Watch
+from ctl.sentinel.plan.check import diagnose
+from ctl.sentinel.snapshot import SentinelSnapshot
+
+
+@click.command("doctor", cls=Verb, example="ctl sentinel doctor --fail-on error")
+@fail_on_option
+@sample_option
+@addresses_argument
+@watch_options
+@json_option
+def command(fail_on: str, sample: int | None, as_json: bool, **options: Any) -> None:
+    """Compare the servers with the production checklist.
+
+    The checklist of `ctl cluster doctor`, and everything that `ctl sentinel check` finds: memory limits,
+    persistence, passwords, replication, slow commands, big and hot keys, enough sentinels. Nothing is
+    changed.
+    """
+    where = sentinel_target(options)
+    snapshot, examination = run(lambda: _examine(where.watch, sample))
+    report_findings(
+        snapshot,
+        diagnose(snapshot, examination),
+        fail_on=fail_on,
+        as_json=as_json,
+        facts=json_output.sample(examination.scan),
+        advice=True,
+        footer=f"{coverage(examination.scan)} sampled",
+    )
+
+
+async def _examine(watch: Watch, sample: int | None) -> tuple[SentinelSnapshot, Examination]:
+    async with watch.party() as party:
+        snapshot = await party.look()
+        inspected = await inspection_of(party.servers, snapshot.servers, count_keys=False)
+        return snapshot, await examination_of(party.servers, inspected, sample=sample)

@@ -1,0 +1,60 @@
+"""`ctl sentinel remove`"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import click
+
+from ctl.commands.addresses import node_name
+from ctl.commands.common import Verb, confirm, json_option, run, yes_option
+from ctl.errors import CtlError
+from ctl.plan.steps import OnEvent
+from ctl.render.progress import progress
+from ctl.sentinel.commands.common import SentinelTarget, sentinel_target, watch_options
+from ctl.sentinel.commands.status import look
+from ctl.sentinel.execute.membership import end_local, forget
+from ctl.sentinel.plan.membership import Leaver, plan_removal
+from ctl.sentinel.render import show
+from ctl.sentinel.snapshot import SentinelSnapshot
+
+
+@click.command("remove", cls=Verb, example="ctl sentinel remove 6381")
+@click.argument("node", type=node_name)
+@click.option(
+    "--timeout", default=120.0, type=click.FloatRange(0.1), show_default=True, help="Seconds to wait."
+)
+@watch_options
+@yes_option
+@json_option
+def command(node: str, timeout: float, yes: bool, as_json: bool, **options: Any) -> None:
+    """Remove a replica or a sentinel.
+
+    NODE is an address or a port. If ctl started the process, it is stopped and its files are removed; stop
+    any other process yourself first. Then all sentinels forget it.
+    """
+    target = sentinel_target(options)
+    before = run(lambda: look(target.watch))
+    leaver = plan_removal(before, node)
+    own = target.local is not None and leaver.address in target.local.addresses
+    if leaver.answers and not own:
+        raise CtlError(
+            f"{leaver.address} is still running, and ctl did not start it", "Stop it, then remove it again."
+        )
+    ends = f"Stop {leaver.address}, remove its files and" if own else "Have the sentinels"
+    confirm(f"{ends} forget {'it' if own else leaver.address}?", yes=yes, as_json=as_json)
+    with progress(quiet=as_json) as on_event:
+        snapshot = run(lambda: _remove(target, before, leaver, on_event, timeout))
+    show(snapshot, as_json=as_json, removed=str(leaver.address))
+
+
+async def _remove(
+    target: SentinelTarget, before: SentinelSnapshot, leaver: Leaver, on_event: OnEvent, timeout_s: float
+) -> SentinelSnapshot:
+    if target.local is not None:
+        await end_local(target.local, leaver)
+    staying = tuple(view.address for view in before.sentinels if view.address != leaver.address)
+    async with replace(target.watch, sentinels=staying).party() as party:
+        await forget(party, before, leaver, on_event, timeout_s=timeout_s)
+        return await party.look()

@@ -1,0 +1,21 @@
+"""`ctl sentinel rollback`"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+
+from ctl.commands.change import Terms, watched_run_options
+from ctl.commands.common import Verb
+from ctl.commands.rollback import undo
+
+
+@click.command("rollback", cls=Verb, example="ctl sentinel rollback")
+@watched_run_options
+def command(**options: Any) -> None:
+    """Undo an interrupted change.
+
+    Steps are undone in reverse order.
+    """
+    undo(Terms.of_watched(options))

@@ -1,0 +1,38 @@
+"""`ctl sentinel rotate-certificates`"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+
+from ctl.commands.change import Terms, watched_change_options
+from ctl.commands.common import Verb
+from ctl.commands.rotate_certificates import certificate_options, rotate
+
+
+@click.command(
+    "rotate-certificates",
+    cls=Verb,
+    example="ctl sentinel rotate-certificates --new-cert node.crt --new-key node.key",
+)
+@certificate_options
+@click.option(
+    "--only",
+    type=click.Choice(["servers"]),
+    help="Leave the sentinels out: those of Redis and Valkey need a restart for new certificates.",
+)
+@watched_change_options
+def command(
+    certificate: str, key: str, authority: str | None, both: str | None, only: str | None, **options: Any
+) -> None:
+    """Change certificates without disrupting clients.
+
+    Servers and sentinels change without a restart. A certificate from the same CA is changed at once.
+    With --new-cacert they first trust both CAs, then get the new certificates, and then trust only the
+    new CA. Between these stages ctl exits and says what your clients need; `ctl sentinel resume`
+    continues.
+
+    The files must be on the machines of servers and sentinels, at the same paths on all of them.
+    """
+    rotate(Terms.of_watched(options), (certificate, key), authority, both, sentinels=only is None)

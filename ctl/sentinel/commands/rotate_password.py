@@ -1,0 +1,39 @@
+"""`ctl sentinel rotate-password`"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import click
+
+from ctl.commands.change import Terms, watched_change_options
+from ctl.commands.common import Verb
+from ctl.commands.rotate_password import rotate, rotation_options
+from ctl.plan.passwords import NODES, SENTINELS
+
+ONLY = {"servers": NODES, "sentinels": SENTINELS}
+
+
+@click.command("rotate-password", cls=Verb, example="ctl sentinel rotate-password billing")
+@rotation_options
+@click.option(
+    "--only",
+    type=click.Choice(list(ONLY)),
+    help="Where to change it.  [default: on the servers, and on the sentinels if they share it]",
+)
+@watched_change_options
+def command(
+    whose: str, file: Path | None, quiet_s: float, wait_s: float | None, only: str | None, **options: Any
+) -> None:
+    """Change a password without disrupting clients.
+
+    Adds the new password to USER (the default user, whose password is requirepass) on all servers, and on
+    the sentinels if they share it. The old one keeps working, so update clients at your own pace. ctl
+    lists the clients that still use the old one, and removes it when none does. Replicas, sentinels and ctl
+    switch by themselves.
+
+    Ctrl-C stops the waiting, and both passwords work. `ctl sentinel resume` continues, `ctl sentinel
+    rollback` returns to the old password in the same way.
+    """
+    rotate(Terms.of_watched(options), whose, file, quiet_s, wait_s, ONLY.get(only or ""))

@@ -1,0 +1,35 @@
+"""`ctl sentinel start`"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import click
+
+from ctl.commands.addresses import node_name
+from ctl.commands.common import Verb, json_option, require_created, run
+from ctl.render.progress import progress
+from ctl.sentinel.commands.common import directory_option, local_sentinels
+from ctl.sentinel.execute.local import start_watched
+from ctl.sentinel.render import show
+
+
+@click.command("start", cls=Verb, example="ctl sentinel start 6379")
+@click.argument("nodes", type=node_name, nargs=-1, metavar="[NODE]...")
+@directory_option
+@click.option(
+    "--timeout", default=60.0, type=click.FloatRange(0.1), show_default=True, help="Seconds to wait."
+)
+@json_option
+def command(nodes: tuple[str, ...], directory: Path, timeout: float, as_json: bool) -> None:
+    """Start stopped local servers and sentinels.
+
+    Starts all of them, servers first, or the named ones: NODE is an address or a port. Returns when all agree
+    on the primary and the replicas are synchronised.
+    """
+    cluster = local_sentinels(directory)
+    require_created(cluster)
+    wanted = [node for node in cluster.select(nodes) if not node.running]
+    with progress(quiet=as_json) as on_event:
+        _, snapshot = run(lambda: start_watched(cluster, wanted, on_event, timeout_s=timeout))
+    show(snapshot, as_json=as_json, started=[str(cluster.address(node)) for node in wanted])

@@ -1,0 +1,33 @@
+"""`ctl sentinel stop`"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import click
+
+from ctl.commands.addresses import node_name
+from ctl.commands.common import Verb, json_option
+from ctl.commands.stop import stop_nodes
+from ctl.execute.local.cluster import STOP_TIMEOUT_S
+from ctl.sentinel.commands.common import directory_option, local_sentinels
+
+
+@click.command("stop", cls=Verb, example="ctl sentinel stop 26381")
+@click.argument("nodes", type=node_name, nargs=-1, metavar="[NODE]...")
+@directory_option
+@click.option(
+    "--timeout",
+    default=STOP_TIMEOUT_S,
+    type=click.FloatRange(0.1),
+    show_default=True,
+    help="Seconds to wait.",
+)
+@json_option
+def command(nodes: tuple[str, ...], directory: Path, timeout: float, as_json: bool) -> None:
+    """Stop local servers and sentinels.
+
+    Stops all of them, sentinels first, or the named ones: NODE is an address or a port. If you stop only the
+    primary, the sentinels replace it.
+    """
+    stop_nodes(local_sentinels(directory), nodes, timeout, as_json=as_json)

@@ -1,0 +1,220 @@
+"""Adds or removes a replica or a sentinel."""
+
+from __future__ import annotations
+
+import trio
+
+from ctl.errors import CtlError, UnreachableError, UsageError
+from ctl.execute.fleet import Fleet
+from ctl.execute.gather import refused
+from ctl.execute.local import cluster as local
+from ctl.execute.local.cluster import LocalCluster, LocalNode
+from ctl.execute.local.membership import common_directives, copy_users, end_node, next_port, pattern
+from ctl.execute.local.node_conf import Watching, quoted, render_sentinel, render_server
+from ctl.execute.local.save_state import keep
+from ctl.execute.users import give_users, shared_users
+from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting
+from ctl.sentinel.execute.convergence import wait_for_convergence
+from ctl.sentinel.execute.gather import NOT_ONE, Party, ask_sentinel, reason_of
+from ctl.sentinel.plan.membership import AlreadyThereError, Leaver, require_unused
+from ctl.sentinel.snapshot import SentinelSnapshot
+from ctl.snapshot import Address, parse_info, server_name
+from ctl.text import count
+from node.resp.client import LinkError, ReplyError
+
+LOOK_EVERY_S = 0.1
+TAKEN = "Duplicate master name"
+
+
+def watching_of(snapshot: SentinelSnapshot) -> Watching:
+    """The existing sentinels' settings for the primary, to give to a new sentinel."""
+    reported = next(view.primary for view in snapshot.sentinels if view.primary)
+    assert snapshot.primary.address is not None, "sentinels know where it is"
+    return Watching(
+        snapshot.name,
+        snapshot.primary.address,
+        snapshot.quorum,
+        int(reported["down-after-milliseconds"]),
+        int(reported["failover-timeout"]),
+        int(reported["parallel-syncs"]),
+    )
+
+
+async def start_one_more(
+    cluster: LocalCluster, snapshot: SentinelSnapshot, *, is_sentinel: bool
+) -> tuple[LocalCluster, Address]:
+    """Starts a new local replica or sentinel. Raises CtlError if it does not start."""
+    node = LocalNode(next_port(cluster, is_sentinel=is_sentinel), is_sentinel=is_sentinel)
+    home, given = cluster.node_directory(node), cluster.credentials
+    if not is_sentinel:
+        async with Fleet(given) as fleet:
+            await keep(cluster, [pattern(cluster)], fleet)
+    watching = watching_of(snapshot)
+    if is_sentinel:
+        own = cluster.sentinel_credentials.password
+        text = render_sentinel(cluster.host, node.port, home, watching, given, own)
+    else:
+        directives = list(common_directives(cluster))
+        if given.password and "requirepass" not in dict(directives):
+            directives.append(("requirepass", quoted(given.password)))
+        text = render_server(cluster.host, node.port, home, directives, given.tls, watching.primary)
+    local.write_conf(cluster, node, text)
+    if not is_sentinel:
+        copy_users(cluster, home, ())
+    cluster = local.update(cluster, lambda now: now.with_node(node))
+    cluster = local.launch(cluster, [node])
+    async with Fleet(given) as fleet:
+        await local.wait_ready(cluster, cluster.nodes[-1:], fleet)
+    return cluster, cluster.address(node)
+
+
+async def take_in(party: Party, snapshot: SentinelSnapshot, address: Address, *, is_sentinel: bool) -> None:
+    """Adds a replica or sentinel that is already running. Raises CtlError if it refuses or has data."""
+    watching = watching_of(snapshot)
+    if is_sentinel:
+        fleet, commands = party.sentinels, _watch_commands(watching, party.watch.server_credentials.password)
+    else:
+        fleet = party.servers
+        require_unused(snapshot, address, await _info(fleet, address))
+        primary = watching.primary
+        password = party.watch.server_credentials.password
+        commands = [("CONFIG", "SET", "masterauth", password)] if password else []
+        commands.append(("REPLICAOF", primary.host, str(primary.port)))
+    for command in commands:
+        try:
+            await fleet.call(address, *command)
+        except ReplyError as error:
+            if is_sentinel and reason_of(error) == NOT_ONE:
+                raise UsageError(
+                    f"{address} {NOT_ONE}", "Without --sentinel it becomes a replica."
+                ) from error
+            if TAKEN in error.text:
+                raise await _already_monitoring(party, snapshot, address) from error
+            raise refused(address, " ".join(command[:2]), error) from error
+        except LinkError as error:
+            raise UnreachableError(str(error)) from error
+    if not is_sentinel:
+        await _share_users(party.servers, snapshot, address)
+        # So that it stays a replica after a restart. A server without a file has nothing to rewrite.
+        await fleet.pipeline(address, [("CONFIG", "REWRITE")])
+
+
+async def _already_monitoring(party: Party, snapshot: SentinelSnapshot, address: Address) -> CtlError:
+    """The error for a sentinel that already monitors a primary of this name."""
+    there = await ask_sentinel(party.sentinels, address, snapshot.name)
+    if there.sentinel_id in {view.sentinel_id for view in snapshot.sentinels}:
+        return AlreadyThereError(f"{address} already watches {snapshot.name}")
+    return CtlError(
+        f"{address} already watches a different primary named {snapshot.name}",
+        f"`redis-cli -h {address.host} -p {address.port} SENTINEL REMOVE {snapshot.name}` removes it.",
+    )
+
+
+async def _share_users(fleet: Fleet, snapshot: SentinelSnapshot, address: Address) -> None:
+    """Copies the users that are identical on all servers. ACL users are not replicated, so the replica would
+    otherwise lock clients out when it takes over.
+    """
+    servers = [member.view.address for member in snapshot.servers.members if member.view]
+    users = await shared_users(fleet, servers)
+    await give_users(fleet, address, server_name(parse_info(await _info(fleet, address))), users)
+
+
+async def _info(fleet: Fleet, address: Address) -> str:
+    try:
+        reply = await fleet.call(address, "INFO")
+    except ReplyError as error:
+        raise refused(address, "INFO", error) from error
+    except LinkError as error:
+        raise UnreachableError(str(error)) from error
+    return reply.decode(errors="replace") if isinstance(reply, bytes) else ""
+
+
+def _watch_commands(watching: Watching, password: str | None) -> list[tuple[str, ...]]:
+    name, primary = watching.name, watching.primary
+    settings = {
+        "down-after-milliseconds": str(watching.down_after_ms),
+        "failover-timeout": str(watching.failover_timeout_ms),
+        "parallel-syncs": str(watching.parallel_syncs),
+        **({"auth-pass": password} if password else {}),
+    }
+    monitor = ("SENTINEL", "MONITOR", name, primary.host, str(primary.port), str(watching.quorum))
+    return [monitor, *(("SENTINEL", "SET", name, option, value) for option, value in settings.items())]
+
+
+async def until_joined(
+    party: Party, before: SentinelSnapshot, on_event: OnEvent, *, is_sentinel: bool, timeout_s: float
+) -> SentinelSnapshot:
+    """Returns once all know the new replica or sentinel. Sentinels look for replicas every ten seconds."""
+    title = "wait until all sentinels know it"
+    on_event(StageStarted(title))
+    began_s = trio.current_time()
+    snapshot = await wait_for_convergence(
+        party,
+        on_event,
+        servers=len(before.servers.views) + (not is_sentinel),
+        sentinels=len(before.sentinels) + is_sentinel,
+        timeout_s=timeout_s,
+    )
+    on_event(StageDone(title, round((trio.current_time() - began_s) * 1000)))
+    return snapshot
+
+
+async def end_local(cluster: LocalCluster, leaver: Leaver) -> bool:
+    """Stops the leaver's process and removes its files; False if ctl did not start it. Raises CtlError."""
+    if leaver.address not in cluster.addresses:
+        return False
+    await end_node(cluster, leaver.address.port, remove=True)
+    return True
+
+
+async def forget(
+    party: Party, snapshot: SentinelSnapshot, leaver: Leaver, on_event: OnEvent, *, timeout_s: float
+) -> None:
+    """Makes the sentinels forget a removed replica or sentinel, which they never do by themselves.
+
+    Resets one sentinel at a time and waits until it has rediscovered all the others, because a sentinel that
+    was just reset knows no replica to promote. Raises CtlError.
+    """
+    staying = [view.address for view in snapshot.sentinels if view.address != leaver.address]
+    replicas = sum(each.reachable and each.address != leaver.address for each in snapshot.replicas)
+    deadline_s = trio.current_time() + timeout_s
+    for address in staying:
+        title = f"have {address} forget {leaver.address}"
+        on_event(StageStarted(title))
+        began_s = trio.current_time()
+        try:
+            await party.sentinels.call(address, "SENTINEL", "RESET", snapshot.name)
+        except ReplyError as error:
+            raise refused(address, "SENTINEL RESET", error) from error
+        except LinkError as error:
+            raise UnreachableError(str(error)) from error
+        await _until_it_knows(party, address, replicas, len(staying) - 1, on_event, deadline_s, timeout_s)
+        on_event(StageDone(title, round((trio.current_time() - began_s) * 1000)))
+
+
+async def _until_it_knows(
+    party: Party,
+    address: Address,
+    replicas: int,
+    others: int,
+    on_event: OnEvent,
+    deadline_s: float,
+    timeout_s: float,
+) -> None:
+    missing = f"{address} does not answer"
+    with trio.move_on_at(deadline_s):
+        while True:
+            views, _ = await party.look_at_sentinels()
+            view = next((view for view in views if view.address == address), None)
+            if view is not None:
+                if len(view.replicas) >= replicas and len(view.peers) >= others:
+                    return
+                missing = (
+                    f"{address} has found {len(view.replicas)} of {count(replicas, 'replica')}"
+                    f" and {len(view.peers)} of {count(others, 'other sentinel')} again"
+                )
+            on_event(Waiting(missing))
+            await trio.sleep(LOOK_EVERY_S)
+    raise CtlError(
+        f"after {timeout_s:g} s {missing}", "Run it again when `ctl sentinel check` finds nothing."
+    )

@@ -1,0 +1,89 @@
+"""Preconditions for adding a server to a watched primary, and for removing a server or sentinel."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from ctl.plan.steps import ArgumentError, PlanError
+from ctl.sentinel.snapshot import SentinelSnapshot
+from ctl.snapshot import Address, parse_info
+from ctl.text import count
+
+
+@dataclass(frozen=True, slots=True)
+class Leaver:
+    """A server or sentinel to remove. `answers`: its process is still running."""
+
+    address: Address
+    is_sentinel: bool
+    answers: bool
+
+
+class AlreadyThereError(PlanError):
+    """The server or sentinel to add has already joined."""
+
+
+def plan_removal(snapshot: SentinelSnapshot, name: str) -> Leaver:
+    """`name` is an address or a port. Raises PlanError if it is unknown or still needed."""
+    leaver = _find(snapshot, name)
+    if not leaver.is_sentinel:
+        if leaver.address == snapshot.primary.address:
+            raise PlanError(
+                f"{leaver.address} is the primary",
+                "Promote a replica first: `ctl sentinel failover`.",
+            )
+        return leaver
+    left = len(snapshot.sentinels) - leaver.answers
+    if left < snapshot.quorum:
+        raise PlanError(
+            f"{leaver.address} is needed: {snapshot.quorum} sentinels have to agree (the quorum), and "
+            f"{count(left, 'other', 'answers')}",
+            f"Add one first, or lower the quorum: SENTINEL SET {snapshot.name} quorum N, sent to each.",
+        )
+    return leaver
+
+
+def _find(snapshot: SentinelSnapshot, name: str) -> Leaver:
+    known = [
+        *(
+            Leaver(member.address, False, member.reachable)
+            for member in snapshot.servers.members
+            if member.address
+        ),
+        *(Leaver(view.address, True, answers=True) for view in snapshot.sentinels),
+        *(Leaver(address, True, answers=False) for address in snapshot.silent),
+    ]
+    found = [each for each in known if each.address.is_called(name)]
+    if not found:
+        listed = ", ".join(str(each.address) for each in known)
+        raise ArgumentError(f"no server or sentinel {name}", f"There are {listed}.")
+    if len(found) > 1:
+        raise ArgumentError(
+            f"{name} is ambiguous: it matches {', '.join(str(each.address) for each in found)}",
+            "Give a whole address.",
+        )
+    return found[0]
+
+
+def require_unused(snapshot: SentinelSnapshot, address: Address, info: str) -> None:
+    """`info` is the INFO of a server that is to become a replica and lose its data. Raises PlanError."""
+    known = {view.info.get("run_id") for view in snapshot.servers.views}
+    fields = parse_info(info)
+    keys = sum(
+        int(value.partition("keys=")[2].partition(",")[0])
+        for name, value in fields.items()
+        if name.startswith("db") and value.startswith("keys=")
+    )
+    why = ""
+    if fields.get("redis_mode") == "sentinel":
+        raise ArgumentError(f"{address} is a sentinel", "Add --sentinel.")
+    if fields.get("run_id") in known:
+        raise AlreadyThereError(f"{address} is already one of the servers")
+    if fields.get("cluster_enabled") == "1":
+        why = "is a node of a cluster"
+    elif fields.get("role") == "slave":
+        why = f"is a replica of {fields.get('master_host')}:{fields.get('master_port')}"
+    elif keys:
+        why = f"holds {count(keys, 'key')}, which it would lose"
+    if why:
+        raise PlanError(f"{address} {why}", "Only an empty, standalone server can become a replica.")

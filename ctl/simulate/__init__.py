@@ -1,0 +1,1 @@
+"""`ctl simulate`: predicts the effect of failures."""

@@ -1,0 +1,164 @@
+"""What a simulation found: when each shard accepted no writes, what keeps one down for good, and bus traffic.
+
+A shard is available while a node that clients reach owns its slots, says cluster_state:ok, and has the
+replicas that must confirm its writes. Clients are ideal: they find that node at once. Times are milliseconds
+after the fault.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Literal
+
+from ctl.drill.plan.timeline import Mark, Milestone
+from ctl.simulate.plan.scenario import Scenario
+from ctl.text import count
+from gossip.slots import SlotSet
+
+Cause = Literal["no-primary", "coverage", "minority", "rejoining", "unconfirmed"]
+CAUSES: Mapping[Cause, str] = {
+    "no-primary": "primary is gone",
+    "coverage": "full coverage",
+    "minority": "no majority",
+    "rejoining": "primary rejoins",
+    "unconfirmed": "too few replicas",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Standing:
+    """A shard at one moment, as far as clients reach it. `cause` is None while it is available. `primary` is
+    empty if they reach none. Of its `replicas`, `candidates` may stand for election.
+    """
+
+    cause: Cause | None
+    primary: str
+    replicas: int
+    candidates: int
+    confirmations_needed: int
+
+
+@dataclass(frozen=True, slots=True)
+class Obstacle:
+    """Why a shard cannot recover. `code` is stable, for scripts; `remedy` is a sentence, or empty."""
+
+    code: str
+    text: str
+    remedy: str = ""
+
+
+NO_REPLICA = Obstacle(
+    "no-replica",
+    "neither the primary nor a replica is left",
+    "Place a replica on another host or in another zone.",
+)
+NO_FAILOVER = Obstacle(
+    "no-failover",
+    "the replicas have cluster-replica-no-failover set",
+    "`ctl cluster failover REPLICA --force` promotes one.",
+)
+FULL_COVERAGE = Obstacle(
+    "full-coverage",
+    "their primaries work, but refuse clients while other slots are down",
+    "With cluster-require-full-coverage no, they would serve.",
+)
+TOO_FEW_REPLICAS = Obstacle(
+    "too-few-replicas",
+    "too few replicas are left to confirm writes; reads work",
+    "Add replicas, or set min-replicas-policy degrade.",
+)
+
+
+def obstacles(standings: Sequence[Standing]) -> list[Obstacle | None]:
+    """For each shard, what waiting cannot cure; None if it is available or may yet recover."""
+    voters, quorum = sum(bool(each.primary) for each in standings), len(standings) // 2 + 1
+    no_majority = None
+    if voters < quorum:
+        no_majority = Obstacle(
+            "no-majority",
+            f"clients reach {voters} of {count(len(standings), 'primary')}, and a majority is {quorum}",
+            "Spread the primaries over three places or more. `ctl cluster failover REPLICA --takeover` needs"
+            " no majority.",
+        )
+
+    def of_orphan(shard: Standing) -> Obstacle | None:
+        return (
+            NO_REPLICA if not shard.replicas else no_majority or (None if shard.candidates else NO_FAILOVER)
+        )
+
+    is_uncovered = any(of_orphan(shard) for shard in standings if not shard.primary)
+
+    def of(shard: Standing) -> Obstacle | None:
+        if shard.cause == "no-primary":
+            return of_orphan(shard)
+        if shard.cause == "coverage" and is_uncovered:
+            return FULL_COVERAGE
+        if shard.cause == "unconfirmed" and shard.replicas < shard.confirmations_needed:
+            return TOO_FEW_REPLICAS
+        return no_majority if shard.cause == "minority" else None
+
+    return [of(shard) for shard in standings]
+
+
+@dataclass(frozen=True, slots=True)
+class Gap:
+    """A time without writes, and why it began. `end_ms` is None if it never ends."""
+
+    begin_ms: int
+    end_ms: int | None
+    cause: Cause
+
+
+@dataclass(frozen=True, slots=True)
+class ShardReport:
+    """`shard` is the name of its first primary, `primary` that of its last. `lost_writes_ms` is how long the
+    first one, cut off, accepted writes that the fail-over discards.
+    """
+
+    shard: str
+    slots: SlotSet
+    primary: str
+    gaps: tuple[Gap, ...]
+    obstacle: Obstacle | None
+    lost_writes_ms: int
+
+    @property
+    def unavailable_ms(self) -> int | None:
+        """The sum of the gaps; None if the shard does not recover."""
+        return None if self.obstacle else sum((gap.end_ms or 0) - gap.begin_ms for gap in self.gaps)
+
+
+@dataclass(frozen=True, slots=True)
+class Traffic:
+    """What all nodes together send on the bus in a second, without TCP's overhead."""
+
+    messages_per_s: float
+    bytes_per_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """`idle` is the traffic before the fault, `traffic` that of each second after it, until `end_ms`."""
+
+    scenario: Scenario
+    shards: tuple[ShardReport, ...]
+    marks: tuple[Mark, ...]
+    milestones: tuple[Milestone, ...]
+    idle: Traffic
+    traffic: tuple[Traffic, ...]
+    end_ms: int
+
+    @property
+    def recovers(self) -> bool:
+        return not any(shard.obstacle for shard in self.shards)
+
+    @property
+    def recovered_ms(self) -> int | None:
+        """When the last gap ends: 0 if there is none, None if one never ends."""
+        ends = [gap.end_ms or 0 for shard in self.shards for gap in shard.gaps]
+        return max(ends, default=0) if self.recovers else None
+
+    @property
+    def peak(self) -> Traffic:
+        return max(self.traffic, key=lambda second: second.bytes_per_s)

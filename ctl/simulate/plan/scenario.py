@@ -1,0 +1,201 @@
+"""What a simulation runs: a cluster's nodes and settings, and the faults that hit them at one moment.
+
+A fault's target is a node, `host:HOST`, `zone:ZONE`, or `primaries:N` for that many primaries, or that
+percentage, drawn by the seed. Clients are on the side of the network that has the most primaries.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from random import Random
+from typing import Literal
+
+from ctl.inspection import Inspection
+from ctl.plan.failover import find_one
+from ctl.plan.findings.finding import names
+from ctl.plan.steps import ArgumentError, PlanError
+from ctl.simulate.plan.directives import settings_of
+from ctl.snapshot import Member
+from ctl.text import count, listed, slots_named
+from gossip.settings import Settings
+
+Kind = Literal["kill", "power-off", "pause", "cut-off"]
+VERBS: Mapping[Kind, str] = {"kill": "kill", "power-off": "power off", "pause": "pause", "cut-off": "cut off"}
+TARGETS = "A target is a node, host:HOST, zone:ZONE, primaries:N or primaries:N%."
+
+
+@dataclass(frozen=True, slots=True)
+class Question:
+    """`faults` are kinds with their comma-separated targets. `directives` override those of all nodes.
+    Without `duration_s` the faults are never healed.
+    """
+
+    faults: tuple[tuple[Kind, str], ...]
+    directives: Mapping[str, str]
+    duration_s: float | None
+    latency_ms: int
+    seed: int
+
+
+@dataclass(frozen=True, slots=True)
+class Fault:
+    """`target` is a phrase. The nodes of one cut-off still reach each other."""
+
+    kind: Kind
+    target: str
+    members: tuple[Member, ...]
+
+
+@dataclass(frozen=True)
+class Scenario:
+    """`settings` are by node id. The `absent` members are down from the start, and stay down."""
+
+    inspection: Inspection
+    question: Question
+    settings: Mapping[str, Settings]
+    absent: frozenset[Member]
+    faults: tuple[Fault, ...]
+    notes: tuple[str, ...]
+
+    @property
+    def members(self) -> tuple[Member, ...]:
+        return self.inspection.snapshot.members
+
+    @property
+    def title(self) -> str:
+        text = " and ".join(f"{VERBS[fault.kind]} {fault.target}" for fault in self.faults)
+        duration_s = self.question.duration_s
+        return text if duration_s is None else f"{text}, for {duration_s:g} s"
+
+    @cached_property
+    def node_timeout_ms(self) -> int:
+        """The longest of the nodes' time-outs."""
+        return max(each.node_timeout_ms for each in self.settings.values())
+
+    @cached_property
+    def out_of_reach(self) -> frozenset[Member]:
+        """The members that clients cannot reach while the faults last."""
+        stopped = {member for fault in self.faults if fault.kind != "cut-off" for member in fault.members}
+        sides = [set(fault.members) for fault in self.faults if fault.kind == "cut-off"]
+        everybody = set(self.members)
+        sides.insert(0, everybody.difference(*sides))
+        main = max(sides, key=lambda side: sum(bool(member.line.slots) for member in side - stopped))
+        return frozenset(everybody - (main - stopped))
+
+
+def plan_scenario(inspection: Inspection, question: Question) -> Scenario:
+    """Without faults, the first zone loses power; without zones, a primary is killed. Raises PlanError."""
+    snapshot = inspection.snapshot
+    absent = frozenset(m for m in snapshot.members if not m.healthy or m.link_state not in ("", "up"))
+    _require_served(inspection, absent)
+    settings = {
+        member.node_id: settings_of({**(inspection.facts_of(member).config or {}), **question.directives})
+        for member in snapshot.members
+        if member not in absent
+    }
+    rng = Random(question.seed)
+    faults: list[Fault] = []
+    hit: set[Member] = set()
+    asked = question.faults or (_usual_fault(inspection),)
+    parts = [part.strip() for _, text in asked for part in text.split(",")]
+    named = [_target(inspection, part, set(), rng) for part in parts if not part.startswith("primaries:")]
+    taken = {member for _, some in named for member in some}
+    for kind, text in asked:
+        targets = []
+        for part in text.split(","):
+            targets.append(_target(inspection, part.strip(), taken, rng))
+            taken.update(targets[-1][1])
+        members = tuple(dict.fromkeys(m for _, some in targets for m in some if m not in absent))
+        if not members:
+            raise ArgumentError(f"{text} is down already")
+        if twice := [member for member in members if member in hit]:
+            raise ArgumentError(f"{names(twice, 'is')} hit by two faults", "Name each node once.")
+        hit.update(members)
+        faults.append(Fault(kind, listed(phrase for phrase, _ in targets), members))
+    scenario = Scenario(inspection, question, settings, absent, tuple(faults), (*_notes(inspection, absent),))
+    if not scenario.out_of_reach - absent:
+        raise ArgumentError("no node is left on the other side of the cut", "Name fewer nodes.")
+    return scenario
+
+
+def _require_served(inspection: Inspection, absent: frozenset[Member]) -> None:
+    down = inspection.snapshot.uncovered | inspection.contested
+    for member in absent:
+        down |= member.line.slots
+    if down:
+        raise PlanError(
+            f"{slots_named(down, 'has')} no single working primary",
+            "A simulation starts from a cluster that serves all slots; see `ctl cluster check`.",
+        )
+
+
+def _usual_fault(inspection: Inspection) -> tuple[Kind, str]:
+    zones = {inspection.zone_of(member) for member in inspection.voters} - {""}
+    return ("power-off", f"zone:{min(zones)}") if len(zones) > 1 else ("kill", inspection.voters[0].node_id)
+
+
+def _target(
+    inspection: Inspection, text: str, taken: set[Member], rng: Random
+) -> tuple[str, Sequence[Member]]:
+    """A phrase for the target, and its members. Primaries are drawn from those that are not `taken`."""
+    members = inspection.snapshot.members
+    kind, _, name = text.partition(":")
+    if kind == "primaries":
+        drawn = _drawn([member for member in inspection.voters if member not in taken], name, rng)
+        return count(len(drawn), "primary"), drawn
+    places = {
+        "host": {member: member.host for member in members},
+        "zone": {member: inspection.zone_of(member) for member in members},
+    }
+    if kind in places:
+        if name and (there := [member for member, place in places[kind].items() if place == name]):
+            return f"{kind} {name}", there
+        known = listed(dict.fromkeys(filter(None, places[kind].values())))
+        none = "No node reports an availability-zone. With --nodes, give --zones."
+        raise ArgumentError(f"no {kind} {name!r} in the cluster", f"Its {kind}s: {known}." if known else none)
+    if not text:
+        raise ArgumentError("a target is empty", TARGETS)
+    try:
+        member = find_one(inspection.snapshot, text)
+    except ArgumentError as error:
+        meant = [f"Did you mean {kind}:{text}?" for kind, by in places.items() if text in by.values()]
+        raise ArgumentError(error.text, " ".join(meant or (TARGETS, error.hint))) from None
+    return member.name, [member]
+
+
+def _drawn(primaries: list[Member], text: str, rng: Random) -> list[Member]:
+    digits = text.removesuffix("%")
+    number = int(digits) if digits.isdecimal() and len(digits) < 6 else 0
+    if number and digits != text:
+        number = max(1, round(len(primaries) * number / 100)) if number <= 100 else 0
+    if not 0 < number <= len(primaries):
+        raise ArgumentError(
+            f"primaries:{text} needs a number from 1 to {len(primaries)}, or a percentage", TARGETS
+        )
+    return rng.sample(primaries, number)
+
+
+def _notes(inspection: Inspection, absent: frozenset[Member]) -> Iterator[str]:
+    members = inspection.snapshot.members
+    if absent:
+        gone = names((member for member in members if member in absent), "is")
+        yield f"{gone} down or not in sync now, and simulated as down."
+    present = [member for member in members if member not in absent]
+    if others := [member for member in present if not member.server.startswith("shoal")]:
+        yield (
+            f"{names(others, 'runs')} another server, but Shoal's logic is simulated. Redis and Valkey"
+            " notice a killed process only after the node time-out, and take longer to elect."
+        )
+    if strict := [member for member in present if _needs_replicas(inspection, member)]:
+        yield (
+            f"{names(strict, 'has')} min-replicas-to-write set, which is not simulated: a primary with too"
+            " few replicas refuses writes."
+        )
+    if unknown := [member for member in present if inspection.facts_of(member).config is None]:
+        yield f"The settings of {names(unknown)} cannot be read; the defaults are simulated."
+
+
+def _needs_replicas(inspection: Inspection, member: Member) -> bool:
+    return (inspection.facts_of(member).config or {}).get("min-replicas-to-write", "0") != "0"

@@ -1,0 +1,1 @@
+"""The servers and files that `import` and `verify` read."""

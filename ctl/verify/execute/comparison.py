@@ -1,0 +1,329 @@
+"""Compares a source with its copy, while clients may write to the source.
+
+The source is scanned for keys to compare, and then the copy for keys that only it has. Keys are compared in
+chunks, so memory does not depend on their number. A *round* compares a chunk:
+
+    read the source → wait until the copy has caught up → read the copy → read the source again
+
+It says something about a key only if both reads of the source agree: a counter that lags may equal its source
+by chance. While INFO shows no write at all, the source is *idle* and the first read is skipped.
+
+A key that is not found equal gets further rounds. It differs once the same two values have been seen several
+times in a row; once is not enough, since a key may change and change back. A key that keeps changing remains
+*undecided*, until `settle` compares it while the source's writes are paused.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from functools import partial
+
+import trio
+
+from ctl.backup.execute.take import Meter
+from ctl.backup.plan.backup import Transfer
+from ctl.backup.plan.selection import EVERYTHING, Selection
+from ctl.errors import CtlError
+from ctl.execute.lock import KEY as LOCK_KEY
+from ctl.snapshot import keys_by_database
+from ctl.verify.execute.content import content_of
+from ctl.verify.execute.reading import BATCH_BYTES, State, ask_keys, in_batches, read_definitions, read_states
+from ctl.verify.execute.side import Server
+from ctl.verify.plan import Content, Difference, Mismatch, Report, compare, compare_expiry
+from node.rdb.errors import RdbError
+from node.rdb.primitives import Reader
+from node.rdb.value import FOOTER_BYTES, TYPE_NAMES
+
+CHUNK_KEYS = 20_000
+UNDECIDED_MAX = 100_000
+ROUNDS, ROUNDS_IF_HUGE = 12, 3
+SIGHTINGS, SIGHTINGS_IF_IDLE = 7, 2
+ROUND_PAUSE_S = 0.02
+DEFINITIONS_PAUSE_S = 0.1  # primaries pass index definitions on to each other
+PTTL_TOLERANCE_MS = 2000
+_THREAD_BYTES = 1 << 16  # a larger payload is decoded in a thread, so that an import goes on meanwhile
+_WRITE_COUNTERS = (
+    *("rdb_changes_since_last_save", "rdb_last_save_time", "master_repl_offset"),
+    *("expired_keys", "evicted_keys", "run_id"),
+)
+_SINGLE_STRINGS = frozenset({0, 11, 16, 17, 20})  # a string, an intset, and the listpacks
+_STREAMS = frozenset(code for code, name in TYPE_NAMES.items() if name.startswith("stream"))
+
+Location = tuple[int, bytes]
+"""A database of the source, and a key."""
+
+
+@dataclass(slots=True)
+class _Suspect:
+    """A key that is not known to be equal. `seen` identifies the two values that gave the `mismatch`."""
+
+    rounds: int = 0
+    sightings: int = 0
+    seen: tuple[int, int] | None = None
+    mismatch: Mismatch | None = None
+    is_huge: bool = False
+
+
+@dataclass
+class Comparison:
+    """Call `run`; if keys remain undecided, pause the source's writes and call `settle`. Both raise CtlError.
+
+    `caught_up` returns once the copy has applied every write that the source had taken when it was called.
+    `ignores` takes a source's database and a key, and excludes keys beyond what `selection` does. With
+    `allows_extra`, the copy may have keys and definitions of its own. `node` names the copy in differences.
+    """
+
+    source: Server
+    copy: Server
+    caught_up: Callable[[], Awaitable[None]]
+    selection: Selection = EVERYTHING
+    allows_extra: bool = False
+    ttl_tolerance_ms: int = 0
+    ignores: Callable[[int, bytes], bool] | None = None
+    node: str = ""
+    report: Report = field(default_factory=Report)
+    _is_idle: bool = field(default=True, init=False)
+    _chunk: list[Location] = field(default_factory=list, init=False)
+    _suspects: dict[Location, _Suspect] = field(default_factory=dict, init=False)
+    _undecided: dict[Location, Difference] = field(default_factory=dict, init=False)
+
+    async def run(self, on_progress: Callable[[Transfer], None], title: str = "verifying") -> Report:
+        await self._scan(
+            self.source, self.selection.target_db, self._on_source_keys, Meter(on_progress, title)
+        )
+        if not self.allows_extra:
+            meter = Meter(on_progress, f"{title}: extra keys")
+            await self._scan(self.copy, self.selection.source_db, self._on_copy_keys, meter)
+        await self._recheck()
+        await self._compare_definitions()
+        self.report.undecided += self._undecided.values()
+        return self.report
+
+    @property
+    def is_settled(self) -> bool:
+        return not self._undecided
+
+    async def settle(self) -> Report:
+        """Compares the undecided keys again. It reads nothing else."""
+        ours = set(self._undecided.values())
+        self._suspects = {location: _Suspect() for location in self._undecided}
+        self._undecided, self._is_idle = {}, True
+        await self._recheck()
+        others = [each for each in self.report.undecided if each not in ours]
+        self.report.undecided = [*others, *self._undecided.values()]
+        return self.report
+
+    # --- finding keys
+
+    async def _scan(
+        self,
+        side: Server,
+        counterpart: Callable[[int], int | None],
+        on_keys: Callable[[int, list[bytes]], Awaitable[None]],
+        meter: Meter,
+    ) -> None:
+        def wants(db: int) -> bool:
+            return counterpart(db) is not None
+
+        async def take(db: int, keys: list[bytes]) -> None:
+            await on_keys(db, keys)
+            if len(self._chunk) >= CHUNK_KEYS:
+                await self._compare_chunk()
+            meter.add(0, len(keys))
+
+        counts = map(keys_by_database, (await side.infos("keyspace")).values())
+        meter.keys_total = sum(keys for each in counts for db, keys in each.items() if wants(db))
+        await side.scan(wants, take)
+        await self._compare_chunk()
+
+    def _selected(self, db: int, keys: list[bytes]) -> list[bytes]:
+        if self.selection.filters_keys:
+            keys = list(filter(self.selection.matches, keys))
+        return [key for key in keys if key != LOCK_KEY and not (self.ignores and self.ignores(db, key))]
+
+    async def _on_source_keys(self, db: int, keys: list[bytes]) -> None:
+        keys = self._selected(db, keys)
+        self.report.keys += len(keys)
+        self._chunk += [(db, key) for key in keys]
+
+    async def _on_copy_keys(self, copy_db: int, keys: list[bytes]) -> None:
+        db = self.selection.source_db(copy_db)
+        assert db is not None
+        keys = self._selected(db, keys)
+        if keys and await self.source.has_database(db):
+            [found] = await ask_keys(self.source, db, ["EXISTS"], keys)
+            keys = [key for key, exists in zip(keys, found, strict=True) if not exists]
+        self._chunk += [(db, key) for key in keys]
+
+    # --- rounds
+
+    async def _compare_chunk(self) -> None:
+        if self._chunk:
+            self._suspects |= await self._round(self._chunk)
+            self._chunk = []
+        if len(self._suspects) >= CHUNK_KEYS // 2:
+            await self._recheck()
+
+    async def _recheck(self) -> None:
+        while self._suspects:
+            if not self._is_idle:
+                await trio.sleep(ROUND_PAUSE_S)
+            self._suspects = await self._round(list(self._suspects))
+            for (db, key), suspect in list(self._suspects.items()):
+                is_brief = self._is_idle or suspect.is_huge
+                if suspect.mismatch and suspect.sightings >= (SIGHTINGS_IF_IDLE if is_brief else SIGHTINGS):
+                    self.report.add(Difference("key", key, *suspect.mismatch, db, self.node))
+                elif suspect.rounds >= (ROUNDS_IF_HUGE if suspect.is_huge else ROUNDS):
+                    self._undecided[db, key] = Difference(
+                        "key", key, "undecided", "keeps changing", db, self.node
+                    )
+                else:
+                    continue
+                del self._suspects[db, key]
+        if len(self._undecided) > UNDECIDED_MAX:
+            raise CtlError(
+                f"more than {UNDECIDED_MAX:,} keys change too often to be compared",
+                "Try again when there are fewer writes.",
+            )
+
+    async def _round(self, locations: list[Location]) -> dict[Location, _Suspect]:
+        """Returns the keys that were not found equal."""
+        batches = []
+        for db in {db for db, _ in locations}:
+            keys = [key for its_db, key in locations if its_db == db]
+            batches += [(db, batch) for batch in await in_batches(self.source, db, keys)]
+        while True:
+            was_idle, writes = self._is_idle, await self._writes()
+            first_reads = [None if was_idle else await self._fingerprints(*batch) for batch in batches]
+            await self.caught_up()
+            suspects: dict[Location, _Suspect] = {}
+            tolerated: list[str] = []
+            for batch, first_read in zip(batches, first_reads, strict=True):
+                suspects |= await self._compare_batch(*batch, first_read, tolerated)
+            self._is_idle = writes is not None and writes == await self._writes()
+            if self._is_idle or not was_idle:
+                self.report.tolerated.update(tolerated)
+                return suspects
+
+    async def _writes(self) -> list[str | None] | None:
+        """Counters of which one changes with any write to the source; None if it does not report them."""
+        counters = [
+            info.get(name) for info in (await self.source.infos()).values() for name in _WRITE_COUNTERS
+        ]
+        return None if None in counters else counters
+
+    async def _fingerprints(self, db: int, keys: list[bytes]) -> list[int]:
+        return list(map(self._fingerprint, await read_states(self.source, db, keys)))
+
+    def _fingerprint(self, state: State) -> int:
+        """Changes when the key does. A consumer that merely polls changes a stream's payload too."""
+        value, expiry_ms = state
+        if type(value) is bytes and value[0] in _STREAMS and len(value) < _THREAD_BYTES:
+            value = content_of(value, 0)
+        return hash((value, expiry_ms > 0 if self._tolerance_ms else expiry_ms))
+
+    async def _compare_batch(
+        self, db: int, keys: list[bytes], first_read: list[int] | None, tolerated: list[str]
+    ) -> dict[Location, _Suspect]:
+        copies = await read_states(self.copy, self.selection.target_db(db) or 0, keys)
+        originals = await read_states(self.source, db, keys)
+        suspects = {}
+        for at, (original, copy) in enumerate(zip(originals, copies, strict=True)):
+            is_stable = first_read is None or first_read[at] == self._fingerprint(original)
+            if is_stable and original[1] == copy[1] and _same_bytes(original[0], copy[0]):
+                continue
+            before = self._suspects.get((db, keys[at])) or _Suspect()
+            suspect = _Suspect(before.rounds + 1, is_huge=len(original[0] or b"") > BATCH_BYTES)
+            if is_stable:
+                suspect.mismatch = await self._mismatch(original, copy, tolerated)
+                if suspect.mismatch is None:
+                    continue
+                suspect.seen = self._fingerprint(original), self._fingerprint(copy)
+                suspect.sightings = before.sightings + 1 if suspect.seen == before.seen else 1
+            suspects[db, keys[at]] = suspect
+        return suspects
+
+    async def _mismatch(self, original: State, copy: State, tolerated: list[str]) -> Mismatch | None:
+        """What has expired by the clock of either side counts as absent on both."""
+        now_ms = max(self.source.now_ms, self.copy.now_ms)
+        expected, found = await _content(original, now_ms), await _content(copy, now_ms)
+        mismatch = compare(expected, found, exact=self._is_exact)
+        if mismatch or expected is None or found is None:
+            return mismatch
+        mismatch = compare_expiry(original[1], copy[1], now_ms, self._tolerance_ms)
+        if not mismatch and expected.inexact and expected.inexact != found.inexact:
+            tolerated.append(expected.inexact[0])
+        return mismatch
+
+    @property
+    def _is_exact(self) -> bool:
+        return self.source.is_shoal and self.copy.is_shoal
+
+    @property
+    def _tolerance_ms(self) -> int:
+        is_absolute = self.source.has_expiretime and self.copy.has_expiretime
+        return max(self.ttl_tolerance_ms, 0 if is_absolute else PTTL_TOLERANCE_MS)
+
+    # --- functions and indexes
+
+    async def _compare_definitions(self) -> None:
+        """Reports the definitions that differ in every round."""
+        differences = await self.different_definitions()
+        for _ in range(ROUNDS):
+            if differences:
+                await trio.sleep(DEFINITIONS_PAUSE_S)
+                names = {each[:2] for each in differences}
+                differences = [each for each in await self.different_definitions() if each[:2] in names]
+        for difference in differences:
+            self.report.add(difference)
+
+    async def different_definitions(self) -> list[Difference]:
+        """Every primary of the copy must have what any primary of the source has."""
+        read = partial(read_definitions, indexes=self.selection.target_db(0) == 0)
+        sources = await self.source.on_each(partial(read, self.source))
+        await self.caught_up()
+        copies = await self.copy.on_each(partial(read, self.copy))
+        expected = {name: content for each in sources.values() for name, content in each.contents.items()}
+        self.report.indexes = sum(subject == "index" for subject, _ in expected)
+        self.report.libraries = sum(subject == "library" for subject, _ in expected)
+        names = set(expected).union(*(each.contents for each in copies.values()))
+        if silent := [node for node, each in (sources | copies).items() if not each.is_complete]:
+            self.report.unlisted = f"search aliases and dictionaries, which {silent[0]} does not list"
+            names = {name for name in names if name[0] not in ("alias", "dictionary")}
+        differences = []
+        for name in sorted(names):
+            by_node = {
+                str(node): compare(expected.get(name), found.contents.get(name), exact=self._is_exact)
+                for node, found in copies.items()
+            }
+            if len(alike := set(by_node.values())) == 1:
+                by_node = {self.node: alike.pop()}
+            for node, each in by_node.items():
+                if each is not None and not (self.allows_extra and each.kind == "extra"):
+                    differences.append(Difference(name[0], name[1], each.kind, each.detail, node=node))
+        return differences
+
+
+def _same_bytes(one: object, other: object) -> bool:
+    """Whether two payloads are equal apart from their footers and the compression of a single string."""
+    if type(one) is not bytes or type(other) is not bytes:
+        return one == other
+    if one[:-FOOTER_BYTES] == other[:-FOOTER_BYTES]:
+        return True
+    is_single = one[0] == other[0] and one[0] in _SINGLE_STRINGS
+    try:
+        return is_single and Reader(one, 1).read_string() == Reader(other, 1).read_string()
+    except RdbError:
+        return False
+
+
+async def _content(state: State, now_ms: int) -> Content | None:
+    value, expiry_ms = state
+    if expiry_ms != -1 and expiry_ms <= now_ms:
+        return None
+    if not isinstance(value, bytes):
+        return value
+    if len(value) < _THREAD_BYTES:
+        return content_of(value, now_ms)
+    return await trio.to_thread.run_sync(content_of, value, now_ms)

@@ -1,0 +1,103 @@
+"""Verifies a cluster against files or a backup.
+
+A temporary node on this machine loads the data, one shard of a backup at a time, and is then compared like
+any other source. Files are read as `import` reads them. All functions raise CtlError.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import asynccontextmanager
+from functools import partial
+from pathlib import Path
+
+from trio.lowlevel import checkpoint
+
+from ctl.backup.execute import files as backup
+from ctl.backup.execute.restore.trial import KEY_BYTES, start_temporary_node, temporary_home
+from ctl.backup.execute.take import Meter
+from ctl.backup.plan.backup import MANIFEST, Ownership, Transfer
+from ctl.backup.plan.selection import EVERYTHING
+from ctl.errors import CtlError
+from ctl.execute.fleet import Fleet
+from ctl.importing.execute.file import files_of, look_at_files
+from ctl.sources.execute.defaults import defaults_of
+from ctl.verify.execute.reading import read_definitions
+from ctl.verify.execute.run import Verification
+from ctl.verify.execute.side import Cluster, Server, open_cluster, open_server
+from ctl.verify.plan import NOT_IN_SOURCE, Report, Subject
+from node.base.free_memory import free_bytes
+
+OnProgress = Callable[[Transfer], None]
+
+
+async def verify_path(job: Verification, path: Path, on_progress: OnProgress) -> Report:
+    async with Fleet(job.credentials) as fleet:
+        cluster = await open_cluster(fleet, job.seeds, job.timeout_s)
+        verify = _verify_backup if (path / MANIFEST).is_file() else _verify_files
+        return await verify(job, cluster, path, on_progress)
+
+
+async def _verify_files(job: Verification, cluster: Cluster, path: Path, on_progress: OnProgress) -> Report:
+    async with temporary_home() as scratch:
+        defaults = partial(defaults_of, job.seeds, job.credentials)
+        origin = await look_at_files(str(path), files_of(path), EVERYTHING, scratch, on_progress, defaults)
+        contents = origin.contents
+        assert contents is not None
+        Meter(on_progress, "loading").add(0)
+        async with _loaded(job, path, contents.snapshot, origin.keys or 0, origin.databases) as source:
+            report = await job.comparison(source, cluster, checkpoint).run(on_progress)
+    report.unread += [contents.torn] if contents.torn else []
+    report.unread += [f"{what}: {why}" for what, why in contents.skipped.items()]
+    return report
+
+
+async def _verify_backup(job: Verification, cluster: Cluster, path: Path, on_progress: OnProgress) -> Report:
+    manifest, report = backup.read_manifest(path), Report()
+    await Meter(on_progress, "checking", manifest.size_bytes).in_thread(
+        partial(backup.verify, path, manifest)
+    )
+    defined: set[tuple[Subject, bytes]] = set()
+    for number, shard in enumerate(manifest.shards, 1):
+        title, file = f"shard {number} of {len(manifest.shards)}", path / shard.file
+        if not shard.has_unsharded and not cluster.snapshot.unsharded:
+            cluster.slots = shard.slot_set  # keys have the same slots on both sides
+        Meter(on_progress, f"loading {title}").add(0)
+        async with _loaded(job, file, file, shard.keys, map(int, shard.databases)) as source:
+            comparison = job.comparison(source, cluster, checkpoint)
+            comparison.ignores, comparison.report = partial(_is_elsewhere, shard.ownership), report
+            await comparison.run(on_progress, f"verifying {title}")
+            defined.update((await read_definitions(source, source.nodes[0], indexes=True)).contents)
+    # A restore gives every primary the definitions of all shards.
+    extra = [each for each in report.differences if (each.kind, each.detail) == NOT_IN_SOURCE]
+    for difference in [each for each in extra if each[:2] in defined]:
+        report.differences.remove(difference)
+        report.counts["extra"] -= 1
+    return report
+
+
+def _is_elsewhere(owned: Ownership, db: int, key: bytes) -> bool:
+    return not owned.has(db, key)
+
+
+@asynccontextmanager
+async def _loaded(
+    job: Verification, name: Path, rdb: Path | None, keys: int, databases: Iterable[int]
+) -> AsyncIterator[Server]:
+    needed, free = KEY_BYTES * keys + (rdb.stat().st_size if rdb else 0), free_bytes()
+    if free is not None and needed > free:
+        raise CtlError(
+            f"loading {name} takes about {needed >> 20:,} MB of memory, and {free >> 20:,} MB are free",
+            "Run ctl on a larger machine, or load the file into a server and name that as the source.",
+        )
+    directives = [("cluster-enabled", "no"), ("rdb-version-check", "relaxed")]
+    directives.append(("databases", str(1 + max([15, *databases]))))
+    async with temporary_home() as home:
+        try:
+            node = await start_temporary_node(home, directives, rdb)
+        except CtlError as error:
+            raise CtlError(
+                f"{name} cannot be loaded: {error.text.rpartition('cannot be loaded: ')[2]}"
+            ) from error
+        async with Fleet(node.credentials) as fleet:
+            yield await open_server(fleet, node.addresses[0], job.timeout_s)

@@ -1,0 +1,161 @@
+"""Reads keys, function libraries and search definitions from one side. All functions raise CtlError."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from ctl.snapshot import Address
+from ctl.verify.execute.content import MODULE_HEAD_BYTES, digest
+from ctl.verify.execute.side import Command, Server, errors_in, refusal
+from ctl.verify.plan import Content, Definitions, Subject
+from node.rdb.foreign import MODULE, kind_of
+from node.rdb.primitives import Reader
+from node.resp.client import ReplyError
+
+BATCH_KEYS = 2000
+BATCH_BYTES = 8 << 20
+_UNKNOWN_BYTES = BATCH_BYTES // 64  # assumed of each key if MEMORY USAGE is refused
+_SERIES_PER_BATCH, _SAMPLES_PER_PAGE = 50, 2000
+_SERIES_SETTINGS = (b"retentionTime", b"sourceKey")
+_INDEX_SETTINGS = (b"key_type", b"filter")
+_FIELD_SETTINGS = (b"identifier", b"attribute", b"type")
+
+State = tuple[bytes | Content | None, int]
+"""A key's DUMP payload or content, and the reply of PEXPIRETIME."""
+ABSENT: State = (None, -2)
+
+
+async def ask_keys(side: Server, db: int, names: Sequence[str], keys: Sequence[bytes]) -> list[list[Any]]:
+    """Like `Server.for_keys`, but an error reply is raised."""
+    columns = await side.for_keys(db, names, keys)
+    for name, column in zip(names, columns, strict=True):
+        if errors := errors_in(column):
+            raise refusal(side.nodes[0], name, errors[0])
+    return columns
+
+
+async def in_batches(side: Server, db: int, keys: list[bytes]) -> list[list[bytes]]:
+    """Splits keys so that a batch's values strain neither ctl's memory nor the server's output buffer."""
+    batches: list[list[bytes]] = []
+    has_database = await side.has_database(db)
+    for at in range(0, len(keys), BATCH_KEYS):
+        some, room = keys[at : at + BATCH_KEYS], -1
+        [sizes] = await side.for_keys(db, ["MEMORY USAGE"], some) if has_database else [[None] * len(some)]
+        for key, reply in zip(some, sizes, strict=True):
+            size = reply if type(reply) is int else _UNKNOWN_BYTES
+            if size > room:
+                batches.append([])
+                room = BATCH_BYTES
+            batches[-1].append(key)
+            room -= size
+    return batches
+
+
+async def read_states(side: Server, db: int, keys: Sequence[bytes]) -> list[State]:
+    if not await side.has_database(db):
+        return [ABSENT] * len(keys)
+    values, expiries = await ask_keys(
+        side, db, ["DUMP", "PEXPIRETIME" if side.has_expiretime else "PTTL"], keys
+    )
+    if not side.has_expiretime:
+        expiries = [ms if ms < 0 else side.now_ms + ms for ms in expiries]
+    series = [at for at, value in enumerate(values) if value and value[0] == MODULE and _is_series(value)]
+    for start in range(0, len(series), _SERIES_PER_BATCH):
+        some = series[start : start + _SERIES_PER_BATCH]
+        contents = await _read_series(side, db, [keys[at] for at in some])
+        for at in some:
+            values[at] = contents.get(keys[at])
+    return list(zip(values, expiries, strict=True))
+
+
+def _is_series(payload: bytes) -> bool:
+    return kind_of(Reader(payload[1:MODULE_HEAD_BYTES])).endswith("TSDB-TYPE")
+
+
+async def _read_series(side: Server, db: int, keys: list[bytes]) -> dict[bytes, Content]:
+    """Reads time series by commands: Redis's payloads lack the rules, and chunks depend on history."""
+
+    async def ask(commands: dict[bytes, Command]) -> dict[bytes, Any]:
+        """Leaves out the keys that are no longer time series."""
+        found = {}
+        for key, reply in zip(commands, await side.send(db, [*commands], [*commands.values()]), strict=True):
+            if not isinstance(reply, ReplyError):
+                found[key] = reply
+            elif "WRONGTYPE" not in reply.text and "TSDB" not in reply.text:
+                raise refusal(side.nodes[0], str(commands[key][0]), reply)
+        return found
+
+    infos = {key: _pairs(info) for key, info in (await ask({key: ("TS.INFO", key) for key in keys})).items()}
+    starts, digests, lengths = (dict.fromkeys(infos, 0) for _ in range(3))
+    while starts:
+        pages = await ask(
+            {key: ("TS.RANGE", key, at, "+", "COUNT", _SAMPLES_PER_PAGE) for key, at in starts.items()}
+        )
+        starts = {key: page[-1][0] + 1 for key, page in pages.items() if len(page) == _SAMPLES_PER_PAGE}
+        for key, page in pages.items():
+            digests[key] += digest((time_ms, float(value)) for time_ms, value in page)
+            lengths[key] += len(page)
+    return {
+        key: Content(
+            "TSDB-TYPE", (("value", digests[key]), ("definition", _series_settings(info))), lengths[key]
+        )
+        for key, info in infos.items()
+    }
+
+
+def _series_settings(info: dict[bytes, Any]) -> int:
+    ignored = int(info.get(b"ignoreMaxTimeDiff", 0)), float(info.get(b"ignoreMaxValDiff", 0))
+    settings = [*map(info.get, _SERIES_SETTINGS), info.get(b"duplicatePolicy") or b"block", ignored]
+    return digest([settings, *info[b"labels"], *info[b"rules"]])
+
+
+def _pairs(reply: list[Any]) -> dict[bytes, Any]:
+    return {name: value for name, value in zip(reply[::2], reply[1::2], strict=False) if type(name) is bytes}
+
+
+async def read_definitions(side: Server, node: Address, *, indexes: bool) -> Definitions:
+    async def listing(*command: str | bytes) -> list[Any]:
+        """Empty if the server lacks the feature, or the index has just been dropped."""
+        [reply] = await side.ask(node, [command])
+        if not isinstance(reply, ReplyError):
+            return list(reply)
+        if any(sign in reply.text.lower() for sign in ("unknown", "not found", "no such index")):
+            return []
+        raise refusal(node, str(command[0]), reply)
+
+    found: dict[tuple[Subject, bytes], Content] = {}
+    for library in map(_pairs, await listing("FUNCTION", "LIST", "WITHCODE")):
+        code = hash(library[b"library_code"])
+        found["library", library[b"library_name"]] = Content("library", (("definition", code),))
+    if not indexes:
+        return Definitions(found)
+    for name in await listing("FT._LIST"):
+        if info := _pairs(await listing("FT.INFO", name)):
+            found["index", name] = _index(info, _pairs(await listing("FT.SYNDUMP", name)))
+    [names] = await side.ask(node, [("FT._NAMES",)])
+    if isinstance(names, ReplyError):
+        if names.code not in ("ERR", "NOPERM"):
+            raise refusal(node, "FT._NAMES", names)
+        lacks_search = bool(errors_in(await side.ask(node, [("FT._LIST",)])))
+        return Definitions(found, is_complete=lacks_search)
+    aliases, dictionaries = names
+    for alias, index in aliases:
+        found["alias", alias] = Content("alias", (("definition", hash(index)),))
+    for name in dictionaries:
+        if words := frozenset(await side.call(node, "FT.DICTDUMP", name)):
+            found["dictionary", name] = Content("dictionary", (), words=words)
+    return Definitions(found)
+
+
+def _index(info: dict[bytes, Any], synonyms: dict[bytes, Any]) -> Content:
+    """Servers and their versions list different options in FT.INFO, so the options are inexact."""
+    definition = _pairs(info[b"index_definition"])
+    parts = (
+        [*map(definition.get, _INDEX_SETTINGS), digest(filter(None, definition.get(b"prefixes", ())))],
+        digest([*map(_pairs(field).get, _FIELD_SETTINGS)] for field in info[b"attributes"]),
+        digest((term, group) for term, groups in synonyms.items() for group in groups),
+        digest(info.get(b"stopwords_list", ())),
+    )
+    options = digest([definition, info[b"attributes"], info.get(b"index_options")])
+    return Content("index", (("definition", digest([parts])),), inexact=("index options", options))

@@ -1,0 +1,160 @@
+"""Verifies a cluster against a server or another cluster, or its replicas against their primaries."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
+from functools import partial
+
+import trio
+
+from ctl.backup.plan.backup import Transfer, changed, opened
+from ctl.backup.plan.selection import EVERYTHING, Selection
+from ctl.errors import CtlError, UsageError
+from ctl.execute.fleet import Credentials, Fleet
+from ctl.execute.gather import gather, some_are_silent
+from ctl.importing.execute.run import at_source
+from ctl.snapshot import Address
+from ctl.text import listed
+from ctl.verify.execute.comparison import Comparison
+from ctl.verify.execute.side import Cluster, Info, Server, open_cluster, open_server, open_source
+from ctl.verify.plan import Report
+
+POLL_S = 0.005
+UNPAUSE_S = 5.0
+
+
+@dataclass(frozen=True, slots=True)
+class Verification:
+    """The cluster to verify, and how. With `allows_extra` it may have more than the source. `pause_s` is how
+    long the source's writes may be paused to compare the keys that keep changing.
+    """
+
+    seeds: tuple[Address, ...]
+    credentials: Credentials
+    selection: Selection = EVERYTHING
+    allows_extra: bool = False
+    timeout_s: float = 60.0
+    pause_s: float | None = None
+    ttl_tolerance_ms: int = 0
+
+    def comparison(
+        self, source: Server, copy: Server, caught_up: Callable[[], Awaitable[None]]
+    ) -> Comparison:
+        return Comparison(source, copy, caught_up, self.selection, self.allows_extra, self.ttl_tolerance_ms)
+
+
+@asynccontextmanager
+async def comparing(
+    job: Verification,
+    node: Address,
+    credentials: Credentials,
+    caught_up: Callable[[], Awaitable[None]] | None = None,
+) -> AsyncIterator[Comparison]:
+    """A comparison of the server or cluster at `node` with the cluster, on connections of its own.
+
+    An import passes its own `caught_up` (see `Comparison`), and cuts over like this:
+
+        async with comparing(job, node, credentials, caught_up) as comparison:
+            report = await comparison.run(on_progress)  # stop if report.differences
+            ...                                         # pause the source's writes
+            report = await comparison.settle()          # stop unless report.is_equal
+    """
+    async with Fleet(credentials) as theirs, Fleet(job.credentials) as ours:
+        with at_source(credentials):
+            source = await open_source(theirs, node, job.timeout_s)
+        cluster = await open_cluster(ours, job.seeds, job.timeout_s)
+        if isinstance(source, Cluster) and set(source.nodes) & set(cluster.nodes):
+            raise UsageError(
+                "source and target are the same cluster",
+                "Name the target with --addr or --dir. Leave the source out to verify replicas.",
+            )
+        caught_up = caught_up or partial(_imports_caught_up, source)
+        yield job.comparison(source, cluster, caught_up)
+
+
+async def verify_server(
+    job: Verification, node: Address, credentials: Credentials, on_progress: Callable[[Transfer], None]
+) -> Report:
+    """Raises CtlError."""
+    async with comparing(job, node, credentials) as comparison:
+        await comparison.run(on_progress)
+        await _settle(comparison, job.pause_s)
+        return comparison.report
+
+
+async def verify_replicas(job: Verification, on_progress: Callable[[Transfer], None]) -> Report:
+    """Raises CtlError, also if a replica cannot be compared."""
+    report = Report()
+    async with Fleet(job.credentials) as fleet:
+        snapshot = await gather(fleet, job.seeds)
+        if snapshot.unreachable:
+            raise some_are_silent(snapshot.unreachable)
+        if not snapshot.replicas:
+            raise CtlError("the cluster has no replicas to compare", "Name a source to compare it with.")
+        _require_stable(opened(snapshot))
+        for primary in snapshot.primaries:
+            for replica in snapshot.replicas_of(primary.node_id):
+                if primary.address is None or replica.address is None or replica.link_state != "up":
+                    raise CtlError(
+                        f"{replica.name} is not in sync with {primary.name}", "`ctl cluster check` says more."
+                    )
+                source = await open_server(fleet, primary.address, job.timeout_s)
+                copy = await open_server(fleet, replica.address, job.timeout_s)
+                comparison = job.comparison(source, copy, partial(_replica_caught_up, source, copy))
+                comparison.node, comparison.report = replica.name, report
+                await comparison.run(on_progress, f"verifying {replica.name}")
+                await _settle(comparison, job.pause_s)
+        _require_stable(changed(snapshot, await gather(fleet, job.seeds)))
+    if alone := [m.name for m in snapshot.primaries if m.line.slots and not snapshot.replicas_of(m.node_id)]:
+        report.notes.append(f"{listed(alone, 'has')} no replica to compare.")
+    return report
+
+
+def _require_stable(change: str | None) -> None:
+    if change is not None:
+        raise CtlError(f"replicas cannot be compared while the cluster changes: {change}", "Try again later.")
+
+
+async def _settle(comparison: Comparison, pause_s: float | None) -> None:
+    if pause_s is None or comparison.is_settled:
+        return
+    source = comparison.source
+    try:
+        await source.on_each(
+            lambda node: source.call(node, "CLIENT", "PAUSE", round(pause_s * 1000), "WRITE")
+        )
+        await comparison.settle()
+    finally:
+        with trio.move_on_after(UNPAUSE_S, shield=True), suppress(CtlError):  # the pause also ends by itself
+            await source.on_each(lambda node: source.ask(node, [("CLIENT", "UNPAUSE")]))
+
+
+async def _replica_caught_up(primary: Server, replica: Server) -> None:
+    [goal] = (await primary.infos("replication")).values()
+    await _wait(replica, lambda _, info: _offset(info) >= _offset(goal), f"the replica {replica.nodes[0]}")
+
+
+async def _imports_caught_up(source: Server) -> None:
+    """Waits for the imports that other ctl processes run. The source lists them as replicas on port 0."""
+    goals = await source.infos("replication")
+
+    def is_done(node: Address, info: Info) -> bool:
+        lines = (text for name, text in info.items() if name.startswith("slave") and ",port=0," in text)
+        offsets = (int(line.partition("offset=")[2].partition(",")[0] or 0) for line in lines)
+        return not any(0 < offset < _offset(goals.get(node, {})) for offset in offsets)
+
+    await _wait(source, is_done, "the running import")
+
+
+def _offset(info: Info) -> int:
+    return int(info.get("master_repl_offset", 0))
+
+
+async def _wait(side: Server, is_done: Callable[[Address, Info], bool], who: str) -> None:
+    deadline = trio.current_time() + side.timeout_s
+    while not all(is_done(*each) for each in (await side.infos("replication")).items()):
+        if trio.current_time() > deadline:
+            raise CtlError(f"{who} has not caught up within {side.timeout_s:g} s", "Give a longer --timeout.")
+        await trio.sleep(POLL_S)

@@ -1,0 +1,277 @@
+"""One side of a comparison: a server or a cluster, read with ordinary commands while it serves clients."""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+import trio
+
+from ctl.errors import CtlError, UnreachableError
+from ctl.execute.fleet import PASSING_ERRORS, Fleet, concurrently
+from ctl.execute.gather import gather, hint_for, refused
+from ctl.execute.routes import Routes
+from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info, server_name
+from ctl.text import slots_named
+from gossip.slots import SLOT_COUNT, SlotSet
+from node.engine.core.crc16 import key_slot
+from node.resp.client import LinkError, ReplyError, encode_command
+
+SCAN_KEYS = 2000
+RETRY_S = 0.1
+ALL_SLOTS = SlotSet.from_ranges([(0, SLOT_COUNT - 1)])
+_REDIRECTIONS = ("MOVED", "ASK", *PASSING_ERRORS)
+
+Command = tuple[bytes | str | int, ...]
+Info = Mapping[str, str]
+OnKeys = Callable[[int, list[bytes]], Awaitable[None]]
+
+
+class NodeLostError(UnreachableError):
+    """A node does not answer, or cannot serve just now. In a cluster, another one may take over."""
+
+
+class Server:
+    """A single server, or one node of a cluster by itself. All methods raise CtlError."""
+
+    def __init__(self, fleet: Fleet, node: Address, timeout_s: float) -> None:
+        self.nodes: tuple[Address, ...] = (node,)
+        self.timeout_s = timeout_s
+        self.is_shoal = False
+        self.has_expiretime = True
+        self._fleet = fleet
+        self._clock_offset_ms = 0
+        self._database_count = 0
+        self._prelude: list[Command] = []
+
+    async def open(self) -> None:
+        """Finds out what the servers support."""
+        infos = list((await self.infos()).values())
+        self.is_shoal = all(server_name(info).lower().startswith("shoal") for info in infos)
+        self.has_expiretime = all(int(info.get("redis_version", "7").split(".")[0]) >= 7 for info in infos)
+        if server_us := max(int(info.get("server_time_usec", 0)) for info in infos):
+            self._clock_offset_ms = server_us // 1000 - time.time_ns() // 1_000_000
+        if await self.ask(self.nodes[0], [no_touch := ("CLIENT", "NO-TOUCH", "ON")]) == [b"OK"]:
+            self._prelude.append(no_touch)
+        if infos[0].get("cluster_enabled") == "1" and infos[0].get("role") == "slave":
+            self._prelude.append(("READONLY",))
+
+    @property
+    def now_ms(self) -> int:
+        """The time by the servers' clock."""
+        return time.time_ns() // 1_000_000 + self._clock_offset_ms
+
+    async def ask(self, node: Address, commands: Sequence[Command], db: int = 0) -> list[Any]:
+        """One node's replies, including errors."""
+        return await self._exchange(node, db, b"".join(map(encode_command, commands)), len(commands))
+
+    async def _exchange(self, node: Address, db: int, request: bytes, count: int) -> list[Any]:
+        request = b"".join([*map(encode_command, self._prelude), request])
+        try:
+            client = await self._fleet.client(node, db=db)
+            replies = await client.exchange(request, len(self._prelude) + count, self.timeout_s)
+        except LinkError as error:
+            raise NodeLostError(str(error), hint_for(error.reason)) from error
+        except ReplyError as error:
+            raise refused(node, f"database {db}" if db else "the password", error) from error
+        return replies[len(self._prelude) :]
+
+    async def call(self, node: Address, *command: bytes | str | int, db: int = 0) -> Any:
+        [reply] = await self.ask(node, [command], db)
+        if isinstance(reply, ReplyError):
+            raise refusal(node, str(command[0]), reply)
+        return reply
+
+    async def on_each(self, read: Callable[[Address], Awaitable[Any]]) -> dict[Address, Any]:
+        """Calls `read` for all nodes at once."""
+        results = dict.fromkeys(self.nodes)
+
+        async def one(node: Address) -> None:
+            results[node] = await read(node)
+
+        await concurrently(partial(one, node) for node in results)
+        return results
+
+    async def infos(self, *sections: str) -> dict[Address, Info]:
+        return await self.on_each(partial(self._info, sections))
+
+    async def _info(self, sections: Iterable[str], node: Address) -> Info:
+        return parse_info((await self.call(node, "INFO", *sections)).decode(errors="replace"))
+
+    async def has_database(self, db: int) -> bool:
+        async def has(node: Address) -> bool:
+            reply, _ = await self.ask(node, [("SELECT", db), ("SELECT", 0)])
+            if isinstance(reply, ReplyError) and reply.code != "ERR":
+                raise refusal(node, "SELECT", reply)
+            return not isinstance(reply, ReplyError)
+
+        if db >= self._database_count and (db == 0 or all((await self.on_each(has)).values())):
+            self._database_count = db + 1
+        return db < self._database_count
+
+    async def send(self, db: int, keys: Sequence[bytes], commands: Sequence[Command]) -> list[Any]:
+        """Sends each command to the node that has its key. Returns the replies, including errors."""
+        assert len(keys) == len(commands)
+        return await self.ask(self.nodes[0], commands, db)
+
+    async def for_keys(self, db: int, names: Sequence[str], keys: Sequence[bytes]) -> list[list[Any]]:
+        """For each named command, its reply for each key. It costs a fraction of what `send` does."""
+        return await self._for_keys_at(self.nodes[0], db, names, keys)
+
+    async def _for_keys_at(
+        self, node: Address, db: int, names: Sequence[str], keys: Sequence[bytes]
+    ) -> list[list[Any]]:
+        bulks, count = [b"", *[b"$%d\r\n%b\r\n" % (len(key), key) for key in keys]], len(keys)
+        heads = (encode_command([*name.split(), ""]).removesuffix(b"$0\r\n\r\n") for name in names)
+        replies = await self._exchange(
+            node, db, b"".join(head.join(bulks) for head in heads), len(names) * count
+        )
+        return [replies[at * count : (at + 1) * count] for at in range(len(names))]
+
+    async def scan(self, wants: Callable[[int], bool], on_keys: OnKeys) -> None:
+        """Calls `on_keys` at least once with every key that exists throughout in a wanted database."""
+        await self._scan_node(self.nodes[0], wants, on_keys)
+
+    async def _scan_node(self, node: Address, wants: Callable[[int], bool], on_keys: OnKeys) -> None:
+        for db in filter(wants, keys_by_database(await self._info(["keyspace"], node))):
+            cursor = None
+            while cursor != b"0":
+                cursor, keys = await self.call(node, "SCAN", cursor or 0, "COUNT", SCAN_KEYS, db=db)
+                await on_keys(db, keys)
+
+
+class Cluster(Server):
+    """The primaries of a cluster, through fail-overs and slot migrations. `scan` covers at least `slots`."""
+
+    def __init__(self, fleet: Fleet, snapshot: ClusterSnapshot, timeout_s: float) -> None:
+        super().__init__(fleet, snapshot.views[0].address, timeout_s)
+        self.slots = ALL_SLOTS
+        self._learn(snapshot)
+
+    def _learn(self, snapshot: ClusterSnapshot) -> None:
+        self.snapshot = snapshot
+        self._routes = Routes(self._fleet, snapshot, lambda: None, patience_s=self.timeout_s)
+        owners = (member for member in snapshot.primaries if member.line.slots)
+        self.nodes = tuple(member.address for member in owners if member.address) or self.nodes
+
+    async def _refresh(self) -> None:
+        self._learn(await gather(self._fleet, [view.address for view in self.snapshot.views]))
+
+    async def on_each(self, read: Callable[[Address], Awaitable[Any]]) -> dict[Address, Any]:
+        deadline = trio.current_time() + self.timeout_s
+        while True:
+            try:
+                return await super().on_each(read)
+            except NodeLostError:
+                if trio.current_time() > deadline:
+                    raise
+            await trio.sleep(RETRY_S)
+            await self._refresh()
+
+    async def send(self, db: int, keys: Sequence[bytes], commands: Sequence[Command]) -> list[Any]:
+        answers = await self._routes.send([self._routes.slot_of(db, key) for key in keys], commands, db=db)
+        return [answer.reply for answer in answers]
+
+    async def for_keys(self, db: int, names: Sequence[str], keys: Sequence[bytes]) -> list[list[Any]]:
+        slots = map(partial(self._routes.slot_of, db) if db else key_slot, keys)
+        by_node: dict[Address, list[bytes]] = defaultdict(list)
+        for key, node in zip(keys, map(self._routes.owner, slots), strict=True):
+            by_node[node].append(key)
+        found: list[dict[bytes, Any]] = [{} for _ in names]
+        redirected: list[bytes] = []
+
+        async def one(node: Address, some: list[bytes]) -> None:
+            with suppress(NodeLostError):
+                columns = await self._for_keys_at(node, db, names, some)
+                if not any(error.code in _REDIRECTIONS for column in columns for error in errors_in(column)):
+                    for replies, column in zip(found, columns, strict=True):
+                        replies.update(zip(some, column, strict=True))
+                    return
+            redirected.extend(some)
+
+        await concurrently(partial(one, *each) for each in by_node.items())
+        if redirected:
+            await self._refresh()
+            for replies, name in zip(found, names, strict=True):
+                column = await self.send(db, redirected, [(*name.split(), key) for key in redirected])
+                replies.update(zip(redirected, column, strict=True))
+        return [[replies[key] for key in keys] for replies in found]
+
+    async def scan(self, wants: Callable[[int], bool], on_keys: OnKeys) -> None:
+        """A key that moves may escape the scans of both nodes, so slots that moved are scanned again."""
+        left, deadline = self.slots, trio.current_time() + self.timeout_s
+
+        async def on_some(db: int, keys: list[bytes]) -> None:
+            if left != self.slots:
+                keys = [key for key in keys if self._routes.slot_of(db, key) in left]
+            await on_keys(db, keys)
+
+        await self._refresh()
+        while True:
+            scanned = {}
+            for owner, slots in _stable_slots(self.snapshot).items():
+                if slots & left:
+                    try:
+                        await self._scan_node(owner[0], wants, on_some)
+                        scanned[owner] = slots
+                    except NodeLostError:
+                        if trio.current_time() > deadline + self.timeout_s:
+                            raise
+            await self._refresh()
+            for owner, slots in _stable_slots(self.snapshot).items():
+                if owner in scanned:
+                    left -= slots & scanned[owner]
+            if not left:
+                return
+            if scanned:
+                deadline = trio.current_time() + self.timeout_s
+            elif trio.current_time() > deadline:
+                raise CtlError(
+                    f"{slots_named(left, 'is')} being moved or not served in the cluster of {self.nodes[0]}",
+                    "`ctl cluster check` says more.",
+                )
+            await trio.sleep(RETRY_S)
+
+
+def _stable_slots(snapshot: ClusterSnapshot) -> dict[tuple[Address, str, int], SlotSet]:
+    """The slots that are not being moved, by their owner's address, run ID and config epoch."""
+    moving = {slot for view in snapshot.views for slot in (*view.myself.migrating, *view.myself.importing)}
+    opened = SlotSet.from_ranges((slot, slot) for slot in sorted(moving))
+    return {
+        (view.address, view.info.get("run_id", ""), view.myself.config_epoch): view.myself.slots - opened
+        for view in snapshot.views
+        if view.myself.is_primary
+    }
+
+
+def errors_in(replies: list[Any]) -> list[ReplyError]:
+    return [reply for reply in replies if type(reply) is ReplyError]
+
+
+def refusal(node: Address, command: str, error: ReplyError) -> CtlError:
+    if error.code in _REDIRECTIONS:
+        return NodeLostError(f"{node} cannot serve {command} just now: {error.text}", "Try again later.")
+    return refused(node, command, error)
+
+
+async def open_server(fleet: Fleet, node: Address, timeout_s: float) -> Server:
+    server = Server(fleet, node, timeout_s)
+    await server.open()
+    return server
+
+
+async def open_cluster(fleet: Fleet, seeds: Iterable[Address], timeout_s: float) -> Cluster:
+    cluster = Cluster(fleet, await gather(fleet, seeds), timeout_s)
+    await cluster.open()
+    return cluster
+
+
+async def open_source(fleet: Fleet, node: Address, timeout_s: float) -> Server:
+    """The server at `node`, or the cluster that it belongs to."""
+    if (await Server(fleet, node, timeout_s).infos())[node].get("cluster_enabled") == "1":
+        return await open_cluster(fleet, [node], timeout_s)
+    return await open_server(fleet, node, timeout_s)

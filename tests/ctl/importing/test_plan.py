@@ -1,0 +1,100 @@
+"""ctl.importing.plan: commands of a server without slots, split for a cluster."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from ctl.backup.plan.restore import Databases
+from ctl.backup.plan.selection import EVERYTHING, Selection
+from ctl.importing.plan import (
+    CommandInfo,
+    Origin,
+    check_commands,
+    command_table,
+    databases,
+    plan_import,
+    pop_and_push,
+    split,
+)
+from ctl.plan.steps import PlanError
+
+THREE = Selection(databases=((3, 0),))
+
+
+def test_the_table_says_which_commands_have_one_key() -> None:
+    rows = [
+        [b"GET", 2, [b"readonly"], 1, 1, 1, []],
+        [b"sort", -2, [b"write", b"movablekeys"], 1, 1, 1],
+        [b"xgroup", -2, [], 0, 0, 0],
+        b"nonsense",
+    ]
+    found = {name: info.has_one_key for name, info in command_table(rows).items()}
+    assert found == {b"get": True, b"sort": False, b"xgroup": False}
+
+
+@pytest.mark.parametrize(
+    ("command_line", "parts"),
+    [
+        (b"MSETNX a 1 b 2", [b"SET a 1", b"SET b 2"]),
+        (b"DEL a b a", [b"DEL a", b"DEL b", b"DEL a"]),
+        (b"SMOVE a b m", [b"SADD b m", b"SREM a m"]),
+        (b"SMOVE a a m", []),
+    ],
+)
+def test_multi_key_commands_are_split_by_key(command_line: bytes, parts: list[bytes]) -> None:
+    assert list(map(b" ".join, split(command_line.split()))) == parts
+
+
+def test_a_list_move_is_a_pop_and_a_push() -> None:
+    assert pop_and_push(b"LMOVE a b left right".split()) == ((b"LPOP", b"a"), (b"RPUSH", b"b"))
+    assert pop_and_push(b"RPOPLPUSH a b".split()) == ((b"RPOP", b"a"), (b"LPUSH", b"b"))
+
+
+@pytest.mark.parametrize(
+    ("command_line", "touched"),
+    [
+        (b"SET a 1", {3}),
+        (b"MOVE a 0", {3, 0}),
+        (b"COPY a b DB 1 REPLACE", {3, 1}),
+        (b"COPY a db", {3}),
+        (b"SWAPDB 1 2", {1, 2}),
+    ],
+)
+def test_a_command_may_touch_other_databases(command_line: bytes, touched: set[int]) -> None:
+    assert databases(command_line.split(), 3) == touched
+
+
+def planned(clusters: Any, origin: Origin, selection: Selection = EVERYTHING, mode: Any = "copy") -> Any:
+    snapshot = clusters.build(*clusters.three_shards())
+    return plan_import(snapshot, origin, "refuse", Databases(selection), mode, ())
+
+
+def test_other_databases_have_to_be_chosen(clusters: Any) -> None:
+    origin = Origin("there", keys=5, databases=frozenset({0, 3}))
+    with pytest.raises(PlanError, match="database 3"):
+        planned(clusters, origin)
+    assert [Databases(EVERYTHING, 4).goal(db) for db in (-1, 0, 3, 4)] == [None, 0, 3, None]
+    assert [Databases(THREE, 4).goal(db) for db in (0, 3)] == [None, 0]
+    plan = planned(clusters, origin, THREE)
+    assert "5 keys" in plan.lines[0]
+    assert plan.risks == ("Left out: 1 other database (0).",)
+
+
+def test_commands_of_files_have_to_be_known_and_harmless() -> None:
+    table = {b"set": CommandInfo(True), b"replicaof": CommandInfo(False, frozenset({b"admin"}))}
+    check_commands("a.aof", {b"set": 2}, table)
+    with pytest.raises(PlanError, match=r"has GET2 \(3 times\), which the cluster does not know"):
+        check_commands("a.aof", {b"set": 2, b"get2": 3}, table)
+    with pytest.raises(PlanError, match=r"has REPLICAOF \(1 time\), which cannot be imported"):
+        check_commands("a.aof", {b"replicaof": 1}, table)
+
+
+def test_a_pause_long_enough_for_a_sentinel_failover_gives_a_warning(clusters: Any) -> None:
+    def risks(mode: Any, *, watched: bool) -> str:
+        origin = Origin("there", keys=5, databases=frozenset({0}), watched=watched)
+        return " ".join(planned(clusters, origin, mode=mode).risks)
+
+    assert "Give a shorter --pause" in risks("cutover", watched=True)
+    assert "down-after" not in risks("copy", watched=True) + risks("cutover", watched=False)

@@ -1,0 +1,319 @@
+"""`ctl cluster verify`: equal data is found equal on any server, and each planted difference is found."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+from redis import Redis
+
+from ctl.execute.fleet import Credentials
+from ctl.snapshot import Address
+from ctl.verify.execute import comparison, reading, side
+from ctl.verify.execute.run import Verification, comparing
+from every_type import FAR_MS, fill
+from shoal.testing import Cluster, Node, Server
+
+STREAM = "XADD @ 1-1 f v; XADD @ 2-1 f v; XGROUP CREATE @ g 0; XCLAIM @ g c 0 1-1 TIME 5 RETRYCOUNT 1 FORCE"
+PLANTED = {  # key: the commands on both sides, those in the cluster alone, and the kind of difference
+    "missing": ("SET @ a", "DEL @", "missing"),
+    "extra": ("DEL @", "SET @ a", "extra"),
+    "type": ("SET @ a", "DEL @; SADD @ a", "type"),
+    "string": ("SET @ -1", "DECR @", "value"),
+    "ttl": (f"SET @ a PXAT {FAR_MS}", f"PEXPIREAT @ {FAR_MS + 1}", "ttl"),
+    "no-ttl": (f"SET @ a PXAT {FAR_MS}", "PERSIST @", "ttl"),
+    "hll": ("PFADD @ a b", "PFADD @ c", "value"),
+    "list": ("RPUSH @ a b", "LMOVE @ @ LEFT RIGHT", "value"),
+    "set": ("SADD @ a b", "SREM @ a; SADD @ c", "value"),
+    "zset": ("ZADD @ -1 a", "ZADD @ -2 a", "value"),
+    "hash": ("HSET @ a 1 b 2", "HSET @ a 2 b 1", "value"),
+    "field": (f"HSETEX @ PXAT {FAR_MS} FIELDS 1 a 1", f"HPEXPIREAT @ {FAR_MS + 1} FIELDS 1 a", "field-ttl"),
+    "stream": (STREAM, "XDEL @ 2-1", "value"),
+    "last-id": (STREAM, "XSETID @ 9-9", "value"),
+    "group": (STREAM, "XGROUP SETID @ g 2-1", "groups"),
+    "pending": (STREAM, "XACK @ g 1-1", "groups"),
+    "deliveries": (STREAM, "XCLAIM @ g c 0 1-1 TIME 5", "groups"),
+    "consumer": (STREAM, "XGROUP CREATECONSUMER @ g d", "groups"),
+    "array": ("ARSET @ 5 a", "ARSET @ 6 a; ARDEL @ 5", "value"),
+    "json": ("JSON.SET @ $ [1]", "JSON.SET @ $ [1.0]", "value"),
+    "vector": ("VADD @ VALUES 2 1 2 a", "DEL @; VADD @ VALUES 2 2 4 a", "value"),
+    "attribute": ("VADD @ REDUCE 2 VALUES 3 1 2 3 a", "VSETATTR @ a {}", "value"),
+    "series": ("TS.ADD @ 1 1; TS.ADD @ 2 1; TS.ADD @ 3 1", "TS.ADD @ 3 2 ON_DUPLICATE LAST", "value"),
+    "label": ("TS.ADD @ 1 1", "TS.ALTER @ LABELS a b", "definition"),
+    "bloom": ("BF.ADD @ a", "BF.ADD @ b", "value"),
+    "cuckoo": ("CF.ADD @ a", "CF.DEL @ a; CF.ADD @ b", "value"),
+    "count-min": ("CMS.INITBYDIM @ 9 2", "CMS.INCRBY @ a 1", "value"),
+    "top-k": ("TOPK.RESERVE @ 3", "TOPK.ADD @ a", "value"),
+    "t-digest": ("TDIGEST.CREATE @; TDIGEST.ADD @ 1 2 9", "TDIGEST.RESET @; TDIGEST.ADD @ 1 3 9", "value"),
+    "suggestions": ("FT.SUGADD @ a 1", "FT.SUGADD @ a 2", "value"),
+}
+LIBRARY = "#!lua name=lib\nredis.register_function('f', function() return %d end)"
+LARGE_ENCODINGS = [
+    f"--{kind}-entries 0" for kind in ("hash-max-listpack", "zset-max-listpack", "set-max-intset")
+]
+LARGE_ENCODINGS += ["--list-max-listpack-size 1", "--stream-node-max-entries 1", "--hll-sparse-max-bytes 0"]
+
+Verify = Callable[..., Any]
+
+
+@pytest.fixture(scope="module")
+def shared() -> Iterator[tuple[Node, Cluster]]:
+    with Node() as node, Cluster(shards=2, proxy=True, config={"enable-debug-command": "yes"}) as cluster:
+        yield node, cluster
+
+
+@pytest.fixture
+def source(shared: tuple[Node, Cluster]) -> Node:
+    shared[0].reset()
+    return shared[0]
+
+
+@pytest.fixture
+def cluster(shared: tuple[Node, Cluster], monkeypatch: pytest.MonkeyPatch) -> Cluster:
+    """Chunks and pages are small, so that a few keys fill several."""
+    monkeypatch.setattr(comparison, "CHUNK_KEYS", 20)
+    monkeypatch.setattr(comparison, "DEFINITIONS_PAUSE_S", 0)
+    monkeypatch.setattr(side, "SCAN_KEYS", 10)
+    monkeypatch.setattr(reading, "_SAMPLES_PER_PAGE", 2)
+    shared[1].reset()
+    return shared[1]
+
+
+@pytest.fixture
+def verify(ctl: Any, cluster: Cluster) -> Verify:
+    return partial(ctl, "verify", "--addr", cluster.nodes[0].address)
+
+
+def found(verify: Verify, *arguments: object) -> dict[str, str]:
+    """The kind of each difference, by name."""
+    report = json.loads(verify("--json", *map(str, arguments), status=1))
+    assert sum(report["difference_counts"].values()) == len(report["differences"])
+    return {each["name"]: each["kind"] for each in report["differences"] + report["undecided"]}
+
+
+def send(port: int, commands: str) -> None:
+    with Redis(port=port, single_connection_client=True) as client:
+        client.response_callbacks.clear()
+        for command in commands.split(";"):
+            client.execute_command(*shlex.split(command))
+
+
+def planted(column: int) -> str:
+    return ";".join(row[column].replace("@", key) for key, row in PLANTED.items())
+
+
+@pytest.mark.parametrize(
+    "kind", ["server", "rdb", *(pytest.param(k, marks=pytest.mark.extended) for k in ("aof", "backup"))]
+)
+def test_a_difference_in_each_type_is_found(
+    ctl: Any, verify: Verify, start: Any, cluster: Cluster, tmp_path: Path, kind: str
+) -> None:
+    server = start("shoal", "--appendonly", "yes", *" ".join(LARGE_ENCODINGS).split())
+    definitions = f'FUNCTION LOAD "{LIBRARY % 1}"; FT.CREATE idx PREFIX 1 doc: SCHEMA a TEXT'
+    for port in (server.port, cluster.proxy_port):
+        send(port, f"{planted(0)}; {definitions}; SELECT 3; SET other 1")
+    server.save()
+    if kind == "backup":
+        ctl("backup", "--addr", cluster.nodes[0].address, str(tmp_path / "backup"))
+    paths = {"rdb": server.directory / "dump.rdb", "aof": server.directory / "appendonlydir"}
+    name = server.address if kind == "server" else str(paths.get(kind, tmp_path / "backup"))
+    assert verify(name) == f"{len(PLANTED)} keys, 1 function library, 1 search index compared: equal\n"
+    send(cluster.proxy_port, f"{planted(1)}; FT.ALTER idx SCHEMA ADD b TAG; SELECT 3; INCR other")
+    cluster.primaries[1].call("FUNCTION", "LOAD", "REPLACE", LIBRARY % 2)
+    others = {"lib": "definition", "idx": "definition", "other": "value"}
+    assert found(verify, name) == {key: row[2] for key, row in PLANTED.items()} | others
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("peer", ["redis-server", "redis-8/redis-server", "valkey-9/valkey-server"])
+def test_the_same_commands_give_equal_data_on_other_servers(
+    verify: Verify, start: Any, cluster: Cluster, peer: str
+) -> None:
+    server = start(peer, *" ".join(LARGE_ENCODINGS).split())
+    for port in (server.port, cluster.proxy_port):
+        with Redis(port=port) as client:
+            fill(client, field_expiry="/" in peer)
+        if peer.startswith("redis-8"):
+            send(
+                port,
+                "ARSET array 5 a 1 1.5; VADD vectors VALUES 3 0.1 0.7 3 a; VADD vectors VALUES 3 1 2 3 b",
+            )
+    server.pfcount("hll:sparse")
+    assert "1 key differs only in stream counters" in verify(server.address)
+    server.xack("stream", "readers", "10-3")
+    assert found(verify, server.address) == {"stream": "groups"}
+
+
+@pytest.mark.parametrize(
+    "kind", ["server", *(pytest.param(k, marks=pytest.mark.extended) for k in ("rdb", "backup"))]
+)
+def test_aliases_synonyms_and_dictionaries_are_compared(
+    ctl: Any, verify: Verify, source: Node, cluster: Cluster, tmp_path: Path, kind: str
+) -> None:
+    for port in (source.port, cluster.proxy_port):
+        send(port, "FT.CREATE i SCHEMA t TEXT; FT.CREATE j SCHEMA t TEXT; FT.SYNUPDATE i g a b")
+        send(port, "FT.ALIASADD moved i; FT.ALIASADD gone i")
+        send(port, "FT.DICTADD fewer a b; FT.DICTADD more a; FT.DICTADD lost a")
+    source.call("SAVE")
+    name = str({"server": source.address, "rdb": source.directory / "dump.rdb"}.get(kind, tmp_path / "b"))
+    if kind == "backup":
+        ctl("backup", "--addr", cluster.nodes[0].address, name)
+    assert verify(name) == "0 keys, 2 search indexes compared: equal\n"
+    send(cluster.proxy_port, "FT.ALIASADD new i; FT.DICTADD more b; FT.DICTADD own a")
+    verify(name, "--ignore-extra")
+    send(cluster.proxy_port, "FT.ALIASUPDATE moved j; FT.ALIASDEL gone; FT.SYNUPDATE i g c")
+    send(cluster.proxy_port, "FT.DICTDEL fewer b; FT.DICTDEL lost a")
+    assert verify(name, status=1).splitlines()[:-1] == [
+        "dictionary 'fewer': lacks 1 word, such as 'b'",
+        "alias 'gone': missing",
+        "index 'i': the definition differs",
+        "dictionary 'lost': missing",
+        "dictionary 'more': 1 word not in the source, such as 'b'",
+        "alias 'moved': the definition differs",
+        "alias 'new': not in the source",
+        "dictionary 'own': not in the source",
+    ]
+    verify()
+
+
+@pytest.mark.parametrize(
+    "arguments", ["--rename-command FT._NAMES other", "--user default on nopass ~* +@all -ft._names"]
+)
+def test_definitions_that_a_source_does_not_list_are_reported(
+    ctl: Any, verify: Verify, start: Any, cluster: Cluster, arguments: str
+) -> None:
+    server = start("shoal", *arguments.split())
+    send(server.port, "FT.CREATE i SCHEMA t TEXT; FT.ALIASADD a i; FT.DICTADD d a")
+    text = f"search aliases and dictionaries, which {server.address} does not list"
+    said = ctl("import", server.address, "--addr", cluster.nodes[0].address, "--cutover", "--yes")
+    assert text in " ".join(said.split())
+    assert f"not compared: {text}" in verify(server.address)
+    assert json.loads(verify(server.address, "--json"))["not_compared"] == [text]
+
+
+def test_filters_and_mapped_databases(verify: Verify, source: Node, cluster: Cluster) -> None:
+    send(source.port, "SET zero 1; SELECT 2; MSET a:1 1 a:2 2 b 3")
+    send(cluster.proxy_port, "MSET a:1 1 own 1")
+    assert found(verify, f"redis://{source.address}/2") == {"a:2": "missing", "b": "missing", "own": "extra"}
+    verify(source.address, "--db", "2", "--match", "a:*", "--exclude", "*2")
+    assert verify(
+        source.address, "--db", "2:0", "--exclude", "b", "--ignore-extra", status=1
+    ).splitlines() == [
+        "key 'a:2' in database 2: missing",
+        "2 keys compared: 1 difference (1 missing)",
+    ]
+    assert found(verify, source.address, "--db", "0:99") == {"zero": "missing"}
+
+
+def test_ttl_tolerance(verify: Verify, source: Node, cluster: Cluster) -> None:
+    send(source.port, ";".join(f"SET {key} 1 PXAT {FAR_MS}" for key in "abc"))
+    send(cluster.proxy_port, f"SET a 1 PXAT {FAR_MS + 1000}; SET b 1 PXAT {FAR_MS - 1001}; SET c 1")
+    assert found(verify, source.address, "--ttl-tolerance", 1) == {"b": "ttl", "c": "ttl"}
+
+
+def test_mistakes(verify: Verify, source: Node, cluster: Cluster) -> None:
+    assert "not a database number" in verify(source.address, "--db", "1:x", status=2)
+    assert "could collide" in verify(source.address, "--db", "1", "--db", "2", status=2)
+    assert "without a source" in verify("--db", "1:2", status=2)
+    assert "neither a file nor an address" in verify("dump.rdb", status=2)
+    assert "the same cluster" in verify(cluster.nodes[1].address, status=2)
+    assert "--source-password" in verify(f"redis://who:ever@{source.address}", status=1)
+
+
+def test_a_restricted_user_suffices_and_a_refusal_is_an_error(verify: Verify, source: Node) -> None:
+    send(
+        source.port,
+        "SET k v; ACL SETUSER u on >p ~* +info +scan +dump +pexpiretime +exists +function|list +ft._list",
+    )
+    url = f"redis://u:p@{source.address}"
+    assert found(verify, url) == {"k": "missing"}
+    for command in ("FUNCTION", "DUMP", "SCAN"):
+        source.call("ACL", "SETUSER", "u", f"-{command}")
+        assert f"refused {command}" in verify(url, status=1)
+
+
+@contextmanager
+def counting(server: Server, key: str) -> Iterator[None]:
+    stop = threading.Event()
+
+    def write() -> None:
+        with Redis(port=server.port) as client:
+            while not stop.is_set():
+                client.incr(key)
+
+    (thread := threading.Thread(target=write)).start()
+    try:
+        yield
+    finally:
+        stop.set()
+        thread.join()
+
+
+def test_replicas_are_compared_under_writes(verify: Verify, cluster: Cluster) -> None:
+    send(cluster.proxy_port, f"{planted(0)}; SELECT 3; SET other 1")
+    with counting(cluster.primary_of("hot"), "hot"):
+        assert verify("--pause", "30").endswith("compared: equal\n")
+    primary, [replica] = cluster.primary_of("hot"), cluster.replicas_of("hot")
+    primary.call("EVAL", "redis.set_repl(redis.REPL_NONE) redis.call('INCR', KEYS[1])", 1, "hot")
+    with counting(primary, "hot"):
+        assert f"key 'hot' on {replica.address}: " in verify("--pause", "30", status=1)
+
+
+def job_for(cluster: Cluster) -> Verification:
+    return Verification((Address.parse(cluster.nodes[0].address),), Credentials())
+
+
+@pytest.mark.parametrize("surplus", [0, 1])
+async def test_a_key_that_keeps_changing_is_decided_once_writes_stop(
+    source: Node, cluster: Cluster, surplus: int
+) -> None:
+    """With a surplus of 1, the lagging copy looks equal whenever it is read."""
+    is_paused = False
+    source.call("SET", "hot", 0)
+
+    async def caught_up() -> None:
+        await trio.lowlevel.checkpoint()
+        cluster.primary_of("hot").call("SET", "hot", int(source.call("GET", "hot")) + surplus)
+        if not is_paused:
+            source.call("INCR", "hot")
+
+    async with comparing(job_for(cluster), Address.parse(source.address), Credentials(), caught_up) as both:
+        report = await both.run(lambda _: None)
+        assert (report.is_equal, report.differences, len(report.undecided)) == (False, [], 1)
+        is_paused = True
+        report = await both.settle()
+        assert (len(report.differences), report.undecided) == (surplus, [])
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("change", ["reshard", "failover"])
+async def test_no_key_escapes_while_a_source_cluster_changes(cluster: Cluster, change: str) -> None:
+    with Cluster(shards=2) as source:
+        keys = [f"{{{tag}}}{number}" for tag in "ab" for number in range(60)]
+        for key in keys:
+            source.primary_of(key).call("SET", key, 1)
+        first, second = source.primary_of("b"), source.primary_of("a")
+        changes = [partial(source.failover, first)]
+        if change == "reshard":
+            changes = [
+                partial(source.reshard, [source.slot_of(tag)], to=to)
+                for tag, to in (("a", first), ("b", second))
+            ]
+
+        async def caught_up() -> None:
+            while changes:
+                await trio.to_thread.run_sync(changes.pop())
+
+        async with comparing(
+            job_for(cluster), Address.parse(first.address), Credentials(), caught_up
+        ) as both:
+            report = await both.run(lambda _: None)
+    assert sorted(each.name.decode() for each in report.differences) == sorted(keys)
