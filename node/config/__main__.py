@@ -32,11 +32,16 @@ def _head(last: str) -> list[str]:
 
 
 def _row(directive: Directive[Any], meaning: str) -> str:
+    return f"| {' | '.join(cells(directive))} | {meaning} |"
+
+
+def cells(directive: Directive[Any]) -> tuple[str, str, str, str]:
+    """Returns a directive's name, values and default, and whether CONFIG SET can change it."""
     name = f"`{directive.name}`" + (f" (`{directive.alias}`)" if directive.alias else "")
     default = directive.format(directive.default).decode()
     change = "no" if not directive.mutable else "protected" if directive.protected else "yes"
     default = f"`{default}`" if default else ""
-    return f"| {name} | {directive.kind.describe()} | {default} | {change} | {meaning} |"
+    return name, directive.kind.describe(), default, change
 
 
 if __name__ == "__main__":

@@ -331,7 +331,7 @@ LAZYFREE_LAZY_SERVER_DEL = yes_no("lazyfree-lazy-server-del", True, "Free large 
 LAZYFREE_LAZY_USER_DEL = yes_no("lazyfree-lazy-user-del", True, "DEL frees as UNLINK does.")
 LAZYFREE_LAZY_USER_FLUSH = yes_no("lazyfree-lazy-user-flush", True, "FLUSHALL means FLUSHALL ASYNC.")
 
-# --- Observation, scripts, tracking -------------------------------------------------------------------------
+# --- Monitoring ---------------------------------------------------------------------------------------------
 
 SLOWLOG_LOG_SLOWER_THAN = integer(
     "slowlog-log-slower-than",
@@ -395,6 +395,9 @@ METRICS_PORT = integer(
 METRICS_BIND = special(
     "metrics-bind", Addresses(), ("127.0.0.1",), "Addresses that metrics are served on.", mutable=False
 )
+
+# --- Search -------------------------------------------------------------------------------------------------
+
 VSET_FORCE_SINGLE_THREADED_EXECUTION = yes_no(
     "vset-force-single-threaded-execution", False, "Run long VSIM searches in the main thread."
 )
@@ -437,6 +440,9 @@ SEARCH_INDEX_CURSOR_LIMIT = integer(
 SEARCH_MAX_QUERY_MEMORY = memory(
     "search-max-query-memory", 0, "Bytes that a query may hold; 0 for a quarter of maxmemory, 32 to 256 MB."
 )
+
+# --- Scripts and client-side caching ------------------------------------------------------------------------
+
 BUSY_REPLY_THRESHOLD = integer(
     "busy-reply-threshold",
     5000,

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from node.config import table as declared
+from node.config.__main__ import cells
 from node.config.directive import Directive
 from tools.docs.markup import escape, heading_link, table
 
@@ -53,16 +54,6 @@ def _sections() -> Iterator[tuple[str, list[Directive[Any]]]]:
 
 
 def _table(last_column: str, directives: Iterable[Directive[Any]]) -> str:
-    head = ("directive", "default", "values", "CONFIG SET", last_column)
-    return table(head, (_row(each) for each in directives if not each.hidden))
-
-
-def _row(directive: Directive[Any]) -> tuple[str, ...]:
-    default = directive.format(directive.default).decode() or '""'
-    return (
-        f"`{directive.name}`" + (f" (`{directive.alias}`)" if directive.alias else ""),
-        f"`{default}`",
-        escape(directive.kind.describe()),
-        "no" if not directive.mutable else "protected" if directive.protected else "yes",
-        escape(directive.ignored or directive.later or directive.doc),
-    )
+    shown = (each for each in directives if not each.hidden)
+    rows = ((*cells(each), escape(each.ignored or each.later or each.doc)) for each in shown)
+    return table(("directive", "values", "default", "CONFIG SET", last_column), rows)
