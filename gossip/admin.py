@@ -20,8 +20,8 @@ from gossip.failover import ManualFailover, Roles
 from gossip.handshake import Handshake
 from gossip.member import Member
 from gossip.messages import NodeId
+from gossip.sender import Speaker
 from gossip.slots import SlotSet
-from gossip.speaker import Speaker
 from gossip.state import random_node_id
 
 CONCLUDE_AFTER_MS = 5

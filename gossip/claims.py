@@ -52,8 +52,8 @@ from gossip.health import Health
 from gossip.lost_claims import LostClaims
 from gossip.member import NO_SLOTS, Member, same_shard
 from gossip.messages import Header, Update
+from gossip.sender import Speaker
 from gossip.slots import SlotSet
-from gossip.speaker import Speaker
 from gossip.split_shard import SplitShard
 
 DEFENCES_MAX = 32

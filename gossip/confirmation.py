@@ -29,7 +29,7 @@ from gossip.effects import LogLevel
 from gossip.gossip_section import UNREACHABLE
 from gossip.member import Link, LinkId, Member
 from gossip.messages import NodeId, Ping
-from gossip.speaker import Speaker
+from gossip.sender import Speaker
 
 ASK_AGAIN_MS = 100
 ASK_AGAIN_MS_PER_PEER = 5

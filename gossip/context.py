@@ -33,7 +33,7 @@ from gossip.effects import (
 )
 from gossip.member import Link, LinkId, Member, same_shard
 from gossip.messages import MessageType, NodeId, Ping, Position
-from gossip.pace import Pace
+from gossip.pacing import Pace
 from gossip.settings import Host, Settings
 from gossip.state import ClusterState
 from gossip.timers import Timers

@@ -36,9 +36,9 @@ from gossip.admin import Admin, FailoverMode, SlotAction
 from gossip.claims import Claims
 from gossip.confirmation import Confirmation
 from gossip.context import Context, Duty
-from gossip.copies import Copies
 from gossip.data_loss import DataLoss
 from gossip.detector import Detector
+from gossip.duplicate_ids import Copies
 from gossip.effects import Effect, LogLevel
 from gossip.election import Candidate, Voter
 from gossip.enrolment import Enrolment
@@ -58,9 +58,9 @@ from gossip.nodes_conf import record_of
 from gossip.presence import Presence
 from gossip.reception import Reception
 from gossip.replica_migration import ReplicaMigration
+from gossip.sender import Speaker
 from gossip.settings import Host, Settings
 from gossip.slots import SlotSet
-from gossip.speaker import Speaker
 from gossip.split_shard import SplitShard
 from gossip.state import Backup, ClusterState
 from gossip.succession import Succession
@@ -261,7 +261,7 @@ class Core:
         return next_ms
 
     def rest_ms(self) -> int:
-        """How long the adapter may leave its links unread, to save CPU (`gossip.pace`)."""
+        """How long the adapter may leave its links unread, to save CPU (`gossip.pacing`)."""
         ctx, count = self._ctx, len(self.state.members)
         if not ctx.is_large or ctx.is_gathering:
             return 0

@@ -38,7 +38,7 @@ from gossip.effects import LogLevel
 from gossip.links import Links
 from gossip.member import Member, same_shard
 from gossip.messages import Fail
-from gossip.speaker import Speaker, open_links
+from gossip.sender import Speaker, open_links
 
 REPORT_VALIDITY_TIMEOUTS = 2
 UNDO_TIMEOUTS = 2

@@ -77,8 +77,8 @@ from gossip.failover import Roles
 from gossip.member import LinkId, Member
 from gossip.messages import REPLICAS_MAX, AuthAck, AuthRequest, Fail, Header, MessageFlag, NodeId
 from gossip.presence import Presence
+from gossip.sender import Speaker, open_links
 from gossip.settings import StreamState
-from gossip.speaker import Speaker, open_links
 
 RANK_DELAY_MS = 500
 SHARD_DELAY_MS = 100

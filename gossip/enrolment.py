@@ -15,7 +15,7 @@ from __future__ import annotations
 from gossip.context import Context
 from gossip.member import Link, LinkId, Member
 from gossip.messages import NodeId
-from gossip.speaker import Speaker
+from gossip.sender import Speaker
 
 
 class Enrolment:

@@ -35,8 +35,8 @@ from gossip.effects import BecomePrimary, FollowPrimary, LogLevel, PauseWrites, 
 from gossip.enrolment import Enrolment
 from gossip.member import Link, Member, lineage_from
 from gossip.messages import Header, ManualFailoverStart
+from gossip.sender import Speaker
 from gossip.settings import StreamState
-from gossip.speaker import Speaker
 
 PAUSE_TIMEOUTS = 2
 PING_PERIOD_MS = 100

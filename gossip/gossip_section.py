@@ -26,7 +26,7 @@ from gossip.handshake import Handshake
 from gossip.member import Member
 from gossip.messages import Extensions, NodeFlag, Ping
 from gossip.selection import RANDOM_ENTRIES
-from gossip.speaker import NO_EXTENSIONS
+from gossip.sender import NO_EXTENSIONS
 from gossip.state import is_node_id
 
 UNREACHABLE = NodeFlag.PFAIL | NodeFlag.FAIL

@@ -33,8 +33,8 @@ from gossip.effects import LogLevel
 from gossip.epochs import Epochs
 from gossip.member import Link, LinkId, Member
 from gossip.messages import NodeId
+from gossip.sender import Speaker
 from gossip.slots import SlotSet
-from gossip.speaker import Speaker
 
 KEEP_STEPS = 16
 """How many config epochs a silent target may have taken: one per migration that it finished alone."""

@@ -9,7 +9,7 @@ A node joins on an operator's command (CLUSTER MEET), or because a member gossip
 MEET is the only message that makes a stranger trusted, and only an operator's command sends it. So two
 clusters do not merge because an address was reused. A stand-in that does not answer within the node time-out
 (at least a second) is dropped. If the stand-in's real id turns out to be known already, the known member
-takes over the address and the stand-in is dropped, unless the peer is a copy (`gossip.copies`).
+takes over the address and the stand-in is dropped, unless the peer is a copy (`gossip.duplicate_ids`).
 
 Addresses. A node announces its ports in every header, and its IP address if configured to; otherwise we use
 the address its PINGs come from. If these differ from what we know, the member has moved. If a member's link
@@ -26,7 +26,7 @@ from __future__ import annotations
 from ipaddress import ip_address
 
 from gossip.context import Context
-from gossip.copies import Copies
+from gossip.duplicate_ids import Copies
 from gossip.effects import LogLevel
 from gossip.errors import ClusterError
 from gossip.links import Links

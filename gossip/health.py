@@ -1,7 +1,7 @@
 """Whether this node may serve: the cluster's state as CLUSTER INFO and redirects show it.
 
 The state is down, and clients are refused, when (in order of precedence):
-- another node has our id (`gossip.copies`);
+- another node has our id (`gossip.duplicate_ids`);
 - this node came back from a pause or a restart, and a majority has not confirmed it (`gossip.confirmation`);
 - slots are not covered, or their owner has failed, and full coverage is required;
 - most of the primaries that serve slots cannot be reached: we may be the ones cut off, and the majority may
@@ -34,8 +34,8 @@ from operator import attrgetter
 
 from gossip.confirmation import Confirmation
 from gossip.context import Context, Duty
-from gossip.copies import Copies
 from gossip.data_loss import DataLoss
+from gossip.duplicate_ids import Copies
 from gossip.effects import LogLevel
 from gossip.heartbeats import PERIOD_MS, Heartbeats
 from gossip.member import Member

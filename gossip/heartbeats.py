@@ -12,8 +12,8 @@ cluster the PINGs above see to that. In a large one gossip saves most of them, s
 silent primaries as it needs for a majority (`keep_in_touch`).
 
 A node that is short of CPU reads gossip late, so ever more members seem due, and their answers would starve
-it and them further. So in a large cluster a round that starts late, or on a congested bus (`gossip.pace`), is
-short, and is the last of its period.
+it and them further. So in a large cluster a round that starts late, or on a congested bus (`gossip.pacing`),
+is short, and is the last of its period.
 
 Source: the Redis cluster specification, "Heartbeat and gossip messages".
 """
@@ -26,7 +26,7 @@ from operator import attrgetter
 
 from gossip.context import Context, Duty
 from gossip.member import Member
-from gossip.speaker import ROUND_MEMBERS_MAX, Speaker
+from gossip.sender import ROUND_MEMBERS_MAX, Speaker
 
 PERIOD_MS = 1_000
 ROUND_FRACTION = 4

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from gossip.context import SMALL_MEMBERS_MAX, Context, Duty
 from gossip.member import Link, Member
-from gossip.speaker import Speaker, open_links
+from gossip.sender import Speaker, open_links
 
 PAUSE_MS_PER_MEMBER = 2
 GATHER_MS_MAX = 1_000

@@ -7,10 +7,10 @@ replica, and nobody serves their slots. Or it overwrites the writes it took with
 
 Only one node makes claims with a given config epoch. So a peer that hears a member claim an older epoch than
 before sends the member its own last claim, in an UPDATE about the receiver. The UPDATE goes out before the
-PONG, and a replica receives no stream until a member has answered it (`gossip.copies`). The member continues
-from that claim with the data it has, and asks a majority first, as after any start. It does not get back
-slots that others own under the same or a greater epoch. It ignores the reminder once it has served slots, or
-while it receives its primary's stream, because it then knows better than its peers.
+PONG, and a replica receives no stream until a member has answered it (`gossip.duplicate_ids`). The member
+continues from that claim with the data it has, and asks a majority first, as after any start. It does not get
+back slots that others own under the same or a greater epoch. It ignores the reminder once it has served
+slots, or while it receives its primary's stream, because it then knows better than its peers.
 
 An epoch may not be enough. Slots change owner without a new epoch when the new owner already has the
 greatest, and a third node may miss the end of a move and give a slot back to its former owner. Then nobody
@@ -30,9 +30,9 @@ from gossip.failover import Roles
 from gossip.health import Health
 from gossip.member import NO_SLOTS, Link, Member
 from gossip.messages import MessageType, Ping, Update
+from gossip.sender import Speaker
 from gossip.settings import StreamState
 from gossip.slots import SlotSet
-from gossip.speaker import Speaker
 from gossip.state import slots_of
 
 ALL_SLOTS = SlotSet.all()

@@ -89,7 +89,7 @@ class Header(NamedTuple):
     is the sender's cluster_state. `slots` and `config_epoch` are those of the sender's shard (a replica
     repeats its primary's). Where writes are confirmed, `history` and `history_epoch` give the sender's
     `Position`, and `replicas` counts its primary's replicas, the sender included. `run` identifies the
-    sender's process (0: not sent), see `gossip.copies`. For `unproven` and `doubts`, see
+    sender's process (0: not sent), see `gossip.duplicate_ids`. For `unproven` and `doubts`, see
     `gossip.succession`; for `lineage` (0: not sent), `gossip.failover`.
     """
 

@@ -16,8 +16,8 @@ from dataclasses import dataclass
 from gossip.claims import Claims
 from gossip.confirmation import Confirmation
 from gossip.context import Context
-from gossip.copies import Copies, is_refusal
 from gossip.detector import Detector
+from gossip.duplicate_ids import Copies, is_refusal
 from gossip.effects import Deliver, DeliverNote, LogLevel
 from gossip.election import Candidate, Voter
 from gossip.enrolment import Enrolment
@@ -49,7 +49,7 @@ from gossip.messages import (
     Update,
     type_of,
 )
-from gossip.speaker import Speaker
+from gossip.sender import Speaker
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

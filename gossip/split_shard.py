@@ -21,8 +21,8 @@ from gossip.effects import LogLevel, SlotsLost
 from gossip.health import Health
 from gossip.lost_claims import LostClaims
 from gossip.member import NO_SLOTS, same_shard
+from gossip.sender import Speaker
 from gossip.slots import SlotSet
-from gossip.speaker import Speaker
 from gossip.state import random_node_id, slots_of
 
 WAIT_TIMEOUTS = 3

@@ -1,9 +1,9 @@
 """A replica replaces a primary that comes back as another process, instead of syncing from it.
 
 A process that starts with a primary's nodes.conf may have older data than the replicas: it may be a copy
-whose original has just died (`gossip.copies`), or its files may be old. Nobody can tell. A copy looks like a
-node that has moved, and an append-only file records no replication offset. But a replica that is fit for
-election is always a safe choice, as after any other death of its primary.
+whose original has just died (`gossip.duplicate_ids`), or its files may be old. Nobody can tell. A copy looks
+like a node that has moved, and an append-only file records no replication offset. But a replica that is fit
+for election is always a safe choice, as after any other death of its primary.
 
 The primary's side. A process that starts in a shard with slots is *unproven*, and says so in its headers.
 That ends when it is elected, receives a primary's stream, or may have acknowledged a write: replicas have its
@@ -31,8 +31,8 @@ from gossip.context import Context, Duty
 from gossip.data_loss import LOOK_PERIOD_MS
 from gossip.election import Candidate
 from gossip.member import Member
+from gossip.sender import Speaker
 from gossip.settings import StreamState
-from gossip.speaker import Speaker
 
 
 class Source(NamedTuple):

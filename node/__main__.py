@@ -5,9 +5,9 @@ from __future__ import annotations
 import sys
 from typing import NoReturn
 
-from node.base.collector import undisturbed
-from node.base.ending import run_to_the_end
+from node.base.garbage_collection import undisturbed
 from node.base.installation import explain
+from node.base.process_exit import run_to_the_end
 
 
 def main(*more: str) -> NoReturn:

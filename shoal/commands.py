@@ -35,8 +35,8 @@ def _control(name: str) -> None:
     except KeyboardInterrupt:
         print(f"{name}: interrupted", file=sys.stderr)
         sys.exit(INTERRUPTED)
-    from node.base.ending import run_to_the_end
     from node.base.installation import explain
+    from node.base.process_exit import run_to_the_end
 
     try:
         run_to_the_end(lambda: cli(prog_name=name))

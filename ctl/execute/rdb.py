@@ -2,7 +2,7 @@
 
 A RESTORE payload is a value's type code and body exactly as in an RDB file, then a version (2 bytes) and a
 CRC-64 (8 bytes). So values go from a file into a cluster byte for byte, even if ctl cannot interpret their
-type. The node's reader reads the records, and `node.rdb.skipping` finds the end of each body.
+type. The node's reader reads the records, and `node.formats.rdb.skipping` finds the end of each body.
 
 A payload gets the oldest version that knows its type code, not the file's version: Redis 7.0 refuses payloads
 marked 11, but can read every value of a Redis 7.2 file whose type it knows. A file of an unknown, newer
@@ -16,15 +16,24 @@ from contextlib import suppress
 from typing import NamedTuple, TypeAlias
 
 from ctl.plan.optional_types import ARRAY, EXPIRING_FIELDS
-from node.rdb import file as records
-from node.rdb import foreign, templates
-from node.rdb.crc64 import crc64
-from node.rdb.errors import RdbError, RdbTruncatedError
-from node.rdb.file import OP_EXPIRE_MS, OP_FREQ, OP_FUNCTION, OP_IDLE, Aux, Function, RdbReader, Stored
-from node.rdb.foreign import ModuleAux
-from node.rdb.primitives import INT8, Reader, Writer
-from node.rdb.skipping import ARRAY_CODE, SKIPPERS, VALKEY_SKIPPERS, length_at
-from node.rdb.value import STRING, dump_payload
+from node.formats.rdb import file as records
+from node.formats.rdb import foreign, templates
+from node.formats.rdb.crc64 import crc64
+from node.formats.rdb.errors import RdbError, RdbTruncatedError
+from node.formats.rdb.file import (
+    OP_EXPIRE_MS,
+    OP_FREQ,
+    OP_FUNCTION,
+    OP_IDLE,
+    Aux,
+    Function,
+    RdbReader,
+    Stored,
+)
+from node.formats.rdb.foreign import ModuleAux
+from node.formats.rdb.primitives import INT8, Reader, Writer
+from node.formats.rdb.skipping import ARRAY_CODE, SKIPPERS, VALKEY_SKIPPERS, length_at
+from node.formats.rdb.value import STRING, dump_payload
 
 _SHOWN_BYTES = 64  # of a key in an error
 _BATCH_KEYS = 256

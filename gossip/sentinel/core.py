@@ -37,8 +37,8 @@ from gossip.sentinel.links import Links
 from gossip.sentinel.messages import Answer, Hello, Question
 from gossip.sentinel.model import Address, Instance, Link, LinkId, Master, State
 from gossip.sentinel.operator import Operator
+from gossip.sentinel.reconfiguration import Shepherd
 from gossip.sentinel.settings import Globals, MasterSettings
-from gossip.sentinel.shepherd import Shepherd
 
 
 class Sentinel:

@@ -8,7 +8,7 @@
 
 Clients are sent to the new primary as soon as it is promoted, not when the last replica follows it. If the
 leader dies before that, nothing has changed, and another sentinel starts again. If it dies later, some
-replicas are left misconfigured, and any sentinel fixes them (`gossip.sentinel.shepherd`).
+replicas are left misconfigured, and any sentinel fixes them (`gossip.sentinel.reconfiguration`).
 
 *In an operator's fail-over* the primary is healthy. We send it FAILOVER, which pauses writes until the
 replica has all of them, so nothing is lost. If the primary does not support FAILOVER, the replica is promoted
@@ -18,13 +18,13 @@ If no majority can be reached, the operator's command is enough.
 
 from __future__ import annotations
 
-from gossip.sentinel.choice import choose
 from gossip.sentinel.context import Context
 from gossip.sentinel.discovery import Discovery
 from gossip.sentinel.effects import Crash, Follow, HandOver, Level
 from gossip.sentinel.election import Election
 from gossip.sentinel.links import Links
 from gossip.sentinel.model import Failover, Failure, Instance, Master, Reconfiguration, Replica, Role, Step
+from gossip.sentinel.replica_selection import choose
 
 ELECTION_MS = 1_000
 """A live sentinel answers at once; without a majority by then we try again in another epoch."""

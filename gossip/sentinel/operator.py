@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from gossip.sentinel.choice import choose
 from gossip.sentinel.context import Context
 from gossip.sentinel.discovery import Discovery
 from gossip.sentinel.effects import Level
@@ -10,6 +9,7 @@ from gossip.sentinel.errors import SentinelError
 from gossip.sentinel.failover import Failovers
 from gossip.sentinel.links import Links
 from gossip.sentinel.model import Address, Master
+from gossip.sentinel.replica_selection import choose
 from gossip.sentinel.settings import MasterSettings
 
 NO_SUCH_MASTER = "No such master with that name"

@@ -13,8 +13,8 @@ from node.commands import load_all, load_for_sentinels
 from node.config.file import ConfigFileError, Line
 from node.dispatch.searches import Searches, Searching
 from node.engine.command import EngineHandler
-from node.key_migration.loads import COMMANDS as RESTORES
-from node.key_migration.loads import Loads
+from node.key_migration.restore_jobs import COMMANDS as RESTORES
+from node.key_migration.restore_jobs import Loads
 from node.key_migration.restoring import Restoring
 from node.modules.loader import ModuleError
 from node.modules.service import Modules

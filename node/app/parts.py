@@ -16,7 +16,9 @@ from typing import TYPE_CHECKING
 from gossip.messages import NOTES, PROXY_NOTES, SCRIPT_NOTES, SUBSCRIBER_NOTES
 from gossip.slots import SLOT_COUNT
 from node.acl.service import Acl
+from node.app.admission import Server
 from node.app.command_table import command_table
+from node.app.containment import Containment
 from node.base.clock import Clock
 from node.base.faults import Faults
 from node.base.parallel import runs_in_parallel
@@ -31,6 +33,9 @@ from node.commands.cluster_access import ClusterAccess
 from node.config import table as directives
 from node.config.config import Config
 from node.config.file import Line
+from node.dataset.changes import Changes
+from node.dataset.database import Database, Policy
+from node.dataset.lazyfree import LazyFree
 from node.dispatch.blocking import Blocking
 from node.dispatch.checks import Checks
 from node.dispatch.deps import CheckDeps
@@ -44,13 +49,15 @@ from node.dispatch.reservations import Reservations
 from node.dispatch.searches import Searches
 from node.dispatch.tracking import Tracking
 from node.dispatch.watches import Watches
-from node.key_migration.flight import KeysInFlight
-from node.key_migration.loads import Loads
+from node.fanout.scheduler import Scheduler
+from node.fanout.service import SpanningQueries
+from node.housekeeping.cron import Cron
+from node.housekeeping.import_mode import follow_import_mode
+from node.housekeeping.shutdown import Lifecycle
+from node.key_migration.in_flight import KeysInFlight
+from node.key_migration.restore_jobs import Loads
 from node.key_migration.service import Moving
 from node.key_migration.targets import Targets
-from node.keyspace.changes import Changes
-from node.keyspace.database import Database, Policy
-from node.keyspace.lazyfree import LazyFree
 from node.memory.client_eviction import ClientEviction
 from node.memory.defrag import Defrag
 from node.memory.eviction import Eviction
@@ -60,7 +67,7 @@ from node.net.accepting import Admission
 from node.net.loop import EventLoop
 from node.observe.access import Accesses
 from node.observe.call_costs import CallCosts
-from node.observe.clients_survey import ClientsSurvey
+from node.observe.client_buffers import ClientsSurvey
 from node.observe.commandlog import CommandLog
 from node.observe.commandstats import Timing
 from node.observe.hot_keys import HotKeys
@@ -78,30 +85,23 @@ from node.persistence.aof.service import Aof
 from node.persistence.aof.writer import AofWriter
 from node.persistence.child import Forks
 from node.persistence.loading import Loading
-from node.persistence.rdb import RdbLoader
+from node.persistence.rdb_loader import RdbLoader
 from node.persistence.reload import Reload
 from node.persistence.saving import Saving
 from node.persistence.snapshot import Snapshots, StreamPosition
-from node.proxy.acceptor import LINKS, Acceptor
-from node.proxy.running import Scheduler
-from node.proxy.spanning import SpanningQueries
+from node.proxy.peers.acceptor import LINKS, Acceptor
 from node.replication.service import Replication
 from node.replication.stream import Stream
 from node.scripting.service import Scripting
 from node.search.service import Search
-from node.server.containment import Containment
-from node.server.cron import Cron
-from node.server.importing import follow_import_mode
-from node.server.server import Server
-from node.server.shutdown import Lifecycle
 from node.tls.contexts import Tls
 
 if TYPE_CHECKING:
     import trio
 
+    from node.proxy.commands.survey import ServerDeps
     from node.proxy.service import Proxy
     from node.proxy.shared_state import SharedState
-    from node.proxy.survey import ServerDeps
     from node.search.catalog.exchange import Exchange
     from node.sentinel.service import Sentinels
     from node.slot_migration.service import Migrations
@@ -498,7 +498,7 @@ class Parts:
         return shared
 
     def _make_server_deps(self) -> ServerDeps:
-        from node.proxy.survey import ServerDeps
+        from node.proxy.commands.survey import ServerDeps
 
         assert self.cluster is not None
         return ServerDeps(

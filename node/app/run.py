@@ -14,19 +14,19 @@ from node.app.parts import Parts
 from node.app.process import CannotStartError, PidFile, ServiceManager, fit_open_files
 from node.app.signals import shutdown_signals
 from node.app.wire_aof import load_aof
-from node.base.collector import short_pauses
+from node.base.garbage_collection import short_pauses
 from node.cluster.service import Cluster
 from node.cluster.settings import bus_port
 from node.config import table as directives
+from node.housekeeping.shutdown import ShutdownError
 from node.net.listen import tcp_listeners
 from node.net.loop import NoThreadError
 from node.observe.memory import human, keep_for_large_values
 from node.observe.metrics_http import serve_metrics
 from node.persistence.aof.errors import AofError
 from node.persistence.files import InUseError
-from node.persistence.rdb import LoadError
+from node.persistence.rdb_loader import LoadError
 from node.replication.data_loss import has_lost_data
-from node.server.shutdown import ShutdownError
 from node.tls.contexts import TlsError
 
 _RESERVE_BYTES = 16 << 20

@@ -8,7 +8,7 @@ from node.app import banner
 from node.app.parts import Parts
 from node.app.process import CannotStartError, PidFile, ServiceManager, fit_open_files
 from node.app.signals import shutdown_signals
-from node.base.collector import short_pauses
+from node.base.garbage_collection import short_pauses
 from node.sentinel.service import Sentinels
 from node.tls.contexts import TlsError
 

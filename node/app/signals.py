@@ -18,8 +18,8 @@ import trio
 
 from node.config.config import Config
 from node.config.table import SHUTDOWN_ON_SIGINT, SHUTDOWN_ON_SIGTERM
+from node.housekeeping.shutdown import Lifecycle, ShutdownOptions
 from node.observe.log import Log
-from node.server.shutdown import Lifecycle, ShutdownOptions
 
 
 @contextmanager

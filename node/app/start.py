@@ -12,7 +12,7 @@ from node.app.kernel import configure_kernel
 from node.app.node import Node
 from node.app.process import CannotStartError, PidFile, daemonize
 from node.app.wire_workers import worker_count
-from node.base.collector import undisturbed
+from node.base.garbage_collection import undisturbed
 from node.base.version import REDIS_VERSION, SHOAL_VERSION
 from node.cluster.nodes_file import NodesFileError
 from node.config.file import ConfigFileError, Startup, load, parse_arguments
@@ -74,7 +74,7 @@ def _check_rdb(argv: list[str]) -> int:
     if len(argv) != 1 or argv[0].startswith("--"):
         print("Usage: shoal-node check-rdb FILE", file=sys.stderr)
         return 1
-    from node.rdb.check import check_file  # a running node does not need it
+    from node.persistence.check_rdb import check_file  # a running node does not need it
 
     try:
         return check_file(argv[0], print)

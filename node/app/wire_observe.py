@@ -11,12 +11,12 @@ from node.app.wire_workers import add_threads_info
 from node.cluster.views import backup_info, copies_info, member_links, proxy_info
 from node.cluster.views import info_lines as cluster_lines
 from node.config import table as directives
+from node.observe.constant_fields import add_never
 from node.observe.info import Derived, Fields, If, Info, Of
 from node.observe.metrics import NodeMetrics
-from node.observe.never import add_never
 from node.observe.pause_info import PauseInfo
+from node.observe.proxy_figures import Share
 from node.observe.sections import Observed, add_sections
-from node.observe.share import Share
 from node.replication.info import add_replication
 
 if TYPE_CHECKING:

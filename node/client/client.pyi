@@ -2,15 +2,15 @@ from collections.abc import Callable
 from enum import IntEnum
 from typing import Any, Protocol
 
+from node.base.size_limits import Limits
 from node.client.blocks import Block
 from node.client.modes import Kind, Tracked
+from node.dataset.changes import Changes
+from node.dataset.database import Database, Value
 from node.engine.events import EventClass
 from node.engine.permissions import PermissionCache
-from node.keyspace.changes import Changes
-from node.keyspace.database import Database, Value
 from node.registry.command import Command
 from node.resp.encode import Encoder
-from node.values.limits import Limits
 
 class _User(Protocol):
     @property

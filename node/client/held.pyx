@@ -5,7 +5,7 @@ A client's output is held from the first reply to a write on, until the `Batch` 
 Requests are still served meanwhile, and their replies queue behind. `node.replication.confirmation` decides
 when a batch is released, and whether an error replaces its replies.
 
-A forwarded request has a batch of its own with an empty reply, which the real one replaces (`node.proxy.order`).
+A forwarded request has a batch of its own with an empty reply, which the real one replaces (`node.proxy.forwarding.reply_order`).
 So does the count of a PUBLISH (`node.cluster.receipts`), which may lie within the held reply to an EXEC.
 """
 

@@ -14,7 +14,7 @@ from node.registry.keyspec import KeyFlag
 
 if TYPE_CHECKING:
     from node.client.client import Client
-    from node.keyspace.database import Database
+    from node.dataset.database import Database
 
 
 class CombinedCommand(Command):

@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 from gossip.member import Member
 from node.config.config import Config
-from node.config.special import Network
+from node.config.special_kinds import Network
 from node.config.table import CLUSTER_INSIDE_NETWORKS, CLUSTER_PREFERRED_ENDPOINT_TYPE, TLS_CLUSTER
 
 BY_ADDRESS = "ip"

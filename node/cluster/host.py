@@ -10,7 +10,7 @@ from node.base.clock import Clock
 from node.base.platform import boot_id
 from node.client.client import Client
 from node.client.transaction import CombinedCommand
-from node.keyspace.database import Database, count_in_slots
+from node.dataset.database import Database, count_in_slots
 from node.persistence.aof.service import Aof
 from node.registry.command import Command
 from node.replication.service import Replication

@@ -10,8 +10,8 @@ little later (`syncing`), so nobody waits milliseconds for the disk. That thread
 since the kernel releases a file only after its pending writes have reached the disk.
 
 When only single slots have changed, one line per slot is appended to the current version (`add`). That takes
-a hundredth of the time and never waits for the disk (`node.cluster.reserve`). A new version replaces these
-lines before the next sync, or when the node exits.
+a hundredth of the time and never waits for the disk (`node.cluster.preallocation`). A new version replaces
+these lines before the next sync, or when the node exits.
 
 An election waits for the disks of a majority, and changes only the epochs in the last line. So that line is
 overwritten in place (`save_epochs`), which needs no commit of the file system's journal. It must keep its
@@ -32,7 +32,7 @@ from gossip import nodes_conf
 from gossip.errors import NodesConfError
 from gossip.state import ClusterState
 from node.base.platform import sync_data
-from node.cluster.reserve import Reserve
+from node.cluster.preallocation import Reserve
 
 SECTOR_BYTES = 512
 RETIRED_MAX = 64

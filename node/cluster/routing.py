@@ -42,7 +42,7 @@ CountKeys = Callable[[Client, Command, list[bytes]], int]
 
 
 def copy_error(core: Core) -> bytes:
-    """The error that a copy of a live node replies (`gossip.copies`), rather than redirect to its cluster."""
+    """Returns the error with which a copy of a live node replies, instead of redirecting to its cluster."""
     return f"CLUSTERDOWN {core.copies.text}".encode()
 
 

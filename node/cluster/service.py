@@ -63,9 +63,9 @@ from node.cluster.routing import Router
 from node.cluster.settings import FOLLOWED, bus_port, core_settings
 from node.config import table as directives
 from node.config.config import Config
+from node.dataset.database import Database
 from node.dispatch.pubsub import PubSub
 from node.dispatch.watches import Watches
-from node.keyspace.database import Database
 from node.net.loop import EventLoop
 from node.observe.log import Log as NodeLog
 from node.replication.service import Replication

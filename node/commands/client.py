@@ -252,7 +252,7 @@ def unblock(clients: Clients, caller: Client, argv: list[bytes]) -> bytes:
         client = next((each for each in clients if each.origin_id == wanted and each.blocked), client)
     if client is None or client.blocked is None or not client.blocked.may_time_out:
         is_elsewhere = caller.origin_id and client is not None and client.blocks_remotely
-        return number(-1) if is_elsewhere else ZERO  # see node.proxy.clients
+        return number(-1) if is_elsewhere else ZERO  # see node.proxy.commands.client
     clients.unblock(client, error(UNBLOCKED) if reason == b"ERROR" else client.blocked.timed_out())
     return ONE
 

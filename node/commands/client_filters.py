@@ -86,7 +86,7 @@ def chosen(clients: Clients, asked: Asked, args: list[bytes], *, skip_me: bool, 
         candidates = [clients.by_id[number] for number in ids[b"ID"] if number in clients.by_id]
     else:
         candidates = list(clients.by_id.values())
-    if asked.caller.origin_id:  # for a proxy port: see node.proxy.clients
+    if asked.caller.origin_id:  # for a proxy port: see node.proxy.commands.client
         candidates = list(filter(is_application, candidates))
     own_id = asked.caller.origin_id or asked.caller.id
     left_out = ids.get(b"NOT-ID", {})

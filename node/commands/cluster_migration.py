@@ -15,7 +15,7 @@ from node.registry.args import SYNTAX
 from node.registry.spec import ADMIN, NO_ASYNC_LOADING, STALE, Route, Trait, command
 from node.resp.encode import OK, array, bulk, simple
 from node.resp.encode import integer as number
-from node.slot_migration.orders import source_of
+from node.slot_migration.import_tasks import source_of
 from node.slot_migration.ownership import check_can_start
 from node.slot_migration.protocol import NAME_BYTES, read_ranges
 
@@ -130,7 +130,7 @@ def syncslots(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes
 
 
 def _of_redis(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
-    """Handles the subcommands sent by a node that pulls slots from us: see `node.slot_migration.pulled`."""
+    """Handles the subcommands of a node that pulls our slots: see `node.slot_migration.redis_export`."""
     source, arg = access.migrations.source, argv[2].upper()
     if arg == b"CONF":
         if len(argv) % 2 == 0:

@@ -31,7 +31,7 @@ from node.client.client import Client
 from node.client.registry import Clients
 from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_admin import node_argument, slot_argument
-from node.commands.waiting import deadline_ms
+from node.commands.timeouts import deadline_ms
 from node.registry.spec import ADMIN, NO_ASYNC_LOADING, STALE, Route, command
 from node.replication.replicas import Replica
 from node.replication.service import Replication

@@ -13,9 +13,9 @@ from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_admin import read_ranges, slot_argument
 from node.commands.server import flushes_later
 from node.config.config import Config
-from node.keyspace.changes import EventClass, Propagated
-from node.keyspace.database import Database
-from node.keyspace.lazyfree import LazyFree
+from node.dataset.changes import EventClass, Propagated
+from node.dataset.database import Database
+from node.dataset.lazyfree import LazyFree
 from node.registry.args import integer
 from node.registry.spec import ADMIN, NO_ASYNC_LOADING, WRITE, Route, Trait, command
 from node.resp.encode import OK

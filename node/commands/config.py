@@ -11,7 +11,7 @@ from node.client.locality import may_use
 from node.client.long_replies import LongReplies
 from node.config.config import Config
 from node.config.table import ENABLE_PROTECTED_CONFIGS
-from node.keyspace.lazyfree import LazyFree
+from node.dataset.lazyfree import LazyFree
 from node.observe.commandlog import CommandLog
 from node.observe.slot_counters import SlotCounters
 from node.observe.stats import Stats

@@ -15,7 +15,7 @@ from node.dispatch.tracking import Tracking
 from node.modules.service import Modules
 from node.observe.identity import Identity
 from node.observe.monitor import Monitors
-from node.proxy.acceptor import LINKS, Acceptor
+from node.proxy.peers.acceptor import LINKS, Acceptor
 from node.registry.args import integer
 from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STALE, Route, Trait, command
 from node.resp.encode import OK, RESP2, RESP3, Encoder, bulk, simple

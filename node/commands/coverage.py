@@ -1,4 +1,4 @@
-"""_COVERAGE, which tells another node's proxy what part of the keyspace is here: see node.proxy.keyspace."""
+"""_COVERAGE: reports which part of the keyspace is here, for `node.proxy.commands.keyspace`."""
 
 from __future__ import annotations
 

@@ -20,23 +20,23 @@ from node.commands.debug_suites import SUITE_SUBCOMMANDS
 from node.commands.debug_table import DebugDeps, Subcommands, unknown_form
 from node.config.config import Config
 from node.config.table import ENABLE_DEBUG_COMMAND
-from node.keyspace.database import Policy
-from node.keyspace.digest import dataset_digest
+from node.dataset.database import Policy
+from node.dataset.digest import dataset_digest
+from node.dataset.value_digest import ABSENT, value_digest
+from node.dataset.value_types import encoding, type_name
+from node.formats.rdb.value import dump_payload
+from node.housekeeping.cron import Cron
 from node.memory.defrag import Defrag
 from node.observe.log import Log
 from node.persistence.aof.errors import AofError
 from node.persistence.aof.service import Aof
-from node.persistence.rdb import LoadError
+from node.persistence.rdb_loader import LoadError
 from node.persistence.reload import Reload
 from node.persistence.saving import SaveError, Saving
-from node.rdb.value import dump_payload
 from node.registry.args import NO_SUCH_KEY, SYNTAX, finite_float, within
 from node.registry.spec import ADMIN, LOADING, NOSCRIPT, STALE, Route, command
 from node.resp.encode import OK, array, error, simple
 from node.scripting.service import Scripting
-from node.server.cron import Cron
-from node.values.digest import ABSENT, value_digest
-from node.values.kinds import encoding, type_name
 
 _DENIED = (
     b'ERR DEBUG command not allowed. If the enable-debug-command option is set to "local", you can run it '

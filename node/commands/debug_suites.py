@@ -12,15 +12,15 @@ from node.base.errors import CommandError
 from node.client.client import Client
 from node.commands.debug_table import DebugDeps, Subcommands, unknown_form
 from node.config.kinds import parse_memory
+from node.dataset.database import Database
+from node.dataset.value_types import encoding
 from node.engine.hashes.object import Hash
 from node.engine.sets.object import Set
 from node.engine.zsets.object import Zset
-from node.keyspace.database import Database
 from node.observe.memory_figures import table_bytes
 from node.registry.args import NO_SUCH_KEY, SYNTAX, integer, within
 from node.resp.encode import OK, Encoder, array, bulk, error
 from node.resp.encode import integer as number
-from node.values.kinds import encoding
 
 _POPULATE_BATCH = 4096
 _POSITIVE = b"ERR value is out of range, must be positive"

@@ -19,7 +19,8 @@ from node.base.faults import Faults
 from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
 from node.config.config import Config
-from node.keyspace.database import Policy
+from node.dataset.database import Policy
+from node.housekeeping.cron import Cron
 from node.memory.defrag import Defrag
 from node.observe.log import Log
 from node.persistence.aof.service import Aof
@@ -27,7 +28,6 @@ from node.persistence.reload import Reload
 from node.persistence.saving import Saving
 from node.registry.help import help_reply
 from node.scripting.service import Scripting
-from node.server.cron import Cron
 
 
 class DebugDeps(NamedTuple):

@@ -10,7 +10,7 @@ from node.client.blocks import Block
 from node.client.client import Client
 from node.client.long_replies import LongReplies
 from node.commands.scripting import declare_kill
-from node.keyspace.changes import EventClass
+from node.dataset.changes import EventClass
 from node.registry.args import syntax_error
 from node.registry.help import help_reply
 from node.registry.spec import (

@@ -1,4 +1,4 @@
-"""MEMORY: the server's memory use. MEMORY USAGE, for a single key, is in node/engine/keys/sizes.pyx.
+"""MEMORY: the server's memory use. MEMORY USAGE, for a single key, is in node/engine/keys/memory_usage.pyx.
 
 Source: https://redis.io/commands/?group=server
 """

@@ -7,8 +7,8 @@ from functools import cache, partial
 
 from node.client.blocks import Block
 from node.client.client import Client
-from node.proxy.query import Query
-from node.proxy.spanning import SpanningQueries
+from node.fanout.query import Query
+from node.fanout.service import SpanningQueries
 from node.registry.spec import READONLY, Flag, HandlerT, Route, command
 from node.search.service import Search
 

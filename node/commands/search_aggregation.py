@@ -9,7 +9,7 @@ from node.base.integers import parse_integer
 from node.client.blocks import Block
 from node.client.client import Client
 from node.commands.search import query_command
-from node.proxy.spanning import SpanningQueries
+from node.fanout.service import SpanningQueries
 from node.registry.spec import READONLY, Flag, Route, command
 from node.resp.encode import OK
 from node.search.service import Search

@@ -14,7 +14,7 @@ from node.commands.search import query_command
 from node.config.config import Config
 from node.config.redis_modules import from_older_form
 from node.config.table import FT_CONFIG_NAMES
-from node.proxy.spanning import SpanningQueries
+from node.fanout.service import SpanningQueries
 from node.registry.spec import ADMIN, DENYOOM, READONLY, WRITE, Flag, HandlerT, Route, command
 from node.resp.encode import OK, array, bulk, bulks, simple, status
 from node.search.service import Search
@@ -72,7 +72,7 @@ def _listing(name: bytes, arity: int, since: str, *categories: str) -> Callable[
 @_listing(b"FT._LIST", 1, "2.0.0", "admin")
 def ft_list(queries: SpanningQueries, search: Search, client: Client, _argv: list[bytes]) -> bytes | Block:
     """Returns the names of all indexes."""
-    from node.search.clients import encoder_for
+    from node.search.glide import encoder_for
 
     return queries.when_current(
         client, lambda: encoder_for(client).set([*map(status, sorted(search.indexes))])

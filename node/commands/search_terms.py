@@ -8,7 +8,7 @@ from node.base.steps import Steps
 from node.client.blocks import Block
 from node.client.client import Client
 from node.commands.search import query_command
-from node.proxy.spanning import SpanningQueries
+from node.fanout.service import SpanningQueries
 from node.resp.encode import bulk, bulks
 from node.search.service import Search
 

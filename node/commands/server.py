@@ -7,12 +7,14 @@ from node.base.version import REDIS_VERSION, SHOAL_VERSION
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import Clients
+from node.commands.lolwut_art import draw
 from node.config.config import Config
 from node.config.table import CLUSTER_ENABLED, LAZYFREE_LAZY_USER_FLUSH
+from node.dataset.changes import EventClass
+from node.dataset.database import Database
+from node.dataset.lazyfree import LazyFree
 from node.engine.core.lazyfree import drop_all
-from node.keyspace.changes import EventClass
-from node.keyspace.database import Database
-from node.keyspace.lazyfree import LazyFree
+from node.housekeeping.shutdown import Lifecycle, ShutdownOptions
 from node.persistence.saving import Saving
 from node.registry.args import SYNTAX, int32, integer
 from node.registry.spec import (
@@ -32,8 +34,6 @@ from node.registry.spec import (
 from node.resp.encode import OK, error
 from node.scripting.service import Scripting
 from node.search.service import Search
-from node.server.shutdown import Lifecycle, ShutdownOptions
-from node.values.shoal_art import draw
 
 _KEYSPACE = ("keyspace",)
 _DESTRUCTIVE = ("keyspace", "dangerous")

@@ -1,5 +1,5 @@
 """The queries of time series by label. The engine finds the series (`node.engine.timeseries.queries`), and in
-a cluster `node.proxy.spanning` gathers those of all shards.
+a cluster `node.fanout.service` gathers those of all shards.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ from node.client.blocks import Block
 from node.client.client import Client
 from node.engine.timeseries.files import TimeSeries
 from node.engine.timeseries.queries import Shape, find_series, reduced
-from node.proxy.query import REPORTED, Budget, Scope
-from node.proxy.spanning import SpanningQueries
+from node.fanout.query import REPORTED, Budget, Scope
+from node.fanout.service import SpanningQueries
 from node.registry.spec import READONLY, Flag, Route, Trait, command
 from node.resp.encode import Encoder, array, bulk, bulks
 from node.search.budget import REPLY_COPIES

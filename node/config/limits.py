@@ -6,12 +6,12 @@ from __future__ import annotations
 
 from typing import Any
 
+from node.base.size_limits import Limits
 from node.config import table
 from node.config.config import Config
 from node.config.directive import ConfigError, Directive
-from node.config.special import BufferLimit
-from node.rdb.primitives import FieldExpiry
-from node.values.limits import Limits
+from node.config.special_kinds import BufferLimit
+from node.formats.rdb.primitives import FieldExpiry
 
 COLLECTION_LIMITS: tuple[Directive[Any], ...] = (
     table.LIST_MAX_LISTPACK_SIZE,

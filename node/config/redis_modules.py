@@ -1,7 +1,7 @@
 """The directives of Redis's modules that Shoal lacks, and `loadmodule` lines for modules that are built in.
 
 The directives that take effect are in `node.config.table`. Those here follow the rules of
-`node.config.without_effect`: one that would change answers or data accepts only its default.
+`node.config.ignored`: one that would change answers or data accepts only its default.
 
 Source: redis-full.conf of Redis 8, and the settings of its modules up to 8.10.
 """

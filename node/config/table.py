@@ -1,7 +1,7 @@
 """Every directive, declared once: defaults and bounds as in Redis 7.2, and for newer ones as in Valkey 8.0.
 
 `python -m node.config` prints this table as documentation. A directive without effect here says why in
-`ignored`; most of those are in `node.config.without_effect`. A directive whose feature is not implemented yet
+`ignored`; most of those are in `node.config.ignored`. A directive whose feature is not implemented yet
 says in `later` what is missing. Every other directive must be honoured by some service.
 """
 
@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from node.config import checks, redis_modules, without_effect
+from node.config import checks, ignored, redis_modules
 from node.config.declare import (
     choice,
     integer,
@@ -24,7 +24,7 @@ from node.config.declare import (
 )
 from node.config.directive import Directive
 from node.config.kinds import INT_MAX, LONG_MAX, UINT_MAX, ULONG_MAX, IntegerOrAuto, MemoryOrShare, Number
-from node.config.special import (
+from node.config.special_kinds import (
     Addresses,
     BackupTime,
     BufferLimit,
@@ -912,7 +912,7 @@ TLS_SESSION_CACHE_TIMEOUT = integer(
 
 TABLE: tuple[Directive[Any], ...] = (
     *(value for value in globals().values() if isinstance(value, Directive)),
-    *without_effect.TABLE,
+    *ignored.TABLE,
     *redis_modules.TABLE,
 )
 

@@ -7,7 +7,7 @@ message is encoded once, and queued for the whole audience at once.
 Shard channels belong to slots. When this node loses a slot, the subscribers of its shard channels are
 unsubscribed and notified (`leave_slots`).
 
-Shard messages and keyspace events are *relayed* to the clients of other nodes' proxy ports (`node.proxy.relay`). Every node of
+Shard messages and keyspace events are *relayed* to clients of other nodes' proxy ports (`node.proxy.sessions.relay`). Every node of
 a shard has them, so only its primary delivers them to relays and to clients of the proxy port.
 """
 

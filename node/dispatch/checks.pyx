@@ -55,7 +55,7 @@ cdef bytes _SUBSCRIBED = (
 
 
 cdef class Forwarder:
-    """Routes the requests of one client of a proxy port: see `node.proxy.routing`."""
+    """Routes the requests of one client of a proxy port: see `node.proxy.forwarding.routing`."""
 
     cdef int admit(self, Call call) except -1 nogil:
         """ADMITTED if this node serves the request."""

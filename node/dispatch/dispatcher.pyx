@@ -44,7 +44,7 @@ from functools import partial
 from node.base.errors import CommandError
 from node.dispatch.exclusion import briefly_alone
 from node.observe.redaction import WITH_SECRETS
-from node.values.kinds import type_name
+from node.dataset.value_types import type_name
 
 cdef enum:
     COMMIT_BYTES = 65536  # replies are given to the client when they reach this size, and its limit is checked
@@ -61,7 +61,7 @@ ctypedef int (*Retrying)(Dispatcher dispatcher, Call call, Waiter waiter, const 
 
 @cython.final
 cdef class Dispatcher:
-    """`containment` (node.server.containment) must be set before the first request."""
+    """`containment` (node.app.containment) must be set before the first request."""
 
     def __init__(
         self, table, Counters stats not None, ClientTable clients not None, Timetable timers not None, Checks checks not None,

@@ -2,14 +2,14 @@ from collections.abc import Callable
 
 from node.base.state import ServerState
 from node.client.client import Client
+from node.dataset.changes import Changes, Watcher
+from node.dataset.database import Database
 from node.dispatch.blocking import Blocking
 from node.dispatch.invalidation import Invalidation
 from node.dispatch.notifications import Notifications
 from node.dispatch.prefixes import Tree
 from node.dispatch.propagation import PropagationLog
 from node.dispatch.watches import Watches
-from node.keyspace.changes import Changes, Watcher
-from node.keyspace.database import Database
 
 class Effects:
     watchers: list[Watcher]

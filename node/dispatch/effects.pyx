@@ -45,7 +45,7 @@ cdef dict _CLASSES = {kind.value: kind for kind in EventClass}
 
 @cython.final
 cdef class Effects:
-    """The `watchers` get a list of all changes (`node.keyspace.changes.Change`); the `slot_watchers` get those
+    """The `watchers` get a list of all changes (`node.dataset.changes.Change`); the `slot_watchers` get those
     in held slots and those of whole databases. `indexers` is a tree of functions (`prefixes.py`), which get
     each changed key of database 0 that has their prefix. `on_failure` gets their exceptions, and the client.
     """

@@ -23,7 +23,7 @@ from node.dispatch.channels cimport Message
 from node.engine.core.buffer cimport append, clear, close, reserve
 from node.engine.core.numbers cimport write_integer
 
-from node.config import special
+from node.config import special_kinds as special
 from node.config.table import NOTIFY_KEYSPACE_EVENTS
 
 

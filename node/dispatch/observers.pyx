@@ -8,7 +8,7 @@ pipeline, it joins a *run*. The clock is read at the run's start and end, and ea
 so the sum is exact. Only a call that is timed by itself can be slow: there are no runs while a threshold is low,
 or while time is counted by key or by slot.
 
-Nothing here raises: a bug goes to `sys.unraisablehook` (`node.server.containment`), and the command completes.
+Nothing here raises: a bug goes to `sys.unraisablehook` (`node.app.containment`), and the command completes.
 """
 
 cimport cython

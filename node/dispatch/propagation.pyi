@@ -1,6 +1,6 @@
 from collections.abc import Callable
 
-from node.keyspace.changes import SinkFunction
+from node.dataset.changes import SinkFunction
 
 TO_FILES: int
 TO_REPLICAS: int

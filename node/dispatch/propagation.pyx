@@ -79,7 +79,7 @@ cdef class Sink(Writer):
 
 @cython.final
 cdef class PropagationLog:
-    """A sink is a `Sink`, or a function (`node.keyspace.changes.SinkFunction`) that gets what replicas get. `targets` is
+    """A sink is a `Sink`, or a function (`node.dataset.changes.SinkFunction`) that gets what replicas get. `targets` is
     where the running unit's further changes go.
 
     `on_failure` gets an exception of a sink, and does not return: the sink has missed a change.

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Reserves slots for this node's part of a transaction across shards. `node.proxy.scatter` has the other side.
+"""Reserves slots for this node's part of a transaction across shards. `node.proxy.sessions.scatter` has the other side.
 
 A link sends MULTI, the part's requests and `_RESERVE`, which is checked as EXEC would be. From then on the part must be able to
 run, and find the same data. So its EXEC skips the checks, and until then these wait: other requests for the slots, expiry and

@@ -1,5 +1,5 @@
 from node.base.clock import Clock
-from node.keyspace.database import Database
+from node.dataset.database import Database
 
 class Watches:
     def __init__(self, clock: Clock, databases: list[Database]) -> None: ...

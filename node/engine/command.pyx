@@ -73,7 +73,7 @@ cdef EngineHandler engine_handler(Handler handler):
 
 
 cdef list changes_in(Request request):
-    """The request's changes, in the format of node.keyspace.changes."""
+    """The request's changes, in the format of node.dataset.changes."""
     cdef list found = []
     cdef int at
     for at in range(request.change_count):
@@ -83,7 +83,7 @@ cdef list changes_in(Request request):
 
 
 cdef list rewritten_in(Request request, int db):
-    """The commands to propagate instead of the request, in the format of node.keyspace.changes. It has no `source`."""
+    """The commands to propagate instead of the request, in the format of node.dataset.changes. It has no `source`."""
     cdef const char* text = request.rewritten.copied.start
     cdef const char* end = text + request.rewritten.copied.size
     cdef list propagated = [], args

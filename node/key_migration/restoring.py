@@ -7,9 +7,9 @@ from node.client.blocks import Block
 from node.client.client import Client
 from node.engine.files.reading import NO_MEMORY
 from node.engine.keys.restoring import last_lru_options, restore_with
-from node.key_migration.loads import Loaded, Loads
+from node.formats.rdb.errors import DumpFooterError, RdbError, RdbUnsupportedError
+from node.key_migration.restore_jobs import Loaded, Loads
 from node.observe.access import Accesses
-from node.rdb.errors import DumpFooterError, RdbError, RdbUnsupportedError
 from node.registry.command import Command
 
 

@@ -1,7 +1,7 @@
 """MIGRATE: sends keys to another server, and deletes each one here once that server has confirmed it.
 
 Redis blocks the whole server for this. Here only the calling client is blocked, its keys are in flight
-(`node.key_migration.flight`), and a separate task talks to the target. Payloads are built in slices, and
+(`node.key_migration.in_flight`), and a separate task talks to the target. Payloads are built in slices, and
 batches of keys are pipelined: the next batch is sent while the replies to the last one arrive. Each key lands
 only after its own reply. So if either side dies, a key is here, or there, or briefly on both, but never lost.
 
@@ -24,15 +24,15 @@ from node.base.errors import CommandError
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import Clients
+from node.dataset.changes import Changes, EventClass
+from node.dataset.database import Database, Value
 from node.engine.core.lazyfree import UNLINKED
 from node.engine.streams.object import Stream
-from node.key_migration.flight import KeysInFlight
+from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.slices import dump_slices
+from node.key_migration.in_flight import KeysInFlight
 from node.key_migration.slicing import in_slices
 from node.key_migration.targets import ReadFailed, Target, Targets, WriteFailed
-from node.keyspace.changes import Changes, EventClass
-from node.keyspace.database import Database, Value
-from node.rdb.primitives import FieldExpiry
-from node.rdb.slices import dump_slices
 from node.resp.client import Reply, ReplyError, encode_command
 from node.resp.encode import OK, error
 from node.resp.stream import ConnectError

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable
 import hiredis
 import trio
 
-from node.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import FieldExpiry
 from node.resp.client import Reply, ReplyError, encode_command
 from node.resp.stream import BufferedStream, ConnectError, ConnectionLost, TimedOut, TlsClient, connect
 

@@ -19,9 +19,9 @@ from node.base.state import ServerState, StateFlag
 from node.base.timers import Timers
 from node.config import table as directives
 from node.config.config import Config
+from node.dataset.database import Database
 from node.engine.core.memory import slack_bytes
 from node.engine.keyspace.defrag import Walk
-from node.keyspace.database import Database
 from node.memory.heap_trim import HeapTrim
 from node.observe.info import Of, Sources
 from node.observe.memory import MemoryWatch

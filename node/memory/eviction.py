@@ -37,12 +37,12 @@ from node.base.state import ServerState, StateFlag
 from node.base.timers import Timers
 from node.config import table as directives
 from node.config.config import Config
+from node.dataset.database import Database
+from node.dataset.lazyfree import LazyFree
 from node.dispatch.propagation import PropagationLog
 from node.engine.core.blob import held_bytes
 from node.engine.core.memory import counted_bytes
-from node.engine.keyspace.victims import Victims
-from node.keyspace.database import Database
-from node.keyspace.lazyfree import LazyFree
+from node.engine.keyspace.eviction import Victims
 from node.observe.access import Accesses
 from node.observe.info import Derived, If, Of, Sources
 from node.observe.log import Log

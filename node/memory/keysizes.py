@@ -20,7 +20,7 @@ from node.client.blocks import Block
 from node.client.client import Client
 from node.client.long_replies import SLICE_S
 from node.client.registry import POSTPONED, Clients
-from node.keyspace.database import Database
+from node.dataset.database import Database
 from node.memory.size_counts import Census
 from node.observe.info import Fields
 

@@ -13,13 +13,13 @@ from typing import Any
 
 from node.base.integers import INT64_MAX, INT64_MIN
 from node.client.client import Client
+from node.dataset.database import Database, Value
 from node.engine.hashes.common import expire_fields
-from node.keyspace.database import Database, Value
 from node.modules.collection import Collection, Home
 from node.modules.legacy import LegacyDatabase, Session
+from node.modules.strings import as_bytes
 from node.modules.values import BY_TYPE_NAME, Hash, Opaque
 from node.modules.writes import WRITES
-from node.values.strings import as_bytes
 
 
 class ModuleDatabase(LegacyDatabase):

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from node.base.errors import CommandError
 from node.client.blocks import Block
+from node.dataset.changes import EventClass
 from node.engine.core.crc16 import key_slot
-from node.keyspace.changes import EventClass
 from node.modules.access import ModuleCall as Call
 from node.modules.native import Commands
 from node.modules.values import Array, Hash, LexRange, List, Opaque, ScoreRange, Set, Stream, Vectors, Zset

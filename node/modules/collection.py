@@ -22,13 +22,13 @@ from typing import Any, ClassVar, Self
 
 import hiredis
 
+from node.base.size_limits import DEFAULT, Limits
 from node.client.client import Client
+from node.dataset.changes import Changes
+from node.dataset.database import Database, Policy, Value
 from node.engine.core.crc16 import key_slot
-from node.keyspace.changes import Changes
-from node.keyspace.database import Database, Policy, Value
 from node.modules.writes import WRITES
 from node.registry.spec import DECLARED
-from node.values.limits import DEFAULT, Limits
 
 _KEY = b"value"
 _SLOT = key_slot(_KEY)

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any
 
 from gossip.slots import SLOT_COUNT
 from node.client.client import Client
+from node.dataset.database import Database
 from node.engine.keyspace.field_expiry import FieldExpiries
 from node.engine.keyspace.key_expiry import KeyExpiries
 from node.engine.permissions import PermissionCache
-from node.keyspace.database import Database
 from node.modules.collection import random_keys
 from node.modules.writes import WRITES
 from node.resp.encode import RESP2, RESP3, Encoder

@@ -26,12 +26,12 @@ from node.registry.spec import DECLARED, CommandSpec, Flag, Route
 
 _numbers = count(1)
 
-# Modules for Shoal 0.1 import the classes of values from these places.
-_FORMER_HOMES_OF_VALUES = frozenset(
-    home
+# Modules for Shoal 0.1 import from these places, which have moved.
+_MOVED = {"node.keyspace.changes": "node.dataset.changes"} | {
+    home: "node.modules.values"
     for kind in ("arrays", "hashes", "lists", "sets", "streams", "vectors", "zsets")
     for home in (f"node.values.{kind}", f"node.engine.{kind}.object")
-)
+}
 
 
 class ModuleError(Exception):
@@ -91,8 +91,8 @@ def _import(
     name: str, globals: Any = None, locals: Any = None, fromlist: Sequence[str] | None = (), level: int = 0
 ) -> ModuleType:
     """The `import` statement of modules."""
-    if fromlist and name in _FORMER_HOMES_OF_VALUES:
-        name = "node.modules.values"
+    if fromlist:
+        name = _MOVED.get(name, name)
     return builtins.__import__(name, globals, locals, fromlist or (), level)
 
 

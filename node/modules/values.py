@@ -17,9 +17,9 @@ from types import MappingProxyType
 from typing import Any, NamedTuple, Self
 
 from node.base.errors import CommandError
+from node.base.size_limits import Limits
 from node.engine.streams.object import Group, StreamEntry, format_id
 from node.modules.collection import Collection
-from node.values.limits import Limits
 
 Pair = tuple[bytes, bytes]
 Entry = tuple[float, bytes]

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from node.keyspace.changes import Changes, EventClass
-from node.keyspace.database import Database
+from node.dataset.changes import Changes, EventClass
+from node.dataset.database import Database
 from node.registry.spec import CommandSpec, Flag
 
 _SIDE_EFFECTS = (b"expired", b"hexpired", b"new")

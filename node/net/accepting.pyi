@@ -1,9 +1,9 @@
 from collections.abc import Callable
 
 from node.client.client import Client
+from node.dataset.changes import Changes
+from node.dataset.database import Database
 from node.engine.permissions import PermissionCache
-from node.keyspace.changes import Changes
-from node.keyspace.database import Database
 from node.net.connections import Connections
 from node.net.streams import Stream
 

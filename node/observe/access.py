@@ -18,8 +18,8 @@ from collections.abc import Callable
 from node.base.clock import Clock
 from node.config.config import Config
 from node.config.table import LFU_DECAY_TIME, LFU_LOG_FACTOR, MAXMEMORY_POLICY
+from node.dataset.database import Database
 from node.engine.keyspace.use_clock import FREQUENCIES, NOTHING, TIMES, UseClock, follow_step
-from node.keyspace.database import Database
 
 _OBSERVED = {"lfu": FREQUENCIES, "lru": TIMES, "lrm": TIMES}
 

@@ -38,9 +38,9 @@ Provider = Callable[[], Fields]
 """Produces fields that are not always present. It must not change a list that it has returned."""
 
 SHARE = "shoal-"
-"""How the names of the sections of `node.observe.share` begin."""
+"""How the names of the sections of `node.observe.proxy_figures` begin."""
 GATHERED = b"SHOAL-GATHERED"
-"""In a transaction of a proxy port, precedes the text that INFO is to return: see `node.proxy.info`."""
+"""In a transaction of a proxy port, precedes the text for INFO to return: see `node.proxy.commands.info`."""
 
 _ORDER = (
     "server",

@@ -1,6 +1,6 @@
 """Internal errors: exceptions that no code expected, and that are therefore bugs in the node.
 
-Each is logged with its traceback and counted in INFO. `node.server.containment` decides what else happens.
+Each is logged with its traceback and counted in INFO. `node.app.containment` decides what else happens.
 
 If the environment names a file in SHOAL_ERROR_REPORTS, each report is also appended to it. The test suite
 sets it, so that a bug fails a test even though the node survives.

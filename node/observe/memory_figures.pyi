@@ -1,5 +1,5 @@
-from node.keyspace.database import Database
-from node.observe.clients_survey import Buffers
+from node.dataset.database import Database
+from node.observe.client_buffers import Buffers
 from node.observe.memory import Usage
 
 class Figures:

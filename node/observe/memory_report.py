@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from node.keyspace.database import Database
-from node.observe.clients_survey import ClientsSurvey
+from node.dataset.database import Database
+from node.observe.client_buffers import ClientsSurvey
 from node.observe.memory import MemoryWatch
 from node.observe.memory_figures import Figures
 

@@ -18,9 +18,9 @@ from node.base.version import REDIS_VERSION, SHOAL_VERSION, VALKEY_VERSION
 from node.client.table import ClientTable
 from node.config import table as directives
 from node.config.config import Config
-from node.keyspace.database import Database
-from node.keyspace.lazyfree import LazyFree
-from node.observe.clients_survey import Buffers, ClientsSurvey
+from node.dataset.database import Database
+from node.dataset.lazyfree import LazyFree
+from node.observe.client_buffers import Buffers, ClientsSurvey
 from node.observe.commandstats import command_lines, percentile_lines
 from node.observe.identity import Identity
 from node.observe.info import Derived, Fields, If, Info, Item, Of, Size, Sources

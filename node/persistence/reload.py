@@ -7,12 +7,12 @@ from collections.abc import Callable
 from node.base.clock import Clock
 from node.config import table as directives
 from node.config.config import Config
-from node.keyspace.database import Database
+from node.dataset.database import Database
 from node.observe.access import Accesses
 from node.observe.info import Of, Sources
 from node.observe.log import Log
 from node.persistence.loading import Loading
-from node.persistence.rdb import LoadError, Losses, RdbFile, RdbLoader
+from node.persistence.rdb_loader import LoadError, Losses, RdbFile, RdbLoader
 from node.persistence.saving import Saving
 
 

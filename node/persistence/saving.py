@@ -30,7 +30,8 @@ from node.base.clock import Clock
 from node.base.state import ServerState, StateFlag
 from node.config import table as directives
 from node.config.config import Config
-from node.keyspace.changes import Changes
+from node.dataset.changes import Changes
+from node.formats.rdb.primitives import FieldExpiry
 from node.observe.info import Fields, If, Of, Provider, Sources
 from node.observe.log import Log
 from node.persistence.child import Child, ChildError, Forks, Reporter
@@ -43,7 +44,6 @@ from node.persistence.files import (
     write,
 )
 from node.persistence.snapshot import Snapshots, StreamPosition
-from node.rdb.primitives import FieldExpiry
 
 CHILD_KIND = "rdb"
 RETRY_DELAY_S = 5.0

@@ -15,7 +15,7 @@ costs more than the serialisation.
 
 No slot hints are written, because Redis 7.0 does not load a file that has them.
 
-Source: the RDB format as `node.rdb.file` describes it.
+Source: the RDB format as `node.formats.rdb.file` describes it.
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ from typing import NamedTuple, Protocol
 import trio
 
 from node.base.platform import enlarge_pipe, nonblocking_pipe
-from node.keyspace.database import Database
+from node.dataset.database import Database
+from node.formats.rdb.file import RdbWriter, Usage
+from node.formats.rdb.foreign import AFTER_KEYS, BEFORE_KEYS
+from node.formats.rdb.primitives import FieldExpiry
 from node.observe.log import Log
 from node.observe.memory import usage
 from node.persistence.child import Forks, run_child
-from node.rdb.file import RdbWriter, Usage
-from node.rdb.foreign import AFTER_KEYS, BEFORE_KEYS
-from node.rdb.primitives import FieldExpiry
 
 INLINE_KEYS_MAX = 10_000
 INLINE_BYTES_SURE = 256 * 1024  # the time budget applies only above this size

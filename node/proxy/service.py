@@ -14,16 +14,16 @@ from node.cluster.service import Cluster
 from node.config.config import Config
 from node.net.loop import EventLoop
 from node.observe.info import Of, Size, Sources
-from node.proxy.acceptor import Acceptor
 from node.proxy.commands import load_handlers
-from node.proxy.followers import Followers
-from node.proxy.lineages import Lineages
-from node.proxy.pool import Links, Login, Pool, PoolLink
-from node.proxy.requests import Requests
-from node.proxy.session import LEAVING, Session, SessionDeps
+from node.proxy.commands.survey import ServerDeps
+from node.proxy.peers.acceptor import Acceptor
+from node.proxy.peers.pool import Links, Login, Pool, PoolLink
+from node.proxy.peers.requests import Requests
+from node.proxy.peers.topology import Topology
+from node.proxy.sessions.lineages import Lineages
+from node.proxy.sessions.session import LEAVING, Session, SessionDeps
+from node.proxy.sessions.topology_watchers import Followers
 from node.proxy.shared_port import Absence, SharedPort
-from node.proxy.survey import ServerDeps
-from node.proxy.topology import Topology
 from node.registry.registry import Table
 from node.tls.contexts import Tls
 

@@ -5,7 +5,7 @@ bus. A node *greets* each peer once on every new bus link: it sends all it has, 
 that it sends only changes.
 
     the run ID    the oldest wins
-    counters      see `node.proxy.ledger`
+    counters      see `node.proxy.shared_counters`
     a directive   the latest change wins. A change on a node's own port is not passed on, but that node
                   then neither accepts nor offers the cluster's earlier value.
 """
@@ -30,7 +30,7 @@ from node.cluster.service import Cluster
 from node.config.config import Config
 from node.config.table import BY_NAME, FT_CONFIG_NAMES
 from node.observe.log import Log
-from node.proxy.ledger import Counts, Ledger
+from node.proxy.shared_counters import Counts, Ledger
 
 EVENTS = b"notify-keyspace-events"
 _DIRECTIVES = {name.decode(): BY_NAME[name] for name in (EVENTS, *FT_CONFIG_NAMES.values())}

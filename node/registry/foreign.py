@@ -32,7 +32,7 @@ PROPAGATED_NAMES = {
     },
 }
 """The internal names that Redis's search module propagates, and the commands that handle them. Only a
-primary, a file and a slot migration can use them. See `node.rdb.search_commands`.
+primary, a file and a slot migration can use them. See `node.formats.rdb.search_commands`.
 """
 
 

@@ -101,14 +101,14 @@ class Route(IntEnum):
     """
 
     HERE = 0  # runs at the client's node, after its earlier requests
-    FANOUT = 1  # like HERE; its handler asks the other shards, on any port (`node.proxy.spanning`)
+    FANOUT = 1  # like HERE; its handler asks the other shards, on any port (`node.fanout.service`)
     AT_ONCE = 2  # like ANYWHERE, without waiting for earlier requests
     ANYWHERE = 3  # like HERE, but every node gives the same reply, so any transaction may contain it
     SPLIT_VALUES = 4  # is split by key, like the next two: MGET
     SPLIT_COUNTS = 5  # DEL
     SPLIT_PAIRS = 6  # MSET
-    SESSION = 7  # has a handler for the whole cluster: see `node.proxy.commands`
-    SUBSCRIPTION = 8  # like HERE, even with keys; `node.proxy.relay` repeats it at other nodes
+    SESSION = 7  # has a handler for the whole cluster: see `node.proxy.sessions.handlers`
+    SUBSCRIPTION = 8  # like HERE, even with keys; `node.proxy.sessions.relay` repeats it at other nodes
     WATCH = 9
     ONE_NODE = 10  # is refused, because it concerns a single node
     CLUSTER_ONLY = 11  # is refused as by a server without cluster support

@@ -6,8 +6,8 @@ After each slice, exactly the applied bytes are counted and relayed to our own r
 applied and counted only when its EXEC arrives, so a replica that loses the link inside a transaction resumes
 from before it.
 
-A refused command ends the stream (`node.replication.refusals`). Neither that command, nor later ones, nor the
-rest of its transaction count towards the offset.
+A refused command ends the stream (`node.replication.apply_errors`). Neither that command, nor later ones, nor
+the rest of its transaction count towards the offset.
 
 The stream's commands see expired keys as alive (`Policy.from_primary`): the primary decides when keys expire,
 and its commands rely on the keys it had.
@@ -21,13 +21,13 @@ from typing import Protocol
 import trio
 
 from node.client.client import Client
+from node.dataset.database import Policy
 from node.dispatch.dispatcher import Dispatcher
-from node.key_migration.loads import Loads
-from node.keyspace.database import Policy
+from node.key_migration.restore_jobs import Loads
 from node.net.loop import EventLoop
 from node.persistence.aof.service import Aof
+from node.replication.apply_errors import Refusals, StreamError
 from node.replication.reader import StreamReader
-from node.replication.refusals import Refusals, StreamError
 from node.replication.stream import Stream
 from node.resp.stream import BufferedStream, ConnectionLost, TimedOut, reason_of
 from node.tls.socket import TlsSocket, take_over

@@ -24,7 +24,7 @@ from collections.abc import Sequence
 from node.base.plurals import plural
 from node.config.config import Config
 from node.config.table import CLUSTER_ENABLED, REPLICA_REFUSE_EMPTY_PRIMARY
-from node.keyspace.database import Database
+from node.dataset.database import Database
 from node.persistence.snapshot import StreamPosition
 
 _FEWER_BY = 100

@@ -2,14 +2,14 @@
 
 One task connects, does the handshake and asks for a partial resync. If that is not possible, it loads a
 snapshot (`node.replication.full_sync`). Then it applies the stream until the link breaks, and starts over: at
-once after a stable link, with growing pauses (`node.replication.pauses`) after a failure. The offset is
+once after a stable link, with growing pauses (`node.replication.backoff`) after a failure. The offset is
 acknowledged every second, and at once when the primary asks (`node.replication.apply`).
 
     CONNECT → CONNECTING → HANDSHAKE → (SYNC →) CONNECTED → CONNECT …
 
-A stream that cannot be followed (`node.replication.refusals`) ends the link, and the replica is *stuck*: its
-primary has writes that cannot be applied here. A partial resync would bring the same bytes again, so the next
-link starts with a snapshot, which contains their effect. A stuck replica never fails over automatically.
+A stream that cannot be followed (`node.replication.apply_errors`) ends the link, and the replica is *stuck*:
+its primary has writes that cannot be applied here. A partial resync would bring the same bytes again, so the
+next link starts with a snapshot, which contains their effect. A stuck replica never fails over automatically.
 
 A cluster node does not connect until it is certain that it is a replica, and not a clone of one (`hold`).
 
@@ -32,28 +32,28 @@ from node.base.faults import Faults
 from node.client.client import Client
 from node.config import table as directives
 from node.config.config import Config
+from node.dataset.changes import Changes
+from node.dataset.database import Database, Policy
+from node.dataset.lazyfree import LazyFree
 from node.dispatch.dispatcher import Dispatcher
-from node.key_migration.loads import Loads
-from node.keyspace.changes import Changes
-from node.keyspace.database import Database, Policy
-from node.keyspace.lazyfree import LazyFree
+from node.formats.rdb.errors import RdbError
+from node.key_migration.restore_jobs import Loads
 from node.net.loop import EventLoop
 from node.observe.access import Accesses
 from node.observe.log import Log
 from node.observe.stats import Stats
 from node.persistence.aof.service import Aof
 from node.persistence.loading import Loading
-from node.persistence.rdb import Losses, RdbLoader
+from node.persistence.rdb_loader import Losses, RdbLoader
 from node.persistence.snapshot import PIECE_BYTES
-from node.rdb.errors import RdbError
 from node.replication.apply import Applier, Membership
+from node.replication.apply_errors import Refusals, StreamError
+from node.replication.backoff import REFUSED_S, UNREACHABLE_S, Pauses
 from node.replication.data_loss import PrimaryLostData, is_data_loss, refuses_data_loss
 from node.replication.full_sync import FullSync, way_of
 from node.replication.handshake import Continue, FullResync, Introduction, Refused, ask, greet
 from node.replication.load import SnapshotLoader
-from node.replication.pauses import REFUSED_S, UNREACHABLE_S, Pauses
 from node.replication.receive import Receiver
-from node.replication.refusals import Refusals, StreamError
 from node.replication.stream import Stream
 from node.resp.stream import (
     BufferedStream,

@@ -33,9 +33,9 @@ import trio
 
 from node.config import table as directives
 from node.config.config import Config
+from node.formats.rdb.errors import RdbError
 from node.observe.log import Log
 from node.persistence.loading import Loading
-from node.rdb.errors import RdbError
 from node.replication.handshake import Refused
 from node.replication.load import SnapshotLoader
 from node.replication.receive import Receiver, Sink

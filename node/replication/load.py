@@ -12,10 +12,10 @@ from collections.abc import Awaitable, Callable, Iterator
 
 import trio
 
-from node.keyspace.changes import Changes
-from node.keyspace.database import Database, Policy
+from node.dataset.changes import Changes
+from node.dataset.database import Database, Policy
 from node.observe.access import Accesses
-from node.persistence.rdb import Losses, RdbLoader, without_search
+from node.persistence.rdb_loader import Losses, RdbLoader, without_search
 
 SLICE_S = 0.002
 

@@ -23,10 +23,10 @@ from node.client.registry import Clients
 from node.config import table as directives
 from node.config.config import Config
 from node.config.limits import replica_output_limit
+from node.formats.rdb.primitives import FieldExpiry
 from node.observe.log import Log
 from node.observe.stats import Stats
 from node.persistence.snapshot import Snapshots, StreamPosition
-from node.rdb.primitives import FieldExpiry
 from node.replication.confirmation import Confirmation
 from node.replication.grace import GracePeriod
 from node.replication.replicas import Replica, Replicas, State

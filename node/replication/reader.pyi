@@ -1,8 +1,8 @@
 from socket import socket as Socket  # noqa: N812
 
 from node.client.client import Client
+from node.dataset.database import Policy
 from node.dispatch.dispatcher import Dispatcher
-from node.keyspace.database import Policy
 from node.net.source import Source
 from node.replication.stream import Stream
 from node.tls.socket import TlsSocket

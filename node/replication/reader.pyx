@@ -17,7 +17,7 @@ from node.engine.core.spliced cimport append_run, clear_spliced, close_spliced, 
 from node.net.system cimport receive_bytes
 from node.resp.request cimport COMPLETE, INCOMPLETE, INVALID, completes_long_request, missing_bytes
 
-from node.replication.refusals import StreamError
+from node.replication.apply_errors import StreamError
 
 cdef enum:
     REQUESTS_BETWEEN_CLOCK_READS = 16

@@ -16,8 +16,8 @@ from enum import Enum
 import trio
 
 from node.client.client import Client
-from node.config.special import BufferLimit
-from node.rdb.primitives import FieldExpiry
+from node.config.special_kinds import BufferLimit
+from node.formats.rdb.primitives import FieldExpiry
 from node.replication.links import Link, Links
 
 REPLICA_VERSION = (9, 0, 0)

@@ -23,19 +23,19 @@ from node.client.client import Client
 from node.client.registry import POSTPONED, QUERYING, Clients
 from node.config import table as directives
 from node.config.config import Config
+from node.dataset.changes import Changes, SinkFunction
+from node.dataset.database import Database, Policy
+from node.dataset.lazyfree import LazyFree
 from node.dispatch.dispatcher import Dispatcher
 from node.dispatch.propagation import Sink
-from node.key_migration.loads import Loads
-from node.keyspace.changes import Changes, SinkFunction
-from node.keyspace.database import Database, Policy
-from node.keyspace.lazyfree import LazyFree
+from node.key_migration.restore_jobs import Loads
 from node.net.loop import EventLoop
 from node.observe.access import Accesses
 from node.observe.log import Log
 from node.observe.stats import Stats
 from node.persistence.aof.service import Aof
 from node.persistence.loading import Loading
-from node.persistence.rdb import Losses, RdbLoader
+from node.persistence.rdb_loader import Losses, RdbLoader
 from node.persistence.snapshot import Snapshots, StreamPosition
 from node.replication.failover import Failover
 from node.replication.follower import Follower

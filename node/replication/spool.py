@@ -11,10 +11,10 @@ from typing import IO
 
 import trio
 
+from node.formats.rdb.crc64 import crc64
+from node.formats.rdb.errors import RdbError
+from node.formats.rdb.file import RdbReader
 from node.persistence.loading import Pace
-from node.rdb.crc64 import crc64
-from node.rdb.errors import RdbError
-from node.rdb.file import RdbReader
 from node.replication.handshake import Refused
 
 WRITE_BYTES = 2 << 20

@@ -23,7 +23,7 @@ from node.engine.core.spliced cimport joined, run_at, run_count
 
 import secrets
 
-from node.keyspace.older import encoded_for_older, may_be_new
+from node.dataset.downgrade import encoded_for_older, may_be_new
 from node.resp.encode import command
 
 NO_REPLID = b"0" * 40
@@ -38,7 +38,7 @@ cdef class Stream(Sink):
     """`offset` is the last byte fed; `data_offset` is the end of this node's last change (PINGs and the like
     may follow it). `second_offset` is the first offset for which `replid2` is not valid. `is_torn` means that
     the data includes part of a transaction after `offset`, so no partial resync can start here.
-    `is_produced`: this node feeds it. `is_for_older`: a replica is an older server, see node.keyspace.older.
+    `is_produced`: this node feeds it. `is_for_older`: a replica is an older server, see node.dataset.downgrade.
     """
 
     def __init__(self):

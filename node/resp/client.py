@@ -1,4 +1,4 @@
-"""A RESP client for trio: for replica links, slot migration and ctl, which otherwise uses only node.rdb.
+"""A RESP client for trio: for replica links, slot migration and ctl, which otherwise uses node.formats.
 
 One connection, RESP2, replies in command order. Tasks may share a client: a lock keeps each command (or
 pipeline) and its replies together. An error reply raises ReplyError and leaves the connection usable. A

@@ -194,7 +194,7 @@ cdef class ScriptCalls(Commands):
         """On a worker thread: locks the command's slots, or stops the other workers."""
         if self._dispatcher.claims.claim_in_script(call):
             return 0
-        if not self._dispatcher.claims.locks.has_token:  # node.scripting.reach rules that out
+        if not self._dispatcher.claims.locks.has_token:  # node.scripting.key_analysis rules that out
             return call.reply_error(b"ERR Script attempted to access a key that it has not declared")
         begin_exclusive(SCRIPT, False)
         run.is_alone = True

@@ -20,17 +20,17 @@ from node.client.registry import Clients
 from node.config.config import Config
 from node.dispatch.dispatcher import Dispatcher
 from node.dispatch.propagation import PropagationLog
+from node.formats.rdb.crc64 import crc64
+from node.formats.rdb.errors import RdbError
+from node.formats.rdb.file import OP_FUNCTION, OP_FUNCTION_PRE_RELEASE
+from node.formats.rdb.primitives import Reader, Writer
+from node.formats.rdb.value import FOOTER_BYTES, WRITTEN_VERSION, dialect_of
 from node.net.loop import EventLoop
 from node.observe.info import Derived, Fields, If, Of, Provider, Size, Sources
 from node.observe.internal_errors import InternalErrors
 from node.observe.log import Log
 from node.observe.memory import human
 from node.persistence.child import Forks
-from node.rdb.crc64 import crc64
-from node.rdb.errors import RdbError
-from node.rdb.file import OP_FUNCTION, OP_FUNCTION_PRE_RELEASE
-from node.rdb.primitives import Reader, Writer
-from node.rdb.value import FOOTER_BYTES, WRITTEN_VERSION, dialect_of
 from node.scripting.debugger import Debugger
 from node.scripting.evaluation import NO_MEMORY, Evaluation
 from node.scripting.interpreter import Interpreter, ScriptMemoryError
@@ -116,14 +116,14 @@ class Scripting(Evaluation):
         self.runs.of_workers += [self.runs.for_worker(dispatcher) for dispatcher in dispatchers]
 
     def is_confined(self, script: Script) -> bool:
-        from node.scripting.reach import keeps_to_declared_keys  # only for worker threads
+        from node.scripting.key_analysis import keeps_to_declared_keys  # only for worker threads
 
         return keeps_to_declared_keys(script.text, self.runs.deps.table.resolve)
 
     def may_use_count(self, source: Source) -> bool:
         """Whether a script or a library may use the result of PUBLISH."""
         if source.may_use_count is None:
-            from node.scripting.reach import may_use_result  # only for scripts that publish
+            from node.scripting.key_analysis import may_use_result  # only for scripts that publish
 
             source.may_use_count = may_use_result(source.text, self.publish_name())
         return source.may_use_count

@@ -10,12 +10,12 @@ from typing import Any
 from node.base.errors import CommandError
 from node.base.steps import Steps
 from node.client.client import Client
-from node.proxy.query import Scope, Shards
+from node.fanout.query import Scope, Shards
 from node.resp.encode import Encoder, array, bulk, integer, simple
 from node.search.aggregation.aggregating import AggregateQuery
 from node.search.aggregation.hybrid import HybridQuery
 from node.search.arguments import Arguments
-from node.search.clients import encoder_for
+from node.search.glide import encoder_for
 from node.search.query.rounds import Round
 from node.search.query.sharded import ShardedSearchQuery
 from node.search.query.tracing import Clause
@@ -32,7 +32,7 @@ Profile = dict[bytes, Any]
 
 
 class ProfileQuery:
-    """A `node.proxy.query.Query`. Raises CommandError."""
+    """A `node.fanout.query.Query`. Raises CommandError."""
 
     def __init__(self, search: Search, client: Client, argv: list[bytes]) -> None:
         self._start_s, args = perf_counter(), Arguments(argv, 2)

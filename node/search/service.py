@@ -15,15 +15,15 @@ from node.base.steps import Steps
 from node.base.timers import Timer, Timers
 from node.client.client import Client
 from node.config.config import Config
+from node.dataset.database import Database
 from node.dispatch.effects import Effects
 from node.dispatch.prefixes import add_function, remove_function
 from node.dispatch.propagation import PropagationLog
-from node.keyspace.database import Database
+from node.formats.rdb.file import Aux, RdbWriter
+from node.formats.rdb.foreign import ModuleAux
+from node.formats.rdb.primitives import FieldExpiry
 from node.observe.info import Fields
 from node.observe.log import Log
-from node.rdb.file import Aux, RdbWriter
-from node.rdb.foreign import ModuleAux
-from node.rdb.primitives import FieldExpiry
 from node.search.budget import QueryMemory
 
 if TYPE_CHECKING:
@@ -89,7 +89,7 @@ class Search:
         return self._clock.update()
 
     def version_for(self, argv: list[bytes]) -> bytes | None:
-        """For `node.proxy.query.Definitions`, like the next two."""
+        """For `node.fanout.query.Definitions`, like the next two."""
         if argv[0][:3].upper() != b"FT.":
             return None
         return b"" if self.catalog is None else self.catalog.version_of(argv[1])
@@ -123,7 +123,7 @@ class Search:
         return [[b"FT._MERGE", self.catalog.dump()]] if self.catalog else []
 
     def losses_of(self, record: Aux | ModuleAux) -> Iterator[str]:
-        """For `node.persistence.rdb.Losses`."""
+        """For `node.persistence.rdb_loader.Losses`."""
         from node.search.catalog.files import losses_of
 
         return losses_of(record)

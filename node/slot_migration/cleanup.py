@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable
 import trio
 
 from gossip.slots import SlotSet
-from node.keyspace.database import Database, Partition
+from node.dataset.database import Database, Partition
 
 DELETE_BATCH = 128
 

@@ -55,7 +55,7 @@ import trio
 
 from gossip.slots import SlotSet
 from node.base.integers import parse_integer
-from node.config.special import BufferLimit
+from node.config.special_kinds import BufferLimit
 from node.observe.stats import Stats
 from node.resp.encode import command
 from node.resp.request import RequestParser

@@ -14,11 +14,11 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from gossip.slots import SlotSet
+from node.dataset.changes import SinkFunction
+from node.dataset.database import Database
+from node.dataset.downgrade import encoded_for_older, known_to_older
 from node.dispatch.propagation import Sink
-from node.keyspace.changes import SinkFunction
-from node.keyspace.database import Database
-from node.keyspace.older import encoded_for_older, known_to_older
-from node.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import FieldExpiry
 from node.registry.command import Command
 from node.registry.registry import Table
 from node.slot_migration.runs import by_taker

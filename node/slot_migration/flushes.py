@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from node.keyspace.changes import Change, EventClass
+from node.dataset.changes import Change, EventClass
 
 Watcher = Callable[[list[Change]], None]
 

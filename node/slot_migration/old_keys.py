@@ -22,7 +22,7 @@ from gossip.member import Member
 from gossip.slots import SlotSet
 from node.base.plurals import plural
 from node.cluster.service import Cluster
-from node.keyspace.database import Database, count_in_slots
+from node.dataset.database import Database, count_in_slots
 from node.observe.log import Log
 from node.resp.client import Client, ReplyError
 from node.resp.stream import LinkError

@@ -11,8 +11,8 @@ from node.base.faults import Faults
 from node.cluster.service import Cluster
 from node.config import table as directives
 from node.config.config import Config
+from node.formats.rdb.primitives import FieldExpiry
 from node.key_migration.targets import field_expiry_of
-from node.rdb.primitives import FieldExpiry
 from node.resp.client import Client, Reply, ReplyError
 from node.resp.stream import LinkError, TlsClient
 from node.tls.contexts import Tls

@@ -60,7 +60,7 @@ def establish_args(job: Job) -> list[bytes]:
 
 
 def leaving_args(slots: SlotSet) -> list[bytes]:
-    """See `node.slot_migration.departures`."""
+    """See `node.slot_migration.exported_slots`."""
     return [*_PREFIX, b"LEAVING", *_bounds(slots)]
 
 

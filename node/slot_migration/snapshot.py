@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterable, Iterator
 
 from hiredis import pack_command
 
-from node.keyspace.database import Database
+from node.dataset.database import Database
+from node.formats.rdb.primitives import FieldExpiry
 from node.persistence.aof.commands import slot_commands
-from node.rdb.primitives import FieldExpiry
 
 # Twice as fast as node.resp.encode.command. (Its type stub declares only one argument.)
 encode: Callable[[tuple[bytes, ...]], bytes] = pack_command  # type: ignore[assignment]

@@ -12,10 +12,10 @@ import trio
 
 from gossip.slots import SlotSet
 from node.base.platform import unshared_bytes
-from node.keyspace.database import Database, count_in_slots
+from node.dataset.database import Database, count_in_slots
+from node.formats.rdb.primitives import FieldExpiry
 from node.observe.log import Log
 from node.persistence.snapshot import SnapshotChild, SnapshotError, Snapshots
-from node.rdb.primitives import FieldExpiry
 from node.slot_migration.export import Export, Failed
 from node.slot_migration.feed import Feed, Known
 from node.slot_migration.peers import Peers

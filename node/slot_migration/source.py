@@ -17,7 +17,7 @@ from node.client.client import Client
 from node.cluster.service import Cluster
 from node.config import table as directives
 from node.config.config import Config
-from node.config.special import BufferLimit
+from node.config.special_kinds import BufferLimit
 from node.dispatch.reservations import Reservations
 from node.net.loop import EventLoop
 from node.observe.log import Log
@@ -35,7 +35,7 @@ from node.slot_migration.jobs import Jobs
 from node.slot_migration.ownership import owned
 from node.slot_migration.peers import Peers
 from node.slot_migration.protocol import NAME_BYTES
-from node.slot_migration.pulled import PulledExport
+from node.slot_migration.redis_export import PulledExport
 from node.slot_migration.slot_pause import SlotPause
 from node.slot_migration.snapshotter import Pieces, Snapshotter
 

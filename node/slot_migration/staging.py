@@ -17,8 +17,8 @@ from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.errors import CommandError
 from node.base.integers import parse_integer
 from node.client.client import Client
-from node.keyspace.changes import Changes
-from node.keyspace.database import Database, Policy
+from node.dataset.changes import Changes
+from node.dataset.database import Database, Policy
 from node.registry.command import Command
 from node.registry.registry import Table
 from node.slot_migration.runs import run_ordinary

@@ -17,8 +17,8 @@ from node.client.client import Client
 from node.cluster.service import Cluster
 from node.config import table as directives
 from node.config.config import Config
-from node.keyspace.changes import Changes
-from node.keyspace.database import Database, count_in_slots
+from node.dataset.changes import Changes
+from node.dataset.database import Database, count_in_slots
 from node.net.loop import EventLoop
 from node.observe.log import Log
 from node.observe.stats import Stats
@@ -34,7 +34,7 @@ from node.slot_migration.job import Job, State
 from node.slot_migration.jobs import Jobs
 from node.slot_migration.ownership import check_can_start, owned
 from node.slot_migration.peers import Peers
-from node.slot_migration.pulling import Pull
+from node.slot_migration.redis_import import Pull
 from node.slot_migration.slot_pause import SlotPause
 from node.slot_migration.source import Source
 from node.slot_migration.staging import Propagate, Staging

@@ -19,7 +19,7 @@ from collections.abc import Callable
 
 import trio
 
-from node.config.special import BufferLimit
+from node.config.special_kinds import BufferLimit
 
 DEBT_MAX_BYTES = 256 * 1024
 WAIT_MAX_S = 1.0

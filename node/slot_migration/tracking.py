@@ -4,7 +4,7 @@ ESTABLISH and FINISH arrive in the primary's stream (a Redis 8 primary sends ASM
 commands for the named slots are staged here, as on the primary. If the replica is promoted with an import
 open, the cluster's map decides. If it now owns the slots, its primary took them over before it died, and the
 staged keys become visible; otherwise they are deleted. If the stream reports success but the map still names
-the source as the owner, `node.slot_migration.succession` decides.
+the source as the owner, `node.slot_migration.takeover_recovery` decides.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from node.base.errors import CommandError
 from node.base.timers import Timers
 from node.client.client import Client
 from node.cluster.service import Cluster
-from node.keyspace.database import Database
+from node.dataset.database import Database
 from node.slot_migration import protocol
 from node.slot_migration.job import Job, State
 from node.slot_migration.jobs import Jobs
 from node.slot_migration.ownership import owned
 from node.slot_migration.staging import Propagate, Staging, StagingError
-from node.slot_migration.succession import Succession
+from node.slot_migration.takeover_recovery import Succession
 from node.slot_migration.target import Target
 
 POLL_MS = 50

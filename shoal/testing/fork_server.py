@@ -33,7 +33,7 @@ def main(name: str) -> NoReturn:
     if os.fork():  # a tool that kills the test with all its descendants must leave us to clean up
         os._exit(0)
     stop_at_foreign_packages()
-    from node.base.ending import run_to_the_end
+    from node.base.process_exit import run_to_the_end
 
     gc.disable()
     program = {"node": _load_node, "supervisor": _load_supervisor, "ctl": _load_ctl}[name]()

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 import redis
 
+from node.dataset.value_digest import value_digest
 from node.engine.hashes.object import Hash
-from node.rdb.value import load_payload
-from node.values.digest import value_digest
+from node.formats.rdb.value import load_payload
 
 ERRORS = """
 SET k v

@@ -6,7 +6,7 @@ import pytest
 
 from gossip.effects import CloseLink, OpenLink, Send
 from gossip.messages import Fail, GossipEntry, MessageType, NodeFlag, Ping, Publish
-from gossip.speaker import ROUND_MEMBERS_MAX
+from gossip.sender import ROUND_MEMBERS_MAX
 from gossip.testing.instant import SETTINGS, InstantCluster, Resident
 
 NO_REFUSALS = SETTINGS.replace(refusals_are_evidence=False)

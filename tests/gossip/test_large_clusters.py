@@ -15,8 +15,8 @@ from gossip.core import Core
 from gossip.effects import Effect, OpenLink, Persist
 from gossip.election import SPARE_MS, SPARE_VOTERS
 from gossip.messages import MessageType
+from gossip.sender import SHARD_FIRST_MS
 from gossip.settings import Settings
-from gossip.speaker import SHARD_FIRST_MS
 from gossip.testing.chaos import play
 from gossip.testing.checkers import unsettled
 from gossip.testing.cluster import BUS_PORT, PORT, Cluster, Life

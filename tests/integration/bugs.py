@@ -6,8 +6,8 @@ import pkgutil
 import sys
 from typing import Any
 
+from node.commands.lolwut_art import draw
 from node.modules.api import BLOCKING, OK, RW, WRITE, Block, Call, EventClass, command, key
-from node.values.shoal_art import draw
 
 ABOUT: dict[str, Any] = {"group": "module", "since": "1.0.0", "complexity": "O(1)"}
 

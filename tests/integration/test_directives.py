@@ -14,7 +14,7 @@ import redis
 
 from node.config.directive import ConfigError
 from node.config.kinds import Choice, Secret, Text, YesNo
-from node.config.special import Addresses
+from node.config.special_kinds import Addresses
 from node.config.table import BY_NAME
 from programs import program
 from waiting import wait_until

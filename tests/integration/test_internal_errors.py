@@ -31,9 +31,9 @@ ERROR = "ERR Internal error; the server's log has the details"
 SCRIPT = "redis.call('INCR', 'n') redis.call('RPUSH', 'l', 'a')"
 SLOW_LOG = "node.observe.commandlog:CommandLog.hear_slow"
 MODULE_FAILURE = "node.modules.loader:described"  # turns a module's exception into an error reply
-DRAW = "node.values.shoal_art:draw"  # called by LOLWUT, and by the reader that BUG.SINK adds
+DRAW = "node.commands.lolwut_art:draw"  # called by LOLWUT, and by the reader that BUG.SINK adds
 UNKNOWN_COMMAND = "node.registry.registry:Table.lookup"  # called to word the error
-OUTPUT_LIMIT = "node.server.server:Server.output_limit"  # called for a long push, and when a socket is full
+OUTPUT_LIMIT = "node.app.admission:Server.output_limit"  # called for a long push, and when a socket is full
 LONG = "x" * 20_000  # a push that contains it is long
 
 Start = Callable[..., Any]
@@ -230,7 +230,7 @@ def test_an_exception_that_compiled_code_cannot_raise(ready_node: Start) -> None
 @pytest.mark.parametrize(
     ("function", "request_"),
     [
-        ("node.server.server:Server.protocol_error", b"*x\r\n"),
+        ("node.app.admission:Server.protocol_error", b"*x\r\n"),
         (UNKNOWN_COMMAND, b"NO-SUCH-COMMAND\r\n"),
         ("node.acl.service:Acl.refusal", packed("GET forbidden")),
     ],
@@ -331,7 +331,7 @@ def test_work_in_the_background_fails(subject: Subject, function: str, request_:
 def test_loading_a_big_payload_fails(subject: Subject) -> None:
     subject.other.call("SADD", "big", *(os.urandom(1000) for _ in range(1000)))
     request = hiredis.pack_command(("RESTORE", "copy", 0, subject.other.call("DUMP", "big")))
-    subject.break_once("node.key_migration.loads:Loads._outcome")
+    subject.break_once("node.key_migration.restore_jobs:Loads._outcome")
     assert subject.victim.lines(request) == [ERROR]
     subject.check()
 
@@ -367,7 +367,7 @@ def test_the_periodic_check_of_a_slow_reader_fails(subject: Subject) -> None:
 
 def test_closing_after_the_last_reply_fails(ready_node: Start) -> None:
     subject = Subject(ready_node, "--loglevel", "verbose")
-    subject.break_once("node.server.server:Server.closed")
+    subject.break_once("node.app.admission:Server.closed")
     assert subject.victim.lines(packed("QUIT")) == [b"OK"]
     subject.check()
 
@@ -375,7 +375,7 @@ def test_closing_after_the_last_reply_fails(ready_node: Start) -> None:
 def test_closing_a_subscriber_at_its_output_limit_fails(subject: Subject) -> None:
     assert subject.other.call("CONFIG", "SET", "client-output-buffer-limit", "pubsub 1000 0 0") == b"OK"
     subject.victim.call("SUBSCRIBE", "news")
-    subject.break_once("node.server.server:Server.output_limit_exceeded")
+    subject.break_once("node.app.admission:Server.output_limit_exceeded")
     assert subject.other.call("PUBLISH", "news", LONG) == 1
     assert subject.victim.is_closed()
     subject.check()
@@ -467,8 +467,8 @@ def test_a_request_for_metrics_fails_and_the_next_one_shows_it(
     [
         (DRAW, packed("BUG.SINK", "INCR n"), "while propagating"),
         (DRAW, b"BUG.SINK\r\nINCR n\r\n", "while propagating"),
-        ("node.server.server:Server._close_idle", b"", "outside any client's request"),
-        ("node.keyspace.database:Database.clear", packed("FLUSHALL"), "in FLUSHALL"),
+        ("node.app.admission:Server._close_idle", b"", "outside any client's request"),
+        ("node.dataset.database:Database.clear", packed("FLUSHALL"), "in FLUSHALL"),
         ("node.persistence.aof.replay:load_directory_now", packed("DEBUG LOADAOF"), "in DEBUG"),
     ],
     ids=["propagation", "inline propagation", "cron", "keyless write", "reload"],
@@ -486,7 +486,7 @@ def test_the_node_stops_without_acknowledging_or_saving(
 
 def test_the_node_stops_when_a_half_done_command_cannot_be_propagated(subject: Subject) -> None:
     subject.break_once(MODULE_FAILURE)
-    subject.break_once("node.server.containment:_recreating")
+    subject.break_once("node.app.containment:_recreating")
     assert subject.victim.lines(packed("BUG.HALF kept b c")) == []
     assert subject.node.exit_status() == 1
     assert "Internal error while propagating" in subject.node.logged()

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from composed import CHINESE, indexes, rdb, restoring
-from node.rdb.file import RdbReader
-from node.rdb.foreign import ModuleAux, ModuleItems
-from node.rdb.search import read_definitions
+from node.formats.rdb.file import RdbReader
+from node.formats.rdb.foreign import ModuleAux, ModuleItems
+from node.formats.rdb.search import read_definitions
 from node.resp.client import encode_command
 from slot_moves import form, outcome, start_move
 from waiting import wait_until
@@ -17,7 +17,7 @@ STREAM = ("_FT._CREATEIFNX i LANGUAGE chinese SCHEMA t TEXT", "_FT._ALIASADDIFNX
 # Makes a node start a migration with the commands that Redis's search module adds.
 SOURCE = '''
 from node.modules.api import *
-from node.slot_migration.pulled import PulledExport
+from node.slot_migration.redis_export import PulledExport
 
 start = PulledExport.__init__
 PulledExport.__init__ = lambda *args: start(*args[:-1], args[-1] + %r)

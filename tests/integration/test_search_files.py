@@ -6,8 +6,8 @@ import random
 
 import pytest
 
-from node.rdb.file import Aux, RdbReader, RdbWriter
-from node.rdb.foreign import CATALOG, GRAPH, ModuleAux
+from node.formats.rdb.file import Aux, RdbReader, RdbWriter
+from node.formats.rdb.foreign import CATALOG, GRAPH, ModuleAux
 from search_data import COUNT, check, define, fill
 from transcripts import RECORDINGS, making_requests
 from waiting import wait_until

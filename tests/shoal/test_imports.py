@@ -13,11 +13,11 @@ CTL = "from ctl.cli import cli; cli({!r}, standalone_mode=False)"
 
 NODE_WITHOUT = """
     asyncio click ctl difflib email http json msgpack multiprocessing prometheus_client psutil rich unittest
-    gossip.sentinel gossip.testing node.persistence.aof.check node.rdb.check
+    gossip.sentinel gossip.testing node.persistence.aof.check node.persistence.check_rdb
     node.sentinel node.slot_migration.service
 """
 HELP_WITHOUT = "asyncio crcmod gossip hiredis node rich trio"
-STATUS_WITHOUT = "asyncio msgpack node.app node.dispatch node.net node.rdb node.values"
+STATUS_WITHOUT = "asyncio msgpack node.app node.dispatch node.net node.formats"
 TESTING_WITHOUT = "asyncio click ctl gossip node pytest trio shoal.testing.supervisor"
 
 

@@ -6,8 +6,8 @@ All are composed from descriptions of the formats. None was written by a server.
 from __future__ import annotations
 
 import listpacks
-from node.rdb.file import RdbWriter
-from node.rdb.primitives import Writer
+from node.formats.rdb.file import RdbWriter
+from node.formats.rdb.primitives import Writer
 
 GERMAN, CHINESE = 9, 4
 HASH = {b"age": b"42", b"name": b"ada" * 30}

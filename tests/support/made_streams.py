@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from node.app.node import Node
+from node.base.size_limits import Limits
 from node.config.config import Config
 from node.engine.streams.object import Stream
-from node.values.limits import Limits
 
 
 class Maker:

@@ -12,8 +12,8 @@ from itertools import pairwise
 
 from gossip.slots import key_slot
 from node.app.node import Node
-from node.keyspace.database import Database
-from node.keyspace.digest import dataset_digest
+from node.dataset.database import Database
+from node.dataset.digest import dataset_digest
 
 NOW_MS = 1_700_000_000_000
 

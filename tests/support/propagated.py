@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from node.app.node import Node
-from node.keyspace.changes import SinkFunction
+from node.dataset.changes import SinkFunction
 from node.resp.request import RequestParser
 
 

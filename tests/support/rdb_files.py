@@ -7,8 +7,8 @@ from typing import TypeAlias
 
 from node.engine.keyspace.partition import Table
 from node.engine.keyspace.slots import Slots
-from node.rdb.file import OP_EXPIRE_MS, OP_FREQ, OP_IDLE, RdbWriter, Usage
-from node.rdb.value import STRING, Value, write_value
+from node.formats.rdb.file import OP_EXPIRE_MS, OP_FREQ, OP_IDLE, RdbWriter, Usage
+from node.formats.rdb.value import STRING, Value, write_value
 
 # key, value, expire_at_ms, idle_s, freq: the first five fields of a Key.
 Entry: TypeAlias = tuple[bytes, Value, int | None, int | None, int | None]

@@ -49,7 +49,7 @@ from ctl.plan.engines import replica_version
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count, listed
 from gossip.slots import SlotSet
-from node.rdb.errors import RdbError
+from node.formats.rdb.errors import RdbError
 from node.resp.client import LinkError, ReplyError
 
 SHOW_EVERY_S = 0.1

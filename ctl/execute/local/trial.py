@@ -37,7 +37,7 @@ from ctl.plan.users import limited_by_database, parse_users
 from ctl.snapshot import Address, ClusterSnapshot, Member
 from ctl.text import name_of, one_line
 from node.base.free_memory import free_bytes
-from node.rdb.errors import RdbError
+from node.formats.rdb.errors import RdbError
 
 OF_THE_NODE = (
     *("port", "tls-port", "bind", "dir", "logfile", "pidfile", "daemonize", "unixsocket", "unixsocketperm"),

@@ -32,10 +32,10 @@ from ctl.importing.plan import Origin
 from ctl.plan.optional_types import command_for
 from ctl.snapshot import Address
 from ctl.sources.execute.keys import commands_of
-from node.rdb.errors import RdbError
-from node.rdb.foreign import CODES
-from node.rdb.search import Argv
-from node.rdb.value import load_payload
+from node.formats.rdb.errors import RdbError
+from node.formats.rdb.foreign import CODES
+from node.formats.rdb.search import Argv
+from node.formats.rdb.value import load_payload
 from node.resp.client import Reply, ReplyError
 
 

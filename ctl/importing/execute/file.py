@@ -35,10 +35,10 @@ from ctl.importing.plan import IGNORED, Argv, Contents, Origin, database, databa
 from ctl.plan.findings.finding import count
 from ctl.plan.optional_types import Rare
 from ctl.sources.execute.replay import replay
-from node.aof.manifest import Manifest, ManifestError, parse
-from node.aof.scan import AofFormatError, Batch, Scanner, ends_in_zeros
-from node.rdb.errors import RdbError, RdbTruncatedError
-from node.rdb.file import HEADER_BYTES, is_rdb
+from node.formats.aof_manifest import Manifest, ManifestError, parse
+from node.formats.aof_scan import AofFormatError, Batch, Scanner, ends_in_zeros
+from node.formats.rdb.errors import RdbError, RdbTruncatedError
+from node.formats.rdb.file import HEADER_BYTES, is_rdb
 from node.resp.client import encode_command
 
 SUFFIX = ".manifest"

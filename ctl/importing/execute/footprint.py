@@ -14,8 +14,8 @@ from ctl.backup.execute.restore.trial import KEY_BYTES
 from ctl.execute.rdb import Entry
 from ctl.plan.capacity import Capacity, limited_nodes
 from ctl.snapshot import Address, ClusterSnapshot
-from node.rdb.errors import RdbError
-from node.rdb.value import load_payload
+from node.formats.rdb.errors import RdbError
+from node.formats.rdb.value import load_payload
 
 LASTING_S = 3600  # a key with a shorter TTL may expire during the import
 

@@ -31,9 +31,9 @@ from ctl.verify.execute.content import content_of
 from ctl.verify.execute.reading import BATCH_BYTES, State, ask_keys, in_batches, read_definitions, read_states
 from ctl.verify.execute.side import Server
 from ctl.verify.plan import Content, Difference, Mismatch, Report, compare, compare_expiry
-from node.rdb.errors import RdbError
-from node.rdb.primitives import Reader
-from node.rdb.value import FOOTER_BYTES, TYPE_NAMES
+from node.formats.rdb.errors import RdbError
+from node.formats.rdb.primitives import Reader
+from node.formats.rdb.value import FOOTER_BYTES, TYPE_NAMES
 
 CHUNK_KEYS = 20_000
 UNDECIDED_MAX = 100_000

@@ -20,9 +20,9 @@ from node.engine.lists.object import List
 from node.engine.sets.object import Set
 from node.engine.streams.object import Stream, StreamEntry
 from node.engine.zsets.object import Zset
-from node.rdb.errors import RdbEmptyError, RdbError
-from node.rdb.foreign import ModuleItems
-from node.rdb.value import FOOTER_BYTES, dump_payload, load_payload
+from node.formats.rdb.errors import RdbEmptyError, RdbError
+from node.formats.rdb.foreign import ModuleItems
+from node.formats.rdb.value import FOOTER_BYTES, dump_payload, load_payload
 
 MODULE_HEAD_BYTES = 10  # the type code and the module's ID
 _ENTRIES_PER_STEP = 1000

@@ -9,8 +9,8 @@ from ctl.snapshot import Address
 from ctl.verify.execute.content import MODULE_HEAD_BYTES, digest
 from ctl.verify.execute.side import Command, Server, errors_in, refusal
 from ctl.verify.plan import Content, Definitions, Subject
-from node.rdb.foreign import MODULE, kind_of
-from node.rdb.primitives import Reader
+from node.formats.rdb.foreign import MODULE, kind_of
+from node.formats.rdb.primitives import Reader
 from node.resp.client import ReplyError
 
 BATCH_KEYS = 2000

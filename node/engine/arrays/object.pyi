@@ -1,7 +1,7 @@
 from collections.abc import Iterable, Iterator
 from typing import ClassVar
 
-from node.values.limits import Limits
+from node.base.size_limits import Limits
 
 class Array:
     type_name: ClassVar[bytes]

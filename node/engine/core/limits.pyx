@@ -5,7 +5,7 @@ from libc.stdint cimport INT64_MAX
 
 
 cdef Limits limits_of(limits):
-    """Copies the limits from `node.values.limits` into a C struct."""
+    """Copies the limits from `node.base.size_limits` into a C struct."""
     cdef Limits small
     small.zset_entries = limits.zset_max_listpack_entries
     small.zset_value = limits.zset_max_listpack_value

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""The checksum of RDB files and DUMP payloads (`node.rdb.crc64`), eight bytes at a time.
+"""The checksum of RDB files and DUMP payloads (`node.formats.rdb.crc64`), eight bytes at a time.
 
 Eight tables give a byte's effect on the checksum, one for each position in a group of eight bytes. The CRC is
 linear, so eight lookups cover a group. Long input is folded to 64 bytes first: `node/engine/files/folding.h`.
@@ -74,7 +74,7 @@ cdef uint64_t sum_of(const unsigned char* data, size_t size, uint64_t crc) noexc
 
 
 def crc64(data, uint64_t crc=0):
-    """As `node.rdb.crc64.crc64`."""
+    """As `node.formats.rdb.crc64.crc64`."""
     cdef Py_buffer view
     PyObject_GetBuffer(data, &view, PyBUF_SIMPLE)
     crc = sum_of(<const unsigned char*> view.buf, view.len, crc)

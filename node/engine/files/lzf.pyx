@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""LZF, the string compression of RDB: see `node.rdb.lzf`, which also has all error messages.
+"""LZF, the string compression of RDB: see `node.formats.rdb.lzf`, which also has all error messages.
 
 One hash table, shared by all strings, records where each three-byte sequence was last seen. Positions keep
 counting from string to string, so the table need not be cleared for a short string.
@@ -175,7 +175,7 @@ cdef bint unpack(const unsigned char* data, size_t size, unsigned char* out, siz
 
 
 def compress(bytes data not None):
-    """As `node.rdb.lzf.compress`."""
+    """As `node.formats.rdb.lzf.compress`."""
     cdef size_t size = PyBytes_GET_SIZE(data)
     cdef bytes out
     if size < MIN_LENGTH:

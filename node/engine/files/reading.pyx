@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Reads the primitives of RDB values: lengths and strings (`node.rdb.primitives` describes them).
+"""Reads the primitives of RDB values: lengths and strings (`node.formats.rdb.primitives` describes them).
 
 A read that fails returns False. Either `missing` more bytes are needed, or the data is invalid for the reason
 in `wrong`. No length is trusted until its bytes have arrived.

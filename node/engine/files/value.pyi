@@ -1,6 +1,6 @@
 from typing import Any
 
-from node.values.limits import Limits
+from node.base.size_limits import Limits
 
 def knows_version(version: int) -> bool: ...
 def version_of(code: int, reader: int) -> int: ...

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Writes the primitives of RDB values: lengths and strings (`node.rdb.primitives` describes them)."""
+"""Writes the primitives of RDB values: lengths and strings (`node.formats.rdb.primitives` describes them)."""
 
 from libc.stdint cimport int8_t, int16_t, int32_t, int64_t
 from libc.string cimport memmove
@@ -15,7 +15,7 @@ cdef enum:
     TIME_BYTES = 8
     DIGITS_MAX = 20
     NUMBER_BYTES_MAX = 11  # the longest string that may be written as an integer
-    COMPRESS_BYTES_MAX = 1 << 20  # as in node.rdb.primitives
+    COMPRESS_BYTES_MAX = 1 << 20  # as in node.formats.rdb.primitives
 
 
 cdef void write_length(Buffer* out, uint64_t length) noexcept nogil:

@@ -6,7 +6,7 @@ then preceded by its own expiry time, as an offset from the earliest minus one, 
 absolute expiry time follows the value instead. Valkey writes each expiry time after its value, -1 for none. A
 reader that knows neither format gets the fields without expiry times.
 
-Redis 8.10 may write all names before all values: see `node.rdb.templates`.
+Redis 8.10 may write all names before all values: see `node.formats.rdb.templates`.
 
 Source: rdb.c of Redis 2.4 to 8.8 and of Valkey 9.0.
 """

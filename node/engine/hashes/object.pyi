@@ -1,7 +1,7 @@
 from collections.abc import Iterator, Sequence
 from typing import ClassVar
 
-from node.values.limits import Limits
+from node.base.size_limits import Limits
 
 class Hash:
     type_name: ClassVar[bytes]

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Generic commands, for keys of any type. Expiry is in expiry.pyx, scanning in walk.pyx.
+"""Generic commands, for keys of any type. Expiry is in expiry.pyx, scanning in scan.pyx.
 
 Source: the pages of these commands; db.c of Redis 7.2 for the order of checks.
 """

@@ -15,7 +15,7 @@ from node.engine.core.table cimport hash_of
 cdef class Changes:
     """One per node; empty between commands, and true while it is not.
 
-    `log` has the changes of Python code (`node.keyspace.changes.Change`), of which `expired_logged` are not the
+    `log` has the changes of Python code (`node.dataset.changes.Change`), of which `expired_logged` are not the
     running command's own. `expired` has the commands that are propagated for those, before the running command,
     and `rewritten` those that are propagated instead of it; None: it is propagated as it was received. While
     there are no `sinks`, nothing is propagated. `total` counts all changes since startup.

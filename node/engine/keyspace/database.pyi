@@ -1,9 +1,9 @@
 from typing import Any
 
+from node.base.size_limits import Limits
 from node.engine.keyspace.changes import Changes
 from node.engine.keyspace.slots import Slots
 from node.engine.keyspace.use_clock import UseClock
-from node.values.limits import Limits
 
 class Policy:
     expires: bool

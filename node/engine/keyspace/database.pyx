@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""The part of a database that every command touches. The rest is in `node.keyspace.database`."""
+"""The part of a database that every command touches. The rest is in `node.dataset.database`."""
 
 from node.base.parallel cimport add_count
 from node.engine.core.lazyfree cimport EXPIRED, because
@@ -34,7 +34,7 @@ cdef class Keyspace:
 
     @property
     def limits(self):
-        """The size limits of the compact encodings: see node.values.limits."""
+        """The size limits of the compact encodings: see node.base.size_limits."""
         return self._limits
 
     @limits.setter

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""List commands that read lists or change them in place. Those that pop elements are in taking.pyx.
+"""List commands that read lists or change them in place. Those that pop elements are in pop.pyx.
 
 Source: the pages of these commands; t_list.c of Redis 7.2 for the order of checks.
 """

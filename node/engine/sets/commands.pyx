@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Commands on a single set, and SMOVE. Random members are in choice.pyx, set operations in algebra.pyx.
+"""Commands on a single set, and SMOVE. Random members are in random_members.pyx, set operations in algebra.pyx.
 
 Removing the last member removes the key.
 

@@ -1,6 +1,6 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """String commands that store, return or remove a whole value, and counters. Commands on substrings are in
-parts.pyx, multi-key commands in several.pyx.
+ranges.pyx, multi-key commands in multikey.pyx.
 
 Propagation: a time to live always becomes an absolute expiry time. GETSET, INCRBYFLOAT and a SET with a
 comparison become a plain SET. GETDEL, DELEX and DELIFEQ become DEL. GETEX becomes PEXPIREAT, PERSIST or DEL.

@@ -21,14 +21,14 @@ from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field
 from typing import BinaryIO
 
-from node.aof import manifest as manifests
-from node.aof.manifest import AofFile, Manifest, ManifestError
-from node.aof.scan import Annotation, AofFormatError, Batch, Scanner
 from node.base.integers import parse_integer
 from node.base.plurals import plural
+from node.formats import aof_manifest as manifests
+from node.formats.aof_manifest import AofFile, Manifest, ManifestError
+from node.formats.aof_scan import Annotation, AofFormatError, Batch, Scanner
+from node.formats.rdb.errors import RdbError
+from node.formats.rdb.file import HEADER_BYTES, ForeignKey, Item, Key, RdbReader, is_rdb
 from node.persistence.aof import salvage
-from node.rdb.errors import RdbError
-from node.rdb.file import HEADER_BYTES, ForeignKey, Item, Key, RdbReader, is_rdb
 
 USAGE = """\
 Usage: shoal-node check-aof [--fix | --salvage] [--truncate-to-timestamp SECONDS] MANIFEST|FILE

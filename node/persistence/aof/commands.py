@@ -14,16 +14,16 @@ from itertools import islice
 
 import hiredis
 
+from node.dataset.database import Database, Partition, Value
+from node.dataset.downgrade import known_to_older
+from node.dataset.key_commands import ITEMS_PER_COMMAND, KeyCommands
 from node.engine.arrays.object import Array
 from node.engine.files.module_values import ModuleValue
 from node.engine.hashes.object import Hash
 from node.engine.keyspace.key_expiry import KeyExpiries
 from node.engine.streams.object import Group, Producers, Stream, format_id
-from node.keyspace.database import Database, Partition, Value
-from node.keyspace.key_commands import ITEMS_PER_COMMAND, KeyCommands
-from node.keyspace.older import known_to_older
-from node.rdb.primitives import FieldExpiry
-from node.rdb.value import dump_payload
+from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.value import dump_payload
 
 _PIECE_BYTES = 64 * 1024
 

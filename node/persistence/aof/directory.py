@@ -14,8 +14,8 @@ import os
 from collections.abc import Callable
 from contextlib import suppress
 
-from node.aof import manifest as manifests
-from node.aof.manifest import AofFile, FileType, Manifest, ManifestError
+from node.formats import aof_manifest as manifests
+from node.formats.aof_manifest import AofFile, FileType, Manifest, ManifestError
 from node.persistence.aof.appender import Appender
 from node.persistence.aof.errors import AofError
 from node.persistence.files import sync_directory

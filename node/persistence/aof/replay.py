@@ -29,11 +29,14 @@ from typing import NamedTuple
 
 import trio
 
-from node.aof.scan import AofFormatError, Batch, Scanner, ends_in_zeros
 from node.client.client import Client
+from node.dataset.changes import Changes
+from node.dataset.database import Policy
 from node.dispatch.dispatcher import Dispatcher
-from node.keyspace.changes import Changes
-from node.keyspace.database import Policy
+from node.formats.aof_scan import AofFormatError, Batch, Scanner, ends_in_zeros
+from node.formats.rdb.errors import RdbError
+from node.formats.rdb.file import is_rdb
+from node.formats.rdb.search_commands import UNSUPPORTED
 from node.observe.access import Accesses
 from node.observe.log import Log
 from node.observe.stats import Stats
@@ -43,10 +46,7 @@ from node.persistence.aof.runner import Runner
 from node.persistence.aof.salvage import commands_behind, copy_tail, tail_name
 from node.persistence.files import keep_aside
 from node.persistence.loading import Loading
-from node.persistence.rdb import LoadError, Losses, RdbLoader, log_left_out
-from node.rdb.errors import RdbError
-from node.rdb.file import is_rdb
-from node.rdb.search_commands import UNSUPPORTED
+from node.persistence.rdb_loader import LoadError, Losses, RdbLoader, log_left_out
 from node.registry.foreign import is_foreign
 
 BLOCK_BYTES = 64 * 1024

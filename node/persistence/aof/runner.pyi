@@ -1,6 +1,6 @@
-from node.aof.framing import LongCommand
 from node.client.client import Client
 from node.dispatch.dispatcher import Dispatcher
+from node.formats.aof_framing import LongCommand
 
 class Runner:
     def __init__(self, client: Client, dispatcher: Dispatcher) -> None: ...

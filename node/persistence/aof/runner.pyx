@@ -3,7 +3,7 @@
 
 from libc.stdint cimport INT64_MAX
 
-from node.aof.framing cimport LongCommand
+from node.formats.aof_framing cimport LongCommand
 from node.client.client cimport Client
 from node.dispatch.call cimport Call
 from node.dispatch.dispatcher cimport Dispatcher

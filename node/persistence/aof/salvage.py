@@ -16,9 +16,9 @@ from collections.abc import Generator, Iterator, Sequence
 from dataclasses import replace
 from itertools import chain, count
 
-from node.aof import manifest as manifests
-from node.aof.manifest import AofFile, Manifest
-from node.aof.scan import AofFormatError, Batch, Request, Scanner
+from node.formats import aof_manifest as manifests
+from node.formats.aof_manifest import AofFile, Manifest
+from node.formats.aof_scan import AofFormatError, Batch, Request, Scanner
 from node.persistence.files import keep_aside, sync_directory
 
 BLOCK_BYTES = 1 << 20

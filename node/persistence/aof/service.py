@@ -20,8 +20,9 @@ from node.base.clock import Clock
 from node.config import table as directives
 from node.config.config import Config
 from node.config.directive import ConfigError
+from node.dataset.database import Database
 from node.dispatch.propagation import PropagationLog
-from node.keyspace.database import Database
+from node.formats.rdb.primitives import FieldExpiry
 from node.net.loop import EventLoop
 from node.observe.log import Log
 from node.persistence import files
@@ -33,7 +34,6 @@ from node.persistence.aof.states import NEXT, Event, State
 from node.persistence.aof.writer import AofWriter
 from node.persistence.child import Child, ChildError, Forks, Reporter
 from node.persistence.snapshot import Snapshots
-from node.rdb.primitives import FieldExpiry
 
 CHILD_KIND = "aof"
 

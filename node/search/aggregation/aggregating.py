@@ -10,7 +10,7 @@ from node.base.integers import INT64_MAX
 from node.base.steps import Steps, drained, joined
 from node.client.client import Client
 from node.config.table import SEARCH_MAX_AGGREGATE_RESULTS
-from node.proxy.query import OldNodeError, Scope, Shards
+from node.fanout.query import OldNodeError, Scope, Shards
 from node.registry.args import SYNTAX
 from node.resp.encode import integer
 from node.search.aggregation.cursors import Cursor, Paging
@@ -19,8 +19,8 @@ from node.search.aggregation.replies import encoded_rows, page
 from node.search.aggregation.tables import KEYS, Charge, Table
 from node.search.arguments import Arguments
 from node.search.budget import REPLY_COPIES, Budget
-from node.search.clients import encoder_for
 from node.search.functions import bytes_of
+from node.search.glide import encoder_for
 from node.search.query import tree
 from node.search.query.options import Options
 from node.search.query.parser import parse_query
@@ -32,7 +32,7 @@ WINDOW_KEYS = 16384  # that an unsorted cursor gets at a time
 
 
 class PipelineQuery:
-    """A `node.proxy.query.Query`, once a subclass has set `_plan` and added the two methods."""
+    """A `node.fanout.query.Query`, once a subclass has set `_plan` and added the two methods."""
 
     _plan: Plan
 

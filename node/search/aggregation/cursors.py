@@ -18,8 +18,8 @@ from node.config.config import Config
 from node.resp.encode import Encoder
 from node.search.aggregation.tables import Charge
 from node.search.arguments import Arguments
-from node.search.clients import encoder_for
 from node.search.functions import VALUE_BYTES
+from node.search.glide import encoder_for
 from node.search.index.schema import Schema
 from node.search.query.statistics import Statistics
 

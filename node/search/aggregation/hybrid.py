@@ -14,7 +14,7 @@ from node.base.errors import CommandError
 from node.base.integers import parse_integer
 from node.base.steps import Steps, drained, joined
 from node.client.client import Client
-from node.proxy.query import OldNodeError, Scope, Shards
+from node.fanout.query import OldNodeError, Scope, Shards
 from node.resp.encode import bulk, integer
 from node.search.aggregation.aggregating import PipelineQuery, Totals
 from node.search.aggregation.plan import Plan, Section
@@ -23,7 +23,7 @@ from node.search.aggregation.stages import Sort
 from node.search.aggregation.tables import KEYS, RANK, Charge, Table
 from node.search.arguments import Arguments, shown
 from node.search.budget import REPLY_COPIES
-from node.search.clients import encoder_for
+from node.search.glide import encoder_for
 from node.search.index.schema import KEY
 from node.search.query import tree
 from node.search.query.parser import parse_query

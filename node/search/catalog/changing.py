@@ -15,10 +15,10 @@ from node.base.errors import CommandError
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.registry import Clients
-from node.keyspace.changes import EventClass
-from node.proxy.query import PART
-from node.proxy.spanning import SpanningQueries
-from node.rdb.search_commands import check_done_before, ordinary_commands
+from node.dataset.changes import EventClass
+from node.fanout.query import PART
+from node.fanout.service import SpanningQueries
+from node.formats.rdb.search_commands import check_done_before, ordinary_commands
 from node.resp.encode import OK
 from node.search.catalog.catalog import INDEX, Entry
 from node.search.catalog.definitions import parse_definition

@@ -18,7 +18,7 @@ from node.base.timers import Timers
 from node.client.blocks import POSTPONED, Block
 from node.client.client import Client
 from node.client.registry import Clients
-from node.proxy.query import OldNodeError, Scope, Shards
+from node.fanout.query import OldNodeError, Scope, Shards
 from node.registry.args import SYNTAX
 from node.resp.encode import OK
 from node.search.index.index import Index
@@ -93,7 +93,7 @@ class Deletions:
 
 
 class BatchQuery:
-    """The `node.proxy.query.Query` that advances `progress`, which only the node that was asked has.
+    """The `node.fanout.query.Query` that advances `progress`, which only the node that was asked has.
 
     Earlier releases know no batches: they ask for all keys, and send all.
     """

@@ -40,8 +40,8 @@ from gossip.member import Member
 from node.base.state import ServerState, StateFlag
 from node.base.timers import Timers
 from node.cluster.service import Cluster
+from node.dataset.changes import Changes
 from node.dispatch.propagation import TO_FILES, PropagationLog
-from node.keyspace.changes import Changes
 from node.observe.log import Log
 from node.search.catalog.catalog import BUCKETS, Entry, Owner, decode, encode
 

@@ -1,4 +1,4 @@
-"""Definitions and vector graphs in a snapshot. `node.rdb.search` describes the records.
+"""Definitions and vector graphs in a snapshot. `node.formats.rdb.search` describes the records.
 
 A node reads its catalog, and only without one the records of Redis. Those are written for Redis alone,
 because a server without its search module refuses a file that has them.
@@ -12,10 +12,10 @@ from dataclasses import replace
 import msgpack
 
 from node.base.errors import CommandError
+from node.formats.rdb import search as layout
+from node.formats.rdb.file import Aux, RdbWriter
+from node.formats.rdb.foreign import BEFORE_KEYS, CATALOG, DICTIONARIES, GRAPH, INDEXES, ModuleAux
 from node.observe.log import Log
-from node.rdb import search as layout
-from node.rdb.file import Aux, RdbWriter
-from node.rdb.foreign import BEFORE_KEYS, CATALOG, DICTIONARIES, GRAPH, INDEXES, ModuleAux
 from node.search.catalog.catalog import BUCKETS, Owner, decode
 from node.search.catalog.definitions import arguments_of, flags_of, parse_definition
 from node.search.index.schema import Field, Kind, Schema, VectorOptions

@@ -1,7 +1,7 @@
 from collections.abc import Iterable
 from enum import IntEnum
 
-from node.keyspace.database import Database
+from node.dataset.database import Database
 from node.search.index.hits import Hits
 
 class Scorer(IntEnum):

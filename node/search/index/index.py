@@ -17,8 +17,8 @@ from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.steps import Steps, at_once
-from node.keyspace.database import Database
-from node.proxy.query import REPORTED, Scope
+from node.dataset.database import Database
+from node.fanout.query import REPORTED, Scope
 from node.search.budget import Budget
 from node.search.index.documents import Documents, View
 from node.search.index.expansion import matching_terms, similar_terms

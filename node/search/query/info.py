@@ -11,11 +11,11 @@ from gossip.slots import SLOT_COUNT
 from node.base.errors import CommandError
 from node.base.steps import Steps
 from node.client.client import Client
-from node.proxy.query import Scope
+from node.fanout.query import Scope
 from node.resp.encode import Encoder, array, bulk, bulks, integer, simple, status
 from node.search.arguments import Arguments, shown
 from node.search.catalog.definitions import flags_of
-from node.search.clients import encoder_for
+from node.search.glide import encoder_for
 from node.search.index.schema import Field, Kind, Schema
 from node.search.query.options import Options
 from node.search.service import Search
@@ -40,7 +40,7 @@ Failure = tuple[int, bytes, bytes]
 
 
 class InfoQuery:
-    """A `node.proxy.query.Query`. It does not wait for the first scan, whose progress it reports."""
+    """A `node.fanout.query.Query`. It does not wait for the first scan, whose progress it reports."""
 
     timeout_ms = 0
 

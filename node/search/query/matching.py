@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 
 from node.base.steps import Steps
-from node.proxy.query import Scope
+from node.fanout.query import Scope
 from node.search.budget import Budget
 from node.search.index.documents import Scorer, View
 from node.search.index.expansion import matching_terms

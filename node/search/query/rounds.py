@@ -1,4 +1,4 @@
-"""The rounds of a search across shards (`node.proxy.query.Shards`). A query takes only those that it needs.
+"""The rounds of a search across shards (`node.fanout.query.Shards`). A query takes only those that it needs.
 
 1. STATISTICS: each shard counts its documents and terms. The later rounds score with the sums.
 2. HIGHEST: the best score, for BM25STD.NORM.
@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 from node.base.errors import CommandError
 from node.base.steps import Steps
-from node.proxy.query import Scope, Shards
+from node.fanout.query import Scope, Shards
 from node.registry.args import SYNTAX
 from node.search.budget import Budget
 from node.search.index.index import Index

@@ -13,10 +13,10 @@ from node.base.errors import CommandError
 from node.base.steps import Steps
 from node.client.client import Client
 from node.config import table as directives
-from node.proxy.query import Scope
+from node.fanout.query import Scope
 from node.search.arguments import Arguments, shown
 from node.search.budget import Budget
-from node.search.clients import encoder_for, is_glide
+from node.search.glide import encoder_for, is_glide
 from node.search.index.schema import FIELDS_MAX, Kind
 from node.search.query import tree
 from node.search.query.clauses import circle_of, range_of
@@ -39,7 +39,7 @@ _DISTANCE_AND_KEY = itemgetter(4, 2)
 
 
 class SearchQuery:
-    """A `node.proxy.query.Query`. Raises CommandError."""
+    """A `node.fanout.query.Query`. Raises CommandError."""
 
     _offset, _count = 0, 10
     _has_all_rows = False  # no other node has any, so the part is the page

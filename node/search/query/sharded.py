@@ -13,7 +13,7 @@ from typing import Any
 
 from node.base.steps import Steps, drained
 from node.client.client import Client
-from node.proxy.query import OldNodeError, Scope, Shards
+from node.fanout.query import OldNodeError, Scope, Shards
 from node.search.index.reading import strings_bytes
 from node.search.index.schema import Kind
 from node.search.query import tree

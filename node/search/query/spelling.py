@@ -11,7 +11,7 @@ from typing import Any
 from node.base.errors import CommandError
 from node.base.steps import Steps, drained, joined
 from node.client.client import Client
-from node.proxy.query import Scope
+from node.fanout.query import Scope
 from node.resp.encode import array, bulk, simple
 from node.search.arguments import Arguments, shown
 from node.search.budget import REPLY_COPIES, Budget

@@ -1,4 +1,4 @@
-"""ctl.execute.rdb: files of real servers cut as node.rdb reads them, and bodies of every type."""
+"""ctl.execute.rdb: files of real servers cut as node.formats.rdb reads them, and bodies of every type."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ import pytest
 from ctl.execute.rdb import Cutter, Entry, Item, Library, functions_payload
 from ctl.plan.optional_types import EXPIRING_FIELDS
 from node.engine.hashes.object import Hash
-from node.rdb.crc64 import crc64
-from node.rdb.errors import RdbError
-from node.rdb.file import Function, Key, RdbReader, Strings
-from node.rdb.primitives import Reader
-from node.rdb.value import dump_payload, load_payload
+from node.formats.rdb.crc64 import crc64
+from node.formats.rdb.errors import RdbError
+from node.formats.rdb.file import Function, Key, RdbReader, Strings
+from node.formats.rdb.primitives import Reader
+from node.formats.rdb.value import dump_payload, load_payload
 from rdb_files import FileWriter
 
 FIXTURES = Path(__file__).parents[2] / "fixtures" / "rdb"

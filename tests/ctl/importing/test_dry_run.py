@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from redis import Redis
 
-from node.rdb.file import RdbWriter
+from node.formats.rdb.file import RdbWriter
 from shoal.testing import Cluster
 
 pytestmark = pytest.mark.extended

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from node.proxy import figures
+from node.proxy.commands import info_fields
 from waiting import wait_until
 
 EVENTS = "notify-keyspace-events"
@@ -22,7 +22,7 @@ def is_closed(client):
 
 
 def counters(client):
-    return figures.counters_of(figures.parse(client.ask("INFO", "everything")))
+    return info_fields.counters_of(info_fields.parse(client.ask("INFO", "everything")))
 
 
 def test_each_application_is_listed_once(cluster, at):

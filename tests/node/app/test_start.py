@@ -13,12 +13,12 @@ from node.app.node import Node
 from node.app.process import PidFile
 from node.config import table as directives
 from node.config.config import Config
-from node.keyspace.changes import Changes
-from node.keyspace.database import Database, Policy
+from node.dataset.changes import Changes
+from node.dataset.database import Database, Policy
 from node.observe.log import Log
 from node.persistence.child import Forks
 from node.persistence.loading import Pace
-from node.persistence.rdb import PIECE_BYTES
+from node.persistence.rdb_loader import PIECE_BYTES
 from node.persistence.snapshot import Snapshots
 
 KEYS = 100_000

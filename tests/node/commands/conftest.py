@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from node.keyspace.changes import EventClass
+from node.dataset.changes import EventClass
 from propagated import on_propagated
 
 

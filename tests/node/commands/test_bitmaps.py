@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from node.keyspace.changes import EventClass
+from node.dataset.changes import EventClass
 
 STRING, GENERIC = EventClass.STRING, EventClass.GENERIC
 LONG_BIT = 8 * 20_000

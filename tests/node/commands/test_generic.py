@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from node.config.table import ENABLE_DEBUG_COMMAND
-from node.keyspace.changes import EventClass
-from node.rdb.crc64 import crc64
+from node.dataset.changes import EventClass
+from node.formats.rdb.crc64 import crc64
 
 GENERIC = EventClass.GENERIC
 

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from node.keyspace.changes import EventClass
+from node.dataset.changes import EventClass
 
 ZSET, GENERIC = EventClass.ZSET, EventClass.GENERIC
 SICILY = ("GEOADD", "g", "13.361389", "38.115556", "Palermo", "15.087269", "37.502669", "Catania")

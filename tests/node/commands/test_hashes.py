@@ -6,8 +6,8 @@ from collections import Counter
 
 import pytest
 
+from node.dataset.changes import EventClass
 from node.engine.keyspace.partition import BUCKET_KEYS
-from node.keyspace.changes import EventClass
 from node.resp.encode import RESP3
 
 HASH, GENERIC = EventClass.HASH, EventClass.GENERIC

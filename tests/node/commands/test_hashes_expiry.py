@@ -8,8 +8,8 @@ import pytest
 
 from node.app.node import Node
 from node.config.config import Config
-from node.keyspace.changes import EventClass
-from node.server import cron
+from node.dataset.changes import EventClass
+from node.housekeeping import cron
 
 HASH, GENERIC = EventClass.HASH, EventClass.GENERIC
 FAR_MS = 33_177_117_420_123

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.keyspace.changes import EventClass
+from node.dataset.changes import EventClass
 
 HASH, GENERIC = EventClass.HASH, EventClass.GENERIC
 NOW_MS = 1_700_000_000_000

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from node.keyspace.changes import EventClass
+from node.dataset.changes import EventClass
 
 STRING = EventClass.STRING
 

@@ -204,7 +204,7 @@ def test_thousands_of_clients_are_asked_incrementally(info, node, new_client, mo
         asked.extend(clients)
         return not_at_rest(clients)
 
-    monkeypatch.setattr("node.observe.clients_survey.not_at_rest", spy)
+    monkeypatch.setattr("node.observe.client_buffers.not_at_rest", spy)
     clients = [new_client() for _ in range(3000)]
     clients[1].server_side.is_replica = True
     for client, size in zip(clients, (1000, 50), strict=False):

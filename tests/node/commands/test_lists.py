@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.keyspace.changes import EventClass
+from node.dataset.changes import EventClass
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from node.observe.clients_survey import ClientsSurvey
+from node.observe.client_buffers import ClientsSurvey
 from node.observe.memory import MemoryWatch, Usage, usage
 from node.observe.memory_report import MemoryReport
 

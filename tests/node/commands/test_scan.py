@@ -12,9 +12,9 @@ from hypothesis import strategies as st
 from gossip.slots import SLOT_COUNT, key_slot
 from node.client.client import Client
 from node.commands import load_all
+from node.dataset.changes import Changes
+from node.dataset.database import Database, Policy
 from node.engine.keyspace.partition import BUCKET_KEYS
-from node.keyspace.changes import Changes
-from node.keyspace.database import Database, Policy
 from node.registry.spec import DECLARED
 
 load_all()

@@ -8,7 +8,7 @@ from node.app.node import Node
 from node.base.errors import CommandError
 from node.config.config import Config
 from node.config.table import CLUSTER_DATABASES, CLUSTER_ENABLED, DIR
-from node.keyspace.changes import EventClass
+from node.dataset.changes import EventClass
 
 GENERIC, LIST = EventClass.GENERIC, EventClass.LIST
 

@@ -12,8 +12,8 @@ import pytest
 from node.app.node import Node
 from node.base.errors import CommandError
 from node.config.config import Config
+from node.dataset.changes import EventClass
 from node.engine.streams.object import Stream
-from node.keyspace.changes import EventClass
 from seeded import slow_after
 
 STREAM = EventClass.STREAM

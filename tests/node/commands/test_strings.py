@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.keyspace.changes import EventClass
+from node.dataset.changes import EventClass
 from node.resp.encode import RESP3
 from propagated import on_propagated
 

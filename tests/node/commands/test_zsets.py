@@ -8,7 +8,7 @@ from collections import Counter
 
 import pytest
 
-from node.keyspace.changes import EventClass
+from node.dataset.changes import EventClass
 
 
 @pytest.fixture

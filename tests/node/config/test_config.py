@@ -12,7 +12,7 @@ import redis
 from node.base.errors import CommandError
 from node.config.config import Config
 from node.config.directive import ConfigError
-from node.config.special import (
+from node.config.special_kinds import (
     NOTIFY_ALL,
     NOTIFY_KEYSPACE,
     NOTIFY_NEW,

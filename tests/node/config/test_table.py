@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from node.config import redis_modules, table, without_effect
+from node.config import ignored, redis_modules, table
 from node.config.__main__ import document
 from node.config.config import Config
 from node.config.directive import Directive
@@ -18,7 +18,7 @@ from node.config.table import BY_NAME, TABLE
 
 DATA = Path(__file__).parent / "data"
 PACKAGE = Path(table.__file__).parents[1]
-DECLARED = Path(table.__file__), Path(without_effect.__file__)
+DECLARED = Path(table.__file__), Path(ignored.__file__)
 
 # What is reported (INFO, a warning) of directives that change nothing yet, or never.
 REPORTED_ONLY = {"HZ"}
@@ -68,7 +68,7 @@ def test_every_recorded_directive_is_known_with_its_default(recording: str, chan
 def test_names_are_unique_and_constants_are_named_after_them() -> None:
     assert len(BY_NAME) == len(TABLE) + sum(bool(directive.alias) for directive in TABLE)
     for directive in {*TABLE} - {*redis_modules.TABLE}:
-        module = without_effect if directive in without_effect.TABLE else table
+        module = ignored if directive in ignored.TABLE else table
         assert getattr(module, directive.name.upper().replace("-", "_")) is directive
 
 

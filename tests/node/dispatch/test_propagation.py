@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from node.keyspace.changes import Change
-from node.keyspace.digest import dataset_digest
+from node.dataset.changes import Change
+from node.dataset.digest import dataset_digest
 from node.replication.apply import Applier
-from node.replication.refusals import Refusals
+from node.replication.apply_errors import Refusals
 from node.replication.stream import Stream
 from node.resp.encode import command
 from node.resp.request import RequestParser

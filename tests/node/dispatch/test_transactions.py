@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from node.keyspace.digest import dataset_digest
+from node.dataset.digest import dataset_digest
 from node.resp.encode import command
 from propagated import on_propagated
 from seeded import slow_after

@@ -6,12 +6,12 @@ import random
 
 import pytest
 
+from node.base.size_limits import DEFAULT
 from node.engine.hashes.object import Hash
 from node.engine.keyspace.partition import Table
 from node.engine.lists.object import List
 from node.engine.sets.object import Set
 from node.engine.zsets.object import Zset
-from node.values.limits import DEFAULT
 from seeded import slow_after
 
 KINDS = (b"list", b"hash", b"set", b"ints", b"zset")

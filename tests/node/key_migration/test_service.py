@@ -11,9 +11,9 @@ import trio.testing
 
 from gossip.slots import key_slot
 from node.app.node import Node
+from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.value import dump_payload, load_payload
 from node.key_migration.targets import IDLE_MAX_S
-from node.rdb.primitives import FieldExpiry
-from node.rdb.value import dump_payload, load_payload
 
 MOVE = (b"MIGRATE", b"host", 7000)
 

@@ -307,7 +307,7 @@ def test_direct_changes_propagate_the_command_verbatim(client: Any, write: Calla
         "if len(argv) > 3: call.rewrite([b'SET', argv[1], argv[2]])\n"
         "return OK"
     )
-    text = HEAD + "from node.keyspace.changes import EventClass\n"
+    text = HEAD + "from node.dataset.changes import EventClass\n"
     text += spec("b'PUT'", body, arity="-3", flags="WRITE", keys="[key(1, RW)]")
     client.call("MODULE", "LOAD", write(text))
     propagated = propagated_by(client)

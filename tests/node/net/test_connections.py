@@ -14,7 +14,7 @@ import pytest
 from node.app.node import Node
 from node.client.client import Client
 from node.config.config import Config
-from node.config.special import BufferLimit
+from node.config.special_kinds import BufferLimit
 from node.config.table import CLIENT_OUTPUT_BUFFER_LIMIT
 from node.resp.encode import command
 from propagated import on_propagated
@@ -68,7 +68,7 @@ def _count_clients() -> int:
 
 
 def test_a_closed_connection_is_freed_by_its_reference_count(node, pair):
-    """Old cycles are never collected: see node.base.collector."""
+    """Old cycles are never collected: see node.base.garbage_collection."""
     gc.collect()
     before = _count_clients()
     gc.disable()

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from node.app import admission as serving
 from node.app.node import Node
 from node.config.config import Config
-from node.server import server as serving
 
 
 @pytest.fixture

@@ -21,14 +21,14 @@ from node.base.clock import Clock
 from node.base.state import ServerState, StateFlag
 from node.config import table as directives
 from node.config.config import Config
-from node.config.special import SavePoint
-from node.keyspace.changes import Changes
-from node.keyspace.database import Database, Policy
+from node.config.special_kinds import SavePoint
+from node.dataset.changes import Changes
+from node.dataset.database import Database, Policy
 from node.observe.log import Log
 from node.persistence import saving as module
 from node.persistence.child import Forks
 from node.persistence.files import InUseError
-from node.persistence.rdb import RdbFile, RdbLoader
+from node.persistence.rdb_loader import RdbFile, RdbLoader
 from node.persistence.saving import SaveError, Saving
 from node.persistence.snapshot import Snapshots, StreamPosition
 from waiting import wait_until_async

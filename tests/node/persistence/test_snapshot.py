@@ -11,13 +11,13 @@ import pytest
 import trio
 
 from gossip.slots import key_slot
-from node.keyspace.changes import Changes
-from node.keyspace.database import Database, Policy
+from node.dataset.changes import Changes
+from node.dataset.database import Database, Policy
+from node.formats.rdb.file import Aux, Key, RdbReader
 from node.observe.log import Log
 from node.persistence import snapshot
 from node.persistence.child import Forks
 from node.persistence.snapshot import SnapshotChild, SnapshotError, Snapshots, StreamPosition
-from node.rdb.file import Aux, Key, RdbReader
 
 
 @pytest.fixture

@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from node import commands
-from node.proxy.commands import HANDLERS, load_handlers
+from node.proxy.commands import load_handlers
+from node.proxy.sessions.handlers import HANDLERS
 from node.registry.spec import DECLARED, Route
 
 commands.load_all()

@@ -14,12 +14,12 @@ import trio.testing
 from gossip.slots import key_slot
 from node.app.node import Node
 from node.client.client import Client
-from node.keyspace.changes import Changes
-from node.keyspace.database import Database, Policy
+from node.dataset.changes import Changes
+from node.dataset.database import Database, Policy
+from node.formats.rdb.file import Key, RdbReader
 from node.observe.log import Log
 from node.persistence.child import Forks
 from node.persistence.snapshot import Snapshots
-from node.rdb.file import Key, RdbReader
 from node.replication import follower
 from node.resp.encode import command
 from node.resp.stream import BufferedStream, ConnectError

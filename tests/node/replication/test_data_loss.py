@@ -6,8 +6,8 @@ import pytest
 
 from node.config.config import Config
 from node.config.table import CLUSTER_ENABLED, REPLICA_REFUSE_EMPTY_PRIMARY
-from node.keyspace.changes import Changes
-from node.keyspace.database import Database, Policy
+from node.dataset.changes import Changes
+from node.dataset.database import Database, Policy
 from node.persistence.snapshot import StreamPosition
 from node.replication.data_loss import has_lost_data, is_data_loss, refuses_data_loss
 

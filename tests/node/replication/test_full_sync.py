@@ -11,10 +11,10 @@ import trio.testing
 from node.app.node import Node
 from node.base.state import StateFlag
 from node.config import table as directives
+from node.formats.rdb.errors import RdbError
 from node.observe.log import Log
 from node.persistence.child import Forks
 from node.persistence.snapshot import Snapshots
-from node.rdb.errors import RdbError
 from node.replication import load
 from node.resp.client import encode_command
 

@@ -11,7 +11,7 @@ from node.app.node import Node
 from node.base.state import StateFlag
 from node.config import table as directives
 from node.config.limits import replica_output_limit
-from node.config.special import BufferLimit, OutputBufferLimits
+from node.config.special_kinds import BufferLimit, OutputBufferLimits
 from node.persistence.snapshot import Snapshots
 from node.replication.replicas import State
 from node.resp.encode import command

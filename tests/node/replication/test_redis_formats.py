@@ -10,8 +10,8 @@ import pytest
 import listpacks
 from composed import CHINESE, HASH, encoded, indexes, payload, rdb, restoring, series, templated
 from node.app.node import Node
-from node.rdb.errors import RdbError
-from node.rdb.file import Key, RdbReader, RdbWriter
+from node.formats.rdb.errors import RdbError
+from node.formats.rdb.file import Key, RdbReader, RdbWriter
 from node.resp.client import encode_command
 
 DOCUMENT = encoded(4, b"d", 1, b"t", b"Katzen")

@@ -9,9 +9,9 @@ import pytest
 
 from gossip.slots import key_slot
 from node.app.node import Node
+from node.formats.rdb.errors import RdbError
 from node.persistence.child import Forks
 from node.persistence.snapshot import Snapshots
-from node.rdb.errors import RdbError
 from node.replication.handshake import Refused
 from node.replication.spool import Spool
 

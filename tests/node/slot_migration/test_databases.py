@@ -8,8 +8,8 @@ import pytest
 
 from gossip.slots import SlotSet, key_slot
 from node.app.node import Node
-from node.keyspace.database import count_in_slots
-from node.rdb.primitives import FieldExpiry
+from node.dataset.database import count_in_slots
+from node.formats.rdb.primitives import FieldExpiry
 from node.resp.encode import command as encode
 from node.resp.request import RequestParser
 from node.slot_migration.cleanup import DELETE_BATCH, SlotCleanup

@@ -11,7 +11,7 @@ import trio
 import trio.testing
 
 from gossip.slots import SlotSet
-from node.config.special import BufferLimit
+from node.config.special_kinds import BufferLimit
 from node.observe.log import Log
 from node.observe.stats import Stats
 from node.resp.encode import command as encode

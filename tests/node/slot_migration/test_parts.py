@@ -11,7 +11,7 @@ import pytest
 from gossip.slots import SlotSet, key_slot
 from node.app.node import Node
 from node.base.state import StateFlag
-from node.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import FieldExpiry
 from node.resp.request import RequestParser
 from node.slot_migration.cleanup import DELETE_BATCH, SlotCleanup
 from node.slot_migration.feed import Feed

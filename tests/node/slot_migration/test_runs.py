@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from gossip.slots import SlotSet, key_slot
-from node.rdb.primitives import FieldExpiry
+from node.formats.rdb.primitives import FieldExpiry
 from node.resp.encode import command
 from node.slot_migration.feed import Feed
 from node.slot_migration.runs import encoded_bytes

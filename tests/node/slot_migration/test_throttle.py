@@ -8,7 +8,7 @@ import pytest
 import trio
 import trio.testing
 
-from node.config.special import BufferLimit
+from node.config.special_kinds import BufferLimit
 from node.slot_migration.throttle import DEBT_MAX_BYTES, WAIT_MAX_S, Throttle
 
 MB = 1 << 20

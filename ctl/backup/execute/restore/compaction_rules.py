@@ -5,9 +5,9 @@ The layout is in node/engine/timeseries/files.pyx.
 
 from __future__ import annotations
 
-from node.rdb.errors import RdbError
-from node.rdb.foreign import CODES, ModuleItems, kind_of
-from node.rdb.primitives import Reader
+from node.formats.rdb.errors import RdbError
+from node.formats.rdb.foreign import CODES, ModuleItems, kind_of
+from node.formats.rdb.primitives import Reader
 
 SERIES = "type TSDB-TYPE"
 NEEDS_ONE_SLOT = "both series need the same hash tag, or an unsharded database"

@@ -17,9 +17,9 @@ from ctl.backup.plan.restore import Existing, Outcome
 from ctl.execute.rdb import Catalog
 from ctl.execute.routes import CALL_TIMEOUT_S, Routes
 from node.base.errors import CommandError
-from node.rdb.foreign import ModuleAux
-from node.rdb.search import Argv, Definitions, read_definitions, shown
-from node.rdb.search_commands import commands_of, ordinary_commands, was_done_before
+from node.formats.rdb.foreign import ModuleAux
+from node.formats.rdb.search import Argv, Definitions, read_definitions, shown
+from node.formats.rdb.search_commands import commands_of, ordinary_commands, was_done_before
 from node.resp.client import ReplyError
 
 TERMS_PER_COMMAND = 1000

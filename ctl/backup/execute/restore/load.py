@@ -34,8 +34,8 @@ from ctl.execute.routes import Answer, Routes
 from ctl.execute.slots.slot_move import Command
 from ctl.snapshot import Address
 from ctl.text import name_of
-from node.rdb.foreign import ModuleAux
-from node.rdb.primitives import FieldExpiry, Reader
+from node.formats.rdb.foreign import ModuleAux
+from node.formats.rdb.primitives import FieldExpiry, Reader
 from node.resp.client import Reply, ReplyError
 
 BATCH_KEYS = 500

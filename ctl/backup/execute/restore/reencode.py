@@ -14,9 +14,9 @@ import trio
 
 from ctl.execute.rdb import Entry
 from ctl.snapshot import Address
-from node.rdb.errors import RdbError
-from node.rdb.primitives import FieldExpiry
-from node.rdb.value import FOOTER_BYTES, dump_payload, load_payload
+from node.formats.rdb.errors import RdbError
+from node.formats.rdb.primitives import FieldExpiry
+from node.formats.rdb.value import FOOTER_BYTES, dump_payload, load_payload
 from node.resp.client import Reply, ReplyError
 
 WAYS = (FieldExpiry.REDIS, FieldExpiry.VALKEY)

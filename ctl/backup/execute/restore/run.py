@@ -31,7 +31,7 @@ from ctl.execute.routes import Routes
 from ctl.execute.users import shared_users
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count
-from node.rdb.errors import RdbError
+from node.formats.rdb.errors import RdbError
 from node.resp.client import LinkError
 
 # The lock itself is a key of the cluster while a restore or an import works.

@@ -40,7 +40,7 @@ from ctl.snapshot import Address
 from ctl.text import count, name_of
 from gossip.slots import SLOT_COUNT
 from node.base.free_memory import free_bytes
-from node.rdb.errors import RdbError
+from node.formats.rdb.errors import RdbError
 from node.resp.client import LinkError, Reply, ReplyError
 
 HOST = "127.0.0.1"

@@ -9,10 +9,10 @@ import pytest
 
 from gossip.slots import key_slot
 from node.base.state import ServerState
+from node.dataset.changes import Changes
+from node.dataset.database import Database, Policy
+from node.engine.keyspace.eviction import Victims
 from node.engine.keyspace.use_clock import FREQUENCIES, TIMES
-from node.engine.keyspace.victims import Victims
-from node.keyspace.changes import Changes
-from node.keyspace.database import Database, Policy
 
 pytestmark = pytest.mark.extended
 

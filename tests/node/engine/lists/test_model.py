@@ -11,8 +11,8 @@ import pytest
 import listpacks
 from gossip.slots import key_slot
 from node.app.node import Node
+from node.base.size_limits import DEFAULT, Limits
 from node.engine.lists.object import List
-from node.values.limits import DEFAULT, Limits
 
 ITEMS = [b"a", b"b", b"", b"\xff", b"\xfe\xfd", b"7", b"-4096", b"x" * 254, b"x" * 255, b"y" * 300]
 LONG_ITEMS = [*ITEMS, b"z" * 3000, b"z" * 5000, b"z" * 20_000]

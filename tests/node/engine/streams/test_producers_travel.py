@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import redis
 
-from node.rdb.value import dump_payload, load_payload
+from node.formats.rdb.value import dump_payload, load_payload
 
 
 @pytest.fixture

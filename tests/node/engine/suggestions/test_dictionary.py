@@ -11,8 +11,8 @@ import pytest
 
 from node.base.steps import at_once
 from node.engine.files.value import ValueWriter
-from node.rdb.primitives import Reader
-from node.rdb.value import REDIS, read_steps
+from node.formats.rdb.primitives import Reader
+from node.formats.rdb.value import REDIS, read_steps
 
 IDENTIFIER = bytes.fromhex("0781b6b89eb72a5ed0")  # without the low byte of the version
 KETTLE = bytes.fromhex("0201 05076b6574746c6500 040000000000000040 0506737465656c00")

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from node.rdb.crc64 import crc64
-from node.rdb.value import dump_payload, load_payload
+from node.formats.rdb.crc64 import crc64
+from node.formats.rdb.value import dump_payload, load_payload
 from transcripts import making_requests, payloads, replay, wrong_answers
 
 FOOTER_BYTES = 10

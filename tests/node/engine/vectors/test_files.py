@@ -14,8 +14,8 @@ import redis
 from gossip.slots import key_slot
 from node.app.node import Node
 from node.base.steps import at_once
-from node.rdb.errors import RdbError
-from node.rdb.slices import dump_slices, load_slices
+from node.formats.rdb.errors import RdbError
+from node.formats.rdb.slices import dump_slices, load_slices
 
 FORMS = [["Q8"], ["NOQUANT"], ["BIN"], ["M", 4], ["REDUCE", 6]]
 
@@ -93,7 +93,7 @@ def test_redis_reads_ours_and_we_read_its(
 
 def test_damaged_payloads_are_refused(client: Any, node: Node) -> None:
     """Or taken for another set that is sound: a changed byte may be one of a vector."""
-    from node.rdb.crc64 import crc64
+    from node.formats.rdb.crc64 import crc64
 
     rng = random.Random(1)
     fill(client.call, 20, ["Q8"], with_attributes=True)

@@ -10,12 +10,12 @@ import hiredis
 import pytest
 import trio
 
-from node.aof.scan import Batch, Scanner
 from node.app.node import Node
 from node.app.run import load_data
 from node.config import table as directives
 from node.config.config import Config
 from node.config.file import Line
+from node.formats.aof_scan import Batch, Scanner
 
 
 @pytest.fixture

@@ -18,11 +18,11 @@ import trio.testing
 from node.app.node import Node
 from node.app.run import load_data
 from node.base.state import StateFlag
+from node.housekeeping.shutdown import ShutdownError
 from node.persistence.aof import writer
 from node.persistence.aof.errors import AofError
 from node.persistence.aof.rewrites import BackOff
 from node.resp.encode import command
-from node.server.shutdown import ShutdownError
 from waiting import wait_until_async
 
 Written = Callable[[], list[list[bytes]]]

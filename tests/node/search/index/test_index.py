@@ -15,10 +15,10 @@ from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.steps import at_once
 from node.config.config import Config
+from node.dataset.changes import Changes
+from node.dataset.database import Database, Policy
 from node.engine.hashes.object import Hash
-from node.keyspace.changes import Changes
-from node.keyspace.database import Database, Policy
-from node.proxy.query import Scope
+from node.fanout.query import Scope
 from node.search.budget import Budget, QueryMemory
 from node.search.catalog.definitions import parse_definition
 from node.search.index.hits import hits_of

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from node.base.errors import CommandError
-from node.proxy.query import Scope
+from node.fanout.query import Scope
 from node.search.catalog.definitions import parse_definition
 from node.search.query.options import Options
 from node.search.query.parser import parse_query

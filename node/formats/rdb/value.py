@@ -1,0 +1,240 @@
+"""One value to bytes and back, by type code; and the payloads of DUMP and RESTORE.
+
+Each type of the engine reads and writes its own bodies. Values are written in RDB version 10 (type codes up
+to 19), so that Redis 7.0 and Valkey load them; only hashes with field expiries need a type code of Redis 7.4
+or Valkey 9 (`FieldExpiry`). A payload carries the oldest version that knows its type code, so that an older
+server can report a useful error.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple, TypeAlias
+
+import node.engine.arrays.files
+import node.engine.arrays.object
+import node.engine.hashes.files
+import node.engine.hashes.object
+import node.engine.json.files
+import node.engine.lists.files
+import node.engine.lists.object
+import node.engine.sets.files
+import node.engine.sets.object
+import node.engine.sketches.files
+import node.engine.streams.loading
+import node.engine.streams.object
+import node.engine.streams.saving
+import node.engine.suggestions.value
+import node.engine.timeseries.files
+import node.engine.vectors.files
+import node.engine.vectors.object
+import node.engine.zsets.files
+import node.engine.zsets.object  # noqa: F401 - each type registers its RDB codec and its Python class
+from node.base.size_limits import DEFAULT, Limits
+from node.base.steps import Steps, at_once
+from node.engine.files.value import ValueReader, ValueWriter, is_registered, knows_version, version_of
+from node.formats.rdb.crc64 import crc64
+from node.formats.rdb.errors import (
+    DumpFooterError,
+    RdbEmptyError,
+    RdbError,
+    RdbTruncatedError,
+    RdbUnsupportedError,
+)
+from node.formats.rdb.foreign import (
+    KEY_METADATA,
+    MODULE,
+    MODULE_PRE_RELEASE,
+    pass_over_metadata,
+    unsupported_kind,
+)
+from node.formats.rdb.primitives import FieldExpiry, Reader, Writer
+
+# A key's value: bytes or int for a string, otherwise an object of its engine type.
+Value: TypeAlias = object
+
+WRITTEN_VERSION = 10
+WRITTEN_VERSIONS = {
+    FieldExpiry.REDIS: 12,
+    FieldExpiry.REDIS_7: 12,
+    FieldExpiry.VALKEY: 80,
+    FieldExpiry.APART: WRITTEN_VERSION,
+}
+"""The RDB version written for data that includes a hash with field expiries."""
+_VALKEYS_VERSION_MIN = 80
+
+STRING = 0
+TYPE_NAMES = {
+    0: "string",
+    1: "list",
+    2: "set",
+    3: "sorted set, decimal scores",
+    4: "hash",
+    5: "sorted set, binary scores",
+    6: "module, pre-release",
+    7: "module",
+    9: "hash, zipmap",
+    10: "list, ziplist",
+    11: "set, intset",
+    12: "sorted set, ziplist",
+    13: "hash, ziplist",
+    14: "list, quicklist",
+    15: "stream, listpacks",
+    16: "hash, listpack",
+    17: "sorted set, listpack",
+    18: "list, quicklist 2",
+    19: "stream, listpacks 2",
+    20: "set, listpack",
+    21: "stream, listpacks 3",
+    22: "hash with field expiry, pre-release",
+    23: "hash with field expiry, listpack, pre-release",
+    24: "hash with field expiry",
+    25: "hash with field expiry, listpack",
+    26: "stream, listpacks 4",
+    27: "stream, listpacks 5",
+    28: "array",
+    29: "hash with a template, listpack",
+    30: "hash with a shared template, listpack",
+    31: "hash with a template",
+    32: "hash with a shared template",
+    33: "GCRA rate limiter",
+}
+
+WRITTEN_TYPE_MAX = 19  # except for hashes with field expiries, and newer types
+# From 22 on Valkey gives codes other meanings than Redis.
+_VALKEY_TYPE_NAMES = {
+    **{code: name for code, name in TYPE_NAMES.items() if code < 22},
+    22: "hash with field expiry",
+    23: "path hash",
+    24: "set with member expiry",
+}
+
+FOOTER_BYTES = 10
+
+
+class Dialect(NamedTuple):
+    """The meaning of type codes: `names` has all known codes, and `foreign` the codes of values that can only
+    be skipped (`node.formats.rdb.foreign`).
+    """
+
+    names: Mapping[int, str]
+    is_valkeys: bool = False
+    foreign: frozenset[int] = frozenset((MODULE_PRE_RELEASE, MODULE))
+
+
+REDIS = Dialect(TYPE_NAMES)
+VALKEY = Dialect(_VALKEY_TYPE_NAMES, is_valkeys=True)
+
+
+def dialect_of(version: int, *, relaxed: bool = False) -> Dialect | None:
+    """The dialect of an RDB version; None if it is unknown, unless `relaxed` accepts newer versions.
+
+    Valkey numbers its versions from 80 since its release 9.0.
+    """
+    if not relaxed and not knows_version(version):
+        return None
+    return VALKEY if version >= _VALKEYS_VERSION_MIN else REDIS
+
+
+def write_value(value: Value, out: Writer, field_expiry: FieldExpiry = FieldExpiry.REDIS) -> int:
+    """Appends the body of `value` to `out`; returns its type code, which goes before the key."""
+    if isinstance(value, bytes):
+        out.write_string(value)
+    elif isinstance(value, int):
+        out.write_integer(value)
+    else:
+        writer = ValueWriter(value, out.compress, field_expiry.reader, in_steps=False)
+        out.out += writer.step()
+        return writer.code
+    return STRING
+
+
+def read_value(type_code: int, reader: Reader, dialect: Dialect = REDIS) -> Value:
+    """Reads a value of type `type_code` whose body starts at the reader's position.
+
+    Raises RdbUnsupportedError for a type that only other servers support, and RdbError for an unknown type or
+    a bad body.
+    """
+    return at_once(read_steps(type_code, reader, dialect, in_steps=False))
+
+
+def read_steps(type_code: int, reader: Reader, dialect: Dialect, *, in_steps: bool = True) -> Steps[Value]:
+    """Like `read_value`, but in steps. The body must be complete."""
+    if type_code == STRING:
+        return reader.read_scalar()
+    if type_code not in dialect.names:
+        raise reader.error(f"unknown type {type_code}")
+    if is_registered(type_code, dialect.is_valkeys):
+        reading = ValueReader(
+            type_code, dialect.is_valkeys, reader.data, reader.pos, reader.limits, in_steps=in_steps
+        )
+        while reading.step():
+            yield
+        reader.pos = reading.pos
+        if reading.value is not None:
+            return reading.value
+        if reading.is_empty:
+            raise RdbEmptyError(reader.offset, "a value without elements")
+        if reading.wrong is not None:
+            raise reader.error(reading.wrong)
+        if reading.missing:
+            raise RdbTruncatedError(reader.offset, reading.missing)
+    is_foreign = type_code in dialect.foreign
+    kind = unsupported_kind(reader) if is_foreign else f"type {type_code} ({dialect.names[type_code]})"
+    raise RdbUnsupportedError(reader.offset, kind)
+
+
+def dump_payload(
+    value: Value, *, compress: bool = True, field_expiry: FieldExpiry = FieldExpiry.REDIS
+) -> bytes:
+    """DUMP's reply: type code, body, RDB version (2 bytes) and CRC-64 (8 bytes), both little-endian."""
+    writer = Writer(compress=compress)
+    out = writer.out
+    out.append(0)
+    out[0] = write_value(value, writer, field_expiry)
+    out += version_of(out[0], field_expiry.reader).to_bytes(2, "little")
+    out += crc64(out).to_bytes(8, "little")
+    return bytes(out)
+
+
+def payload_dialect(payload: bytes, *, relaxed: bool) -> Dialect:
+    """The dialect of the version in a payload's footer. Raises DumpFooterError."""
+    if len(payload) < FOOTER_BYTES:
+        raise DumpFooterError(0, f"a DUMP payload of {len(payload)} bytes has no footer")
+    version = int.from_bytes(payload[-FOOTER_BYTES:-8], "little")
+    dialect = dialect_of(version, relaxed=relaxed)
+    if dialect is None:
+        raise DumpFooterError(len(payload) - FOOTER_BYTES, f"unsupported DUMP payload version {version}")
+    return dialect
+
+
+def read_type(reader: Reader, dialect: Dialect) -> int:
+    """Reads a payload's type code, skipping any module metadata before it. Raises RdbError."""
+    code = reader.read_byte()
+    if code == KEY_METADATA and dialect is REDIS:
+        pass_over_metadata(reader)
+        code = reader.read_byte()
+    return code
+
+
+def has_checksum(payload: bytes) -> bool:
+    """Redis 8 writes zeros instead of a checksum in the payloads that its nodes send each other."""
+    return payload[-8:] != bytes(8)
+
+
+def load_payload(payload: bytes, limits: Limits = DEFAULT, *, relaxed: bool = False) -> Value:
+    """The value of a DUMP payload of any known RDB version, with collections stored according to `limits`.
+    `relaxed` (rdb-version-check) accepts newer versions too.
+
+    Raises DumpFooterError for RESTORE's "version or checksum are wrong", and any other RdbError for its "Bad
+    data format".
+    """
+    body_end = len(payload) - FOOTER_BYTES
+    dialect = payload_dialect(payload, relaxed=relaxed)
+    if has_checksum(payload) and crc64(memoryview(payload)[:-8]) != int.from_bytes(payload[-8:], "little"):
+        raise DumpFooterError(body_end + 2, "the checksum of the DUMP payload is wrong")
+    reader = Reader(payload[:body_end], limits=limits)
+    value = read_value(read_type(reader, dialect), reader, dialect)
+    if reader.pos != body_end:
+        raise RdbError(reader.pos, f"{body_end - reader.pos} bytes follow the value")
+    return value

@@ -1,0 +1,96 @@
+"""Keys in flight to another node: they must not change here until that node has replied.
+
+While a key is in flight, reads are served and writes to it wait. The writes run again, through all checks,
+once the key has landed: either it is gone and the client is redirected, or it has stayed. So no write is lost
+or applied twice. Only requests for the slots of these keys are checked (`ServerState.hold_slot`).
+
+Some changes pass no check: a key expires, a database is flushed, or a client that was blocked on another key
+moves an element to this one. Such changes are recorded (`changed`), and the key is sent again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from node.base.state import ServerState
+from node.client.blocks import Block
+from node.client.client import Client
+from node.client.registry import POSTPONED, Clients
+from node.dataset.changes import Change, EventClass, Watcher
+from node.dataset.database import Database
+from node.registry.command import Command
+from node.registry.keyspec import KeyFlag
+from node.registry.spec import Flag
+
+DatabaseKey = tuple[int, bytes]
+"""Database index and key."""
+
+
+class KeysInFlight:
+    """All of a node's keys in flight. `changed` holds the keys that were modified after they were sent."""
+
+    def __init__(self, clients: Clients, watchers: list[Watcher], server_state: ServerState) -> None:
+        """`watchers` are the `slot_watchers` of node.dispatch.effects."""
+        self._clients = clients
+        self._watchers = watchers
+        self._server_state = server_state
+        self._waiting: dict[DatabaseKey, list[Client]] = {}  # the clients waiting for each key in flight
+        self.changed: set[DatabaseKey] = set()
+
+    def __contains__(self, key: DatabaseKey) -> bool:
+        return key in self._waiting
+
+    def __len__(self) -> int:
+        return len(self._waiting)
+
+    def depart(self, db: Database, keys: Iterable[bytes]) -> None:
+        """Marks the keys as in flight. The dispatcher has ensured that none of them is in flight already."""
+        if not self._waiting:
+            self._watchers.append(self._noticed)
+        for key in keys:
+            assert (db.index, key) not in self._waiting
+            self._waiting[(db.index, key)] = []
+            self._server_state.hold_slot(db.key_slot(key))
+
+    def land(self, db: Database, key: bytes) -> None:
+        """Releases the key; clients that waited for it resume at the end of the turn."""
+        waiting = self._waiting.pop((db.index, key))
+        self.changed.discard((db.index, key))
+        self._server_state.release_slot(db.key_slot(key))
+        if not self._waiting:
+            self._watchers.remove(self._noticed)
+        for client in list(waiting):
+            self._clients.end_block(client)
+            client.resume()
+
+    def hindrance(
+        self, client: Client, command: Command, argv: list[bytes], _slots: list[int]
+    ) -> Block | None:
+        """A Block if the request would write or reserve a key in flight: it waits, and is then run again."""
+        reads_now = command.flags & Flag.READONLY and command.name != b"_RESERVE"
+        if not self._waiting or not command.has_keys or reads_now:
+            return None
+        if client.in_transaction and command.is_queued:
+            return None
+        try:
+            keys = command.keys_of(argv)
+        except ValueError:
+            return None  # the handler reports what is wrong with the request
+        index = client.db.index
+        for position, flags in keys:
+            waiting = self._waiting.get((index, argv[position]))
+            if waiting is not None and not flags & KeyFlag.RO:
+                return _wait(client, waiting)
+        return None
+
+    def _noticed(self, changes: list[Change]) -> None:
+        for kind, _, key, index in changes:
+            if kind is EventClass.DATABASE:
+                self.changed.update(each for each in self._waiting if each[0] == index)
+            elif (index, key) in self._waiting:
+                self.changed.add((index, key))
+
+
+def _wait(client: Client, waiting: list[Client]) -> Block:
+    waiting.append(client)
+    return Block(POSTPONED, None, lambda: b"", lambda: waiting.remove(client), retry=True, may_time_out=False)

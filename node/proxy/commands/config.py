@@ -1,0 +1,83 @@
+"""CONFIG and FT.CONFIG for the whole cluster. `node.proxy.shared_state` keeps what they change."""
+
+from __future__ import annotations
+
+from gossip.member import Member
+from node.base.errors import CommandError
+from node.config import table as directives
+from node.proxy.commands.info_fields import NEVER_RESET, total_limit
+from node.proxy.commands.survey import Survey, call, replies_of, sending, surveys
+from node.proxy.forwarding.frames import elements, text
+from node.proxy.peers.pool import PoolLink
+from node.proxy.shared_state import EVENTS
+from node.resp.encode import OK, bulk
+
+_ONLY_EVENTS = (
+    b"ERR On a proxy port, CONFIG SET takes only notify-keyspace-events. "
+    b"Use 'ctl cluster set-config' for the rest."
+)
+
+
+@surveys(b"CONFIG|GET")
+async def _get(survey: Survey, argv: list[bytes]) -> bytes:
+    """Returns this node's values, except those that would contradict INFO."""
+    config = survey.deps.config
+    pairs = config.get(argv[2:])
+    values = {name.lower(): value for name, value in pairs} | {
+        b"port": b"%d" % config[directives.CLUSTER_PROXY_PORT],
+        b"tls-port": b"%d" % config[directives.CLUSTER_PROXY_TLS_PORT],
+        b"databases": b"%d" % len(survey.client.databases),
+        b"cluster-enabled": b"no",
+        b"replicaof": b"",
+        b"slaveof": b"",
+    }
+    for name, members in ((b"maxmemory", list(survey.deps.state.voters())), (b"maxclients", survey.members)):
+        if name in values:  # a node that does not answer is taken to have this node's limit
+            answers = await survey.ask(members, sending([*argv[:2], name]), is_brief=True)
+            limits = [int(text(elements(each.reply)[1])) for each in answers if each.reply[:1] != b"-"]
+            values[name] = b"%d" % total_limit(limits + [int(values[name])] * (len(members) - len(limits)))
+    return survey.encoder.map([(bulk(name), bulk(values[name.lower()])) for name, _ in pairs])
+
+
+@surveys(b"CONFIG|SET")
+async def _set(survey: Survey, argv: list[bytes]) -> bytes:
+    if {arg.lower() for arg in argv[2::2]} != {EVENTS}:
+        raise CommandError(_ONLY_EVENTS)
+    survey.command.run(survey.client, argv)
+    return await _publish(survey, EVENTS, argv)
+
+
+@surveys(b"FT.CONFIG")
+async def _configure_search(survey: Survey, argv: list[bytes]) -> bytes:
+    reply: bytes = survey.command.run(survey.client, argv)
+    if argv[1].upper() != b"SET":
+        return reply
+    return await _publish(survey, directives.FT_CONFIG_NAMES[argv[2].upper()], argv)
+
+
+async def _publish(survey: Survey, name: bytes, argv: list[bytes]) -> bytes:
+    """Gives the other nodes this node's value. Those that share no state get the request itself."""
+
+    async def ask(_member: Member, link: PoolLink) -> bytes:
+        return OK if link.is_native else await call(link, argv)
+
+    survey.deps.shared.publish(name.decode())
+    answers = await survey.ask([each for each in survey.members if not each.myself], ask, is_brief=True)
+    await survey.catch_up(answers)
+    replies_of(answers)
+    return OK
+
+
+@surveys(b"CONFIG|RESETSTAT")
+async def _reset_counters(survey: Survey, argv: list[bytes]) -> bytes:
+    answers, shared = await survey.ask(survey.members, sending(argv)), survey.deps.shared
+    replies_of(answers)
+    survey.require_all()
+    shared.replace_ledger(
+        {
+            source: {name: count for name, count in counts.items() if name.startswith(NEVER_RESET)}
+            for source, counts in shared.ledger.sources.items()
+        }
+    )
+    await survey.catch_up(answers)
+    return OK

@@ -1,0 +1,58 @@
+"""See link.pyx."""
+
+from libc.stdint cimport uint64_t
+
+from node.client.client cimport Client
+from node.client.held cimport Batch
+from node.client.queue cimport Queue
+from node.engine.core.blob cimport Blob
+from node.engine.core.buffer cimport Buffer
+from node.proxy.forwarding.frames cimport Scanner
+from node.proxy.forwarding.reply_order cimport Place
+
+
+cdef struct Sent:  # a request that awaits its replies
+    Batch* place  # NULL: it came from `ask`
+    Buffer request  # kept in case it has to be repeated
+    Blob* blob  # has the request, if the link's output refers to it; else NULL
+    uint64_t number  # among its client's
+    uint64_t key  # the hash of its only key; 0 if it has none or several
+    int slot
+    int reply_count  # more than one for a transaction
+    bint is_write, blocks
+
+
+cdef class Forwarded(Place):
+    cdef readonly bytes request
+    cdef readonly uint64_t number, key
+    cdef readonly int slot, reply_count
+    cdef readonly bint is_write, blocks
+    cdef readonly list replies
+
+
+cdef class Link(Client):
+    cdef Queue _sent
+    cdef object _callbacks
+    cdef Scanner _scanner
+    cdef Buffer _frames  # the replies to the oldest request so far
+    cdef size_t _frame_at  # where the last of them begins
+    cdef int _frame_count
+    cdef bint _is_paused
+    cdef readonly Client origin
+    cdef public bytes refusal
+    cdef public object on_push, on_long_reply
+
+    cdef void forward(self, Sent* sent) noexcept nogil
+    cdef int _announce(self, size_t size) except -1 with gil
+    cdef bint _must_pause(self) noexcept nogil
+    cdef int _pause(self) except -1 with gil
+    cdef int _set_paused(self, bint is_paused) except -1
+    cdef int _take_frame(self) except -1 nogil
+    cdef int _take_push(self) except -1 with gil
+    cdef int _hand_over(self, Sent* sent, bint is_answered) except -1 with gil
+
+
+cdef Sent* new_sent() noexcept nogil
+cdef int give_back(Sent* sent, list replies) except -1
+cdef bint has_backlog(Client client) noexcept nogil
+cdef int wait_for_reader(Client client, waiter) except -1

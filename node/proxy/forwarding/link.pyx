@@ -1,0 +1,297 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""A connection to a node, which carries the requests of one client: a stream (`node.net.streams`) or a socket.
+
+The event loop reads and writes it like a client. Replies come in the order of the requests, and go to their places
+(reply_order.pyx) unchanged. Python only sees a request that may not have been served.
+
+**Flow control.** At its own node a long reply only refers to the value, whereas here it is a copy. So a link that brings
+long replies *pauses* while its client has a backlog. Short replies are copies anywhere, and are always taken.
+
+A client may write all its requests before it reads. So its input is buffered while a link is paused, even if it is stalled.
+If that input grows too long, the links resume, and only the client's output limit bounds the backlog.
+"""
+
+from libc.string cimport memcmp, memset, strlen
+
+from node.base.parallel cimport is_parallel
+from node.client.client cimport READABLE
+from node.client.held cimport backlog_of, is_next, release_held
+from node.client.output cimport append_output, share_output
+from node.client.queue cimport dequeue, enqueue, has_items
+from node.engine.core.blob cimport SHARED_BYTES_MIN, new_blob, release_blob
+from node.engine.core.buffer cimport append, clear, close
+from node.engine.core.memory cimport give_block, take_block
+from node.net.connections cimport Connections
+from node.net.streams cimport Stream
+from node.proxy.forwarding.frames cimport is_inside, scan, split
+from node.proxy.forwarding.reply_order cimport ReplyOrder, abandon, fill, order_of
+
+from collections import deque
+
+cdef enum:
+    COPIED_BYTES_MAX = 16384  # a longer reply is given away with its buffer
+    BACKLOG_BYTES_MAX = 1 << 18
+    READ_AHEAD_BYTES_MAX = 32 << 20
+    SPARE_COUNT_MAX = 1024
+    SPARE_BYTES_MAX = 256
+
+cdef Buffer[SPARE_COUNT_MAX] _spare_buffers  # for requests; the node's lock guards them
+cdef int _spare_count
+
+# How the replies begin among which node.proxy.peers.refusals finds refusals
+cdef const char** _SUSPECT = [
+    b"-MOVED", b"-ASK", b"-TRYAGAIN", b"-CLUSTERDOWN", b"-LOADING", b"-UNBLOCKED", b"-READONLY", b"-EXECABORT", NULL,
+]
+
+
+cdef class Forwarded(Place):
+    """A client's request, with the fields of `Sent`. `replies` is None if its link was lost, and empty if it had none."""
+
+
+cdef class Link(Client):
+    """`origin` is the client that it works for. `on_push` gets each frame that answers no request.
+
+    `on_long_reply` gets the size of a long bulk string before it is buffered, and may close the link.
+    `refusal` is the error if the other node has refused the link, and so has run none of its requests.
+    """
+
+    def connect(self, Connections loop not None, int fd, socket, Client origin not None):
+        """`socket` is as for `Connections.attach`. Raises OSError."""
+        self.is_link, self.has_state, self.origin = True, True, origin
+        loop.attach(self, fd, socket)
+
+    def __dealloc__(self):
+        cdef Sent* sent
+        while (sent := <Sent*> dequeue(&self._sent)) != NULL:
+            if sent.place != NULL:
+                abandon(sent.place)
+            _free(sent)
+        close(&self._sent.items)
+        close(&self._frames)
+
+    @property
+    def is_idle(self):
+        return not has_items(&self._sent)
+
+    cdef void forward(self, Sent* sent) noexcept nogil:
+        enqueue(&self._sent, sent)
+        if sent.request.size >= SHARED_BYTES_MIN:
+            sent.blob = new_blob(sent.request.start, sent.request.capacity)
+        if self.is_connected:
+            share_output(self.open_output(), sent.request.start, sent.request.size, sent.blob)
+
+    def ask(self, bytes requests not None, int reply_count, callback not None):
+        """`callback` gets the list of replies, or None if the link is lost first. The link must be connected."""
+        cdef Sent* sent = new_sent()
+        sent.reply_count = reply_count
+        enqueue(&self._sent, sent)
+        if self._callbacks is None:
+            self._callbacks = deque()
+        self._callbacks.append(callback)
+        if self._is_paused:
+            self.origin.schedule()
+        self.write(requests, len(requests))
+        if not is_parallel and self.host.is_parked:
+            self.host.wake()
+
+    def retire(self):
+        """Closes a link that is no longer needed. If it has only forwarded requests, it has left no state at its far end."""
+        if self.has_stream and self._callbacks is None and not has_items(&self._sent):
+            (<Stream> self.socket).closes_lazily = True
+        self.close()
+
+    def report_loss(self):
+        """Reports the requests of a link that has been closed."""
+        while has_items(&self._sent):
+            self._hand_over(<Sent*> dequeue(&self._sent), False)
+
+    cdef size_t take_replies(self, const char* data, size_t size) except? 0 nogil:
+        cdef size_t at = 0, more
+        cdef bint is_long = False
+        self.depth += 1  # `data` stays valid if a callback closes the link
+        try:
+            while at < size and not self.closing:
+                more = scan(&self._scanner, data + at, size - at)
+                if self.on_long_reply is not None and not self._frames.size and more + self._scanner.bulk_bytes > COPIED_BYTES_MAX:
+                    self._announce(more + self._scanner.bulk_bytes)
+                    if self.closing:
+                        return size
+                append(&self._frames, data + at, more)
+                at += more
+                is_long |= self._frames.size >= SHARED_BYTES_MIN
+                if is_inside(&self._scanner):
+                    break
+                self._take_frame()
+        finally:
+            self.depth -= 1
+        if self.has_stream:
+            (<Stream> self.socket).bulk_bytes = self._scanner.bulk_bytes
+        if is_long and not self._is_paused and self._must_pause():
+            self._pause()
+        return at
+
+    cdef int _announce(self, size_t size) except -1 with gil:
+        self.on_long_reply(size)
+        return 0
+
+    cpdef size_t pending_bytes(self) except? 0:
+        return self._frames.size
+
+    cdef bint _must_pause(self) noexcept nogil:
+        """A pause must end once the client reads. So a reply waits for earlier ones only if they cannot depend on it."""
+        cdef void* order = <void*> self.origin.proxy
+        if self.closing or not has_items(&self._sent) or self.origin.proxy is None:
+            return False
+        cdef Batch* place = (<Sent**> (self._sent.items.start + self._sent.first))[0].place
+        if place == NULL and (<ReplyOrder> order).is_exclusive and not (<ReplyOrder> order).is_recovering:
+            return False  # the session's own work may hold something that other clients wait for
+        if self.origin.block != NULL and _has_read_far_ahead(self.origin):
+            return False
+        backlog = backlog_of(&self.origin.held, place)
+        if self.origin.output.size + backlog.ready_bytes > BACKLOG_BYTES_MAX:
+            return True
+        if not backlog.is_waiting or backlog.waiting_bytes <= BACKLOG_BYTES_MAX or (<ReplyOrder> order).is_recovering:
+            return False
+        with gil:
+            return not self._callbacks
+
+    cdef int _pause(self) except -1 with gil:
+        wait_for_reader(self.origin, self)
+        return self._set_paused(True)
+
+    def try_resume(self):
+        """For a paused link whose client has been flushed; returns whether the pause has ended."""
+        if not self._must_pause():
+            self._set_paused(False)
+        return not self._is_paused
+
+    cdef int _set_paused(self, bint is_paused) except -1:
+        self._is_paused = is_paused
+        if not self.has_stream:
+            return self.host.watch(self, self.events & ~READABLE if is_paused else self.events | READABLE)
+        (<Stream> self.socket).pause(is_paused)
+        return 0
+
+    cdef int _take_frame(self) except -1 nogil:
+        cdef const char* frame = self._frames.start + self._frame_at
+        cdef size_t size = self._frames.size - self._frame_at
+        if frame[0] == c">" or not has_items(&self._sent):
+            return self._take_push()
+        cdef Sent* sent = (<Sent**> (self._sent.items.start + self._sent.first))[0]
+        self._frame_count += 1
+        if self._frame_count < sent.reply_count:
+            self._frame_at = self._frames.size
+            return 0
+        dequeue(&self._sent)
+        cdef void* order = NULL if sent.place == NULL else order_of(sent.place)
+        if order == NULL or (<ReplyOrder> order).is_recovering or _is_suspect(frame, size):
+            self._hand_over(sent, True)
+        else:
+            if size > COPIED_BYTES_MAX and not self._frame_at:
+                sent.place.replacement, self._frames, size = self._frames, sent.place.replacement, 0
+            elif not sent.blocks and _skips_place((<ReplyOrder> order).client, sent.place, frame, size):
+                size = 0
+            (<ReplyOrder> order).on_links = (<ReplyOrder> order).on_links - 1
+            fill(sent.place, frame, size)
+            _free(sent)
+        clear(&self._frames)
+        self._frame_at = self._frame_count = 0
+        return 0
+
+    cdef int _take_push(self) except -1 with gil:
+        frame = self._frames.start[self._frame_at:self._frames.size]
+        self._frames.size = self._frame_at
+        if not self._frame_at:
+            clear(&self._frames)
+        if self.on_push is not None:
+            self.on_push(frame)
+        return 0
+
+    cdef int _hand_over(self, Sent* sent, bint is_answered) except -1 with gil:
+        cdef bytes frames = self._frames.start[:self._frames.size] if is_answered else None
+        cdef list replies = None if frames is None else [frames] if sent.reply_count == 1 else split(frames)
+        if self.refusal is not None:
+            replies = [self.refusal] * sent.reply_count if sent.place == NULL else []
+        if sent.place == NULL:
+            _free(sent)
+            self._callbacks.popleft()(replies)
+            return 0
+        return give_back(sent, replies)
+
+
+cdef inline bint _skips_place(Client client, const Batch* place, const char* reply, size_t size) noexcept nogil:
+    """Appends a reply straight to the client's output if it is the next one, which saves an allocation."""
+    if is_parallel or client.depth:
+        return False
+    release_held(&client.held, &client.output)
+    if not is_next(&client.held, place):
+        return False
+    append_output(&client.output, reply, size)
+    return True
+
+
+cdef inline bint _has_read_far_ahead(Client client) noexcept nogil:
+    return client.input.size > min(<size_t> READ_AHEAD_BYTES_MAX, client.host.query_limit_bytes // 2)
+
+
+cdef bint has_backlog(Client client) noexcept nogil:
+    """Whether a request whose replies cannot wait at other nodes should wait for the client to read."""
+    return client.output.size + backlog_of(&client.held, NULL).ready_bytes > BACKLOG_BYTES_MAX and not _has_read_far_ahead(client)
+
+
+cdef int wait_for_reader(Client client, waiter) except -1:
+    """Calls `waiter.try_resume` whenever the client is flushed, until that returns True."""
+    client.paused_links = [*(client.paused_links or ()), waiter]
+    if not client.closing and client.block != NULL:
+        client.host.watch(client, client.events | READABLE)
+    return 0
+
+
+cdef int give_back(Sent* sent, list replies) except -1:
+    """Passes a client's request to its session, and frees `sent`."""
+    cdef void* owner = order_of(sent.place)
+    cdef Forwarded forwarded = Forwarded.__new__(Forwarded)
+    cdef ReplyOrder order
+    forwarded.batch, forwarded.request, forwarded.replies = sent.place, sent.request.start[:sent.request.size], replies
+    forwarded.number, forwarded.key, forwarded.slot, forwarded.reply_count = sent.number, sent.key, sent.slot, sent.reply_count
+    forwarded.is_write, forwarded.blocks = sent.is_write, sent.blocks
+    _free(sent)
+    if owner != NULL:
+        order = <ReplyOrder> owner
+        order.on_links -= 1
+        order.is_recovering = order.is_exclusive = True
+        if order.client.paused_links is not None:
+            order.client.schedule()
+        order.returned(forwarded, not order.on_links)
+    return 0
+
+
+cdef Sent* new_sent() noexcept nogil:
+    global _spare_count
+    cdef Sent* sent = <Sent*> take_block(sizeof(Sent))
+    memset(sent, 0, sizeof(Sent))
+    if _spare_count:
+        _spare_count -= 1
+        sent.request = _spare_buffers[_spare_count]
+    return sent
+
+
+cdef void _free(Sent* sent) noexcept nogil:
+    global _spare_count
+    if sent.blob != NULL:
+        release_blob(sent.blob)
+    elif sent.request.capacity <= SPARE_BYTES_MAX and _spare_count < SPARE_COUNT_MAX:
+        _spare_buffers[_spare_count] = Buffer(sent.request.start, 0, sent.request.capacity)
+        _spare_count += 1
+    else:
+        close(&sent.request)
+    give_block(<char*> sent, sizeof(Sent))
+
+
+cdef bint _is_suspect(const char* frame, size_t size) noexcept nogil:
+    cdef int at = 0
+    while frame[0] == c"-" and _SUSPECT[at] != NULL:
+        if size > strlen(_SUSPECT[at]) and not memcmp(frame, _SUSPECT[at], strlen(_SUSPECT[at])):
+            return True
+        at += 1
+    return False

@@ -1,0 +1,3 @@
+from node.proxy.peers.pool import PoolLink
+
+def send(link: PoolLink, requests: bytes, reply_count: int) -> None: ...

@@ -1,0 +1,401 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""Decides where a request on a proxy port runs: here, at its slot's owner, or by way of `node.proxy.sessions.session`.
+
+A client's requests for one slot must run in order. They do while they use one link. So a request stalls (reply_order.pyx) if
+the routes have changed since the earlier ones left. So does one without a slot,
+which may change what links the client needs, or depend on all that came before.
+"""
+
+from cpython.object cimport PyObject
+from libc.stdint cimport uint8_t, uint16_t, uint64_t
+from libc.string cimport memset, strlen
+
+from node.base.atomics cimport peek_int
+from node.base.borrowed cimport bytes_in, item_at, length_of, size_of, text_of
+from node.base.parallel cimport lock_node
+from node.client.client cimport Client
+from node.client.modes cimport NO_SLOT, Transaction, queued_count
+from node.dispatch.call cimport Call
+from node.dispatch.checks cimport ADMITTED, POSTPONED, QUEUED, REJECTED, SERVED, TAKEN
+from node.engine.core.buffer cimport append
+from node.engine.core.crc16 cimport tag_of
+from node.engine.core.spliced cimport run_at, spliced_bytes
+from node.engine.keyspace.slots cimport SLOTS
+from node.proxy.forwarding.link cimport Link, Sent, give_back, has_backlog, new_sent, wait_for_reader
+from node.proxy.forwarding.reply_order cimport Place, ReplyOrder
+from node.proxy.forwarding.splitting cimport Part, Pieces
+from node.registry.command cimport (
+    ANYWHERE, AT_ONCE, BLOCKING, EXEC, MAY_REPLICATE, READONLY, ONE_NODE, SESSION, SPLIT_PAIRS, SUBSCRIPTION, WATCH, WRITE,
+)
+
+from node.base.errors import CommandError
+from node.proxy.forwarding.rounds import run_rounds
+
+
+cdef enum:
+    AWAITED_MAX = 1024  # for one client, like the next
+    SENT_BYTES_MAX = 4 << 20
+    BITMAP_BYTES = 2048  # a bit for each slot
+    KEY_BYTES = 128  # about the memory for each key of a request that is split
+    COPIES = 3  # of such a request, at most
+
+cdef const char* _BROKEN = b"-EXECABORT Transaction discarded because of previous errors.\r\n"
+
+
+def slot_tag(int slot):
+    """A short key of that slot."""
+    return <bytes> tag_of(slot)
+
+
+cdef class Owners:
+    """The number of each slot's owner; 0 if it has none that can be reached. A subclass assigns them."""
+
+    cdef uint16_t[SLOTS] _numbers
+    cdef public uint64_t version  # of the routes
+    cdef public Py_ssize_t forwarded_count
+
+    def assign(self, int first, int last, uint16_t number):
+        for slot in range(first, last + 1):
+            self._numbers[slot] = number
+
+    def number_of(self, int slot):
+        return self._numbers[slot]
+
+
+cdef class NumberedLinks:
+    """Caches a pool's links by the numbers of `Owners`. A subclass has `ready_for(slot)`."""
+
+    cdef list _numbered
+    cdef uint64_t _version
+
+    def __cinit__(self):
+        self._numbered = []
+
+    def clear_cache(self):
+        self._numbered = []
+
+    cdef PyObject* link_for(self, Owners owners, int slot) except? NULL nogil:
+        """NULL if none is ready."""
+        cdef int number = owners._numbers[slot]
+        cdef PyObject* link = <PyObject*> None
+        if self._version == owners.version and number < length_of(self._numbered):
+            link = item_at(self._numbered, number)
+        return link if link != <PyObject*> None and not (<Link> link).closing else self._look_up(owners, slot)
+
+    cdef PyObject* _look_up(self, Owners owners, int slot) except? NULL with gil:
+        link = self.ready_for(slot)
+        if self._version != owners.version:
+            self._version, self._numbered = owners.version, []
+        self._numbered += [None] * (owners._numbers[slot] + 1 - len(self._numbered))
+        self._numbered[owners._numbers[slot]] = link
+        return NULL if link is None else <PyObject*> link
+
+
+cdef class WrittenSlots:
+    """The base of `node.proxy.sessions.pending_writes.PendingWrites`. Bitmaps are those of `gossip.slots.SlotSet`."""
+
+    cdef uint8_t[BITMAP_BYTES] _bits
+
+    cdef inline void mark(self, int slot) noexcept nogil:
+        self._bits[slot >> 3] |= 1 << (slot & 7)
+
+    def add(self, int slot):
+        self.mark(slot)
+
+    def add_part(self, Part part not None):
+        for number in range(part.count()):
+            self.mark(part.piece(number).slot)
+
+    def add_all(self):
+        memset(self._bits, 255, BITMAP_BYTES)
+
+    def clear(self):
+        memset(self._bits, 0, BITMAP_BYTES)
+
+    def bitmap(self):
+        return (<char*> self._bits)[:BITMAP_BYTES]
+
+    def has_any(self, const uint8_t* bitmap):
+        cdef uint8_t common = 0
+        cdef int at
+        for at in range(BITMAP_BYTES):
+            common |= self._bits[at] & bitmap[at]
+        return common != 0
+
+
+cdef class Routing(ReplyOrder):
+    """The base of `Session`, which has the methods that are called with the GIL.
+
+    `pool` has the client's links, unless `is_stale`.
+    """
+
+    cdef Owners _owners
+    cdef bytes _multi, _exec, _untracked  # encoded
+    cdef uint64_t _version  # of the routes by which the awaited requests left
+    cdef public NumberedLinks pool
+    cdef readonly WrittenSlots written
+    cdef public bint is_stale
+    cdef readonly uint64_t tracked_requests  # whose replies the client may have cached
+    cdef public bint has_hung_up  # the event loop has seen the end of the client's input
+    cdef public object watch  # a `Watch` of node.proxy.sessions.transactions, until its links know that it has ended
+    cdef public bint is_in_rounds
+
+    def __init__(self, client, clients, Owners owners not None, WrittenSlots written not None, requests):
+        super().__init__(client, clients)
+        self._multi, self._exec, self._untracked = requests.multi, requests.exec, requests.untracked
+        self._owners, self.written, self.is_stale, self.client.has_state = owners, written, True, True
+
+    @property
+    def skips_tracking(self):
+        return _skips_tracking(self.client)
+
+    cdef int admit(self, Call call) except -1 nogil:
+        cdef int slot, route = call.command.route
+        if self.client.tracked is not None and (call.command.has_keys or call.command.identity == EXEC):
+            lock_node()
+            self.tracked_requests += 1
+        if self.client.transaction != NULL:
+            return self._admit_in_transaction(call)
+        if route == AT_ONCE:
+            return ADMITTED
+        call.locate_keys()
+        slot = _slot_of(call)
+        if slot != NO_SLOT and not call.is_cross_slot and route < SUBSCRIPTION:
+            return self._route(call, slot)
+        lock_node()
+        if route == SUBSCRIPTION:
+            return self.stall(call) if self.awaited and not self._is_subscribing() else ADMITTED
+        if self.awaited:
+            return self.stall(call)
+        if route == WATCH or call.command.is_split():
+            return self._coordinate(call)
+        self.is_stale = True
+        return self._serve_in_session(call) if call.is_cross_slot or route >= SESSION else ADMITTED
+
+    cdef bint _is_subscribing(self) except -1 with gil:
+        return self.relays.are_changing()
+
+    cdef inline bint _is_served(self, int slot) noexcept nogil:
+        return bytes_in(self.client.served)[slot] == SERVED
+
+    cdef int _admit_in_transaction(self, Call call) except -1 nogil:
+        cdef const Transaction* transaction = self.client.transaction
+        cdef int route = call.command.route
+        if call.command.is_queued:
+            call.locate_keys()
+            if route == AT_ONCE or route == ANYWHERE:
+                return QUEUED
+            if (call.command.has_keys or _slot_of(call) != NO_SLOT) and not call.is_cross_slot and route <= SESSION:  # or malformed
+                return QUEUED
+        lock_node()
+        if not call.command.is_queued and self.awaited and self.is_exclusive:  # the transaction's end must not overtake WATCH
+            return self.stall(call)
+        if not call.command.is_queued and call.command.identity != EXEC:
+            if self.awaited and route >= SESSION:
+                return self.stall(call)
+            return self._serve_in_session(call) if route in (SESSION, ONE_NODE) else ADMITTED
+        if call.command.is_queued:
+            return QUEUED if call.command.is_split() and self._spans_slots() else self._serve_in_session(call)
+        if transaction.is_broken:
+            call.reply(_BROKEN, strlen(_BROKEN))
+            self.client.end_transaction()
+            return TAKEN
+        if transaction.is_cross_slot or self.client.watches_remotely:
+            return self.stall(call) if self.awaited else self._coordinate(call)
+        self._end_watch()
+        return self._route(call, transaction.slot if transaction.slot != NO_SLOT else max(self.client.db.only_slot, 0))
+
+    cdef bint _spans_slots(self) except -1 with gil:
+        return self.spans_slots()
+
+    cdef int _end_watch(self) except -1 nogil:
+        """UNWATCH and DISCARD run here, and the links learn of them only when it matters."""
+        if self.watch is not None and not self.client.watches_remotely:
+            with gil:
+                self.watch.end()
+                self.watch = None
+        return 0
+
+    cdef int _route(self, Call call, int slot) except -1 nogil:
+        cdef bint is_served = self._is_served(slot), blocks = call.command.flags & BLOCKING
+        if blocks and self.has_hung_up and call.command.flags & WRITE:
+            return self._drop_rest()
+        if is_served and not peek_int(&self.awaited):
+            return self._run_here(call, slot)
+        lock_node()
+        if self._must_wait() or (blocks and self.awaited):  # a hang-up ends a blocked client at once
+            return self.stall(call)
+        if is_served:
+            return self._run_here(call, slot)
+        cdef PyObject* link = self._link_for(slot)
+        if self.awaited and (link == NULL or self._is_full()):
+            return self.stall(call)
+        self.is_exclusive = self.client.blocks_remotely = blocks
+        self.on_links += 1
+        return self._send(self._take(call), slot, link)
+
+    cdef inline int _run_here(self, Call call, int slot) noexcept nogil:
+        if _is_write(call):
+            self.written.mark(slot)
+        return ADMITTED
+
+    cdef int _drop_rest(self) except -1 nogil:
+        """A blocking pop that begins late could take an element that was pushed after its client had gone."""
+        lock_node()
+        with gil:
+            self.client.close_after_reply()
+        return TAKEN
+
+    cdef inline bint _must_wait(self) noexcept nogil:
+        return self.awaited and (self.is_exclusive or self._version != self._owners.version)
+
+    cdef inline bint _is_full(self) noexcept nogil:
+        return self.awaited >= AWAITED_MAX or self.sent_bytes >= SENT_BYTES_MAX
+
+    cdef PyObject* _link_for(self, int slot) except? NULL nogil:
+        """NULL if none is ready."""
+        if self.is_stale:
+            with gil:
+                self.choose_pool()
+        return self.pool.link_for(self._owners, slot)
+
+    cdef int _send(self, Sent* sent, int slot, PyObject* link) except -1 nogil:
+        """The caller has counted it among those `on_links`."""
+        sent.slot, sent.number, self._version = slot, self.sent_count, self._owners.version
+        self.sent_count += 1
+        self.sent_bytes += sent.request.size
+        self._owners.forwarded_count += 1
+        if link != NULL:
+            if sent.is_write:
+                self.written.mark(slot)
+            (<Link> link).forward(sent)
+            return TAKEN
+        with gil:
+            give_back(sent, [])
+        return TAKEN
+
+    cdef int _coordinate(self, Call call) except -1 with gil:
+        """Passes WATCH, EXEC or a command that is split to `node.proxy.sessions.scatter`. No reply may be awaited."""
+        cdef const Transaction* transaction = self.client.transaction
+        if transaction == NULL and call.command.route == SPLIT_PAIRS and not call.argc % 2:
+            call.fail(b"ERR wrong number of arguments for '%b' command" % call.command.title)
+            return REJECTED
+        if has_backlog(self.client):
+            self.stall(call)
+            wait_for_reader(self.client, self)
+            return POSTPONED
+        if not call.has_memory(
+            <size_t> call.key_count * KEY_BYTES + COPIES * call.size_on_wire() if transaction == NULL
+            else queued_count(transaction) * KEY_BYTES + COPIES * transaction.size_bytes
+        ):
+            return REJECTED
+        self._end_watch()
+        cdef Pieces pieces = Pieces.__new__(Pieces)
+        try:
+            if transaction == NULL:
+                pieces.add_request(call)
+                rounds = self.plan_watch(pieces) if call.command.route == WATCH else self.plan_split(self, pieces, _is_write(call))
+            else:
+                pieces.add_transaction(call)
+                rounds = self.plan_exec(pieces, None if transaction.is_cross_slot else transaction.slot, _is_write(call))
+                self.client.end_transaction()
+        except CommandError as refused:
+            call.fail(refused.text)
+            return REJECTED
+        self.is_in_rounds = True
+        run_rounds(self, rounds, self.exclusive_place(call))
+        return TAKEN
+
+    def divide(self, Pieces pieces not None, dict redirects not None):
+        """Returns the parts for the pieces that are left, or else a slot whose link is not ready."""
+        cdef int slot
+        pieces.begin_division()
+        for index in range(pieces.count()):
+            if (slot := pieces.slot_to_assign(index)) == NO_SLOT:
+                continue
+            found = self._link_for(slot)
+            link = None if found == NULL else <object> found
+            if redirects and slot in redirects:
+                link = self.pool.ready_to(redirects[slot])
+            if link is None:
+                pieces.end_division()
+                return slot
+            pieces.assign(index, link)
+        cdef list parts = pieces.end_division()
+        self._owners.forwarded_count += len(parts)
+        return parts
+
+    def try_resume(self):
+        """Ends the wait for the client to read, as for a paused link."""
+        if has_backlog(self.client):
+            return False
+        self.end_stall()
+        return True
+
+    def pending_bytes(self):
+        return 0
+
+    cdef Sent* _take(self, Call call) noexcept nogil:
+        """Encodes the request, or for EXEC the transaction, which it ends."""
+        cdef const Transaction* transaction = self.client.transaction
+        cdef Sent* sent = new_sent()
+        cdef size_t end, run = 0
+        sent.is_write, sent.blocks = _is_write(call), call.command.flags & BLOCKING
+        if _skips_tracking(self.client) and not call.command.flags & WRITE:
+            append(&sent.request, text_of(self._untracked), size_of(self._untracked))
+            sent.reply_count = 1
+        if transaction == NULL:
+            call.encode(&sent.request)
+            sent.reply_count += 1
+            sent.key = call.locate(call.keys()[0]).hashed if call.key_count == 1 and not call.command.uses_database else 0
+        else:
+            append(&sent.request, text_of(self._multi), size_of(self._multi))
+            end = sent.request.size + spliced_bytes(&transaction.encoded)
+            while sent.request.size < end:
+                queued = run_at(&transaction.encoded, run)
+                if queued.size:
+                    append(&sent.request, queued.start, queued.size)
+                run += 1
+            append(&sent.request, text_of(self._exec), size_of(self._exec))
+            sent.reply_count += queued_count(transaction) + 2
+            self.client.end_transaction()
+        sent.place = self.reserve(call)
+        return sent
+
+    cdef int _serve_in_session(self, Call call) except -1 with gil:
+        try:
+            work, runs_here = self.serve(call.command, call.arguments())
+        except CommandError as refused:
+            call.fail(refused.text)
+            return REJECTED
+        if work is not None:
+            self.start(work, self.exclusive_place(call))
+        return ADMITTED if runs_here else TAKEN
+
+    def exclusive_place(self, Call call not None):
+        cdef Place place = Place.__new__(Place)
+        place.batch, self.is_exclusive = self.reserve(call), True
+        return place
+
+
+cdef inline bint _skips_tracking(Client client) noexcept nogil:
+    """Whether CLIENT CACHING NO must precede the current request on a link: see `node.proxy.sessions.tracking`."""
+    return client.tracked is not None and not client.tracked.broadcasts and not client.tracked.tracks_reads()
+
+
+cdef inline bint _is_write(Call call) noexcept nogil:
+    """For EXEC, whether its transaction may write."""
+    cdef const Transaction* transaction = call.client.transaction
+    if transaction != NULL:
+        return transaction.has_script or transaction.any_flags & (WRITE | MAY_REPLICATE)
+    return call.command.flags & (WRITE | MAY_REPLICATE) or (call.command.runs_script and not call.command.flags & READONLY)
+
+
+cdef inline int _slot_of(Call call) noexcept nogil:
+    """After `locate_keys`. Scripts without keys all run at one primary, as a single server has one cache of scripts.
+
+    So does a write that is too malformed to have keys, which a replica would answer with READONLY.
+    """
+    if call.slot == NO_SLOT and (call.command.runs_script or (call.command.has_keys and call.command.flags & WRITE)):
+        return 0
+    return call.slot

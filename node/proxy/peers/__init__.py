@@ -1,0 +1,1 @@
+"""Connections to the other nodes: finding them, logging in, and retrying requests."""

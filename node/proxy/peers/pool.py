@@ -1,0 +1,413 @@
+"""A client's links: at most one to each node, opened when it is first needed.
+
+A *native* link is a stream on the trunk to its node (acceptor.py), or within this node. It is ready at once.
+Redis, Valkey and older Shoal nodes take no trunks. A *plain* link to one of them is a connection that logs in
+with the client's password, and carries no request before that has succeeded.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from typing import NamedTuple
+
+import trio
+
+from node.acl.user import DEFAULT
+from node.base.errors import CommandError
+from node.client.client import Client
+from node.client.lines import LINK_NAME
+from node.client.registry import Clients
+from node.cluster.service import Cluster
+from node.config import table as directives
+from node.config.config import Config
+from node.net.loop import EventLoop
+from node.net.streams import CloseCode, Stream, Trunk
+from node.proxy.forwarding.link import Link
+from node.proxy.forwarding.routing import NumberedLinks
+from node.proxy.peers.acceptor import LINKS, Acceptor, challenge_prefix
+from node.proxy.peers.refusals import UNPROVEN_LOGIN
+from node.proxy.peers.requests import Requests
+from node.proxy.peers.topology import SELF, Address, Topology
+from node.resp.stream import LinkError, connect
+from node.tls.contexts import Tls
+from node.tls.socket import TlsSocket, take_over
+
+CONNECT_TIMEOUT_S = 2.0
+IDLE_MS = 60_000
+RETRY_S = 0.1
+PLAIN_MS = 5_000  # for so long, a node that takes no trunk is not asked again
+_NO_PASSWORD = b"-NOAUTH Other nodes cannot check your certificate: log in with AUTH\r\n"
+_REFUSALS: dict[int, bytes] = {
+    CloseCode.UNKNOWN_USER: b"-WRONGPASS Another node does not know this user: create it on all nodes\r\n",
+    CloseCode.UNPROVEN_LOGIN: UNPROVEN_LOGIN,
+    CloseCode.UNKNOWN_DATABASE: b"-ERR DB index is out of range\r\n",
+}
+
+
+class NoLinkError(Exception):
+    """`reply` is the node's error if it has refused the login, and None if it could not be reached."""
+
+    def __init__(self, reply: bytes | None = None) -> None:
+        super().__init__(reply)
+        self.reply = reply
+
+
+class Login(NamedTuple):
+    """The state of a connection that affects its requests. `tracking` is for CLIENT TRACKING."""
+
+    user: bytes
+    secret: bytes | None
+    protocol: int
+    database: int = 0
+    no_touch: bool = False
+    no_evict: bool = False
+    tracking: tuple[bytes, ...] = ()
+
+    @classmethod
+    def of(cls, client: Client) -> Login:
+        tracked, tracking = client.tracked, []
+        if tracked is not None:
+            tracking = [b"ON", *[b"NOLOOP"] * tracked.no_loop, *[b"BCAST"] * tracked.broadcasts]
+            tracking += [b"OPTOUT"] * (tracked.opts_in or tracked.opts_out)
+            tracking += [arg for prefix in tracked.prefixes if prefix for arg in (b"PREFIX", prefix)]
+        flags = client.no_touch, client.no_evict
+        return cls(client.user, client.secret, client.protocol, client.db.index, *flags, tuple(tracking))
+
+    def is_like(self, other: Login) -> bool:
+        """Whether a client may have links for both at once."""
+        return (self.user, self.protocol, self.tracking) == (other.user, other.protocol, other.tracking)
+
+    def requests(self, *, is_native: bool) -> list[list[bytes]]:
+        """The requests that bring a new link into this state."""
+        requests = []
+        if not is_native:
+            auth = [] if self.secret is None else [b"AUTH", self.user, self.secret]
+            requests.append([b"HELLO", b"%d" % self.protocol, *auth, b"SETNAME", LINK_NAME])
+            if self.database:
+                requests.append([b"SELECT", b"%d" % self.database])
+            if self.no_touch:
+                requests.append([b"CLIENT", b"NO-TOUCH", b"ON"])
+        if self.tracking:
+            requests.append([b"CLIENT", b"TRACKING", *self.tracking])
+        return requests
+
+
+class PoolLink(Link):
+    pool: Pool
+    node: Address
+    _awaited: trio.Event | None = None
+    was_ready = False
+    is_native = False  # the other node knows it as a link, and takes Shoal's internal requests on it
+
+    async def call(self, requests: bytes, reply_count: int) -> list[bytes] | None:
+        """None if the link is lost before the last reply."""
+        if self.closing:
+            return None if self.refusal is None else [self.refusal] * reply_count
+        answered, outcome = trio.Event(), []
+
+        def take(replies: list[bytes] | None) -> None:
+            outcome.append(replies)
+            answered.set()
+
+        self.ask(requests, reply_count, take)
+        self._awaited = answered
+        try:
+            await answered.wait()
+        finally:
+            self._awaited = None
+        return outcome[0]
+
+    @property
+    def has_unclaimed_reply(self) -> bool:
+        """Whether the last `call` has been answered, but has yet to return."""
+        return self._awaited is not None and self._awaited.is_set()
+
+    def hang_up(self) -> None:
+        """Makes the other node end a blocking command. A reply that is already on its way still arrives."""
+        if isinstance(self.socket, Stream):
+            self.socket.shutdown()
+            return
+        with suppress(OSError), socket.socket(fileno=os.dup(self.fd)) as duplicate:  # unless it is broken
+            duplicate.shutdown(socket.SHUT_WR)
+
+
+class Attempts(dict[Address, tuple[trio.Event, list[NoLinkError]]]):
+    """The attempts to connect that are under way."""
+
+    async def share(self, node: Address, attempt: Callable[[], Awaitable[None]]) -> None:
+        """Makes an attempt, or waits for the current one, which may be cancelled. Raises its NoLinkError."""
+        if node in self:
+            done, failures = self[node]
+            await done.wait()
+            if failures:
+                raise NoLinkError(failures[0].reply)
+            return
+        self[node] = done, failures = trio.Event(), []
+        try:
+            await attempt()
+        except NoLinkError as failed:
+            failures.append(NoLinkError(failed.reply))
+            raise
+        finally:
+            del self[node]
+            done.set()
+
+
+class Links:
+    """Opens links and trunks, and has all that are open."""
+
+    def __init__(
+        self,
+        config: Config,
+        loop: EventLoop,
+        clients: Clients,
+        acceptor: Acceptor,
+        tls: Tls,
+        cluster: Cluster,
+        topology: Topology,
+        requests: Requests,
+    ) -> None:
+        self._config = config
+        self._loop = loop
+        self._clients = clients
+        self._acceptor = acceptor
+        self._tls = tls
+        self._cluster = cluster
+        self.topology = topology
+        self.requests = requests
+        self.open: set[PoolLink] = set()
+        self._plain: set[PoolLink] = set()
+        self._trunks: dict[Address, Trunk] = {}
+        self._plain_until_ms: dict[Address, int] = {}
+        self._attempts = Attempts()
+
+    def open_native(self, pool: Pool, node: Address, client: Client) -> PoolLink | None:
+        """Opens a link without waiting; None if there is no trunk to the node."""
+        if node == SELF:
+            stream, far_end = Stream.pair()
+            self._acceptor.accept(None, far_end, self._acceptor.introduction(None, client, pool.login))
+        elif (trunk := self._trunks.get(node)) is not None and not trunk.closing:
+            stream = trunk.open(self._acceptor.introduction(trunk, client, pool.login))
+        else:
+            return None
+        link = self._new_link(pool, node, client)
+        link.connect(self._loop, -1, stream, client)
+        link.is_native = True
+        self.open.add(link)
+        return link
+
+    async def connect(self, pool: Pool, node: Address, client: Client) -> PoolLink:
+        """Opens a link, which has yet to send the requests of its `Login`. Raises NoLinkError."""
+        while (link := self.open_native(pool, node, client)) is None:
+            if self._clients.clock.update_steady() < self._plain_until_ms.get(node, 0):
+                if pool.login.secret is None and pool.login.user != DEFAULT:
+                    raise NoLinkError(_NO_PASSWORD)
+                return await self._open_plain(pool, node, client)
+            await self._attempts.share(node, partial(self._open_trunk, pool, node, client))
+        return link
+
+    def _new_link(self, pool: Pool, node: Address, client: Client) -> PoolLink:
+        link = PoolLink(next(self._clients.next_ids), client.databases, client.changes, client.served)
+        link.pool, link.node = pool, node
+        return link
+
+    async def _open_trunk(self, pool: Pool, node: Address, client: Client) -> None:
+        """Opens a trunk, or learns that the node takes none. Raises NoLinkError."""
+        try:
+            self.requests.require(b"HELLO")  # the other node's error would quote a plain link's password
+        except CommandError as disabled:
+            raise NoLinkError(b"-%b\r\n" % disabled.text) from None
+        link = await self._open_plain(pool, node, client)
+        try:
+            replies = await link.call(self.requests.encode(b"HELLO", b"2", LINKS), 1)
+            if replies is None:
+                raise NoLinkError
+            if replies[0].startswith(b"-ERR Syntax error"):
+                self._plain_until_ms[node] = self._clients.clock.update_steady() + PLAIN_MS
+            elif replies[0].startswith(b"-"):
+                raise NoLinkError(replies[0])
+            else:
+                challenge = replies[0][1:-2]
+                await self._prove_membership(link, challenge)
+                self._trunks[node] = self._acceptor.make_trunk(link, challenge)
+        except OSError:
+            raise NoLinkError from None
+        finally:
+            link.close()
+
+    async def _prove_membership(self, link: PoolLink, challenge: bytes) -> None:
+        """Repeats the challenge on the bus, which may lose it, until the node answers. Raises NoLinkError."""
+        member, answered = self.topology.member_at(link.node), trio.Event()
+        if member is None or link.closing or not challenge.startswith(challenge_prefix(member.node_id)):
+            raise NoLinkError
+        link.ask(b"", 1, lambda _replies: answered.set())
+        with trio.move_on_after(CONNECT_TIMEOUT_S):
+            while not answered.is_set():
+                self._cluster.order(lambda core, now_ms: core.send_note([member], challenge, now_ms))
+                with trio.move_on_after(RETRY_S):
+                    await answered.wait()
+        if link.closing or not answered.is_set():
+            raise NoLinkError
+
+    async def _open_plain(self, pool: Pool, node: Address, client: Client) -> PoolLink:
+        link = self._new_link(pool, node, client)
+        link.address = f"{node[0]}:{node[1]}".encode()
+        link.last_seen_ms = self._clients.clock.update_steady()
+        try:
+            peer = await self._connect_to(node)
+        except (LinkError, OSError):
+            self._plain_until_ms.pop(node, None)  # it may come back upgraded
+            raise NoLinkError from None
+        try:
+            link.connect(self._loop, peer.fileno(), peer if isinstance(peer, TlsSocket) else None, client)
+        except OSError:
+            peer.close()
+            raise NoLinkError from None
+        if not isinstance(peer, TlsSocket):
+            peer.detach()
+        self.open.add(link)
+        self._plain.add(link)
+        return link
+
+    async def _connect_to(self, node: Address) -> socket.socket | TlsSocket:
+        local_host = self._config[directives.BIND_SOURCE_ADDR] or None
+        stream = await connect(
+            *node, timeout_s=CONNECT_TIMEOUT_S, local_host=local_host, tls=self._tls.to_primary()
+        )
+        try:
+            return take_over(stream)[0]
+        finally:
+            await stream.aclose()
+
+    def removed(self, link: PoolLink) -> None:
+        self.open.discard(link)
+        if not isinstance(link.socket, Stream):
+            self._plain.discard(link)
+            if link.was_ready and not link.pool.is_closed:
+                self._plain_until_ms.pop(link.node, None)
+        elif code := link.socket.close_code:
+            link.refusal = _REFUSALS.get(code)
+            if code == CloseCode.OVER_LIMIT:
+                link.origin.close("a buffer limit was exceeded at another node")
+        link.pool.forget(link)
+        link.report_loss()
+
+    @property
+    def has_connections(self) -> bool:
+        return bool(self._trunks or self._plain)
+
+    def close_unreachable(self) -> None:
+        """Their requests would otherwise wait for as long as the node is silent."""
+        reachable = set(self.topology.everyone())
+        for node in self._trunks.keys() - reachable:
+            self._trunks.pop(node).close("the node cannot be reached")
+        for link in [link for link in self._plain if link.node not in reachable]:
+            link.close("the node cannot be reached")
+
+    def flush_trunks(self) -> None:
+        """Tells the other nodes of retired links, if no other traffic has done so."""
+        for trunk in self._trunks.values():
+            if trunk.output_bytes():
+                trunk.send(b"")
+
+    def close_idle(self) -> None:
+        """Closes plain links before `timeout` makes the other node do it, perhaps just before a write."""
+        idle_ms = min(self._config[directives.TIMEOUT] * 500 or IDLE_MS, IDLE_MS)
+        since_ms = self._clients.clock.steady_ms - idle_ms
+        for link in [link for link in self._plain if link.last_seen_ms < since_ms and link.is_idle]:
+            client = link.origin
+            if not (client.watches_remotely or client.is_subscribed or client.tracked is not None):
+                link.close("idle")
+
+
+class Listener(NamedTuple):
+    """What the owner of a pool learns of its links."""
+
+    pushed: Callable[[PoolLink, bytes], None]
+    lost: Callable[[PoolLink], None]
+
+
+class Pool(NumberedLinks):
+    """`links` are those that are ready. Given its `client`, `ready_for` opens native links by itself."""
+
+    def __init__(
+        self, links: Links, login: Login, listener: Listener | None = None, client: Client | None = None
+    ) -> None:
+        self._all = links
+        self._client = client
+        self.requests = links.requests
+        self.login = login
+        self.listener = listener
+        self.links: dict[Address, PoolLink] = {}
+        self._attempts = Attempts()
+        self._was_refused = False
+        self.is_closed = False
+
+    def ready_for(self, slot: int) -> PoolLink | None:
+        node = self._all.topology.owner(slot)
+        return None if node is None else self.ready_to(node)
+
+    def ready_to(self, node: Address) -> PoolLink | None:
+        return self._ready_to(node, self._client)
+
+    def _ready_to(self, node: Address, client: Client | None) -> PoolLink | None:
+        link = self.links.get(node)
+        if link is not None and not link.closing:
+            return link
+        if client is None or self.is_closed or self._was_refused or self.login.tracking:
+            return None
+        if link is None and (link := self._all.open_native(self, node, client)) is not None:
+            self._listen_to(link)
+            self.links[node], link.was_ready = link, True
+            return link
+        return None  # the requests of a closing link must come back first
+
+    async def link_to(self, node: Address, client: Client) -> PoolLink:
+        """Raises NoLinkError. Callers that come while a link is being opened share the outcome."""
+        while (link := self._ready_to(node, client)) is None:
+            if self.is_closed:
+                raise NoLinkError
+            await self._attempts.share(node, partial(self._open, node, client))
+        return link
+
+    async def _open(self, node: Address, client: Client) -> None:
+        if self._was_refused:  # a listener may replace each lost link at once
+            await trio.sleep(RETRY_S)
+            self._was_refused = False
+        link = await self._all.connect(self, node, client)
+        self._listen_to(link)
+        requests = [self.requests.encode(*each) for each in self.login.requests(is_native=link.is_native)]
+        try:
+            replies = await link.call(b"".join(requests), len(requests)) if requests else []
+            error = next((reply for reply in replies or () if reply.startswith(b"-")), None)
+            if replies is None or error is not None or self.is_closed or link.closing:
+                raise NoLinkError(error)
+        except BaseException:
+            link.close()
+            raise
+        if self._ready_to(node, None) is None:
+            self.links[node], link.was_ready = link, True
+        else:  # opened as soon as the trunk was there
+            link.close()
+
+    def _listen_to(self, link: PoolLink) -> None:
+        if self.listener is not None:
+            link.on_push = partial(self.listener.pushed, link)
+
+    def forget(self, link: PoolLink) -> None:
+        link.on_push = None
+        self._was_refused |= link.refusal is not None
+        if self.links.get(link.node) is link:
+            del self.links[link.node]
+        if self.listener is not None and link.was_ready:
+            self.listener.lost(link)
+
+    def close(self) -> None:
+        self.is_closed, self.listener = True, None
+        self.clear_cache()
+        for link in list(self.links.values()):
+            link.retire()

@@ -1,0 +1,180 @@
+"""Gets a request to the owner of its slot, while slots move and primaries are replaced.
+
+A request is sent again only if it has certainly not run, or if it only reads. It follows redirects, and
+otherwise waits for the cluster to change, for at most `cluster-proxy-timeout`.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import trio
+
+from node.client.client import Client
+from node.config import table as directives
+from node.config.config import Config
+from node.proxy.peers.pool import NoLinkError, Pool, PoolLink
+from node.proxy.peers.refusals import Refusal, outcome, refusal_in
+from node.proxy.peers.topology import Address, Topology
+
+UNKNOWN = (
+    b"-UNCONFIRMED The connection to the node that serves this request was lost. It may or may not have been "
+    b"executed, and was not repeated.\r\n"
+)
+PAUSE_S_MIN, PAUSE_S_MAX = 0.002, 0.1
+REDIRECTS_MAX = 2  # in a row; more mean that the nodes disagree
+GIVEN_UP_S = 1.0  # for so long after a request has timed out, the client's next ones do not wait
+LEASES_PER_TIMEOUT, LEASE_MS_MIN = 10, 500
+_LOGIN_REFUSED = (b"-WRONGPASS", b"-NOAUTH")
+
+
+class Parcel(NamedTuple):
+    """An encoded request. A transaction has several replies."""
+
+    slot: int
+    request: bytes
+    is_write: bool = False
+    reply_count: int = 1
+    follows_ask: bool = True
+
+
+class Receipt(NamedTuple):
+    """`link` has given the reply; None if the reply is the proxy's own error."""
+
+    reply: bytes
+    link: PoolLink | None = None
+
+
+@dataclass(slots=True)
+class Patience:
+    """How much longer a request may wait. `changed` is the topology's event as of its last pause."""
+
+    left_s: float
+    changed: trio.Event
+    pause_s: float = PAUSE_S_MIN
+
+
+class Courier:
+    """Works for one client. Once `is_stopped`, `deliver` sends nothing more."""
+
+    def __init__(self, config: Config, topology: Topology, client: Client) -> None:
+        self._config = config
+        self._topology = topology
+        self._client = client
+        self._gave_up_s = -GIVEN_UP_S
+        self.is_stopped = False
+
+    async def deliver(self, pool: Pool, parcel: Parcel, refusal: Refusal | None = None) -> Receipt:
+        """`refusal` is the answer to an earlier attempt."""
+        patience, redirects = self.patience(), 0
+        while True:
+            named = self._named_by(refusal, parcel)
+            node, asks = named or self._topology.owner(parcel.slot), bool(named and refusal and refusal.asks)
+            link, refusal = await self.reach(pool, node, patience), None
+            if isinstance(link, bytes):
+                return Receipt(link)
+            if link is not None:
+                if asks and parcel.request.startswith(pool.requests.untracked):  # each would cancel the other
+                    request = parcel.request.removeprefix(pool.requests.untracked)
+                    parcel = parcel._replace(request=request, reply_count=parcel.reply_count - 1)
+                request = pool.requests.asking * asks + parcel.request
+                replies = await link.call(request, asks + parcel.reply_count)
+                if replies is None and parcel.is_write:
+                    return Receipt(UNKNOWN)
+                refusal = None if replies is None else refusal_in(outcome(replies), parcel.slot)
+                if link.refusal is not None and refusal is None:
+                    return Receipt(self._refused_login(link.refusal))
+                if replies is not None and refusal is None:
+                    return Receipt(outcome(replies), link)
+            redirects = redirects + 1 if self._named_by(refusal, parcel) else 0
+            if 0 < redirects <= REDIRECTS_MAX:
+                continue
+            if not await self.pause(pool, patience):
+                return Receipt(not_served(parcel.slot, refusal))
+            refusal, redirects = None, 0
+
+    def lease_ms(self) -> int:
+        """How long another node may keep a reservation."""
+        return max(self._config[directives.CLUSTER_PROXY_TIMEOUT] // LEASES_PER_TIMEOUT, LEASE_MS_MIN)
+
+    def patience(self) -> Patience:
+        """For a new request."""
+        has_given_up = trio.current_time() < self._gave_up_s + GIVEN_UP_S
+        left_s = 0 if has_given_up else self._config[directives.CLUSTER_PROXY_TIMEOUT] / 1000
+        return Patience(left_s, self._topology.changed)
+
+    async def pause(self, pool: Pool, patience: Patience) -> bool:
+        """Waits a little, or until the cluster changes. False if the request has to give up instead."""
+        began_s = trio.current_time()
+        if patience.left_s <= 0 or pool.is_closed or self.is_stopped:
+            self._gave_up_s = began_s
+            return False
+        with trio.move_on_after(min(patience.pause_s, patience.left_s)):
+            await patience.changed.wait()
+        patience.left_s -= max(trio.current_time() - began_s, PAUSE_S_MIN)
+        patience.pause_s, patience.changed = min(2 * patience.pause_s, PAUSE_S_MAX), self._topology.changed
+        return True
+
+    def _named_by(self, refusal: Refusal | None, parcel: Parcel) -> Address | None:
+        if refusal is None or refusal.node is None or (refusal.asks and not parcel.follows_ask):
+            return None
+        return self._topology.named(*refusal.node)
+
+    async def reach(self, pool: Pool, node: Address | None, patience: Patience) -> PoolLink | bytes | None:
+        """Returns the link, or the error if the node refuses the login, or None if it cannot be reached."""
+        if node is None or self.is_stopped:
+            return None
+        began_s = trio.current_time()
+        try:
+            return await pool.link_to(node, self._client)
+        except NoLinkError as failed:
+            patience.left_s -= trio.current_time() - began_s
+            return None if failed.reply is None else self._refused_login(failed.reply)
+
+    def _refused_login(self, reply: bytes) -> bytes:
+        """Without its user, or on a plain link its password, the client has to log in anew."""
+        if reply.startswith(_LOGIN_REFUSED):
+            self._client.close_after_reply()
+        return reply
+
+    async def deliver_all(self, pool: Pool, parcels: Sequence[Parcel]) -> list[bytes]:
+        """Delivers them side by side; returns their replies."""
+        replies = [b""] * len(parcels)
+
+        async def deliver_one(at: int) -> None:
+            replies[at] = (await self.deliver(pool, parcels[at])).reply
+
+        async with trio.open_nursery() as nursery:
+            for at in range(len(parcels)):
+                nursery.start_soon(deliver_one, at)
+        return replies
+
+    async def try_all(
+        self, pool: Pool, nodes: Sequence[Address], request: bytes, timeout_s: float = math.inf
+    ) -> list[bytes]:
+        """The replies of those nodes that answer at the first attempt."""
+        replies: list[bytes] = []
+
+        async def try_one(node: Address) -> None:
+            try:
+                replies.extend(await (await pool.link_to(node, self._client)).call(request, 1) or ())
+            except NoLinkError as failed:
+                replies.extend([] if failed.reply is None else [failed.reply])
+
+        async with trio.open_nursery() as nursery:
+            nursery.cancel_scope.deadline = trio.current_time() + timeout_s
+            for node in nodes:
+                nursery.start_soon(try_one, node)
+        return replies
+
+
+def not_served(slot: int, refusal: Refusal | None) -> bytes:
+    why = (
+        b"no node that serves it can be reached"
+        if refusal is None
+        else b"its node says: " + refusal.reply[1:-2]
+    )
+    return b"-CLUSTERDOWN The request for slot %d was not executed; %b\r\n" % (slot, why)

@@ -1,0 +1,110 @@
+"""Where the proxy finds the other nodes: the cluster's state, reduced to addresses."""
+
+from __future__ import annotations
+
+import trio
+
+from gossip.core import Core
+from gossip.member import Member
+from gossip.slots import SLOT_COUNT, SlotSet
+from node.base.faults import Faults
+from node.proxy.forwarding.routing import Owners
+
+Address = tuple[str, int]
+SELF: Address = ("", 0)
+
+
+class Topology(Owners):
+    """`changed` is set at the next change of the cluster, and then replaced."""
+
+    def __init__(self, core: Core, faults: Faults) -> None:
+        self._core = core
+        self._faults = faults
+        self._addresses: list[Address | None] = []  # by number
+        self._ids: dict[Address | None, str] = {}
+        self._numbered_version = self._ids_version = self.version
+        self.changed = trio.Event()
+        self.version += 1
+
+    def note_change(self) -> None:
+        self.version += 1
+        self.changed.set()
+        self.changed = trio.Event()
+
+    def owner(self, slot: int) -> Address | None:
+        """None if the slot has no owner that can be reached."""
+        if self._numbered_version != self.version:
+            self._number_owners()
+        return self._addresses[self.number_of(slot)]
+
+    def _number_owners(self) -> None:
+        self._numbered_version, self._addresses = self.version, [None]
+        self.assign(0, SLOT_COUNT - 1, 0)
+        for member in self._core.state.voters():
+            for first, last in member.slots.ranges():
+                self.assign(first, last, len(self._addresses))
+            self._addresses.append(self._address_of(member))
+
+    def _address_of(self, member: Member) -> Address | None:
+        """The port that replicas use."""
+        if member.myself:
+            return SELF
+        if member.unreachable or member.handshake or not member.ip or member.node_id in self._faults.cut:
+            return None
+        return member.ip, member.port_of(second=self._core.settings.replicates_by_second_port)
+
+    @property
+    def has_owners(self) -> bool:
+        return bool(self._core.state.voters())
+
+    def assigned_slots(self) -> SlotSet:
+        return SlotSet.joined(member.slots for member in self._core.state.voters())
+
+    def shard_slots(self) -> list[int]:
+        """One slot of each shard. Requests for it find the shard's primary, also after a fail-over."""
+        return [member.slots.last() for member in self._core.state.voters()]
+
+    def shard_slots_among(self, slots: SlotSet) -> list[int]:
+        """One of these slots for each shard that has any, and one of those that have no owner."""
+        parts = [slots & member.slots for member in self._core.state.voters()]
+        return [part.last() for part in (*parts, slots - SlotSet.joined(parts)) if part]
+
+    def primaries(self) -> list[Address]:
+        """Those with slots that can be reached."""
+        return self._addresses_of(list(self._core.state.voters()))
+
+    def others(self, *, with_replicas: bool) -> list[Address]:
+        """The nodes without slots that can be reached."""
+        members = self._core.state.members.values()
+        return self._addresses_of([m for m in members if not m.slots and (with_replicas or m.is_primary)])
+
+    def everyone(self) -> list[Address]:
+        return self._addresses_of(list(self._core.state.members.values()))
+
+    def _addresses_of(self, members: list[Member]) -> list[Address]:
+        return [address for address in map(self._address_of, members) if address is not None]
+
+    def address_of_node(self, node_id: str) -> Address | None:
+        """None if it cannot be reached."""
+        member = self._core.state.members.get(node_id)
+        return None if member is None else self._address_of(member)
+
+    def node_ids(self) -> dict[Address | None, str]:
+        """The ID of the node at each address."""
+        if self._ids_version != self.version:
+            members = self._core.state.members.values()
+            self._ids_version, self._ids = self.version, {self._address_of(m): m.node_id for m in members}
+        return self._ids
+
+    def member_at(self, node: Address) -> Member | None:
+        return next((m for m in self._core.state.members.values() if self._address_of(m) == node), None)
+
+    def named(self, host: str, port: int) -> Address | None:
+        """The node that a redirect means, perhaps by its outside name; None if that is unclear."""
+        found = [
+            m
+            for m in self._core.state.members.values()
+            if port in (m.port, m.plain_port, m.client_port, m.client_tls_port)
+            and host in (m.ip, m.hostname, m.client_ipv4, m.client_ipv6, "", "?")
+        ]
+        return self._address_of(found[0]) if len(found) == 1 else None

@@ -1,3 +1,0 @@
-from node.proxy.pool import PoolLink
-
-def send(link: PoolLink, requests: bytes, reply_count: int) -> None: ...

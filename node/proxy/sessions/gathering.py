@@ -1,0 +1,96 @@
+"""Commands that are sent to all shards or nodes, and whose replies are combined.
+
+None of them is atomic. If a part fails, its error is the reply.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple
+
+import trio
+
+from node.proxy.forwarding.frames import elements
+from node.proxy.peers.pool import Pool
+from node.proxy.peers.retries import Courier, Parcel
+from node.proxy.peers.topology import Topology
+from node.proxy.sessions.handlers import gathers
+from node.resp.encode import Encoder, array, bulk, command, integer
+
+
+class Cluster(NamedTuple):
+    """The cluster as one client sees it. `is_write` describes the current request."""
+
+    courier: Courier
+    pool: Pool
+    topology: Topology
+    encoder: Encoder
+    is_write: bool
+    has_transactions: bool = False  # across shards
+
+    async def ask_slots(self, requests: dict[int, list[bytes]]) -> list[bytes]:
+        """Raises PartFailedError."""
+        parcels = [Parcel(slot, command(argv), self.is_write) for slot, argv in requests.items()]
+        return checked(await self.courier.deliver_all(self.pool, parcels))
+
+    async def ask_shards(self, argv: list[bytes]) -> list[bytes]:
+        """Raises PartFailedError."""
+        return await self.ask_slots(dict.fromkeys(self.topology.shard_slots() or [0], argv))
+
+    async def try_everyone(self, argv: list[bytes]) -> list[bytes]:
+        """The replies of all nodes that are not known to be down. Raises PartFailedError."""
+        patience = self.courier.patience()
+        while True:
+            nodes, began_s = self.topology.everyone(), trio.current_time()
+            replies = await self.courier.try_all(self.pool, nodes, command(argv))
+            if len(replies) == len(nodes):
+                return replies
+            patience.left_s -= trio.current_time() - began_s
+            if not await self.courier.pause(self.pool, patience):
+                raise PartFailedError(b"-CLUSTERDOWN Not every node has answered. Try again later.\r\n")
+
+
+Gather = Callable[[Cluster, list[bytes]], Awaitable[bytes]]
+
+
+class PartFailedError(Exception):
+    def __init__(self, reply: bytes) -> None:
+        super().__init__(reply)
+        self.reply = reply
+
+
+def checked(replies: list[bytes]) -> list[bytes]:
+    """An error that leaves the outcome open is the one to report."""
+    errors = [reply for reply in replies if reply.startswith(b"-")]
+    if errors:
+        raise PartFailedError(max(errors, key=lambda error: error.startswith(b"-UNCONFIRMED")))
+    return replies
+
+
+def _number(reply: bytes) -> int:
+    return int(reply[1:])
+
+
+@gathers(
+    b"FT.CREATE", b"FT.ALTER", b"FT.DROPINDEX", b"FT.DROP", b"FT.ALIASADD", b"FT.ALIASUPDATE", b"FT.ALIASDEL",
+    b"FT.SYNUPDATE", b"FT.DICTADD", b"FT.DICTDEL",
+)  # fmt: skip
+async def _change_index(cluster: Cluster, argv: list[bytes]) -> bytes:
+    """Any primary passes a change of an index on to the others, but this node may be a replica."""
+    return (await cluster.ask_slots({0: argv}))[0]
+
+
+def union_of(replies: list[bytes]) -> bytes:
+    return array(list(dict.fromkeys([name for reply in replies for name in elements(reply)])))
+
+
+def least_of(replies: list[bytes]) -> bytes:
+    """Of numbers, or of each number in arrays."""
+    if replies[0].startswith(b":"):
+        return min(replies, key=_number)
+    return array([min(numbers, key=_number) for numbers in zip(*map(elements, replies), strict=True)])
+
+
+@gathers(b"ROLE")
+async def _role(_cluster: Cluster, _argv: list[bytes]) -> bytes:
+    return array([bulk(b"master"), integer(0), array([])])

@@ -1,0 +1,262 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""Gets the parts of one request (`node.proxy.forwarding.splitting`) to their owners, while slots move and primaries change.
+
+*Apart*, the parts run independently, and each is repeated by itself.
+
+*Isolated*, with `cluster-proxy-transactions`, they run in two phases. First each owner in turn checks its part and reserves its slots
+(`node.dispatch.reservations`). All coordinators go by node ID, so they never wait in a circle. Then all
+owners run their parts at once. Since nothing runs before everything is reserved, no client sees half, and
+after a refusal the whole may be repeated. The decision is not logged: if a node fails in the second phase,
+only some parts may run.
+"""
+
+cimport cython
+
+from node.proxy.forwarding.splitting cimport Part, Pieces
+
+from functools import partial
+from time import monotonic
+
+from node.proxy.peers.retries import UNKNOWN, Parcel, not_served
+from node.proxy.sessions.gathering import PartFailedError, checked
+from node.proxy.peers.refusals import aborted_by, outcome, refusal_in
+from node.proxy.forwarding.rounds import send
+
+cdef enum:
+    BYTES_PER_LEASE_MS = 5000  # a long transaction takes a while to reach the later owners
+
+cdef bytes _IN_PART = (
+    b"-UNCONFIRMED A node failed while this request ran on several shards. "
+    b"Some parts may have been executed, and none was repeated.\r\n"
+)
+cdef bytes _OTHERS_CHANGED = b" (but some of the keys were changed)\r\n"
+cdef bytes _FOREIGN_OWNER = (
+    b"-CROSSSLOT A transaction across slots needs Shoal 0.9 or newer on their primaries, so nothing was done. "
+    b"Upgrade %b, or give the keys the same hash tag.\r\n"
+)
+
+
+@cython.final
+cdef class Scatter:
+    """`command` and `transaction` are work for a `RoundRunner`. Their steps raise PartFailedError with the client's reply."""
+
+    cdef object _session, _requests, _patience
+    cdef Pieces _pieces
+    cdef bint _is_write, _is_untracked, _is_transaction, _has_run
+    cdef public dict redirects  # the node of some slots
+    cdef public bint asks  # one of them needs ASKING
+    cdef public object on_done  # if set, the parts run apart and whole, and it gets each that has run
+
+    def __cinit__(self, session, Pieces pieces not None, bint is_write):
+        self._session, self._requests, self._pieces, self._is_write, self.redirects = session, session.requests, pieces, is_write, {}
+        self._is_untracked = session.skips_tracking
+
+    def command(self):
+        """Serves MGET, MSET, DEL, WATCH or the like."""
+        try:
+            while (parts := self._divide()):
+                if type(parts) is not list:
+                    yield parts
+                elif len(parts) > 1 and self.on_done is None and self._session.spans_slots() and _foreign_link(parts) is None:
+                    yield from self._run_isolated(parts)
+                elif (failures := self._take_answers(parts, (yield self._ask_apart(parts)))):
+                    yield from self._recover_apart(failures)
+            reply = self._pieces.reply(False)
+        except PartFailedError as failed:
+            reply = failed.reply[:len(failed.reply) - 2] + _OTHERS_CHANGED if self._is_write and self._has_run else failed.reply
+        yield reply
+
+    def transaction(self, watch, bint has_one_slot):
+        """Serves EXEC. `watch` is a `node.proxy.sessions.transactions.Watch`, or None."""
+        reply, self._is_transaction = None, True
+        try:
+            while reply is None:
+                if type(parts := self._divide()) is not list:
+                    yield parts
+                elif watch is not None and not watch.is_on_links_of(parts):
+                    break
+                elif has_one_slot and not (self.asks and self._requests.can_reserve and parts[0].link.is_native):
+                    reply = yield from self._run_in_slot(parts[0], watch)  # only a reservation is routed by the watched keys too
+                    break
+                elif (foreign := _foreign_link(parts)) is not None:
+                    reply = _FOREIGN_OWNER % foreign.address
+                elif (yield from self._run_isolated(parts)):
+                    reply, self._session.watch = self._pieces.reply(True), None
+                elif watch is not None:
+                    break
+        except PartFailedError as failed:
+            reply = failed.reply if failed.reply.startswith((b"-UNCONFIRMED", b"-CLUSTERDOWN")) else aborted_by(failed.reply)
+        yield reply or self._session.client.reply.null_array
+
+    # Finding the nodes
+
+    cdef _divide(self):
+        """Returns the parts that are left, or else the step that opens a missing link."""
+        found = self._session.divide(self._pieces, self.redirects)
+        return found if type(found) is list else partial(self._connect, found)
+
+    async def _connect(self, slot):
+        session = self._session
+        self._patience = self._patience or session.courier.patience()
+        node = self.redirects.get(slot) or session.deps.links.topology.owner(slot)
+        found = await session.courier.reach(session.pool, node, self._patience)
+        session.deps.lineages.refresh()  # a new link may lead to a new process
+        if isinstance(found, bytes):
+            raise PartFailedError(found)
+        if found is None:
+            await self._pause(slot, None)
+
+    async def _pause(self, slot, refusal):
+        self.redirects, self.asks, self._patience = {}, False, self._patience or self._session.courier.patience()
+        if not await self._session.courier.pause(self._session.pool, self._patience):
+            raise PartFailedError(not_served(slot, refusal))
+
+    def _recover(self, Part part, refusal):
+        """Prepares the next attempt: follows a slot's first redirect, and else waits for a change."""
+        if refusal and refusal.node and refusal.slot not in self.redirects:
+            if (node := self._session.deps.links.topology.named(*refusal.node)) is not None:
+                self.redirects[refusal.slot], self.asks = node, self.asks or refusal.asks
+                return
+        yield partial(self._pause, part.slot, refusal)
+
+    cdef int _note_writes(self, list parts) except -1:
+        """Records the slots for WAIT."""
+        for part in parts if self._is_write else ():
+            self._session.written.add_part(part)
+            for slot in self.redirects.keys() & part.keys().values() if self.redirects else ():
+                self._session.note_write(slot, part.link)
+        return 0
+
+    cdef bytes _prefix(self):
+        """The request that precedes each part, if any."""
+        return self._requests.asking if self.asks else self._requests.untracked if self._is_untracked else b""
+
+    # Apart
+
+    cdef list _ask_apart(self, list parts):
+        cdef bytes prefix = self._prefix()
+        cdef Part part
+        self._note_writes(parts)
+        return [(part.link, part.encode(prefix), 2 if prefix else 1) for part in parts]
+
+    cdef list _take_answers(self, list parts, list answers):
+        """Returns each part that has failed with its error, which is empty for a read whose link was lost."""
+        cdef list failures = []
+        cdef Py_ssize_t at
+        for at in range(len(parts)):
+            if _has_failed(answers[at]):
+                failures.append((parts[at], _last(answers[at]) if answers[at] else UNKNOWN if self._is_write else b""))
+                continue
+            (<Part> parts[at]).answer(_last(answers[at]), False)
+            self._has_run = True
+            if self.on_done is not None:
+                self.on_done(parts[at], self.asks)
+        return failures
+
+    def _recover_apart(self, list failures):
+        checked([error for _, error in failures if not refusal_in(error)])
+        for part, error in failures:
+            if error.startswith(b"-TRYAGAIN") and self.on_done is None:
+                yield partial(self._run_by_key, part)
+                continue
+            yield from self._recover(part, refusal_in(error))
+            if not self.redirects:  # it has paused, for all of them
+                return
+
+    async def _run_by_key(self, Part whole):
+        """For keys on both ends of a migration."""
+        for part in whole.by_key():
+            part.answer(*checked([await self._session.deliver(Parcel(part.slot, part.encode(b""), self._is_write))]), False)
+            self._has_run = True
+
+    # As transactions
+
+    cdef bytes _queued(self, Part part):
+        return part.encode(self._prefix() + (self._requests.multi if self._is_transaction else self._requests.multi_beside_watch))
+
+    cdef int _reply_count(self, Part part) noexcept:
+        """For `_queued` and one more request."""
+        return part.request_count + (3 if self.asks or self._is_untracked else 2)
+
+    def _run_in_slot(self, Part part, watch):
+        """Runs a watched transaction as any server can. Returns its reply, or None if it is refused."""
+        self._note_writes([part])
+        watch.used.discard(part.link)
+        [replies] = yield [(part.link, self._queued(part) + self._requests.exec, self._reply_count(part))]
+        return UNKNOWN if replies is None else None if refusal_in(outcome(replies), part.slot) else outcome(replies)
+
+    def _run_isolated(self, list parts):
+        """Makes one attempt. Returns False if nothing has changed, and it may be repeated."""
+        cdef dict node_ids = self._session.deps.links.topology.node_ids()
+        cdef Py_ssize_t at
+        cdef Part part
+        parts.sort(key=lambda each: node_ids.get((<Part> each).link.node, ""))
+        if not (yield from self._reserve(parts)):
+            return False
+        self._note_writes(parts)
+        answers = yield [(part.link, self._requests.exec, 1) for part in parts]
+        for at in range(len(parts)):
+            if _has_failed(answers[at]):
+                if self._is_write:
+                    raise PartFailedError(_IN_PART)
+                yield from self._recover(parts[at], None)
+                return False
+        for at in range(len(parts)):
+            (<Part> parts[at]).answer(_last(answers[at]), True)
+        return True
+
+    def _reserve(self, list parts):
+        """Reserves all parts, with at least half of each lease left, or none. Returns which."""
+        cdef Part part
+        cdef list queued = [self._queued(part) for part in parts]
+        cdef Py_ssize_t at, lease_ms = self._session.courier.lease_ms()
+        cdef double since_s = monotonic()
+        for requests in queued:
+            lease_ms += len(<bytes> requests) // BYTES_PER_LEASE_MS
+        cdef list reserve = [self._requests.reserve, b"WRITE" if self._is_write else b"READ", b"%d" % lease_ms]
+        for at, part in enumerate(parts):
+            [replies] = yield [(part.link, queued[at] + part.encode_keys(reserve), self._reply_count(part))]
+            if replies is None or _last(replies)[0] != c"+":
+                return (yield from self._give_up(parts[:at + 1], part, replies))
+        while (<double> monotonic() - since_s) * 1000 > lease_ms // 2:
+            since_s = monotonic()
+            for part, replies in zip(parts, (yield [(part.link, part.encode_keys(reserve), 1) for part in parts])):
+                if _has_failed(replies):
+                    return (yield from self._give_up(parts, part, None))
+        for part in parts:
+            if part.link.closing:
+                return (yield from self._give_up(parts, part, None))
+        return True
+
+    def _give_up(self, list begun, Part failed, list replies):
+        """Releases the reservations. `replies` without an error mean that a watched key has changed."""
+        for part in begun:
+            send(part.link, self._requests.discard, 1)
+        error = next(iter([reply for reply in replies or () if reply.startswith(b"-")]), b"")
+        if error and not refusal_in(error):
+            raise PartFailedError(error)
+        if error or replies is None:
+            yield from self._recover(failed, refusal_in(error))
+        return False
+
+
+def plan_split(session, pieces, is_write):
+    """Returns the rounds that serve MGET, MSET, DEL or the like."""
+    return Scatter.__new__(Scatter, session, pieces, is_write).command()
+
+
+cdef _foreign_link(list parts):
+    """A link to a server that cannot reserve, or None."""
+    cdef Part part
+    for part in parts:
+        if not part.link.is_native:
+            return part.link
+    return None
+
+
+cdef inline bytes _last(list replies):
+    return replies[len(replies) - 1]
+
+
+cdef inline bint _has_failed(list replies) except -1:
+    return replies is None or _last(replies)[0] == c"-"

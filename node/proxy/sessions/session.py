@@ -1,0 +1,289 @@
+"""One client of a proxy port: its links, and those of its requests that take more than a link and a reply.
+
+Such work runs in a task, which fills the request's place. The client's next request waits for that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from operator import attrgetter
+from typing import NamedTuple
+
+from node.base.errors import CommandError
+from node.client.client import Client
+from node.client.registry import Clients
+from node.client.table import INTERNAL_ERROR
+from node.config import table as directives
+from node.config.config import Config
+from node.proxy.commands.survey import ServerDeps
+from node.proxy.forwarding.link import Forwarded
+from node.proxy.forwarding.reply_order import Place
+from node.proxy.forwarding.routing import Routing
+from node.proxy.peers.pool import Links, Login, Pool, PoolLink
+from node.proxy.peers.refusals import Refusal, outcome, refusal_in
+from node.proxy.peers.retries import UNKNOWN, Courier, Parcel
+from node.proxy.sessions import handlers, transactions
+from node.proxy.sessions.gathering import Cluster, Gather, PartFailedError
+from node.proxy.sessions.handlers import Plan, Work, serves
+from node.proxy.sessions.lineages import Lineages
+from node.proxy.sessions.pending_writes import PendingWrites
+from node.proxy.sessions.relay import Relays
+from node.proxy.sessions.scatter import plan_split
+from node.proxy.sessions.topology_watchers import Followers
+from node.proxy.sessions.tracking import Tracker
+from node.registry.command import Command
+from node.registry.spec import Flag, Route
+from node.resp.encode import OK
+
+LEAVING = "the node has left the proxy port"
+_OVERTAKEN = b"-TRYAGAIN The request was not executed, and a later one for its key already has been\r\n"
+
+
+class SessionDeps(NamedTuple):
+    config: Config
+    clients: Clients
+    links: Links
+    start: Callable[[Callable[[], Awaitable[None]]], None]  # a task
+    followers: Followers
+    lineages: Lineages
+
+
+class Session(Routing):
+    pool: Pool
+    written: PendingWrites
+    server: ServerDeps
+    place: Place  # of the latest work
+
+    def __init__(self, client: Client, deps: SessionDeps) -> None:
+        self.requests = deps.links.requests
+        super().__init__(
+            client, deps.clients, deps.links.topology, PendingWrites(deps.lineages), self.requests
+        )
+        self.deps = deps
+        self.courier = Courier(deps.config, deps.links.topology, client)
+        self._login: Login | None = None
+        self._pools: dict[Login, Pool] = {}  # without their passwords
+        self._returned: list[Forwarded] = []
+        self.relays = Relays(client, deps)
+        self.tracker: Tracker | None = None
+        self._is_draining = False
+
+    def choose_pool(self) -> None:
+        """Links that watch or track keys outlast a SELECT, a new password and the like."""
+        login, self.is_stale = Login.of(self.client), False
+        if login == self._login:
+            return
+        has_state = login.tracking or self.watch is not None
+        if not (has_state and self._login is not None and self._login.is_like(login)):
+            self._close_pools()
+        self._login, key = login, login._replace(secret=None)
+        if key not in self._pools:
+            self._pools[key] = self._new_pool(login)
+        self.pool = self._pools[key]
+        for pool in self._pools.values():
+            pool.login = pool.login._replace(secret=login.secret)
+        if not self.client.is_connected:
+            self._close_pools()
+
+    def _new_pool(self, login: Login) -> Pool:
+        if not login.tracking:
+            return Pool(self.deps.links, login, client=self.client)
+        if self.tracker is not None:
+            return self.tracker.another_pool(login)
+        self.tracker = Tracker(self, login)
+        return self.tracker.pool
+
+    def _close_pools(self) -> None:
+        while self._pools:
+            self._pools.popitem()[1].close()
+        if self.tracker is not None:
+            self.tracker.close()
+            self.tracker = None
+
+    def _pool(self) -> Pool:
+        if self.is_stale:
+            self.choose_pool()
+        return self.pool
+
+    def drain(self) -> None:
+        """Takes no more requests, and closes the connection after the replies to those under way."""
+        self._is_draining = True
+        self.client.close_after_reply()
+        if self.client.blocks_remotely:
+            self.courier.is_stopped = True
+            for link in self._pool().links.values():
+                link.hang_up()
+
+    def close(self) -> None:
+        self.courier.is_stopped = self._is_draining
+        self.relays.close()
+        self.written.close()
+        self.watch = None
+        if not self.is_in_rounds:  # a transaction must not end halfway
+            self._close_pools()
+        self._returned.clear()
+
+    def start(self, work: Work, place: Place) -> None:
+        self.place = place
+        self.deps.start(partial(self._fill, place, work))
+
+    async def _fill(self, place: Place, work: Work) -> None:
+        reply = INTERNAL_ERROR
+        with self.deps.clients.working_for([self.client]):
+            reply = await work()
+        self._answer(place, reply)
+
+    def _answer(self, place: Place, reply: bytes) -> None:
+        if self._is_draining and reply.startswith((b"-CLUSTERDOWN", b"-UNCONFIRMED")):
+            self.client.close(LEAVING)
+        place.fill(reply)
+
+    # Requests for one slot that were not served at the first attempt
+
+    async def _repeat(self, request: Forwarded) -> bytes:
+        refusal = request.replies and refusal_in(outcome(request.replies), request.slot)
+        parcel = Parcel(request.slot, request.request, request.is_write, request.reply_count)
+        reply = await self.deliver(parcel, refusal or None)
+        return self._unknown(request) if reply is UNKNOWN else reply
+
+    async def deliver(self, parcel: Parcel, refusal: Refusal | None = None) -> bytes:
+        """Like `Courier.deliver`, and records a write for WAIT."""
+        receipt = await self.courier.deliver(self._pool(), parcel, refusal)
+        self.deps.lineages.refresh()  # a new link may lead to a new process
+        if parcel.is_write and receipt.link is not None:
+            self.note_write(parcel.slot, receipt.link)
+        return receipt.reply
+
+    def note_write(self, slot: int, link: PoolLink) -> None:
+        topology = self.deps.links.topology
+        self.written.add(slot)
+        if link.node != topology.owner(slot) and (importer := topology.member_at(link.node)) is not None:
+            self.written.add_importer(slot, importer)
+
+    def _unknown(self, request: Forwarded) -> bytes:
+        """Job queues wait in blocking commands. They survive a lost connection, but not an error."""
+        if request.blocks:
+            self.client.close("the connection to another node was lost during a blocking command")
+        return UNKNOWN
+
+    def returned(self, request: Forwarded, is_last: bool) -> None:
+        """Gets every request that comes back from its link, from the first that may not have been served."""
+        self._returned.append(request)
+        if request.replies and not is_last and (reply := _final_reply(request)) is not None:
+            request.fill(reply)  # in its place, it counts toward the client's limits
+            request.replies[:] = [OK]
+        if is_last:
+            requests, self._returned = sorted(self._returned, key=attrgetter("number")), []
+            self.deps.start(partial(self._recover, requests))
+
+    async def _recover(self, requests: list[Forwarded]) -> None:
+        """Repeats requests one at a time, in their order."""
+        replies = [_final_reply(request) for request in requests]
+        for request, reply in zip(requests, _with_overtaken(requests, replies), strict=True):
+            if reply is None:
+                await self._fill(request, partial(self._repeat, request))
+            else:
+                request.fill(self._unknown(request) if reply is UNKNOWN else reply)
+
+    # Other requests
+
+    def serve(self, cmd: Command, argv: list[bytes]) -> Plan:
+        """Plans a request that compiled code cannot route. Raises CommandError."""
+        self.is_stale = True
+        if cmd.route in (Route.ONE_NODE, Route.CLUSTER_ONLY):
+            raise handlers.refused(cmd)
+        has_handler, keys = cmd.route == Route.SESSION, _keys_of(cmd, argv)
+        is_queued = self.client.in_transaction and cmd.is_queued and cmd.name not in handlers.IN_TRANSACTION
+        if is_queued and (cmd.route >= Route.SESSION or len(keys) < 2):
+            raise handlers.refused_in_transaction(cmd)
+        if not has_handler:
+            raise handlers.across_slots(keys, needs_directive=cmd.route in handlers.SPLIT)
+        if self.server.runs.is_busy and not cmd.flags & Flag.ALLOW_BUSY:  # no task runs until the script ends
+            raise CommandError(self.server.runs.busy_text())
+        return handlers.HANDLERS[cmd.name](self, cmd, argv)
+
+    @serves(b"RESET")
+    def _serve_reset(self, _cmd: Command, _argv: list[bytes]) -> Plan:
+        self.relays.close()
+        return None if self.tracker is None else self.apply_tracking, True
+
+    async def apply_tracking(self) -> bytes:
+        """Brings the links in line with a change of the client's tracking."""
+        self.choose_pool()
+        if self.tracker is not None:
+            await self.tracker.connect()
+        return b""
+
+    @serves(b"WAIT", b"WAITAOF")
+    def _serve_wait(self, cmd: Command, argv: list[bytes]) -> Plan:
+        self.client.blocks_remotely = True
+        patience_s = self.deps.config[directives.CLUSTER_PROXY_TIMEOUT] / 1000
+        wait = partial(self.written.wait, patience_s, self.client.db.only_slot)
+        return partial(self.gather, wait, cmd, argv), False
+
+    async def gather(self, gather: Gather, cmd: Command, argv: list[bytes]) -> bytes:
+        """Runs `gather` with this client's links."""
+        pool = self._pool()
+        try:
+            return await gather(
+                Cluster(
+                    self.courier,
+                    pool,
+                    self.deps.links.topology,
+                    self.client.reply,
+                    cmd.is_write,
+                    self.spans_slots(),
+                ),
+                argv,
+            )
+        except PartFailedError as failed:
+            return failed.reply
+
+    # Requests that may involve several owners
+
+    plan_split = staticmethod(plan_split)
+    spans_slots = transactions.spans_slots
+    plan_watch = transactions.plan_watch
+    plan_exec = transactions.plan_exec
+
+    def end_rounds(self, place: Place, reply: bytes) -> None:
+        self.is_in_rounds = False
+        self._answer(place, reply)
+        if not self.client.is_connected:
+            self._close_pools()
+
+
+def _keys_of(cmd: Command, argv: list[bytes]) -> list[bytes]:
+    with suppress(ValueError):  # the handler reports a malformed request
+        return [argv[position] for position, _ in cmd.keys_of(argv)]
+    return []
+
+
+def _final_reply(request: Forwarded) -> bytes | None:
+    """None if the request has to be repeated."""
+    if request.replies == []:
+        return None
+    if request.replies is None:
+        return UNKNOWN if request.is_write else None
+    reply = outcome(request.replies)
+    return None if refusal_in(reply, request.slot) else reply
+
+
+def _with_overtaken(requests: list[Forwarded], replies: list[bytes | None]) -> list[bytes | None]:
+    """A request is not repeated after a later one for its key that has run, or may have, if either writes."""
+    later: dict[int, dict[int, bool]] = {}  # by slot and key: whether one of them writes
+    final = list(replies)
+    for at in reversed(range(len(requests))):
+        request = requests[at]
+        keys = later.setdefault(request.slot, {})
+        if replies[at] is not None:
+            keys[request.key] = keys.get(request.key, False) or request.is_write
+            continue
+        rivals = (
+            [keys[key] for key in (request.key, 0) if key in keys] if request.key else list(keys.values())
+        )
+        if rivals and (request.is_write or any(rivals)):
+            final[at] = _OVERTAKEN
+    return final

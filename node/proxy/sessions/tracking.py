@@ -1,0 +1,130 @@
+"""Client-side caching on a proxy port. The client's links track its reads, and bring their invalidations.
+
+With OPTIN or OPTOUT, a link is in OPTOUT mode, and CLIENT CACHING NO precedes each read that must not be
+tracked. Leaving it out can only cause an invalidation too many.
+
+Whenever an invalidation may have been missed, the client is told to empty its cache.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from itertools import pairwise
+from typing import TYPE_CHECKING
+
+import trio
+
+from node.base.errors import CommandError
+from node.proxy.peers.pool import Listener, Login, Pool, PoolLink
+from node.proxy.peers.topology import SELF, Address
+from node.proxy.sessions.handlers import Plan, serves
+from node.registry.command import Command
+
+if TYPE_CHECKING:
+    from node.proxy.sessions.session import Session
+
+_FORGET_ALL = b">2\r\n$10\r\ninvalidate\r\n_\r\n"
+_NEEDS_RESP3 = b"ERR On a proxy port, tracking needs RESP3 (HELLO 3) and takes no REDIRECT"
+
+
+@serves(b"CLIENT|TRACKING")
+def _tracking(session: Session, _cmd: Command, argv: list[bytes]) -> Plan:
+    options = [arg.upper() for before, arg in pairwise(argv) if before.upper() != b"PREFIX"]
+    if argv[2].upper() == b"ON" and (session.client.protocol == 2 or b"REDIRECT" in options):
+        raise CommandError(_NEEDS_RESP3)
+    return session.apply_tracking, True
+
+
+class Tracker:
+    """Serves a client that tracks. In BCAST mode only its first `pool` tracks, at every primary."""
+
+    def __init__(self, session: Session, login: Login) -> None:
+        self._session = session
+        self._client = client = session.client
+        self._deps = deps = session.deps
+        self._broadcasts = client.tracked is not None and client.tracked.broadcasts
+        self.pool = Pool(deps.links, login, Listener(self._pushed, self._lost), client)
+        self._heard: set[tuple[Address, PoolLink | None]] | None = None
+        self._is_connecting = False
+        self._delayed: list[bytes] = []
+        self._flushes: Counter[int] = Counter()  # by link ID, since the client last read
+        self._flushed_at: tuple[int, bool] | None = None
+        if self._broadcasts or login.protocol == 2:
+            deps.followers.add(self)
+            deps.followers.retry(self)
+
+    def another_pool(self, login: Login) -> Pool:
+        if self._broadcasts:
+            return Pool(self._deps.links, login._replace(tracking=()), client=self._client)
+        return Pool(self._deps.links, login, self.pool.listener, self._client)
+
+    def close(self) -> None:
+        self._deps.followers.remove(self)
+        self._push(_FORGET_ALL)
+
+    def follow(self) -> None:
+        if self.pool.login.protocol == 2:  # such links bring nothing, and HELLO 3 does not replace them
+            self._deps.followers.retry(self)
+            if self._client.protocol == 3:
+                self._session.choose_pool()
+        elif self._is_connecting:
+            self._deps.followers.retry(self)
+        else:
+            self._deps.start(self.connect)
+
+    async def connect(self) -> None:
+        """In BCAST mode, makes one attempt to reach each primary. Its writes are missed without a link."""
+        if not self._broadcasts:
+            return
+        pool, primaries = self.pool, set(self._deps.links.topology.primaries()) - {SELF}
+        self._is_connecting = True
+        await self._session.courier.try_all(pool, list(primaries - set(pool.links)), pool.requests.greeting)
+        self._is_connecting = False
+        before, self._heard = self._heard, {(node, pool.links.get(node)) for node in primaries}
+        if before is not None and not self._heard <= before and not pool.is_closed:
+            self._push(_FORGET_ALL)
+        if not primaries <= set(pool.links):
+            self._deps.followers.retry(self)
+
+    def flushed(self, link_id: int = 0) -> None:
+        """Reports a flush at a link's node, or at this one.
+
+        Every node reports a FLUSHALL. The first is enough, unless the client may have cached something since.
+        """
+        client = self._client
+        progress = self._session.tracked_requests, client.blocks_remotely or client.blocked is not None
+        if progress != self._flushed_at:
+            self._flushed_at, self._flushes = progress, Counter()
+        if self._flushes[link_id] == max(self._flushes.values(), default=0):
+            self._push(_FORGET_ALL)
+        self._flushes[link_id] += 1
+
+    def _pushed(self, link: PoolLink, frame: bytes) -> None:
+        if frame == _FORGET_ALL and not self._would_overtake():
+            self.flushed(link.id)
+        elif frame.startswith(b">") and not (self._broadcasts and link.node == SELF):
+            self._push(frame)
+
+    def _lost(self, _link: PoolLink) -> None:
+        self._deps.followers.retry(self)
+        self._push(_FORGET_ALL)
+
+    def _would_overtake(self) -> bool:
+        """Whether the reply to a blocking command has come, and its task has yet to pass it on."""
+        links = self._session.pool.links.values()
+        return self._client.blocks_remotely and any(link.has_unclaimed_reply for link in links)
+
+    def _push(self, frame: bytes) -> None:
+        if self._client.tracked is None or self._client.protocol == 2:
+            return
+        if not self._would_overtake():
+            self._client.push(frame)
+            return
+        if not self._delayed:
+            self._deps.start(self._push_delayed)
+        self._delayed.append(frame)
+
+    async def _push_delayed(self) -> None:
+        await trio.lowlevel.checkpoint()
+        frames, self._delayed = self._delayed, []
+        self._push(b"".join(frames))

@@ -1,0 +1,90 @@
+"""WATCH, and the transactions that take more than one link's MULTI and EXEC.
+
+`node.proxy.sessions.scatter` runs them.
+
+Keys are watched by the client's links. EXEC fails, as if a key had changed, if such a link is lost or a
+watched slot moves. It also fails where it would have to be repeated, since an attempt ends the watch.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+from typing import TYPE_CHECKING
+
+from node.config import table as directives
+from node.proxy.forwarding.rounds import send
+from node.proxy.forwarding.splitting import Part, Pieces
+from node.proxy.peers.pool import PoolLink
+from node.proxy.peers.topology import Address
+from node.proxy.sessions.handlers import across_slots
+from node.proxy.sessions.scatter import Scatter
+
+if TYPE_CHECKING:
+    from node.proxy.sessions.session import Session
+
+_NO_SLOT = -1
+
+
+class Watch:
+    """The keys that a client watches, and where."""
+
+    def __init__(self) -> None:
+        self.keys: dict[bytes, int] = {}  # with their slots
+        self.links: dict[int, PoolLink | None] = {}  # by slot; None if it has had several
+        self.redirects: dict[int, Address] = {}
+        self.used: set[PoolLink] = set()
+
+    def is_on_links_of(self, parts: list[Part]) -> bool:
+        """Whether each watched slot would be served by the link that watches it."""
+        return all(self.links.get(slot, p.link) is p.link for p in parts for slot in p.keys().values())
+
+    def end(self) -> None:
+        """Sends each link an empty transaction, since the user may not be allowed UNWATCH."""
+        for link in self.used:
+            send(link, link.pool.requests.multi + link.pool.requests.exec, 2)
+
+
+def spans_slots(session: Session) -> bool:
+    """Whether the client's transactions may."""
+    return session.deps.config[directives.CLUSTER_PROXY_TRANSACTIONS] and session.requests.can_reserve
+
+
+def plan_watch(session: Session, pieces: Pieces) -> Iterator[object]:
+    """Returns the rounds that serve WATCH. Raises CommandError."""
+    watch, keys = session.watch or Watch(), pieces.keys()
+    if not spans_slots(session) and len({*watch.links, *keys.values()}) > 1:
+        raise across_slots([*watch.keys, *keys], needs_directive=True)
+    scatter = Scatter(session, pieces, False)
+    scatter.on_done = partial(_record, session, watch)
+    return scatter.command()
+
+
+def _record(session: Session, watch: Watch, part: Part, has_asked: bool) -> None:
+    session.watch, session.client.watches_remotely = watch, True
+    watch.used.add(part.link)
+    for key, slot in part.keys().items():
+        if (
+            watch.keys.setdefault(key, slot) != slot
+            or watch.links.setdefault(slot, part.link) is not part.link
+        ):
+            watch.links[watch.keys[key]] = None
+        if has_asked:
+            watch.redirects[slot] = part.link.node
+
+
+def plan_exec(session: Session, pieces: Pieces, slot: int | None, is_write: bool) -> Iterator[object]:
+    """Returns the rounds that serve EXEC. Raises CommandError.
+
+    `slot` is that of the queued requests: None if they have several, -1 if none.
+    """
+    watch, is_sharded = session.watch, session.client.db.only_slot < 0
+    has_one_slot = watch is not None and slot is not None and len({slot, *watch.links} - {_NO_SLOT}) == 1
+    if not (has_one_slot or (is_sharded and spans_slots(session))):
+        raise across_slots([*(watch.keys if watch else ()), *pieces.keys()], needs_directive=is_sharded)
+    scatter = Scatter(session, pieces, is_write)
+    if watch is not None:
+        scatter.redirects, scatter.asks = watch.redirects, bool(watch.redirects)
+        for key, watched_slot in watch.keys.items():
+            pieces.add_watched(key, watched_slot)
+    return scatter.transaction(watch, has_one_slot)

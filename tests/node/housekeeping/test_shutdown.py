@@ -1,0 +1,193 @@
+"""The end of a node: waiting for replicas, giving up, being forced."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+import trio
+import trio.testing
+
+from node.base.clock import Clock
+from node.base.counters import Counters
+from node.base.state import ServerState
+from node.base.timers import Timers
+from node.client.registry import Clients
+from node.config.config import Config
+from node.config.table import SHUTDOWN_TIMEOUT
+from node.housekeeping.shutdown import Lifecycle, ShutdownOptions
+from node.observe.log import Log
+from node.persistence.loading import Loading
+from node.persistence.saving import SaveError
+
+
+class Surroundings:
+    """What a shutdown asks of the node: `lagging` replicas, and whether `saving` succeeds. `handed_over` has
+    who lagged when a replica was told to take over.
+    """
+
+    def __init__(self) -> None:
+        self.config = Config()
+        clock = Clock()
+        self.timers = Timers(clock, lambda: None)
+        self.clients = Clients(clock, ServerState(), self.timers, Counters(), pytest.fail)
+        self.lagging: list[str] = []
+        self.failure = ""
+        self.is_first_base_coming = self.is_starting = False
+        self.votes = False
+        self.handed_over: list[list[str]] = []
+
+    def save_last(self, _wanted: bool | None) -> None:
+        if self.failure:
+            raise SaveError(self.failure)
+
+
+@pytest.fixture
+def around():
+    return Surroundings()
+
+
+@pytest.fixture
+def lifecycle(around):
+    replication = SimpleNamespace(
+        lagging=lambda: list(around.lagging),
+        hand_over=lambda: around.handed_over.append(around.lagging.copy()),
+    )
+    cluster = SimpleNamespace(core=SimpleNamespace(state=SimpleNamespace(me=around)))
+    loading = Loading(ServerState())
+    return Lifecycle(
+        Log("nothing"), around.config, around.clients, loading, around, around, replication, cluster,
+        as_sentinel=False,
+    )  # fmt: skip
+
+
+async def test_it_ends_at_once_when_nothing_lags(lifecycle, autojump_clock):
+    lifecycle.request_shutdown("because")
+    await lifecycle.wait()
+    assert trio.current_time() == pytest.approx(0, abs=0.01)
+
+
+async def test_it_waits_for_replicas_with_writes_held_back(around, lifecycle, autojump_clock):
+    around.lagging = ["127.0.0.1:7"]
+    async with trio.open_nursery() as nursery:
+        lifecycle.request_shutdown("because")
+        nursery.start_soon(lifecycle.wait)
+        await trio.sleep(3)
+        pause = around.clients.paused()
+        assert pause is not None
+        assert not pause.all_commands
+        around.lagging = []
+    assert 3 <= trio.current_time() < 3.1
+
+
+async def test_it_waits_no_longer_than_shutdown_timeout(around, lifecycle, autojump_clock):
+    around.config.store(SHUTDOWN_TIMEOUT, 7)
+    around.lagging = ["127.0.0.1:7"]
+    lifecycle.request_shutdown("because")
+    await lifecycle.wait()
+    assert trio.current_time() == pytest.approx(7, abs=0.1)
+
+
+async def test_it_waits_until_the_first_file_is_written(around, lifecycle, autojump_clock):
+    """However long that takes, also when it is not to wait for replicas, and not when it is forced."""
+    around.is_first_base_coming = True
+    async with trio.open_nursery() as nursery:
+        lifecycle.request_shutdown("because", options=ShutdownOptions(now=True))
+        nursery.start_soon(lifecycle.wait)
+        await trio.sleep(100)
+        assert lifecycle.abort()
+        assert not lifecycle.is_ending
+        lifecycle.request_shutdown("because")
+        await trio.sleep(100)
+        around.is_first_base_coming = False
+    assert 200 <= trio.current_time() < 200.1
+
+
+async def test_a_forced_one_does_not_wait_for_the_first_file(around, lifecycle, autojump_clock):
+    around.is_first_base_coming = True
+    lifecycle.request_shutdown("because", options=ShutdownOptions(force=True))
+    await lifecycle.wait()
+    assert trio.current_time() == pytest.approx(0, abs=0.01)
+
+
+@pytest.mark.parametrize("how", ["now", "no time-out", "failure"])
+async def test_it_does_not_wait_when_it_is_not_to(around, lifecycle, autojump_clock, how):
+    around.lagging = ["127.0.0.1:7"]
+    if how == "no time-out":
+        around.config.store(SHUTDOWN_TIMEOUT, 0)
+    if how == "failure":
+        lifecycle.request_shutdown("the disk is full", exit_status=1)
+    else:
+        lifecycle.request_shutdown("because", options=ShutdownOptions(now=how == "now"))
+    await lifecycle.wait()
+    assert trio.current_time() == pytest.approx(0, abs=0.01)
+    assert lifecycle.exit_status == (1 if how == "failure" else 0)
+
+
+async def test_abort_while_it_waits(around, lifecycle, autojump_clock):
+    around.lagging = ["127.0.0.1:7"]
+    failed = []
+    lifecycle.on_failure.append(lambda: failed.append(1))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(lifecycle.wait)
+        lifecycle.request_shutdown("because")
+        await trio.sleep(1)
+        assert lifecycle.abort()
+        assert failed == [1]
+        assert around.clients.paused() is None
+        await trio.sleep(100)
+        assert not lifecycle.is_ending
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_failing_save_keeps_the_node_alive_unless_forced(around, lifecycle, autojump_clock):
+    around.failure = "the disk is full"
+    lifecycle.request_shutdown("because")
+    with trio.move_on_after(10) as scope:
+        await lifecycle.wait()
+    assert scope.cancelled_caught
+    assert not lifecycle.is_ending
+    lifecycle.request_shutdown("because", options=ShutdownOptions(force=True))
+    await lifecycle.wait()
+
+
+async def test_the_first_request_counts(lifecycle, autojump_clock):
+    lifecycle.request_shutdown("first", exit_status=3)
+    lifecycle.request_shutdown("second", exit_status=4)
+    await lifecycle.wait()
+    assert lifecycle.exit_status == 3
+
+
+async def test_a_safe_one_leaves_a_voting_primary_alone_unless_forced(around, lifecycle, autojump_clock):
+    refused: list[bool] = []
+    around.votes = True
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(lifecycle.wait)
+        lifecycle.request_shutdown("because", options=ShutdownOptions(safe=True))
+        lifecycle.on_failure.append(lambda: refused.append(True))
+        await trio.testing.wait_all_tasks_blocked()
+        assert refused == [True]
+        assert not lifecycle.is_ending
+        nursery.cancel_scope.cancel()
+    lifecycle.request_shutdown("because", options=ShutdownOptions(safe=True, force=True))
+    await lifecycle.wait()
+
+
+async def test_a_safe_shutdown_ends_a_node_that_does_not_vote(lifecycle, autojump_clock):
+    lifecycle.request_shutdown("because", options=ShutdownOptions(safe=True))
+    await lifecycle.wait()
+
+
+@pytest.mark.parametrize("votes", [True, False])
+async def test_a_voting_primary_hands_over_when_it_has_saved(around, lifecycle, autojump_clock, votes):
+    around.votes, around.lagging, around.failure = votes, ["127.0.0.1:7"], "the disk is full"
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(lifecycle.wait)
+        lifecycle.request_shutdown("because", options=ShutdownOptions(failover=True))
+        await trio.testing.wait_all_tasks_blocked()
+        around.lagging = []
+        await trio.sleep(1)
+        assert not around.handed_over
+        around.failure = ""
+        lifecycle.request_shutdown("because", options=ShutdownOptions(failover=True))
+    assert around.handed_over == [[]] * votes
