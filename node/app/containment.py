@@ -12,7 +12,7 @@ An unexpected exception is caught as close to its origin as possible, because li
 A handler that failed may have changed keys, and replaying its request would not repeat just those changes. So
 the keys are propagated as they are now, each as a RESTORE or a DEL.
 
-The node stops if memory, the AOF and replicas may disagree. docs/operations.md lists those cases.
+The node stops if memory, the AOF and replicas may disagree. docs/runbook.md lists those cases.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 accurate, and tools that expect the fields find them. If you implement such a feature, remove its fields from
 here.
 
-The reasons are in docs/compatibility.md.
+The reasons are in docs/reference/info.md.
 """
 
 from __future__ import annotations

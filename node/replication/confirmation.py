@@ -16,7 +16,7 @@ An acknowledgement confirms a write only while this node leads. Once it is a rep
 cluster may have replaced it, all held writes get the error, whatever the policy. So does a write that
 this node could not append to its own append-only file.
 
-docs/durability.md describes the guarantee, and why elections preserve it.
+docs/durability.md describes the guarantee, and README.md why elections preserve it.
 """
 
 from __future__ import annotations

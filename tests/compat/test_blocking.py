@@ -6,7 +6,7 @@ server must have got the same, or nothing, on both.
 A command that stores its outcome in place of a key of another type (SORT b STORE a, where a is a string)
 wakes nobody in Redis, and here those who wait for a, like any other way in which a list can come to be there.
 So none does that here. Nor do the random sequences wait for several keys, where servers differ on purpose
-(docs/compatibility.md).
+(docs/differences.md).
 """
 
 from __future__ import annotations

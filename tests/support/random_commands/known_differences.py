@@ -1,5 +1,5 @@
 """Requests that are not sent when Redis is the judge, because their effect differs on purpose (see
-docs/compatibility.md), is undefined, or is a bug of Redis 8.8. comparing.py allows for other replies.
+docs/differences.md), is undefined, or is a bug of Redis 8.8. comparing.py allows for other replies.
 """
 
 from __future__ import annotations
