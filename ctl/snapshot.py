@@ -20,6 +20,9 @@ from typing import NamedTuple
 
 from gossip.slots import SLOT_COUNT, SlotSet, slot_in
 
+SENTINEL = "sentinel"
+"""The flag that marks a member as a sentinel."""
+
 FEW_NODES = 30
 """A cluster with more nodes is large: they join by gossip, and are summarised instead of listed."""
 LINES_PER_S = 30_000
@@ -324,6 +327,15 @@ class ClusterSnapshot:
         return len(self.members) > FEW_NODES
 
     @property
+    def has_sentinels(self) -> bool:
+        """Whether this is a primary that sentinels monitor, rather than a cluster."""
+        return False
+
+    @property
+    def without_sentinels(self) -> ClusterSnapshot:
+        return self
+
+    @property
     def program(self) -> str:
         """The command prefix to use in hints."""
         return "ctl cluster"
@@ -498,3 +510,24 @@ def _in_order(members: list[Member]) -> tuple[Member, ...]:
         ordered += by_primary.get(primary.node_id, ())
     listed_ids = {member.node_id for member in ordered}
     return (*ordered, *(r for r in replicas if r.node_id not in listed_ids))
+
+
+def lag_bytes(snapshot: ClusterSnapshot, member: Member) -> int | None:
+    """How many bytes of its primary's stream a replica has not received yet. The two are not queried at the
+    same instant, so on a busy primary this includes writes made in between.
+    """
+    primary = snapshot.member(member.line.primary_id or "")
+    if primary is None or primary.replication_offset is None or member.replication_offset is None:
+        return None
+    return max(0, primary.replication_offset - member.replication_offset)
+
+
+def owners(snapshot: ClusterSnapshot) -> dict[str, SlotSet]:
+    """Slots by owner. The higher epoch wins a conflict, since a returning node still claims its old slots."""
+    owned: dict[str, SlotSet] = {}
+    taken = SlotSet()
+    for member in sorted(snapshot.primaries, key=lambda member: -member.line.config_epoch):
+        if slots := member.line.slots - taken:
+            owned[member.node_id] = slots
+            taken |= slots
+    return owned

@@ -13,9 +13,9 @@ from ctl.commands.common import Verb, maxmemory_option
 from ctl.errors import UsageError
 from ctl.execute.create import resolve
 from ctl.execute.fleet import Fleet
+from ctl.execute.gather import view_of
 from ctl.execute.inspection import inspection_of
 from ctl.execute.local.membership import next_port
-from ctl.execute.steps import view_of
 from ctl.plan.add_remove import check_role, neediest, plan_add, zone_of
 from ctl.plan.change import Change
 from ctl.plan.copy_users import plan_equipment

@@ -24,8 +24,9 @@ from ctl.execute.local import ports
 from ctl.execute.local.adopt import Adopted, adopt_folders, adopt_local, without_data
 from ctl.execute.local.cluster import LocalCluster
 from ctl.render import json_output
-from ctl.render.console import as_typed, say
+from ctl.render.console import say
 from ctl.render.formatting import plural
+from ctl.render.program_name import as_typed
 
 EMPTY = "their keys were only in memory. Run `ctl cluster call save` before you copy the files."
 

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, ClassVar, TypeVar
 
 import click
 
@@ -24,6 +24,7 @@ from ctl.commands.common import (
 from ctl.commands.report_files import html_option, require_writable, write_pages
 from ctl.errors import CtlError
 from ctl.execute.change import Result, Where, check_may_begin, run_change
+from ctl.execute.deployment import Deployment
 from ctl.execute.durable import required_replicas
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather
@@ -40,13 +41,10 @@ from ctl.plan.unsharded import require_able_holders
 from ctl.render import json_output
 from ctl.render.change import outcome_line, plan_document, print_plan
 from ctl.render.change_page import change_page
-from ctl.render.console import as_typed, say, stderr, stdout
+from ctl.render.console import say, stderr, stdout
 from ctl.render.formatting import duration, plural, write_outcome
+from ctl.render.program_name import as_typed
 from ctl.render.progress import progress_with_notes
-from ctl.sentinel import render as sentinel
-from ctl.sentinel.commands.common import sentinel_target, watch_options
-from ctl.sentinel.execute.gather import Watch
-from ctl.sentinel.snapshot import WatchedSnapshot
 from ctl.snapshot import FEW_NODES, ClusterSnapshot
 
 NEW_PASSWORD = "SHOAL_NEW_PASSWORD"  # not stored in plans, so `apply`, `resume` and `rollback` may need it
@@ -58,6 +56,9 @@ Planner = Callable[[Fleet, ClusterSnapshot], Awaitable[Change]]
 class Terms:
     """Settings that apply to any kind of change."""
 
+    program: ClassVar[str] = Deployment.program
+    has_sentinels: ClassVar[bool] = False
+
     where: Target
     dry_run: bool
     out: Path | None
@@ -67,7 +68,7 @@ class Terms:
     as_json: bool
     html: Path | None
     secrets: tuple[str, ...] = ()
-    watch: Watch | None = None
+    connect: Callable[[], Deployment] | None = None
     ignore_maxmemory: bool = False
 
     @classmethod
@@ -77,14 +78,7 @@ class Terms:
         return cls._of(options, where, None)
 
     @classmethod
-    def of_watched(cls, options: dict[str, Any]) -> Terms:
-        """Builds the terms from `watched_change_options`. Raises UsageError if there are no sentinels."""
-        found = sentinel_target(options)
-        where = Target(found.watch.sentinels, found.watch.server_credentials, found.local)
-        return cls._of(options, where, found.watch)
-
-    @classmethod
-    def _of(cls, options: dict[str, Any], where: Target, watch: Watch | None) -> Terms:
+    def _of(cls, options: dict[str, Any], where: Target, connect: Callable[[], Deployment] | None) -> Terms:
         return cls(
             where,
             options.get("dry_run", False),
@@ -95,14 +89,13 @@ class Terms:
             options["as_json"],
             options["html"],
             tuple(filter(None, [os.environ.get(NEW_PASSWORD)])),
-            watch,
+            connect,
             options.get("ignore_maxmemory", False),
         )
 
-    @property
-    def program(self) -> str:
-        """The command prefix for this kind of deployment."""
-        return "ctl sentinel" if self.watch else "ctl cluster"
+    def document(self, snapshot: ClusterSnapshot) -> dict[str, json_output.Json]:
+        """Describes the changed nodes for --json."""
+        return json_output.cluster(snapshot)
 
     @property
     def location(self) -> Where:
@@ -114,43 +107,32 @@ class Terms:
             self.timeout_s,
             self.atomic,
             self.secrets,
-            self.watch,
+            self.connect,
             self.ignore_maxmemory,
         )
 
 
 def change_options(function: Decorated) -> Decorated:
     """Adds --dry-run, --out and the `run_options`."""
-    return _plan_options(run_options(function))
+    return plan_options(run_options(function))
 
 
-def watched_change_options(function: Decorated) -> Decorated:
-    """Like `change_options`, for a primary that sentinels watch."""
-    return _plan_options(watched_run_options(function))
-
-
-def _plan_options(function: Decorated) -> Decorated:
+def plan_options(function: Decorated) -> Decorated:
     dry = click.option("--dry-run", is_flag=True, help="Show what would be done and what it costs.")
     path = click.Path(path_type=Path, dir_okay=False)
     out = click.option("--out", type=path, help="Write the plan to a file for `apply`; run nothing.")
     return dry(out(function))
 
 
-def _timeout_option(help_text: str) -> Callable[[Decorated], Decorated]:
+def timeout_option(help_text: str) -> Callable[[Decorated], Decorated]:
     return click.option(
         "--timeout", default=60.0, type=click.FloatRange(0.1), show_default=True, help=help_text
     )
 
 
-def watched_run_options(function: Decorated) -> Decorated:
-    """Adds --timeout, --html, --yes, --json and the options that select the sentinels."""
-    timeout = _timeout_option("Seconds for each step, except waiting for clients.")
-    return timeout(html_option(watch_options(yes_option(json_option(function)))))
-
-
 def run_options(function: Decorated) -> Decorated:
     """Adds --timeout, --html, --yes, --json and the options that select the cluster."""
-    timeout = _timeout_option("Seconds for each step, except moving slots.")
+    timeout = timeout_option("Seconds for each step, except moving slots.")
     by_migrate = click.option(
         "--no-atomic",
         is_flag=True,
@@ -271,7 +253,7 @@ def carry_out(terms: Terms, running: Callable[[OnChangeEvent], Awaitable[Result]
         text = change_page(result.change, result.direction, result.snapshot, result.took_ms, reports)
         write_pages({terms.html: text}, quiet=terms.as_json)
     if terms.as_json:
-        say(json_output.text({**_document(result), "notes": notes}))
+        say(json_output.text({**_document(result), **terms.document(result.snapshot), "notes": notes}))
         return
     change = result.change
     done = "undone: " if result.direction == "rolled back" else ""
@@ -298,7 +280,7 @@ def carry_out(terms: Terms, running: Callable[[OnChangeEvent], Awaitable[Result]
             say(f"writes {outcome} for at most {duration(result.writes_refused_ms)}")
     else:
         say(f"{done}{change.title}")
-    if (left := len(result.snapshot.views)) > 1 and terms.watch is None:
+    if (left := len(result.snapshot.views)) > 1 and not terms.has_sentinels:
         say(f"all {left} nodes agree on the slot map")
 
 
@@ -314,10 +296,6 @@ def _upgraded(result: Result) -> list[dict[str, json_output.Json]]:
 
 def _document(result: Result) -> dict[str, json_output.Json]:
     more: dict[str, json_output.Json] = {}
-    after = result.snapshot
-    cluster_document = (
-        sentinel.document(after.watched) if isinstance(after, WatchedSnapshot) else json_output.cluster(after)
-    )
     if result.change.restarts:
         more = {
             "upgraded": _upgraded(result),
@@ -337,5 +315,4 @@ def _document(result: Result) -> dict[str, json_output.Json]:
         "atomic_slots": result.atomic_slots,
         "longest_pause_ms": result.longest_pause_ms,
         "took_ms": result.took_ms,
-        **cluster_document,
     }

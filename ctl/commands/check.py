@@ -23,6 +23,8 @@ from ctl.execute.inspection import inspect
 from ctl.inspection import Inspection
 from ctl.plan.check import check
 from ctl.plan.findings.stopped import suggest_start
+from ctl.render import json_output
+from ctl.render.cluster import summary
 
 
 @click.command("check", cls=Verb, example="ctl cluster check 10.0.0.1:6379")
@@ -51,7 +53,8 @@ def command(
     found = {finding.code for finding in findings}
     findings += [each for each in unfinished_findings(where.local, looked.snapshot) if each.code not in found]
     brief = looked.snapshot.is_large and not show_all
-    report_findings(looked.snapshot, findings, fail_on=fail_on, as_json=as_json, facts={}, brief=brief)
+    headline, facts = summary(looked.snapshot, findings), json_output.cluster(looked.snapshot)
+    report_findings(headline, findings, fail_on=fail_on, as_json=as_json, facts=facts, brief=brief)
 
 
 async def look_closely(where: Target) -> Inspection:

@@ -29,7 +29,8 @@ from ctl.execute.fleet import Credentials, Fleet, allow_connections, as_ctl_erro
 from ctl.execute.gather import gather
 from ctl.execute.local.cluster import LocalCluster, load, require_original
 from ctl.execute.tls import TlsOptions
-from ctl.render.console import as_typed, say
+from ctl.render.console import say
+from ctl.render.program_name import as_typed
 from ctl.snapshot import FEW_NODES, Address, ClusterSnapshot
 from ctl.text import one_line, without_urls
 

@@ -11,12 +11,9 @@ import click
 from ctl.errors import EXIT_FAILED
 from ctl.plan.findings.finding import Finding
 from ctl.render import json_output
-from ctl.render.cluster import print_findings, print_findings_briefly, summary
+from ctl.render.cluster import Headline, print_findings, print_findings_briefly
 from ctl.render.console import say, stdout
 from ctl.render.formatting import plural
-from ctl.sentinel import render as sentinel
-from ctl.sentinel.snapshot import SentinelSnapshot
-from ctl.snapshot import ClusterSnapshot
 
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
 
@@ -32,30 +29,24 @@ def fail_on_option(function: Decorated) -> Decorated:
 
 
 def report_findings(
-    snapshot: ClusterSnapshot | SentinelSnapshot,
+    headline: Headline,
     findings: Sequence[Finding],
     *,
     fail_on: str,
     as_json: bool,
     facts: Mapping[str, json_output.Json],
     footer: str = "",
-    advice: bool = False,
     brief: bool = False,
 ) -> None:
-    """Prints the findings. `facts` go into the JSON document, `footer` into the last line. With `advice`,
-    warnings do not affect the health shown in the headline. `brief` shortens runs of similar findings.
+    """Prints the findings. `facts` go into the JSON document, `footer` into the last line.
+    `brief` shortens runs of similar findings.
 
     Exits with status 1 if there is a problem of severity `fail_on` or worse.
     """
-    known = [each for each in findings if each.severity == "error" or not advice]
-    if isinstance(snapshot, SentinelSnapshot):
-        cluster_document, headline = sentinel.document(snapshot), sentinel.summary(snapshot)
-    else:
-        cluster_document, headline = json_output.cluster(snapshot), summary(snapshot, known)
     problems = [finding for finding in findings if finding.is_problem]
     if as_json:
         listed = [json_output.finding(finding) for finding in findings]
-        document = {"ok": not problems, "findings": listed, **facts, **cluster_document}
+        document = {"ok": not problems, "findings": listed, **facts}
         say(json_output.text(document))
     else:
         console = stdout()

@@ -17,7 +17,6 @@ from ctl.execute.tls import bundle, check_certificate
 from ctl.plan.certificates import AUTHORITY, DIRECTIVES, plan_certificates
 from ctl.plan.change import Change, Roster
 from ctl.plan.passwords import NODES, SENTINELS
-from ctl.sentinel.snapshot import WatchedSnapshot
 
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
 
@@ -75,9 +74,8 @@ def rotate(
 
     async def plan() -> Change:
         async with terms.location.deployment() as deployment:
-            snapshot = changed = await deployment.look(terms.location.seeds)
-            if isinstance(snapshot, WatchedSnapshot) and not sentinels:
-                changed = snapshot.watched.servers
+            snapshot = await deployment.look(terms.location.seeds)
+            changed = snapshot if sentinels else snapshot.without_sentinels
             current = await deployment.settings(changed, DIRECTIVES)
         steps = plan_certificates(changed, current, pair, authority, both or "", terms.program)
         if local is not None:

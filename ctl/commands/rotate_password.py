@@ -32,7 +32,6 @@ from ctl.plan.passwords import (
     risks_of_rotation,
 )
 from ctl.render.formatting import plural
-from ctl.sentinel.snapshot import WatchedSnapshot
 from ctl.snapshot import ClusterSnapshot
 
 QUIET_S = 10.0
@@ -99,7 +98,7 @@ def rotate(
     async def plan() -> Change:
         async with terms.location.deployment() as deployment:
             snapshot, holdings, among = await _found(terms, deployment, user, only)
-        if terms.watch is not None:
+        if terms.has_sentinels:
             check_sentinel_password(snapshot, new)
         steps = plan_rotation(
             snapshot,
@@ -111,7 +110,7 @@ def rotate(
             since_s=time.time(),
             among=among,
         )
-        where = "on all nodes" if terms.watch is None else "everywhere"
+        where = "everywhere" if terms.has_sentinels else "on all nodes"
         title = f"{user} already has this password {where}"
         if steps:
             title = f"change the password of {user} on {counted(snapshot, among)}"
@@ -138,7 +137,7 @@ async def _found(
 
 def counted(snapshot: ClusterSnapshot, among: Collection[str]) -> str:
     """`3 servers and 3 sentinels`."""
-    if not isinstance(snapshot, WatchedSnapshot):
+    if not snapshot.has_sentinels:
         return plural(len(snapshot.members), "node")
     nouns = {NODES: "server", SENTINELS: "sentinel"}
     many = {kind: sum(is_among(member, (kind,)) for member in snapshot.members) for kind in among}

@@ -39,5 +39,5 @@ def nothing_unfinished(terms: Terms) -> None:
     if terms.as_json:
         say(json_output.text({"done": False, "title": "nothing is unfinished"}))
     else:
-        open_slots = "" if terms.watch else ", and no slot is open"
+        open_slots = "" if terms.has_sentinels else ", and no slot is open"
         say(f"nothing is unfinished: there is no journal{open_slots}")

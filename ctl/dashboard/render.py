@@ -10,11 +10,13 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from ctl.dashboard.plan.change_progress import UnderWay
 from ctl.dashboard.plan.failovers import Takeover
-from ctl.dashboard.plan.hot_spots import BusySlot, CostlyKey, slow_log
+from ctl.dashboard.plan.hot_spots import BusySlot, slow_log
 from ctl.doctor.plan.checklist import diagnose
 from ctl.doctor.plan.facts import Examination
+from ctl.hot_keys.plan import CostlyKey
+from ctl.hot_keys.render import key_document
 from ctl.memory.plan import ScannedKey
-from ctl.memory.render import prefix_label
+from ctl.memory.render import prefix_label, sample_document
 from ctl.plan.check import PASSING, check, lasting
 from ctl.plan.findings.finding import Finding
 from ctl.plan.findings.stopped import suggest_start
@@ -117,7 +119,7 @@ def closer(
     return {
         "findings": [{**json_output.finding(finding), "advice": is_advice} for finding, is_advice in listed],
         "zones": {member.node_id: inspection.zone_of(member) for member in examination.snapshot.members},
-        **json_output.sample(scan),
+        **sample_document(scan),
         "slot_load": next(filter(None, (examination.directive(m, SLOT_LOAD) for m in primaries)), None),
         "slots": [
             {
@@ -143,7 +145,7 @@ def closer(
             }
             for member, each in slow_log(examination)
         ],
-        "costly_keys": [json_output.costly_key(examination.snapshot, each) for each in costliest],
+        "costly_keys": [key_document(examination.snapshot, each) for each in costliest],
     }
 
 

@@ -22,9 +22,10 @@ from ctl.doctor.execute import examine
 from ctl.doctor.plan.checklist import diagnose
 from ctl.doctor.plan.facts import Examination
 from ctl.memory.execute import SAMPLED_KEYS
-from ctl.memory.render import coverage
+from ctl.memory.render import coverage, sample_document
 from ctl.plan.findings.stopped import suggest_start
 from ctl.render import json_output
+from ctl.render.cluster import summary
 from ctl.text import one_line
 
 
@@ -63,13 +64,14 @@ def command(
     why = next(
         (node.problem for node in scan.nodes.values() if node.problem), "`ctl cluster memory` scans all"
     )
+    findings = suggest_start(diagnose(examination), examination.snapshot, where.startable)
+    errors = [each for each in findings if each.severity == "error"]  # warnings are advice, not ill health
     report_findings(
-        examination.snapshot,
-        suggest_start(diagnose(examination), examination.snapshot, where.startable),
+        summary(examination.snapshot, errors),
+        findings,
         fail_on=fail_on,
         as_json=as_json,
-        facts=json_output.sample(scan),
-        advice=True,
+        facts=sample_document(scan) | json_output.cluster(examination.snapshot),
         footer=f"{coverage(scan)} sampled" + ("" if scan.complete else f"; {one_line(why)}"),
     )
 

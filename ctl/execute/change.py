@@ -39,8 +39,6 @@ from ctl.plan.open_moves import plan_leftover
 from ctl.plan.progress import OnChangeEvent
 from ctl.plan.step_titles import step_title
 from ctl.plan.steps import Note, StageDone, StageStarted, Waiting
-from ctl.sentinel.execute.deployment import WatchedDeployment
-from ctl.sentinel.execute.gather import Watch
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count
 
@@ -52,9 +50,9 @@ def _go_on_hint(program: str) -> str:
 @dataclass(frozen=True, slots=True)
 class Where:
     """The cluster that a change applies to. Without `atomic`, keys move by MIGRATE even if the nodes support
-    atomic migration. `secrets` are passwords that a change may need; plans never contain them. With `watch`,
-    the target is not a cluster but a primary monitored by sentinels. With `ignore_maxmemory`, nodes are given
-    data even if they have no capacity for it.
+    atomic migration. `secrets` are passwords that a change may need; plans never contain them. `connect`
+    is for a target other than a cluster: a primary monitored by sentinels. With `ignore_maxmemory`, nodes are
+    given data even if they have no capacity for it.
     """
 
     seeds: tuple[Address, ...]
@@ -63,12 +61,12 @@ class Where:
     timeout_s: float
     atomic: bool = True
     secrets: tuple[str, ...] = ()
-    watch: Watch | None = None
+    connect: Callable[[], Deployment] | None = None
     ignore_maxmemory: bool = False
 
     def deployment(self) -> Deployment:
         """The connections to the cluster, for use in `async with`."""
-        return WatchedDeployment(self.watch.party()) if self.watch else Deployment(Fleet(self.credentials))
+        return self.connect() if self.connect else Deployment(Fleet(self.credentials))
 
     async def look(self) -> ClusterSnapshot:
         """A current snapshot of the whole cluster. Raises UnreachableError."""

@@ -253,3 +253,13 @@ def _text(reply: Reply) -> str:
     if not isinstance(reply, bytes):
         raise ValueError(f"does not answer like a cluster node ({reply!r:.40})")
     return reply.decode(errors="replace")
+
+
+async def view_of(fleet: Fleet, address: Address) -> NodeView:
+    """The view of a node that need not be a member yet. Raises CtlError."""
+    try:
+        return await ask(fleet, address)
+    except ReplyError as error:
+        raise refused(address, "CLUSTER NODES", error) from error
+    except LinkError as error:
+        raise UnreachableError(str(error), "Start it first.") from error

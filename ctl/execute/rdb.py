@@ -35,6 +35,8 @@ from node.formats.rdb.primitives import INT8, Reader, Writer
 from node.formats.rdb.skipping import ARRAY_CODE, SKIPPERS, VALKEY_SKIPPERS, length_at
 from node.formats.rdb.value import STRING, dump_payload
 
+READ_BYTES = 1 << 20
+
 _SHOWN_BYTES = 64  # of a key in an error
 _BATCH_KEYS = 256
 # Pairs of a type code and the first RDB version that knows all types up to it. Older types get Redis 4's.

@@ -18,9 +18,11 @@ from dataclasses import dataclass
 
 import trio
 
-from ctl.errors import CtlError
-from ctl.execute.fleet import Fleet
+from ctl.errors import CtlError, UnreachableError
+from ctl.execute.fleet import Fleet, primary_exception
+from ctl.execute.gather import refused
 from ctl.snapshot import Address
+from node.formats.rdb.errors import RdbError
 from node.resp.client import (
     BufferedStream,
     Client,
@@ -155,3 +157,26 @@ async def _line(stream: BufferedStream, timeout_s: float) -> bytes:
     with trio.move_on_after(timeout_s):
         return await stream.read_line()
     raise TimedOut(stream.peer, f"sent nothing for {timeout_s:g} s")
+
+
+class naming:  # noqa: N801  a context manager that reads like a word
+    """Turns a link's errors into a CtlError that names the node."""
+
+    def __init__(self, address: Address, hint: str) -> None:
+        self._address = address
+        self._hint = hint
+
+    def __enter__(self) -> None:
+        return None
+
+    def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
+        if isinstance(error, BaseExceptionGroup):
+            error = primary_exception(error)
+        if isinstance(error, LinkError):
+            raise UnreachableError(
+                f"lost the connection to {self._address} before all data was read: {error.reason}", self._hint
+            ) from error
+        if isinstance(error, ReplyError):
+            raise refused(self._address, "to send a snapshot", error) from error
+        if isinstance(error, RdbError):
+            raise CtlError(f"the snapshot of {self._address} cannot be read: {error}") from error

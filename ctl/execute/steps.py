@@ -7,18 +7,17 @@ from collections.abc import Iterable, Mapping
 from ctl.errors import CtlError, PausedError, RevertedError, UnreachableError
 from ctl.execute.context import Site, addresses
 from ctl.execute.durable import write_alone
-from ctl.execute.fleet import Fleet
-from ctl.execute.gather import ask, gather_only, refused
+from ctl.execute.gather import gather_only, refused, view_of
 from ctl.execute.local import membership as local_growth
 from ctl.execute.local.cluster import LocalCluster, wait_ready
 from ctl.execute.local.ports import require_free
 from ctl.execute.local.reservations import reserved_ports
 from ctl.execute.local.save_state import keep
-from ctl.execute.local.trial import try_out
 from ctl.execute.passwords import Rotation
 from ctl.execute.repairs import mend
 from ctl.execute.runner import run
 from ctl.execute.upgrade import restart
+from ctl.execute.upgrade_trial import try_out
 from ctl.execute.users import give_users, save, shared_users, take_users
 from ctl.inspection import parse_library_codes
 from ctl.plan.add_remove import is_needed_there
@@ -131,16 +130,6 @@ async def _equip(site: Site, step: Equip) -> None:
             await save(site.fleet, step.address)
         except CtlError as error:
             site.note(f"{step.address} will lose these users when it restarts: {error.text}.")
-
-
-async def view_of(fleet: Fleet, address: Address) -> NodeView:
-    """The view of a node that need not be a member yet. Raises CtlError."""
-    try:
-        return await ask(fleet, address)
-    except ReplyError as error:
-        raise refused(address, "CLUSTER NODES", error) from error
-    except LinkError as error:
-        raise UnreachableError(str(error), "Start it first.") from error
 
 
 async def _run(site: Site, plan: Plan) -> None:

@@ -16,12 +16,12 @@ from ctl.commands.common import (
     target,
     target_options,
 )
-from ctl.dashboard.plan.hot_spots import CostlyKey, costliest
 from ctl.errors import CtlError
 from ctl.execute.gather import gather
 from ctl.hot_keys.execute import track
+from ctl.hot_keys.plan import CostlyKey, costliest
+from ctl.hot_keys.render import key_document, print_costly_keys
 from ctl.render import json_output
-from ctl.render.cluster import print_costly_keys
 from ctl.render.console import say, stdout
 from ctl.snapshot import ClusterSnapshot
 
@@ -71,7 +71,7 @@ def command(
     where = target(addr, directory, user, password)
     snapshot, found = run(lambda: _track(where, seconds, count, sample, by_traffic=by == "traffic"))
     if as_json:
-        say(json_output.text([json_output.costly_key(snapshot, key) for key in found]))
+        say(json_output.text([key_document(snapshot, key) for key in found]))
         return
     print_costly_keys(stdout(), snapshot, found)
 

@@ -15,8 +15,8 @@ from functools import partial
 
 import trio
 
-from ctl.dashboard.plan.hot_spots import CostlyKey
 from ctl.execute.fleet import Fleet, concurrently
+from ctl.hot_keys.plan import CostlyKey
 from ctl.snapshot import Address, Member, NodeView, keys_by_database
 from node.resp.client import LinkError, Reply, ReplyError
 

@@ -30,10 +30,10 @@ from ctl.commands.common import (
 from ctl.errors import EXIT_FAILED, CtlError, UsageError
 from ctl.importing.execute.cutover import reopen
 from ctl.importing.execute.dry_run import predict
-from ctl.importing.execute.file import files_of, import_files, look_at_files
+from ctl.importing.execute.files import import_files
 from ctl.importing.execute.live import LiveImport
-from ctl.importing.execute.run import Order, at_source, look_at_server, look_at_target, run_import
-from ctl.importing.plan import Mode, Origin, plan_reopening
+from ctl.importing.execute.run import Order, look_at_server, look_at_target, run_import
+from ctl.importing.plan import Mode, plan_reopening
 from ctl.plan.capacity import REMEDY
 from ctl.render import json_output
 from ctl.render.console import say, stdout
@@ -47,6 +47,9 @@ from ctl.sources.commands import (
     without_url,
 )
 from ctl.sources.execute.defaults import defaults_of
+from ctl.sources.execute.files import files_of, look_at_files
+from ctl.sources.execute.hints import at_source
+from ctl.sources.plan.origin import Origin
 from ctl.text import count
 
 SECONDS = click.FloatRange(0.1)

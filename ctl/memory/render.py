@@ -210,3 +210,7 @@ def _node(node: NodeScan) -> dict[str, Json]:
         "used_bytes": node.info_bytes("used_memory") if member.view else None,
         "resident_bytes": node.info_bytes("used_memory_rss") if member.view else None,
     }
+
+
+def sample_document(scan: MemoryScan) -> dict[str, Json]:
+    return {"sampled_keys": scan.total.keys, "total_keys": scan.total_keys, "all_keys_sampled": scan.complete}

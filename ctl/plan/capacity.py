@@ -11,8 +11,8 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from ctl.doctor.plan.facts import size
 from ctl.plan.change import Move
+from ctl.plan.sizes import size
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
 

@@ -24,8 +24,7 @@ from typing import ClassVar, NamedTuple
 
 from ctl.inspection import Value, parse_map, parse_time_ms, text_of
 from ctl.plan.steps import ArgumentError, PlanError, SilentError
-from ctl.sentinel.snapshot import SENTINEL, WatchedSnapshot
-from ctl.snapshot import ClusterSnapshot, Member, parse_info
+from ctl.snapshot import SENTINEL, ClusterSnapshot, Member, parse_info
 from ctl.text import count, listed
 
 DEFAULT = "default"
@@ -179,7 +178,7 @@ def check_user(snapshot: ClusterSnapshot, user: str, holdings: Mapping[str, Hold
     """Raises PlanError if the user's password cannot be changed. `holdings` are by node id."""
     names = {member.node_id: member.name for member in snapshot.members}
     lacking = [names[node] for node, holding in holdings.items() if holding.passwords is None]
-    phrases = _WATCHED if isinstance(snapshot, WatchedSnapshot) else _CLUSTER
+    phrases = _WATCHED if snapshot.has_sentinels else _CLUSTER
     if not holdings:
         raise SilentError("no node answers")
     if len(lacking) == len(holdings):

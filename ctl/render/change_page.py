@@ -11,8 +11,7 @@ from ctl.render import html
 from ctl.render.change import cost
 from ctl.render.formatting import duration, memory
 from ctl.render.html import Html
-from ctl.snapshot import ClusterSnapshot
-from ctl.watch.plan.events import owners
+from ctl.snapshot import ClusterSnapshot, owners
 
 STEPS = 200
 

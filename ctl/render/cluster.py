@@ -4,19 +4,18 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Literal, TypeAlias
 
 from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from ctl.dashboard.plan.hot_spots import CostlyKey
 from ctl.plan.check import Condition, condition, condition_by, lasting
 from ctl.plan.findings.finding import Finding
 from ctl.plan.proxy import proxy_urls
 from ctl.render.formatting import health, memory, plural, primary_of, state_of, urgency
 from ctl.snapshot import ClusterSnapshot, Member
-from ctl.text import listed, name_of, one_line, shortened, span
+from ctl.text import listed, one_line, shortened, span
 from gossip.slots import SLOT_COUNT, SlotSet
 
 if TYPE_CHECKING:
@@ -30,9 +29,12 @@ NUMBERS = ("Keys", "Memory", "Epoch", "Pid", "Share", "Mean", "Without TTL")
 STYLES = {"ok": "green", "suspected": "yellow", "fail": "red", "failed": "red", "unreachable": "red"}
 CONDITION_STYLES = {"ok": "green", "warning": "yellow", "error": "red", "fail": "red"}
 SEVERITY_STYLES = {"error": "red", "warning": "yellow", "info": "cyan"}
+Headline: TypeAlias = Text
 
 
-def summary(snapshot: ClusterSnapshot, known: Sequence[Finding] = (), label: Condition | None = None) -> Text:
+def summary(
+    snapshot: ClusterSnapshot, known: Sequence[Finding] = (), label: Condition | None = None
+) -> Headline:
     """`cluster error · 3 primaries, 2 replicas, 1 failed · 16384 of 16384 slots · epoch 6`.
 
     Unless given, `label` is derived from the most serious finding, including the `known` ones.
@@ -155,29 +157,6 @@ def _node_row(member: Member, id_length: int) -> list[Text]:
         Text(member.view.info.get("process_id", "") if member.view else ""),
         Text(member.server),
     ]
-
-
-def print_costly_keys(console: Console, snapshot: ClusterSnapshot, keys: Sequence[CostlyKey]) -> None:
-    """Prints the most expensive keys. A cost that the node did not report is left empty."""
-    if not keys:
-        console.print("No command touched a key meanwhile.")
-        return
-    rows = []
-    for key in keys:
-        node = snapshot.member(key.node_id)
-        cpu = "" if key.cpu_percent is None else f"{key.cpu_percent:.2g} %"
-        traffic = "" if key.bytes_per_s is None else f"{memory(round(key.bytes_per_s))}/s"
-        name = node.name if node else key.node_id[:8]
-        rows.append(
-            [
-                Text(name_of(key.name)),
-                Text("?" if key.slot is None else str(key.slot)),
-                Text(name),
-                Text(cpu),
-                Text(traffic),
-            ]
-        )
-    print_fitting(console, ("Key", "Slot", "Node", "Core", "Traffic"), rows, droppable=("Slot",))
 
 
 def print_layout(console: Console, layout: Layout) -> None:

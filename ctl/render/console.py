@@ -5,26 +5,18 @@ All terminal control characters are escaped here, except rich's own colour codes
 
 from __future__ import annotations
 
-import re
 import sys
 from typing import TYPE_CHECKING
 
 import click
 
+from ctl.render.program_name import as_typed
 from ctl.text import shown
 
 if TYPE_CHECKING:
     from rich.console import Console
 
 PIPE_WIDTH = 10_000
-PROGRAM = re.compile(r"^ctl(?=: )|(?<![\w/.-])ctl(?= (?:cluster|sentinel|drill|simulate|node|completion)\b)")
-"""The program's name before a message, or in a command that a hint suggests."""
-
-
-def as_typed(text: str) -> str:
-    """Hints are written with `ctl`; this names the command `shoal` if the user typed that."""
-    ctx = click.get_current_context(silent=True)
-    return PROGRAM.sub("shoal", text) if ctx and ctx.find_root().info_name == "shoal" else text
 
 
 def say(text: str, *, err: bool = False) -> None:

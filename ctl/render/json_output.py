@@ -5,13 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TypeAlias
 
-from ctl.dashboard.plan.hot_spots import CostlyKey
-from ctl.memory.plan import MemoryScan
 from ctl.plan.findings.finding import Finding
 from ctl.plan.proxy import proxy_urls
 from ctl.render.formatting import health
 from ctl.snapshot import ClusterSnapshot, Member
-from ctl.text import json_text, name_of
+from ctl.text import json_text
 from gossip.slots import SLOT_COUNT, SlotSet, database_slot
 
 Json: TypeAlias = "str | int | float | bool | Sequence[Json] | Mapping[str, Json] | None"
@@ -19,22 +17,6 @@ Json: TypeAlias = "str | int | float | bool | Sequence[Json] | Mapping[str, Json
 
 def text(document: Json) -> str:
     return json_text(document, indent=2)
-
-
-def costly_key(snapshot: ClusterSnapshot, key: CostlyKey) -> dict[str, Json]:
-    node = snapshot.member(key.node_id)
-    return {
-        "key": name_of(key.name),
-        "slot": key.slot,
-        "node": key.node_id,
-        "address": str(node.address) if node and node.address else None,
-        "cpu_percent": None if key.cpu_percent is None else round(key.cpu_percent, 3),
-        "bytes_per_s": None if key.bytes_per_s is None else round(key.bytes_per_s),
-    }
-
-
-def sample(scan: MemoryScan) -> dict[str, Json]:
-    return {"sampled_keys": scan.total.keys, "total_keys": scan.total_keys, "all_keys_sampled": scan.complete}
 
 
 def member(node: Member) -> dict[str, Json]:

@@ -8,7 +8,7 @@ from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
 from rich.text import Span, Text
 
-from ctl.render.console import PROGRAM, as_typed
+from ctl.render.program_name import PROGRAM, as_typed
 from ctl.text import shown
 
 

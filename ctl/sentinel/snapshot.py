@@ -15,12 +15,10 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
-from ctl.snapshot import Address, ClusterSnapshot, Member, NodeLine, NodeView
+from ctl.snapshot import SENTINEL, Address, ClusterSnapshot, Member, NodeLine, NodeView
 from gossip.slots import SlotSet
 
 Fields = Mapping[str, str]
-SENTINEL = "sentinel"
-"""The flag that marks a member of a `WatchedSnapshot` as a sentinel."""
 
 
 def address_of(fields: Fields) -> Address:
@@ -134,6 +132,14 @@ class WatchedSnapshot(ClusterSnapshot):
             for view in snapshot.sentinels
         ]
         return cls((*servers.views, *views), {**servers.unreachable, **snapshot.silent}, watched=snapshot)
+
+    @property
+    def has_sentinels(self) -> bool:
+        return True
+
+    @property
+    def without_sentinels(self) -> ClusterSnapshot:
+        return self.watched.servers
 
     @property
     def program(self) -> str:

@@ -22,8 +22,8 @@ from ctl.render import json_output
 from ctl.render.cluster import STYLES, summary
 from ctl.render.formatting import health, memory, plural, primary_of, state_of, urgency
 from ctl.render.json_output import Json
-from ctl.snapshot import ClusterSnapshot, Member
-from ctl.watch.plan.events import Happening, Moving, Sample, lag_bytes, ops_per_s
+from ctl.snapshot import ClusterSnapshot, Member, lag_bytes
+from ctl.watch.plan.events import Happening, Moving, Sample, ops_per_s
 from gossip.slots import SLOT_COUNT
 
 LETTERS = string.ascii_uppercase + string.ascii_lowercase + string.digits

@@ -23,8 +23,8 @@ from pathlib import Path
 
 from ctl.backup.plan.backup import DAMAGED, MANIFEST, NAME_A_BACKUP, BackupError, Manifest, from_json, to_json
 from ctl.errors import CtlError, UsageError
+from ctl.execute.rdb import READ_BYTES
 
-READ_BYTES = 1 << 20
 _MANIFEST_BYTES_MAX = 64 << 20
 _partial = re.compile(r"\..+\.partial-[0-9a-f]{8}").fullmatch
 

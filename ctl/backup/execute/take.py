@@ -21,7 +21,7 @@ from typing import TypeVar
 
 import trio
 
-from ctl.backup.execute.files import READ_BYTES, Growing, new_directory
+from ctl.backup.execute.files import Growing, new_directory
 from ctl.backup.plan.backup import (
     KEPT_SETTINGS,
     UNSHARDED,
@@ -37,11 +37,11 @@ from ctl.backup.plan.backup import (
     format_of,
     slots_text,
 )
-from ctl.errors import CtlError, UnreachableError
-from ctl.execute.fleet import Credentials, Fleet, concurrently, primary_exception
-from ctl.execute.gather import gather, refused
-from ctl.execute.rdb import Cutter, Entry, Library
-from ctl.execute.replication_link import Link, open_link
+from ctl.errors import CtlError
+from ctl.execute.fleet import Credentials, Fleet, concurrently
+from ctl.execute.gather import gather
+from ctl.execute.rdb import READ_BYTES, Cutter, Entry, Library
+from ctl.execute.replication_link import Link, naming, open_link
 from ctl.execute.settings import current_settings
 from ctl.execute.users import shared_users
 from ctl.inspection import user_digest
@@ -49,8 +49,6 @@ from ctl.plan.engines import replica_version
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count, listed
 from gossip.slots import SlotSet
-from node.formats.rdb.errors import RdbError
-from node.resp.client import LinkError, ReplyError
 
 SHOW_EVERY_S = 0.1
 Read = TypeVar("Read")
@@ -175,7 +173,7 @@ async def _open_all(
 
     async def ask(number: int, source: Source) -> None:
         version = replica_version(source.giver.server)  # to get its native format
-        with naming(source.address):
+        with naming(source.address, NOTHING_KEPT):
             link = await open_link(fleet, source.address, timeout_s=timeout_s, version=version)
         stack.push_async_callback(link.aclose)
         takers[number] = Taker(source, link, number, trio.current_time())
@@ -206,7 +204,7 @@ class Taker:
         address = self.source.address
         file = Growing(directory / self._file)
         try:
-            with naming(address):
+            with naming(address, NOTHING_KEPT):
                 await self._link.begin()
                 if self._link.size_bytes is not None:
                     meter.size_total = (meter.size_total or 0) + self._link.size_bytes
@@ -274,29 +272,6 @@ class Taker:
             took_ms=round((trio.current_time() - self.cut_at) * 1000),
             settings=settings.get(giver.node_id, {}) | ({UNSHARDED: "yes"} if self._has_unsharded else {}),
         )
-
-
-class naming:  # noqa: N801  a context manager that reads like a word
-    """Turns a link's errors into a CtlError that names the node."""
-
-    def __init__(self, address: Address, hint: str = NOTHING_KEPT) -> None:
-        self._address = address
-        self._hint = hint
-
-    def __enter__(self) -> None:
-        return None
-
-    def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
-        if isinstance(error, BaseExceptionGroup):
-            error = primary_exception(error)
-        if isinstance(error, LinkError):
-            raise UnreachableError(
-                f"lost the connection to {self._address} before all data was read: {error.reason}", self._hint
-            ) from error
-        if isinstance(error, ReplyError):
-            raise refused(self._address, "to send a snapshot", error) from error
-        if isinstance(error, RdbError):
-            raise CtlError(f"the snapshot of {self._address} cannot be read: {error}") from error
 
 
 def _notes(snapshot: ClusterSnapshot, takers: list[Taker]) -> list[str]:

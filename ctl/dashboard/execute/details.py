@@ -9,7 +9,7 @@ from functools import partial
 
 import trio
 
-from ctl.dashboard.plan.hot_spots import LISTED, BusySlot, CostlyKey, SlotLoads, busiest_slots, costliest
+from ctl.dashboard.plan.hot_spots import LISTED, BusySlot, SlotLoads, busiest_slots
 from ctl.doctor.execute import examination_of
 from ctl.doctor.plan.facts import Examination
 from ctl.errors import CtlError
@@ -18,6 +18,7 @@ from ctl.execute.gather import gather
 from ctl.execute.inspection import inspection_of
 from ctl.execute.slots.estimate import slot_stats
 from ctl.hot_keys.execute import track
+from ctl.hot_keys.plan import CostlyKey, costliest
 from ctl.inspection import Inspection
 from ctl.memory.plan import MemoryScan
 from ctl.snapshot import ClusterSnapshot, Member

@@ -5,8 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from ctl.plan.change import Change
-from ctl.snapshot import ClusterSnapshot
-from ctl.watch.plan.events import owners
+from ctl.snapshot import ClusterSnapshot, owners
 from gossip.slots import SlotSet
 
 

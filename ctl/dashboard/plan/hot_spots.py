@@ -1,13 +1,12 @@
-"""Where the load of a cluster is: its busiest or fullest slots, its costliest keys, its slow commands."""
+"""Where the load of a cluster is: its busiest or fullest slots, and its slow commands."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from ctl.doctor.plan.facts import Examination, SlowCommand
 from ctl.snapshot import Member
-from gossip.slots import slot_in
 
 LISTED = 10
 SLOW_LISTED = 50
@@ -23,37 +22,6 @@ class BusySlot:
     node_id: str
     keys: int
     cpu_percent: float | None
-
-
-@dataclass(frozen=True, slots=True)
-class CostlyKey:
-    """A tracked key's cost: its share of a core, and the bytes of its requests and replies. A figure is None
-    if the node did not report it because other keys cost more. `db` is the unsharded database that has the
-    key, 0 for a sharded one, and None if that is not known.
-    """
-
-    node_id: str
-    name: bytes
-    cpu_percent: float | None
-    bytes_per_s: float | None
-    db: int | None = 0
-
-    @property
-    def slot(self) -> int | None:
-        return None if self.db is None else slot_in(self.db, self.name, has_unsharded=True)
-
-
-def costliest(
-    tracked: Mapping[str, Iterable[CostlyKey]], most: int, *, by_traffic: bool = False
-) -> tuple[CostlyKey, ...]:
-    """The keys, across all nodes, with the most CPU time or the most traffic."""
-    keys = [key for found in tracked.values() for key in found]
-
-    def rank(key: CostlyKey) -> tuple[float, float, bytes]:
-        costs = (-(key.cpu_percent or 0), -(key.bytes_per_s or 0))
-        return (*(reversed(costs) if by_traffic else costs), key.name)
-
-    return tuple(sorted(keys, key=rank)[:most])
 
 
 def busiest_slots(

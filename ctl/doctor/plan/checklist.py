@@ -16,10 +16,11 @@ from collections.abc import Callable, Iterator
 from typing import TypeAlias
 
 from ctl.doctor.plan import load
-from ctl.doctor.plan.facts import Examination, everywhere, ids, info, number, size
+from ctl.doctor.plan.facts import Examination, everywhere, ids, info, number
 from ctl.plan.durable import CONFIRMED
 from ctl.plan.findings import backups, logins, nodes, replication, streams
 from ctl.plan.findings.finding import SEVERITIES, Check, Finding
+from ctl.plan.sizes import size
 from ctl.snapshot import Member
 
 __all__ = ["LOOKS", "diagnose"]

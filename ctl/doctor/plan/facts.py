@@ -15,11 +15,6 @@ from ctl.plan.findings.finding import names
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import listed
 
-KIB = 1024
-MIB = 1024 * KIB
-GIB = 1024 * MIB
-UNITS = (("bytes", 1), ("KiB", KIB), ("MiB", MIB))
-
 
 @dataclass(frozen=True, slots=True)
 class SlowCommand:
@@ -109,10 +104,3 @@ def everywhere(examination: Examination, members: list[Member]) -> str:
     if len(members) > 1 and len(members) == len(list(examination.answering())):
         return "all nodes"
     return names(members, limit=4)
-
-
-def size(byte_count: float) -> str:
-    """`912 KiB`, `1.5 GiB`."""
-    unit = next((name for name, limit in UNITS if byte_count < limit * KIB), "GiB")
-    amount = byte_count / dict(UNITS).get(unit, GIB)
-    return f"{amount:.0f} {unit}" if amount >= 100 or unit == "bytes" else f"{amount:.1f} {unit}"

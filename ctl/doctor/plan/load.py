@@ -10,18 +10,10 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Literal
 
-from ctl.doctor.plan.facts import (
-    MIB,
-    Examination,
-    everywhere,
-    ids,
-    info,
-    number,
-    per_node,
-    size,
-)
+from ctl.doctor.plan.facts import Examination, everywhere, ids, info, number, per_node
 from ctl.memory.plan import BIG_KEY_BYTES, HOT_FREQUENCY
 from ctl.plan.findings.finding import Finding, count
+from ctl.plan.sizes import MIB, size
 from ctl.snapshot import Member
 
 MEMORY_SHARE = 0.8

@@ -8,7 +8,7 @@ use for the primary, and marks which nodes are sentinels.
     DIR/7000/node.log        its log
     DIR/ctl-journal/         journals of changes, see ctl.execute.journal
     DIR/authorities.crt      both certificate authorities, while one replaces the other
-    DIR/trial/               a program that is tried before an upgrade, see ctl.execute.local.trial
+    DIR/trial/               a program that is tried before an upgrade, see ctl.execute.upgrade_trial
     DIR/7000/…               whatever the node keeps: nodes.conf, dump.rdb, appendonlydir
 
 The record is written before anything is started and again after each start, so running processes can be found

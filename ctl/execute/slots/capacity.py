@@ -6,9 +6,9 @@ from collections.abc import Sequence
 
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
+from ctl.execute.gather import view_of
 from ctl.execute.slots.estimate import costs_of
 from ctl.execute.slots.slot_move import Command
-from ctl.execute.steps import view_of
 from ctl.plan.capacity import REMEDY, Capacity, limited_nodes, shortages
 from ctl.plan.change import Attach, Move, Step
 from ctl.snapshot import Address, ClusterSnapshot, NodeView, parse_info

@@ -16,9 +16,8 @@ from ctl.explain.plan.slot import Explanation, Statement
 from ctl.inspection import Inspection
 from ctl.plan.findings.finding import count, names, role
 from ctl.plan.findings.streams import stream_error
-from ctl.snapshot import Member, NodeLine, NodeView
+from ctl.snapshot import Member, NodeLine, NodeView, lag_bytes
 from ctl.text import shortened
-from ctl.watch.plan.events import lag_bytes
 
 DEFAULT_NODE_TIMEOUT_MS = 15_000
 DEFAULT_VALIDITY_FACTOR = 10

@@ -14,9 +14,8 @@ from ctl.inspection import Inspection
 from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import count, names
 from ctl.plan.unsharded import databases_in
-from ctl.snapshot import ClusterSnapshot, Member
+from ctl.snapshot import ClusterSnapshot, Member, lag_bytes
 from ctl.text import name_of
-from ctl.watch.plan.events import lag_bytes
 from gossip.slots import SLOT_COUNT, SlotSet, crc16, database_slot, key_slot, slot_in
 
 Tone = Literal["plain", "good", "bad"]

@@ -19,11 +19,11 @@ from ctl.backup.execute.restore.load import Functions
 from ctl.backup.plan.restore import CHOOSE_DATABASE, Databases, Outcome
 from ctl.errors import CtlError
 from ctl.execute.lock import KEY
-from ctl.importing import plan as rules
 from ctl.importing.execute.journal import ImportJournal
 from ctl.importing.execute.target import DatabaseReplacedError, LiveTarget, ResyncError
-from ctl.importing.plan import Argv, CommandInfo, title_of
 from ctl.sources.execute.keys import Keys
+from ctl.sources.plan import stream as rules
+from ctl.sources.plan.stream import Argv, CommandInfo, title_of
 from node.resp.client import Reply, ReplyError
 
 _FATAL_ERRORS = ("OOM", "NOPERM", "NOREPLICAS", "MISCONF")

@@ -28,10 +28,10 @@ from ctl.execute.routes import CALL_TIMEOUT_S, Answer, Routes
 from ctl.importing.execute.footprint import Footprint
 from ctl.importing.execute.run import Order, read_servers, require_commands
 from ctl.importing.execute.users import copy_users, give_user
-from ctl.importing.plan import Origin
 from ctl.plan.optional_types import command_for
 from ctl.snapshot import Address
 from ctl.sources.execute.keys import commands_of
+from ctl.sources.plan.origin import Origin
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.foreign import CODES
 from node.formats.rdb.search import Argv

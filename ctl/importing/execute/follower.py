@@ -20,16 +20,15 @@ from functools import partial
 
 import trio
 
-from ctl.backup.execute.files import READ_BYTES
 from ctl.backup.execute.restore.compaction_rules import is_series
 from ctl.backup.execute.restore.load import BATCH_KEYS, Loader, Reading
-from ctl.backup.execute.take import Meter, naming
+from ctl.backup.execute.take import Meter
 from ctl.backup.plan.restore import Outcome
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import refused
-from ctl.execute.rdb import Entry
-from ctl.execute.replication_link import CAPABILITIES, open_link
+from ctl.execute.rdb import READ_BYTES, Entry
+from ctl.execute.replication_link import CAPABILITIES, naming, open_link
 from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.apply import Applier, Database, Destination
 from ctl.importing.execute.run import Order, knows_deadlines

@@ -24,8 +24,8 @@ import msgpack
 from ctl.backup.plan.selection import Selection
 from ctl.errors import CtlError
 from ctl.execute.journal import state_directory
-from ctl.importing.plan import Origin
 from ctl.snapshot import ClusterSnapshot
+from ctl.sources.plan.origin import Origin
 
 FORMAT = 1
 SUFFIX = ".import"

@@ -36,10 +36,11 @@ from ctl.importing.execute.journal import ImportJournal
 from ctl.importing.execute.run import Order, look_at_server, offsets_of
 from ctl.importing.execute.target import DatabaseReplacedError, LiveLoader, LiveTarget, ResyncError
 from ctl.importing.execute.users import copy_users
-from ctl.importing.plan import RESUME, Origin
+from ctl.importing.plan import RESUME
 from ctl.plan.findings.imports import EXPIRY_ON
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.sources.execute.keys import commands_of
+from ctl.sources.plan.origin import Origin
 from ctl.text import count, listed, name_of
 from ctl.verify.execute.comparison import Comparison
 from ctl.verify.execute.run import Verification, comparing

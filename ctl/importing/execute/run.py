@@ -1,6 +1,6 @@
 """Imports keys into a cluster: from a file, or from a server or cluster that keeps serving.
 
-    files    `ctl.importing.execute.file`
+    files    `ctl.sources.execute.files`
     copy     a snapshot of each source, streamed into the cluster as it comes
     scan     SCAN, DUMP and PTTL, for servers that do not allow replication
     live     `ctl.importing.execute.live`
@@ -12,8 +12,8 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -21,7 +21,7 @@ import trio
 
 from ctl.backup.execute.restore.load import Functions, Loader, Reading, libraries_in
 from ctl.backup.execute.restore.run import Into, databases_of, stoppable, target_of
-from ctl.backup.execute.take import Meter, naming
+from ctl.backup.execute.take import Meter
 from ctl.backup.plan.backup import Transfer, changed, choose_sources
 from ctl.backup.plan.restore import Databases, Outcome, Restore
 from ctl.backup.plan.selection import Selection
@@ -29,20 +29,22 @@ from ctl.errors import CtlError, UnreachableError
 from ctl.execute.call import call_each
 from ctl.execute.context import primary_addresses
 from ctl.execute.fleet import Credentials, Fleet, concurrently
-from ctl.execute.gather import NO_PASSWORD, gather, hint_for, refused
+from ctl.execute.gather import gather, hint_for, refused
 from ctl.execute.rdb import Entry, Library, kind_in
-from ctl.execute.replication_link import open_link
+from ctl.execute.replication_link import naming, open_link
 from ctl.importing.execute.cutover import SourceWrites, refusing, replicas_of
 from ctl.importing.execute.journal import ImportJournal
 from ctl.importing.execute.optional_types import count_rare, rare_at
 from ctl.importing.execute.users import copy_users, source_users
-from ctl.importing.plan import CommandInfo, Mode, Origin, plan_import
+from ctl.importing.plan import Mode, plan_import
 from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.plan.optional_types import command_for
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
 from ctl.sources.execute.defaults import check_defaults
 from ctl.sources.execute.keys import commands_of
+from ctl.sources.plan.origin import Origin
+from ctl.sources.plan.stream import CommandInfo
 from ctl.text import count, name_of
 from node.resp.client import Client, LinkError, Reply, ReplyError
 
@@ -50,18 +52,6 @@ SCAN_KEYS = 500
 SENTINEL_CHANNEL = "__sentinel__:hello"
 NO_INDEXES = "--scan does not copy search indexes: create them again with FT.CREATE"
 GO_ON = "To continue, import again with --skip-existing or --replace."
-SOURCE_HINTS = {
-    "NOAUTH": "Give --source-password (and --source-user), or set SHOAL_SOURCE_PASSWORD.",
-    "WRONGPASS": "Check --source-user and --source-password (or SHOAL_SOURCE_USER, SHOAL_SOURCE_PASSWORD).",
-    NO_PASSWORD: "The source has no password: leave --source-password out, or unset SHOAL_SOURCE_PASSWORD.",
-    "connection refused": "Check the source's address, and that it is running.",
-}
-"""Hints, keyed by a substring of the error's text."""
-SOURCE_TLS_HINTS = {"no answer": "Check the address. If this is not a TLS port, leave --source-tls out."}
-SOURCE_PLAIN_HINTS = {
-    "no answer": "Check the source's address, and that no firewall is in the way.",
-    "closed the connection": "If this is the source's TLS port, give --source-tls.",
-}
 _REPLICATING = ("REPLCONF capa eof", "PSYNC ? -1")
 _READING = ("SCAN 0", "DUMP key")
 _NEEDED_AT_SOURCE = {
@@ -99,17 +89,6 @@ class Order:
     @property
     def first_db(self) -> int:
         return min((db for db, _ in self.selection.databases), default=0)
-
-
-@contextmanager
-def at_source(credentials: Credentials) -> Iterator[None]:
-    """Errors in this block come from the source, so their hints name its options, not the cluster's."""
-    try:
-        yield
-    except CtlError as error:
-        hints = SOURCE_HINTS | (SOURCE_TLS_HINTS if credentials.tls else SOURCE_PLAIN_HINTS)
-        error.hint = next((hint for sign, hint in hints.items() if sign in error.text), error.hint)
-        raise
 
 
 async def look_at_server(order: Order, node: Address) -> Origin:

@@ -13,10 +13,10 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather, some_are_silent
 from ctl.execute.routes import Routes
 from ctl.execute.users import give_users, save, users_of
-from ctl.importing.plan import Origin
 from ctl.inspection import user_digest
 from ctl.plan.users import shared
 from ctl.snapshot import Address, server_name
+from ctl.sources.plan.origin import Origin
 from ctl.text import listed
 
 

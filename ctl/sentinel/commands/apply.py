@@ -8,8 +8,9 @@ from typing import Any
 import click
 
 from ctl.commands.apply import read_plan
-from ctl.commands.change import Terms, ask_and_run, watched_run_options
+from ctl.commands.change import ask_and_run
 from ctl.commands.common import Verb
+from ctl.sentinel.commands.change import SentinelTerms, watched_run_options
 
 
 @click.command("apply", cls=Verb, example="ctl sentinel apply plan.json")
@@ -21,4 +22,4 @@ def command(plan: Path, **options: Any) -> None:
     The plan is refused, and nothing changed, if it was made for other sentinels, if servers, sentinels or
     roles have changed since, or if the file is damaged or of another version.
     """
-    ask_and_run(read_plan(plan), Terms.of_watched(options))
+    ask_and_run(read_plan(plan), SentinelTerms.of(options))

@@ -14,6 +14,7 @@ from ctl.inspection import Inspection
 from ctl.sentinel.commands.common import sentinel_target, watch_options
 from ctl.sentinel.execute.gather import Watch
 from ctl.sentinel.plan.check import check
+from ctl.sentinel.render import document, summary
 from ctl.sentinel.snapshot import SentinelSnapshot, WatchedSnapshot
 
 
@@ -31,7 +32,7 @@ def command(fail_on: str, as_json: bool, **options: Any) -> None:
     where = sentinel_target(options)
     snapshot, inspection = run(lambda: _inspect(where.watch))
     findings = [*check(snapshot, inspection), *unfinished_findings(where.local, WatchedSnapshot.of(snapshot))]
-    report_findings(snapshot, findings, fail_on=fail_on, as_json=as_json, facts={})
+    report_findings(summary(snapshot), findings, fail_on=fail_on, as_json=as_json, facts=document(snapshot))
 
 
 async def _inspect(watch: Watch) -> tuple[SentinelSnapshot, Inspection]:

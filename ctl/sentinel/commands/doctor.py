@@ -12,11 +12,11 @@ from ctl.doctor.commands import sample_option
 from ctl.doctor.execute import examination_of
 from ctl.doctor.plan.facts import Examination
 from ctl.execute.inspection import inspection_of
-from ctl.memory.render import coverage
-from ctl.render import json_output
+from ctl.memory.render import coverage, sample_document
 from ctl.sentinel.commands.common import sentinel_target, watch_options
 from ctl.sentinel.execute.gather import Watch
 from ctl.sentinel.plan.check import diagnose
+from ctl.sentinel.render import document, summary
 from ctl.sentinel.snapshot import SentinelSnapshot
 
 
@@ -36,12 +36,11 @@ def command(fail_on: str, sample: int | None, as_json: bool, **options: Any) -> 
     where = sentinel_target(options)
     snapshot, examination = run(lambda: _examine(where.watch, sample))
     report_findings(
-        snapshot,
+        summary(snapshot),
         diagnose(snapshot, examination),
         fail_on=fail_on,
         as_json=as_json,
-        facts=json_output.sample(examination.scan),
-        advice=True,
+        facts=sample_document(examination.scan) | document(snapshot),
         footer=f"{coverage(examination.scan)} sampled",
     )
 

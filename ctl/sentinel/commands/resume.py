@@ -6,9 +6,9 @@ from typing import Any
 
 import click
 
-from ctl.commands.change import Terms, watched_run_options
 from ctl.commands.common import Verb
 from ctl.commands.resume import go_on
+from ctl.sentinel.commands.change import SentinelTerms, watched_run_options
 
 
 @click.command("resume", cls=Verb, example="ctl sentinel resume")
@@ -18,4 +18,4 @@ def command(**options: Any) -> None:
 
     Follows the journal of the ctl that started the change.
     """
-    go_on(Terms.of_watched(options))
+    go_on(SentinelTerms.of(options))

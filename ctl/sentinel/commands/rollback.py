@@ -6,9 +6,9 @@ from typing import Any
 
 import click
 
-from ctl.commands.change import Terms, watched_run_options
 from ctl.commands.common import Verb
 from ctl.commands.rollback import undo
+from ctl.sentinel.commands.change import SentinelTerms, watched_run_options
 
 
 @click.command("rollback", cls=Verb, example="ctl sentinel rollback")
@@ -18,4 +18,4 @@ def command(**options: Any) -> None:
 
     Steps are undone in reverse order.
     """
-    undo(Terms.of_watched(options))
+    undo(SentinelTerms.of(options))

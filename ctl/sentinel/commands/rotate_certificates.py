@@ -6,9 +6,9 @@ from typing import Any
 
 import click
 
-from ctl.commands.change import Terms, watched_change_options
 from ctl.commands.common import Verb
 from ctl.commands.rotate_certificates import certificate_options, rotate
+from ctl.sentinel.commands.change import SentinelTerms, watched_change_options
 
 
 @click.command(
@@ -35,4 +35,4 @@ def command(
 
     The files must be on the machines of servers and sentinels, at the same paths on all of them.
     """
-    rotate(Terms.of_watched(options), (certificate, key), authority, both, sentinels=only is None)
+    rotate(SentinelTerms.of(options), (certificate, key), authority, both, sentinels=only is None)

@@ -8,8 +8,8 @@ from typing import NamedTuple
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import refused
-from ctl.importing.plan import Argv, CommandInfo, command_table, title_of
 from ctl.snapshot import Address
+from ctl.sources.plan.stream import Argv, CommandInfo, command_table, title_of
 from node.resp.client import Reply, ReplyError
 
 TIMEOUT_S = 30.0

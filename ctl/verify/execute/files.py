@@ -20,8 +20,8 @@ from ctl.backup.plan.backup import MANIFEST, Ownership, Transfer
 from ctl.backup.plan.selection import EVERYTHING
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
-from ctl.importing.execute.file import files_of, look_at_files
 from ctl.sources.execute.defaults import defaults_of
+from ctl.sources.execute.files import files_of, look_at_files
 from ctl.verify.execute.reading import read_definitions
 from ctl.verify.execute.run import Verification
 from ctl.verify.execute.side import Cluster, Server, open_cluster, open_server

@@ -14,8 +14,8 @@ from ctl.backup.plan.selection import EVERYTHING, Selection
 from ctl.errors import CtlError, UsageError
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather, some_are_silent
-from ctl.importing.execute.run import at_source
 from ctl.snapshot import Address
+from ctl.sources.execute.hints import at_source
 from ctl.text import listed
 from ctl.verify.execute.comparison import Comparison
 from ctl.verify.execute.side import Cluster, Info, Server, open_cluster, open_server, open_source

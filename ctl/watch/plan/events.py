@@ -13,7 +13,7 @@ from typing import Literal
 
 from ctl.inspection import SlotMigration
 from ctl.plan.findings.finding import Finding, count, role
-from ctl.snapshot import ClusterSnapshot, Member, poll_period_s
+from ctl.snapshot import ClusterSnapshot, Member, owners, poll_period_s
 from ctl.text import shortened
 from gossip.slots import SlotSet
 
@@ -87,16 +87,6 @@ def ops_per_s(before: Sample | None, now: Sample, member: Member) -> float | Non
     counts = [int(view.info.get("total_commands_processed", "0")) for view in (earlier.view, member.view)]
     elapsed_s = now.clock_s - before.clock_s
     return max(0.0, (counts[1] - counts[0]) / elapsed_s) if elapsed_s > 0 else None
-
-
-def lag_bytes(snapshot: ClusterSnapshot, member: Member) -> int | None:
-    """How many bytes of its primary's stream a replica has not received yet. The two are not queried at the
-    same instant, so on a busy primary this includes writes made in between.
-    """
-    primary = snapshot.member(member.line.primary_id or "")
-    if primary is None or primary.replication_offset is None or member.replication_offset is None:
-        return None
-    return max(0, primary.replication_offset - member.replication_offset)
 
 
 def events(before: Sample, now: Sample) -> list[Happening]:
@@ -186,17 +176,6 @@ def _owners(before: Sample, now: Sample) -> Iterator[Happening]:
             yield Happening("slots", text, (new,))
     if lost := now.snapshot.uncovered - before.snapshot.uncovered:
         yield Happening("slots", f"{count(len(lost), 'slot')} without owner: {shortened(lost, 3)}")
-
-
-def owners(snapshot: ClusterSnapshot) -> dict[str, SlotSet]:
-    """Slots by owner. The higher epoch wins a conflict, since a returning node still claims its old slots."""
-    owned: dict[str, SlotSet] = {}
-    taken = SlotSet()
-    for member in sorted(snapshot.primaries, key=lambda member: -member.line.config_epoch):
-        if slots := member.line.slots - taken:
-            owned[member.node_id] = slots
-            taken |= slots
-    return owned
 
 
 def _moves(before: Sample, now: Sample) -> Iterator[Happening]:

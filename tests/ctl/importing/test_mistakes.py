@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from ctl.backup.commands import check
-from ctl.importing.execute import file
+from ctl.sources.execute import files
 
 
 @pytest.fixture
@@ -96,7 +96,7 @@ def test_ctrl_c_while_files_are_checked_ends_it(
             arguments[-1](1)
         pytest.fail("it was not stopped")
 
-    monkeypatch.setattr(file, "read_files", endless)
+    monkeypatch.setattr(files, "read_files", endless)
     monkeypatch.setattr(check, "verify", endless)
     assert "interrupted" in target("import", str(saved), "--yes", status=130)
     assert "interrupted" in target("restore", str(tmp_path / "backup"), "--yes", status=130)

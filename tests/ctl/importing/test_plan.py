@@ -8,17 +8,10 @@ import pytest
 
 from ctl.backup.plan.restore import Databases
 from ctl.backup.plan.selection import EVERYTHING, Selection
-from ctl.importing.plan import (
-    CommandInfo,
-    Origin,
-    check_commands,
-    command_table,
-    databases,
-    plan_import,
-    pop_and_push,
-    split,
-)
+from ctl.importing.plan import plan_import
 from ctl.plan.steps import PlanError
+from ctl.sources.plan.origin import Origin
+from ctl.sources.plan.stream import CommandInfo, check_commands, command_table, databases, pop_and_push, split
 
 THREE = Selection(databases=((3, 0),))
 

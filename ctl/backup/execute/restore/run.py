@@ -15,7 +15,6 @@ from pathlib import Path
 
 import trio
 
-from ctl.backup.execute.files import READ_BYTES
 from ctl.backup.execute.restore.load import Functions, Loader, Reading
 from ctl.backup.execute.take import Meter
 from ctl.backup.plan.backup import BackupError, Manifest, Ownership, Transfer
@@ -27,6 +26,7 @@ from ctl.execute.databases import database_count
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import gather
 from ctl.execute.lock import locked
+from ctl.execute.rdb import READ_BYTES
 from ctl.execute.routes import Routes
 from ctl.execute.users import shared_users
 from ctl.snapshot import Address, ClusterSnapshot

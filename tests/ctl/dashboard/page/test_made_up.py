@@ -16,8 +16,8 @@ from ctl.dashboard.execute.access import AccessControl
 from ctl.dashboard.execute.details import Closer
 from ctl.dashboard.execute.observer import Observer
 from ctl.dashboard.execute.web import listen, port_of, serve
-from ctl.dashboard.plan.hot_spots import CostlyKey
 from ctl.doctor.plan.facts import Examination, NodeVitals, SlowCommand
+from ctl.hot_keys.plan import CostlyKey
 from ctl.inspection import Inspection, NodeFacts
 from ctl.memory.plan import MemoryScan, ScannedKey
 from ctl.snapshot import ClusterSnapshot

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from ctl.dashboard.plan.hot_spots import SLOW_LISTED, CostlyKey, busiest_slots, costliest, slow_log
+from ctl.dashboard.plan.hot_spots import SLOW_LISTED, busiest_slots, slow_log
 from ctl.doctor.plan.facts import Examination, NodeVitals, SlowCommand
+from ctl.hot_keys.plan import CostlyKey, costliest
 from ctl.inspection import Inspection, NodeFacts
 
 

@@ -6,18 +6,12 @@ from typing import Any
 
 import pytest
 
-from ctl.doctor.plan.facts import (
-    MIB,
-    Examination,
-    LargeCommand,
-    NodeVitals,
-    SlowCommand,
-    size,
-)
+from ctl.doctor.plan.facts import Examination, LargeCommand, NodeVitals, SlowCommand
 from ctl.doctor.plan.load import LOOKS
 from ctl.inspection import Inspection
 from ctl.memory.plan import MemoryScan, ScannedKey
 from ctl.plan.check import Finding
+from ctl.plan.sizes import MIB, size
 
 
 def look(

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from ctl.inspection import SlotMigration
-from ctl.snapshot import ClusterSnapshot
-from ctl.watch.plan.events import Moving, Sample, events, lag_bytes, ops_per_s
+from ctl.snapshot import ClusterSnapshot, lag_bytes
+from ctl.watch.plan.events import Moving, Sample, events, ops_per_s
 from gossip.slots import SlotSet
 
 

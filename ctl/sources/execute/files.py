@@ -1,4 +1,5 @@
-"""Imports keys from files: an RDB file, a single-file AOF, or a multi-part AOF with its manifest.
+"""Reads and checks a data set in files: an RDB file, a single-file AOF, or a multi-part AOF with its
+manifest.
 
 Everything is read before anything is written, so what is missing, damaged or cannot be imported is reported
 first. Commands are replayed on this machine (`ctl.sources.execute.replay`). The cluster gets only the keys
@@ -18,23 +19,18 @@ from functools import partial
 from pathlib import Path
 from typing import IO
 
-import trio
-
-from ctl.backup.execute.files import READ_BYTES
-from ctl.backup.execute.restore.load import Functions, Loader, Reading
-from ctl.backup.execute.restore.run import databases_of, pieces_of, stoppable, target_of, unreadable
+from ctl.backup.execute.restore.run import unreadable
 from ctl.backup.execute.restore.trial import temporary_home
 from ctl.backup.execute.take import Meter
 from ctl.backup.plan.backup import MANIFEST, Transfer
-from ctl.backup.plan.restore import Outcome
 from ctl.backup.plan.selection import Selection
 from ctl.errors import CtlError, UsageError
-from ctl.execute.rdb import Cutter, Entry, Item
-from ctl.importing.execute.run import GO_ON, Order
-from ctl.importing.plan import IGNORED, Argv, Contents, Origin, database, databases
+from ctl.execute.rdb import READ_BYTES, Cutter, Entry, Item
 from ctl.plan.findings.finding import count
 from ctl.plan.optional_types import Rare
 from ctl.sources.execute.replay import replay
+from ctl.sources.plan.origin import Contents, Origin
+from ctl.sources.plan.stream import IGNORED, Argv, database, databases
 from node.formats.aof_manifest import Manifest, ManifestError, parse
 from node.formats.aof_scan import AofFormatError, Batch, Scanner, ends_in_zeros
 from node.formats.rdb.errors import RdbError, RdbTruncatedError
@@ -315,24 +311,3 @@ def _check_format(path: Path, head: bytes) -> None:
             f"{path} is neither an RDB file nor an append-only file",
             "Name a file that a server saved, such as dump.rdb.",
         )
-
-
-async def import_files(order: Order, origin: Origin, on_progress: Callable[[Transfer], None]) -> Outcome:
-    """Raises CtlError with a hint on how to continue."""
-    contents, outcome = origin.contents, Outcome()
-    assert contents is not None
-    async with target_of(order.into, "import") as (routes, target):
-        databases = await databases_of(routes.fleet, target, order.selection)
-        meter = Meter(on_progress, origin.title, contents.snapshot.stat().st_size if contents.snapshot else 0)
-        loader = Loader(routes, order.into.existing, outcome, lambda _, keys: meter.add(0, keys))
-        reading = Reading(loader, Functions(routes, order.into.existing, outcome), databases)
-
-        async def work() -> None:
-            if contents.snapshot:
-                await loader.run(partial(reading.feed, pieces_of(contents.snapshot, meter)))
-
-        await stoppable(work, outcome, GO_ON)
-        outcome.commands, outcome.torn = contents.commands, contents.torn
-        outcome.skipped |= contents.skipped
-        outcome.took_ms = round((trio.current_time() - meter.started) * 1000)
-    return outcome

@@ -17,8 +17,6 @@ from pathlib import Path
 
 import trio
 
-from ctl.backup.execute.files import READ_BYTES
-from ctl.backup.execute.take import naming
 from ctl.errors import CtlError, RevertedError
 from ctl.execute.context import Site
 from ctl.execute.local import cluster as local
@@ -28,8 +26,8 @@ from ctl.execute.local.node_conf import Directive, render
 from ctl.execute.local.node_files import copy_data, data_files, read_directives, translate, users_file
 from ctl.execute.local.reservations import reserved_ports
 from ctl.execute.local.save_state import keep
-from ctl.execute.rdb import Cutter, Entry
-from ctl.execute.replication_link import open_link
+from ctl.execute.rdb import READ_BYTES, Cutter, Entry
+from ctl.execute.replication_link import naming, open_link
 from ctl.plan import proxy
 from ctl.plan.change import Trial
 from ctl.plan.engines import limits_databases, replica_version

@@ -1,0 +1,37 @@
+"""Imports the keys of files that `ctl.sources.execute.files` has read."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+import trio
+
+from ctl.backup.execute.restore.load import Functions, Loader, Reading
+from ctl.backup.execute.restore.run import databases_of, pieces_of, stoppable, target_of
+from ctl.backup.execute.take import Meter
+from ctl.backup.plan.backup import Transfer
+from ctl.backup.plan.restore import Outcome
+from ctl.importing.execute.run import GO_ON, Order
+from ctl.sources.plan.origin import Origin
+
+
+async def import_files(order: Order, origin: Origin, on_progress: Callable[[Transfer], None]) -> Outcome:
+    """Raises CtlError with a hint on how to continue."""
+    contents, outcome = origin.contents, Outcome()
+    assert contents is not None
+    async with target_of(order.into, "import") as (routes, target):
+        databases = await databases_of(routes.fleet, target, order.selection)
+        meter = Meter(on_progress, origin.title, contents.snapshot.stat().st_size if contents.snapshot else 0)
+        loader = Loader(routes, order.into.existing, outcome, lambda _, keys: meter.add(0, keys))
+        reading = Reading(loader, Functions(routes, order.into.existing, outcome), databases)
+
+        async def work() -> None:
+            if contents.snapshot:
+                await loader.run(partial(reading.feed, pieces_of(contents.snapshot, meter)))
+
+        await stoppable(work, outcome, GO_ON)
+        outcome.commands, outcome.torn = contents.commands, contents.torn
+        outcome.skipped |= contents.skipped
+        outcome.took_ms = round((trio.current_time() - meter.started) * 1000)
+    return outcome

@@ -1,0 +1,44 @@
+"""Adapts the options of changes to a primary that sentinels monitor."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from ctl.commands.change import Decorated, Terms, plan_options, timeout_option
+from ctl.commands.common import Target, json_option, yes_option
+from ctl.commands.report_files import html_option
+from ctl.render.json_output import Json
+from ctl.sentinel import render
+from ctl.sentinel.commands.common import sentinel_target, watch_options
+from ctl.sentinel.execute.deployment import WatchedDeployment
+from ctl.sentinel.snapshot import WatchedSnapshot
+from ctl.snapshot import ClusterSnapshot
+
+
+class SentinelTerms(Terms):
+    """The settings of a change to servers and their sentinels."""
+
+    program = WatchedDeployment.program
+    has_sentinels = True
+
+    @classmethod
+    def of(cls, options: dict[str, Any]) -> Terms:
+        """Reads `watched_change_options`. Raises UsageError if there are no sentinels."""
+        found = sentinel_target(options)
+        where = Target(found.watch.sentinels, found.watch.server_credentials, found.local)
+        return cls._of(options, where, lambda: WatchedDeployment(found.watch.party()))
+
+    def document(self, snapshot: ClusterSnapshot) -> dict[str, Json]:
+        assert isinstance(snapshot, WatchedSnapshot)
+        return render.document(snapshot.watched)
+
+
+def watched_change_options(function: Decorated) -> Decorated:
+    """Like `change_options`, for a primary that sentinels watch."""
+    return plan_options(watched_run_options(function))
+
+
+def watched_run_options(function: Decorated) -> Decorated:
+    """Adds --timeout, --html, --yes, --json and the options that select the sentinels."""
+    timeout = timeout_option("Seconds for each step, except waiting for clients.")
+    return timeout(html_option(watch_options(yes_option(json_option(function)))))

@@ -1,0 +1,60 @@
+"""Describes the source of an import or a verification: a server, a cluster or files."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from ctl.plan.optional_types import Rare
+from ctl.snapshot import Address, ClusterSnapshot
+from gossip.slots import slot_in
+
+
+@dataclass(frozen=True, slots=True)
+class Contents:
+    """What the source's files hold: `base_keys` keys, and then a number of `commands`.
+
+    `snapshot` is an RDB file with the result; None if the files are empty. `torn` says what is truncated,
+    and `skipped` why commands failed.
+    """
+
+    snapshot: Path | None
+    files: int = 1
+    base_keys: int = 0
+    commands: int = 0
+    torn: str = ""
+    skipped: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class Origin:
+    """Where keys come from: one server, the primaries of a cluster (`snapshot`), or files. `node` is the
+    address that the user gave.
+    """
+
+    title: str
+    node: Address | None = None
+    nodes: tuple[Address, ...] = ()
+    replicas: tuple[Address, ...] = ()
+    snapshot: ClusterSnapshot | None = None
+    contents: Contents | None = None
+    keys: int | None = None
+    size_bytes: int | None = None
+    databases: frozenset[int] = field(default_factory=frozenset)
+    rare: Mapping[str, Rare] = field(default_factory=dict)  # by kind
+    watched: bool = False  # by sentinels
+    closed: bool = False  # refuses writes because of a cut-over
+    is_replica: bool = False
+
+    def owner_of(self, db: int, key: bytes) -> Address | None:
+        """The one of `nodes` that has the key."""
+        if self.snapshot is None:
+            return self.node
+        slot = slot_in(db, key, has_unsharded=bool(self.snapshot.unsharded))
+        return next(member.address for member in self.snapshot.primaries if slot in member.line.slots)
+
+    @property
+    def reopening(self) -> str:
+        """The ctl command that lets the source accept writes again."""
+        return f"ctl cluster import {self.node} --reopen"
