@@ -58,14 +58,14 @@ BYTECODE = $(BIN)/python -m compileall -q node gossip ctl shoal
 COMPILED := setup.py $(shell find node -name "*.pyx" -o -name "*.pxd" -o -name "*.h")
 
 # Python compiles what is used of packages when it is used first, which is less than all.
-PIP_INSTALL = $(BIN)/python .ci/install --no-compile $(VERSIONS)
+PIP_INSTALL = $(BIN)/python tools/build/install --no-compile $(VERSIONS)
 
 # In steps, each with its line: $(1) is an extra in brackets, or nothing.
 define INSTALL_ALL
 	@echo "Fetching the tools of the build ..."
-	@$(BIN)/python .ci/needs > $(VENV)/needs.txt
+	@$(BIN)/python tools/build/needs > $(VENV)/needs.txt
 	@$(PIP_INSTALL) --requirement $(VENV)/needs.txt
-	@.ci/headers $(BIN)/python
+	@tools/build/headers $(BIN)/python
 	@$(MAKE) --no-print-directory --jobs 2 editable extensions EXTRA='$(1)'
 endef
 

@@ -25,20 +25,20 @@ from setuptools.command.build_ext import build_ext
 from setuptools.errors import CCompilerError
 from setuptools.modified import newer, newer_group
 
-sys.path.insert(0, str(Path(__file__).parent / ".ci"))
+sys.path.insert(0, str(Path(__file__).parent / "tools/build"))
 from translate import HELPERS, Translator, is_of_another_cython, is_translated, used_by
 
 IS_FOR_MACOS = sysconfig.get_platform().startswith("macosx")
 # The longest first, so that no core is without work at the end.
 SOURCES = sorted(Path("node").glob("**/*.pyx"), key=lambda path: (-path.stat().st_size, path))
 # What a debugger wants to know takes a quarter of the time and most of the space; nobody reads generated C.
-# One level for all modules: gcc takes that of the precompiled header. .ci/effort.py lowers it by function.
+# One level for all modules: gcc takes that of the precompiled header. tools/build/effort.py lowers it by function.
 FLAGS = ["-O3", "-g0", *([] if IS_FOR_MACOS else ["-fno-plt"])]
 WARNINGS = [
     "-Wall",
     "-Wextra",
     "-Wno-misleading-indentation",  # gcc reads the file again for it, which took a twentieth of its time
-    # What .ci/effort.py causes: it writes the attributes of both gcc and clang, adds `inline` even where it
+    # What tools/build/effort.py causes: it writes the attributes of both gcc and clang, adds `inline` even where it
     # is there already, and leaves the parentheses of the branch hints that it removes.
     "-Wno-attributes",
     "-Wno-duplicate-decl-specifier",
@@ -50,7 +50,7 @@ SANITIZERS = {
     "thread": ["-fsanitize=thread"],
 }
 # Unoptimised code builds fastest, and makes every access that its source has. The macros rewrite the
-# attributes of .ci/effort.py: nothing is optimised, and code that only imports a module is not instrumented.
+# attributes of tools/build/effort.py: nothing is optimised, and code that only imports a module is not instrumented.
 # That halves the time.
 SANITIZED_FLAGS = [
     "-O0",
@@ -225,7 +225,7 @@ def _c_file(source: Path) -> Path:
 
 
 def choose_compiler() -> None:
-    """That of the machine, or `ziglang`, which .ci/backend.py and `make up` install where there is none."""
+    """That of the machine, or `ziglang`, which tools/build/backend.py and `make up` install where there is none."""
     command = shlex.split(os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc")
     if shutil.which(command[0]):
         return
@@ -239,7 +239,7 @@ def choose_compiler() -> None:
 
 
 def headers() -> list[str]:
-    """Where Python's are, if not where Python looks itself: .ci/headers unpacks them into the environment."""
+    """Where Python's are, if not where Python looks itself: tools/build/headers unpacks them into the environment."""
     if Path(sysconfig.get_path("include"), "Python.h").exists():
         return []
     unpacked = Path(sys.prefix, "headers", "usr", "include")

@@ -16,7 +16,7 @@ RUN python -c "import tomllib; print(*tomllib.load(open('pyproject.toml', 'rb'))
       > requirements.txt \
  && pip wheel --wheel-dir /wheels --constraint constraints.txt --requirement requirements.txt
 COPY README.md LICENSE setup.py ./
-COPY .ci/*.py .ci/
+COPY tools/build/*.py tools/build/
 COPY node node
 COPY gossip gossip
 COPY ctl ctl

@@ -31,8 +31,8 @@ def build(tmp_path: Path) -> Build:
     """Builds a package that has these modules alone."""
     path = tmp_path / "node" / "sample"
     path.mkdir(parents=True)
-    (tmp_path / ".ci").mkdir()
-    for name in ("setup.py", ".ci/translate.py", ".ci/effort.py"):
+    (tmp_path / "tools/build").mkdir(parents=True)
+    for name in ("setup.py", "tools/build/translate.py", "tools/build/effort.py"):
         shutil.copy(ROOT / name, tmp_path / name)
 
     def run(sources: dict[str, str], *options: str, **environment: str) -> subprocess.CompletedProcess[str]:
@@ -89,7 +89,7 @@ def often(long n):
 
 @pytest.mark.extended
 def test_a_function_is_optimised_according_to_who_calls_it(build: Build, tmp_path: Path) -> None:
-    """It fails with a Cython whose C is other than .ci/effort.py expects."""
+    """It fails with a Cython whose C is other than tools/build/effort.py expects."""
     assert build({"one": CALLERS}).returncode == 0
     code = (tmp_path / "build/cython/node/sample/one.c").read_text()
 
@@ -200,7 +200,7 @@ def test_an_interrupted_build_leaves_no_partial_files(build: Build, tmp_path: Pa
 ALONE = """
 import sys
 from pathlib import Path
-sys.path.insert(0, ".ci")
+sys.path.insert(0, "tools/build")
 from translate import Translator
 source, target, *others = map(Path, sys.argv[1:])
 Translator(others).translate(source, target)
@@ -277,14 +277,14 @@ def test_the_sanitizer_build_reuses_the_c_and_leaves_the_ordinary_build_alone(
 
 
 def test_cython_is_pinned_to_the_version_that_is_tested() -> None:
-    """.ci/translate.py uses its private classes."""
+    """tools/build/translate.py uses its private classes."""
     pin = f"cython=={version('cython')}"
     assert pin in tomllib.loads((ROOT / "pyproject.toml").read_text())["build-system"]["requires"]
     assert pin in (ROOT / "constraints.txt").read_text().lower().splitlines()
 
 
 def test_without_a_compiler_the_last_line_says_what_to_install(build: Build, tmp_path: Path) -> None:
-    """Installations bring one: .ci/compiler.py."""
+    """Installations bring one: tools/build/compiler.py."""
     ended = build({"good": GOOD}, CC="no-such-compiler")
     assert ended.returncode == 1
     assert ended.stderr.splitlines()[-1] == (

@@ -149,5 +149,5 @@ def test_search_libraries_do_their_jobs(scenarios: str, built: Path, tmp_path: P
     project = shutil.copytree(Path(__file__).with_name("applications"), tmp_path / "project")
     venv.create(tmp_path / "venv", symlinks=True)
     python, packages = tmp_path / "venv/bin/python", ("pytest", *SEARCH_PACKAGES[scenarios])
-    run(python, ROOT / ".ci/install", "--no-compile", *built.glob("*.whl"), *packages, cwd=project)
+    run(python, ROOT / "tools/build/install", "--no-compile", *built.glob("*.whl"), *packages, cwd=project)
     assert "skipped" not in run(python, "-m", "pytest", scenarios, cwd=project)
