@@ -54,8 +54,11 @@ $(VENV)/bin/python:
 # Nodes start in half the time when nobody has to compile; an editable installation leaves that to the first import.
 BYTECODE = $(BIN)/python -m compileall -q node gossip ctl shoal
 
-# What is compiled.
-COMPILED := setup.py $(shell find node -name "*.pyx" -o -name "*.pxd" -o -name "*.h")
+# What is compiled. A module whose source is gone also calls for a build, which removes it.
+SOURCES := $(shell find node -name "*.pyx" -o -name "*.pxd" -o -name "*.h")
+ORPHANS := $(filter-out $(SOURCES:.pyx=),$(basename $(basename $(shell find node -name "*.so"))))
+COMPILED := setup.py $(SOURCES) $(if $(ORPHANS),orphans)
+.PHONY: orphans
 
 # Python compiles what is used of packages when it is used first, which is less than all.
 PIP_INSTALL = $(BIN)/python tools/build/install --no-compile $(VERSIONS)
@@ -66,20 +69,17 @@ define INSTALL_ALL
 	@$(BIN)/python tools/build/needs > $(VENV)/needs.txt
 	@$(PIP_INSTALL) --requirement $(VENV)/needs.txt
 	@tools/build/headers $(BIN)/python
+	@echo "Installing Shoal and the packages that it needs into $(VENV) ..."
 	@$(MAKE) --no-print-directory --jobs 2 editable extensions EXTRA='$(1)'
 endef
 
-define COMPILE
-	@echo "Compiling the Cython modules ..."
-	@$(BIN)/python setup.py --quiet build_ext --inplace
-endef
+COMPILE = @$(BIN)/python setup.py --quiet build_ext --inplace
 
 # Where nothing has changed but what is compiled, pip has nothing to do.
 INSTALL = $(if $(filter-out $(COMPILED),$?),$(INSTALL_ALL),$(COMPILE))
 
 # Beside the compilation, which begins on one core.
 editable:
-	@echo "Installing Shoal and the packages that it needs into $(VENV) ..."
 	@SHOAL_COMPILED_APART=yes $(PIP_INSTALL) --no-build-isolation --use-pep517 --editable '.$(EXTRA)'
 	@$(BYTECODE)
 

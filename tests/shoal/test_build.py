@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import io
 import os
 import re
+import runpy
 import shutil
 import subprocess
 import sys
+import sysconfig
 import tomllib
 from collections.abc import Callable
 from importlib.metadata import version
@@ -17,6 +20,7 @@ import pytest
 from sanitized import library
 
 ROOT = Path(__file__).parents[2]
+SO = sysconfig.get_config_var("EXT_SUFFIX")
 GOOD = "def answer():\n    return 42\n"
 NO_HEADER = 'cdef extern from "no_such_header.h":\n    int answer()\n'
 NO_CYTHON = "def answer(:\n"
@@ -31,16 +35,17 @@ def build(tmp_path: Path) -> Build:
     """Builds a package that has these modules alone."""
     path = tmp_path / "node" / "sample"
     path.mkdir(parents=True)
-    (tmp_path / "tools/build").mkdir(parents=True)
-    for name in ("setup.py", "tools/build/translate.py", "tools/build/effort.py"):
-        shutil.copy(ROOT / name, tmp_path / name)
+    shutil.copytree(
+        ROOT / "tools/build", tmp_path / "tools/build", ignore=shutil.ignore_patterns("__pycache__")
+    )
+    shutil.copy(ROOT / "setup.py", tmp_path)
 
     def run(sources: dict[str, str], *options: str, **environment: str) -> subprocess.CompletedProcess[str]:
         for name, source in sources.items():
             (path / (name if "." in name else f"{name}.pyx")).write_text(source)
         command = [sys.executable, "setup.py", "--quiet", "build_ext", *(options or ["--inplace"])]
         return subprocess.run(
-            command, cwd=tmp_path, env={**os.environ, "SHOAL_COMPILED": "yes", **environment},
+            command, cwd=tmp_path, env={**os.environ, **environment},
             capture_output=True, text=True, check=False, start_new_session=True,
         )  # fmt: skip
 
@@ -51,8 +56,16 @@ def made(directory: Path) -> set[str]:
     return {path.name.partition(".")[0] for path in (directory / "node" / "sample").glob("*.so")}
 
 
+def take_compiled(directory: Path) -> set[str]:
+    """Returns the modules that the C compiler has compiled since the last call."""
+    objects = list(directory.glob("build/**/sample/*.o"))
+    for file in objects:
+        file.unlink()
+    return {file.stem for file in objects}
+
+
 @pytest.mark.extended
-def test_what_a_change_concerns_is_compiled_anew(build: Build) -> None:
+def test_what_a_change_concerns_is_compiled_anew(build: Build, tmp_path: Path) -> None:
     sources = {
         "base": "cdef int twice(int n) noexcept nogil:\n    return 2 * n\n",
         "base.pxd": "cdef int twice(int n) noexcept nogil\n",
@@ -61,15 +74,57 @@ def test_what_a_change_concerns_is_compiled_anew(build: Build) -> None:
     }
     ended = build(sources)
     assert (ended.returncode, ended.stderr) == (0, "")
-    assert set(ended.stdout.split()) == {f"node.sample.{name}" for name in ("base", "user", "other")}
+    assert ended.stdout == "Compiling 3 Cython modules ... 33% 66% 100%\n"
+    assert take_compiled(tmp_path) == {"base", "user", "other"}
     assert build({}).stdout == ""
-    assert build({"base.pxd": "# of anything\n" + sources["base.pxd"]}).stdout == ""
+    assert build({"base.pxd": "# of anything\n" + sources["base.pxd"]}).returncode == 0
+    assert take_compiled(tmp_path) == set()
     assert build({}).stdout == ""
     inline = "cdef inline int twice(int n) noexcept nogil:\n    return n + n\n"
-    assert set(build({"base.pxd": inline, "base": ""}).stdout.split()) == {
-        "node.sample.base",
-        "node.sample.user",
-    }
+    assert build({"base.pxd": inline, "base": ""}).returncode == 0
+    assert take_compiled(tmp_path) == {"base", "user"}
+
+
+def test_a_terminal_shows_the_count_on_one_line() -> None:
+    class Terminal(io.StringIO):
+        def isatty(self) -> bool:
+            return True
+
+    terminal = Terminal()
+    with runpy.run_path(str(ROOT / "tools/build/progress.py"))["Progress"](2, terminal) as progress:
+        progress.advance()
+        progress.advance()
+    assert terminal.getvalue() == "".join(f"\rCompiling 2 Cython modules ... {n}/2" for n in range(3)) + "\n"
+
+
+def touch(directory: Path, *names: str) -> None:
+    for name in names:
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).touch()
+
+
+def test_what_was_built_from_a_removed_source_is_removed(build: Build, tmp_path: Path) -> None:
+    """A wheel gets all that is in the build's folder."""
+    kept = [
+        "node/sample/one.pyx",
+        f"node/sample/one{SO}",
+        f"lib/node/sample/one{SO}",
+        "ctl/a.py",
+        "lib/ctl/a.py",
+    ]
+    gone = [f"node/old/one{SO}", f"lib/node/old/one{SO}", "lib/node/sample/one.py", "lib/ctl/b.py"]
+    touch(tmp_path, *kept, *gone)
+    assert build({}, "--build-lib", "lib").returncode == 0
+    assert [name for name in kept + gone if (tmp_path / name).exists()] == kept
+
+
+def test_make_builds_when_a_source_was_only_removed(tmp_path: Path) -> None:
+    touch(tmp_path, "pyproject.toml", "constraints.txt", "setup.py", "node/one.pyx", f"node/one{SO}")
+    touch(tmp_path, ".venv/bin/python", ".venv/installed")
+    command = ["make", "--file", ROOT / "Makefile", "--dry-run", "VENV=.venv", ".venv/installed"]
+    assert "build_ext" not in subprocess.check_output(command, cwd=tmp_path, text=True)
+    (tmp_path / "node/one.pyx").unlink()
+    assert "build_ext" in subprocess.check_output(command, cwd=tmp_path, text=True)
 
 
 CALLERS = """
@@ -162,7 +217,9 @@ def test_a_module_gets_only_the_inline_functions_that_it_calls(build: Build, tmp
     assert subprocess.check_output(command, cwd=tmp_path, text=True) == "4\n"
     assert "not_needed" not in (tmp_path / "build/cython/node/sample/user.c").read_text()
     changed = INLINE.replace("return not_needed()", "return not_needed() + 1")
-    assert build({"base.pxd": changed}).stdout.split() == ["node.sample.base"]
+    assert take_compiled(tmp_path) == {"base", "user"}
+    assert build({"base.pxd": changed}).returncode == 0
+    assert take_compiled(tmp_path) == {"base"}
 
 
 @pytest.mark.extended
@@ -268,7 +325,7 @@ def test_the_sanitizer_build_reuses_the_c_and_leaves_the_ordinary_build_alone(
     assert build({"one": GOOD}).returncode == 0
     before = {file: file.stat().st_mtime_ns for file in tmp_path.glob("**/one.*")}
     ended = build({}, "--sanitize", "address")
-    assert (ended.returncode, ended.stdout.split(), ended.stderr) == (0, ["node.sample.one"], "")
+    assert (ended.returncode, ended.stdout, ended.stderr) == (0, "Compiling 1 Cython module ... 100%\n", "")
     assert {file: file.stat().st_mtime_ns for file in before} == before
     [module] = tmp_path.glob("build/sanitized/address/node/sample/one.*.so")
     assert b"__asan_report_load" in module.read_bytes()
@@ -292,3 +349,12 @@ def test_without_a_compiler_the_last_line_says_what_to_install(build: Build, tmp
         "(on Debian: apt-get install gcc libc6-dev), or ziglang from PyPI"
     )
     assert made(tmp_path) == set()
+
+
+@pytest.mark.usefixtures("build")
+def test_without_a_compiler_pip_is_asked_for_one(tmp_path: Path) -> None:
+    touch(tmp_path, "node/sample/one.pyx")
+    command = [sys.executable, "-c", "import backend; print(*backend.get_requires_for_build_wheel())"]
+    environment = {**os.environ, "CC": "no-such-compiler", "PYTHONPATH": "tools/build"}
+    printed = subprocess.check_output(command, cwd=tmp_path, env=environment, text=True)
+    assert printed.split()[-1].startswith("ziglang==")

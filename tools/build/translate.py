@@ -9,11 +9,10 @@ from __future__ import annotations
 
 import gc
 import json
-import re
 import sys
 from collections.abc import Iterable
 from contextlib import redirect_stderr
-from functools import cache, partial
+from functools import partial
 from io import StringIO
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -25,12 +24,7 @@ from Cython.Compiler.Symtab import Scope
 from Cython.Compiler.Visitor import TreeVisitor
 from Cython.Utils import file_generated_by_this_cython
 from effort import Translation, library, marked
-
-# Compiled functions are not asked for signatures, nor is anything pickled: that took a quarter of gcc's time.
-# Nobody reads generated C.
-DIRECTIVES = {"binding": False, "auto_pickle": False, "emit_code_comments": False}
-NAMED = re.compile(r"^\s*(?:from\s+([\w.]+)\s+)?cimport\s+(\([^)]*\)|[^#\n]*)", re.MULTILINE)
-HEADER = re.compile(r'^\s*cdef extern from "([^"<]+)"', re.MULTILINE)
+from sources import DIRECTIVES, module_name, used_by
 
 # The C of Cython's helpers, which modules share. It is translated from a sample that needs the common ones.
 HELPERS = Path("build/cython/helpers.c")
@@ -65,36 +59,6 @@ cdef object exported(object pairs):
         raise ValueError([error, f"{sep | sep}"])
 """,
 }
-
-
-@cache
-def _named(path: Path) -> tuple[frozenset[Path], frozenset[Path]]:
-    """The declarations and the headers of ours that a file names itself."""
-    text = path.read_text()
-    declarations = set()
-    for package, names in NAMED.findall(text):
-        each = [name.split()[0] for name in names.strip("()").split(",") if name.strip()]
-        modules = [package, *(f"{package}.{name}" for name in each)] if package else each
-        declarations |= {Path(*module.split(".")).with_suffix(".pxd") for module in modules}
-    headers = {path.parent / name for name in HEADER.findall(text)}
-    return frozenset(filter(Path.exists, declarations)), frozenset(filter(Path.exists, headers))
-
-
-def used_by(source: Path) -> set[Path]:
-    """The files that a module is made of: itself, all declarations, the headers."""
-    found = {source}
-    left = [source, *filter(Path.exists, [source.with_suffix(".pxd")])]
-    while left:
-        path = left.pop()
-        found.add(path)
-        declarations, headers = _named(path)
-        found |= headers
-        left += declarations - found
-    return found
-
-
-def _name(path: Path) -> str:
-    return ".".join(path.with_suffix("").parts)
 
 
 class Names(TreeVisitor):  # type: ignore[misc]
@@ -168,7 +132,7 @@ class Translator:
         self._sample = _translate_sample()
         self._context = Context.from_options(_options())
         used = {file for source in sources for file in used_by(source)}
-        for name in sorted(_name(file) for file in used if file.suffix == ".pxd"):
+        for name in sorted(module_name(file) for file in used if file.suffix == ".pxd"):
             self._context.find_module(name)
         gc.freeze()
 
@@ -178,7 +142,7 @@ class Translator:
         Cython's warnings become warnings of the C compiler, so that every build of this C shows them.
         """
         with redirect_stderr(StringIO()) as messages:
-            code = _run_cython(source, _name(source), self._context)
+            code = _run_cython(source, module_name(source), self._context)
         if code is None:
             print(messages.getvalue(), end="", file=sys.stderr)
             return False
