@@ -12,12 +12,11 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterable
 
-import hiredis
 import trio
 
 from node.formats.rdb.primitives import FieldExpiry
-from node.resp.client import Reply, ReplyError, encode_command
-from node.resp.stream import BufferedStream, ConnectError, ConnectionLost, TimedOut, TlsClient, connect
+from node.resp.client import Client, LinkError, Reply, encode_command
+from node.resp.stream import ConnectError, TimedOut, TlsClient, connect
 
 CONNECTIONS_MAX = 64
 IDLE_MAX_S = 10.0
@@ -61,38 +60,26 @@ def field_expiry_of(hello: Reply) -> FieldExpiry:
 class Target:
     """One connection. The given time-out applies to each single wait, for a send or for a reply."""
 
-    def __init__(self, address: Address, stream: BufferedStream) -> None:
+    def __init__(self, address: Address, client: Client) -> None:
         self.address = address
         self.database = NO_DATABASE
         self._field_expiry: FieldExpiry | None = None
         self.idle_since_s = 0.0
-        self._stream = stream
-        self._replies = hiredis.Reader(replyError=ReplyError)
+        self._client = client
 
     async def send(self, pieces: Iterable[bytes], timeout_s: float) -> None:
         """Raises WriteFailed."""
         try:
-            for piece in pieces:
-                with trio.fail_after(timeout_s):
-                    await self._stream.send(piece)
-        except trio.TooSlowError:
-            raise WriteFailed(timed_out=True) from None
-        except ConnectionLost:
-            raise WriteFailed(timed_out=False) from None
+            await self._client.send(pieces, timeout_s)
+        except LinkError as error:
+            raise WriteFailed(timed_out=isinstance(error, TimedOut)) from None
 
     async def reply(self, timeout_s: float) -> Reply:
         """The next reply; an error is returned as a ReplyError. Raises ReadFailed."""
         try:
-            while (reply := self._replies.gets()) is False:
-                with trio.fail_after(timeout_s):
-                    self._replies.feed(await self._stream.read_some())
-        except trio.TooSlowError:
-            raise ReadFailed(timed_out=True) from None
-        except (ConnectionLost, hiredis.ProtocolError):
-            raise ReadFailed(timed_out=False) from None
-        if reply is None or isinstance(reply, bytes | int | list | ReplyError):
-            return reply
-        raise ReadFailed(timed_out=False)  # RESP3, which we did not ask for
+            return await self._client.receive(timeout_s)
+        except LinkError as error:
+            raise ReadFailed(timed_out=isinstance(error, TimedOut)) from None
 
     async def field_expiry(self, timeout_s: float) -> FieldExpiry:
         """The format that the server reads. Asks only once; no reply may be outstanding.
@@ -106,11 +93,10 @@ class Target:
 
     def cut(self) -> None:
         """Breaks the connection from outside: its user gets WriteFailed or ReadFailed."""
-        self._stream.cut()
+        self._client.cut()
 
     async def aclose(self) -> None:
-        with trio.CancelScope(shield=True):
-            await self._stream.aclose()
+        await self._client.aclose()
 
 
 class Targets:
@@ -150,7 +136,7 @@ class Targets:
         stream = await connect(
             host, port, timeout_s=timeout_s, local_host=self._source_address() or None, tls=self._tls()
         )
-        target = Target(address, stream)
+        target = Target(address, Client(stream, timeout_s=timeout_s))
         self._used.add(target)
         return target
 

@@ -8,7 +8,7 @@ not be distinguished from the missed one.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from types import TracebackType
 from typing import Self, TypeAlias
 
@@ -163,6 +163,33 @@ class Client:
                 await self.aclose()
                 raise
 
+    async def send(self, pieces: Iterable[bytes], wait_s: float) -> None:
+        """Sends encoded commands of any size; `wait_s` limits the wait for each piece.
+
+        `send` and `receive` are for a task that has the client to itself. They raise TimedOut or
+        ConnectionLost, and leave it to the caller to close the client.
+        """
+        try:
+            for piece in pieces:
+                with trio.fail_after(wait_s):
+                    await self._stream.send(piece)
+        except trio.TooSlowError:
+            raise TimedOut(self.peer, f"read nothing for {wait_s:g} s") from None
+
+    async def receive(self, wait_s: float) -> Reply:
+        """Returns the next reply, or its ReplyError; `wait_s` limits each wait for more of it."""
+        while (reply := self._parse()) is False:
+            try:
+                with trio.fail_after(wait_s):
+                    self._reader.feed(await self._stream.read_some())
+            except trio.TooSlowError:
+                raise TimedOut(self.peer, f"sent nothing for {wait_s:g} s") from None
+        return reply
+
+    def cut(self) -> None:
+        """Breaks the connection from another task: its user gets ConnectionLost."""
+        self._stream.cut()
+
     async def aclose(self) -> None:
         """Closes the connection, at once. May be called again, and while another task waits for a reply."""
         self._closed = True
@@ -170,16 +197,20 @@ class Client:
             await self._stream.aclose()
 
     async def _receive(self, replies: list[Reply], count: int) -> None:
-        gets = self._reader.gets
+        for _ in range(count):
+            while (reply := self._parse()) is False:
+                self._reader.feed(await self._stream.read_some())
+            replies.append(reply)
+
+    def _parse(self) -> Reply:
+        """Returns the next buffered reply, or False if it is incomplete. Raises ConnectionLost."""
         try:
-            for _ in range(count):
-                while (reply := gets()) is False:
-                    self._reader.feed(await self._stream.read_some())
-                if type(reply) not in _REPLY_TYPES:
-                    raise ConnectionLost(self.peer, "does not speak RESP2")
-                replies.append(reply)
+            reply: Reply = self._reader.gets()
         except hiredis.ProtocolError as error:
             raise ConnectionLost(self.peer, f"does not speak RESP ({error})") from error
+        if type(reply) not in _REPLY_TYPES and reply is not False:
+            raise ConnectionLost(self.peer, "does not speak RESP2")
+        return reply
 
     async def __aenter__(self) -> Self:
         return self
