@@ -107,10 +107,6 @@ class Log:
         if self._least <= _NOTICE:
             self._write(text)
 
-    def after_daemonizing(self) -> None:
-        """Makes this process log as the node, not as a child of it."""
-        self._pid = os.getpid()
-
     def _line(self, level: int, message: str) -> None:
         pid = os.getpid()
         role = self.role() if pid == self._pid else "C"

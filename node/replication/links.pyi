@@ -7,7 +7,6 @@ class Link:
     client: Client
     is_online: bool
     is_observer: bool
-    is_streaming: bool
     starts_on_ack: bool
     has_loaded: bool
     ack_offset: int

@@ -13,10 +13,6 @@ cdef class Link:
     def __init__(self, Client client not None):
         self.client, self.synced_offset = client, -1
 
-    @property
-    def is_streaming(self):
-        return self.is_online and not self.starts_on_ack
-
 
 cdef inline bint _counts(Link link) noexcept nogil:
     return link.is_online and not link.is_observer

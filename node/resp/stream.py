@@ -64,7 +64,7 @@ def reason_of(error: OSError) -> str:
 
 
 class BufferedStream:
-    """Reads lines, exact counts or available bytes from one trio stream. One task reads at a time."""
+    """Reads lines or available bytes from one trio stream. One task reads at a time."""
 
     def __init__(self, stream: trio.abc.Stream, peer: str) -> None:
         self._stream = stream
@@ -92,12 +92,6 @@ class BufferedStream:
         line = bytes(self._buffer[:end])
         del self._buffer[: end + 1]
         return line.removesuffix(b"\r")
-
-    async def read_exactly(self, count: int) -> bytes:
-        """`count` bytes. Raises ConnectionLost if the stream ends first."""
-        while len(self._buffer) < count:
-            await self._fill()
-        return self._take(count)
 
     async def read_some(self, limit_bytes: int = RECEIVE_BYTES) -> bytes:
         """At least one and at most `limit_bytes` bytes: those buffered, else the next to come.

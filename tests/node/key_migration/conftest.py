@@ -9,6 +9,7 @@ import pytest
 import trio
 import trio.testing
 
+from fake_servers import read_exactly
 from node.app.node import Node
 from node.key_migration import targets
 from node.resp.stream import BufferedStream, ConnectError
@@ -28,7 +29,7 @@ class Conversation:
         args = []
         for _ in range(count):
             length = int((await self._stream.read_line())[1:])
-            args.append(await self._stream.read_exactly(length))
+            args.append(await read_exactly(self._stream, length))
             await self._stream.read_line()
         return args
 

@@ -100,7 +100,7 @@ def test_a_forked_child_is_c(tmp_path: Path) -> None:
     log = log_to(tmp_path / "log")
     log._pid = os.getpid() + 1
     log.notice("saving")
-    log.after_daemonizing()
+    log._pid = os.getpid()
     log.notice("back")
     assert re.findall(r":(.) .* \* (\w+)", (tmp_path / "log").read_text()) == [("C", "saving"), ("M", "back")]
 

@@ -11,6 +11,7 @@ import pytest
 import trio
 import trio.testing
 
+from fake_servers import read_exactly
 from gossip.slots import key_slot
 from node.app.node import Node
 from node.client.client import Client
@@ -120,7 +121,7 @@ class Conversation:
         args = []
         for _ in range(count):
             length = int((await self.stream.read_line())[1:])
-            args.append(await self.stream.read_exactly(length))
+            args.append(await read_exactly(self.stream, length))
             await self.stream.read_line()
         return args
 

@@ -11,6 +11,7 @@ import pytest
 import trio
 import trio.testing
 
+from fake_servers import read_exactly
 from node.app.node import Node
 from node.base.state import StateFlag
 from node.config import table as directives
@@ -306,7 +307,7 @@ async def test_following_another_primary_drops_the_link(
     await conversation.full_sync(snapshot_of({b"other": b"x"}), 7)
     assert stored(node) == {b"other": b"x"}
     with pytest.raises(LinkError):
-        await linked.stream.read_exactly(100_000)
+        await read_exactly(linked.stream, 100_000)
 
 
 async def test_following_the_same_primary_changes_nothing(node: Node, linked: Any) -> None:

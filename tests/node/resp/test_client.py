@@ -145,7 +145,7 @@ async def test_the_stream_reads_a_psync_handshake() -> None:
     await peer.send_all(b"+FULLRESYNC abc 0\r\n$5\r\nREDIS*1\r\n$4\r\nPING\r\n")
     assert await client.stream.read_line() == b"+FULLRESYNC abc 0"
     assert await client.stream.read_line() == b"$5"
-    assert await client.stream.read_exactly(5) == b"REDIS"
+    assert await client.stream.read_some(5) == b"REDIS"
     assert await client.stream.read_some(4) == b"*1\r\n"
     assert await client.stream.read_some() == b"$4\r\nPING\r\n"
 
