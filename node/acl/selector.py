@@ -9,11 +9,12 @@ Source: https://redis.io/docs/management/security/acl/, "Selectors"
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from enum import IntEnum
 
 from node.acl.allowed import EVERY, NONE
 from node.acl.uses import Access, ChannelUse, Request
-from node.values.glob import Matcher, compile_glob
+from node.engine.core.glob import glob_matches
 
 
 class Reason(IntEnum):
@@ -36,16 +37,15 @@ _PREFIXES = {Access.ALL: b"~", Access.READ: b"%R~", Access.WRITE: b"%W~"}
 class Selector:
     """The permissions of one selector. Only node.acl.rules changes them."""
 
-    __slots__ = ("_matchers", "all_channels", "all_keys", "channels", "commands", "databases", "keys")
+    __slots__ = ("all_channels", "all_keys", "channels", "commands", "databases", "keys")
 
     def __init__(self) -> None:
         self.commands = NONE
         self.all_keys = False
         self.keys: dict[bytes, Access] = {}
         self.all_channels = False
-        self.channels: dict[bytes, Matcher] = {}
+        self.channels: dict[bytes, None] = {}  # an ordered set of patterns
         self.databases: frozenset[int] | None = None  # None: all
-        self._matchers: list[tuple[int, Matcher]] | None = []  # compiled key patterns; None: stale
 
     def copy(self) -> Selector:
         other = Selector()
@@ -53,7 +53,6 @@ class Selector:
         other.all_keys, other.all_channels = self.all_keys, self.all_channels
         other.keys, other.channels = dict(self.keys), dict(self.channels)
         other.databases = self.databases
-        other._matchers = None
         return other
 
     @property
@@ -67,14 +66,12 @@ class Selector:
 
     def add_key_pattern(self, pattern: bytes, access: Access) -> None:
         self.keys[pattern] = self.keys.get(pattern, Access.NONE) | access
-        self._matchers = None
 
     def clear_keys(self) -> None:
         self.keys.clear()
-        self._matchers = None
 
     def add_channel(self, pattern: bytes) -> None:
-        self.channels[pattern] = compile_glob(pattern)
+        self.channels[pattern] = None
 
     # Checks
 
@@ -96,15 +93,9 @@ class Selector:
                     return Reason.CHANNEL, channel.at
         return None
 
-    def _compiled(self) -> list[tuple[int, Matcher]]:
-        if self._matchers is None:
-            self._matchers = [(access.value, compile_glob(pattern)) for pattern, access in self.keys.items()]
-        return self._matchers
-
     def _allows_key(self, key: bytes, needed: int) -> bool:
-        matchers = self._matchers or self._compiled()
-        for allowed, matches in matchers:  # noqa: SIM110  any() takes twice the time
-            if allowed & needed == needed and matches(key):
+        for pattern, access in self.keys.items():
+            if glob_matches(pattern, key) and access.value & needed == needed:
                 return True
         return False
 
@@ -123,8 +114,11 @@ class Selector:
         return self._runs(name, database) and (
             self.all_keys
             or any(
-                needed in access and pattern.endswith(b"*") and matches(prefix) and matches(prefix + b"\0")
-                for (pattern, access), (_, matches) in zip(self.keys.items(), self._compiled(), strict=True)
+                needed in access
+                and pattern.endswith(b"*")
+                and glob_matches(pattern, prefix)
+                and glob_matches(pattern, prefix + b"\0")
+                for pattern, access in self.keys.items()
             )
         )
 
@@ -164,8 +158,8 @@ class Selector:
         return b" ".join([*self.describe_keys(), *args, self.commands.describe()])
 
 
-def allows_channel(allowed: dict[bytes, Matcher], channel: bytes, is_pattern: bool) -> bool:
+def allows_channel(allowed: Collection[bytes], channel: bytes, is_pattern: bool) -> bool:
     """Whether an allowed pattern matches the channel; a pattern must itself be one of those allowed."""
     if is_pattern:
         return channel in allowed
-    return any(matches(channel) for matches in allowed.values())
+    return any(glob_matches(pattern, channel) for pattern in allowed)

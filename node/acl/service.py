@@ -43,7 +43,6 @@ from node.observe.info import Item, Sources
 from node.observe.log import Log
 from node.registry.command import Command
 from node.registry.registry import Table
-from node.values.glob import Matcher
 
 _NO_FILE = (
     b"ERR This Shoal instance is not configured to use an ACL file. You may want to specify users via the "
@@ -438,21 +437,18 @@ def _text(arg: bytes) -> str:
     return arg.decode("utf-8", "backslashreplace")
 
 
-def _lost_channels(before: User, user: User) -> dict[bytes, Matcher] | None:
+def _lost_channels(before: User, user: User) -> set[bytes] | None:
     """The channel patterns allowed now, if the user may have lost access to some channel; else None."""
     if any(selector.all_channels for selector in user.selectors):
         return None
-    allowed = {
-        pattern: matches for selector in user.selectors for pattern, matches in selector.channels.items()
-    }
+    allowed = {pattern for selector in user.selectors for pattern in selector.channels}
     kept = all(
-        not selector.all_channels and selector.channels.keys() <= allowed.keys()
-        for selector in before.selectors
+        not selector.all_channels and selector.channels.keys() <= allowed for selector in before.selectors
     )
     return None if kept else allowed
 
 
-def _listens_beyond(client: Client, allowed: dict[bytes, Matcher]) -> bool:
+def _listens_beyond(client: Client, allowed: set[bytes]) -> bool:
     """Whether the client has a subscription that is no longer allowed."""
     plain = client.subscribed_to(Kind.CHANNEL) + client.subscribed_to(Kind.SHARD_CHANNEL)
     return any(pattern not in allowed for pattern in client.subscribed_to(Kind.PATTERN)) or any(

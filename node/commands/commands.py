@@ -8,6 +8,7 @@ from node.base.errors import CommandError
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.long_replies import LongReplies
+from node.engine.core.glob import glob_matches
 from node.registry.args import SYNTAX
 from node.registry.built_in_modules import module_of
 from node.registry.command import Command
@@ -18,7 +19,6 @@ from node.registry.registry import Table
 from node.registry.spec import LOADING, NO_MANDATORY_KEYS, STALE, Route, Trait, command
 from node.registry.variable_flags import flags_of_request
 from node.resp.encode import Encoder, array, bulk, bulks, integer
-from node.values.glob import compile_glob
 
 _FLAGS = LOADING | STALE
 _CONNECTION = ("connection",)
@@ -109,8 +109,7 @@ def list_(table: Table, _client: Client, argv: list[bytes]) -> bytes:
     if kind == b"ACLCAT":
         return bulks(each.title for each in in_category(table, wanted.lower().decode("latin-1")))
     if kind == b"PATTERN":
-        matches = compile_glob(wanted, nocase=True)
-        return bulks(each.title for each in table.walk() if matches(each.title))
+        return bulks(each.title for each in table.walk() if glob_matches(wanted, each.title, nocase=True))
     raise CommandError(SYNTAX)
 
 

@@ -11,6 +11,7 @@ from node.client.client import Client
 from node.client.long_replies import LongReplies
 from node.commands.scripting import declare_kill
 from node.dataset.changes import EventClass
+from node.engine.core.glob import glob_matches
 from node.registry.args import syntax_error
 from node.registry.help import help_reply
 from node.registry.spec import (
@@ -31,7 +32,6 @@ from node.resp.encode import OK, array, bulk, bulks, integer, simple
 from node.scripting.libraries import Library
 from node.scripting.script_flags import FLAGS
 from node.scripting.service import Scripting
-from node.values.glob import compile_glob
 
 _CATEGORIES = ("scripting",)
 _RUNS = NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS
@@ -112,9 +112,12 @@ def function_list(
                 raise CommandError(b"ERR library name argument was not given")
         else:
             raise CommandError(b"ERR Unknown argument %b" % arg)
-    matches = None if pattern is None else compile_glob(pattern, nocase=True)
     libraries = () if scripting.loaded is None else scripting.libraries.by_name.values()  # starts no Lua
-    listed = [library for library in libraries if matches is None or matches(library.name)]
+    listed = [
+        library
+        for library in libraries
+        if pattern is None or glob_matches(pattern, library.name, nocase=True)
+    ]
     return replies.array(client, listed, lambda library: _described(client, library, with_code))
 
 

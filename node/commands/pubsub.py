@@ -11,10 +11,10 @@ from node.base.errors import CommandError
 from node.client.client import Client
 from node.client.modes import Kind
 from node.dispatch.pubsub import PubSub
+from node.engine.core.glob import glob_matches
 from node.registry.help import help_reply
 from node.registry.spec import LOADING, PUBSUB, STALE, Route, Trait, command, container
 from node.resp.encode import array, bulk
-from node.values.glob import compile_glob
 
 _INTROSPECTION = PUBSUB | LOADING | STALE
 
@@ -27,8 +27,7 @@ def _matching(names: Iterable[bytes], argv: list[bytes]) -> bytes:
             b"ERR unknown subcommand or wrong number of arguments for '%b'. Try PUBSUB HELP." % argv[1][:128]
         )
     if len(argv) == 3:
-        matches = compile_glob(argv[2])
-        names = [name for name in names if matches(name)]
+        names = [name for name in names if glob_matches(argv[2], name)]
     return array([bulk(name) for name in names])
 
 

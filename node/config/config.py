@@ -15,7 +15,7 @@ from node.config.directive import ConfigError, Directive, FileLine
 from node.config.lines import FILE_ONLY
 from node.config.rewrite import read_text, replace_file, rewritten
 from node.config.table import BY_NAME, CLUSTER_ENABLED, DIR, REPLICAOF, TABLE
-from node.values.glob import compile_glob
+from node.engine.core.glob import glob_matches
 
 T = TypeVar("T")
 Hook = Callable[[], None]
@@ -89,8 +89,11 @@ class Config:
         """The names that match `pattern`; a name without wildcards is returned in the client's spelling."""
         if not any(magic in pattern for magic in b"*?["):
             return [pattern] if pattern.lower() in BY_NAME else []
-        matches = compile_glob(pattern, nocase=True)
-        return [name for name, directive in BY_NAME.items() if not directive.hidden and matches(name)]
+        return [
+            name
+            for name, directive in BY_NAME.items()
+            if not directive.hidden and glob_matches(pattern, name, nocase=True)
+        ]
 
     def set_many(
         self, pairs: Sequence[tuple[bytes, bytes]], *, allow_protected: bool = False, is_loading: bool

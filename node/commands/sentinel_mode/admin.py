@@ -17,12 +17,12 @@ from node.client.client import Client
 from node.client.registry import Clients
 from node.commands.sentinel_mode.shared import bytes_of, find_master, subcommand, text_of
 from node.config.config import Config
+from node.engine.core.glob import glob_matches
 from node.registry.help import help_reply
 from node.registry.spec import ADMIN, FOR_SENTINELS, command
 from node.resp.encode import OK, array, bulk, bulks, error, simple
 from node.resp.encode import integer as number
 from node.sentinel.service import Sentinels
-from node.values.glob import compile_glob
 
 _LOOKUP_MS = 5_000
 _SCRIPTS = ("notification-script", "client-reconfig-script")
@@ -99,8 +99,7 @@ def remove(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
 @subcommand(b"RESET", arity=3, since="2.8.4", complexity="O(N) where N is the number of monitored masters")
 def reset(sentinels: Sentinels, _client: Client, argv: list[bytes]) -> bytes:
     """Forgets the replicas, the sentinels and the fail-over of all masters whose name matches."""
-    matches = compile_glob(argv[2])
-    names = [name for name in sentinels.core.state.masters if matches(bytes_of(name))]
+    names = [name for name in sentinels.core.state.masters if glob_matches(argv[2], bytes_of(name))]
     with sentinels.order() as now_ms:
         sentinels.core.reset(names, now_ms)
     return number(len(names))
@@ -173,8 +172,7 @@ def config(sentinels: Sentinels, directives: Config, client: Client, argv: list[
         directives.set_many(list(zip(argv[3::2], argv[4::2], strict=True)), is_loading=False)
         return flushconfig(sentinels, client, argv)
     if what == b"get" and len(argv) == 4:
-        matches = compile_glob(argv[3], nocase=True)
-        names = [name for name in GLOBAL_SETTINGS if matches(name.encode())]
+        names = [name for name in GLOBAL_SETTINGS if glob_matches(argv[3], name.encode(), nocase=True)]
         found = [(name, value_of(sentinels.core.settings, name)) for name in names]
         return client.reply.map([(bulk(name.encode()), bulk(bytes_of(value))) for name, value in found])
     if what == b"set" and len(argv) > 3 and len(argv) % 2:

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import random
 import timeit
+from functools import partial
 from typing import Any
 
 import hiredis
 
+from node.engine.core.glob import glob_matches
 from node.resp.encode import command
-from node.values.glob import compile_glob
 
 PIECES = [b"a", b"b", b"ab", b"*", b"?", b"[ab]", b"[^a]", b"\\*", b"\\", b"[", b"]", b"a-", b""]
 
@@ -35,7 +36,7 @@ def test_random_patterns_and_channels(new_client: Any, advance: Any) -> None:
                 del there[pattern]
             else:
                 subscriber.call("PSUBSCRIBE", pattern)
-                there[pattern] = compile_glob(pattern)
+                there[pattern] = partial(glob_matches, pattern)
             channel = b"".join(rng.choices([b"a", b"b", b"*", b"-", b"]"], k=rng.randint(0, 4)))
             expected = sorted(each for each, matches in there.items() if matches(channel))
             assert matching(subscriber, publisher, channel) == expected, (seed, channel)
