@@ -31,10 +31,10 @@ from gossip import wire
 from gossip.errors import WireError
 from gossip.member import LinkId
 from gossip.messages import Message
+from node.base.accepting import ACCEPT_PAUSE_MS
 from node.base.platform import new_poller, nonblocking_socket
 from node.cluster.link import BusLink, Traffic
 from node.net.loop import EventLoop
-from node.resp.accepting import ACCEPT_PAUSE_MS
 from node.tls.socket import TlsSocket
 
 SLICE_S = 0.002

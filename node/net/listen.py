@@ -17,9 +17,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import NamedTuple
 
+from node.base.accepting import ACCEPT_PAUSE_MS
 from node.base.platform import TCP_KEEPIDLE
 from node.net.accepting import accept
-from node.resp.accepting import ACCEPT_PAUSE_MS
 
 _NO_SUCH_ADDRESS = frozenset(
     (
@@ -149,7 +149,7 @@ class Listener:
 
     `accepts_per_turn` limits the connections accepted in one turn. One descriptor is held in reserve. When
     the process runs out, it is used to accept and close a connection that would otherwise keep the listener
-    ready and the loop busy. After any other error the listener pauses: see node.resp.accepting.
+    ready and the loop busy. After any other error the listener pauses: see node.base.accepting.
     """
 
     def __init__(

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 
 import trio
 
-from node.resp.accepting import serve_listeners
+from node.base.accepting import serve_listeners
 
 TIMEOUT_S = 5.0
 REQUEST_BYTES = 8192

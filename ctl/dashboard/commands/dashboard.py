@@ -32,13 +32,13 @@ from ctl.dashboard.execute.access import USER, AccessControl, is_this_machine
 from ctl.dashboard.execute.changes import Changer, environment_of
 from ctl.dashboard.execute.details import CloserLooks
 from ctl.dashboard.execute.observer import Observer
-from ctl.dashboard.execute.web import listen, port_of, serve
-from ctl.errors import UsageError
+from ctl.errors import CtlError, UsageError
 from ctl.execute.tls import tls_server
 from ctl.render.console import say
 from ctl.snapshot import Address
 from ctl.text import json_text
 from ctl.watch.execute import Sampler
+from node.base.http_server import port_of, serve
 
 PEM = click.Path(dir_okay=False)
 
@@ -137,7 +137,7 @@ class Show:
                 environment = environment_of(where.credentials, where.seeds, where.local)
                 changer = Changer(environment, nursery, Path(directory)) if self.allow_changes else None
                 site = Site(access, observer, changer, self.interval_s)
-                listeners = await listen(self.host, self.port)
+                listeners = await _listen(self.host, self.port)
                 nursery.start_soon(partial(serve, listeners, site.answer, tls=self.tls))
                 nursery.start_soon(observer.run)
                 root = self._root(port_of(listeners))
@@ -157,3 +157,12 @@ class Show:
 def has_screen() -> bool:
     """Whether there is a graphical display. Without one, Python would start a browser in this terminal."""
     return sys.platform == "darwin" or bool(os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY"))
+
+
+async def _listen(host: str, port: int) -> list[trio.SocketListener]:
+    """Listens on `host`; port 0 picks a free port. Raises CtlError."""
+    try:
+        return await trio.open_tcp_listeners(port, host=host)
+    except OSError as error:
+        why = error.strerror or str(error)
+        raise CtlError(f"cannot listen on {host}:{port}: {why}", "Choose another with --port.") from error

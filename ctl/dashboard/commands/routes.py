@@ -10,11 +10,11 @@ from ctl.dashboard import render as dashboard
 from ctl.dashboard.execute.access import HEADERS, AccessControl, text
 from ctl.dashboard.execute.changes import Changer
 from ctl.dashboard.execute.observer import Observer
-from ctl.dashboard.execute.web import Reply, Request
 from ctl.dashboard.render import event
 from ctl.errors import CtlError, UsageError
 from ctl.render.json_output import Json
 from ctl.text import json_text
+from node.base.http_server import Reply, Request
 
 KINDS = {
     "css": "text/css; charset=utf-8",

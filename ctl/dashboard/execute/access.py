@@ -14,7 +14,7 @@ import secrets
 from dataclasses import dataclass, field
 from ipaddress import ip_address
 
-from ctl.dashboard.execute.web import Reply, Request
+from node.base.http_server import Reply, Request
 
 USER = "shoal"
 TOKEN_BYTES = 18

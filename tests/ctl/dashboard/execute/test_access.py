@@ -7,7 +7,7 @@ import base64
 import pytest
 
 from ctl.dashboard.execute.access import AccessControl
-from ctl.dashboard.execute.web import Request
+from node.base.http_server import Request
 
 HERE = {"host": "127.0.0.1:8700"}
 

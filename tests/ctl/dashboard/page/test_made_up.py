@@ -15,7 +15,6 @@ from ctl.dashboard.commands.routes import Site
 from ctl.dashboard.execute.access import AccessControl
 from ctl.dashboard.execute.details import Closer
 from ctl.dashboard.execute.observer import Observer
-from ctl.dashboard.execute.web import listen, port_of, serve
 from ctl.doctor.plan.facts import Examination, NodeVitals, SlowCommand
 from ctl.hot_keys.plan import CostlyKey
 from ctl.inspection import Inspection, NodeFacts
@@ -24,6 +23,7 @@ from ctl.snapshot import ClusterSnapshot
 from ctl.watch.plan.events import Sample
 from ctl.watch.plan.metrics import Figures
 from gossip.slots import SLOT_COUNT
+from node.base.http_server import port_of, serve
 
 SHARDS = 100
 MARKUP = "<img src=x onerror=document.body.dataset.fooled=1>"
@@ -112,7 +112,7 @@ def made_up(clusters: Any) -> Iterator[Callable[..., str]]:
             observer, access = Observer(cluster.sample, cluster.closer, None, 1.0), AccessControl(None, False)
             await observer.first()
             observer.figures.extendleft(cluster.past(observer.look.now.at_s))
-            listeners = await listen("127.0.0.1", 0)
+            listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
             addresses.append(f"http://127.0.0.1:{port_of(listeners)}/{access.token}/")
             async with trio.open_nursery() as nursery:
                 token = trio.lowlevel.current_trio_token()

@@ -16,8 +16,7 @@ from typing import TypeAlias
 import h11
 import trio
 
-from ctl.errors import CtlError
-from node.resp.accepting import serve_listeners
+from node.base.accepting import serve_listeners
 
 IDLE_S = 60.0
 WRITE_S = 20.0
@@ -54,15 +53,6 @@ Handler: TypeAlias = Callable[[Request], Awaitable[Reply]]
 
 class _TooLargeError(Exception):
     """A request body larger than any that our page sends."""
-
-
-async def listen(host: str, port: int) -> list[trio.SocketListener]:
-    """Listens on `host`; port 0 picks a free port. Raises CtlError."""
-    try:
-        return await trio.open_tcp_listeners(port, host=host)
-    except OSError as error:
-        why = error.strerror or str(error)
-        raise CtlError(f"cannot listen on {host}:{port}: {why}", "Choose another with --port.") from error
 
 
 def port_of(listeners: list[trio.SocketListener]) -> int:

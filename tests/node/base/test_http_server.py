@@ -1,4 +1,4 @@
-"""The dashboard's web server, over real connections."""
+"""The HTTP server, over real connections."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import h11
 import pytest
 import trio
 
-from ctl.dashboard.execute.web import BODY_MAX, Reply, Request, listen, port_of, serve
+from node.base.http_server import BODY_MAX, Reply, Request, port_of, serve
 
 
 async def answer(request: Request) -> Reply:
@@ -25,7 +25,7 @@ async def pieces() -> AsyncGenerator[bytes, None]:
 
 async def response_to(nursery: trio.Nursery, sent: bytes) -> bytes:
     """All that the server says until it closes the connection."""
-    listeners = await listen("127.0.0.1", 0)
+    listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
     nursery.start_soon(serve, listeners, answer)
     stream = await trio.open_tcp_stream("127.0.0.1", port_of(listeners))
     received = bytearray()
@@ -93,7 +93,7 @@ async def test_a_large_body_is_refused(nursery: trio.Nursery) -> None:
 
 
 async def test_a_client_disconnect_closes_only_its_connection(nursery: trio.Nursery) -> None:
-    listeners = await listen("127.0.0.1", 0)
+    listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
     nursery.start_soon(serve, listeners, answer)
     async with await trio.open_tcp_stream("127.0.0.1", port_of(listeners)) as leaving:
         await leaving.send_all(b"GET / HT")
