@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
+from functools import partial
 from mmap import MAP_ANONYMOUS, MAP_PRIVATE, mmap
 
 import trio
@@ -22,12 +23,13 @@ from node.housekeeping.shutdown import ShutdownError
 from node.net.listen import tcp_listeners
 from node.net.loop import NoThreadError
 from node.observe.memory import human, keep_for_large_values
-from node.observe.metrics_http import serve_metrics
 from node.persistence.aof.errors import AofError
 from node.persistence.files import InUseError
 from node.persistence.rdb_loader import LoadError
 from node.replication.data_loss import has_lost_data
 from node.tls.contexts import TlsError
+
+_Task = Callable[[], Awaitable[None]]
 
 _RESERVE_BYTES = 16 << 20
 """Address space that is released on MemoryError, for the final save. It is never written, so takes no RAM."""
@@ -106,12 +108,12 @@ class Life:
             banner.say_warnings(log, config)
             parts.server.listen()
             bus_listeners = self._bus_listeners()
-            metrics_listeners = self._metrics_listeners()
+            metrics_server = self._metrics_server()
             log.notice("Server initialized")
             reserve = mmap(-1, _RESERVE_BYTES, MAP_PRIVATE | MAP_ANONYMOUS)
             parts.memory.started()  # memory used up to here does not count as data
             try:
-                await self._serve(bus_listeners, metrics_listeners, pid_file)
+                await self._serve(bus_listeners, metrics_server, pid_file)
             except* NoThreadError as refused:
                 raise CannotStartError(str(refused.exceptions[0])) from None
             except* MemoryError:
@@ -138,7 +140,7 @@ class Life:
             parts.log.warning(f"The data could not be saved: {str(failed) or 'out of memory'}")
 
     async def _serve(
-        self, bus_listeners: list[socket.socket], metrics_listeners: list[socket.socket], pid_file: PidFile
+        self, bus_listeners: list[socket.socket], metrics_server: _Task | None, pid_file: PidFile
     ) -> None:
         parts = self._parts
         parts.loading.expect()
@@ -148,8 +150,8 @@ class Life:
             nursery.start_soon(parts.aof.run)
             nursery.start_soon(parts.saving.run)
             nursery.start_soon(self._start, nursery, bus_listeners)
-            if metrics_listeners:
-                nursery.start_soon(serve_metrics, metrics_listeners, self._metrics, parts.errors.report)
+            if metrics_server is not None:
+                nursery.start_soon(metrics_server)
             await parts.lifecycle.wait()
             self._manager.say_stopping()
             pid_file.remove()
@@ -207,13 +209,16 @@ class Life:
         except TlsError as wrong:
             raise CannotStartError(f"Failed to configure TLS: {wrong}") from None
 
-    def _metrics_listeners(self) -> list[socket.socket]:
-        """Raises ListenError."""
+    def _metrics_server(self) -> _Task | None:
+        """Opens the metrics port, if there is one; returns the task that serves it. Raises ListenError."""
         config = self._parts.config
         if not config[directives.METRICS_PORT]:
-            return []
+            return None
+        from node.observe.metrics_http import serve_metrics  # other nodes do without h11
+
         addresses, port = config[directives.METRICS_BIND], config[directives.METRICS_PORT]
-        return tcp_listeners(addresses, port, config[directives.TCP_BACKLOG])
+        listeners = tcp_listeners(addresses, port, config[directives.TCP_BACKLOG])
+        return partial(serve_metrics, listeners, self._metrics, self._parts.errors.report)
 
     def _bus_listeners(self) -> list[socket.socket]:
         """Raises ListenError."""

@@ -1,4 +1,4 @@
-"""A small web server with persistent connections.
+"""A small HTTP server, for a node's metrics and for ctl's dashboard.
 
 h11 reads and writes HTTP/1.1, trio handles the sockets, and the handler interprets the requests. It is meant
 for one page and a few viewers, so requests are small and connections few.
@@ -11,6 +11,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from functools import partial
+from http import HTTPStatus
 from typing import TypeAlias
 
 import h11
@@ -69,6 +70,20 @@ async def serve(
     await serve_listeners(partial(_connected, handler, tls, limiter), listeners)
 
 
+async def serve_one_request(stream: Stream, handler: Handler, *, head_max: int) -> None:
+    """Answers one request, after which the caller closes the stream. Raises trio.BrokenResourceError.
+
+    The request is read as HTTP/1.0, which has no persistent connections and needs no Host header: health
+    checks often send none, and h11 would refuse them.
+    """
+    received = b""
+    while b"\n" not in received and len(received) <= head_max:
+        if not (data := await stream.receive_some(READ_AT_ONCE)):
+            return
+        received += data
+    await _Connection(stream, handler, head_max).run(received.replace(b" HTTP/1.1\r\n", b" HTTP/1.0\r\n", 1))
+
+
 async def _connected(
     handler: Handler, tls: ssl.SSLContext | None, limiter: trio.CapacityLimiter, socket: trio.SocketStream
 ) -> None:
@@ -80,7 +95,7 @@ async def _connected(
         except trio.WouldBlock:
             return
         try:
-            await _Connection(stream, handler).run()
+            await _Connection(stream, handler, HEAD_MAX).run()
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError):
             return
         finally:
@@ -90,12 +105,15 @@ async def _connected(
 class _Connection:
     """Handles the requests of one connection, one at a time."""
 
-    def __init__(self, stream: Stream, handler: Handler) -> None:
+    def __init__(self, stream: Stream, handler: Handler, head_max: int) -> None:
         self._stream = stream
         self._handler = handler
-        self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=HEAD_MAX)
+        self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=head_max)
 
-    async def run(self) -> None:
+    async def run(self, received: bytes = b"") -> None:
+        """Serves requests; `received` is what has already been read from the stream."""
+        if received:
+            self._http.receive_data(received)
         while True:
             try:
                 with trio.fail_after(IDLE_S):
@@ -140,7 +158,7 @@ class _Connection:
         headers = {"Content-Type": reply.kind, **reply.headers}
         if isinstance(reply.body, bytes):
             headers["Content-Length"] = str(len(reply.body))
-        await self._send(h11.Response(status_code=reply.status, headers=list(headers.items())))
+        await self._send(_response(reply.status, list(headers.items())))
         if isinstance(reply.body, bytes):
             if request.method != "HEAD":
                 await self._send(h11.Data(data=reply.body))
@@ -160,7 +178,7 @@ class _Connection:
                 ("Content-Length", str(len(body))),
                 ("Connection", "close"),
             ]
-            await self._send(h11.Response(status_code=status, headers=headers))
+            await self._send(_response(status, headers))
             await self._send(h11.Data(data=body))
             await self._send(h11.EndOfMessage())
 
@@ -169,3 +187,7 @@ class _Connection:
         if data := self._http.send(event):
             with trio.fail_after(WRITE_S):
                 await self._stream.send_all(data)
+
+
+def _response(status: int, headers: list[tuple[str, str]]) -> h11.Response:
+    return h11.Response(status_code=status, reason=HTTPStatus(status).phrase, headers=headers)

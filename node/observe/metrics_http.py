@@ -9,17 +9,18 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Callable, Iterator
+from functools import partial
 
 import trio
 
 from node.base.accepting import serve_listeners
+from node.base.http_server import Reply, Request, serve_one_request
 
 TIMEOUT_S = 5.0
 REQUEST_BYTES = 8192
 CLIENTS_MAX = 16
-_END = b"\r\n\r\n"
-_TEXT = b"text/plain; version=0.0.4; charset=utf-8"
-_PLAIN = b"text/plain; charset=utf-8"
+_TEXT = "text/plain; version=0.0.4; charset=utf-8"
+_PLAIN = "text/plain; charset=utf-8"
 
 
 async def serve_metrics(
@@ -38,7 +39,8 @@ async def serve_metrics(
             return
         try:
             with trio.move_on_after(TIMEOUT_S):
-                await _answer(stream, pieces)
+                await serve_one_request(stream, partial(_reply, pieces), head_max=REQUEST_BYTES)
+                await stream.send_eof()
         except trio.BrokenResourceError:
             pass  # the client is gone, and wants no answer
         except Exception as failed:  # noqa: BLE001  a bug costs only this request
@@ -54,33 +56,13 @@ async def serve_metrics(
     await serve_listeners(serve, listeners)
 
 
-async def _answer(stream: trio.SocketStream, pieces: Callable[[], Iterator[str]]) -> None:
-    request = b""
-    while _END not in request:
-        if len(request) > REQUEST_BYTES:
-            await stream.send_all(_reply(b"431 Request Header Fields Too Large", _PLAIN, b"too long\n"))
-            return
-        data = await stream.receive_some(REQUEST_BYTES)
-        if not data:
-            return
-        request += data
-    words = request.split(b"\r\n", 1)[0].split(b" ")
-    if len(words) != 3 or not words[2].startswith(b"HTTP/1."):
-        await stream.send_all(_reply(b"400 Bad Request", _PLAIN, b"not an HTTP request\n"))
-    elif words[0] not in (b"GET", b"HEAD"):
-        await stream.send_all(_reply(b"405 Method Not Allowed", _PLAIN, b"only GET\n"))
-    elif words[1].partition(b"?")[0] != b"/metrics":
-        await stream.send_all(_reply(b"404 Not Found", _PLAIN, b"metrics are at /metrics\n"))
-    else:
-        page = []
-        for piece in pieces():
-            page.append(piece)
-            await trio.lowlevel.checkpoint()  # clients of the node do not wait for the whole page
-        reply = _reply(b"200 OK", _TEXT, "".join(page).encode())
-        await stream.send_all(reply if words[0] == b"GET" else reply.partition(_END)[0] + _END)
-    await stream.send_eof()
-
-
-def _reply(status: bytes, kind: bytes, body: bytes) -> bytes:
-    head = b"HTTP/1.1 %b\r\nContent-Type: %b\r\nContent-Length: %d\r\nConnection: close"
-    return head % (status, kind, len(body)) + _END + body
+async def _reply(pieces: Callable[[], Iterator[str]], request: Request) -> Reply:
+    if request.method not in ("GET", "HEAD"):
+        return Reply(405, _PLAIN, b"only GET\n")
+    if request.path != "/metrics":
+        return Reply(404, _PLAIN, b"metrics are at /metrics\n")
+    page = []
+    for piece in pieces():
+        page.append(piece)
+        await trio.lowlevel.checkpoint()  # clients of the node do not wait for the whole page
+    return Reply(200, _TEXT, "".join(page).encode())

@@ -12,8 +12,8 @@ NODE = "import node.app.start; from node.commands import load_all; load_all()"
 CTL = "from ctl.cli import cli; cli({!r}, standalone_mode=False)"
 
 NODE_WITHOUT = """
-    asyncio click ctl difflib email http json msgpack multiprocessing prometheus_client psutil rich unittest
-    gossip.sentinel gossip.testing node.persistence.aof.check node.persistence.check_rdb
+    asyncio click ctl difflib email h11 http json msgpack multiprocessing prometheus_client psutil rich
+    unittest gossip.sentinel gossip.testing node.persistence.aof.check node.persistence.check_rdb
     node.sentinel node.slot_migration.service
 """
 HELP_WITHOUT = "asyncio crcmod gossip hiredis node rich trio"
