@@ -108,6 +108,7 @@ class _Connection:
     def __init__(self, stream: Stream, handler: Handler, head_max: int) -> None:
         self._stream = stream
         self._handler = handler
+        self._is_head = False  # the current request's method
         self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=head_max)
 
     async def run(self, received: bytes = b"") -> None:
@@ -126,7 +127,7 @@ class _Connection:
                 return
             if request is None:
                 return
-            await self._answer(request, await self._handler(request))
+            await self._answer(await self._handler(request))
             if self._http.our_state is not h11.DONE or self._http.their_state is not h11.DONE:
                 return
             self._http.start_next_cycle()
@@ -135,6 +136,7 @@ class _Connection:
         """None when the client is gone."""
         head: h11.Request | None = None
         body = bytearray()
+        self._is_head = False
         while True:
             event = self._http.next_event()
             if event is h11.NEED_DATA:
@@ -142,7 +144,7 @@ class _Connection:
                     await self._send(h11.InformationalResponse(status_code=100, headers=[]))
                 self._http.receive_data(bytes(await self._stream.receive_some(READ_AT_ONCE)))
             elif isinstance(event, h11.Request):
-                head = event
+                head, self._is_head = event, event.method == b"HEAD"
             elif isinstance(event, h11.Data):
                 body += event.data
                 if len(body) > BODY_MAX:
@@ -154,17 +156,18 @@ class _Connection:
             else:
                 return None
 
-    async def _answer(self, request: Request, reply: Reply) -> None:
+    async def _answer(self, reply: Reply) -> None:
         headers = {"Content-Type": reply.kind, **reply.headers}
         if isinstance(reply.body, bytes):
             headers["Content-Length"] = str(len(reply.body))
-        await self._send(_response(reply.status, list(headers.items())))
+        reason = HTTPStatus(reply.status).phrase
+        await self._send(h11.Response(status_code=reply.status, reason=reason, headers=list(headers.items())))
         if isinstance(reply.body, bytes):
-            if request.method != "HEAD":
+            if not self._is_head:
                 await self._send(h11.Data(data=reply.body))
         else:
             async with aclosing(reply.body) as parts:
-                if request.method != "HEAD":
+                if not self._is_head:
                     async for part in parts:
                         await self._send(h11.Data(data=part))
         await self._send(h11.EndOfMessage())
@@ -172,22 +175,10 @@ class _Connection:
     async def _send_error(self, status: int, text: str) -> None:
         """Sends an error as the last reply on this connection."""
         if self._http.our_state in (h11.IDLE, h11.SEND_RESPONSE):
-            body = text.encode()
-            headers = [
-                ("Content-Type", "text/plain"),
-                ("Content-Length", str(len(body))),
-                ("Connection", "close"),
-            ]
-            await self._send(_response(status, headers))
-            await self._send(h11.Data(data=body))
-            await self._send(h11.EndOfMessage())
+            await self._answer(Reply(status, "text/plain", text.encode(), {"Connection": "close"}))
 
     async def _send(self, event: h11.Event) -> None:
         """Raises TooSlowError for a client that does not read."""
         if data := self._http.send(event):
             with trio.fail_after(WRITE_S):
                 await self._stream.send_all(data)
-
-
-def _response(status: int, headers: list[tuple[str, str]]) -> h11.Response:
-    return h11.Response(status_code=status, reason=HTTPStatus(status).phrase, headers=headers)

@@ -86,9 +86,10 @@ async def test_a_malformed_request_is_rejected_and_the_connection_closed(nursery
     assert (await response_to(nursery, b"*1\r\n\r\n")).startswith(b"HTTP/1.1 400 ")
 
 
-async def test_a_large_body_is_refused(nursery: trio.Nursery) -> None:
+@pytest.mark.parametrize("method", [b"POST", b"HEAD"])
+async def test_a_large_body_is_refused(nursery: trio.Nursery, method: bytes) -> None:
     size = BODY_MAX + 1
-    sent = b"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % size + b"x" * size
+    sent = method + b" / HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % size + b"x" * size
     assert (await response_to(nursery, sent)).startswith(b"HTTP/1.1 413 ")
 
 
