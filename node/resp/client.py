@@ -1,4 +1,4 @@
-"""A RESP client for trio: for replica links, slot migration and ctl, which otherwise uses node.formats.
+"""A RESP client for trio: for replica links, MIGRATE, slot migration and ctl.
 
 One connection, RESP2, replies in command order. Tasks may share a client: a lock keeps each command (or
 pipeline) and its replies together. An error reply raises ReplyError and leaves the connection usable. A
