@@ -43,7 +43,7 @@ def command_table(
     Raises ConfigFileError, and CannotStartError for an invalid user.
     """
     load_all()
-    by_type: Mapping[type, Any] = {type(part): part for part in services}
+    by_type: Mapping[type, Any] = {type(service): service for service in services}
     table = freeze(_of_sentinels() if as_sentinel else DECLARED, by_type)
     for command in table.commands.values():
         if type(command.spec.handler) is not EngineHandler:

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from node.app.parts import Parts
+from node.app.services import Services
 from node.base.platform import IS_LINUX, disable_huge_pages
 from node.config.config import Config
 from node.config.directive import ConfigError
@@ -20,16 +20,16 @@ _SCORE_FILE = Path("/proc/self/oom_score_adj")
 _SCORE_MAX = 1000
 
 
-def configure_kernel(parts: Parts) -> None:
+def configure_kernel(services: Services) -> None:
     """Applies the directives now, and the score again whenever they or the node's role change."""
-    config, log = parts.config, parts.log
+    config, log = services.config, services.log
     if config[DISABLE_THP]:
         _disable_huge_pages(log)
-    score = OomScore(config, log, parts.is_replica)
+    score = OomScore(config, log, services.is_replica)
     score.follow_role()
     config.on_change_of((OOM_SCORE_ADJ, OOM_SCORE_ADJ_VALUES), score.follow_directives)
-    parts.replication.on_role_change.append(score.follow_role)
-    parts.forks.in_child.append(score.become_child)
+    services.replication.on_role_change.append(score.follow_role)
+    services.forks.in_child.append(score.become_child)
 
 
 def _disable_huge_pages(log: Log) -> None:

@@ -1,24 +1,24 @@
-"""The composition root: creates a node's parts from a configuration (node.app.parts) and wires them up."""
+"""The composition root: creates a node's services from a configuration, and wires them up."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from functools import partial
 
-from node.app.parts import Parts
 from node.app.process import PidFile
-from node.app.run import Life
+from node.app.run import NodeRunner
+from node.app.services import Services
 from node.app.wire_aof import reload_aof
 from node.app.wire_dispatch import wire_serving
-from node.app.wire_observe import observe
+from node.app.wire_observe import wire_observers
 from node.app.wire_routes import wire_routes
 from node.app.wire_workers import wire_workers
 from node.config.config import Config
 from node.config.file import Line
 
 
-class Node(Parts):
-    """All parts of one node, wired."""
+class Node(Services):
+    """All services of one node, wired."""
 
     def __init__(
         self,
@@ -38,7 +38,7 @@ class Node(Parts):
         wire_serving(self)
         wire_routes(self)
         wire_workers(self, workers)
-        self.metrics = observe(self)
+        self.metrics = wire_observers(self)
 
     async def run(self, pid_file: PidFile) -> int:
         """Serves until a shutdown is requested; returns the exit status.
@@ -46,7 +46,7 @@ class Node(Parts):
         Raises ListenError, CannotStartError.
         """
         if self.sentinels is None:
-            return await Life(self, self.metrics).run(pid_file)
-        from node.app.run_sentinel import SentinelLife
+            return await NodeRunner(self, self.metrics).run(pid_file)
+        from node.app.run_sentinel import SentinelRunner
 
-        return await SentinelLife(self, self.sentinels).run(pid_file)
+        return await SentinelRunner(self, self.sentinels).run(pid_file)

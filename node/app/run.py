@@ -1,4 +1,4 @@
-"""A node's life: sockets are opened, the data loaded, all services run until a shutdown is requested."""
+"""Runs a node: opens its sockets, loads its data, and runs its services until a shutdown is requested."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ import trio
 
 from gossip.slots import SlotSet
 from node.app import banner
-from node.app.parts import Parts
 from node.app.process import CannotStartError, PidFile, ServiceManager, fit_open_files
+from node.app.services import Services
 from node.app.signals import shutdown_signals
 from node.app.wire_aof import load_aof
 from node.base.garbage_collection import short_pauses
@@ -35,45 +35,47 @@ _RESERVE_BYTES = 16 << 20
 """Address space that is released on MemoryError, for the final save. It is never written, so takes no RAM."""
 
 
-async def load_data(parts: Parts) -> None:
+async def load_data(services: Services) -> None:
     """Loads the append-only file if appendonly is on, else the snapshot. Raises AofError, LoadError.
 
     If appendonly is on but there is no AOF yet, the snapshot is loaded into it; redis-server starts empty.
     """
-    is_replica = parts.is_replica()
-    if parts.cluster is not None:
-        parts.loading.on_progress.append(parts.cluster.wake)  # so that a long load is not taken for a stall
-    appends, found = parts.config[directives.APPENDONLY], False
+    is_replica = services.is_replica()
+    if services.cluster is not None:
+        services.loading.on_progress.append(
+            services.cluster.wake
+        )  # so that a long load is not taken for a stall
+    appends, found = services.config[directives.APPENDONLY], False
     if appends:
-        written_s = parts.aof.directory.written_s()
-        found = await load_aof(parts)
-        if found and parts.migrations is not None:
-            parts.migrations.old_keys.written_s = written_s
+        written_s = services.aof.directory.written_s()
+        found = await load_aof(services)
+        if found and services.migrations is not None:
+            services.migrations.old_keys.written_s = written_s
     if not found:
-        loader = await parts.reload.at_start(parts.loading)
+        loader = await services.reload.at_start(services.loading)
         if loader is not None and (position := loader.position()) is not None:
-            parts.replication.restart_from(position, is_replica, loader.expired)
-        if loader is not None and parts.migrations is not None:
-            parts.migrations.old_keys.written_s = loader.created_s()
-    if parts.cluster is not None:
-        _follow_unsharded_setting(parts, parts.cluster)
+            services.replication.restart_from(position, is_replica, loader.expired)
+        if loader is not None and services.migrations is not None:
+            services.migrations.old_keys.written_s = loader.created_s()
+    if services.cluster is not None:
+        _follow_unsharded_setting(services, services.cluster)
     if appends:
-        parts.aof.begin()
-    if parts.cluster is not None:
+        services.aof.begin()
+    if services.cluster is not None:
         slots = SlotSet(
-            slot for database in parts.databases if database.count for slot, _ in database.slots.filled()
+            slot for database in services.databases if database.count for slot, _ in database.slots.filled()
         )
-        parts.cluster.order(lambda core, now_ms: core.adopt_keys(slots, now_ms))
-        if has_lost_data(parts.config, parts.databases, parts.replication.position()):
-            parts.cluster.order(lambda core, now_ms: core.lost_data(now_ms))
+        services.cluster.order(lambda core, now_ms: core.adopt_keys(slots, now_ms))
+        if has_lost_data(services.config, services.databases, services.replication.position()):
+            services.cluster.order(lambda core, now_ms: core.lost_data(now_ms))
 
 
-def _follow_unsharded_setting(parts: Parts, cluster: Cluster) -> None:
+def _follow_unsharded_setting(services: Services, cluster: Cluster) -> None:
     """Records a change of cluster-unsharded-databases. Raises LoadError if keys would change their slots."""
-    state, is_on = cluster.core.state, parts.config[directives.CLUSTER_UNSHARDED_DATABASES]
+    state, is_on = cluster.core.state, services.config[directives.CLUSTER_UNSHARDED_DATABASES]
     if state.has_unsharded == is_on:
         return
-    if filled := next((database for database in parts.databases[1:] if database.count), None):
+    if filled := next((database for database in services.databases[1:] if database.count), None):
         before = "no" if is_on else "yes"
         raise LoadError(
             f"Database {filled.index} has keys that were written with cluster-unsharded-databases {before}. "
@@ -85,33 +87,35 @@ def _follow_unsharded_setting(parts: Parts, cluster: Cluster) -> None:
     cluster.order(lambda core, now_ms: core.save_config(now_ms))
 
 
-class Life:
-    """One run of a node."""
+class NodeRunner:
+    """Runs a data node, from its start to its shutdown."""
 
-    def __init__(self, parts: Parts, metrics: Callable[[], Iterator[str]]) -> None:
-        self._parts = parts
+    def __init__(self, services: Services, metrics: Callable[[], Iterator[str]]) -> None:
+        self._services = services
         self._metrics = metrics
-        self._manager = ServiceManager(parts.config, parts.log)
+        self._manager = ServiceManager(services.config, services.log)
         self._failed: CannotStartError | None = None
 
     async def run(self, pid_file: PidFile) -> int:
         """Runs until shutdown; returns the exit status. Raises ListenError, CannotStartError."""
-        parts = self._parts
-        config, log = parts.config, parts.log
-        with shutdown_signals(config, parts.lifecycle, log), short_pauses(parts.loop.before_sleep):
-            fit_open_files(config, log, len(parts.loop.threads.dispatchers) if parts.loop.threads else 0)
+        services = self._services
+        config, log = services.config, services.log
+        with shutdown_signals(config, services.lifecycle, log), short_pauses(services.loop.before_sleep):
+            fit_open_files(
+                config, log, len(services.loop.threads.dispatchers) if services.loop.threads else 0
+            )
             keep_for_large_values()
             self._prepare_saving()
             self._prepare_tls()
             pid_file.write()
-            banner.say_mode(log, config, parts.identity)
+            banner.say_mode(log, config, services.identity)
             banner.say_warnings(log, config)
-            parts.server.listen()
+            services.server.listen()
             bus_listeners = self._bus_listeners()
             metrics_server = self._metrics_server()
             log.notice("Server initialized")
             reserve = mmap(-1, _RESERVE_BYTES, MAP_PRIVATE | MAP_ANONYMOUS)
-            parts.memory.started()  # memory used up to here does not count as data
+            services.memory.started()  # memory used up to here does not count as data
             try:
                 await self._serve(bus_listeners, metrics_server, pid_file)
             except* NoThreadError as refused:
@@ -121,108 +125,108 @@ class Life:
                 self._save_without_memory()
                 pid_file.remove()
             finally:
-                parts.aof.close()
-                parts.saving.close()
+                services.aof.close()
+                services.saving.close()
         log.warning("Shoal is now ready to exit, bye bye...")
-        return parts.lifecycle.exit_status
+        return services.lifecycle.exit_status
 
     def _save_without_memory(self) -> None:
         """After a MemoryError: logs it, and tries to save as SHUTDOWN does."""
-        parts = self._parts
-        parts.lifecycle.exit_status = 1
-        used = human(parts.memory.measure().used_bytes)
-        parts.log.warning(
+        services = self._services
+        services.lifecycle.exit_status = 1
+        used = human(services.memory.measure().used_bytes)
+        services.log.warning(
             f"Out of memory: the system refused an allocation with {used} in use. Set maxmemory below that."
         )
         try:
-            parts.lifecycle.save_last(None)
+            services.lifecycle.save_last(None)
         except (ShutdownError, MemoryError) as failed:
-            parts.log.warning(f"The data could not be saved: {str(failed) or 'out of memory'}")
+            services.log.warning(f"The data could not be saved: {str(failed) or 'out of memory'}")
 
     async def _serve(
         self, bus_listeners: list[socket.socket], metrics_server: _Task | None, pid_file: PidFile
     ) -> None:
-        parts = self._parts
-        parts.loading.expect()
+        services = self._services
+        services.loading.expect()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(parts.loop.run)
-            nursery.start_soon(parts.timers.run)
-            nursery.start_soon(parts.aof.run)
-            nursery.start_soon(parts.saving.run)
+            nursery.start_soon(services.loop.run)
+            nursery.start_soon(services.timers.run)
+            nursery.start_soon(services.aof.run)
+            nursery.start_soon(services.saving.run)
             nursery.start_soon(self._start, nursery, bus_listeners)
             if metrics_server is not None:
                 nursery.start_soon(metrics_server)
-            await parts.lifecycle.wait()
+            await services.lifecycle.wait()
             self._manager.say_stopping()
             pid_file.remove()
-            parts.loop.end_turn()
-            parts.server.stop_listening()
+            services.loop.end_turn()
+            services.server.stop_listening()
             nursery.cancel_scope.cancel()
         if self._failed is not None:
             raise self._failed
 
     async def _start(self, nursery: trio.Nursery, bus_listeners: list[socket.socket]) -> None:
         """Loads the data, then starts the remaining services."""
-        parts = self._parts
+        services = self._services
         try:
-            await load_data(parts)
+            await load_data(services)
         except (AofError, LoadError) as wrong:
             self._failed = CannotStartError(str(wrong))
             nursery.cancel_scope.cancel()
             return
-        if (primary := parts.config[directives.REPLICAOF]) is not None:
-            parts.replication.follow(*primary)  # before the first client is served
-        parts.replication.primary.update_state()  # and before any write that needs replicas
-        parts.loading.ready()
-        nursery.start_soon(parts.cron.run)
-        nursery.start_soon(parts.moving.run)
-        nursery.start_soon(parts.loads.run)
-        nursery.start_soon(parts.searches.run)
-        nursery.start_soon(parts.spanning.run)
-        nursery.start_soon(parts.scripting.debugger.run)
-        if parts.cluster is not None:
-            nursery.start_soon(parts.cluster.run, bus_listeners)
-        if parts.migrations is not None:
-            nursery.start_soon(parts.migrations.run)
-        if parts.proxy is not None:
-            nursery.start_soon(parts.proxy.run, parts.server.accept_on_proxy_ports)
-        nursery.start_soon(parts.replication.run)
-        if parts.loop.threads is not None:
-            await parts.loop.threads_started.wait()
-        banner.say_ready(parts.log, parts.config)
+        if (primary := services.config[directives.REPLICAOF]) is not None:
+            services.replication.follow(*primary)  # before the first client is served
+        services.replication.primary.update_state()  # and before any write that needs replicas
+        services.loading.ready()
+        nursery.start_soon(services.cron.run)
+        nursery.start_soon(services.moving.run)
+        nursery.start_soon(services.loads.run)
+        nursery.start_soon(services.searches.run)
+        nursery.start_soon(services.spanning.run)
+        nursery.start_soon(services.scripting.debugger.run)
+        if services.cluster is not None:
+            nursery.start_soon(services.cluster.run, bus_listeners)
+        if services.migrations is not None:
+            nursery.start_soon(services.migrations.run)
+        if services.proxy is not None:
+            nursery.start_soon(services.proxy.run, services.server.accept_on_proxy_ports)
+        nursery.start_soon(services.replication.run)
+        if services.loop.threads is not None:
+            await services.loop.threads_started.wait()
+        banner.say_ready(services.log, services.config)
         self._manager.say_ready()
 
     def _prepare_saving(self) -> None:
         """Raises CannotStartError."""
-        saving = self._parts.saving
+        saving = self._services.saving
         try:
             saving.prepare()
         except InUseError as taken:
             raise CannotStartError(str(taken)) from None
         except OSError as failed:
-            self._parts.log.warning(f"Cannot save data to {saving.path}: {failed.strerror}")
+            self._services.log.warning(f"Cannot save data to {saving.path}: {failed.strerror}")
 
     def _prepare_tls(self) -> None:
         """Raises CannotStartError."""
         try:
-            self._parts.tls.configure()
+            self._services.tls.configure()
         except TlsError as wrong:
             raise CannotStartError(f"Failed to configure TLS: {wrong}") from None
 
     def _metrics_server(self) -> _Task | None:
         """Opens the metrics port, if there is one; returns the task that serves it. Raises ListenError."""
-        config = self._parts.config
+        config = self._services.config
         if not config[directives.METRICS_PORT]:
             return None
         from node.observe.metrics_http import serve_metrics  # other nodes do without h11
 
         addresses, port = config[directives.METRICS_BIND], config[directives.METRICS_PORT]
         listeners = tcp_listeners(addresses, port, config[directives.TCP_BACKLOG])
-        return partial(serve_metrics, listeners, self._metrics, self._parts.errors.report)
+        return partial(serve_metrics, listeners, self._metrics, self._services.errors.report)
 
     def _bus_listeners(self) -> list[socket.socket]:
         """Raises ListenError."""
-        config = self._parts.config
-        if self._parts.cluster is None:
+        config = self._services.config
+        if self._services.cluster is None:
             return []
         return tcp_listeners(config[directives.BIND], bus_port(config), config[directives.TCP_BACKLOG])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from node.app.parts import Parts
+from node.app.services import Services
 from node.config import table as directives
 from node.observe.info import Fields, If, Of, Provider, Sources
 from node.persistence.aof.errors import AofError
@@ -10,61 +10,63 @@ from node.persistence.aof.replay import Replay, load_directory, load_directory_n
 from node.persistence.aof.service import Aof
 
 
-def new_replay(node: Parts, *, at_once: bool = False) -> Replay:
+def new_replay(services: Services, *, at_once: bool = False) -> Replay:
     """Creates a Replay that loads the files of an AOF into the node."""
-    client = node.new_client(0)
+    client = services.new_client(0)
     client.from_primary = client.is_loader = True
     return Replay(
         client,
-        node.dispatcher,
-        node.changes,
-        node.policy,
-        node.log,
-        node.stats,
-        (lambda _read_bytes: None) if at_once else node.loading.progress,
-        node.take_keyless,
-        node.search.losses_of,
-        node.accesses,
+        services.dispatcher,
+        services.changes,
+        services.policy,
+        services.log,
+        services.stats,
+        (lambda _read_bytes: None) if at_once else services.loading.progress,
+        services.take_keyless,
+        services.search.losses_of,
+        services.accesses,
         at_once=at_once,
-        skip_modules=node.config[directives.RDB_SKIP_MODULE_VALUES],
-        panics=node.config[directives.PROPAGATION_ERROR_BEHAVIOR] == "panic",
-        relaxed=node.config[directives.RDB_VERSION_CHECK] == "relaxed",
+        skip_modules=services.config[directives.RDB_SKIP_MODULE_VALUES],
+        panics=services.config[directives.PROPAGATION_ERROR_BEHAVIOR] == "panic",
+        relaxed=services.config[directives.RDB_VERSION_CHECK] == "relaxed",
     )
 
 
-async def load_aof(node: Parts) -> bool:
+async def load_aof(services: Services) -> bool:
     """Loads the data set from the AOF; False if there is no AOF. Raises AofError."""
-    cut = node.config[directives.AOF_LOAD_TRUNCATED]
-    found = await load_directory(node.aof.directory, node.loading, new_replay(node), cut_torn_tail=cut)
-    node.replication.choose_expiry()
+    cut = services.config[directives.AOF_LOAD_TRUNCATED]
+    found = await load_directory(
+        services.aof.directory, services.loading, new_replay(services), cut_torn_tail=cut
+    )
+    services.replication.choose_expiry()
     if found:
-        node.log.notice(f"DB loaded from append only file: {node.loading.elapsed_s:.3f} seconds")
+        services.log.notice(f"DB loaded from append only file: {services.loading.elapsed_s:.3f} seconds")
     return found
 
 
-def reload_aof(node: Parts) -> None:
+def reload_aof(services: Services) -> None:
     """DEBUG LOADAOF: replaces the data set with the AOF's contents, without propagating any change.
 
     Raises AofError if the files do not hold all the data yet. If they cannot be loaded, the process exits:
     the data in memory is then incomplete, and must not be saved.
     """
-    aof, log = node.aof, node.log
+    aof, log = services.aof, services.log
     aof.write_all()
-    sinks = node.propagation.sinks.copy()
-    node.propagation.sinks.clear()  # a replayed slot import would be propagated again
+    sinks = services.propagation.sinks.copy()
+    services.propagation.sinks.clear()  # a replayed slot import would be propagated again
     try:
-        for database in node.databases:
+        for database in services.databases:
             database.clear()
-        node.scripting.take([])
-        node.search.take_records([], log)
-        cut = node.config[directives.AOF_LOAD_TRUNCATED]
-        load_directory_now(aof.directory, new_replay(node, at_once=True), cut_torn_tail=cut)
+        services.scripting.take([])
+        services.search.take_records([], log)
+        cut = services.config[directives.AOF_LOAD_TRUNCATED]
+        load_directory_now(aof.directory, new_replay(services, at_once=True), cut_torn_tail=cut)
     except AofError as wrong:
         log.die(str(wrong))
     finally:
-        node.propagation.sinks[:] = sinks
-    node.replication.choose_expiry()
-    node.watches.all_replaced()
+        services.propagation.sinks[:] = sinks
+    services.replication.choose_expiry()
+    services.watches.all_replaced()
     log.warning("Append Only File loaded by DEBUG LOADAOF")
 
 

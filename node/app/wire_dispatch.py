@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from node.app.parts import Parts
+from node.app.services import Services
 from node.app.wire_types import follow_type_defaults
 from node.config import table as directives
 from node.config.limits import COLLECTION_LIMITS, check_sparse_slices, limits_of
@@ -19,63 +19,63 @@ _LAZY = {
 }
 
 
-def wire_serving(parts: Parts) -> None:
-    parts.loop.server = parts.server
-    parts.loop.holder = parts.replication.primary.confirmation
-    parts.dispatcher.containment = parts.containment
-    parts.propagation.on_failure = parts.containment.propagation_failed
-    parts.effects.on_failure = parts.containment.observer_failed
-    parts.replication.on_data_replaced += [
-        parts.watches.all_replaced,
-        parts.tracking.invalidation.all_changed,
+def wire_serving(services: Services) -> None:
+    services.loop.server = services.server
+    services.loop.holder = services.replication.primary.confirmation
+    services.dispatcher.containment = services.containment
+    services.propagation.on_failure = services.containment.propagation_failed
+    services.effects.on_failure = services.containment.observer_failed
+    services.replication.on_data_replaced += [
+        services.watches.all_replaced,
+        services.tracking.invalidation.all_changed,
     ]
-    parts.loading.on_end.append(partial(parts.databases[0].slots_replaced, None))
-    parts.clients.on_pause.append(parts.replication.choose_expiry)
-    replicas = parts.replication.primary.replicas
-    parts.loop.before_sleep.append(lambda: parts.cron.turn_ended(replicas.ack_count))
-    parts.loop.now_and_then.append(parts.cron.keep_up)
-    parts.loop.after_guest_due.append(parts.cron.after_heartbeat)
-    parts.replication.on_role_change.append(parts.cron.stir)
-    parts.cron.every_second += [parts.server.tend, parts.replication.every_second]
-    parts.cron.every_round.append(parts.saving.tick)
-    parts.cron.due_in_s.append(parts.saving.due_in_s)
-    _connect_scripts(parts)
-    _follow_settings(parts)
+    services.loading.on_end.append(partial(services.databases[0].slots_replaced, None))
+    services.clients.on_pause.append(services.replication.choose_expiry)
+    replicas = services.replication.primary.replicas
+    services.loop.before_sleep.append(lambda: services.cron.turn_ended(replicas.ack_count))
+    services.loop.now_and_then.append(services.cron.keep_up)
+    services.loop.after_guest_due.append(services.cron.after_heartbeat)
+    services.replication.on_role_change.append(services.cron.stir)
+    services.cron.every_second += [services.server.tend, services.replication.every_second]
+    services.cron.every_round.append(services.saving.tick)
+    services.cron.due_in_s.append(services.saving.due_in_s)
+    _connect_scripts(services)
+    _follow_settings(services)
 
 
-def _connect_scripts(parts: Parts) -> None:
-    lifecycle, cluster = parts.lifecycle, parts.cluster
+def _connect_scripts(services: Services) -> None:
+    lifecycle, cluster = services.lifecycle, services.cluster
     deps = ScriptDeps(
-        table=parts.table,
+        table=services.table,
         hear_peers=cluster.hear if cluster is not None else None,
         is_ending=lambda: lifecycle.is_ending,
         is_signalled=lambda: lifecycle.is_signalled,
-        forbidden=parts.acl.refusal_of_script,
+        forbidden=services.acl.refusal_of_script,
     )
-    parts.scripting.runs.connect(parts.dispatcher, deps)
+    services.scripting.runs.connect(services.dispatcher, deps)
 
 
-def _follow_settings(parts: Parts) -> None:
+def _follow_settings(services: Services) -> None:
     """Applies the compact encoding limits to the databases and the expiry effort to the cron, now and on
     every CONFIG SET.
     """
 
     def apply() -> None:
-        limits = limits_of(parts.config)
-        for database in parts.databases:
+        limits = limits_of(services.config)
+        for database in services.databases:
             database.limits = limits
 
-    check_sparse_slices(parts.config)
-    parts.config.on_change_of(COLLECTION_LIMITS, apply)
+    check_sparse_slices(services.config)
+    services.config.on_change_of(COLLECTION_LIMITS, apply)
     apply()
-    follow_type_defaults(parts.config)
+    follow_type_defaults(services.config)
     effort = directives.ACTIVE_EXPIRE_EFFORT
-    parts.config.on_change(effort, parts.cron.follow_effort)
-    parts.cron.follow_effort(parts.config[effort])
+    services.config.on_change(effort, services.cron.follow_effort)
+    services.cron.follow_effort(services.config[effort])
     for directive, reason in _LAZY.items():
         follow = partial(_free_later, reason)
-        parts.config.on_change(directive, follow)
-        follow(parts.config[directive])
+        services.config.on_change(directive, follow)
+        follow(services.config[directive])
 
 
 def _free_later(reason: int, later: bool) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
-from node.app.parts import Parts
+from node.app.services import Services
 from node.app.wire_aof import aof_fields, running_aof_fields
 from node.app.wire_workers import add_threads_info
 from node.cluster.views import backup_info, copies_info, member_links, proxy_info
@@ -24,100 +24,103 @@ if TYPE_CHECKING:
     from node.slot_migration.service import Migrations
 
 
-def observe(parts: Parts) -> Callable[[], Iterator[str]]:
+def wire_observers(services: Services) -> Callable[[], Iterator[str]]:
     """Wires the observers; returns the function that generates the metrics page."""
-    parts.timing.on_slow += [parts.command_log.hear_slow, parts.latency.hear]
-    parts.cron.every_second += [parts.memory.sample, parts.tls.every_second]
-    parts.cron.on_expired.append(lambda took_ms: parts.latency.add(b"expire-cycle", took_ms))
-    parts.forks.on_fork.append(lambda took_ms: parts.latency.add(b"fork", took_ms))
-    parts.clients.on_removed.append(parts.monitors.remove)
-    _add_info(parts)
-    _count_by_slot(parts)
+    services.timing.on_slow += [services.command_log.hear_slow, services.latency.hear]
+    services.cron.every_second += [services.memory.sample, services.tls.every_second]
+    services.cron.on_expired.append(lambda took_ms: services.latency.add(b"expire-cycle", took_ms))
+    services.forks.on_fork.append(lambda took_ms: services.latency.add(b"fork", took_ms))
+    services.clients.on_removed.append(services.monitors.remove)
+    _add_info(services)
+    _count_by_slot(services)
     return NodeMetrics(
-        parts.info, parts.table, parts.command_log, parts.latency, lambda: _cluster_info(parts)
+        services.info, services.table, services.command_log, services.latency, lambda: _cluster_info(services)
     ).pieces
 
 
-def _cluster_info(parts: Parts) -> dict[str, str]:
+def _cluster_info(services: Services) -> dict[str, str]:
     """The fields of CLUSTER INFO; empty outside a cluster."""
-    lines = cluster_lines(parts.cluster) if parts.cluster is not None else []
+    lines = cluster_lines(services.cluster) if services.cluster is not None else []
     return dict(line.split(":", 1) for line in lines)
 
 
-def _add_info(parts: Parts) -> None:
+def _add_info(services: Services) -> None:
     """Registers the sources of INFO's fields, in Redis's order."""
-    info = parts.info
-    clients = parts.clients_survey
-    parts.cron.every_round.append(clients.step)
-    parts.cron.due_in_s.append(clients.due_in_s)
-    backlog = Of(parts.replication.stream, "backlog")
+    info = services.info
+    clients = services.clients_survey
+    services.cron.every_round.append(clients.step)
+    services.cron.due_in_s.append(clients.due_in_s)
+    backlog = Of(services.replication.stream, "backlog")
     observed = Observed(
-        parts.config,
-        parts.identity,
-        parts.stats,
-        parts.memory,
-        parts.databases,
-        parts.lazyfree,
-        parts.table,
+        services.config,
+        services.identity,
+        services.stats,
+        services.memory,
+        services.databases,
+        services.lazyfree,
+        services.table,
         clients,
-        parts.clients,
+        services.clients,
         If(backlog, lambda: len(backlog()), 0),
     )
     add_sections(info, observed)
-    info.add("server", {"clients_hz": Derived(lambda ms: 1000 // ms, Of(parts.cron, "round_ms"))})
-    info.add("clients", PauseInfo(parts.clients, parts.clock).fields())
-    info.add(
-        "clients",
-        {"watching_clients": parts.watches.count_watching, "total_watched_keys": parts.watches.count_keys},
-    )
-    info.add("clients", parts.tracking.info_clients())
-    info.add("clients", parts.pubsub.info_clients())
+    info.add("server", {"clients_hz": Derived(lambda ms: 1000 // ms, Of(services.cron, "round_ms"))})
+    info.add("clients", PauseInfo(services.clients, services.clock).fields())
     info.add(
         "clients",
         {
-            "total_blocking_keys": parts.blocking.count_keys,
-            "total_blocking_keys_on_nokey": parts.blocking.count_keys_of_groups,
+            "watching_clients": services.watches.count_watching,
+            "total_watched_keys": services.watches.count_keys,
         },
     )
-    info.add("memory", {"active_defrag_running": Of(parts.defrag, "cpu_percent")})
-    info.add("memory", parts.scripting.info_memory())
-    info.add("memory", parts.eviction.info_memory())
-    info.add("memory", {"mem_aof_buffer": Of(parts.aof, "writer.buffer_bytes")})
-    info.add("persistence", parts.loading.info())
-    info.add("persistence", parts.loading.status)
-    info.add("persistence", parts.saving.info_child())
-    info.add("persistence", parts.saving.info())
-    info.add("persistence", parts.reload.info())
-    info.add("persistence", aof_fields(parts.aof))
-    info.add("persistence", running_aof_fields(parts.aof))
-    info.add("stats", parts.pubsub.info_stats())
-    info.add("stats", parts.forks.info())
-    info.add("stats", parts.tracking.info_stats())
-    info.add("stats", parts.acl.info())
-    info.add("stats", parts.command_log.info())
-    info.add("stats", parts.scripting.info_stats())
-    info.add("stats", parts.eviction.info_stats())
-    info.add("stats", parts.defrag.info_stats())
-    info.add("stats", {"migrate_cached_sockets": Of(parts.moving.targets, "count")})
-    add_replication(info, parts.replication, parts.config, parts.clock)
-    if parts.proxy is not None:
-        info.add("stats", parts.proxy.info())
-    info.add("modules", parts.modules.info())
-    info.add("search", If(Of(parts.search, "indexes"), parts.search.info, ()))
-    info.add("hotkeys", If(Of(parts.hot_keys, "last"), parts.hot_keys.info, ()))
-    info.add("tls", parts.tls.info)
-    info.add("keysizes", parts.key_sizes.fields)
-    info.add("cluster_info", lambda: _cluster_info(parts).items())
-    info.add("scriptingengines", lambda: _engines(parts.scripting.memory_bytes()))
-    add_threads_info(info, parts)
-    info.add("cluster", lambda: proxy_info(parts.config))
-    _add_cluster_info(info, parts.cluster, parts.migrations)
+    info.add("clients", services.tracking.info_clients())
+    info.add("clients", services.pubsub.info_clients())
+    info.add(
+        "clients",
+        {
+            "total_blocking_keys": services.blocking.count_keys,
+            "total_blocking_keys_on_nokey": services.blocking.count_keys_of_groups,
+        },
+    )
+    info.add("memory", {"active_defrag_running": Of(services.defrag, "cpu_percent")})
+    info.add("memory", services.scripting.info_memory())
+    info.add("memory", services.eviction.info_memory())
+    info.add("memory", {"mem_aof_buffer": Of(services.aof, "writer.buffer_bytes")})
+    info.add("persistence", services.loading.info())
+    info.add("persistence", services.loading.status)
+    info.add("persistence", services.saving.info_child())
+    info.add("persistence", services.saving.info())
+    info.add("persistence", services.reload.info())
+    info.add("persistence", aof_fields(services.aof))
+    info.add("persistence", running_aof_fields(services.aof))
+    info.add("stats", services.pubsub.info_stats())
+    info.add("stats", services.forks.info())
+    info.add("stats", services.tracking.info_stats())
+    info.add("stats", services.acl.info())
+    info.add("stats", services.command_log.info())
+    info.add("stats", services.scripting.info_stats())
+    info.add("stats", services.eviction.info_stats())
+    info.add("stats", services.defrag.info_stats())
+    info.add("stats", {"migrate_cached_sockets": Of(services.moving.targets, "count")})
+    add_replication(info, services.replication, services.config, services.clock)
+    if services.proxy is not None:
+        info.add("stats", services.proxy.info())
+    info.add("modules", services.modules.info())
+    info.add("search", If(Of(services.search, "indexes"), services.search.info, ()))
+    info.add("hotkeys", If(Of(services.hot_keys, "last"), services.hot_keys.info, ()))
+    info.add("tls", services.tls.info)
+    info.add("keysizes", services.key_sizes.fields)
+    info.add("cluster_info", lambda: _cluster_info(services).items())
+    info.add("scriptingengines", lambda: _engines(services.scripting.memory_bytes()))
+    add_threads_info(info, services)
+    info.add("cluster", lambda: proxy_info(services.config))
+    _add_cluster_info(info, services.cluster, services.migrations)
     add_never(info)
-    if parts.cluster is not None:
-        share = Share(parts.identity, parts.stats, parts.table, parts.clients)
+    if services.cluster is not None:
+        share = Share(services.identity, services.stats, services.table, services.clients)
         share.add_sections(info)
-        parts.cron.every_second.append(share.sample)
-    if (sentinels := parts.sentinels) is not None:
+        services.cron.every_second.append(share.sample)
+    if (sentinels := services.sentinels) is not None:
         info.add("sentinel", sentinels.info)
         info.restrict_to("server", "clients", "stats", "cpu", "sentinel")
 
@@ -168,9 +171,9 @@ def _add_cluster_info(info: Info, cluster: Cluster | None, migrations: Migration
     info.add("persistence", lambda: backup_info(cluster))
 
 
-def _count_by_slot(parts: Parts) -> None:
+def _count_by_slot(services: Services) -> None:
     """Keeps per-slot counters while cluster-slot-stats-enabled is on."""
-    if parts.cluster is None:
+    if services.cluster is None:
         return
-    parts.config.on_change(directives.CLUSTER_SLOT_STATS_ENABLED, parts.slot_counters.enable)
-    parts.slot_counters.enable(parts.config[directives.CLUSTER_SLOT_STATS_ENABLED])
+    services.config.on_change(directives.CLUSTER_SLOT_STATS_ENABLED, services.slot_counters.enable)
+    services.slot_counters.enable(services.config[directives.CLUSTER_SLOT_STATS_ENABLED])

@@ -7,8 +7,8 @@ import time
 from functools import partial
 from typing import TYPE_CHECKING
 
-from node.app.parts import Parts
 from node.app.process import CannotStartError
+from node.app.services import Services
 from node.base.state import StateFlag
 from node.config import table as directives
 from node.config.directive import ConfigError
@@ -46,74 +46,74 @@ def worker_count(startup: Startup) -> int:
     return wanted if wanted > 1 else config[directives.IO_THREADS]
 
 
-def wire_workers(parts: Parts, count: int) -> None:
+def wire_workers(services: Services, count: int) -> None:
     """To be called when the main thread's dispatcher is complete. Raises CannotStartError."""
     if count == 1:
         return
     from node.net.workers import Workers
 
     try:
-        workers = parts.loop.threads = Workers(parts.loop, count)
+        workers = services.loop.threads = Workers(services.loop, count)
     except OSError as failed:
         raise CannotStartError(f"Can't create {count} worker threads: {failed.strerror}") from None
-    parts.containment.dispatchers += workers.dispatchers
-    parts.scripting.add_workers(workers.dispatchers)
-    parts.cron.every_round += [workers.balance, partial(_follow_replicas, parts)]
-    if parts.cluster is not None:
-        follow = partial(_follow_node_timeout, parts)
-        parts.config.on_change(directives.CLUSTER_NODE_TIMEOUT, follow)
-        follow(parts.config[directives.CLUSTER_NODE_TIMEOUT])
+    services.containment.dispatchers += workers.dispatchers
+    services.scripting.add_workers(workers.dispatchers)
+    services.cron.every_round += [workers.balance, partial(_follow_replicas, services)]
+    if services.cluster is not None:
+        follow = partial(_follow_node_timeout, services)
+        services.config.on_change(directives.CLUSTER_NODE_TIMEOUT, follow)
+        follow(services.config[directives.CLUSTER_NODE_TIMEOUT])
 
 
-def _follow_node_timeout(parts: Parts, timeout_ms: int) -> None:
-    parts.loop.patience_ms = max(1, timeout_ms // 4)
+def _follow_node_timeout(services: Services, timeout_ms: int) -> None:
+    services.loop.patience_ms = max(1, timeout_ms // 4)
 
 
-def _follow_replicas(parts: Parts) -> None:
+def _follow_replicas(services: Services) -> None:
     """A replica applies the stream in one thread. While one lags, its primary writes in one too."""
-    limit = replica_output_limit(parts.config)
+    limit = replica_output_limit(services.config)
     most_bytes = min([BEHIND_BYTES, *(each // 8 for each in (limit.hard_bytes, limit.soft_bytes) if each)])
-    is_behind = any(replica.unsent_bytes() > most_bytes for replica in parts.replication.replicas)
-    parts.server_state.set(StateFlag.REPLICA_BEHIND, is_behind)
+    is_behind = any(replica.unsent_bytes() > most_bytes for replica in services.replication.replicas)
+    services.server_state.set(StateFlag.REPLICA_BEHIND, is_behind)
 
 
-def add_threads_info(info: Info, parts: Parts) -> None:
-    workers, stats, clients = parts.loop.threads, parts.stats, parts.clients
+def add_threads_info(info: Info, services: Services) -> None:
+    workers, stats, clients = services.loop.threads, services.stats, services.clients
     if workers is None:
         info.add("server", {"io_threads_active": 0, "worker_threads": 1})
         info.add("stats", dict.fromkeys(_THREADED, 0))
         alone = Size(clients.by_id), Of(stats, "reads_processed"), Of(stats, "writes_processed")
         info.add("threads", Derived(lambda *counts: [_thread(0, *counts)], *alone))
         return
-    report = _Report(parts, workers)
+    report = _ThreadsInfo(services, workers)
     info.add("server", {"io_threads_active": 1, "worker_threads": len(workers.dispatchers)})
     info.add("stats", report.totals)
     info.add("threads", report.threads)
     stats.on_reset.append(report.reset)
 
 
-class _Report:
-    def __init__(self, parts: Parts, workers: Workers) -> None:
-        self._parts = parts
+class _ThreadsInfo:
+    def __init__(self, services: Services, workers: Workers) -> None:
+        self._services = services
         self._workers = workers
         self._since_ns = time.monotonic_ns()
 
     def reset(self) -> None:
         self._since_ns = time.monotonic_ns()
-        self._parts.scripting.one_at_a_time_ns = 0
+        self._services.scripting.one_at_a_time_ns = 0
         self._workers.reset_counts()
         reset_exclusive_times()
 
     def totals(self) -> Fields:
         _, reads, writes = map(sum, zip(*self._workers.counts()[1:], strict=True))
-        stats = self._parts.stats
+        stats = self._services.stats
         return list(
             zip(_THREADED, (reads, writes, stats.prefetched_batches, stats.prefetched_keys), strict=True)
         )
 
     def threads(self) -> Fields:
         reasons = exclusive_ns()
-        commands = [each for each in self._parts.table.walk() if each.counts.exclusive_ns]
+        commands = [each for each in self._services.table.walk() if each.counts.exclusive_ns]
         return [
             *(_thread(number, *counts) for number, counts in enumerate(self._workers.counts())),
             ("observed_usec", (time.monotonic_ns() - self._since_ns) // 1000),
@@ -124,7 +124,7 @@ class _Report:
                 (f"exclusive_cmd_{each.title.decode()}", f"usec={each.counts.exclusive_ns // 1000}")
                 for each in commands
             ),
-            ("one_at_a_time_script_usec", self._parts.scripting.one_at_a_time_ns // 1000),
+            ("one_at_a_time_script_usec", self._services.scripting.one_at_a_time_ns // 1000),
         ]
 
 

@@ -38,7 +38,7 @@ _ALLOWED = {False: 0, True: 1, None: 2}  # the result of `may_call`, as sandbox.
 _HIDDEN = b"ERR Scripts cannot run: this build of lupa does not export %b. Install lupa from PyPI"
 
 
-class Surroundings(Protocol):
+class ScriptHost(Protocol):
     """The parts of the node that scripts can reach, apart from its commands."""
 
     def tick(self) -> bytes | None:
@@ -78,7 +78,7 @@ class Interpreter:
 
     def __init__(
         self,
-        surroundings: Surroundings,
+        host: ScriptHost,
         commands: Commands,
         sha1hex: Callable[[bytes], bytes],
         knows_flags: Callable[[bytes], bool],
@@ -94,15 +94,15 @@ class Interpreter:
             register_builtins=False,
             attribute_filter=_no_attributes,
         )
-        self.bridge = Bridge(commands, surroundings, self.collect, _CAPACITY_BYTES)
+        self.bridge = Bridge(commands, host, self.collect, _CAPACITY_BYTES)
         thread, shown = runtime.execute(b"local t = coroutine.create(function() end) return {t}, tostring(t)")
         self.bridge.enter(int(shown.split()[1], 16))  # `thread: 0x…`
         del thread
         services: dict[bytes, Callable[..., Any]] = {
-            b"log": surroundings.log,
-            b"may_call": lambda packed: _ALLOWED[surroundings.may_call(unpacked(packed))],
-            b"set_repl": surroundings.set_repl,
-            b"set_resp": surroundings.set_resp,
+            b"log": host.log,
+            b"may_call": lambda packed: _ALLOWED[host.may_call(unpacked(packed))],
+            b"set_repl": host.set_repl,
+            b"set_resp": host.set_resp,
             b"sha1hex": sha1hex,
             b"knows_flags": knows_flags,
         }

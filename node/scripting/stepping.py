@@ -49,7 +49,7 @@ Orders = Generator[bytes, bytes, None]
 
 
 class Stepping:
-    """The script's `Surroundings`, and the runner of its commands. `converse` sends the client a reply and
+    """The script's `ScriptHost`, and the runner of its commands. `converse` sends the client a reply and
     returns the client's next request.
     """
 

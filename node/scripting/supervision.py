@@ -55,7 +55,7 @@ class ScriptDeps:
 
 
 class Runs(ScriptCalls):
-    """One per dispatcher; the object that Lua calls (`node.scripting.interpreter.Surroundings`)."""
+    """One per dispatcher; the object that Lua calls (`node.scripting.interpreter.ScriptHost`)."""
 
     def __init__(
         self,

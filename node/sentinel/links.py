@@ -51,7 +51,7 @@ class Manners:
 
 
 @dataclass(frozen=True, slots=True)
-class Surroundings:
+class LinkDeps:
     """What links need of the rest of the node."""
 
     poller: Poller
@@ -70,7 +70,7 @@ class ServerLink:
         to_sentinel: bool,
         manners: Manners,
         label: str,
-        surroundings: Surroundings,
+        deps: LinkDeps,
         events: Events,
     ) -> None:
         self._id = id
@@ -79,7 +79,7 @@ class ServerLink:
         self._manners = manners
         self._label = label
         self._ping = command([self._command_name("PING")])
-        self._surroundings = surroundings
+        self._deps = deps
         self._events = events
         self._is_open = False
         self._closed = False
@@ -94,13 +94,13 @@ class ServerLink:
         on_end: Callable[[int], None],
         on_message: Callable[[Any], None] | None = None,
     ) -> Connection:
-        around = self._surroundings
+        deps = self._deps
         return Connection(
-            around.poller,
+            deps.poller,
             self._address,
-            around.source_ip(),
-            around.secure,
-            around.after,
+            deps.source_ip(),
+            deps.secure,
+            deps.after,
             on_open,
             on_end,
             on_message,
@@ -158,7 +158,7 @@ class ServerLink:
         )
 
     def _unsubscribed(self, _failure: int) -> None:
-        self._surroundings.after(1.0, self._subscribe)
+        self._deps.after(1.0, self._subscribe)
 
     def _heard(self, message: Any) -> None:
         if isinstance(message, list) and len(message) == 3 and message[0] == b"message":

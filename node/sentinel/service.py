@@ -35,7 +35,7 @@ from node.net.loop import EventLoop
 from node.observe.log import Log
 from node.sentinel.conf_file import ConfFile
 from node.sentinel.hosts import Names
-from node.sentinel.links import Manners, ServerLink, Surroundings
+from node.sentinel.links import LinkDeps, Manners, ServerLink
 from node.sentinel.scripts import Scripts
 from node.sentinel.views import Fields, Views
 from node.tls.contexts import Tls
@@ -87,9 +87,7 @@ class Sentinels:
         self._is_busy = False
         self._is_unsaved = False
         self._has_news = False  # there are unsaved changes that commit us to nothing
-        self._surroundings = Surroundings(
-            loop, self._secure, lambda: config[directives.BIND_SOURCE_ADDR], self._after
-        )
+        self._deps = LinkDeps(loop, self._secure, lambda: config[directives.BIND_SOURCE_ADDR], self._after)
 
     def _secure(self, plain: socket.socket) -> TlsSocket | None:
         client = self._tls.to_primary()
@@ -371,7 +369,7 @@ class Sentinels:
             effect.to_sentinel,
             manners,
             self.run_id[:8],
-            self._surroundings,
+            self._deps,
             self,
         )
         self._links[effect.link] = link

@@ -102,14 +102,14 @@ async def send_in_time(link: Link, data: bytes, timeout_s: float) -> None:
 
 
 class Snapshot(Protocol):
-    """The result of `Surroundings.snapshot`: the commands in pieces, with an empty piece at the end."""
+    """The result of `ExportDeps.snapshot`: the commands in pieces, with an empty piece at the end."""
 
     key_count: int
 
     async def next(self) -> bytes: ...
 
 
-class Surroundings(Protocol):
+class ExportDeps(Protocol):
     """What an export needs of the node (`node.slot_migration.source`)."""
 
     prevent_pause: bool
@@ -142,7 +142,7 @@ class Surroundings(Protocol):
 class Export:
     """One export on the node that gives the slots away."""
 
-    def __init__(self, job: Job, node: Surroundings) -> None:
+    def __init__(self, job: Job, node: ExportDeps) -> None:
         self.job = job
         self._node = node
         self._queue: list[bytes] = []

@@ -39,7 +39,7 @@ OUT_OF_MEMORY = "Ran out of memory (OOM) during slot import"
 _WITH_DATA = (State.RECEIVING, State.WAITING_FOR_PAUSED, State.FAILOVER_REQUESTED)
 
 
-class Surroundings(Protocol):
+class ImportDeps(Protocol):
     """What an import needs of the node (`node.slot_migration.target`)."""
 
     stats: Stats
@@ -55,7 +55,7 @@ class Surroundings(Protocol):
 class Import:
     """One import on the node that gets the slots. `heard_ms` is the time of the source's last message."""
 
-    def __init__(self, job: Job, staging: Staging, client: Client, node: Surroundings) -> None:
+    def __init__(self, job: Job, staging: Staging, client: Client, node: ImportDeps) -> None:
         self.job = job
         self.staging = staging
         self._client: Client | None = client

@@ -19,14 +19,14 @@ import trio
 from node.base.integers import parse_integer
 from node.resp.encode import command
 from node.slot_migration.channel import Channel
-from node.slot_migration.export import FOREIGN_GRANT_MS, Export, Failed, Link, Surroundings, send_in_time
+from node.slot_migration.export import FOREIGN_GRANT_MS, Export, ExportDeps, Failed, Link, send_in_time
 from node.slot_migration.job import Job, State
 
 
 class PulledExport(Export):
     """One export that its target requested on `channel`. `functions` is the command with our libraries."""
 
-    def __init__(self, job: Job, node: Surroundings, channel: Channel, functions: bytes) -> None:
+    def __init__(self, job: Job, node: ExportDeps, channel: Channel, functions: bytes) -> None:
         super().__init__(job, node)
         self._link = self._channel = channel
         self._functions = functions

@@ -41,7 +41,7 @@ SURE_MS = 1000  # for this long after our first ACK of changes, the source is su
 _AT_ONCE = 64  # requests applied before yielding to other tasks
 
 
-class Surroundings(importing.Surroundings, Protocol):
+class RedisImportDeps(importing.ImportDeps, Protocol):
     """What a pull needs of the node in addition (`node.slot_migration.target`)."""
 
     peers: Peers
@@ -59,7 +59,7 @@ class Surroundings(importing.Surroundings, Protocol):
 class Pull(Import):
     """One import that this node starts. `client` represents the source, and has no connection."""
 
-    def __init__(self, job: Job, staging: Staging, client: Client, node: Surroundings) -> None:
+    def __init__(self, job: Job, staging: Staging, client: Client, node: RedisImportDeps) -> None:
         super().__init__(job, staging, client, node)
         self._host = node
         self._scope = trio.CancelScope()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from gossip.slots import key_slot
-from node.app import parts
+from node.app import services
 from node.app.node import Node
 from node.base.state import StateFlag
 from node.config.config import Config
@@ -512,7 +512,7 @@ def routed(client, moved, monkeypatch):
     def route(_client, _command, _argv, slot, _keys, asking):
         return b"-MOVED %d 127.0.0.1:7001\r\n" % slot if slot in moved and not asking else None
 
-    monkeypatch.setattr(parts, "CheckDeps", lambda **deps: CheckDeps(**deps | {"route": route}))
+    monkeypatch.setattr(services, "CheckDeps", lambda **deps: CheckDeps(**deps | {"route": route}))
     node = Node(Config())
     node.served[:] = bytes(len(node.served))
     return type(client)(node)

@@ -21,7 +21,7 @@ from node.persistence.loading import Loading
 from node.persistence.saving import SaveError
 
 
-class Surroundings:
+class FakeServices:
     """What a shutdown asks of the node: `lagging` replicas, and whether `saving` succeeds. `handed_over` has
     who lagged when a replica was told to take over.
     """
@@ -43,20 +43,20 @@ class Surroundings:
 
 
 @pytest.fixture
-def around():
-    return Surroundings()
+def services():
+    return FakeServices()
 
 
 @pytest.fixture
-def lifecycle(around):
+def lifecycle(services):
     replication = SimpleNamespace(
-        lagging=lambda: list(around.lagging),
-        hand_over=lambda: around.handed_over.append(around.lagging.copy()),
+        lagging=lambda: list(services.lagging),
+        hand_over=lambda: services.handed_over.append(services.lagging.copy()),
     )
-    cluster = SimpleNamespace(core=SimpleNamespace(state=SimpleNamespace(me=around)))
+    cluster = SimpleNamespace(core=SimpleNamespace(state=SimpleNamespace(me=services)))
     loading = Loading(ServerState())
     return Lifecycle(
-        Log("nothing"), around.config, around.clients, loading, around, around, replication, cluster,
+        Log("nothing"), services.config, services.clients, loading, services, services, replication, cluster,
         as_sentinel=False,
     )  # fmt: skip
 
@@ -67,30 +67,30 @@ async def test_it_ends_at_once_when_nothing_lags(lifecycle, autojump_clock):
     assert trio.current_time() == pytest.approx(0, abs=0.01)
 
 
-async def test_it_waits_for_replicas_with_writes_held_back(around, lifecycle, autojump_clock):
-    around.lagging = ["127.0.0.1:7"]
+async def test_it_waits_for_replicas_with_writes_held_back(services, lifecycle, autojump_clock):
+    services.lagging = ["127.0.0.1:7"]
     async with trio.open_nursery() as nursery:
         lifecycle.request_shutdown("because")
         nursery.start_soon(lifecycle.wait)
         await trio.sleep(3)
-        pause = around.clients.paused()
+        pause = services.clients.paused()
         assert pause is not None
         assert not pause.all_commands
-        around.lagging = []
+        services.lagging = []
     assert 3 <= trio.current_time() < 3.1
 
 
-async def test_it_waits_no_longer_than_shutdown_timeout(around, lifecycle, autojump_clock):
-    around.config.store(SHUTDOWN_TIMEOUT, 7)
-    around.lagging = ["127.0.0.1:7"]
+async def test_it_waits_no_longer_than_shutdown_timeout(services, lifecycle, autojump_clock):
+    services.config.store(SHUTDOWN_TIMEOUT, 7)
+    services.lagging = ["127.0.0.1:7"]
     lifecycle.request_shutdown("because")
     await lifecycle.wait()
     assert trio.current_time() == pytest.approx(7, abs=0.1)
 
 
-async def test_it_waits_until_the_first_file_is_written(around, lifecycle, autojump_clock):
+async def test_it_waits_until_the_first_file_is_written(services, lifecycle, autojump_clock):
     """However long that takes, also when it is not to wait for replicas, and not when it is forced."""
-    around.is_first_base_coming = True
+    services.is_first_base_coming = True
     async with trio.open_nursery() as nursery:
         lifecycle.request_shutdown("because", options=ShutdownOptions(now=True))
         nursery.start_soon(lifecycle.wait)
@@ -99,22 +99,22 @@ async def test_it_waits_until_the_first_file_is_written(around, lifecycle, autoj
         assert not lifecycle.is_ending
         lifecycle.request_shutdown("because")
         await trio.sleep(100)
-        around.is_first_base_coming = False
+        services.is_first_base_coming = False
     assert 200 <= trio.current_time() < 200.1
 
 
-async def test_a_forced_one_does_not_wait_for_the_first_file(around, lifecycle, autojump_clock):
-    around.is_first_base_coming = True
+async def test_a_forced_one_does_not_wait_for_the_first_file(services, lifecycle, autojump_clock):
+    services.is_first_base_coming = True
     lifecycle.request_shutdown("because", options=ShutdownOptions(force=True))
     await lifecycle.wait()
     assert trio.current_time() == pytest.approx(0, abs=0.01)
 
 
 @pytest.mark.parametrize("how", ["now", "no time-out", "failure"])
-async def test_it_does_not_wait_when_it_is_not_to(around, lifecycle, autojump_clock, how):
-    around.lagging = ["127.0.0.1:7"]
+async def test_it_does_not_wait_when_it_is_not_to(services, lifecycle, autojump_clock, how):
+    services.lagging = ["127.0.0.1:7"]
     if how == "no time-out":
-        around.config.store(SHUTDOWN_TIMEOUT, 0)
+        services.config.store(SHUTDOWN_TIMEOUT, 0)
     if how == "failure":
         lifecycle.request_shutdown("the disk is full", exit_status=1)
     else:
@@ -124,8 +124,8 @@ async def test_it_does_not_wait_when_it_is_not_to(around, lifecycle, autojump_cl
     assert lifecycle.exit_status == (1 if how == "failure" else 0)
 
 
-async def test_abort_while_it_waits(around, lifecycle, autojump_clock):
-    around.lagging = ["127.0.0.1:7"]
+async def test_abort_while_it_waits(services, lifecycle, autojump_clock):
+    services.lagging = ["127.0.0.1:7"]
     failed = []
     lifecycle.on_failure.append(lambda: failed.append(1))
     async with trio.open_nursery() as nursery:
@@ -134,14 +134,14 @@ async def test_abort_while_it_waits(around, lifecycle, autojump_clock):
         await trio.sleep(1)
         assert lifecycle.abort()
         assert failed == [1]
-        assert around.clients.paused() is None
+        assert services.clients.paused() is None
         await trio.sleep(100)
         assert not lifecycle.is_ending
         nursery.cancel_scope.cancel()
 
 
-async def test_a_failing_save_keeps_the_node_alive_unless_forced(around, lifecycle, autojump_clock):
-    around.failure = "the disk is full"
+async def test_a_failing_save_keeps_the_node_alive_unless_forced(services, lifecycle, autojump_clock):
+    services.failure = "the disk is full"
     lifecycle.request_shutdown("because")
     with trio.move_on_after(10) as scope:
         await lifecycle.wait()
@@ -158,9 +158,9 @@ async def test_the_first_request_counts(lifecycle, autojump_clock):
     assert lifecycle.exit_status == 3
 
 
-async def test_a_safe_one_leaves_a_voting_primary_alone_unless_forced(around, lifecycle, autojump_clock):
+async def test_a_safe_one_leaves_a_voting_primary_alone_unless_forced(services, lifecycle, autojump_clock):
     refused: list[bool] = []
-    around.votes = True
+    services.votes = True
     async with trio.open_nursery() as nursery:
         nursery.start_soon(lifecycle.wait)
         lifecycle.request_shutdown("because", options=ShutdownOptions(safe=True))
@@ -179,15 +179,15 @@ async def test_a_safe_shutdown_ends_a_node_that_does_not_vote(lifecycle, autojum
 
 
 @pytest.mark.parametrize("votes", [True, False])
-async def test_a_voting_primary_hands_over_when_it_has_saved(around, lifecycle, autojump_clock, votes):
-    around.votes, around.lagging, around.failure = votes, ["127.0.0.1:7"], "the disk is full"
+async def test_a_voting_primary_hands_over_when_it_has_saved(services, lifecycle, autojump_clock, votes):
+    services.votes, services.lagging, services.failure = votes, ["127.0.0.1:7"], "the disk is full"
     async with trio.open_nursery() as nursery:
         nursery.start_soon(lifecycle.wait)
         lifecycle.request_shutdown("because", options=ShutdownOptions(failover=True))
         await trio.testing.wait_all_tasks_blocked()
-        around.lagging = []
+        services.lagging = []
         await trio.sleep(1)
-        assert not around.handed_over
-        around.failure = ""
+        assert not services.handed_over
+        services.failure = ""
         lifecycle.request_shutdown("because", options=ShutdownOptions(failover=True))
-    assert around.handed_over == [[]] * votes
+    assert services.handed_over == [[]] * votes

@@ -9,7 +9,7 @@ import pytest
 
 from gossip.sentinel.model import Address
 from node.sentinel import connection
-from node.sentinel.links import Manners, ServerLink, Surroundings
+from node.sentinel.links import LinkDeps, Manners, ServerLink
 
 
 @pytest.mark.parametrize("is_closed", [False, True])
@@ -17,8 +17,8 @@ def test_a_link_fails_when_no_descriptor_is_left(monkeypatch: pytest.MonkeyPatch
     """The failure is reported later, as any other is; not at all if the link was closed meanwhile."""
     monkeypatch.setattr(connection.socket, "socket", Mock(side_effect=OSError(errno.EMFILE, "Too many")))
     events, after = Mock(), Mock()
-    around = Surroundings(Mock(), Mock(), str, after)
-    link = ServerLink(1, Address("127.0.0.1", 1), False, Manners("", "", {}), "label", around, events)
+    deps = LinkDeps(Mock(), Mock(), str, after)
+    link = ServerLink(1, Address("127.0.0.1", 1), False, Manners("", "", {}), "label", deps, events)
     events.failed.assert_not_called()
     if is_closed:
         link.close()

@@ -1,7 +1,7 @@
-"""Creates every part of a node, in dependency order.
+"""Creates every service of a node, in dependency order.
 
 Nothing here touches a socket or a data file. A service gets the services below it as constructor arguments
-(docs/architecture.md has their order). What it needs from a part that is created later is passed as a
+(docs/architecture.md has their order). What it needs from a service that is created later is passed as a
 callable that looks it up.
 """
 
@@ -107,8 +107,8 @@ if TYPE_CHECKING:
     from node.slot_migration.service import Migrations
 
 
-class Parts:
-    """The parts of one node."""
+class Services:
+    """The services of one node."""
 
     def __init__(
         self, config: Config, lines: Mapping[str, Sequence[Line]], *, as_sentinel: bool = False
@@ -450,7 +450,7 @@ class Parts:
         )  # fmt: skip
         self.modules = Modules(config, self.log, self.clients, self.acl, lambda: self.dispatcher)
         self.sentinels = self._make_sentinels(lines.get("sentinel", ())) if self.as_sentinel else None
-        services = self._services()
+        services = self._for_handlers()
         if self.sentinels is not None:
             services.append(self.sentinels)
         self.table = command_table(services, lines, self.acl, self.modules, as_sentinel=self.as_sentinel)
@@ -525,7 +525,7 @@ class Parts:
         rng = random.Random(secrets.randbits(64))
         return Sentinels(self.config, self.log, self.loop, self.pubsub, self.tls, lines, rng)
 
-    def _services(self) -> list[object]:
+    def _for_handlers(self) -> list[object]:
         """The services that command handlers may ask for: see node.registry.spec."""
         return [
             self.clock,
