@@ -147,7 +147,7 @@ _NUMBERS = {
 """Wording for numeric option types, keyed by click's type name."""
 
 
-class MistypedError(click.UsageError):
+class UnknownVerbError(click.UsageError):
     """An unknown command; `meant` lists full commands to suggest instead."""
 
     def __init__(self, name: str, ctx: click.Context, meant: Sequence[str]) -> None:
@@ -193,7 +193,7 @@ def _print_usage_error(error: click.UsageError, *, as_json: bool) -> None:
     """Prints the error as one line and a hint, or as one JSON document."""
     path = error.ctx.command_path if error.ctx is not None else "ctl"
     text, hint = without_urls(_usage_message(error).rstrip(".")), f"`{path} --help` shows its usage."
-    if isinstance(error, MistypedError) and error.meant:
+    if isinstance(error, UnknownVerbError) and error.meant:
         hint = f"Did you mean {' or '.join(f'`{each}`' for each in error.meant)}? {hint}"
     if (
         isinstance(error, click.NoSuchOption)
@@ -248,7 +248,7 @@ class LazyGroup(click.Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         if args and args[0] not in self.verbs and not args[0].startswith("-") and not ctx.resilient_parsing:
             verbs = {ctx.command_path: self.verbs, ctx.find_root().command_path: ["simulate"]}
-            raise MistypedError(args[0], ctx, _meant(args[0], verbs))
+            raise UnknownVerbError(args[0], ctx, _meant(args[0], verbs))
         return super().resolve_command(ctx, args)
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
@@ -275,7 +275,7 @@ class LazyVerb(click.Command):
         return _load(str(self.name)).make_context(info_name, args, parent, **extra)
 
 
-class Program(click.Group):
+class RootGroup(click.Group):
     """The root group. Ctrl-C while a verb's modules load exits with the usual Ctrl-C status, and click's
     usage errors are reported like all other errors.
     """
@@ -308,7 +308,7 @@ class Program(click.Group):
                 f"{path} drill": DRILL_VERBS,
                 f"{path} sentinel": SENTINEL_VERBS,
             }
-            raise MistypedError(args[0], ctx, _meant(args[0], groups))
+            raise UnknownVerbError(args[0], ctx, _meant(args[0], groups))
         return super().resolve_command(ctx, args)
 
     def invoke(self, ctx: click.Context) -> object:
@@ -320,7 +320,7 @@ class Program(click.Group):
 
 
 @click.group(
-    cls=Program,
+    cls=RootGroup,
     epilog=EXIT_STATUSES,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
 )

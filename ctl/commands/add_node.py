@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from ctl.commands.addresses import address, node_name
-from ctl.commands.change import Terms, build, change_options, make_change
+from ctl.commands.change import ChangeOptions, build, change_options, make_change
 from ctl.commands.common import Verb, maxmemory_option
 from ctl.errors import UsageError
 from ctl.execute.create import resolve
@@ -18,11 +18,11 @@ from ctl.execute.inspection import inspection_of
 from ctl.execute.local.membership import next_port
 from ctl.plan.add_remove import check_role, neediest, plan_add, zone_of
 from ctl.plan.change import Change
-from ctl.plan.copy_users import plan_equipment
+from ctl.plan.copy_users import plan_user_copy
 from ctl.plan.create import require_empty
 from ctl.plan.engines import check_compatible
 from ctl.plan.failover import find_one
-from ctl.plan.steps import PlanError, SilentError
+from ctl.plan.steps import NoAnswerError, PlanError
 from ctl.plan.unsharded import require_agreement
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 
@@ -43,15 +43,15 @@ def command(where: Address | None, replica: bool, replica_of: str | None, **opti
     """
     if replica and replica_of:
         raise UsageError("--replica and --replica-of are mutually exclusive", "Give only one of them.")
-    terms = Terms.of(options)
-    if where is None and terms.where.local is None:
+    opts = ChangeOptions.of(options)
+    if where is None and opts.where.local is None:
         raise UsageError("no node address given", "ctl can only start nodes of a local cluster.")
 
     async def plan(fleet: Fleet, snapshot: ClusterSnapshot) -> Change:
         view = None
         if where is None:
-            assert terms.where.local is not None, "checked above"
-            at = Address(terms.where.local.host, next_port(terms.where.local))
+            assert opts.where.local is not None, "checked above"
+            at = Address(opts.where.local.host, next_port(opts.where.local))
         else:
             [at] = await resolve([where])
             view = await view_of(fleet, at)
@@ -69,14 +69,14 @@ def command(where: Address | None, replica: bool, replica_of: str | None, **opti
         if view is not None and view.unsharded != snapshot.unsharded:
             require_agreement(combined)
         looked = await inspection_of(fleet, combined, count_keys=False)
-        equipment = plan_equipment(looked, view.myself.node_id if view else None)
+        equipment = plan_user_copy(looked, view.myself.node_id if view else None)
         steps = plan_add(snapshot, at, view, primary, equipment)
         if view is not None:
             require_empty([view])
         role = f"as a replica of {primary.name}" if primary else "as a primary without slots"
         return await build(fleet, snapshot, "add-node", f"add {at} {role}", steps, *equipment.risks)
 
-    make_change(terms, plan)
+    make_change(opts, plan)
 
 
 def _primary_for(
@@ -89,5 +89,5 @@ def _primary_for(
     if not primary.is_primary:
         raise PlanError(f"{primary.name} is a replica itself", "--replica-of needs a primary.")
     if not primary.healthy:
-        raise SilentError(f"{primary.name} does not answer: {primary.reason or 'it is marked as failed'}")
+        raise NoAnswerError(f"{primary.name} does not answer: {primary.reason or 'it is marked as failed'}")
     return primary

@@ -25,7 +25,7 @@ NODE_URLS = "ctl.node-urls"
 Addresses: TypeAlias = tuple[Address, ...]
 
 
-class Login(NamedTuple):
+class UrlLogin(NamedTuple):
     """What URLs say about connecting."""
 
     user: str | None = None
@@ -50,7 +50,7 @@ def node_name(text: str) -> str:
     return ",".join(str(address(each)) if resembles_url(each) else each for each in _split(text))
 
 
-def login_in_urls(seeds: Iterable[Address], *, of_nodes: bool = True) -> Login:
+def login_in_urls(seeds: Iterable[Address], *, of_nodes: bool = True) -> UrlLogin:
     """The login in the URLs of `seeds` and of the verb's nodes. Raises UsageError if they disagree."""
     meta = click.get_current_context().meta
     of_seeds: dict[Address, Url] = meta.get(SEED_URLS, {})
@@ -63,7 +63,7 @@ def login_in_urls(seeds: Iterable[Address], *, of_nodes: bool = True) -> Login:
             "the URLs differ in user, password or TLS", "ctl connects to all nodes in the same way."
         )
     user, password = logins.pop() if logins else (None, None)
-    return Login(user, password, any(url.tls for url in urls))
+    return UrlLogin(user, password, any(url.tls for url in urls))
 
 
 def _split(text: str) -> list[str]:

@@ -21,7 +21,7 @@ from ctl.commands.common import (
 from ctl.errors import CtlError, UsageError
 from ctl.execute.create import ip_of
 from ctl.execute.local import ports
-from ctl.execute.local.adopt import Adopted, adopt_folders, adopt_local, without_data
+from ctl.execute.local.adopt import AdoptedNode, adopt_folders, adopt_local, without_data
 from ctl.execute.local.cluster import LocalCluster
 from ctl.render import json_output
 from ctl.render.console import say
@@ -90,12 +90,12 @@ def _ports(cluster: LocalCluster, host: str, base_port: int | None) -> Sequence[
     before = [node.port for node in cluster.nodes]
     if base_port is None and not any(ports.taken(host, port, 1) for port in before):
         return before
-    use = ports.Use(min(before), "--base-port", has_bus=True)
+    use = ports.PortKind(min(before), "--base-port", has_bus=True)
     first, _ = ports.choose_base_port(host, base_port, len(before), use)
     return range(first, first + len(before))
 
 
-def _print_adopted(adopted: Sequence[Adopted], next_steps: Sequence[str], *, as_json: bool) -> None:
+def _print_adopted(adopted: Sequence[AdoptedNode], next_steps: Sequence[str], *, as_json: bool) -> None:
     if as_json:
         nodes = [{"node": each.location, "id": each.node_id, "former_id": each.former_id} for each in adopted]
         say(json_output.text({"adopted": nodes, "notes": list(next_steps)}))

@@ -8,9 +8,9 @@ import click
 
 from ctl.commands.addresses import node_name
 from ctl.commands.common import Addresses, json_option, run, target, target_options
-from ctl.commands.passthrough import PassingVerb
+from ctl.commands.passthrough import PassthroughVerb
 from ctl.errors import EXIT_FAILED
-from ctl.execute.call import Answer, call_each
+from ctl.execute.call import NodeReply, call_each
 from ctl.execute.gather import gather
 from ctl.plan.failover import find_one
 from ctl.render import json_output, replies
@@ -18,7 +18,7 @@ from ctl.render.console import say
 from ctl.snapshot import ClusterSnapshot, Member
 
 
-@click.command("call", cls=PassingVerb, example="ctl cluster call --node primaries CONFIG GET maxmemory")
+@click.command("call", cls=PassthroughVerb, example="ctl cluster call --node primaries CONFIG GET maxmemory")
 @click.argument("args", nargs=-1, required=True, metavar="CMD...", type=click.UNPROCESSED)
 @click.option(
     "--node", type=node_name, default="all", show_default=True, help="all, primaries, replicas, or one node."
@@ -43,7 +43,7 @@ def command(
     """
     where = target(addr, directory, user, password)
 
-    async def ask() -> list[Answer]:
+    async def ask() -> list[NodeReply]:
         async with where.fleet() as fleet:
             chosen = select(await gather(fleet, where.seeds), node)
             return await call_each(fleet, [member.address for member in chosen if member.address], args)
@@ -64,7 +64,7 @@ def select(snapshot: ClusterSnapshot, name: str) -> list[Member]:
     return list(groups[name]) if name in groups else [find_one(snapshot, name)]
 
 
-def _show(answer: Answer, *, alone: bool) -> None:
+def _show(answer: NodeReply, *, alone: bool) -> None:
     lines = replies.lines(answer.reply)
     if alone:
         say("\n".join(lines))

@@ -13,7 +13,7 @@ from typing import Any, ClassVar, TypeVar
 import click
 
 from ctl.commands.common import (
-    Target,
+    ClusterTarget,
     confirm,
     json_option,
     run,
@@ -23,7 +23,7 @@ from ctl.commands.common import (
 )
 from ctl.commands.report_files import html_option, require_writable, write_pages
 from ctl.errors import CtlError
-from ctl.execute.change import Result, Where, check_may_begin, run_change
+from ctl.execute.change import ChangeResult, ChangeTarget, check_may_begin, run_change
 from ctl.execute.deployment import Deployment
 from ctl.execute.durable import required_replicas
 from ctl.execute.fleet import Fleet
@@ -36,7 +36,7 @@ from ctl.plan.change import Change, Move, Roster, Step
 from ctl.plan.change_file import to_json
 from ctl.plan.durable import require_writable_targets, write_risks
 from ctl.plan.moves import risks_of
-from ctl.plan.progress import ChangeEvent, OnChangeEvent, Progress
+from ctl.plan.progress import ChangeEvent, MoveProgress, OnChangeEvent
 from ctl.plan.unsharded import require_able_holders
 from ctl.render import json_output
 from ctl.render.change import outcome_line, plan_document, print_plan
@@ -53,13 +53,13 @@ Planner = Callable[[Fleet, ClusterSnapshot], Awaitable[Change]]
 
 
 @dataclass(frozen=True, slots=True)
-class Terms:
+class ChangeOptions:
     """Settings that apply to any kind of change."""
 
     program: ClassVar[str] = Deployment.program
     has_sentinels: ClassVar[bool] = False
 
-    where: Target
+    where: ClusterTarget
     dry_run: bool
     out: Path | None
     timeout_s: float
@@ -72,13 +72,15 @@ class Terms:
     ignore_maxmemory: bool = False
 
     @classmethod
-    def of(cls, options: dict[str, Any]) -> Terms:
-        """Builds the terms from `change_options`. Raises UsageError if there is no cluster."""
+    def of(cls, options: dict[str, Any]) -> ChangeOptions:
+        """Reads `change_options`. Raises UsageError if there is no cluster."""
         where = target(options["addr"], options["directory"], options["user"], options["password"])
         return cls._of(options, where, None)
 
     @classmethod
-    def _of(cls, options: dict[str, Any], where: Target, connect: Callable[[], Deployment] | None) -> Terms:
+    def _of(
+        cls, options: dict[str, Any], where: ClusterTarget, connect: Callable[[], Deployment] | None
+    ) -> ChangeOptions:
         return cls(
             where,
             options.get("dry_run", False),
@@ -98,9 +100,9 @@ class Terms:
         return json_output.cluster(snapshot)
 
     @property
-    def location(self) -> Where:
+    def location(self) -> ChangeTarget:
         where = self.where
-        return Where(
+        return ChangeTarget(
             where.seeds,
             where.credentials,
             where.local,
@@ -141,36 +143,36 @@ def run_options(function: Decorated) -> Decorated:
     return timeout(by_migrate(html_option(target_options(yes_option(json_option(function))))))
 
 
-def make_change(terms: Terms, planner: Planner) -> None:
+def make_change(opts: ChangeOptions, planner: Planner) -> None:
     """Plans the change against the live cluster and proposes it. Raises CtlError."""
 
     async def plan() -> Change:
-        async with terms.where.fleet() as fleet:
-            return await planner(fleet, await gather(fleet, terms.where.seeds))
+        async with opts.where.fleet() as fleet:
+            return await planner(fleet, await gather(fleet, opts.where.seeds))
 
-    propose(terms, run(plan))
+    propose(opts, run(plan))
 
 
-def propose(terms: Terms, change: Change) -> None:
+def propose(opts: ChangeOptions, change: Change) -> None:
     """Shows the change, asks for confirmation, and carries it out. Raises CtlError."""
     if not change.steps:
-        _nothing(change, as_json=terms.as_json)
-    elif terms.dry_run or terms.out is not None:
-        _show_only(change, terms)
+        _nothing(change, as_json=opts.as_json)
+    elif opts.dry_run or opts.out is not None:
+        _show_only(change, opts)
     else:
-        ask_and_run(change, terms)
+        ask_and_run(change, opts)
 
 
-def ask_and_run(change: Change, terms: Terms) -> None:
+def ask_and_run(change: Change, opts: ChangeOptions) -> None:
     """Checks that the change may start before asking for confirmation, then runs it. Raises CtlError."""
-    snapshot = run(terms.location.look)
+    snapshot = run(opts.location.look)
     # The lock rejects a change that is still running, and can name who runs it.
-    stopped = [each for each in unfinished(terms.location.journals, snapshot) if not at_work(each)]
+    stopped = [each for each in unfinished(opts.location.journals, snapshot) if not at_work(each)]
     check_may_begin(change, snapshot, stopped)
-    if not terms.as_json:
+    if not opts.as_json:
         print_plan(stderr(), change, brief="dry_run" in click.get_current_context().params)
-    confirm("Do this?", yes=terms.yes, as_json=terms.as_json)
-    carry_out(terms, lambda on_event: run_change(terms.location, change, on_event))
+    confirm("Do this?", yes=opts.yes, as_json=opts.as_json)
+    run_and_report(opts, lambda on_event: run_change(opts.location, change, on_event))
 
 
 async def build(
@@ -206,16 +208,16 @@ def _nothing(change: Change, *, as_json: bool) -> None:
         say(f"nothing to do: {change.title}")
 
 
-def _show_only(change: Change, terms: Terms) -> None:
-    if terms.out is not None:
-        write_plan(terms.out, change)
-    if terms.as_json:
-        written = str(terms.out) if terms.out is not None else None
+def _show_only(change: Change, opts: ChangeOptions) -> None:
+    if opts.out is not None:
+        write_plan(opts.out, change)
+    if opts.as_json:
+        written = str(opts.out) if opts.out is not None else None
         say(json_output.text({**plan_document(change), "done": False, "out": written}))
         return
     print_plan(stdout(), change)
-    if terms.out is not None:
-        say(as_typed(f"written to {terms.out}; run it with `{terms.program} apply {terms.out}`"))
+    if opts.out is not None:
+        say(as_typed(f"written to {opts.out}; run it with `{opts.program} apply {opts.out}`"))
 
 
 def write_plan(path: Path, change: Change) -> None:
@@ -236,24 +238,24 @@ def write_plan(path: Path, change: Change) -> None:
         raise CtlError(f"cannot write {path}: {error.strerror}", "Nothing was done.") from error
 
 
-def carry_out(terms: Terms, running: Callable[[OnChangeEvent], Awaitable[Result]]) -> None:
+def run_and_report(opts: ChangeOptions, running: Callable[[OnChangeEvent], Awaitable[ChangeResult]]) -> None:
     """Runs the change and shows the outcome. Raises CtlError."""
-    reports: list[Progress] = []
-    if terms.html is not None:
-        require_writable([terms.html])
-    with progress_with_notes(quiet=terms.as_json) as (on_event, notes):
+    reports: list[MoveProgress] = []
+    if opts.html is not None:
+        require_writable([opts.html])
+    with progress_with_notes(quiet=opts.as_json) as (on_event, notes):
 
         def record(event: ChangeEvent) -> None:
-            if isinstance(event, Progress):
+            if isinstance(event, MoveProgress):
                 reports.append(event)
             on_event(event)
 
         result = run(lambda: running(record))
-    if terms.html is not None:
+    if opts.html is not None:
         text = change_page(result.change, result.direction, result.snapshot, result.took_ms, reports)
-        write_pages({terms.html: text}, quiet=terms.as_json)
-    if terms.as_json:
-        say(json_output.text({**_document(result), **terms.document(result.snapshot), "notes": notes}))
+        write_pages({opts.html: text}, quiet=opts.as_json)
+    if opts.as_json:
+        say(json_output.text({**_document(result), **opts.document(result.snapshot), "notes": notes}))
         return
     change = result.change
     done = "undone: " if result.direction == "rolled back" else ""
@@ -280,11 +282,11 @@ def carry_out(terms: Terms, running: Callable[[OnChangeEvent], Awaitable[Result]
             say(f"writes {outcome} for at most {duration(result.writes_refused_ms)}")
     else:
         say(f"{done}{change.title}")
-    if (left := len(result.snapshot.views)) > 1 and not terms.has_sentinels:
+    if (left := len(result.snapshot.views)) > 1 and not opts.has_sentinels:
         say(f"all {left} nodes agree on the slot map")
 
 
-def _upgraded(result: Result) -> list[dict[str, json_output.Json]]:
+def _upgraded(result: ChangeResult) -> list[dict[str, json_output.Json]]:
     """The server version of each restarted node, before and after."""
     now = {member.node_id: member.server for member in result.snapshot.members}
     name = result.change.roster.name
@@ -294,7 +296,7 @@ def _upgraded(result: Result) -> list[dict[str, json_output.Json]]:
     ]
 
 
-def _document(result: Result) -> dict[str, json_output.Json]:
+def _document(result: ChangeResult) -> dict[str, json_output.Json]:
     more: dict[str, json_output.Json] = {}
     if result.change.restarts:
         more = {

@@ -8,7 +8,7 @@ import click
 
 from ctl.commands.common import (
     Addresses,
-    Target,
+    ClusterTarget,
     Verb,
     addresses_argument,
     all_option,
@@ -48,7 +48,7 @@ def command(
     all nodes are on one host. No node is changed.
     """
     where = target(addr, directory, user, password)
-    looked = run(lambda: look_closely(where))
+    looked = run(lambda: inspect_target(where))
     findings = suggest_start(check(looked), looked.snapshot, where.startable)
     found = {finding.code for finding in findings}
     findings += [each for each in unfinished_findings(where.local, looked.snapshot) if each.code not in found]
@@ -57,7 +57,7 @@ def command(
     report_findings(headline, findings, fail_on=fail_on, as_json=as_json, facts=facts, brief=brief)
 
 
-async def look_closely(where: Target) -> Inspection:
+async def inspect_target(where: ClusterTarget) -> Inspection:
     """Takes a snapshot of the cluster, with all facts that its nodes report. Raises UnreachableError."""
     async with where.fleet() as fleet:
         return await inspect(fleet, where.seeds)

@@ -50,7 +50,7 @@ Result = TypeVar("Result")
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
 
 
-class Shared(click.Option):
+class SharedOption(click.Option):
     """An option that most verbs have; help lists these in a separate group."""
 
 
@@ -66,7 +66,7 @@ class Verb(click.Command):
         self.example = example
         names = {parameter.name for parameter in self.params}
         if "as_json" in names and "yes" not in names:
-            never_asks = Shared(
+            never_asks = SharedOption(
                 ["--yes", "-y"],
                 is_flag=True,
                 expose_value=False,
@@ -85,7 +85,9 @@ class Verb(click.Command):
         for parameter in self.get_params(ctx):
             record = parameter.get_help_record(ctx) if isinstance(parameter, click.Option) else None
             if record is not None:
-                (shared if isinstance(parameter, Shared) or parameter is help_option else own).append(record)
+                (shared if isinstance(parameter, SharedOption) or parameter is help_option else own).append(
+                    record
+                )
         for title, records in (("Options", own), ("Common options", shared)):
             if records:
                 with formatter.section(title):
@@ -124,7 +126,7 @@ def _end(ctx: click.Context, text: str, hint: str, status: int) -> NoReturn:
 
 
 @dataclass(frozen=True, slots=True)
-class Target:
+class ClusterTarget:
     """The cluster that a verb acts on. `local` is set if ctl started it on this machine."""
 
     seeds: tuple[Address, ...]
@@ -141,12 +143,14 @@ class Target:
 
 
 def json_option(function: Decorated) -> Decorated:
-    option = click.option("--json", "as_json", cls=Shared, is_flag=True, help="Print machine-readable JSON.")
+    option = click.option(
+        "--json", "as_json", cls=SharedOption, is_flag=True, help="Print machine-readable JSON."
+    )
     return option(function)
 
 
 def yes_option(function: Decorated) -> Decorated:
-    return click.option("--yes", "-y", cls=Shared, is_flag=True, help="Do not ask.")(function)
+    return click.option("--yes", "-y", cls=SharedOption, is_flag=True, help="Do not ask.")(function)
 
 
 def all_option(things: str) -> Callable[[Decorated], Decorated]:
@@ -168,7 +172,7 @@ def directory_of(default: str, variable: str, help_text: str) -> Callable[[Decor
     return click.option(
         "--dir",
         "directory",
-        cls=Shared,
+        cls=SharedOption,
         type=click.Path(path_type=Path, file_okay=False),
         default=default,
         envvar=variable,
@@ -181,10 +185,14 @@ def directory_of(default: str, variable: str, help_text: str) -> Callable[[Decor
 def credentials_options(function: Decorated, *, key_option: str = "--key") -> Decorated:
     """Adds the options that `credentials` reads: --user, --password, and redis-cli's TLS options."""
     user = click.option(
-        "--user", cls=Shared, envvar="SHOAL_USER", show_envvar=True, help="User to authenticate as."
+        "--user", cls=SharedOption, envvar="SHOAL_USER", show_envvar=True, help="User to authenticate as."
     )
     password = click.option(
-        "--password", cls=Shared, envvar="SHOAL_PASSWORD", show_envvar=True, help="Password to log in with."
+        "--password",
+        cls=SharedOption,
+        envvar="SHOAL_PASSWORD",
+        show_envvar=True,
+        help="Password to log in with.",
     )
     return user(password(_tls_options(function, key_option)))
 
@@ -198,7 +206,7 @@ def _tls_options(function: Decorated, key_option: str) -> Decorated:
         return click.option(
             name,
             f"tls_{field}",
-            cls=Shared,
+            cls=SharedOption,
             is_flag=flag,
             type=click.Path(exists=True, resolve_path=True) if file else None,
             envvar=variable or f"SHOAL_{name.strip('-').upper()}",
@@ -263,7 +271,7 @@ def target_options(function: Decorated, *, key_option: str = "--key") -> Decorat
     """
     addr = click.option(
         "--addr",
-        cls=Shared,
+        cls=SharedOption,
         type=addresses,
         metavar="HOST:PORT[,…]",
         envvar="SHOAL_ADDR",
@@ -287,19 +295,19 @@ def addresses_argument(function: Decorated) -> Decorated:
     return argument(function)
 
 
-def target(addr: Addresses | None, directory: Path, user: str | None, password: str | None) -> Target:
+def target(addr: Addresses | None, directory: Path, user: str | None, password: str | None) -> ClusterTarget:
     """The cluster at `addr`, or else the one recorded in `directory`. Raises UsageError without either."""
     seeds = seeds_of(addr)
     given = credentials(user, password, seeds)
     if seeds:
-        return Target(seeds, given, None)
+        return ClusterTarget(seeds, given, None)
     cluster = finished_cluster(directory)
     known = cluster.credentials
     if given.password:
         known = replace(known, user=given.user, password=given.password)
     # A rediss:// URL of a node names no certificates, so the recorded ones stay.
     tls = given.tls if click.get_current_context().meta[TLS]["on"] else known.tls or given.tls
-    return Target(tuple(cluster.addresses), replace(known, tls=tls), cluster)
+    return ClusterTarget(tuple(cluster.addresses), replace(known, tls=tls), cluster)
 
 
 def seeds_of(addr: Addresses | None) -> Addresses:
@@ -360,7 +368,7 @@ def require_created(cluster: LocalCluster) -> None:
         )
 
 
-async def look(where: Target, *, patience_s: float | None = None) -> ClusterSnapshot:
+async def look(where: ClusterTarget, *, patience_s: float | None = None) -> ClusterSnapshot:
     """Takes a snapshot of the cluster; `patience_s` is passed to `gather`. Raises UnreachableError."""
     async with where.fleet() as fleet:
         return await gather(fleet, where.seeds, patience_s=patience_s)

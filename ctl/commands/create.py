@@ -125,18 +125,18 @@ def command(
     """
     given = credentials(user, password)
     directives = ctx.meta.get(DIRECTIVES, [])
-    terms = Terms(timeout, if_missing, yes, as_json)
+    opts = CreateOptions(timeout, if_missing, yes, as_json)
     if addresses:
         _reject_local_options(ctx, directives)
-        _make_of_running(addresses, replicas, given, terms)
+        _make_of_running(addresses, replicas, given, opts)
         return
     spec = _local_spec(replicas=replicas, credentials=given, directives=directives, **local_options)
     named = ctx.get_parameter_source("directory") == ParameterSource.COMMANDLINE
-    _make_local(spec, terms, named=named)
+    _make_local(spec, opts, named=named)
 
 
 @dataclass(frozen=True, slots=True)
-class Terms:
+class CreateOptions:
     """Settings shared by both ways of creating a cluster."""
 
     timeout_s: float | None
@@ -146,32 +146,32 @@ class Terms:
 
 
 def _make_of_running(
-    addresses: tuple[Address, ...], replicas: int, credentials: Credentials, terms: Terms
+    addresses: tuple[Address, ...], replicas: int, credentials: Credentials, opts: CreateOptions
 ) -> None:
-    if terms.if_missing:
-        with progress_with_notes(quiet=terms.as_json) as (on_event, notes):
-            there = run(lambda: _find(addresses, credentials, on_event, terms.timeout_s or STALL_S))
+    if opts.if_missing:
+        with progress_with_notes(quiet=opts.as_json) as (on_event, notes):
+            there = run(lambda: _find(addresses, credentials, on_event, opts.timeout_s or STALL_S))
         if there is not None:
-            created.show(there, notes, as_json=terms.as_json)
+            created.show(there, notes, as_json=opts.as_json)
             return
     layout = run(lambda: _plan(addresses, replicas, credentials))
-    if not terms.as_json:
+    if not opts.as_json:
         created.show_layout(layout)
-    confirm("Create this cluster?", yes=terms.yes, as_json=terms.as_json)
-    with progress(quiet=terms.as_json) as on_event:
-        snapshot = run(lambda: _join(layout, credentials, on_event, terms.timeout_s))
-    created.show(snapshot, layout.notes, as_json=terms.as_json)
+    confirm("Create this cluster?", yes=opts.yes, as_json=opts.as_json)
+    with progress(quiet=opts.as_json) as on_event:
+        snapshot = run(lambda: _join(layout, credentials, on_event, opts.timeout_s))
+    created.show(snapshot, layout.notes, as_json=opts.as_json)
 
 
-def _make_local(spec: LocalSpec, terms: Terms, *, named: bool) -> None:
-    there = existing_local(spec) if terms.if_missing else None
-    with progress_with_notes(quiet=terms.as_json) as (on_event, notes):
+def _make_local(spec: LocalSpec, opts: CreateOptions, *, named: bool) -> None:
+    there = existing_local(spec) if opts.if_missing else None
+    with progress_with_notes(quiet=opts.as_json) as (on_event, notes):
         if there is None:
-            cluster, snapshot = run(lambda: create_local(spec, on_event, timeout_s=terms.timeout_s))
+            cluster, snapshot = run(lambda: create_local(spec, on_event, timeout_s=opts.timeout_s))
         else:
             cluster = there
             waiting = [node for node in there.nodes if not node.running]
-            timeout_s = terms.timeout_s or STALL_S + START_S * len(waiting)
+            timeout_s = opts.timeout_s or STALL_S + START_S * len(waiting)
             snapshot = run(lambda: start_nodes(there, waiting, on_event, timeout_s=timeout_s))
             on_event(Note(EXISTS))
     created.show_local(
@@ -180,7 +180,7 @@ def _make_local(spec: LocalSpec, terms: Terms, *, named: bool) -> None:
         notes,
         options=for_redis_cli(cluster.credentials),
         named=named,
-        as_json=terms.as_json,
+        as_json=opts.as_json,
     )
 
 

@@ -11,7 +11,7 @@ from ctl.commands.addresses import node_name
 from ctl.commands.change import write_plan
 from ctl.commands.common import (
     Addresses,
-    Target,
+    ClusterTarget,
     Verb,
     confirm,
     json_option,
@@ -25,7 +25,7 @@ from ctl.execute.fix import carry_out, collisions_of, stable_inspection
 from ctl.inspection import Inspection
 from ctl.plan.check import check
 from ctl.plan.findings.stopped import suggest_start
-from ctl.plan.fix import Diagnosis, Wishes, plan_fix
+from ctl.plan.fix import Diagnosis, FixOptions, plan_fix
 from ctl.plan.repairs import Keep
 from ctl.plan.steps import OnEvent
 from ctl.render import json_output
@@ -97,7 +97,7 @@ def command(
     nodes to forget (--forget). The plan is shown first.
     """
     where = target(addr, directory, user, password)
-    wishes = Wishes(cover_uncovered, cast(Keep, keep or ""), forget)
+    wishes = FixOptions(cover_uncovered, cast(Keep, keep or ""), forget)
     looked, diagnosis = run(lambda: _diagnose(where, wishes, patience))
     if out is not None:
         write_plan(out, diagnosis.change)
@@ -118,16 +118,18 @@ def command(
         ctx.exit(EXIT_FAILED)
 
 
-async def _diagnose(where: Target, wishes: Wishes, patience_s: float) -> tuple[Inspection, Diagnosis]:
+async def _diagnose(
+    where: ClusterTarget, wishes: FixOptions, patience_s: float
+) -> tuple[Inspection, Diagnosis]:
     async with where.fleet() as fleet:
         looked = await stable_inspection(fleet, where.seeds, patience_s=patience_s)
         return looked, plan_fix(looked, await collisions_of(fleet, looked), wishes)
 
 
 async def _repair(
-    where: Target,
+    where: ClusterTarget,
     diagnosis: Diagnosis,
-    wishes: Wishes,
+    wishes: FixOptions,
     on_event: OnEvent,
     patience_s: float,
     timeout_s: float,
@@ -138,11 +140,13 @@ async def _repair(
             diagnosis.change, fleet, where.credentials, where.seeds, on_event, timeout_s=timeout_s
         )
         looked = await stable_inspection(fleet, where.seeds, patience_s=max(patience_s, AFTERWARDS_S))
-        wishes = Wishes(wishes.cover_uncovered, wishes.keep)
+        wishes = FixOptions(wishes.cover_uncovered, wishes.keep)
         return looked, plan_fix(looked, await collisions_of(fleet, looked), wishes)
 
 
-def _report(where: Target, done: Diagnosis, looked: Inspection, after: Diagnosis, *, as_json: bool) -> None:
+def _report(
+    where: ClusterTarget, done: Diagnosis, looked: Inspection, after: Diagnosis, *, as_json: bool
+) -> None:
     findings = suggest_start(check(looked), looked.snapshot, where.startable)
     if as_json:
         listed: list[json_output.Json] = [json_output.finding(finding) for finding in findings]

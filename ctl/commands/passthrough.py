@@ -13,7 +13,7 @@ from ctl.commands.common import Verb
 from ctl.commands.option_names import meant_options
 
 
-class PassingVerb(Verb):
+class PassthroughVerb(Verb):
     """An argument is an option only if it is exactly one of the verb's, and stands before `--`. One that
     resembles an option is refused, since the command might otherwise run on the wrong cluster.
     """

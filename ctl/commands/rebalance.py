@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from ctl.commands.addresses import node_name
-from ctl.commands.change import Terms, build, change_options, make_change
+from ctl.commands.change import ChangeOptions, build, change_options, make_change
 from ctl.commands.common import Verb, maxmemory_option
 from ctl.errors import UsageError
 from ctl.execute.fleet import Fleet
@@ -70,7 +70,7 @@ def command(weights: tuple[str, ...], use_empty: bool, threshold: float, by: Any
             title = f"move {plural(total, 'slot')}"
         return await build(fleet, snapshot, "rebalance", title, moves)
 
-    make_change(Terms.of(options), plan)
+    make_change(ChangeOptions.of(options), plan)
 
 
 def _weights(args: Iterable[str]) -> Iterable[tuple[str, float]]:

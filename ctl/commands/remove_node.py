@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from ctl.commands.addresses import node_name
-from ctl.commands.change import Terms, build, change_options, make_change
+from ctl.commands.change import ChangeOptions, build, change_options, make_change
 from ctl.commands.common import Verb, maxmemory_option
 from ctl.execute.fleet import Fleet
 from ctl.plan.add_remove import after_removal, plan_remove
@@ -26,15 +26,15 @@ def command(node: str, **options: Any) -> None:
     Its slots move to the other primaries, which are balanced in the process. Its replicas follow other
     primaries. Then all nodes forget it. If ctl started the process, it is stopped and its files are removed.
     """
-    terms = Terms.of(options)
+    opts = ChangeOptions.of(options)
 
     async def plan(fleet: Fleet, snapshot: ClusterSnapshot) -> Change:
         member = find_one(snapshot, node)
-        local = terms.where.local
+        local = opts.where.local
         steps = plan_remove(snapshot, member, local.addresses if local else [])
         ends = [f"The data files of {member.name} are removed."] if isinstance(steps[-1], Stop) else []
         once = "Once the node is forgotten, the removal cannot be rolled back, only finished."
         risks = (*after_removal(snapshot, member), once, *ends)
         return await build(fleet, snapshot, "remove-node", f"remove {member.name}", steps, *risks)
 
-    make_change(terms, plan)
+    make_change(opts, plan)

@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from ctl.commands.addresses import node_name
-from ctl.commands.change import Terms, build, change_options, make_change
+from ctl.commands.change import ChangeOptions, build, change_options, make_change
 from ctl.commands.common import Verb, maxmemory_option
 from ctl.errors import UsageError
 from ctl.execute.fleet import Fleet
@@ -46,4 +46,4 @@ def command(sources: str | None, target: str, count: int | None, named: str | No
         title = f"move {plural(total, 'slot')}" if moves else f"{target} already has these slots"
         return await build(fleet, snapshot, "reshard", title, moves)
 
-    make_change(Terms.of(options), plan)
+    make_change(ChangeOptions.of(options), plan)

@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from ctl.commands.change import Terms, carry_out, run_options
+from ctl.commands.change import ChangeOptions, run_and_report, run_options
 from ctl.commands.common import Verb, maxmemory_option
 from ctl.commands.unfinished import find_unfinished, nothing_unfinished
 from ctl.execute.change import resume
@@ -23,15 +23,15 @@ def command(**options: Any) -> None:
     Follows the journal of the ctl that started the change. On another machine, where there is no journal, it
     finishes slot moves that are still open.
     """
-    go_on(Terms.of(options))
+    resume_change(ChangeOptions.of(options))
 
 
-def go_on(terms: Terms) -> None:
+def resume_change(opts: ChangeOptions) -> None:
     """Implements `resume` for both clusters and sentinels. Raises CtlError."""
-    found = find_unfinished(terms)
+    found = find_unfinished(opts)
     if found is None:
-        nothing_unfinished(terms)
+        nothing_unfinished(opts)
         return
-    if not terms.as_json:
+    if not opts.as_json:
         print_plan(stderr(), found.change)
-    carry_out(terms, lambda on_event: resume(terms.location, found, on_event))
+    run_and_report(opts, lambda on_event: resume(opts.location, found, on_event))

@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from ctl.commands.change import Terms, carry_out, run_options
+from ctl.commands.change import ChangeOptions, run_and_report, run_options
 from ctl.commands.common import Verb, confirm, maxmemory_option
 from ctl.commands.unfinished import find_unfinished, nothing_unfinished
 from ctl.execute.change import rollback
@@ -23,16 +23,16 @@ def command(**options: Any) -> None:
     Steps are undone in reverse order. A slot that is only partly moved is finished first, so that no key is
     ever unavailable. A removed node cannot be brought back; use resume then.
     """
-    undo(Terms.of(options))
+    undo(ChangeOptions.of(options))
 
 
-def undo(terms: Terms) -> None:
+def undo(opts: ChangeOptions) -> None:
     """Implements `rollback` for both clusters and sentinels. Raises CtlError."""
-    found = find_unfinished(terms)
+    found = find_unfinished(opts)
     if found is None:
-        nothing_unfinished(terms)
+        nothing_unfinished(opts)
         return
-    if not terms.as_json:
+    if not opts.as_json:
         print_plan(stderr(), found.change)
-    confirm("Undo the steps that were done?", yes=terms.yes, as_json=terms.as_json)
-    carry_out(terms, lambda on_event: rollback(terms.location, found, on_event))
+    confirm("Undo the steps that were done?", yes=opts.yes, as_json=opts.as_json)
+    run_and_report(opts, lambda on_event: rollback(opts.location, found, on_event))

@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 import click
 
-from ctl.commands.change import Terms, change_options, propose
+from ctl.commands.change import ChangeOptions, change_options, propose
 from ctl.commands.common import Verb, run
 from ctl.commands.rotate_password import counted
 from ctl.errors import UsageError
@@ -52,16 +52,21 @@ def command(certificate: str, key: str, authority: str | None, both: str | None,
 
     The files must be on the nodes' machines, at the same paths on all of them.
     """
-    rotate(Terms.of(options), (certificate, key), authority, both)
+    rotate(ChangeOptions.of(options), (certificate, key), authority, both)
 
 
 def rotate(
-    terms: Terms, pair: tuple[str, str], authority: str | None, both: str | None, *, sentinels: bool = True
+    opts: ChangeOptions,
+    pair: tuple[str, str],
+    authority: str | None,
+    both: str | None,
+    *,
+    sentinels: bool = True,
 ) -> None:
     """Implements the verb for both clusters and sentinels. `pair` is a certificate and its key. If
     `sentinels` is False, only the servers change. Raises CtlError.
     """
-    local = terms.where.local
+    local = opts.where.local
     if local is not None:
         pair = str(Path(pair[0]).absolute()), str(Path(pair[1]).absolute())
         authority = authority and str(Path(authority).absolute())
@@ -73,19 +78,19 @@ def rotate(
         )
 
     async def plan() -> Change:
-        async with terms.location.deployment() as deployment:
-            snapshot = await deployment.look(terms.location.seeds)
+        async with opts.location.deployment() as deployment:
+            snapshot = await deployment.look(opts.location.seeds)
             changed = snapshot if sentinels else snapshot.without_sentinels
             current = await deployment.settings(changed, DIRECTIVES)
-        steps = plan_certificates(changed, current, pair, authority, both or "", terms.program)
+        steps = plan_certificates(changed, current, pair, authority, both or "", opts.program)
         if local is not None:
             now = next(iter(current.values()))[AUTHORITY]
             check_certificate(*pair, authority or now, local.host)
-            if authority is not None and not terms.dry_run:
+            if authority is not None and not opts.dry_run:
                 bundle([now, authority], Path(both or ""))
         whose = counted(snapshot, (NODES, SENTINELS) if sentinels else (NODES,))
         return Change(
             "rotate-certificates", f"change the certificates of {whose}", Roster.of(snapshot), steps, ()
         )
 
-    propose(terms, run(plan))
+    propose(opts, run(plan))

@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 import click
 
-from ctl.commands.change import NEW_PASSWORD, Terms, change_options, propose
+from ctl.commands.change import NEW_PASSWORD, ChangeOptions, change_options, propose
 from ctl.commands.common import Verb, run
 from ctl.errors import UsageError
 from ctl.execute.deployment import Deployment
@@ -22,7 +22,7 @@ from ctl.plan.passwords import (
     DEFAULT,
     NODES,
     SENTINELS,
-    Holding,
+    UserState,
     check_sentinel_password,
     check_user,
     hash_of,
@@ -81,24 +81,29 @@ def command(whose: str, file: Path | None, quiet_s: float, wait_s: float | None,
     Ctrl-C stops the waiting, and both passwords work. `ctl cluster resume` continues, `ctl cluster rollback`
     returns to the old password in the same way.
     """
-    rotate(Terms.of(options), whose, file, quiet_s, wait_s)
+    rotate(ChangeOptions.of(options), whose, file, quiet_s, wait_s)
 
 
 def rotate(
-    terms: Terms, user: str, file: Path | None, quiet_s: float, wait_s: float | None, only: str | None = None
+    opts: ChangeOptions,
+    user: str,
+    file: Path | None,
+    quiet_s: float,
+    wait_s: float | None,
+    only: str | None = None,
 ) -> None:
     """Implements the verb for clusters and sentinels. `only` is as in `kinds_to_rotate`. Raises CtlError."""
 
     async def check() -> None:
-        async with terms.location.deployment() as deployment:
-            await _found(terms, deployment, user, only, PATIENCE_S)
+        async with opts.location.deployment() as deployment:
+            await _found(opts, deployment, user, only, PATIENCE_S)
 
     new = _new_password(file, user, check)
 
     async def plan() -> Change:
-        async with terms.location.deployment() as deployment:
-            snapshot, holdings, among = await _found(terms, deployment, user, only)
-        if terms.has_sentinels:
+        async with opts.location.deployment() as deployment:
+            snapshot, holdings, among = await _found(opts, deployment, user, only)
+        if opts.has_sentinels:
             check_sentinel_password(snapshot, new)
         steps = plan_rotation(
             snapshot,
@@ -110,23 +115,23 @@ def rotate(
             since_s=time.time(),
             among=among,
         )
-        where = "everywhere" if terms.has_sentinels else "on all nodes"
+        where = "everywhere" if opts.has_sentinels else "on all nodes"
         title = f"{user} already has this password {where}"
         if steps:
             title = f"change the password of {user} on {counted(snapshot, among)}"
         risks = risks_of_rotation(snapshot, holdings, quiet_s, among)
         return Change("rotate-password", title, Roster.of(snapshot), steps, tuple(risks))
 
-    propose(replace(terms, secrets=(new, *terms.secrets)), run(plan))
+    propose(replace(opts, secrets=(new, *opts.secrets)), run(plan))
 
 
 async def _found(
-    terms: Terms, deployment: Deployment, user: str, only: str | None, patience_s: float | None = None
-) -> tuple[ClusterSnapshot, dict[str, Holding], tuple[str, ...]]:
+    opts: ChangeOptions, deployment: Deployment, user: str, only: str | None, patience_s: float | None = None
+) -> tuple[ClusterSnapshot, dict[str, UserState], tuple[str, ...]]:
     """Returns the snapshot, what each affected member knows about `user`, and which kinds of member are
     affected (nodes, sentinels). Raises CtlError if the user's password cannot be changed.
     """
-    snapshot = await deployment.look(terms.location.seeds, patience_s=patience_s)
+    snapshot = await deployment.look(opts.location.seeds, patience_s=patience_s)
     known = await holdings_of(deployment, snapshot, user, (only,) if only else (NODES, SENTINELS))
     among = kinds_to_rotate(snapshot, known, only)
     theirs = [member.node_id for member in snapshot.members if is_among(member, among)]

@@ -7,8 +7,8 @@ from typing import Any
 
 import click
 
-from ctl.commands.change import Terms, build, change_options, make_change
-from ctl.commands.passthrough import PassingVerb
+from ctl.commands.change import ChangeOptions, build, change_options, make_change
+from ctl.commands.passthrough import PassthroughVerb
 from ctl.execute.fleet import Fleet
 from ctl.execute.settings import current_settings
 from ctl.plan.change import Change
@@ -18,7 +18,7 @@ from ctl.render.formatting import plural
 from ctl.snapshot import ClusterSnapshot
 
 
-@click.command("set-config", cls=PassingVerb, example="ctl cluster set-config maxmemory 2gb")
+@click.command("set-config", cls=PassthroughVerb, example="ctl cluster set-config maxmemory 2gb")
 @click.argument("args", nargs=-1, required=True, metavar="NAME VALUE...", type=click.UNPROCESSED)
 @click.option("--stdin", "reads", is_flag=True, help="Read the last value from standard input.")
 @click.option("--no-rewrite", is_flag=True, help="Do not change the nodes' configuration files.")
@@ -46,7 +46,7 @@ def command(args: tuple[str, ...], reads: bool, no_rewrite: bool, **options: Any
             title = f"set {shown} on {plural(len(snapshot.members), 'node')}"
         return await build(fleet, snapshot, "set-config", title, steps, *risks_of(current, values))
 
-    make_change(Terms.of(options), plan)
+    make_change(ChangeOptions.of(options), plan)
 
 
 def _typed(name: str) -> str:

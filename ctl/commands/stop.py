@@ -12,7 +12,7 @@ from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.save_state import keep
+from ctl.execute.local.save_state import save_state
 from ctl.render import json_output
 from ctl.render.console import say
 from ctl.render.formatting import plural
@@ -63,5 +63,5 @@ async def _keep_and_stop(
 ) -> tuple[list[str], list[int]]:
     """Returns notes on what could not be saved, and the ids of processes that did not exit."""
     async with Fleet(cluster.credentials, timeout_s=ANSWER_TIMEOUT_S) as fleet:
-        notes = await keep(cluster, nodes, fleet)
+        notes = await save_state(cluster, nodes, fleet)
     return notes, await local.stop(nodes, timeout_s=timeout_s)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ctl.commands.common import run
-from ctl.execute.journal import Unfinished, at_work, journals_of, unfinished
+from ctl.execute.journal import UnfinishedChange, at_work, journals_of, unfinished
 from ctl.execute.local.cluster import LocalCluster
 from ctl.plan.findings.finding import Finding
 from ctl.plan.findings.unfinished import begun, left_open
@@ -14,15 +14,17 @@ from ctl.render.console import say
 from ctl.snapshot import ClusterSnapshot
 
 if TYPE_CHECKING:
-    from ctl.commands.change import Terms  # loads all code for changes; `status` and `check` need none
+    from ctl.commands.change import (
+        ChangeOptions,  # loads all code for changes; `status` and `check` need none
+    )
 
 
-def find_unfinished(terms: Terms) -> Unfinished | None:
+def find_unfinished(opts: ChangeOptions) -> UnfinishedChange | None:
     """Finds the change in the journals, or else from open slots; None if there is none. Raises CtlError."""
     from ctl.execute.change import leftover  # as above
 
-    snapshot = run(terms.location.look)
-    found = sorted(unfinished(terms.location.journals, snapshot), key=lambda each: each.rests)
+    snapshot = run(opts.location.look)
+    found = sorted(unfinished(opts.location.journals, snapshot), key=lambda each: each.rests)
     return found[0] if found else leftover(snapshot)
 
 
@@ -35,9 +37,9 @@ def unfinished_findings(local: LocalCluster | None, snapshot: ClusterSnapshot) -
     return findings or left_open(snapshot)
 
 
-def nothing_unfinished(terms: Terms) -> None:
-    if terms.as_json:
+def nothing_unfinished(opts: ChangeOptions) -> None:
+    if opts.as_json:
         say(json_output.text({"done": False, "title": "nothing is unfinished"}))
     else:
-        open_slots = "" if terms.has_sentinels else ", and no slot is open"
+        open_slots = "" if opts.has_sentinels else ", and no slot is open"
         say(f"nothing is unfinished: there is no journal{open_slots}")

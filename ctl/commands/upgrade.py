@@ -7,15 +7,15 @@ from typing import Any
 import click
 
 from ctl.commands.addresses import node_name
-from ctl.commands.change import Terms, build, change_options, make_change
-from ctl.commands.common import Target, Verb
+from ctl.commands.change import ChangeOptions, build, change_options, make_change
+from ctl.commands.common import ClusterTarget, Verb
 from ctl.errors import UsageError
 from ctl.execute.fleet import Fleet
 from ctl.execute.local.versions import version_of
 from ctl.execute.settings import current_settings
 from ctl.execute.upgrade import next_server
 from ctl.plan.change import Change
-from ctl.plan.rolling import Program, already_running, check_mixed_versions, plan_upgrade, upgrade_steps
+from ctl.plan.rolling import ServerProgram, already_running, check_mixed_versions, plan_upgrade, upgrade_steps
 from ctl.render.formatting import plural
 from ctl.snapshot import ClusterSnapshot
 
@@ -53,11 +53,11 @@ def command(
     upgrade stops; `ctl cluster resume` continues it, and `ctl cluster rollback` undoes it. Without NODES, all
     are upgraded.
     """
-    terms = Terms.of(options)
-    chosen = _chosen(terms.where, server, restart_command)
+    opts = ChangeOptions.of(options)
+    chosen = _chosen(opts.where, server, restart_command)
 
     async def plan(fleet: Fleet, snapshot: ClusterSnapshot) -> Change:
-        program = await _program(terms.where, chosen, restart_command)
+        program = await _program(opts.where, chosen, restart_command)
         settings = await current_settings(fleet, snapshot, ("save", "appendonly"))
         upgrade = plan_upgrade(snapshot, nodes, settings, allow_outage=allow_outage)
         check_mixed_versions(snapshot, program)
@@ -67,10 +67,10 @@ def command(
         risks = (*upgrade.risks, *already_running(upgrade, program), *([] if chosen else [FORGOTTEN]))
         return await build(fleet, snapshot, "upgrade", title, upgrade_steps(upgrade, program), *risks)
 
-    make_change(terms, plan)
+    make_change(opts, plan)
 
 
-def _chosen(where: Target, server: str | None, restart_command: str | None) -> tuple[str, ...]:
+def _chosen(where: ClusterTarget, server: str | None, restart_command: str | None) -> tuple[str, ...]:
     """The command that will start the nodes; empty with --restart-command. Raises UsageError."""
     if restart_command is not None:
         if server is not None:
@@ -87,10 +87,12 @@ def _chosen(where: Target, server: str | None, restart_command: str | None) -> t
     return next_server(where.local, server)
 
 
-async def _program(where: Target, server: tuple[str, ...], restart_command: str | None) -> Program:
+async def _program(
+    where: ClusterTarget, server: tuple[str, ...], restart_command: str | None
+) -> ServerProgram:
     former = {}
     if where.local is not None and server:
         local = where.local
         former = {str(local.address(node)): node.server or local.server for node in local.nodes}
     name = await version_of(server) if server else ""
-    return Program(server, former, restart_command or "", name or "")
+    return ServerProgram(server, former, restart_command or "", name or "")

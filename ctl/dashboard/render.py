@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from ctl.dashboard.plan.change_progress import UnderWay
-from ctl.dashboard.plan.failovers import Takeover
+from ctl.dashboard.plan.change_progress import ChangeProgress
+from ctl.dashboard.plan.failovers import FailoverTimeline
 from ctl.dashboard.plan.hot_spots import BusySlot, slow_log
 from ctl.doctor.plan.checklist import diagnose
 from ctl.doctor.plan.facts import Examination
@@ -24,8 +24,8 @@ from ctl.render import json_output
 from ctl.render.json_output import Json
 from ctl.snapshot import Address, Member
 from ctl.text import json_text, one_line
-from ctl.watch.plan.events import Happening, Sample
-from ctl.watch.plan.metrics import Figures
+from ctl.watch.plan.events import ClusterEvent, Sample
+from ctl.watch.plan.metrics import NodeMetrics
 from ctl.watch.render import document
 
 CHARTED = ("ops_per_s", "p50_us", "p99_us", "memory_bytes", "hit_percent", "evicted_per_s")
@@ -41,8 +41,8 @@ def event(name: str, document: Json) -> bytes:
 def start(
     interval_s: float,
     allow_changes: bool,
-    happened: Iterable[tuple[float, Happening]],
-    history: Sequence[tuple[float, Mapping[str, Figures]]],
+    happened: Iterable[tuple[float, ClusterEvent]],
+    history: Sequence[tuple[float, Mapping[str, NodeMetrics]]],
 ) -> dict[str, Json]:
     """`history` is sent by node and figure, in columns of the same length as `at_s`."""
     nodes = dict.fromkeys(node_id for _, figures in history for node_id in figures)
@@ -65,9 +65,9 @@ def start(
 def look(
     before: Sample | None,
     now: Sample,
-    happened: Sequence[Happening],
-    figures: Mapping[str, Figures],
-    under_way: Sequence[UnderWay],
+    happened: Sequence[ClusterEvent],
+    figures: Mapping[str, NodeMetrics],
+    under_way: Sequence[ChangeProgress],
     trouble: str,
     startable: Collection[Address],
 ) -> dict[str, Json]:
@@ -85,7 +85,7 @@ def look(
         "at_s": now.at_s,
         "happened": [_happening(now.at_s, each) for each in happened],
         "figures": {
-            node_id: {name: _rounded(getattr(each, name)) for name in Figures.__slots__}
+            node_id: {name: _rounded(getattr(each, name)) for name in NodeMetrics.__slots__}
             for node_id, each in figures.items()
         },
         "changes": [_under_way(each) for each in under_way],
@@ -149,7 +149,7 @@ def closer(
     }
 
 
-def failovers(takeovers: Iterable[Takeover]) -> list[Json]:
+def failovers(takeovers: Iterable[FailoverTimeline]) -> list[Json]:
     return [
         {
             "node": each.node,
@@ -164,11 +164,11 @@ def failovers(takeovers: Iterable[Takeover]) -> list[Json]:
     ]
 
 
-def _happening(at_s: float, each: Happening) -> dict[str, Json]:
+def _happening(at_s: float, each: ClusterEvent) -> dict[str, Json]:
     return {"at_s": at_s, "kind": each.kind, "tone": each.tone, "text": each.text, "nodes": each.nodes}
 
 
-def _under_way(each: UnderWay) -> dict[str, Json]:
+def _under_way(each: ChangeProgress) -> dict[str, Json]:
     return {
         "verb": each.change.verb,
         "title": each.change.title,

@@ -8,8 +8,8 @@ import click
 
 from ctl.commands.common import (
     Addresses,
+    ClusterTarget,
     Decorated,
-    Target,
     Verb,
     addresses_argument,
     json_option,
@@ -76,6 +76,6 @@ def command(
     )
 
 
-async def _examine(where: Target, sample: int | None) -> Examination:
+async def _examine(where: ClusterTarget, sample: int | None) -> Examination:
     async with where.fleet() as fleet:
         return await examine(fleet, where.seeds, sample=sample)

@@ -12,7 +12,7 @@ from node.resp.client import LinkError, Reply, ReplyError
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class NodeReply:
     """The reply of `node`. An error reply and a failed connection are both a ReplyError with a text."""
 
     node: Address
@@ -25,7 +25,7 @@ class Answer:
 
 async def call_each(
     fleet: Fleet, nodes: Sequence[Address], argv: Sequence[str | bytes | int]
-) -> list[Answer]:
+) -> list[NodeReply]:
     """Asks all `nodes` concurrently and returns the answers in their order."""
     replies: dict[Address, Reply] = {}
 
@@ -38,4 +38,4 @@ async def call_each(
             replies[node] = ReplyError(error.reason)
 
     await concurrently(partial(one, node) for node in nodes)
-    return [Answer(node, replies[node]) for node in nodes]
+    return [NodeReply(node, replies[node]) for node in nodes]

@@ -22,14 +22,14 @@ import trio
 
 from ctl.errors import CtlError, RevertedError, StoppedByUserError
 from ctl.execute import steps
-from ctl.execute.context import Site, addresses
+from ctl.execute.context import ChangeContext, addresses
 from ctl.execute.deployment import Deployment
 from ctl.execute.fleet import Credentials, Fleet, as_ctl_errors
-from ctl.execute.journal import Journal, Unfinished, journals_of, unfinished
+from ctl.execute.journal import Journal, UnfinishedChange, journals_of, unfinished
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.lock import locked
 from ctl.execute.slots.capacity import find_shortages
-from ctl.execute.slots.move_step import Meter, Movers, Numbered
+from ctl.execute.slots.move_step import MoveMeter, MoverSelector, NumberedMove
 from ctl.execute.slots.slot_move import agreed
 from ctl.execute.upgrade import revive
 from ctl.plan.capacity import require_no_shortages
@@ -48,7 +48,7 @@ def _go_on_hint(program: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Where:
+class ChangeTarget:
     """The cluster that a change applies to. Without `atomic`, keys move by MIGRATE even if the nodes support
     atomic migration. `secrets` are passwords that a change may need; plans never contain them. `connect`
     is for a target other than a cluster: a primary monitored by sentinels. With `ignore_maxmemory`, nodes are
@@ -79,7 +79,7 @@ class Where:
 
 
 @dataclass(frozen=True, slots=True)
-class Result:
+class ChangeResult:
     """The result of a run. This run moved `slots` slots, `atomic_slots` of them by atomic migration.
     `writes_refused_ms` is the longest time without a successful write to a shard, or None if no step
     affected writes. `write_errors` are the errors that a writer got meanwhile.
@@ -100,7 +100,7 @@ class Result:
     write_errors: tuple[str, ...] = ()
 
 
-def check_may_begin(change: Change, snapshot: ClusterSnapshot, others: list[Unfinished]) -> None:
+def check_may_begin(change: Change, snapshot: ClusterSnapshot, others: list[UnfinishedChange]) -> None:
     """Raises PlanError if the cluster has changed since `change` was planned, CtlError if one of `others`
     must be finished first.
     """
@@ -114,37 +114,41 @@ def check_may_begin(change: Change, snapshot: ClusterSnapshot, others: list[Unfi
             )
 
 
-async def run_change(where: Where, change: Change, on_event: OnChangeEvent) -> Result:
+async def run_change(where: ChangeTarget, change: Change, on_event: OnChangeEvent) -> ChangeResult:
     """Runs `change`. Raises as `check_may_begin`, and CtlError if the lock is taken or a step fails."""
-    async with _site(where, change, on_event) as site:
-        snapshot = await site.look()
+    async with _context(where, change, on_event) as context:
+        snapshot = await context.look()
         check_may_begin(change, snapshot, unfinished(where.journals, snapshot))
         journal = Journal.create(where.journals[0], change)
-        run = Run(site, journal, change, on_event)
+        run = ChangeRunner(context, journal, change, on_event)
         return await run.execute(run.forward)
 
 
-async def resume(where: Where, found: Unfinished, on_event: OnChangeEvent) -> Result:
+async def resume(where: ChangeTarget, found: UnfinishedChange, on_event: OnChangeEvent) -> ChangeResult:
     """Finishes an unfinished change. Raises as `run_change`."""
     return await _go_on(where, found, on_event, "resume")
 
 
-async def rollback(where: Where, found: Unfinished, on_event: OnChangeEvent) -> Result:
+async def rollback(where: ChangeTarget, found: UnfinishedChange, on_event: OnChangeEvent) -> ChangeResult:
     """Undoes the started steps of a change. Raises PlanError if one of them cannot be undone."""
     for number in found.begun:
         undo_of(found.change.steps[number])
     return await _go_on(where, found, on_event, "rollback")
 
 
-def leftover(snapshot: ClusterSnapshot) -> Unfinished | None:
+def leftover(snapshot: ClusterSnapshot) -> UnfinishedChange | None:
     """The change that finishes the open slots when there is no journal, or None. Raises PlanError."""
     change = plan_leftover(snapshot)
     if change is None:
         return None
-    return Unfinished(None, change, frozenset(range(len(change.steps))), frozenset(), rolling_back=False)
+    return UnfinishedChange(
+        None, change, frozenset(range(len(change.steps))), frozenset(), rolling_back=False
+    )
 
 
-async def _go_on(where: Where, found: Unfinished, on_event: OnChangeEvent, direction: str) -> Result:
+async def _go_on(
+    where: ChangeTarget, found: UnfinishedChange, on_event: OnChangeEvent, direction: str
+) -> ChangeResult:
     if found.path is None:
         journal = Journal.create(where.journals[0], found.change)
     else:
@@ -152,8 +156,8 @@ async def _go_on(where: Where, found: Unfinished, on_event: OnChangeEvent, direc
     try:
         if where.local is not None:
             await revive(where.local, found.change, found.begun - found.done, where.credentials)
-        async with _site(where, found.change, on_event) as site:
-            run = Run(site, journal, found.change, on_event, found)
+        async with _context(where, found.change, on_event) as context:
+            run = ChangeRunner(context, journal, found.change, on_event, found)
             journal.direction(direction)
             return await run.execute(run.forward if direction == "resume" else run.backward)
     finally:
@@ -161,8 +165,10 @@ async def _go_on(where: Where, found: Unfinished, on_event: OnChangeEvent, direc
 
 
 @asynccontextmanager
-async def _site(where: Where, change: Change, on_event: OnChangeEvent) -> AsyncIterator[Site]:
-    """Takes the cluster's lock and yields a `Site` for it."""
+async def _context(
+    where: ChangeTarget, change: Change, on_event: OnChangeEvent
+) -> AsyncIterator[ChangeContext]:
+    """Takes the cluster's lock and yields a `ChangeContext` for it."""
 
     def say(missing: str) -> None:
         on_event(Waiting(missing))
@@ -175,7 +181,7 @@ async def _site(where: Where, change: Change, on_event: OnChangeEvent) -> AsyncI
         seeds = tuple(addresses(snapshot))
         lockable = deployment.lockable(snapshot)
         async with locked(where.credentials, lockable, change.verb, say, node_count=len(seeds)) as lock:
-            yield Site(
+            yield ChangeContext(
                 deployment,
                 seeds,
                 change.roster,
@@ -193,18 +199,18 @@ async def _site(where: Where, change: Change, on_event: OnChangeEvent) -> AsyncI
             )
 
 
-class Run:
+class ChangeRunner:
     """One run of a change. `found` is the unfinished journal that it continues."""
 
     def __init__(
         self,
-        site: Site,
+        context: ChangeContext,
         journal: Journal,
         change: Change,
         on_event: OnChangeEvent,
-        found: Unfinished | None = None,
+        found: UnfinishedChange | None = None,
     ) -> None:
-        self._site = site
+        self._context = context
         self._journal = journal
         self._change = change
         self._on_event = on_event
@@ -213,11 +219,11 @@ class Run:
         self._undone: set[int] = set()
         self._last = -1
         self._resumed = found is not None
-        self._meter = Meter(change.slot_count, change.keys, change.size_bytes, on_event)
+        self._meter = MoveMeter(change.slot_count, change.keys, change.size_bytes, on_event)
         self._started = trio.current_time()
-        self._hint = _go_on_hint(site.deployment.program)
+        self._hint = _go_on_hint(context.deployment.program)
 
-    async def execute(self, direction: Callable[[], Awaitable[None]]) -> Result:
+    async def execute(self, direction: Callable[[], Awaitable[None]]) -> ChangeResult:
         """Runs `direction` and returns the result. If it stops, raises a CtlError that says what to do."""
         try:
             with as_ctl_errors():
@@ -272,25 +278,25 @@ class Run:
 
     async def _check_capacity(self, left: Sequence[Step], *, backward: bool) -> None:
         """Raises PlanError if a node has no capacity now for what these steps would still give it."""
-        if self._site.ignore_maxmemory or not any(isinstance(step, Move | Attach) for step in left):
+        if self._context.ignore_maxmemory or not any(isinstance(step, Move | Attach) for step in left):
             return
-        snapshot = await self._site.look()
+        snapshot = await self._context.look()
         moves = self._movers(backward=backward).remaining(snapshot, [s for s in left if isinstance(s, Move)])
         others = [step for step in left if not isinstance(step, Move)]
-        require_no_shortages(await find_shortages(self._site.fleet, snapshot, [*moves, *others]))
+        require_no_shortages(await find_shortages(self._context.fleet, snapshot, [*moves, *others]))
 
     async def _expect(self, left: Sequence[tuple[int, Step]], *, backward: bool) -> None:
         """Sets the number of slots that a resumed run still has to move; some are already in place."""
         if self._resumed:
             moves = [step for _, step in left if isinstance(step, Move)]
-            self._meter.expect(self._movers(backward=backward).left(await self._site.look(), moves))
+            self._meter.expect(self._movers(backward=backward).left(await self._context.look(), moves))
 
-    def _movers(self, *, backward: bool) -> Movers:
-        return Movers(self._site, self._meter, resumed=self._resumed, backward=backward)
+    def _movers(self, *, backward: bool) -> MoverSelector:
+        return MoverSelector(self._context, self._meter, resumed=self._resumed, backward=backward)
 
     async def _stage(self, group: Sequence[tuple[int, Step]], *, backward: bool) -> None:
         """Runs a group of moves, or one other step."""
-        moves = [Numbered(number, step) for number, step in group if isinstance(step, Move)]
+        moves = [NumberedMove(number, step) for number, step in group if isinstance(step, Move)]
         if moves:
             await self._moves(moves, backward=backward)
             return
@@ -303,19 +309,19 @@ class Run:
         started = self._begin([number], title)
         undone = undo_of(step) if backward else None
         if undone is not None:
-            await steps.undo(self._site, step, undone)
+            await steps.undo(self._context, step, undone)
         elif not backward:
-            await steps.do(self._site, step)
+            await steps.do(self._context, step)
         (self._undone if backward else self._done).add(number)
         self._end(number, title, started)
 
-    async def _moves(self, moves: Sequence[Numbered], *, backward: bool) -> None:
+    async def _moves(self, moves: Sequence[NumberedMove], *, backward: bool) -> None:
         movers = self._movers(backward=backward)
-        left = movers.left(await self._site.look(), [each.move for each in moves])
+        left = movers.left(await self._context.look(), [each.move for each in moves])
         title = f"move {count(left, 'slot')}" + (" back" if backward else "")
         started = self._begin([each.number for each in moves], title)
         if backward:
-            await steps.restore_roles(self._site, {each.move.source for each in moves})
+            await steps.restore_roles(self._context, {each.move.source for each in moves})
         await movers.run(moves, self._journal.slots, self._journal.done)
         self._on_event(StageDone(title, _ms_since(started)))
 
@@ -336,17 +342,17 @@ class Run:
         moves = [move for number, move in enumerate(self._change.steps) if isinstance(move, Move)]
         if backward:
             moves = [m for n, m in enumerate(self._change.steps) if isinstance(m, Move) and n in self._begun]
-        snapshot = await self._site.look()
+        snapshot = await self._context.look()
         owners: dict[int, str] = {}
         for move in moves:
-            node = self._site.primary(snapshot, move.source if backward else move.target).node_id
+            node = self._context.primary(snapshot, move.source if backward else move.target).node_id
             owners.update(dict.fromkeys(move.slots, node))
         if owners:
-            await agreed(self._site.fleet, addresses(snapshot), owners, self._site.say)
+            await agreed(self._context.fleet, addresses(snapshot), owners, self._context.say)
 
-    async def _result(self, direction: Callable[[], Awaitable[None]]) -> Result:
+    async def _result(self, direction: Callable[[], Awaitable[None]]) -> ChangeResult:
         meter = self._meter
-        return Result(
+        return ChangeResult(
             change=self._change,
             direction="rolled back" if direction == self.backward else "done",
             slots=meter.slots,
@@ -355,10 +361,10 @@ class Run:
             atomic_slots=meter.atomic_slots,
             longest_pause_ms=meter.longest_pause_ms,
             took_ms=_ms_since(self._started),
-            snapshot=await self._site.look(),
-            writes_refused_ms=self._site.interruption.longest_ms,
-            write_errors=tuple(sorted(self._site.interruption.errors)),
-            former=self._site.former,
+            snapshot=await self._context.look(),
+            writes_refused_ms=self._context.interruption.longest_ms,
+            write_errors=tuple(sorted(self._context.interruption.errors)),
+            former=self._context.former,
         )
 
 

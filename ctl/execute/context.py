@@ -26,7 +26,7 @@ from ctl.snapshot import Address, ClusterSnapshot, Member
 
 
 @dataclass
-class Site:
+class ChangeContext:
     """`check_lock` raises if ctl may no longer make changes. `say` shows the operator what ctl is waiting
     for, `report` does so for waits that may be long, and `note` shows text that stays on the screen;
     `shown_notes` has the notes already shown. `local` is updated as processes start and stop. `regain` takes

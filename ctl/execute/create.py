@@ -82,7 +82,7 @@ async def create_local(
 
 
 def choose_ports(
-    host: str, wanted: int | None, count: int, use: ports.Use, on_event: OnEvent
+    host: str, wanted: int | None, count: int, use: ports.PortKind, on_event: OnEvent
 ) -> Sequence[int]:
     """Consecutive free ports; reports a note if they are not the default ones. Raises CtlError."""
     base_port, in_the_way = ports.choose_base_port(host, wanted, count, use)

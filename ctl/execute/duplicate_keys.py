@@ -1,7 +1,7 @@
 """Finds keys that more than one node holds, and compares their copies.
 
 A node serves a key in a slot that it does not own only after ASKING, and only while it imports the slot.
-Otherwise only the key's name is known (a `Copy` without a digest).
+Otherwise only the key's name is known (a `KeyVersion` without a digest).
 
 A copy's digest is the hash of its DUMP payload without version and checksum. Sets, hashes and sorted sets
 have no fixed order in a payload (each server has its own hash seed), so their sorted members are hashed.
@@ -15,7 +15,7 @@ from collections.abc import Iterable, Sequence
 from ctl.execute.databases import filled_databases
 from ctl.execute.fleet import Fleet
 from ctl.inspection import Inspection
-from ctl.plan.fix import Collision, Copy
+from ctl.plan.fix import DuplicateKey, KeyVersion
 from ctl.snapshot import Address, Member
 from node.resp.client import Reply, ReplyError
 
@@ -24,7 +24,7 @@ DIGEST_LENGTH = 12
 UNORDERED = {b"set": ("SMEMBERS",), b"hash": ("HGETALL",), b"zset": ("ZRANGE", "0", "-1", "WITHSCORES")}
 
 
-async def find_collisions(fleet: Fleet, inspection: Inspection, slots: Iterable[int]) -> list[Collision]:
+async def find_collisions(fleet: Fleet, inspection: Inspection, slots: Iterable[int]) -> list[DuplicateKey]:
     """Keys of `slots` that several answering primaries hold. Raises LinkError, ReplyError."""
     found = []
     for slot in slots:
@@ -44,12 +44,12 @@ async def find_collisions(fleet: Fleet, inspection: Inspection, slots: Iterable[
     return found
 
 
-async def _collision(fleet: Fleet, slot: int, key: bytes, members: Sequence[Member], db: int) -> Collision:
+async def _collision(fleet: Fleet, slot: int, key: bytes, members: Sequence[Member], db: int) -> DuplicateKey:
     copies = []
     for member in members:
         assert member.view is not None
         copies.append(await read_copy(fleet, member.view.address, member.node_id, key, db=db))
-    return Collision(slot, key, tuple(copies), db)
+    return DuplicateKey(slot, key, tuple(copies), db)
 
 
 async def keys_of(fleet: Fleet, address: Address, slot: int, limit: int, *, db: int) -> list[bytes]:
@@ -69,16 +69,16 @@ async def asking(
     return (await fleet.pipeline(address, interleaved, db=db))[1::2]
 
 
-async def read_copy(fleet: Fleet, address: Address, node_id: str, key: bytes, *, db: int) -> Copy:
+async def read_copy(fleet: Fleet, address: Address, node_id: str, key: bytes, *, db: int) -> KeyVersion:
     """Describes the node's copy of `key`. Raises LinkError."""
     # OBJECT comes first, since reading a key resets its idle time.
     questions = [("OBJECT", "IDLETIME", key), ("TYPE", key), ("DUMP", key), ("PTTL", key)]
     idle, kind, dump, ttl = await asking(fleet, address, questions, db=db)
     if not isinstance(dump, bytes):
-        return Copy(node_id)
+        return KeyVersion(node_id)
     # TYPE answers with a simple string, which arrives as bytes like any other.
     name = kind if isinstance(kind, bytes) else b""
-    return Copy(
+    return KeyVersion(
         node=node_id,
         kind=name.decode(),
         digest=await _digest(fleet, address, key, name, dump, db),

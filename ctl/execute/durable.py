@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager, suppress
 import trio
 
 from ctl.errors import UnreachableError
-from ctl.execute.failover import Interruption, Probe
+from ctl.execute.failover import Interruption, WriteProbe
 from ctl.execute.fleet import Fleet, primary_exception
 from ctl.execute.gather import refused
 from ctl.execute.settings import CONFIG, settings_of
@@ -47,7 +47,7 @@ async def replica_away(
         yield
         return
     await _set_grace_period(fleet, primary, GRACE_S)
-    probe = Probe(fleet, [primary])
+    probe = WriteProbe(fleet, [primary])
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(probe.run)

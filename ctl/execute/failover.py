@@ -68,7 +68,7 @@ class Interruption:
         self.errors.update(errors)
 
 
-class Probe:
+class WriteProbe:
     """Writes a key of the shard until stopped; `longest_gap_s` is the longest time without a success.
 
     `members` are the nodes that may serve the key, the primary first. `errors` has the codes of the errors
@@ -166,7 +166,7 @@ async def run_failover(
     If the other nodes undo the promotion, it is repeated, and the wait for that is added to `timeout_s`.
     Raises CtlError if the node refuses or on a timeout.
     """
-    probe = Probe(fleet, (failover.primary, failover.replica))
+    probe = WriteProbe(fleet, (failover.primary, failover.replica))
     last_step = "not all nodes have answered"
 
     def progress(step: str) -> None:
@@ -193,7 +193,7 @@ async def run_failover(
 async def _promote(
     failover: Failover,
     fleet: Fleet,
-    probe: Probe,
+    probe: WriteProbe,
     observers: list[Address],
     progress: Callable[[str], None],
     limit: trio.CancelScope,

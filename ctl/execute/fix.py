@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager
 import trio
 
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.context import Site
+from ctl.execute.context import ChangeContext
 from ctl.execute.deployment import Deployment
 from ctl.execute.duplicate_keys import find_collisions
 from ctl.execute.fleet import Credentials, Fleet
@@ -20,15 +20,15 @@ from ctl.execute.gather import gather
 from ctl.execute.inspection import inspect
 from ctl.execute.lock import KEY as LOCK_KEY
 from ctl.execute.lock import locked
-from ctl.execute.repairs import mend
+from ctl.execute.repairs import run_repair
 from ctl.execute.runner import run
 from ctl.inspection import Inspection
 from ctl.plan.change import Change, Leave, Step
 from ctl.plan.check import check
 from ctl.plan.findings.slots import open_anywhere, strays
-from ctl.plan.fix import Collision
+from ctl.plan.fix import DuplicateKey
 from ctl.plan.membership import plan_leave
-from ctl.plan.repairs import Bump, Introduce, Settle
+from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.plan.step_titles import step_title
 from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting
 from ctl.snapshot import Address
@@ -52,7 +52,7 @@ async def stable_inspection(fleet: Fleet, seeds: tuple[Address, ...], *, patienc
     return looked
 
 
-async def collisions_of(fleet: Fleet, looked: Inspection) -> list[Collision]:
+async def collisions_of(fleet: Fleet, looked: Inspection) -> list[DuplicateKey]:
     """Keys that are on several nodes, in slots that are open, uncovered or have stray keys."""
     slots = open_anywhere(looked.snapshot) | set(looked.snapshot.uncovered)
     for by_slot in strays(looked).values():
@@ -80,7 +80,7 @@ async def carry_out(
         on_event(Waiting(missing))
 
     async with _lock_if_possible(fleet, credentials, seeds, on_event, say) as check_lock:
-        site = Site(Deployment(fleet), seeds, change.roster, None, timeout_s, check_lock, say)
+        context = ChangeContext(Deployment(fleet), seeds, change.roster, None, timeout_s, check_lock, say)
         for step in change.steps:
             await trio.lowlevel.checkpoint()
             title = step_title(step, change.roster)
@@ -88,17 +88,17 @@ async def carry_out(
             started = trio.current_time()
             # A step briefly leaves slots in a state that only it understands, so Ctrl-C waits for its end.
             with trio.CancelScope(shield=True):
-                await _do(site, step)
+                await _do(context, step)
             on_event(StageDone(title, round((trio.current_time() - started) * 1000)))
 
 
-async def _do(site: Site, step: Step) -> None:
-    if isinstance(step, Settle | Bump | Introduce):
-        await mend(site, step)
+async def _do(context: ChangeContext, step: Step) -> None:
+    if isinstance(step, AssignSlots | BumpEpoch | Meet):
+        await run_repair(context, step)
         return
     assert isinstance(step, Leave), f"not a repair: {step}"
-    plan = plan_leave(await site.look(), step.node)
-    await run(plan, site.fleet, lambda _: None, timeout_s=site.timeout_s)
+    plan = plan_leave(await context.look(), step.node)
+    await run(plan, context.fleet, lambda _: None, timeout_s=context.timeout_s)
 
 
 @asynccontextmanager

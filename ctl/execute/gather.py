@@ -113,7 +113,7 @@ async def gather_only(
     """
     views: list[NodeView] = []
     unreachable: dict[Address, str] = {}
-    patience = _Patience(addresses, patience_s)
+    patience = _ReplyDeadlines(addresses, patience_s)
 
     async def one(address: Address) -> None:
         with patience.waits[address] as wait:
@@ -136,7 +136,7 @@ async def gather_only(
     return ClusterSnapshot(tuple(sorted(views, key=lambda view: view.address)), unreachable)
 
 
-class _Patience:
+class _ReplyDeadlines:
     """Cancels the waits for silent nodes. The time counts from the latest answer, because ctl itself needs a
     while to read those of hundreds of nodes.
     """

@@ -85,7 +85,7 @@ def _temporary_directory() -> Path | None:
 
 
 @dataclass(frozen=True)
-class Unfinished:
+class UnfinishedChange:
     """An unfinished change: its plan, the started and the finished steps, and whether it was rolling back.
 
     `path` is None when there is no journal, and open slots were found instead.
@@ -136,7 +136,7 @@ class Journal:
         return journal
 
     @classmethod
-    def reopen(cls, found: Unfinished) -> Journal:
+    def reopen(cls, found: UnfinishedChange) -> Journal:
         """Opens a journal to continue it. Raises CtlError if another ctl on this machine is using it."""
         assert found.path is not None, "there is no journal"
         try:
@@ -191,13 +191,13 @@ class Journal:
             ) from error
 
 
-def unfinished(directories: Iterable[Path], snapshot: ClusterSnapshot) -> list[Unfinished]:
+def unfinished(directories: Iterable[Path], snapshot: ClusterSnapshot) -> list[UnfinishedChange]:
     """Journals about this cluster, the oldest first. Raises CtlError for one that cannot be read."""
     found = [read(path) for directory in directories for path in _paths(directory)]
     return [each for each in found if each is not None and each.change.roster.knows(snapshot)]
 
 
-def at_work(found: Unfinished) -> bool:
+def at_work(found: UnfinishedChange) -> bool:
     """Whether a ctl on this machine is running this change now."""
     try:
         with open(found.path or os.devnull, "rb") as file:
@@ -213,7 +213,7 @@ def _paths(directory: Path) -> list[Path]:
     return sorted(directory.glob(f"*{SUFFIX}")) if os.access(directory, os.R_OK | os.X_OK) else []
 
 
-def read(path: Path) -> Unfinished | None:
+def read(path: Path) -> UnfinishedChange | None:
     """None for a journal that was cut off before its plan was on disk. Raises CtlError for a damaged one."""
     from ctl.plan.change_file import change_of  # as above
 
@@ -227,7 +227,7 @@ def read(path: Path) -> Unfinished | None:
         change = change_of(head["plan"])
         begun, done = _numbers(rest, "begin"), _numbers(rest, "done")
         directions = [r["word"] for r in rest if r["kind"] == "direction"]
-        return Unfinished(path, change, begun, done, bool(directions) and directions[-1] == "rollback")
+        return UnfinishedChange(path, change, begun, done, bool(directions) and directions[-1] == "rollback")
     except FileNotFoundError:
         return None
     except OSError as error:

@@ -75,7 +75,7 @@ class UnwritableError(CtlError):
 
 
 @dataclass(frozen=True, slots=True)
-class Owner:
+class LockOwner:
     """Who holds the lock, as its value says."""
 
     who: str
@@ -84,7 +84,7 @@ class Owner:
     token: str
 
     @classmethod
-    def me(cls, verb: str) -> Owner:
+    def me(cls, verb: str) -> LockOwner:
         who = f"{_user()}@{socket.gethostname()} (process {os.getpid()})"
         return cls(who, verb, time.time(), secrets.token_hex(8))
 
@@ -93,7 +93,7 @@ class Owner:
         return json.dumps({"lock": MARK, **fields}).encode()
 
     @classmethod
-    def parse(cls, value: bytes) -> Owner:
+    def parse(cls, value: bytes) -> LockOwner:
         """Raises CtlError for a value that ctl did not write."""
         try:
             fields = json.loads(value)
@@ -110,7 +110,7 @@ class Owner:
 class Lease(NamedTuple):
     """A key or a claim, and the time until it expires."""
 
-    owner: Owner
+    owner: LockOwner
     left_ms: int
 
 
@@ -124,7 +124,7 @@ def _user() -> str:
 class Lock:
     """A lock that this ctl holds. `check` raises LockLostError once it may have been lost."""
 
-    def __init__(self, key: LockKey, owner: Owner, lease_s: float) -> None:
+    def __init__(self, key: LockKey, owner: LockOwner, lease_s: float) -> None:
         self._key = key
         self._owner = owner
         self._lease_s = lease_s
@@ -270,7 +270,7 @@ class Lock:
             if not isinstance(found, bytes):
                 self._lost_to = "it is gone"
             elif found != self._owner.value():
-                self._lost_to = f"{Owner.parse(found).who} took it"
+                self._lost_to = f"{LockOwner.parse(found).who} took it"
         self._sure_until = asked + self._lease_s
 
     async def release(self) -> None:
@@ -306,19 +306,19 @@ class LockKey:
             found = b""
         if not isinstance(found, bytes):
             return None
-        owner, left_ms = Owner.parse(found), await self.call("PTTL")
+        owner, left_ms = LockOwner.parse(found), await self.call("PTTL")
         return Lease(owner, left_ms if isinstance(left_ms, int) else 0)
 
     async def claims(self) -> list[Lease]:
         """The live claims at the key's primary; none if ctl may not list its clients. Raises LinkError."""
         [reply] = await self.fleet.pipeline(self._at, [("CLIENT", "LIST")], timeout_s=self._timeout_s)
         return [
-            Lease(Owner.parse(unquote_to_bytes(value)), round((self._lease_s - int(idle_s)) * 1000))
+            Lease(LockOwner.parse(unquote_to_bytes(value)), round((self._lease_s - int(idle_s)) * 1000))
             for value, idle_s in _CLAIM.findall(reply if isinstance(reply, bytes) else b"")
             if int(idle_s) <= math.ceil(self._lease_s)
         ]
 
-    async def claim(self, owner: Owner) -> None:
+    async def claim(self, owner: LockOwner) -> None:
         """Makes or renews a claim. Raises LinkError, or ReplyError if ctl may not make or see claims."""
         self._claimed_at.add(self._at)
         commands = [
@@ -402,7 +402,7 @@ async def locked(
         raise UnreachableError("no primary answers", "Start one or promote a replica, and try again.")
     lease_s = LEASE_S * max(1, node_count / LEASE_NODES)
     async with Fleet(credentials) as fleet, trio.open_nursery() as nursery:
-        lock = await _acquire(LockKey(fleet, seeds, lease_s), Owner.me(verb), on_wait, lease_s)
+        lock = await _acquire(LockKey(fleet, seeds, lease_s), LockOwner.me(verb), on_wait, lease_s)
         keeping = trio.CancelScope(shield=True)
 
         async def keep() -> None:
@@ -418,7 +418,7 @@ async def locked(
                 await lock.release()
 
 
-async def _acquire(key: LockKey, owner: Owner, on_wait: Callable[[str], None], lease_s: float) -> Lock:
+async def _acquire(key: LockKey, owner: LockOwner, on_wait: Callable[[str], None], lease_s: float) -> Lock:
     deadline = trio.current_time() + lease_s + 2 * LOOK_EVERY_S
     left_ms = -1
     while True:

@@ -16,7 +16,7 @@ from functools import partial
 import trio
 
 from ctl.errors import CtlError, RevertedError
-from ctl.execute.context import Site
+from ctl.execute.context import ChangeContext
 from ctl.execute.deployment import Deployment
 from ctl.execute.fleet import concurrently
 from ctl.execute.gather import refused
@@ -27,15 +27,15 @@ from ctl.plan.passwords import (
     OF_NODES,
     OF_SENTINELS,
     SENTINELS,
-    Holding,
+    ClientIdentity,
     PasswordStep,
-    Who,
+    UserState,
     hash_of,
     is_among,
     is_before,
     named_clients,
-    parse_holding,
     parse_sentinel,
+    parse_user_state,
     silent,
 )
 from ctl.plan.steps import Waiting
@@ -51,9 +51,9 @@ ENTRIES_ASKED = 128
 
 async def holdings_of(
     deployment: Deployment, snapshot: ClusterSnapshot, user: str, among: Collection[str] = (NODES, SENTINELS)
-) -> dict[str, Holding]:
+) -> dict[str, UserState]:
     """What each reachable member knows about `user`, by id. Raises CtlError if a member refuses to say."""
-    found: dict[str, Holding] = {}
+    found: dict[str, UserState] = {}
 
     async def one(member: Member, view: NodeView) -> None:
         is_sentinel = is_among(member, (SENTINELS,))
@@ -65,7 +65,7 @@ async def holdings_of(
         for question, reply in zip(questions, replies, strict=True):
             if isinstance(reply, ReplyError):
                 raise refused(view.address, " ".join(question[:2]), reply)
-        found[member.node_id] = (parse_sentinel if is_sentinel else parse_holding)(*replies)
+        found[member.node_id] = (parse_sentinel if is_sentinel else parse_user_state)(*replies)
 
     members = [member for member in snapshot.members if is_among(member, among)]
     await concurrently(partial(one, member, member.view) for member in members if member.view)
@@ -73,18 +73,18 @@ async def holdings_of(
 
 
 @dataclass(frozen=True, slots=True)
-class Round:
+class RoundResult:
     """The findings of one round. `holdings` covers the members that answered every question. `unready` is a
     phrase that says what the sentinels still lack.
     """
 
     snapshot: ClusterSnapshot
-    holdings: Mapping[str, Holding]
+    holdings: Mapping[str, UserState]
     among: Collection[str]
     unready: str = ""
 
     @property
-    def nodes(self) -> list[tuple[Address, Holding]]:
+    def nodes(self) -> list[tuple[Address, UserState]]:
         views = ((view.address, self.holdings.get(view.myself.node_id)) for view in self.snapshot.views)
         return [(address, holding) for address, holding in views if holding is not None]
 
@@ -99,11 +99,11 @@ class Round:
         ]
 
 
-class Rotation:
+class PasswordRotator:
     """Runs one step of a password rotation on a cluster."""
 
-    def __init__(self, site: Site, step: PasswordStep) -> None:
-        self._site = site
+    def __init__(self, context: ChangeContext, step: PasswordStep) -> None:
+        self._context = context
         self._step = step
         self._new = frozenset((step.password,))
         self._old = frozenset(each for hashes in step.before.values() for each in hashes) - self._new
@@ -133,21 +133,21 @@ class Rotation:
 
     # One round: check all nodes and make the changes that they need
 
-    async def _round(self, wanted: frozenset[str]) -> Round:
+    async def _round(self, wanted: frozenset[str]) -> RoundResult:
         """Makes the reachable nodes accept `wanted`. Once all members do, they also log in with one."""
-        site, step = self._site, self._step
-        snapshot = await site.look(patience_s=PATIENCE_S)
-        holdings = await holdings_of(site.deployment, snapshot, step.user, step.among)
-        found = Round(snapshot, holdings, step.among)
+        context, step = self._context, self._step
+        snapshot = await context.look(patience_s=PATIENCE_S)
+        holdings = await holdings_of(context.deployment, snapshot, step.user, step.among)
+        found = RoundResult(snapshot, holdings, step.among)
         for address, holding in found.nodes:
             if holding.passwords is not None and (more := wanted - {*holding.passwords}):
                 rules = ("ACL", "SETUSER", step.user, *(f"#{each}" for each in sorted(more)))
                 await self._change(address, [rules])
                 # ctl may have had to log in with the old one.
-                await site.deployment.fleet_of(address).disconnect(address)
+                await context.deployment.fleet_of(address).disconnect(address)
         password = self._readable(wanted, found)
         if password is not None:
-            await site.log_in(step.user, password, step.among)
+            await context.log_in(step.user, password, step.among)
         if found.missing:
             return found
         for address, holding in found.nodes:
@@ -155,22 +155,22 @@ class Rotation:
                 await self._change(address, [(*holding.set_own, self._needed(password))])
         if NODES not in step.among:
             return found
-        unready = await site.deployment.renew_logins(snapshot, step.user, wanted, password)
+        unready = await context.deployment.renew_logins(snapshot, step.user, wanted, password)
         return replace(found, unready=unready)
 
     async def _mark(self, node: Address) -> None:
         """Records a client id: clients that connect later get a greater id and may know the new password."""
         with suppress(LinkError, ReplyError):
-            async with await self._site.deployment.fleet_of(node).connect(node) as client:
+            async with await self._context.deployment.fleet_of(node).connect(node) as client:
                 number = await client.call("CLIENT", "ID")
-                self._site.marks.setdefault(node, number if isinstance(number, int) else 0)
+                self._context.marks.setdefault(node, number if isinstance(number, int) else 0)
 
     async def _change(self, node: Address, commands: Sequence[Sequence[str]]) -> None:
         """Runs the commands atomically and saves the node's files. An unreachable node is retried in the next
         round. Raises CtlError.
         """
         what = " ".join(commands[0][:2])
-        fleet = self._site.deployment.fleet_of(node)
+        fleet = self._context.deployment.fleet_of(node)
         try:
             if len(commands) > 1:
                 commands = [("MULTI",), *commands, ("EXEC",)]
@@ -183,19 +183,19 @@ class Rotation:
         if commands[0][:2] == ("ACL", "SETUSER"):
             await self._mark(node)
         try:
-            await self._site.deployment.save(node)
+            await self._context.deployment.save(node)
         except CtlError as error:
             self._note(f"{node} will lose its password changes when it restarts: {error.text}.")
 
     def _note(self, text: str) -> None:
-        if text not in self._site.shown_notes:
-            self._site.shown_notes.add(text)
-            self._site.note(text)
+        if text not in self._context.shown_notes:
+            self._context.shown_notes.add(text)
+            self._context.note(text)
 
-    def _readable(self, wanted: Collection[str], found: Round) -> str | None:
+    def _readable(self, wanted: Collection[str], found: RoundResult) -> str | None:
         """The plain text for one of the `wanted` hashes, if ctl was given it or a node stores it."""
-        logins = [fleet.credentials.password for fleet in self._site.deployment.fleets.values()]
-        given = [*self._site.secrets, *logins, self._step.former]
+        logins = [fleet.credentials.password for fleet in self._context.deployment.fleets.values()]
+        given = [*self._context.secrets, *logins, self._step.former]
         kept = [password for _, holding in found.nodes for password in (holding.requirepass, holding.own)]
         return next(
             (password for password in (*given, *kept) if password and hash_of(password) in wanted), None
@@ -213,7 +213,7 @@ class Rotation:
 
     async def _until_unused(self, leaving: frozenset[str], wanted: frozenset[str]) -> None:
         """Waits until no client uses `leaving`, with the lock released. Raises CtlError on a timeout."""
-        async with self._site.lent():
+        async with self._context.lent():
             while True:
                 found = await self._round(wanted)
                 left = [*found.missing, *await self._users_of(found, leaving)]
@@ -226,10 +226,10 @@ class Rotation:
         limit_s = self._step.wait_s
         if limit_s is not None and trio.current_time() - self._started >= limit_s:
             raise CtlError("; ".join(left), "The old and the new password both work.")
-        self._site.report(Waiting("\n".join(left), may_last=True))
+        self._context.report(Waiting("\n".join(left), may_last=True))
         await trio.sleep(LOOK_EVERY_S)
 
-    async def _users_of(self, found: Round, passwords: frozenset[str]) -> list[str]:
+    async def _users_of(self, found: RoundResult, passwords: frozenset[str]) -> list[str]:
         """Phrases that name the clients logged in with one of `passwords`, now or a moment ago."""
         connected: list[str] = []
         lately: list[str] = []
@@ -257,12 +257,12 @@ class Rotation:
             return []
         age_s = trio.current_time() - self._planned
         own, lines = await self._clients(node)
-        mark = self._site.marks.get(node, own)
+        mark = self._context.marks.get(node, own)
         return [line for line in lines if is_before(line, mark, age_s, self._step.user)]
 
     async def _clients(self, node: Address, *which: str | int) -> tuple[int, list[str]]:
         """Our own client id, and the other lines of CLIENT LIST; no lines if the node is unreachable."""
-        fleet = self._site.deployment.fleet_of(node)
+        fleet = self._context.deployment.fleet_of(node)
         try:
             own, reply = await fleet.pipeline(node, [("CLIENT", "ID"), ("CLIENT", "LIST", *which)])
         except LinkError:
@@ -279,7 +279,7 @@ class Rotation:
 
         Raises CtlError.
         """
-        await self._site.hold()
+        await self._context.hold()
         found = await self._round(safe)
         suspects = await self._refused(found, trio.current_time() - self._step.quiet_s)
         started = trio.current_time()
@@ -295,7 +295,9 @@ class Rotation:
         if any(holding.logins is None for _, holding in found.nodes):
             await self._bring_back_if_refused(found, started, suspects)
 
-    async def _limit(self, node: Address, holding: Holding, wanted: frozenset[str], found: Round) -> None:
+    async def _limit(
+        self, node: Address, holding: UserState, wanted: frozenset[str], found: RoundResult
+    ) -> None:
         """Sets exactly the `wanted` passwords. Updates requirepass too, since other tools rely on it."""
         user = self._step.user
         commands: list[tuple[str, ...]] = []
@@ -306,14 +308,16 @@ class Rotation:
             rules = (f"#{each}" for each in sorted(wanted))
             await self._change(node, [*commands, ("ACL", "SETUSER", user, "resetpass", *rules)])
 
-    async def _bring_back_if_refused(self, found: Round, started: float, suspects: set[Who]) -> None:
+    async def _bring_back_if_refused(
+        self, found: RoundResult, started: float, suspects: set[ClientIdentity]
+    ) -> None:
         """For servers that do not report who uses which password. If a client is refused, restores the old
         password and raises RevertedError. `suspects` had a wrong password before, and are ignored.
 
         Refusals count from `started`, when the removal began. The quiet period starts only now that it is
         complete, and the last check comes after the period's end, however slow the nodes are.
         """
-        self._site.report(Waiting(f"watching {self._step.quiet_s:g} s for refused logins"))
+        self._context.report(Waiting(f"watching {self._step.quiet_s:g} s for refused logins"))
         deadline = trio.current_time() + self._step.quiet_s
         while True:
             is_last = trio.current_time() >= deadline
@@ -322,18 +326,18 @@ class Rotation:
                 names = ", ".join(f"{who.name} at {who.host}" for who in sorted(clients))
                 raise RevertedError(
                     f"the old password was restored, because these clients were refused without it: {names}",
-                    f"Give the client the new password, then `{self._site.deployment.program} resume`.",
+                    f"Give the client the new password, then `{self._context.deployment.program} resume`.",
                 )
             if is_last:
                 return
             await trio.sleep_until(min(trio.current_time() + LOOK_EVERY_S, deadline))
 
-    async def _refused(self, found: Round, since: float) -> set[Who]:
+    async def _refused(self, found: RoundResult, since: float) -> set[ClientIdentity]:
         """The clients whose password was refused after `since` on trio's clock, according to ACL LOG."""
         refused_ones = set()
         for address, _ in found.nodes:
             try:
-                fleet = self._site.deployment.fleet_of(address)
+                fleet = self._context.deployment.fleet_of(address)
                 [reply] = await fleet.pipeline(address, [("ACL", "LOG", ENTRIES_ASKED)])
             except LinkError:
                 continue
@@ -342,5 +346,5 @@ class Rotation:
                 fields = {name: text_of(value) for name, value in entry.items()}
                 ours = fields["reason"] == "auth" and fields["username"] == self._step.user
                 if ours and float(fields["age-seconds"]) <= for_s:
-                    refused_ones.add(Who.of(fields["client-info"]))
+                    refused_ones.add(ClientIdentity.of(fields["client-info"]))
         return refused_ones

@@ -21,7 +21,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from ctl.errors import UnreachableError
-from ctl.execute.context import Site, addresses, primary_addresses
+from ctl.execute.context import ChangeContext, addresses, primary_addresses
 from ctl.execute.databases import filled_databases, require_databases
 from ctl.execute.duplicate_keys import asking, keys_of, read_copy
 from ctl.execute.gather import refused
@@ -31,8 +31,8 @@ from ctl.execute.slots.slot_move import (
     CALL_TIMEOUT_S,
     MIGRATE_TIMEOUT_MS,
     Command,
-    Mover,
-    Route,
+    KeyMover,
+    MoveRoute,
     agreed,
     auth_args,
     groups,
@@ -42,7 +42,7 @@ from ctl.execute.slots.slot_move import (
 from ctl.plan.create import meet_command
 from ctl.plan.findings.slots import open_anywhere
 from ctl.plan.fix import same
-from ctl.plan.repairs import Bump, Introduce, Keep, Settle
+from ctl.plan.repairs import AssignSlots, BumpEpoch, Keep, Meet
 from ctl.plan.steps import Await, Plan, Stage
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 from gossip.slots import SlotSet
@@ -57,7 +57,7 @@ DbKey = tuple[int, bytes]
 
 
 @dataclass(frozen=True, slots=True)
-class Answering:
+class ReachableMember:
     """A member with the view that it has just given."""
 
     member: Member
@@ -68,42 +68,42 @@ class Answering:
         return self.member.name
 
 
-async def mend(site: Site, step: Settle | Bump | Introduce) -> None:
+async def run_repair(context: ChangeContext, step: AssignSlots | BumpEpoch | Meet) -> None:
     """Raises CtlError, UnreachableError. Running it again finishes an interrupted repair."""
-    mender = Mender(site)
+    mender = Repairer(context)
     try:
         match step:
-            case Settle():
+            case AssignSlots():
                 await mender.settle(step)
-            case Bump():
+            case BumpEpoch():
                 await mender.bump(step)
-            case Introduce():
+            case Meet():
                 await mender.introduce(step)
     except LinkError as error:
         raise UnreachableError(str(error), "Run `ctl cluster fix` again when the node answers.") from error
 
 
-class Mender:
-    """Carries out repairs at a site. Raises CtlError, LinkError."""
+class Repairer:
+    """Carries out repairs. Raises CtlError, LinkError."""
 
-    def __init__(self, site: Site) -> None:
-        self._site = site
-        self._fleet = site.fleet
+    def __init__(self, context: ChangeContext) -> None:
+        self._context = context
+        self._fleet = context.fleet
 
-    async def bump(self, step: Bump) -> None:
-        snapshot = await self._site.look()
+    async def bump(self, step: BumpEpoch) -> None:
+        snapshot = await self._context.look()
         node = self._answering(snapshot, step.node)
-        self._site.check_lock()
+        self._context.check_lock()
         await self._call(node.view.address, "CLUSTER", "BUMPEPOCH")
         # Open slots are settled by a later step. Until then, a node that imports one ignores claims to it.
         owners = dict.fromkeys(node.view.myself.slots - SlotSet(open_anywhere(snapshot)), step.node)
-        await agreed(self._fleet, addresses(snapshot), owners, self._site.say)
+        await agreed(self._fleet, addresses(snapshot), owners, self._context.say)
 
-    async def introduce(self, step: Introduce) -> None:
+    async def introduce(self, step: Meet) -> None:
         """Introduces the two nodes, and returns once the node has a link to the other."""
-        snapshot = await self._site.look()
+        snapshot = await self._context.look()
         node, other = self._answering(snapshot, step.node), self._answering(snapshot, step.other)
-        self._site.check_lock()
+        self._context.check_lock()
         await self._call(node.view.address, *meet_command(other.view))
 
         def unmet(seen: ClusterSnapshot) -> str | None:
@@ -112,19 +112,19 @@ class Mender:
 
         wait = Await(f"{node.name} knows {other.name}", (node.view.address,), unmet)
         plan = Plan("introduce", (Stage(wait.title, (wait,)),))
-        await run(plan, self._fleet, lambda _: None, timeout_s=self._site.timeout_s)
+        await run(plan, self._fleet, lambda _: None, timeout_s=self._context.timeout_s)
 
-    def _answering(self, snapshot: ClusterSnapshot, node: str) -> Answering:
+    def _answering(self, snapshot: ClusterSnapshot, node: str) -> ReachableMember:
         member = snapshot.member(node)
         if member is None or member.view is None:
-            raise UnreachableError(f"{self._site.roster.name(node)} does not answer")
-        return Answering(member, member.view)
+            raise UnreachableError(f"{self._context.roster.name(node)} does not answer")
+        return ReachableMember(member, member.view)
 
-    async def settle(self, step: Settle) -> None:
-        snapshot = await self._site.look()
+    async def settle(self, step: AssignSlots) -> None:
+        snapshot = await self._context.look()
         owner = snapshot.member(step.owner)
         if owner is None or owner.view is None or not owner.is_primary:
-            raise UnreachableError(f"{self._site.roster.name(step.owner)} is not a reachable primary")
+            raise UnreachableError(f"{self._context.roster.name(step.owner)} is not a reachable primary")
         waiting = SlotSet()
         for member in snapshot.primaries:
             held = member.line.slots & step.slots - owner.line.slots
@@ -132,12 +132,12 @@ class Mender:
                 waiting |= await self._forward(snapshot, member, owner, held, step.keep)
         await self._claim(owner, step.slots - snapshot.covered)
         slots = step.slots - waiting
-        snapshot = await self._site.look()
+        snapshot = await self._context.look()
         for member in snapshot.primaries:
             if member.node_id != step.owner and member.view is not None:
                 slots -= await self._sweep(snapshot, member, owner, slots, step.keep)
         await self._close(snapshot, slots)
-        await agreed(self._fleet, addresses(snapshot), dict.fromkeys(slots, step.owner), self._site.say)
+        await agreed(self._fleet, addresses(snapshot), dict.fromkeys(slots, step.owner), self._context.say)
 
     async def _forward(
         self, snapshot: ClusterSnapshot, source: Member, target: Member, slots: SlotSet, keep: Keep
@@ -147,8 +147,11 @@ class Mender:
             raise UnreachableError(f"{source.name} does not answer: {source.reason}")
         route = route_between(snapshot, source.node_id, target.node_id)
         await require_databases(self._fleet, route.source, route.target)
-        mover = Mover(
-            self._fleet, primary_addresses(snapshot), self._site.credentials, check_lock=self._site.check_lock
+        mover = KeyMover(
+            self._fleet,
+            primary_addresses(snapshot),
+            self._context.credentials,
+            check_lock=self._context.check_lock,
         )
         waiting = SlotSet()
         for group in groups(slots):
@@ -173,7 +176,7 @@ class Mender:
         known = SlotSet()
         for owned in owner.view.owners().values():
             known |= owned
-        self._site.check_lock()
+        self._context.check_lock()
         free = list(slots - known)
         for start in range(0, len(free), ADD_AT_ONCE):
             await self._call(address, "CLUSTER", "ADDSLOTS", *free[start : start + ADD_AT_ONCE])
@@ -206,7 +209,7 @@ class Mender:
                 await self._setslot(address, slot, "STABLE")
         return waiting
 
-    async def _reconcile(self, route: Route, slot: int, keep: Keep, *, served: Keep) -> list[DbKey]:
+    async def _reconcile(self, route: MoveRoute, slot: int, keep: Keep, *, served: Keep) -> list[DbKey]:
         """Reduces each key of `slot` that is on both sides to one copy; returns the undecided keys.
 
         `served` is the side whose copy clients use.
@@ -219,22 +222,24 @@ class Mender:
                 left.append((db, key))
         return left
 
-    async def _keep_only(self, route: Route, db: int, key: bytes, survivor: Keep) -> bool:
+    async def _keep_only(self, route: MoveRoute, db: int, key: bytes, survivor: Keep) -> bool:
         """Leaves the surviving copy on the target; False if there is no decision."""
         match survivor:
             case "source":
                 await self._migrate(route, db, [key], "REPLACE")
             case "target":
-                self._site.check_lock()
+                self._context.check_lock()
                 [reply] = await asking(self._fleet, route.source, [("DEL", key)], db=db)
                 if isinstance(reply, ReplyError):
                     raise refused(route.source, "DEL", reply)
             case _:
-                self._site.say(f"key {key!r}{of_database(db)} stays on {route.source} and on {route.target}")
+                self._context.say(
+                    f"key {key!r}{of_database(db)} stays on {route.source} and on {route.target}"
+                )
                 return False
         return True
 
-    async def _survivor(self, route: Route, db: int, key: bytes, keep: Keep, served: Keep) -> Keep:
+    async def _survivor(self, route: MoveRoute, db: int, key: bytes, keep: Keep, served: Keep) -> Keep:
         here = await read_copy(self._fleet, route.source, route.source_id, key, db=db)
         there = await read_copy(self._fleet, route.target, route.target_id, key, db=db)
         if same(here, there):
@@ -254,7 +259,7 @@ class Mender:
                 found |= {(db, key) for key in await keys_of(self._fleet, address, slot, counted, db=db)}
         return found
 
-    async def _send_all(self, route: Route, slot: int, keep: Keep, undecided: list[DbKey]) -> set[DbKey]:
+    async def _send_all(self, route: MoveRoute, slot: int, keep: Keep, undecided: list[DbKey]) -> set[DbKey]:
         """Migrates the keys of `slot` to its owner, except the `undecided`; returns all keys that stay."""
         left = set(undecided)
         survivor: Keep = "target" if keep in ("target", "newer") else ""  # of a key that was just created
@@ -272,11 +277,11 @@ class Mender:
                         left.add((db, key))
         return left
 
-    async def _migrate(self, route: Route, db: int, keys: Sequence[bytes], *options: str) -> bool:
+    async def _migrate(self, route: MoveRoute, db: int, keys: Sequence[bytes], *options: str) -> bool:
         """False if the target has refused a key because it exists there."""
-        self._site.check_lock()
+        self._context.check_lock()
         where = (route.reach.host, route.reach.port, "", db, MIGRATE_TIMEOUT_MS)
-        args: Command = ("MIGRATE", *where, *options, *auth_args(self._site.credentials), "KEYS", *keys)
+        args: Command = ("MIGRATE", *where, *options, *auth_args(self._context.credentials), "KEYS", *keys)
         try:
             await self._fleet.call(route.source, *args, timeout_s=CALL_TIMEOUT_S, db=db)
         except ReplyError as error:
@@ -292,7 +297,7 @@ class Mender:
                     await self._setslot(view.address, slot, "STABLE")
 
     async def _setslot(self, address: Address, slot: int, *args: str) -> None:
-        self._site.check_lock()
+        self._context.check_lock()
         await self._call(address, "CLUSTER", "SETSLOT", slot, *args)
 
     async def _call(self, address: Address, *args: str | int) -> None:

@@ -40,7 +40,7 @@ CAPABILITIES = ("capa", "eof", "capa", "psync2", "capa", "observer")
 _NOT_NOW = (b"-NOMASTERLINK", b"-LOADING", b"-MASTERDOWN")
 
 
-class RefusedError(CtlError):
+class SyncRefusedError(CtlError):
     """The node refuses to be replicated. `passing` means that a retry should soon succeed."""
 
     def __init__(self, node: Address, reason: str, *, passing: bool = False) -> None:
@@ -52,18 +52,18 @@ class RefusedError(CtlError):
 
 
 @dataclass(frozen=True, slots=True)
-class Position:
+class ReplicationPosition:
     """The point in the replication stream at which a snapshot was taken."""
 
     replication_id: str
     offset: int
 
 
-class Link:
+class ReplicationLink:
     """Made by `open_link`. Read `position`, then all of `snapshot()`, then (unless rdb-only) `stream`."""
 
     def __init__(
-        self, fleet: Fleet, client: Client, node: Address, position: Position, timeout_s: float
+        self, fleet: Fleet, client: Client, node: Address, position: ReplicationPosition, timeout_s: float
     ) -> None:
         self._fleet = fleet
         self._client = client
@@ -77,7 +77,7 @@ class Link:
     async def begin(self) -> None:
         """Waits until the snapshot starts and sets `size_bytes`; that stays None if an EOF mark ends it.
 
-        Raises LinkError, RefusedError.
+        Raises LinkError, SyncRefusedError.
         """
         line = b""
         try:
@@ -88,11 +88,11 @@ class Link:
         try:
             self._frame = SnapshotFrame(line)
         except ValueError:
-            raise RefusedError(self._node, line.lstrip(b"-").decode(errors="replace")) from None
+            raise SyncRefusedError(self._node, line.lstrip(b"-").decode(errors="replace")) from None
         self.size_bytes = self._frame.size_bytes
 
     async def snapshot(self) -> AsyncIterator[bytes]:
-        """Yields the snapshot in chunks. Raises LinkError or RefusedError if it is cut short."""
+        """Yields the snapshot in chunks. Raises LinkError or SyncRefusedError if it is cut short."""
         assert self._frame is not None, "begin() comes first"
         while not self._frame.ended:
             if piece := self._frame.take(await self._read(PIECE_BYTES)):
@@ -113,7 +113,7 @@ class Link:
             await self._fleet.call(self._node, "PING")
         except (LinkError, ReplyError):
             return lost
-        return RefusedError(self._node, "it aborted the transfer; its log says why")
+        return SyncRefusedError(self._node, "it aborted the transfer; its log says why")
 
     async def aclose(self) -> None:
         await self._client.aclose()
@@ -121,11 +121,11 @@ class Link:
 
 async def open_link(
     fleet: Fleet, node: Address, *, timeout_s: float, snapshot_only: bool = True, version: str = ""
-) -> Link:
+) -> ReplicationLink:
     """Asks for a full sync. `timeout_s` is how long the node may be silent. `version` is the Valkey version
     that will read the snapshot: Valkey and Shoal write a format that this version can read.
 
-    Raises LinkError, ReplyError for a wrong password, RefusedError.
+    Raises LinkError, ReplyError for a wrong password, SyncRefusedError.
     """
     client = await fleet.connect(node)
     try:
@@ -137,17 +137,17 @@ async def open_link(
             except ReplyError as error:
                 # A node that does not know rdb-only still sends a snapshot.
                 if error.code in ("NOPERM", "NOAUTH"):
-                    raise RefusedError(node, error.text) from error
+                    raise SyncRefusedError(node, error.text) from error
         await client.stream.send(encode_command(["PSYNC", "?", "-1"]))
         line = b""
         while not line:
             line = await _line(client.stream, timeout_s)
         args = line.decode(errors="replace").split()
         if line.startswith(b"-"):
-            raise RefusedError(node, line[1:].decode(errors="replace"), passing=line.startswith(_NOT_NOW))
+            raise SyncRefusedError(node, line[1:].decode(errors="replace"), passing=line.startswith(_NOT_NOW))
         if args[0] != "+FULLRESYNC" or len(args) != 3 or not args[2].isdecimal():
-            raise RefusedError(node, f"it answered PSYNC with {line[:60]!r}")
-        return Link(fleet, client, node, Position(args[1], int(args[2])), timeout_s)
+            raise SyncRefusedError(node, f"it answered PSYNC with {line[:60]!r}")
+        return ReplicationLink(fleet, client, node, ReplicationPosition(args[1], int(args[2])), timeout_s)
     except BaseException:
         await client.aclose()
         raise
@@ -159,7 +159,7 @@ async def _line(stream: BufferedStream, timeout_s: float) -> bytes:
     raise TimedOut(stream.peer, f"sent nothing for {timeout_s:g} s")
 
 
-class naming:  # noqa: N801  a context manager that reads like a word
+class link_errors:  # noqa: N801  used like a function
     """Turns a link's errors into a CtlError that names the node."""
 
     def __init__(self, address: Address, hint: str) -> None:

@@ -11,7 +11,7 @@ from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.save_state import keep
+from ctl.execute.local.save_state import save_state
 from ctl.execute.shell import run_shell
 from ctl.snapshot import Member, parse_info
 from node.resp.client import LinkError, ReplyError
@@ -28,7 +28,7 @@ class Restarter(Protocol):
     async def start(self, member: Member) -> None: ...
 
 
-class OwnProcesses:
+class LocalRestarter:
     """Restarts processes that ctl has started."""
 
     def __init__(self, cluster: LocalCluster, fleet: Fleet) -> None:
@@ -39,7 +39,7 @@ class OwnProcesses:
 
     async def stop(self, member: Member) -> None:
         node = local_node(self._cluster, member)
-        await keep(self._cluster, [node], self._fleet)
+        await save_state(self._cluster, [node], self._fleet)
         if await local.stop([node]):
             raise CtlError(f"{member.name} did not exit when asked to")
 
@@ -48,7 +48,7 @@ class OwnProcesses:
         await start_again(self._cluster, [member.address.port], self._fleet)
 
 
-class OperatorCommands:
+class StopStartCommands:
     """Shell commands that stop a node and start it."""
 
     def __init__(self, stop: str, start: str) -> None:
@@ -64,7 +64,7 @@ class OperatorCommands:
         await run_command(self._start, member)
 
 
-class OperatorRestarts:
+class RestartCommand:
     """One shell command that stops a node and starts it, as `systemctl restart` does."""
 
     def __init__(self, command: str, fleet: Fleet) -> None:

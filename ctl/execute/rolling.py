@@ -25,7 +25,7 @@ from ctl.text import count, listed
 STEP_TIMEOUT_S = 60.0
 
 
-class Rolling:
+class RollingRestart:
     """Restarts `members` in order. `everybody` has the addresses of all nodes of the cluster.
 
     `on_step` is called with the node's name as each step starts. A drill uses this class as a `Fault` whose

@@ -5,7 +5,7 @@ ASKING. TRYAGAIN, LOADING, CLUSTERDOWN and a lost link are retried for up to `pa
 the map (a replica may have taken over). All other replies go to the caller.
 
 A command whose link was lost may or may not have run. It is sent again, so it must be safe to run twice;
-`Answer.again` tells the caller which commands were.
+`RoutedReply.again` tells the caller which commands were.
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ PAUSE_S = 0.05
 PAUSE_MAX_S = 1.0
 
 
-class Answer(NamedTuple):
+class RoutedReply(NamedTuple):
     """A command's reply. `again`: it was sent twice, since a link was lost."""
 
     reply: Reply
     again: bool
 
 
-class Routes:
+class SlotRouter:
     """`check_lock` is called before anything is sent, and raises if ctl may no longer make changes. Unless
     `may_evict`, nothing is sent to a node that would evict keys to make room for it.
     """
@@ -77,18 +77,20 @@ class Routes:
         if self._watch is not None:
             await self._watch.check_last()
 
-    async def send(self, slots: Sequence[int], commands: Sequence[Command], *, db: int = 0) -> list[Answer]:
+    async def send(
+        self, slots: Sequence[int], commands: Sequence[Command], *, db: int = 0
+    ) -> list[RoutedReply]:
         """Sends `commands` to database `db` and returns the answers in order. `slots` has each one's slot.
 
         Commands for one slot run in order unless the slot is being moved. Raises UnreachableError if a node
         neither answers nor is replaced in time.
         """
-        answers: dict[int, Answer] = {}
+        answers: dict[int, RoutedReply] = {}
         again: set[int] = set()
         deadline, pause_s = trio.current_time() + self._patience_s, PAUSE_S
         while len(answers) < len(commands):
             left = [number for number in range(len(commands)) if number not in answers]
-            results: list[tuple[int, Answer | str]] = []
+            results: list[tuple[int, RoutedReply | str]] = []
             by_node: dict[Address, list[int]] = {}
             for number in left:
                 by_node.setdefault(self._owners[slots[number]], []).append(number)
@@ -96,7 +98,7 @@ class Routes:
                 partial(self._ask, node, numbers, slots, commands, again, results, db)
                 for node, numbers in by_node.items()
             )
-            answers.update((number, result) for number, result in results if type(result) is Answer)
+            answers.update((number, result) for number, result in results if type(result) is RoutedReply)
             reasons = [result for _, result in results if type(result) is str]
             if reasons and trio.current_time() > deadline:
                 raise UnreachableError(next(filter(None, reasons), "nodes redirect a slot to each other"))
@@ -105,7 +107,7 @@ class Routes:
                 pause_s = min(2 * pause_s, PAUSE_MAX_S)
                 await self._look()
         if again:
-            return [Answer(answers[number].reply, number in again) for number in range(len(commands))]
+            return [RoutedReply(answers[number].reply, number in again) for number in range(len(commands))]
         return [answers[number] for number in range(len(commands))]
 
     async def _ask(
@@ -115,7 +117,7 @@ class Routes:
         slots: Sequence[int],
         commands: Sequence[Command],
         again: set[int],
-        results: list[tuple[int, Answer | str]],
+        results: list[tuple[int, RoutedReply | str]],
         db: int,
     ) -> None:
         """Adds each command's answer to `results`, or the reason to resend it (empty after MOVED)."""
@@ -141,11 +143,11 @@ class Routes:
                     results.append((number, str(error)))
                     again.add(number)
             else:
-                results.append((number, Answer(reply, again=False)))
+                results.append((number, RoutedReply(reply, again=False)))
 
     async def _judge(
         self, slot: int, node: Address, command: Command, error: ReplyError, db: int
-    ) -> Answer | str:
+    ) -> RoutedReply | str:
         """The answer, or the reason to resend the command (empty after MOVED). Raises LinkError."""
         if error.code == "MOVED":
             self._owners[slot] = node.redirected(error.text)
@@ -156,7 +158,7 @@ class Routes:
             reply = replies[-1]
         if isinstance(reply, ReplyError) and reply.code in (*PASSING_ERRORS, "MOVED", "ASK"):
             return f"{node}: {reply.text}"
-        return Answer(reply, again=False)
+        return RoutedReply(reply, again=False)
 
     async def _look(self) -> None:
         try:

@@ -11,7 +11,18 @@ import trio
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import gather_only, pause_after, refused
-from ctl.plan.steps import Await, AwaitEach, Lack, OnEvent, Plan, Send, StageDone, StageStarted, Step, Waiting
+from ctl.plan.steps import (
+    Await,
+    AwaitEach,
+    OnEvent,
+    Plan,
+    Send,
+    StageDone,
+    StageStarted,
+    Step,
+    UnmetCondition,
+    Waiting,
+)
 from ctl.snapshot import FEW_NODES, Address, NodeView
 from node.resp.client import LinkError, ReplyError
 
@@ -129,11 +140,13 @@ class _RunningStage:
 
     async def _poll(
         self, step: AwaitEach, nodes: Iterable[Address]
-    ) -> tuple[dict[Address, Lack], int, list[NodeView]]:
+    ) -> tuple[dict[Address, UnmetCondition], int, list[NodeView]]:
         """What these nodes lack, how many facts that is, and the views of those that lack any."""
         snapshot = await gather_only(self._fleet, nodes, *step.info_sections)
         self.views |= {view.address: view for view in snapshot.views}
-        lacks = {at: Lack(f"{at} does not answer: {why}") for at, why in snapshot.unreachable.items()}
+        lacks = {
+            at: UnmetCondition(f"{at} does not answer: {why}") for at, why in snapshot.unreachable.items()
+        }
         lacks |= {view.address: lack for view in snapshot.views if (lack := step.lack(view))}
         left = sum(lack.count for lack in lacks.values())
         if left < self._fewest and not snapshot.unreachable:
@@ -180,7 +193,7 @@ class _RunningStage:
             before = left
             await pause_after(views)
 
-    def _report(self, lacks: Mapping[Address, Lack], node_count: int) -> None:
+    def _report(self, lacks: Mapping[Address, UnmetCondition], node_count: int) -> None:
         missing = next(iter(lacks.values())).text
         is_large = node_count > FEW_NODES
         if is_large:

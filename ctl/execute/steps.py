@@ -5,26 +5,26 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from ctl.errors import CtlError, PausedError, RevertedError, UnreachableError
-from ctl.execute.context import Site, addresses
+from ctl.execute.context import ChangeContext, addresses
 from ctl.execute.durable import write_alone
 from ctl.execute.gather import gather_only, refused, view_of
 from ctl.execute.local import membership as local_growth
 from ctl.execute.local.cluster import LocalCluster, wait_ready
 from ctl.execute.local.ports import require_free
 from ctl.execute.local.reservations import reserved_ports
-from ctl.execute.local.save_state import keep
-from ctl.execute.passwords import Rotation
-from ctl.execute.repairs import mend
+from ctl.execute.local.save_state import save_state
+from ctl.execute.passwords import PasswordRotator
+from ctl.execute.repairs import run_repair
 from ctl.execute.runner import run
 from ctl.execute.upgrade import restart
-from ctl.execute.upgrade_trial import try_out
+from ctl.execute.upgrade_trial import run_trial
 from ctl.execute.users import give_users, save, shared_users, take_users
 from ctl.inspection import parse_library_codes
 from ctl.plan.add_remove import is_needed_there
 from ctl.plan.change import (
     Attach,
     Configure,
-    Equip,
+    CopyUsers,
     Join,
     Leave,
     Move,
@@ -33,127 +33,127 @@ from ctl.plan.change import (
     Start,
     Step,
     Stop,
-    Trial,
+    TrialStart,
 )
 from ctl.plan.create import require_empty
 from ctl.plan.membership import plan_attach, plan_join, plan_leave
 from ctl.plan.passwords import AddPassword, AwaitLogins, DropPasswords
-from ctl.plan.repairs import Bump, Introduce, Settle
+from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.plan.steps import Event, Plan, Waiting
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView, server_name
 from ctl.text import listed
 from node.resp.client import LinkError, ReplyError
 
 
-async def do(site: Site, step: Step) -> None:
+async def do(context: ChangeContext, step: Step) -> None:
     """Raises CtlError."""
-    if isinstance(step, Trial | Restart):
-        await site.regain()
-    site.check_lock()
+    if isinstance(step, TrialStart | Restart):
+        await context.regain()
+    context.check_lock()
     match step:
         case Start():
-            await _start(site, step)
-        case Equip():
-            await _equip(site, step)
+            await _start(context, step)
+        case CopyUsers():
+            await _copy_users(context, step)
         case Stop(address, remove):
-            site.local = await local_growth.end_node(_local(site), address.port, remove=remove)
+            context.local = await local_growth.end_node(_local(context), address.port, remove=remove)
         case Join():
-            await _join(site, step)
+            await _join(context, step)
         case Leave():
-            await _leave(site, step)
+            await _leave(context, step)
         case Attach():
-            await _attach(site, step)
+            await _attach(context, step)
         case Configure():
-            await _configure(site, step, dict.fromkeys(step.before, step.values))
-        case Trial():
-            await try_out(site, step)
+            await _configure(context, step, dict.fromkeys(step.before, step.values))
+        case TrialStart():
+            await run_trial(context, step)
         case Restart():
-            await restart(site, step)
-        case Settle() | Bump() | Introduce():
-            await mend(site, step)
+            await restart(context, step)
+        case AssignSlots() | BumpEpoch() | Meet():
+            await run_repair(context, step)
         case AddPassword():
-            await Rotation(site, step).add()
+            await PasswordRotator(context, step).add()
         case AwaitLogins():
-            await Rotation(site, step).await_logins()
+            await PasswordRotator(context, step).await_logins()
         case DropPasswords():
-            await Rotation(site, step).drop()
+            await PasswordRotator(context, step).drop()
         case Pause(reached, to_do):
             raise PausedError(reached, to_do)
         case Move():
             raise AssertionError("moves are carried out by ctl.execute.slots.move_step")
 
 
-async def undo(site: Site, step: Step, undone: Step) -> None:
+async def undo(context: ChangeContext, step: Step, undone: Step) -> None:
     """Runs `undone`, the inverse of `step` from `ctl.plan.change.undo_of`. Raises CtlError."""
     if isinstance(step, Configure):
-        await _configure(site, step, step.before)
+        await _configure(context, step, step.before)
     elif isinstance(step, AddPassword):
-        await Rotation(site, step).take_back_add()
+        await PasswordRotator(context, step).take_back_add()
     elif isinstance(step, DropPasswords):
-        await Rotation(site, step).take_back_drop()
-    elif isinstance(step, Equip):
-        await take_users(site.fleet, step.address, step.added)
+        await PasswordRotator(context, step).take_back_drop()
+    elif isinstance(step, CopyUsers):
+        await take_users(context.fleet, step.address, step.added)
     elif isinstance(undone, Leave) and not undone.node:
-        found = next((m for m in (await site.look()).members if m.address == undone.address), None)
+        found = next((m for m in (await context.look()).members if m.address == undone.address), None)
         if found is not None:
-            await _leave(site, Leave(found.node_id, undone.address))
+            await _leave(context, Leave(found.node_id, undone.address))
     else:
-        await do(site, undone)
+        await do(context, undone)
 
 
-def _local(site: Site) -> LocalCluster:
-    if site.local is None:
+def _local(context: ChangeContext) -> LocalCluster:
+    if context.local is None:
         raise CtlError("this plan starts or stops processes of a local cluster", "Name it with --dir.")
-    return site.local
+    return context.local
 
 
-async def _start(site: Site, step: Start) -> None:
-    cluster = _local(site)
-    for note in await keep(cluster, [local_growth.pattern(cluster)], site.fleet):
-        site.note(note)
+async def _start(context: ChangeContext, step: Start) -> None:
+    cluster = _local(context)
+    for note in await save_state(cluster, [local_growth.pattern(cluster)], context.fleet):
+        context.note(note)
     async with reserved_ports(lambda _: [step.address.port]):
         require_free(cluster.host, {step.address.port} - {node.port for node in cluster.running})
-        site.local = local_growth.start_node(cluster, step.address.port, step.without)
-        node = next(node for node in site.local.nodes if node.port == step.address.port)
-        await wait_ready(site.local, [node], site.fleet, timeout_s=site.timeout_s)
+        context.local = local_growth.start_node(cluster, step.address.port, step.without)
+        node = next(node for node in context.local.nodes if node.port == step.address.port)
+        await wait_ready(context.local, [node], context.fleet, timeout_s=context.timeout_s)
 
 
-async def _equip(site: Site, step: Equip) -> None:
+async def _copy_users(context: ChangeContext, step: CopyUsers) -> None:
     """Gives the new node those of the step's users that are still identical on all members."""
-    snapshot = await site.look()
+    snapshot = await context.look()
     members = [view.address for view in snapshot.views if view.address != step.address]
-    same = await shared_users(site.fleet, members)
-    server = server_name((await view_of(site.fleet, step.address)).info)
+    same = await shared_users(context.fleet, members)
+    server = server_name((await view_of(context.fleet, step.address)).info)
     wanted = {name: rules for name, rules in same.items() if name in step.users}
-    if await give_users(site.fleet, step.address, server, wanted):
+    if await give_users(context.fleet, step.address, server, wanted):
         try:
-            await save(site.fleet, step.address)
+            await save(context.fleet, step.address)
         except CtlError as error:
-            site.note(f"{step.address} will lose these users when it restarts: {error.text}.")
+            context.note(f"{step.address} will lose these users when it restarts: {error.text}.")
 
 
-async def _run(site: Site, plan: Plan) -> None:
+async def _run(context: ChangeContext, plan: Plan) -> None:
     def on_event(event: Event) -> None:
         if isinstance(event, Waiting):
-            site.say(event.missing)
+            context.say(event.missing)
 
-    await run(plan, site.fleet, on_event, timeout_s=site.timeout_s)
+    await run(plan, context.fleet, on_event, timeout_s=context.timeout_s)
 
 
-async def _join(site: Site, step: Join) -> None:
-    newcomer = await view_of(site.fleet, step.address)
+async def _join(context: ChangeContext, step: Join) -> None:
+    newcomer = await view_of(context.fleet, step.address)
     if step.node and newcomer.myself.node_id != step.node:
         raise CtlError(f"{step.address} is no longer the node that the plan was made for")
-    snapshot = await site.look()
+    snapshot = await context.look()
     members = [view for view in snapshot.views if view.myself.node_id != newcomer.myself.node_id]
     ids = {view.myself.node_id for view in members}
     if not {line.node_id for line in newcomer.others} & ids:
         require_empty([newcomer])
-    await _run(site, plan_join(members, newcomer))
-    await _copy_functions(site, members, newcomer)
+    await _run(context, plan_join(members, newcomer))
+    await _copy_functions(context, members, newcomer)
 
 
-async def restore_roles(site: Site, nodes: Iterable[str]) -> None:
+async def restore_roles(context: ChangeContext, nodes: Iterable[str]) -> None:
     """Makes `nodes` (ids) primaries again if they were when the plan was made, with their former replicas.
 
     A primary that gives away its last slot becomes a replica of the new owner, and so do its replicas. It has
@@ -162,64 +162,64 @@ async def restore_roles(site: Site, nodes: Iterable[str]) -> None:
     continue from its offset and keep that primary's data.
     """
     for node in nodes:
-        seat, member = site.roster.seat(node), (await site.look()).member(node)
+        seat, member = context.roster.seat(node), (await context.look()).member(node)
         if seat is None or seat.primary is not None or member is None or member.is_primary:
             continue
         if member.view is None:
             raise UnreachableError(f"{member.name} does not answer: {member.reason}")
-        site.check_lock()
-        await _call(site, member, "CLUSTER RESET", "CLUSTER", "RESET", "SOFT")
-        await write_alone(site.fleet, member.view.address, "FLUSHALL", "FLUSHALL")
-        await _join(site, Join(node, member.view.address))
-        for follower in site.roster.seats:
+        context.check_lock()
+        await _call(context, member, "CLUSTER RESET", "CLUSTER", "RESET", "SOFT")
+        await write_alone(context.fleet, member.view.address, "FLUSHALL", "FLUSHALL")
+        await _join(context, Join(node, member.view.address))
+        for follower in context.roster.seats:
             if follower.primary == node:
-                await _attach(site, Attach(follower.node, None, node, None))
+                await _attach(context, Attach(follower.node, None, node, None))
 
 
-async def _copy_functions(site: Site, members: list[NodeView], newcomer: NodeView) -> None:
+async def _copy_functions(context: ChangeContext, members: list[NodeView], newcomer: NodeView) -> None:
     """Loads the function libraries that are identical on all other primaries into the new node, since clients
     will call them there once it has slots.
     """
     phrases = []
     for view in members:
-        [reply] = await site.fleet.pipeline(view.address, [("FUNCTION", "LIST", "WITHCODE")])
+        [reply] = await context.fleet.pipeline(view.address, [("FUNCTION", "LIST", "WITHCODE")])
         if view.myself.is_primary and not isinstance(reply, ReplyError):
             phrases.append(parse_library_codes(reply))
     for name, code in phrases[0].items() if phrases else ():
         if all(each.get(name) == code for each in phrases):
             what = f"the function library {name}"
-            await write_alone(site.fleet, newcomer.address, what, "FUNCTION", "LOAD", "REPLACE", code)
+            await write_alone(context.fleet, newcomer.address, what, "FUNCTION", "LOAD", "REPLACE", code)
 
 
-async def _leave(site: Site, step: Leave) -> None:
-    snapshot = await site.look()
+async def _leave(context: ChangeContext, step: Leave) -> None:
+    snapshot = await context.look()
     followers = [member.name for member in snapshot.replicas_of(step.node)]
     member = snapshot.member(step.node)
     if followers or (member is not None and member.line.slots):
         kept = f"replicas ({', '.join(followers)})" if followers else "slots"
         raise CtlError(f"{member.name if member else step.node[:8]} still has {kept}")
     if step.address is not None and step.stop:
-        await local_growth.end_node(_local(site), step.address.port, remove=False)
-        site.seeds = tuple(address for address in addresses(snapshot) if address != step.address)
-        snapshot = await site.look()
+        await local_growth.end_node(_local(context), step.address.port, remove=False)
+        context.seeds = tuple(address for address in addresses(snapshot) if address != step.address)
+        snapshot = await context.look()
     elif step.address is not None and step.address not in addresses(snapshot):
         # The other nodes may have forgotten the leaving node already, but it needs its commands too.
-        alone = await gather_only(site.fleet, [step.address])
+        alone = await gather_only(context.fleet, [step.address])
         snapshot = ClusterSnapshot((*snapshot.views, *alone.views), snapshot.unreachable)
-    await _run(site, plan_leave(snapshot, step.node))
+    await _run(context, plan_leave(snapshot, step.node))
     left = [view.address for view in snapshot.views if view.myself.node_id == step.node]
     # The removed node may keep answering, but knows no other node, so it is no use as a seed.
-    site.seeds = tuple(seed for seed in site.seeds if seed not in left)
+    context.seeds = tuple(seed for seed in context.seeds if seed not in left)
 
 
-async def _attach(site: Site, step: Attach) -> None:
-    snapshot = await site.look()
+async def _attach(context: ChangeContext, step: Attach) -> None:
+    snapshot = await context.look()
     replica = _member_of(snapshot, step)
-    primary = site.primary(snapshot, step.primary)
+    primary = context.primary(snapshot, step.primary)
     if is_needed_there(snapshot, replica, step):
-        primary = site.primary(snapshot, replica.line.primary_id or "")
+        primary = context.primary(snapshot, replica.line.primary_id or "")
     assert replica.view is not None
-    await _run(site, plan_attach(addresses(snapshot), replica.view, primary.node_id))
+    await _run(context, plan_attach(addresses(snapshot), replica.view, primary.node_id))
 
 
 def _member_of(snapshot: ClusterSnapshot, step: Attach) -> Member:
@@ -231,40 +231,42 @@ def _member_of(snapshot: ClusterSnapshot, step: Attach) -> Member:
     raise UnreachableError(f"{step.address or step.node[:8]} does not answer")
 
 
-async def _configure(site: Site, step: Configure, wanted: Mapping[str, Mapping[str, str]]) -> None:
+async def _configure(
+    context: ChangeContext, step: Configure, wanted: Mapping[str, Mapping[str, str]]
+) -> None:
     """Configures all nodes or none: if one refuses, the earlier ones get their old values back."""
-    snapshot = await site.look()
+    snapshot = await context.look()
     nodes = [member for member in snapshot.members if member.node_id in wanted]
     if silent := [member.name for member in nodes if not member.reachable]:
         raise UnreachableError(f"{listed(silent, 'does')} not answer")
     changed: list[Member] = []
     for member in nodes:
         try:
-            await _set(site, member, wanted[member.node_id])
+            await _set(context, member, wanted[member.node_id])
         except CtlError as error:
             for done in changed:
-                await _set(site, done, step.before[done.node_id])
+                await _set(context, done, step.before[done.node_id])
             raise RevertedError(error.text, "Nothing was changed.", status=error.status) from error
         changed.append(member)
     if step.rewrite:
         for member in nodes:
-            rewrite = site.deployment.rewrite_command(_address_of(member))
-            await _call(site, member, " ".join(rewrite), *rewrite)
+            rewrite = context.deployment.rewrite_command(_address_of(member))
+            await _call(context, member, " ".join(rewrite), *rewrite)
     password = step.values.get("requirepass")
-    if password is not None and site.local is not None:
-        site.local = local_growth.with_password(site.local, next(iter(wanted.values()))["requirepass"])
-    if site.local is not None and site.local.credentials.tls is not None:
+    if password is not None and context.local is not None:
+        context.local = local_growth.with_password(context.local, next(iter(wanted.values()))["requirepass"])
+    if context.local is not None and context.local.credentials.tls is not None:
         renamed: dict[str, str] = {}
         for node, values in wanted.items():
             former = step.values if wanted is step.before else step.before[node]
             renamed |= {former[name]: value for name, value in values.items() if name.startswith("tls-")}
-        site.local = local_growth.with_files(site.local, renamed)
+        context.local = local_growth.with_files(context.local, renamed)
 
 
-async def _set(site: Site, member: Member, values: Mapping[str, str]) -> None:
+async def _set(context: ChangeContext, member: Member, values: Mapping[str, str]) -> None:
     args = [arg for pair in values.items() for arg in pair]
-    command = (*site.deployment.config_command(_address_of(member)), "SET")
-    await _call(site, member, " ".join((*command, *values)), *command, *args)
+    command = (*context.deployment.config_command(_address_of(member)), "SET")
+    await _call(context, member, " ".join((*command, *values)), *command, *args)
 
 
 def _address_of(member: Member) -> Address:
@@ -272,11 +274,11 @@ def _address_of(member: Member) -> Address:
     return member.view.address
 
 
-async def _call(site: Site, member: Member, what: str, *args: str) -> None:
+async def _call(context: ChangeContext, member: Member, what: str, *args: str) -> None:
     address = _address_of(member)
-    site.check_lock()
+    context.check_lock()
     try:
-        await site.deployment.fleet_of(address).call(address, *args)
+        await context.deployment.fleet_of(address).call(address, *args)
     except ReplyError as error:
         raise refused(address, what, error) from error
     except LinkError as error:

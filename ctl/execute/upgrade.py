@@ -19,18 +19,18 @@ from typing import NoReturn
 import trio
 
 from ctl.errors import CtlError, RevertedError, UnreachableError
-from ctl.execute.context import Site
+from ctl.execute.context import ChangeContext
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather_only, pause_after
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.node_files import DataFiles, data_files, read_directives, translate, users_file
-from ctl.execute.local.save_state import keep
+from ctl.execute.local.save_state import save_state
 from ctl.execute.local.versions import servers_of, version_of
-from ctl.execute.restart import OperatorRestarts
+from ctl.execute.restart import RestartCommand
 from ctl.execute.rolling import lacking, out_of_service, unwell
 from ctl.execute.users import give_users, save, users_of
-from ctl.plan.bus_contact import STEADY_S, Hearing
+from ctl.plan.bus_contact import STEADY_S, BusContact
 from ctl.plan.change import Change, Restart
 from ctl.plan.users import Users, is_changed
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
@@ -40,7 +40,7 @@ SYNCS_MAX = 3
 """How many full syncs a replica may start before it counts as failed."""
 
 
-class BystanderError(CtlError):
+class OtherNodeExitedError(CtlError):
     """Another node's process has ended, which says nothing about the new program."""
 
 
@@ -54,11 +54,11 @@ def next_server(cluster: LocalCluster, wanted: str | None) -> tuple[str, ...]:
     return local.server_command(wanted)
 
 
-async def restart(site: Site, step: Restart) -> None:
+async def restart(context: ChangeContext, step: Restart) -> None:
     """Raises RevertedError if the node was rolled back to its old program, otherwise CtlError."""
     await trio.lowlevel.checkpoint()  # Ctrl-C takes effect between two nodes
     with trio.CancelScope(shield=True):
-        await _Turn(site, step).take()
+        await _NodeUpgrade(context, step).take()
 
 
 async def revive(
@@ -80,37 +80,39 @@ async def revive(
             await local.wait_ready(cluster, [n for n in cluster.nodes if n.port in ports], fleet)
 
 
-class _Turn:
+class _NodeUpgrade:
     """The upgrade of one node."""
 
-    def __init__(self, site: Site, step: Restart) -> None:
-        self._site, self._step = site, step
-        self._name = site.roster.name(step.node)
-        self._count = len(site.roster.seats)
+    def __init__(self, context: ChangeContext, step: Restart) -> None:
+        self._context, self._step = context, step
+        self._name = context.roster.name(step.node)
+        self._count = len(context.roster.seats)
 
     async def take(self) -> None:
-        snapshot = await self._site.look()
+        snapshot = await self._context.look()
         member = snapshot.member(self._step.node)
         if member is None:
             raise CtlError(f"{self._name} is no longer a member", "Make the plan again.")
         users: Users = {}
         if member.view is not None:
             if self._has_it(member):
-                await self._until_believed(Hearing(self._step.node))
+                await self._until_believed(BusContact(self._step.node))
                 return
             if self._unwell(snapshot):
                 snapshot = await self._until(self._unwell, 0)
-            users = await users_of(self._site.fleet, member.view.address) or {}
+            users = await users_of(self._context.fleet, member.view.address) or {}
             if self._step.server:
                 await self._keep()
-        site, seen = self._site, self._site.interruption
-        async with out_of_service(site.fleet, snapshot, member.node_id, site.say, seen, site.timeout_s):
+        context, seen = self._context, self._context.interruption
+        async with out_of_service(
+            context.fleet, snapshot, member.node_id, context.say, seen, context.timeout_s
+        ):
             after = await (self._by_ctl() if self._step.server else self._by_command(member))
         await self._give_back(users, after)
         if self._step.server:
             cluster, _ = self._local()
             local.update(cluster, lambda now: now.seen(servers_of(after)))
-        self._site.former[self._step.node] = member.server or self._step.before
+        self._context.former[self._step.node] = member.server or self._step.before
 
     def _has_it(self, member: Member) -> bool:
         """Whether an interrupted run has already upgraded this node."""
@@ -125,7 +127,7 @@ class _Turn:
 
     def _local(self) -> tuple[LocalCluster, LocalNode]:
         """The cluster and the node, from the current record. Raises CtlError if ctl did not start it."""
-        cluster = self._site.local and local.load(self._site.local.directory)
+        cluster = self._context.local and local.load(self._context.local.directory)
         for node in cluster.nodes if cluster else ():
             assert cluster is not None
             if str(cluster.address(node)) == self._name:
@@ -136,8 +138,8 @@ class _Turn:
 
     async def _keep(self) -> None:
         cluster, node = self._local()
-        for note in await keep(cluster, [node], self._site.fleet):
-            self._site.note(note)
+        for note in await save_state(cluster, [node], self._context.fleet):
+            self._context.note(note)
 
     async def _give_back(self, users: Users, snapshot: ClusterSnapshot) -> None:
         """Restores the users that were in none of the node's files. If a file has a user, the file wins."""
@@ -145,22 +147,24 @@ class _Turn:
         if member is None or member.view is None:
             return
         node = member.view.address
-        there = await users_of(self._site.fleet, node) or {}
+        there = await users_of(self._context.fleet, node) or {}
         if changed := [name for name in there if name in users and is_changed(users[name], there[name])]:
-            self._site.note(f"{self._name} loaded different rules for {', '.join(changed)} from its files.")
+            self._context.note(
+                f"{self._name} loaded different rules for {', '.join(changed)} from its files."
+            )
         missing = {name: rules for name, rules in users.items() if name not in there}
         if not missing:
             return
-        await give_users(self._site.fleet, node, member.server, missing)
+        await give_users(self._context.fleet, node, member.server, missing)
         names, them = ", ".join(missing), "it" if len(missing) == 1 else "them"
         try:
-            await save(self._site.fleet, node)
+            await save(self._context.fleet, node)
         except CtlError as error:
-            self._site.note(
+            self._context.note(
                 f"ctl restored {names} on {self._name}, but only until it restarts: {error.text}."
             )
         else:
-            self._site.note(
+            self._context.note(
                 f"{self._name} restarted without {names}, which had never been saved; "
                 f"ctl restored and saved {them}."
             )
@@ -179,13 +183,13 @@ class _Turn:
         cluster, node = self._local()
         files = DataFiles(cluster.node_directory(node), data_files(read_directives(cluster.conf_path(node))))
         await self._stop()
-        hearing = Hearing(step.node, await self._others())
+        hearing = BusContact(step.node, await self._others())
         try:
             await self._start(step.server, step.after, files)
             after = await self._until_believed(hearing)
             if found is None:  # --version was too slow, but the running node reports its version too
                 self._check_version(after, "after its restart")
-        except BystanderError:
+        except OtherNodeExitedError:
             files.forget()
             raise
         except CtlError as error:
@@ -195,10 +199,10 @@ class _Turn:
 
     async def _stop(self, *, kill: bool = False) -> None:
         _, node = self._local()
-        self._site.say(f"stop {self._name}")
-        if node.running and await local.stop([node], timeout_s=self._site.timeout_s, kill=kill):
+        self._context.say(f"stop {self._name}")
+        if node.running and await local.stop([node], timeout_s=self._context.timeout_s, kill=kill):
             raise CtlError(
-                f"{self._name} did not exit within {self._site.timeout_s:g} s of being asked to",
+                f"{self._name} did not exit within {self._context.timeout_s:g} s of being asked to",
                 f"It may be saving; see `ctl cluster logs {node.port}`.",
             )
 
@@ -213,13 +217,13 @@ class _Turn:
 
     async def _launch(self, server: tuple[str, ...], name: str) -> None:
         cluster, node = self._local()
-        self._site.say(f"start {self._name}")
+        self._context.say(f"start {self._name}")
         directives, conf = read_directives(cluster.conf_path(node)), cluster.conf_path(node)
         users = users_file(cluster.node_directory(node), directives)
         translate([conf, *([users] if users else [])], name)
-        cluster = self._site.local = local.launch(cluster, [node], server)
+        cluster = self._context.local = local.launch(cluster, [node], server)
         [node] = [each for each in cluster.nodes if each.port == node.port]
-        await local.wait_ready(cluster, [node], self._site.fleet, timeout_s=self._site.timeout_s)
+        await local.wait_ready(cluster, [node], self._context.fleet, timeout_s=self._context.timeout_s)
 
     async def _can_copy(self) -> bool:
         """Whether the node is a replica whose primary answers."""
@@ -227,7 +231,7 @@ class _Turn:
             line for view in await self._others() for line in view.lines if line.node_id == self._step.node
         ]
         primaries = {line.primary_id for line in lines}
-        snapshot = await self._site.look()
+        snapshot = await self._context.look()
         return bool(lines) and all((m := snapshot.member(p or "")) and m.reachable for p in primaries)
 
     async def _put_back(self, why: CtlError, files: DataFiles) -> NoReturn:
@@ -236,14 +240,14 @@ class _Turn:
         name = step.after or step.server[0]
         if step.former in ((), step.server):
             raise CtlError(f"{self._name} does not work with {name}: {why.text}", why.hint) from why
-        self._site.say(f"{why.text}; reverting {self._name} to {step.before}")
+        self._context.say(f"{why.text}; reverting {self._name} to {step.before}")
         try:
             await self._stop(kill=True)
-            hearing = Hearing(step.node, await self._others())
+            hearing = BusContact(step.node, await self._others())
             files.bring_back()
             await self._start(step.former, step.before, files)
             await self._until_believed(hearing)
-        except BystanderError:
+        except OtherNodeExitedError:
             pass  # this node works again; `resume` names the other one
         except CtlError as error:
             raise CtlError(
@@ -260,11 +264,11 @@ class _Turn:
 
     async def _by_command(self, member: Member) -> ClusterSnapshot:
         step = self._step
-        restarter = OperatorRestarts(step.command, self._site.fleet)
-        self._site.say(f"restart {self._name}")
+        restarter = RestartCommand(step.command, self._context.fleet)
+        self._context.say(f"restart {self._name}")
         await restarter.stop(member)
         await restarter.start(member)
-        after = await self._until_believed(Hearing(step.node))
+        after = await self._until_believed(BusContact(step.node))
         self._check_version(after, "after the command")
         return after
 
@@ -280,27 +284,27 @@ class _Turn:
     # Conditions to wait for
 
     async def _others(self) -> tuple[NodeView, ...]:
-        seats = self._site.roster.seats
+        seats = self._context.roster.seats
         addresses = [Address.parse(seat.address) for seat in seats if seat.node != self._step.node]
-        return (await gather_only(self._site.fleet, addresses, "server")).views
+        return (await gather_only(self._context.fleet, addresses, "server")).views
 
     def _unwell(self, snapshot: ClusterSnapshot) -> str:
-        """As `unwell`. Raises BystanderError if this node works and another local one has exited: waiting
-        would not bring that back.
+        """As `unwell`. Raises OtherNodeExitedError if this node works and another local one has exited:
+        waiting would not bring that back.
         """
-        cluster, own = self._site.local, snapshot.member(self._step.node)
+        cluster, own = self._context.local, snapshot.member(self._step.node)
         works = own is not None and own.reachable and (own.is_primary or own.link_state == "up")
         silent = {member.name for member in snapshot.members if not member.reachable}
         if cluster is not None and works and silent and self._step.server:
             cluster, _ = self._local()
             exited = (str(cluster.address(node)) for node in cluster.nodes if not node.running)
             if down := [name for name in exited if name in silent]:
-                raise BystanderError(
+                raise OtherNodeExitedError(
                     f"{listed(down, 'is')} not running", "Start it with `ctl cluster start` first."
                 )
         return unwell(snapshot, self._count)
 
-    async def _until_believed(self, hearing: Hearing) -> ClusterSnapshot:
+    async def _until_believed(self, hearing: BusContact) -> ClusterSnapshot:
         def missing(snapshot: ClusterSnapshot) -> str | None:
             return hearing.unmet(snapshot) or lacking(snapshot, self._step.node) or self._unwell(snapshot)
 
@@ -312,11 +316,11 @@ class _Turn:
         """Returns once nothing has been missing for `steady_s`. The time-out is suspended during a full sync,
         unless the node keeps starting new ones. Raises CtlError.
         """
-        deadline_s = trio.current_time() + self._site.timeout_s
+        deadline_s = trio.current_time() + self._context.timeout_s
         met_since_s, first_syncs = math.inf, None
         while True:
             try:
-                snapshot = await self._site.look()
+                snapshot = await self._context.look()
                 lacks = missing(snapshot)
             except UnreachableError as error:
                 snapshot, lacks = ClusterSnapshot(()), error.text
@@ -327,15 +331,15 @@ class _Turn:
                     return snapshot
             else:
                 met_since_s = math.inf
-                self._site.say(lacks)
+                self._context.say(lacks)
                 syncs, copying = _syncs(snapshot, self._step.node)
                 first_syncs = syncs if first_syncs is None else first_syncs
                 if not copying and (syncs or 0) - (first_syncs or 0) >= SYNCS_MAX:
                     raise CtlError(f"{lacks}, even after {SYNCS_MAX} full syncs")
                 if copying:
-                    deadline_s = now_s + self._site.timeout_s
+                    deadline_s = now_s + self._context.timeout_s
                 if now_s > deadline_s:
-                    raise CtlError(f"after {self._site.timeout_s:g} s {lacks}")
+                    raise CtlError(f"after {self._context.timeout_s:g} s {lacks}")
             await pause_after(snapshot.views)
 
 

@@ -18,18 +18,18 @@ from pathlib import Path
 import trio
 
 from ctl.errors import CtlError, RevertedError
-from ctl.execute.context import Site
+from ctl.execute.context import ChangeContext
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.membership import next_port
 from ctl.execute.local.node_conf import Directive, render
 from ctl.execute.local.node_files import copy_data, data_files, read_directives, translate, users_file
 from ctl.execute.local.reservations import reserved_ports
-from ctl.execute.local.save_state import keep
+from ctl.execute.local.save_state import save_state
 from ctl.execute.rdb import READ_BYTES, Cutter, Entry
-from ctl.execute.replication_link import naming, open_link
+from ctl.execute.replication_link import link_errors, open_link
 from ctl.plan import proxy
-from ctl.plan.change import Trial
+from ctl.plan.change import TrialStart
 from ctl.plan.engines import limits_databases, replica_version
 from ctl.plan.users import limited_by_database, parse_users
 from ctl.snapshot import Address, ClusterSnapshot, Member
@@ -47,7 +47,7 @@ _VERSION = "RDB format version 12"
 
 
 @dataclass(frozen=True, slots=True)
-class Part:
+class TrialCase:
     """One trial start: the settings of `node` and a snapshot of `giver`, or its files if `reads_own`."""
 
     node: LocalNode
@@ -56,21 +56,23 @@ class Part:
     reads_own: bool = False
 
 
-async def try_out(site: Site, step: Trial) -> None:
+async def run_trial(context: ChangeContext, step: TrialStart) -> None:
     """Raises RevertedError with the reason why the program cannot run here."""
-    if site.local is None:
+    if context.local is None:
         raise CtlError("this plan starts processes of a local cluster", "Name it with --dir.")
-    cluster = local.load(site.local.directory) or site.local
+    cluster = local.load(context.local.directory) or context.local
     await local.sweep(cluster)
-    snapshot = await site.look()
+    snapshot = await context.look()
     name = step.name or step.server[0]
     try:
-        ports = {Address.parse(site.roster.name(node)).port for node in step.nodes}
-        for note in await keep(cluster, [node for node in cluster.nodes if node.port in ports], site.fleet):
-            site.note(note)
+        ports = {Address.parse(context.roster.name(node)).port for node in step.nodes}
+        for note in await save_state(
+            cluster, [node for node in cluster.nodes if node.port in ports], context.fleet
+        ):
+            context.note(note)
         for part in _parts(cluster, snapshot, step):
             async with reserved_ports(lambda _: [next_port(cluster)]) as [port]:
-                await _start(site, cluster, step, part, port)
+                await _start(context, cluster, step, part, port)
     except CtlError as error:
         hint = f"{error.hint} No node was touched.".strip()
         raise RevertedError(f"{name} cannot run here: {one_line(error.text)}", hint) from error
@@ -79,7 +81,7 @@ async def try_out(site: Site, step: Trial) -> None:
             await local.sweep(cluster)
 
 
-def _parts(cluster: LocalCluster, snapshot: ClusterSnapshot, step: Trial) -> Iterator[Part]:
+def _parts(cluster: LocalCluster, snapshot: ClusterSnapshot, step: TrialStart) -> Iterator[TrialCase]:
     """One part for each shard, and one for each node whose settings have not been tried yet."""
     by_address = {cluster.address(node): node for node in cluster.nodes}
     tried: set[tuple[Directive, ...]] = set()
@@ -92,9 +94,9 @@ def _parts(cluster: LocalCluster, snapshot: ClusterSnapshot, step: Trial) -> Ite
         primary = member if member.is_primary else snapshot.member(member.line.primary_id or "")
         if primary is not None and primary.line.slots and primary.node_id not in shards:
             shards.add(primary.node_id)
-            yield Part(node, settings, primary, reads_own=not snapshot.replicas_of(primary.node_id))
+            yield TrialCase(node, settings, primary, reads_own=not snapshot.replicas_of(primary.node_id))
         elif settings not in tried:
-            yield Part(node, settings, None)
+            yield TrialCase(node, settings, None)
         tried.add(settings)
 
 
@@ -106,7 +108,9 @@ def _settings(cluster: LocalCluster, node: LocalNode) -> Iterator[Directive]:
             yield name, value
 
 
-async def _start(site: Site, cluster: LocalCluster, step: Trial, part: Part, port: int) -> None:
+async def _start(
+    context: ChangeContext, cluster: LocalCluster, step: TrialStart, part: TrialCase, port: int
+) -> None:
     """Raises CtlError if the program exits or does not answer in time."""
     node = LocalNode(port)
     directory = cluster.directory / local.TRIAL
@@ -119,21 +123,21 @@ async def _start(site: Site, cluster: LocalCluster, step: Trial, part: Part, por
     _give_users(cluster, trial, part, step.name)
     what = f"the settings of {cluster.address(part.node)}"
     if part.giver is not None and (lacking := _memory_lacking(part.giver)):
-        site.note(
+        context.note(
             f"The data of {part.giver.name} is not tested until its first replica is upgraded: {lacking}."
         )
     elif part.giver is not None:
         if part.reads_own:
             where, names = cluster.node_directory(part.node), data_files(part.settings)
-            await copy_data(site.fleet, cluster.address(part.node), where, home, names)
+            await copy_data(context.fleet, cluster.address(part.node), where, home, names)
         else:
             snapshot = home / data_files(part.settings)[0]
-            await _take_snapshot(site, part.giver, snapshot, replica_version(step.name))
+            await _take_snapshot(context, part.giver, snapshot, replica_version(step.name))
         what = f"the data of {part.giver.name}"
-    site.say(f"start it with {what}")
+    context.say(f"start it with {what}")
     trial = local.launch(trial, [node], step.server)
     try:
-        await local.wait_ready(trial, trial.nodes, site.fleet, timeout_s=site.timeout_s)
+        await local.wait_ready(trial, trial.nodes, context.fleet, timeout_s=context.timeout_s)
     except CtlError as error:
         why = error.text.partition(" ")[2].partition(" ")[2]  # drops the trial node's meaningless name
         file = home / data_files(part.settings)[0]
@@ -149,7 +153,7 @@ async def _start(site: Site, cluster: LocalCluster, step: Trial, part: Part, por
             await local.sweep(cluster)
 
 
-def _give_users(cluster: LocalCluster, trial: LocalCluster, part: Part, server: str) -> None:
+def _give_users(cluster: LocalCluster, trial: LocalCluster, part: TrialCase, server: str) -> None:
     """Copies the node's users, in rules that `server` understands. Raises CtlError if it lacks such rules."""
     [node] = trial.nodes
     kept = conf = trial.conf_path(node)
@@ -197,11 +201,13 @@ def _unreadable(path: Path, why: str) -> str:
     return ""
 
 
-async def _take_snapshot(site: Site, giver: Member, path: Path, version: str) -> None:
+async def _take_snapshot(context: ChangeContext, giver: Member, path: Path, version: str) -> None:
     assert giver.view is not None, "it answers"
-    site.say(f"copy the data of {giver.name}")
-    with naming(giver.view.address, ""):
-        link = await open_link(site.fleet, giver.view.address, timeout_s=site.timeout_s, version=version)
+    context.say(f"copy the data of {giver.name}")
+    with link_errors(giver.view.address, ""):
+        link = await open_link(
+            context.fleet, giver.view.address, timeout_s=context.timeout_s, version=version
+        )
         try:
             await link.begin()
             async with await trio.open_file(path, "wb") as file:

@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 
 from ctl.commands.addresses import node_name
-from ctl.commands.common import Addresses, Target, Verb, json_option, run, target, target_options
+from ctl.commands.common import Addresses, ClusterTarget, Verb, json_option, run, target, target_options
 from ctl.errors import UsageError
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather
@@ -57,7 +57,7 @@ def command(
         node, what = node_name(what), None
     where = target(addr, directory, user, password)
 
-    async def ask(where: Target) -> Explanation:
+    async def ask(where: ClusterTarget) -> Explanation:
         async with where.fleet() as fleet:
             snapshot = await gather(fleet, where.seeds)
             subject = choose(snapshot, what, key=key, slot=slot, node=node, db=db)

@@ -8,7 +8,7 @@ import click
 
 from ctl.commands.common import (
     Addresses,
-    Target,
+    ClusterTarget,
     Verb,
     addresses_argument,
     json_option,
@@ -77,7 +77,7 @@ def command(
 
 
 async def _track(
-    where: Target, seconds: int, count: int, sample: int, *, by_traffic: bool
+    where: ClusterTarget, seconds: int, count: int, sample: int, *, by_traffic: bool
 ) -> tuple[ClusterSnapshot, tuple[CostlyKey, ...]]:
     async with where.fleet() as fleet:
         snapshot = await gather(fleet, where.seeds)

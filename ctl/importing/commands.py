@@ -13,8 +13,8 @@ from typing import Any
 import click
 
 from ctl.backup.commands.restore import existing_of, finish, wanted
-from ctl.backup.execute.restore.run import Into
-from ctl.backup.plan.restore import Restore
+from ctl.backup.execute.restore.run import RestoreTarget
+from ctl.backup.plan.restore import RestorePlan
 from ctl.backup.render import report as show
 from ctl.commands.common import (
     ENDS,
@@ -32,7 +32,7 @@ from ctl.importing.execute.cutover import reopen
 from ctl.importing.execute.dry_run import predict
 from ctl.importing.execute.files import import_files
 from ctl.importing.execute.live import LiveImport
-from ctl.importing.execute.run import Order, look_at_server, look_at_target, run_import
+from ctl.importing.execute.run import ImportOptions, inspect_server, inspect_target, run_import
 from ctl.importing.plan import Mode, plan_reopening
 from ctl.plan.capacity import REMEDY
 from ctl.render import json_output
@@ -47,9 +47,9 @@ from ctl.sources.commands import (
     without_url,
 )
 from ctl.sources.execute.defaults import defaults_of
-from ctl.sources.execute.files import files_of, look_at_files
+from ctl.sources.execute.files import files_of, inspect_files
 from ctl.sources.execute.hints import at_source
-from ctl.sources.plan.origin import Origin
+from ctl.sources.plan.origin import DataSource
 from ctl.text import count
 
 SECONDS = click.FloatRange(0.1)
@@ -105,7 +105,7 @@ def command(source: str, dry_run: bool, **options: Any) -> None:
         return
     order = _order(options)
     origin = _origin(source, order, as_json=as_json)
-    plan = run(lambda: look_at_target(order, origin))
+    plan = run(lambda: inspect_target(order, origin))
     if dry_run:
         _dry_run(order, origin, plan, as_json=as_json)
         return
@@ -119,7 +119,7 @@ def command(source: str, dry_run: bool, **options: Any) -> None:
     finish(outcome, as_json=as_json)
 
 
-def _dry_run(order: Order, origin: Origin, plan: Restore, *, as_json: bool) -> None:
+def _dry_run(order: ImportOptions, origin: DataSource, plan: RestorePlan, *, as_json: bool) -> None:
     """Shows the plan, and fails if the import would leave something out."""
     if not as_json:
         show.print_restore(stdout(), plan)
@@ -165,7 +165,7 @@ def _reopen(source: str, *, dry_run: bool, options: dict[str, Any]) -> None:
         say(f"{node} accepts writes again")
 
 
-def _order(options: dict[str, Any]) -> Order:
+def _order(options: dict[str, Any]) -> ImportOptions:
     """Raises UsageError for options that do not go together."""
     existing = existing_of(replace=options["replace"], skip=options["skip_existing"])
     live = options["live"] or options["cutover"]
@@ -180,8 +180,8 @@ def _order(options: dict[str, Any]) -> Order:
         "cutover" if options["cutover"] else "live" if live else "scan" if options["scan"] else "copy"
     )
     cluster = target(options["addr"], options["directory"], options["user"], options["password"])
-    return Order(
-        Into(cluster.seeds, cluster.credentials, existing, options["ignore_maxmemory"]),
+    return ImportOptions(
+        RestoreTarget(cluster.seeds, cluster.credentials, existing, options["ignore_maxmemory"]),
         source_credentials(options),
         mode,
         selection_of(options),
@@ -191,12 +191,12 @@ def _order(options: dict[str, Any]) -> Order:
     )
 
 
-def _origin(source: str, order: Order, *, as_json: bool) -> Origin:
+def _origin(source: str, order: ImportOptions, *, as_json: bool) -> DataSource:
     """Treats `source` as a file or folder if one exists, otherwise as a server. Raises CtlError."""
     if not is_path(source):
         node = source_address(source)
         with at_source(order.credentials):
-            return run(lambda: look_at_server(order, node))
+            return run(lambda: inspect_server(order, node))
     if order.mode != "copy":
         raise UsageError("a file cannot be followed or scanned", "Leave --live, --cutover and --scan out.")
     if order.users:
@@ -208,5 +208,5 @@ def _origin(source: str, order: Order, *, as_json: bool) -> Origin:
     with show.transfer_progress(quiet=as_json) as on_progress:
         defaults = partial(defaults_of, order.into.seeds, order.into.credentials)
         return run(
-            lambda: look_at_files(source, files, order.selection, scratch, on_progress, defaults), ends=ENDS
+            lambda: inspect_files(source, files, order.selection, scratch, on_progress, defaults), ends=ENDS
         )

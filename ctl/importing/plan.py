@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from typing import Literal
 
-from ctl.backup.plan.restore import CHOOSE_DATABASE, Databases, Existing, Restore, at_risk, check_target
+from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, Existing, RestorePlan, at_risk, check_target
 from ctl.plan.findings.finding import count
 from ctl.plan.optional_types import left_out
 from ctl.plan.steps import PlanError
 from ctl.snapshot import ClusterSnapshot
-from ctl.sources.plan.origin import Origin
+from ctl.sources.plan.origin import DataSource
 
 Mode = Literal["copy", "scan", "live", "cutover"]
 RESUME = "To resume, run the import again with --replace."
@@ -19,15 +19,15 @@ RESUME = "To resume, run the import again with --replace."
 
 def plan_import(
     snapshot: ClusterSnapshot,
-    origin: Origin,
+    origin: DataSource,
     existing: Existing,
-    databases: Databases,
+    databases: DatabaseMap,
     mode: Mode,
     table: Collection[bytes],
     *,
     resumes: bool = False,
     keeps_expired: bool = True,
-) -> Restore:
+) -> RestorePlan:
     """The plan of an import. `table` has the commands that the cluster knows, if they are needed. It
     `resumes` if an earlier live import has left a journal. Raises PlanError if it is not possible.
     """
@@ -58,10 +58,10 @@ def plan_import(
         )
     if not keeps_expired:
         risks.append("The cluster cannot use import-mode, so each key whose TTL changes is copied again.")
-    return Restore(f"import from {origin.title}", tuple(lines), tuple(risks))
+    return RestorePlan(f"import from {origin.title}", tuple(lines), tuple(risks))
 
 
-def _what(origin: Origin, mode: Mode) -> str:
+def _what(origin: DataSource, mode: Mode) -> str:
     keys = "keys" if origin.keys is None else count(origin.keys, "key")
     if (contents := origin.contents) is not None:
         files = count(contents.files, "file")
@@ -79,7 +79,7 @@ def _what(origin: Origin, mode: Mode) -> str:
 
 
 def _risks(
-    origin: Origin, existing: Existing, there: int, others: Sequence[int], mode: Mode
+    origin: DataSource, existing: Existing, there: int, others: Sequence[int], mode: Mode
 ) -> Iterator[str]:
     if existing != "refuse":
         yield from at_risk(there, existing, "source")
@@ -102,9 +102,9 @@ def _risks(
         )
 
 
-def plan_reopening(source: str) -> Restore:
+def plan_reopening(source: str) -> RestorePlan:
     """What `import --reopen` does."""
-    return Restore(
+    return RestorePlan(
         f"make {source} accept writes again",
         ("ends the pause or refusal of writes that a cut-over has left there",),
         ("It lacks the writes that the cluster has accepted since the cut-over.",),

@@ -10,7 +10,7 @@ import click
 
 from ctl.commands.common import (
     Addresses,
-    Target,
+    ClusterTarget,
     Verb,
     addresses_argument,
     json_option,
@@ -21,7 +21,7 @@ from ctl.commands.common import (
 from ctl.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_OK, EXIT_UNREACHABLE, UsageError
 from ctl.execute.gather import gather
 from ctl.memory.execute import scan_all
-from ctl.memory.plan import MemoryScan, Prefixes
+from ctl.memory.plan import MemoryScan, PrefixCounter
 from ctl.memory.render import document, print_scan, scan_progress
 from ctl.render import json_output
 from ctl.render.console import say, stdout
@@ -68,7 +68,7 @@ def command(
     if not separator:
         raise UsageError("--separator is empty", "Give the text between the parts of a name, such as : or /.")
     where = target(addr, directory, user, password)
-    scan = MemoryScan(count, Prefixes(os.fsencode(separator), depth))
+    scan = MemoryScan(count, PrefixCounter(os.fsencode(separator), depth))
     try:
         with scan_progress(scan, quiet=as_json) as on_progress:
             run(lambda: _scan(where, scan, elements, on_progress))
@@ -85,6 +85,8 @@ def command(
     click.get_current_context().exit(status)
 
 
-async def _scan(where: Target, scan: MemoryScan, elements: int, on_progress: Callable[[], None]) -> None:
+async def _scan(
+    where: ClusterTarget, scan: MemoryScan, elements: int, on_progress: Callable[[], None]
+) -> None:
     async with where.fleet() as fleet:
         await scan_all(fleet, await gather(fleet, where.seeds), scan, elements, on_progress)

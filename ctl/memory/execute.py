@@ -36,7 +36,7 @@ FEW_KEYS = 1000
 
 
 @dataclass(frozen=True, slots=True)
-class Scope:
+class ScanOptions:
     """What to ask of a node: at most `keys` keys, and the LFU counters of the first `frequencies`.
 
     With `elements`, also each key's type and TTL, and its size from that many elements (0: from all).
@@ -51,7 +51,7 @@ async def scan_all(
     fleet: Fleet, snapshot: ClusterSnapshot, scan: MemoryScan, elements: int, on_progress: Callable[[], None]
 ) -> None:
     """Adds every key of every primary to `scan`, which stays valid if this is cancelled."""
-    scope = Scope(elements=elements)
+    scope = ScanOptions(elements=elements)
     scanners = [_Scanner(fleet, scan, node, scope, on_progress) for node in _begin(scan, snapshot)]
     await concurrently(scanner.run for scanner in scanners)
 
@@ -68,7 +68,9 @@ async def sample_keys(fleet: Fleet, snapshot: ClusterSnapshot, scan: MemoryScan,
     async def one(node: NodeScan) -> None:
         limit = max(FEW_KEYS, math.ceil(node.total_keys * share)) if keys is None else keys
         lfu = node.member.view and node.member.view.info.get("maxmemory_policy", "").endswith("-lfu")
-        await _Scanner(fleet, scan, node, Scope(limit, (keys or FEW_KEYS) if lfu else 0), lambda: None).run()
+        await _Scanner(
+            fleet, scan, node, ScanOptions(limit, (keys or FEW_KEYS) if lfu else 0), lambda: None
+        ).run()
 
     with trio.move_on_after(SAMPLED_WITHIN_S if keys is None else math.inf):
         await concurrently(partial(one, node) for node in nodes)
@@ -86,7 +88,7 @@ class _Scanner:
     fleet: Fleet
     scan: MemoryScan
     node: NodeScan
-    scope: Scope
+    scope: ScanOptions
     on_progress: Callable[[], None]
     seen: int = 0
 

@@ -79,7 +79,7 @@ class PrefixUsage(Usage):
     error_bytes: int = 0
 
 
-class Prefixes:
+class PrefixCounter:
     """Usage by prefix: a name up to its `depth`th separator, or to its last if it has fewer. The prefix of a
     name without a separator is empty.
     """
@@ -162,12 +162,12 @@ class Overhead:
 class MemoryScan:
     """The totals so far. Keeps the `most` biggest and hottest keys of each node."""
 
-    def __init__(self, most: int = 10, prefixes: Prefixes | None = None) -> None:
+    def __init__(self, most: int = 10, prefixes: PrefixCounter | None = None) -> None:
         self.most = most
         self.nodes: dict[str, NodeScan] = {}
         self.total = Usage()
         self.types: dict[str, Usage] = {}
-        self.prefixes = prefixes or Prefixes()
+        self.prefixes = prefixes or PrefixCounter()
 
     def begin(self, member: Member) -> NodeScan:
         self.nodes[member.node_id] = NodeScan(member)

@@ -9,12 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from ctl.plan.change import Attach, Equip, Join, Leave, Move, Start, Step, Stop
-from ctl.plan.copy_users import Equipment
+from ctl.plan.change import Attach, CopyUsers, Join, Leave, Move, Start, Step, Stop
+from ctl.plan.copy_users import UsersToCopy
 from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import count
 from ctl.plan.moves import moves_of, owners_of, require_stable_slots
-from ctl.plan.steps import PlanError, SilentError
+from ctl.plan.steps import NoAnswerError, PlanError
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 
 VOTERS_MIN = 3
@@ -67,7 +67,7 @@ def plan_add(
     address: Address,
     view: NodeView | None,
     primary: Member | None,
-    equipment: Equipment,
+    equipment: UsersToCopy,
 ) -> tuple[Step, ...]:
     """`view` is the new node's; None if it is yet to be started. `primary` is the node it will replicate."""
     node = view.myself.node_id if view else ""
@@ -75,7 +75,7 @@ def plan_add(
         raise PlanError(f"{address} is already a member of the cluster")
     steps: list[Step] = [] if view else [Start(address, equipment.unsure)]
     if view and equipment.users:
-        steps.append(Equip(address, equipment.users, equipment.added))
+        steps.append(CopyUsers(address, equipment.users, equipment.added))
     steps.append(Join(node, address))
     if primary is not None:
         steps.append(Attach(node, address, primary.node_id, None))
@@ -95,7 +95,7 @@ def plan_remove(snapshot: ClusterSnapshot, member: Member, own: Sequence[Address
     added: dict[str, int] = {}
     for replica in snapshot.replicas_of(member.node_id):
         if not replica.reachable:
-            raise SilentError(
+            raise NoAnswerError(
                 f"its replica {replica.name} does not answer: {replica.reason}",
                 "Bring it back, or remove it first.",
             )

@@ -18,7 +18,7 @@ STEADY_S = 0.3
 """How long nodes must keep hearing each other: longer than a link survives if every message is refused."""
 
 
-class Hearing:
+class BusContact:
     """Tracks whether one node and all others hear each other, across the snapshots passed to `unmet`.
 
     `former` are the other nodes' views from after the node was stopped; each must then have a newer pong than

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import ClassVar, TypeAlias
 
 from ctl.plan.passwords import AddPassword, AwaitLogins, DropPasswords, PasswordStep
-from ctl.plan.repairs import Bump, Introduce, Settle
+from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot
 from gossip.slots import SlotSet
@@ -62,7 +62,7 @@ class Stop:
 
 
 @dataclass(frozen=True, slots=True)
-class Equip:
+class CopyUsers:
     """Gives the node at `address` the other nodes' ACL `users`. `added` are those that it lacked entirely."""
 
     kind: ClassVar[str] = "equip"
@@ -131,7 +131,7 @@ class Pause:
 
 
 @dataclass(frozen=True, slots=True)
-class Trial:
+class TrialStart:
     """Starts the command `server` beside the cluster as a test, with the settings of `nodes` and the data of
     their shards. `name` is the server's name and version; empty if it reported none.
     """
@@ -163,23 +163,23 @@ Step: TypeAlias = (
     Move
     | Start
     | Stop
-    | Equip
+    | CopyUsers
     | Join
     | Leave
     | Attach
     | Configure
     | Pause
-    | Trial
+    | TrialStart
     | Restart
-    | Settle
-    | Bump
-    | Introduce
+    | AssignSlots
+    | BumpEpoch
+    | Meet
     | PasswordStep
 )
 
 
 @dataclass(frozen=True, slots=True)
-class Seat:
+class PlannedNode:
     """A member as recorded in a plan. `primary` is None for a primary."""
 
     node: str
@@ -192,11 +192,11 @@ class Seat:
 class Roster:
     """The roles and slots of all members. Addresses may change, so they are only used in messages."""
 
-    seats: tuple[Seat, ...]
+    seats: tuple[PlannedNode, ...]
 
     @classmethod
     def of(cls, snapshot: ClusterSnapshot) -> Roster:
-        seats = (Seat(m.node_id, m.name, m.line.primary_id, m.line.slots) for m in snapshot.members)
+        seats = (PlannedNode(m.node_id, m.name, m.line.primary_id, m.line.slots) for m in snapshot.members)
         return cls(tuple(sorted(seats, key=lambda seat: seat.node)))
 
     @property
@@ -210,7 +210,7 @@ class Roster:
         seat = self.seat(node)
         return seat.address if seat else node[:8]
 
-    def seat(self, node: str) -> Seat | None:
+    def seat(self, node: str) -> PlannedNode | None:
         return next((seat for seat in self.seats if seat.node == node), None)
 
     def primary_of(self, node: str) -> str:
@@ -306,13 +306,13 @@ def undo_of(step: Step) -> Step | None:
             # A node that was not a replica before has just joined, and undoing the join removes it.
             former = step.former
             return Attach(step.node, step.address, former, step.primary) if former else None
-        case Configure() | Equip() | AddPassword() | DropPasswords():
+        case Configure() | CopyUsers() | AddPassword() | DropPasswords():
             return step
-        case Trial() | AwaitLogins() | Pause():
+        case TrialStart() | AwaitLogins() | Pause():
             return None
         case Restart():
             return Restart(step.node, step.former, step.server, step.command, step.after, step.before)
-        case Settle() | Bump() | Introduce():
+        case AssignSlots() | BumpEpoch() | Meet():
             raise PlanError(
                 "a repair cannot be undone: that would break the cluster again",
                 "`ctl cluster resume` finishes it.",

@@ -14,21 +14,21 @@ from ctl.plan.change import (
     Attach,
     Change,
     Configure,
-    Equip,
+    CopyUsers,
     Join,
     Leave,
     Move,
     Pause,
+    PlannedNode,
     Restart,
     Roster,
-    Seat,
     Start,
     Step,
     Stop,
-    Trial,
+    TrialStart,
 )
 from ctl.plan.passwords import AddPassword, AwaitLogins, DropPasswords
-from ctl.plan.repairs import Bump, Introduce, Settle
+from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address
 from gossip.slots import SlotSet
@@ -103,7 +103,7 @@ def change_of(document: object) -> Change:
         raise damaged("its checksum does not match")
     try:
         seats = [
-            Seat(seat["node"], seat["address"], seat["primary"], _slots(seat["slots"]))
+            PlannedNode(seat["node"], seat["address"], seat["primary"], _slots(seat["slots"]))
             for seat in document["roster"]
         ]
         steps = tuple(parse_step(step) for step in document["steps"])
@@ -130,10 +130,23 @@ def parse_step(document: Mapping[str, object]) -> Step:
     """Raises KeyError, TypeError or ValueError if `document` is not a valid step."""
     fields = {name: tuple(value) if isinstance(value, list) else value for name, value in document.items()}
     kind = fields.pop("kind")
-    others: tuple[type[Step], ...] = (Settle, Bump, Introduce, AddPassword, AwaitLogins, DropPasswords)
+    others: tuple[type[Step], ...] = (AssignSlots, BumpEpoch, Meet, AddPassword, AwaitLogins, DropPasswords)
     types: dict[object, type[Step]] = {
         each.kind: each
-        for each in (Move, Start, Stop, Equip, Join, Leave, Attach, Configure, Pause, Trial, Restart, *others)
+        for each in (
+            Move,
+            Start,
+            Stop,
+            CopyUsers,
+            Join,
+            Leave,
+            Attach,
+            Configure,
+            Pause,
+            TrialStart,
+            Restart,
+            *others,
+        )
     }
     if "slots" in fields:
         fields["slots"] = _slots(fields["slots"])  # type: ignore[arg-type]

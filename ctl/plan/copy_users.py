@@ -24,7 +24,7 @@ WHERE = "`ctl cluster check` says where"
 
 
 @dataclass(frozen=True, slots=True)
-class Equipment:
+class UsersToCopy:
     """`users` are to be copied to the node; `added` are those that it lacks entirely. `unsure` are the users
     that differ between members. `risks` are sentences.
     """
@@ -35,7 +35,7 @@ class Equipment:
     risks: tuple[str, ...]
 
 
-def plan_equipment(inspection: Inspection, newcomer: str | None) -> Equipment:
+def plan_user_copy(inspection: Inspection, newcomer: str | None) -> UsersToCopy:
     """`newcomer` is the id of the joining node within `inspection`; None if the node is yet to be started."""
     members = [member for member in inspection.snapshot.members if member.node_id != newcomer]
     same, unsure = _compared(inspection, members, lambda facts: facts.users)
@@ -55,7 +55,7 @@ def plan_equipment(inspection: Inspection, newcomer: str | None) -> Equipment:
         if facts
         else [found.text for found in config_drift(inspection) if found.is_problem]
     )
-    return Equipment(
+    return UsersToCopy(
         users=tuple(name for name, digest in same.items() if has.get(name) != digest),
         added=tuple(name for name in same if name not in has),
         unsure=tuple(unsure),

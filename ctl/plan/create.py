@@ -34,7 +34,7 @@ from ctl.plan.allocate import even_ranges
 from ctl.plan.anti_affinity import assign_replicas, deal
 from ctl.plan.bus_contact import heard
 from ctl.plan.durable import awaits_first_ack
-from ctl.plan.steps import Await, AwaitEach, Lack, Plan, PlanError, Send, Stage, Step, first_unmet
+from ctl.plan.steps import Await, AwaitEach, Plan, PlanError, Send, Stage, Step, UnmetCondition, first_unmet
 from ctl.snapshot import FEW_NODES, ClusterSnapshot, NodeLine, NodeView
 from ctl.text import count
 from gossip.slots import SlotSet
@@ -46,7 +46,7 @@ PRIMARY_UNKNOWN = "ERR Unknown node"
 
 
 @dataclass(frozen=True, slots=True)
-class Shard:
+class PlannedShard:
     """One primary with its slots and its planned replicas."""
 
     primary: NodeView
@@ -62,7 +62,7 @@ class Shard:
 class Layout:
     """The planned role of each node. `notes` lists the compromises made."""
 
-    shards: tuple[Shard, ...]
+    shards: tuple[PlannedShard, ...]
     notes: tuple[str, ...]
 
     @property
@@ -125,13 +125,13 @@ def plan_layout(nodes: Sequence[NodeView], replicas_per_primary: int) -> Layout:
     primaries.sort(key=lambda node: position[node.address])
     assigned = assign_replicas([p.address.host for p in primaries], [r.address.host for r in rest])
     shards = tuple(
-        Shard(primary, slots, tuple(r for r, to in zip(rest, assigned, strict=True) if to == index))
+        PlannedShard(primary, slots, tuple(r for r, to in zip(rest, assigned, strict=True) if to == index))
         for index, (primary, slots) in enumerate(zip(primaries, even_ranges(count), strict=True))
     )
     return Layout(shards, _notes(shards))
 
 
-def _notes(shards: Sequence[Shard]) -> tuple[str, ...]:
+def _notes(shards: Sequence[PlannedShard]) -> tuple[str, ...]:
     notes = []
     if len(shards) < 3:
         notes.append("Fewer than three primaries: if one fails, no majority is left to elect its replica.")
@@ -234,11 +234,11 @@ def _synchronised(layout: Layout) -> AwaitEach:
         if "confirmation_state" in shard.primary.info
     }
 
-    def lack(view: NodeView) -> Lack | None:
+    def lack(view: NodeView) -> UnmetCondition | None:
         if view.address not in durable:
             return unsynchronised(view)
         waiting = awaits_first_ack(view, durable[view.address])
-        return Lack(waiting) if waiting else None
+        return UnmetCondition(waiting) if waiting else None
 
     return AwaitEach("every replica is online", (*replicas, *durable), lack)
 
@@ -251,7 +251,7 @@ def disagreement(layout: Layout, snapshot: ClusterSnapshot) -> str | None:
     )
 
 
-def _uninformed(layout: Layout, view: NodeView) -> Lack | None:
+def _uninformed(layout: Layout, view: NodeView) -> UnmetCondition | None:
     """How the view differs from `layout`. The remedy is a MEET from each node that it is wrong about."""
     if strangers := _strangers(layout.nodes, view):
         return replace(strangers, count=strangers.count + len(layout.nodes))  # their roles come next
@@ -259,10 +259,12 @@ def _uninformed(layout: Layout, view: NodeView) -> Lack | None:
         (first, text), *_ = outdated
         others = [node for node, _ in outdated if _is_at_rest(view.by_id[node.myself.node_id])]
         remedies = tuple(Send(node.address, meet_command(view)) for node in others[:REMEDIES_MAX])
-        return Lack(f"{view.address} does not know {text.format(first.address)}", len(outdated), remedies)
+        return UnmetCondition(
+            f"{view.address} does not know {text.format(first.address)}", len(outdated), remedies
+        )
     if unheard := sum(not heard(line) for line in view.others):
-        return Lack(f"{view.address} is still connecting to others", unheard)
-    return None if view.state_ok else Lack(f"{view.address} says cluster_state:fail")
+        return UnmetCondition(f"{view.address} is still connecting to others", unheard)
+    return None if view.state_ok else UnmetCondition(f"{view.address} says cluster_state:fail")
 
 
 def _is_at_rest(line: NodeLine) -> bool:
@@ -284,7 +286,7 @@ def _outdated(layout: Layout, view: NodeView) -> Iterator[tuple[NodeView, str]]:
                 yield node, "yet that {} is a replica"
 
 
-def _strangers(nodes: Sequence[NodeView], view: NodeView) -> Lack | None:
+def _strangers(nodes: Sequence[NodeView], view: NodeView) -> UnmetCondition | None:
     """The nodes that the view lacks. The remedy is to meet them, unless the node is busy connecting."""
     known = {line.node_id for line in view.lines if not line.in_handshake}
     unknown = [node for node in nodes if node.myself.node_id not in known]
@@ -292,10 +294,12 @@ def _strangers(nodes: Sequence[NodeView], view: NodeView) -> Lack | None:
         return None
     is_busy = any(line.in_handshake or not line.link_up for line in view.others)
     remedies = () if is_busy else tuple(Send(view.address, meet_command(n)) for n in unknown[:REMEDIES_MAX])
-    return Lack(f"{view.address} does not know {len(unknown)} of the others yet", len(unknown), remedies)
+    return UnmetCondition(
+        f"{view.address} does not know {len(unknown)} of the others yet", len(unknown), remedies
+    )
 
 
-def unsynchronised(replica: NodeView) -> Lack | None:
+def unsynchronised(replica: NodeView) -> UnmetCondition | None:
     """None once the replica's link to its primary is up."""
     is_up = replica.info.get("master_link_status") == "up"
-    return None if is_up else Lack(f"{replica.address} is still synchronising")
+    return None if is_up else UnmetCondition(f"{replica.address} is still synchronising")

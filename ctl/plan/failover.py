@@ -11,7 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
-from ctl.plan.steps import ArgumentError, PlanError, SilentError
+from ctl.plan.steps import ArgumentError, NoAnswerError, PlanError
 from ctl.snapshot import Address, ClusterSnapshot, Member
 from ctl.text import count, listed
 from gossip.slots import SlotSet, key_slot
@@ -56,13 +56,13 @@ def plan_failover(snapshot: ClusterSnapshot, name: str, mode: Mode) -> Failover:
     replica = best_replica(snapshot, member) if member.is_primary else member
     primary = snapshot.member(replica.line.primary_id or "")
     if not replica.reachable:
-        raise SilentError(f"{replica.name} does not answer: {replica.reason}", "Name another replica.")
+        raise NoAnswerError(f"{replica.name} does not answer: {replica.reason}", "Name another replica.")
     if primary is None:
         raise PlanError(f"{replica.name} is a replica of an unknown node")
     if mode != "takeover":
         require_majority(snapshot)
     if mode == "graceful" and not primary.healthy:
-        raise SilentError(
+        raise NoAnswerError(
             f"its primary {primary.name} does not answer, so a graceful fail-over is not possible",
             "Use --force. Writes that the replica has not received are lost.",
         )
@@ -75,7 +75,7 @@ def plan_failover(snapshot: ClusterSnapshot, name: str, mode: Mode) -> Failover:
 
 
 def require_majority(snapshot: ClusterSnapshot) -> None:
-    """Raises SilentError if no replica can be elected. The hint lists takeovers that restore the cluster."""
+    """Raises NoAnswerError if no replica can be elected. The hint lists the takeovers that would help."""
     voters = [member for member in snapshot.primaries if member.line.slots]
     silent = [member for member in voters if _is_gone(snapshot, member)]
     missing = len(voters) // 2 + 1 - (len(voters) - len(silent))
@@ -87,7 +87,7 @@ def require_majority(snapshot: ClusterSnapshot) -> None:
         if any(replica.reachable for replica in snapshot.replicas_of(member.node_id))
     ]
     commands = " and ".join(f"`ctl cluster failover {name} --takeover`" for name in successors[:missing])
-    raise SilentError(
+    raise NoAnswerError(
         f"{len(silent)} of {count(len(voters), 'primary')} {'does' if len(silent) == 1 else 'do'} not "
         "answer, so no replica can be elected",
         f"Start them again, or: {commands} (writes that the replica has not received are lost)."
@@ -123,7 +123,7 @@ def best_replica(snapshot: ClusterSnapshot, primary: Member) -> Member:
     """The most advanced reachable replica; the first wins a tie. Raises PlanError if there is none."""
     able = [replica for replica in snapshot.replicas_of(primary.node_id) if replica.reachable]
     if not able:
-        raise SilentError(f"{primary.name} has no replica that answers", "No node can take over.")
+        raise NoAnswerError(f"{primary.name} has no replica that answers", "No node can take over.")
     return max(able, key=lambda replica: (replica.link_state == "up", replica.replication_offset or 0))
 
 

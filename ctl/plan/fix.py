@@ -30,7 +30,7 @@ from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import NO_SLOTS, count, names
 from ctl.plan.findings.nodes import moved, strangers
 from ctl.plan.findings.slots import colliding, differing, open_anywhere, strays
-from ctl.plan.repairs import Bump, Introduce, Keep, Settle
+from ctl.plan.repairs import AssignSlots, BumpEpoch, Keep, Meet
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Member
 from ctl.text import slots_named
@@ -41,7 +41,7 @@ _FOREIGN_KEYS = "other nodes hold keys in them"
 
 
 @dataclass(frozen=True, slots=True)
-class Wishes:
+class FixOptions:
     """What the operator allows. `forget` are node names as `find_one` takes them."""
 
     cover_uncovered: bool = False
@@ -50,7 +50,7 @@ class Wishes:
 
 
 @dataclass(frozen=True, slots=True)
-class Copy:
+class KeyVersion:
     """One node's copy of a key. A field is None if it could not be read (the slot is closed on that node)."""
 
     node: str
@@ -61,7 +61,7 @@ class Copy:
     idle_s: int | None = None
 
 
-def same(one: Copy, other: Copy) -> bool:
+def same(one: KeyVersion, other: KeyVersion) -> bool:
     """Whether two copies are known to be equal. TTLs are read at different times, so may differ slightly."""
     if one.digest is None or one.digest != other.digest or (one.ttl_ms is None) != (other.ttl_ms is None):
         return False
@@ -69,12 +69,12 @@ def same(one: Copy, other: Copy) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class Collision:
+class DuplicateKey:
     """A key that several nodes hold."""
 
     slot: int
     key: bytes
-    copies: tuple[Copy, ...]
+    copies: tuple[KeyVersion, ...]
     db: int = 0
 
     @property
@@ -84,7 +84,7 @@ class Collision:
 
 
 @dataclass(frozen=True, slots=True)
-class Left:
+class UnfixedProblem:
     """A problem that is not repaired: its `code` as in findings, the reason, and what would repair it."""
 
     code: str
@@ -98,8 +98,8 @@ class Diagnosis:
     """The change with all possible repairs, the remaining problems, and the keys that are on two nodes."""
 
     change: Change
-    left: tuple[Left, ...]
-    collisions: tuple[Collision, ...]
+    left: tuple[UnfixedProblem, ...]
+    collisions: tuple[DuplicateKey, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,18 +110,20 @@ class _Verdict:
     reason: str
 
 
-def plan_fix(inspection: Inspection, collisions: Sequence[Collision], wishes: Wishes) -> Diagnosis:
+def plan_fix(inspection: Inspection, collisions: Sequence[DuplicateKey], wishes: FixOptions) -> Diagnosis:
     """The repairs for an inspected cluster. Raises PlanError if --forget names a node that must stay."""
     return _Planner(inspection, collisions, wishes).plan()
 
 
 class _Planner:
-    def __init__(self, inspection: Inspection, collisions: Sequence[Collision], wishes: Wishes) -> None:
+    def __init__(
+        self, inspection: Inspection, collisions: Sequence[DuplicateKey], wishes: FixOptions
+    ) -> None:
         self._inspection = inspection
         self._snapshot = inspection.snapshot
         self._collisions = collisions
         self._wishes = wishes
-        self._left: list[Left] = []
+        self._left: list[UnfixedProblem] = []
         self._forgotten = [self._dead(name) for name in wishes.forget]
 
     def plan(self) -> Diagnosis:
@@ -158,14 +160,14 @@ class _Planner:
     def _introductions(self) -> list[Step]:
         """One introduction per pair of nodes is enough, since a handshake is mutual."""
         gone = {member.node_id for member in self._forgotten}
-        pairs: dict[frozenset[str], Introduce] = {}
+        pairs: dict[frozenset[str], Meet] = {}
         for view in self._snapshot.views:
             for member in [*strangers(self._snapshot, view), *moved(self._snapshot, view)]:
                 if member.node_id in gone:
                     continue
                 if member.reachable:
                     pair = frozenset((view.myself.node_id, member.node_id))
-                    pairs.setdefault(pair, Introduce(view.myself.node_id, member.node_id))
+                    pairs.setdefault(pair, Meet(view.myself.node_id, member.node_id))
                 else:
                     self._leave(
                         "stranger",
@@ -175,15 +177,15 @@ class _Planner:
         return list(pairs.values())
 
     def _bumps(self) -> list[Step]:
-        bumps: dict[str, Bump] = {}
+        bumps: dict[str, BumpEpoch] = {}
         for members in colliding(self._inspection):
             for member in members[1:]:
                 if member.reachable:
                     reason = f"it shares epoch {member.line.config_epoch} with {members[0].name}"
-                    bumps[member.node_id] = Bump(member.node_id, reason)
+                    bumps[member.node_id] = BumpEpoch(member.node_id, reason)
         for member, slots in self._unheard_claims().items():
             reason = f"other nodes reject its claim to {slots_named(slots)}"
-            bumps.setdefault(member.node_id, Bump(member.node_id, reason))
+            bumps.setdefault(member.node_id, BumpEpoch(member.node_id, reason))
         return list(bumps.values())
 
     def _unheard_claims(self) -> dict[Member, SlotSet]:
@@ -209,7 +211,7 @@ class _Planner:
         return found
 
     def _disputed(self, slot: int, claims: Sequence[Member]) -> bool:
-        """Whether a node that would lose the slot holds keys of it. If so, records a `Left`."""
+        """Whether a node that would lose the slot holds keys of it. If so, records a `UnfixedProblem`."""
         winner = self._inspection.owner(slot)
         losers = [
             member
@@ -227,7 +229,7 @@ class _Planner:
 
     # slots
 
-    def _open(self) -> list[Settle]:
+    def _open(self) -> list[AssignSlots]:
         groups: dict[tuple[str, str], list[int]] = {}
         for slot in sorted(open_anywhere(self._snapshot)):
             verdict = self._verdict(slot)
@@ -279,7 +281,7 @@ class _Planner:
                 return concerned
         return None
 
-    def _uncovered(self) -> list[Settle]:
+    def _uncovered(self) -> list[AssignSlots]:
         missing = self._snapshot.uncovered
         for member in self._forgotten:
             missing |= member.line.slots
@@ -297,7 +299,7 @@ class _Planner:
             return []
         return self._cover(missing)
 
-    def _cover(self, missing: SlotSet) -> list[Settle]:
+    def _cover(self, missing: SlotSet) -> list[AssignSlots]:
         primaries = [
             m
             for m in self._snapshot.primaries
@@ -326,7 +328,7 @@ class _Planner:
                 load[least] += len(part)
         return [self._settle(owner.node_id, slots, reason) for (owner, reason), slots in groups.items()]
 
-    def _foreign(self) -> list[Settle]:
+    def _foreign(self) -> list[AssignSlots]:
         groups: dict[str, set[int]] = {}
         for holder, by_slot in strays(self._inspection).items():
             for slot in by_slot:
@@ -356,7 +358,9 @@ class _Planner:
         return [self._settle(owner, sorted(slots), _FOREIGN_KEYS) for owner, slots in groups.items()]
 
     def _collides(self, slot: int, owner: Member, code: str) -> bool:
-        """Whether the slot has keys with two values, which need a decision. If so, records a `Left`."""
+        """Whether the slot has keys with two values, which need a decision. If so, records a
+        `UnfixedProblem`.
+        """
         if self._wishes.keep:
             return False
         found = [c for c in self._collisions if c.slot == slot and not c.same]
@@ -370,11 +374,11 @@ class _Planner:
             )
         return bool(found)
 
-    def _holders(self, collision: Collision) -> str:
+    def _holders(self, collision: DuplicateKey) -> str:
         members = [self._snapshot.member(copy.node) for copy in collision.copies]
         return " and on ".join(member.name for member in members if member)
 
-    def _settle(self, owner: str, slots: Iterable[int], reason: str) -> Settle:
+    def _settle(self, owner: str, slots: Iterable[int], reason: str) -> AssignSlots:
         wanted = SlotSet(slots)
         keys = sum(
             number
@@ -382,11 +386,11 @@ class _Planner:
             for holder, number in self._inspection.holders(slot).items()
             if holder.node_id != owner
         )
-        return Settle(owner, wanted, keys, self._wishes.keep, reason)
+        return AssignSlots(owner, wanted, keys, self._wishes.keep, reason)
 
     # messages
 
-    def _risks(self, settles: Sequence[Settle]) -> Iterable[str]:
+    def _risks(self, settles: Sequence[AssignSlots]) -> Iterable[str]:
         for member in self._forgotten:
             lost = f"; the keys of its {slots_named(member.line.slots)} are lost" if member.line.slots else ""
             yield f"{member.name} is forgotten permanently{lost}."
@@ -408,7 +412,7 @@ class _Planner:
             )
 
     def _leave(self, code: str, text: str, action: str, slots: SlotSet = NO_SLOTS) -> None:
-        left = Left(code, text, action, slots)
+        left = UnfixedProblem(code, text, action, slots)
         if left not in self._left:
             self._left.append(left)
 

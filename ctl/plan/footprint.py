@@ -19,7 +19,7 @@ OTHER_SERVER_BYTES = (3_000_000, 6_000)
 
 
 @dataclass(frozen=True, slots=True)
-class Limits:
+class MachineLimits:
     """What the machine has left for new processes; infinite where there is no limit, or it is unknown."""
 
     descriptors_per_process: float
@@ -27,7 +27,7 @@ class Limits:
     memory_bytes: float
 
 
-def require_room(node_count: int, limits: Limits, *, is_shoal: bool) -> None:
+def require_room(node_count: int, limits: MachineLimits, *, is_shoal: bool) -> None:
     """Raises a PlanError that says what is short, and how many nodes would fit."""
     shortage = _shortage(node_count, limits, is_shoal)
     if shortage is None:
@@ -40,7 +40,7 @@ def require_room(node_count: int, limits: Limits, *, is_shoal: bool) -> None:
     )
 
 
-def _shortage(node_count: int, limits: Limits, is_shoal: bool) -> tuple[str, str] | None:
+def _shortage(node_count: int, limits: MachineLimits, is_shoal: bool) -> tuple[str, str] | None:
     """The first resource that is short, and how to get more of it."""
     each = 2 * (node_count - 1) + OTHER_DESCRIPTORS
     if each > limits.descriptors_per_process:

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ctl.plan.bus_contact import STEADY_S, Hearing
+from ctl.plan.bus_contact import STEADY_S, BusContact
 from ctl.plan.create import PRIMARY_UNKNOWN, meet_command
 from ctl.plan.durable import unacknowledged
 from ctl.plan.steps import Await, Plan, Send, Stage, first_unmet
@@ -29,7 +29,7 @@ def plan_join(members: Sequence[NodeView], newcomer: NodeView) -> Plan:
         tuple(view.address for view in (*members, newcomer)),
         lambda snapshot: _strangers(snapshot, newcomer.myself.node_id, len(members) + 1),
     )
-    hearing = Hearing(newcomer.myself.node_id)
+    hearing = BusContact(newcomer.myself.node_id)
     agreed = Await(
         "every node hears from the new one",
         known_to_all.nodes,

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 
 from ctl.plan.change import Move
 from ctl.plan.failover import find_one
-from ctl.plan.steps import ArgumentError, PlanError, SilentError
+from ctl.plan.steps import ArgumentError, NoAnswerError, PlanError
 from ctl.plan.unsharded import moving_databases
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import listed, slots_named
@@ -31,7 +31,7 @@ def require_stable_slots(snapshot: ClusterSnapshot) -> None:
         )
     for member in snapshot.primaries:
         if member.line.slots and not member.healthy:
-            raise SilentError(
+            raise NoAnswerError(
                 f"{member.name} owns slots and does not answer: {member.reason or 'it is marked as failed'}",
                 "Bring it back or promote its replica first.",
             )
@@ -53,7 +53,7 @@ def primary_named(snapshot: ClusterSnapshot, name: str, purpose: str) -> Member:
             f"Its primary is {primary.name}." if primary else "",
         )
     if not member.healthy:
-        raise SilentError(f"{member.name} does not answer: {member.reason or 'it is marked as failed'}")
+        raise NoAnswerError(f"{member.name} does not answer: {member.reason or 'it is marked as failed'}")
     return member
 
 

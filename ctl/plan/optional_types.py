@@ -28,7 +28,7 @@ TYPES = {
 
 
 @dataclass(frozen=True, slots=True)
-class Rare:
+class TypeCount:
     """The `number` of values of one kind, and the first `key`, if one was seen. There may be `more`.
 
     A `number` of 0 means only that the source supports the type.
@@ -38,9 +38,9 @@ class Rare:
     key: bytes | None = None
     more: bool = False
 
-    def __add__(self, other: Rare) -> Rare:
+    def __add__(self, other: TypeCount) -> TypeCount:
         key = other.key if self.key is None else self.key
-        return Rare(self.number + other.number, key, self.more or other.more)
+        return TypeCount(self.number + other.number, key, self.more or other.more)
 
 
 def command_for(kind: str) -> bytes:
@@ -48,7 +48,7 @@ def command_for(kind: str) -> bytes:
     return b"hpexpireat" if kind == EXPIRING_FIELDS else TYPES.get(kind.rpartition(" ")[2], b"")
 
 
-def left_out(found: Mapping[str, Rare], known: Collection[bytes]) -> Iterator[str]:
+def left_out(found: Mapping[str, TypeCount], known: Collection[bytes]) -> Iterator[str]:
     """A sentence for each kind that a cluster with the commands `known` cannot store."""
     for kind, rare in sorted(found.items()):
         if rare.number and command_for(kind) not in known:

@@ -23,7 +23,7 @@ from hashlib import sha256
 from typing import ClassVar, NamedTuple
 
 from ctl.inspection import Value, parse_map, parse_time_ms, text_of
-from ctl.plan.steps import ArgumentError, PlanError, SilentError
+from ctl.plan.steps import ArgumentError, NoAnswerError, PlanError
 from ctl.snapshot import SENTINEL, ClusterSnapshot, Member, parse_info
 from ctl.text import count, listed
 
@@ -71,7 +71,7 @@ PasswordStep = AddPassword | AwaitLogins | DropPasswords
 
 
 @dataclass(frozen=True, slots=True)
-class Logins:
+class PasswordUse:
     """The use of one of a user's passwords: client ids, and the CLIENT LIST line of the last login."""
 
     password: str
@@ -85,7 +85,7 @@ class Logins:
 
 
 @dataclass(frozen=True, slots=True)
-class Holding:
+class UserState:
     """What a node knows about a user. `passwords` are hashes; None if there is no such user. `open` means
     that the user needs no password.
 
@@ -98,12 +98,12 @@ class Holding:
     own_user: str
     own: str
     requirepass: str
-    logins: tuple[Logins, ...] | None
+    logins: tuple[PasswordUse, ...] | None
     set_own: tuple[str, ...] = ("CONFIG", "SET", "masterauth")
 
 
 OF_NODES = (*(("CONFIG", "GET", name) for name in ("masteruser", "masterauth", "requirepass")), ("TIME",))
-"""The commands to send after ACL GETUSER, for `parse_holding`."""
+"""The commands to send after ACL GETUSER, for `parse_user_state`."""
 OF_SENTINELS = (
     *(("SENTINEL", "CONFIG", "GET", name) for name in ("sentinel-user", "sentinel-pass")),
     ("INFO", "server"),
@@ -115,7 +115,7 @@ def hash_of(password: str) -> str:
     return sha256(password.encode()).hexdigest()
 
 
-def parse_holding(user: Value, own_user: Value, own: Value, requirepass: Value, time: Value) -> Holding:
+def parse_user_state(user: Value, own_user: Value, own: Value, requirepass: Value, time: Value) -> UserState:
     """Parses the replies of ACL GETUSER, CONFIG GET masteruser, masterauth and requirepass, and TIME."""
     fields = parse_map(user)
     found = fields.get("passwords")
@@ -125,7 +125,7 @@ def parse_holding(user: Value, own_user: Value, own: Value, requirepass: Value, 
     def value(reply: Value) -> str:
         return next(map(text_of, parse_map(reply).values()), "")
 
-    return Holding(
+    return UserState(
         passwords=tuple(map(text_of, found)) if isinstance(found, list) else None,
         open="nopass" in text_of(fields.get("flags")).split(),
         own_user=value(own_user) or DEFAULT,
@@ -137,18 +137,18 @@ def parse_holding(user: Value, own_user: Value, own: Value, requirepass: Value, 
     )
 
 
-def parse_sentinel(user: Value, own_user: Value, own: Value, info: Value) -> Holding:
+def parse_sentinel(user: Value, own_user: Value, own: Value, info: Value) -> UserState:
     """Parses the replies of ACL GETUSER, SENTINEL CONFIG GET sentinel-user and sentinel-pass, and INFO. A
     sentinel never reveals its requirepass.
     """
     time_us = parse_info(text_of(info)).get("server_time_usec", "0")
-    found = parse_holding(user, own_user, own, None, [*divmod(int(time_us), 1_000_000)])
+    found = parse_user_state(user, own_user, own, None, [*divmod(int(time_us), 1_000_000)])
     return replace(found, set_own=("SENTINEL", "CONFIG", "SET", "sentinel-pass"))
 
 
-def _logins(fields: Mapping[str, Value], now_ms: int) -> Logins:
+def _logins(fields: Mapping[str, Value], now_ms: int) -> PasswordUse:
     clients, last_ms = fields.get("clients"), fields.get("last-login")
-    return Logins(
+    return PasswordUse(
         password=text_of(fields.get("password")),
         clients=tuple(each for each in clients if isinstance(each, int)) if isinstance(clients, list) else (),
         last_s=(now_ms - last_ms) / 1000 if isinstance(last_ms, int) and last_ms else None,
@@ -161,7 +161,7 @@ def is_among(member: Member, among: Collection[str]) -> bool:
     return (SENTINELS if SENTINEL in member.line.flags else NODES) in among
 
 
-def silent(snapshot: ClusterSnapshot, holdings: Mapping[str, Holding], among: Collection[str]) -> list[str]:
+def silent(snapshot: ClusterSnapshot, holdings: Mapping[str, UserState], among: Collection[str]) -> list[str]:
     """The names of required members that do not answer. Required are all members in `among`, and also the
     sentinels if the nodes' user changes, since sentinels log in to the nodes.
     """
@@ -174,13 +174,13 @@ def silent(snapshot: ClusterSnapshot, holdings: Mapping[str, Holding], among: Co
     return [member.name for member in snapshot.members if is_missed(member)]
 
 
-def check_user(snapshot: ClusterSnapshot, user: str, holdings: Mapping[str, Holding]) -> None:
+def check_user(snapshot: ClusterSnapshot, user: str, holdings: Mapping[str, UserState]) -> None:
     """Raises PlanError if the user's password cannot be changed. `holdings` are by node id."""
     names = {member.node_id: member.name for member in snapshot.members}
     lacking = [names[node] for node, holding in holdings.items() if holding.passwords is None]
     phrases = _WATCHED if snapshot.has_sentinels else _CLUSTER
     if not holdings:
-        raise SilentError("no node answers")
+        raise NoAnswerError("no node answers")
     if len(lacking) == len(holdings):
         # The name is not printed: the operator may have typed the password instead.
         raise ArgumentError(
@@ -219,7 +219,7 @@ _WATCHED = _Phrases(
 
 
 def kinds_to_rotate(
-    snapshot: ClusterSnapshot, holdings: Mapping[str, Holding], only: str | None
+    snapshot: ClusterSnapshot, holdings: Mapping[str, UserState], only: str | None
 ) -> tuple[str, ...]:
     """Where a user's password is changed: on the nodes, and on the sentinels too if they share it. `only`
     restricts the change to one of the two.
@@ -227,7 +227,7 @@ def kinds_to_rotate(
     if only is not None:
         return (only,)
     of_nodes: set[str] = set()
-    of_sentinels: list[Holding] = []
+    of_sentinels: list[UserState] = []
     for member in snapshot.members:
         if (holding := holdings.get(member.node_id)) is None:
             continue
@@ -257,7 +257,7 @@ def plan_rotation(
     snapshot: ClusterSnapshot,
     user: str,
     password: str,
-    holdings: Mapping[str, Holding],
+    holdings: Mapping[str, UserState],
     *,
     quiet_s: float,
     wait_s: float | None,
@@ -270,11 +270,11 @@ def plan_rotation(
     all_of_them = sum(is_among(member, among) for member in snapshot.members)
     if len(holdings) == all_of_them and {*before.values()} == {(password,)}:
         return ()
-    terms = (user, password, before, _former(user, password, holdings), quiet_s, wait_s, since_s, among)
-    return (AddPassword(*terms), AwaitLogins(*terms), DropPasswords(*terms))
+    opts = (user, password, before, _former(user, password, holdings), quiet_s, wait_s, since_s, among)
+    return (AddPassword(*opts), AwaitLogins(*opts), DropPasswords(*opts))
 
 
-def _former(user: str, password: str, holdings: Mapping[str, Holding]) -> str:
+def _former(user: str, password: str, holdings: Mapping[str, UserState]) -> str:
     """The old password that the nodes log in with; empty if requirepass holds the same one."""
     own = {h.own for h in holdings.values() if h.own_user == user and h.own and hash_of(h.own) != password}
     kept = {h.requirepass for h in holdings.values()}
@@ -283,7 +283,7 @@ def _former(user: str, password: str, holdings: Mapping[str, Holding]) -> str:
 
 def risks_of_rotation(
     snapshot: ClusterSnapshot,
-    holdings: Mapping[str, Holding],
+    holdings: Mapping[str, UserState],
     quiet_s: float,
     among: Sequence[str] = (NODES,),
 ) -> list[str]:
@@ -301,14 +301,14 @@ def risks_of_rotation(
     return risks
 
 
-class Who(NamedTuple):
+class ClientIdentity(NamedTuple):
     """A client as operators know it, from a line of CLIENT LIST. `name` is the name that the client set."""
 
     name: str
     host: str
 
     @classmethod
-    def of(cls, line: str) -> Who:
+    def of(cls, line: str) -> ClientIdentity:
         fields = _fields(line)
         name = fields.get("name") or fields.get("lib-name") or "a client"
         return cls(name, fields.get("addr", "").rpartition(":")[0])
@@ -330,9 +330,9 @@ def is_before(line: str, own: int, seconds: float, user: str) -> bool:
 
 def named_clients(lines: Iterable[str]) -> str:
     """Names the first few clients: `billing at 10.0.0.5:40112, a client at 10.0.0.6 (3 connections)`."""
-    found: dict[Who, set[str]] = {}
+    found: dict[ClientIdentity, set[str]] = {}
     for line in lines:
-        found.setdefault(Who.of(line), set()).add(_fields(line).get("addr", ""))
+        found.setdefault(ClientIdentity.of(line), set()).add(_fields(line).get("addr", ""))
     names = [
         f"{who.name} at {min(addrs) if len(addrs) == 1 else f'{who.host} ({len(addrs)} connections)'}"
         for who, addrs in sorted(found.items())

@@ -10,7 +10,7 @@ from ctl.plan.steps import Event
 
 
 @dataclass(frozen=True, slots=True)
-class Progress:
+class MoveProgress:
     """Totals are estimates, None where they are not known."""
 
     slots_done: int
@@ -31,5 +31,5 @@ class Progress:
         return self.elapsed_s * (total - done) / done if done * 100 > total else None
 
 
-ChangeEvent: TypeAlias = "Event | Progress"
+ChangeEvent: TypeAlias = "Event | MoveProgress"
 OnChangeEvent: TypeAlias = Callable[[ChangeEvent], None]

@@ -27,7 +27,7 @@ THRESHOLD_PERCENT = 2.0
 
 
 @dataclass(frozen=True, slots=True)
-class Share:
+class WeightedPrimary:
     """A primary, its slots, and its relative weight. With weight 0 it gives all its slots away."""
 
     node: str
@@ -37,13 +37,13 @@ class Share:
 
 def shares_of(
     snapshot: ClusterSnapshot, weights: Mapping[str, float], *, use_empty: bool
-) -> tuple[Share, ...]:
+) -> tuple[WeightedPrimary, ...]:
     """The primaries that take part: those with slots or a given weight above 0, or all with `use_empty`.
 
     `weights` are by node id. Raises PlanError if every weight is 0.
     """
     shares = tuple(
-        Share(member.node_id, member.line.slots, weights.get(member.node_id, 1.0))
+        WeightedPrimary(member.node_id, member.line.slots, weights.get(member.node_id, 1.0))
         for member in snapshot.primaries
         if member.healthy and (member.line.slots or use_empty or weights.get(member.node_id, 0.0) > 0)
     )
@@ -54,7 +54,7 @@ def shares_of(
     return shares
 
 
-def targets(shares: Sequence[Share]) -> dict[str, int]:
+def targets(shares: Sequence[WeightedPrimary]) -> dict[str, int]:
     """Each node's target slot count; the total is unchanged. Leftover slots stay in place if possible."""
     total = sum(len(share.slots) for share in shares)
     weight = sum(share.weight for share in shares)
@@ -74,7 +74,7 @@ def targets(shares: Sequence[Share]) -> dict[str, int]:
 
 
 def rebalance_slots(
-    shares: Sequence[Share], *, threshold_percent: float = THRESHOLD_PERCENT
+    shares: Sequence[WeightedPrimary], *, threshold_percent: float = THRESHOLD_PERCENT
 ) -> dict[int, str]:
     """The new owner of each slot that moves; empty if all are within `threshold_percent` of their shares."""
     wanted = targets(shares)
@@ -102,7 +102,10 @@ def _off(have: float, wanted: float, threshold_percent: float) -> bool:
 
 
 def rebalance_load(
-    shares: Sequence[Share], load: Mapping[int, float], *, threshold_percent: float = THRESHOLD_PERCENT
+    shares: Sequence[WeightedPrimary],
+    load: Mapping[int, float],
+    *,
+    threshold_percent: float = THRESHOLD_PERCENT,
 ) -> dict[int, str]:
     """Like `rebalance_slots`, but by each slot's `load`. Nodes of weight 0 give away even empty slots."""
     weight = sum(share.weight for share in shares)
@@ -139,7 +142,7 @@ def rebalance_load(
 
 def plan_rebalance(
     snapshot: ClusterSnapshot,
-    shares: Sequence[Share],
+    shares: Sequence[WeightedPrimary],
     load: Mapping[int, float] | None,
     *,
     threshold_percent: float,

@@ -15,7 +15,7 @@ Keep = Literal["", "source", "target", "newer"]
 
 
 @dataclass(frozen=True, slots=True)
-class Settle:
+class AssignSlots:
     """Gives `slots` to `owner`, closes them on all nodes, and moves their keys from all reachable primaries
     to `owner`. `keys` is the number of keys to move, as counted when the plan was made.
 
@@ -32,7 +32,7 @@ class Settle:
 
 
 @dataclass(frozen=True, slots=True)
-class Bump:
+class BumpEpoch:
     """`node` takes a new, highest config epoch, so that all nodes accept its claims."""
 
     kind: ClassVar[str] = "bump"
@@ -41,7 +41,7 @@ class Bump:
 
 
 @dataclass(frozen=True, slots=True)
-class Introduce:
+class Meet:
     """Introduces `node` to `other`."""
 
     kind: ClassVar[str] = "introduce"

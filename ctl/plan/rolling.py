@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from ctl.plan.change import Restart, Step, Trial
+from ctl.plan.change import Restart, Step, TrialStart
 from ctl.plan.engines import check_compatible
 from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import names
@@ -17,7 +17,7 @@ from ctl.text import count
 LISTED_MAX = 6
 
 
-def demand_health(snapshot: ClusterSnapshot, why: str) -> None:
+def require_health(snapshot: ClusterSnapshot, why: str) -> None:
     """Raises PlanError if the cluster is unhealthy; `why` is the first half of the hint."""
     ill = [member for member in snapshot.members if not member.healthy]
     if ill or snapshot.uncovered or not all(view.state_ok for view in snapshot.views):
@@ -52,7 +52,7 @@ def outages(members: Sequence[Member]) -> tuple[str, ...]:
 
 
 @dataclass(frozen=True, slots=True)
-class Program:
+class ServerProgram:
     """The program to upgrade to. Either ctl starts the command `server` instead of the one in `former` (by
     address), or the shell command `command` restarts the node. `name` is name and version; empty if unknown.
     """
@@ -79,7 +79,7 @@ def plan_upgrade(
     allow_outage: bool,
 ) -> Upgrade:
     """`settings` are `save` and `appendonly` by node id. Raises PlanError."""
-    demand_health(snapshot, "An upgrade needs a healthy cluster")
+    require_health(snapshot, "An upgrade needs a healthy cluster")
     named = [find_one(snapshot, name) for name in nodes]
     if twice := next((member for member in named if named.count(member) > 1), None):
         raise ArgumentError(f"{twice.name} is named twice")
@@ -97,7 +97,7 @@ def plan_upgrade(
     return Upgrade(tuple(members), outages(alone))
 
 
-def already_running(upgrade: Upgrade, program: Program) -> tuple[str, ...]:
+def already_running(upgrade: Upgrade, program: ServerProgram) -> tuple[str, ...]:
     """A sentence about nodes that already report the new version. Their files may still be newer."""
     same = [member.name for member in upgrade.members if program.name and member.server == program.name]
     if not same:
@@ -105,7 +105,7 @@ def already_running(upgrade: Upgrade, program: Program) -> tuple[str, ...]:
     return (f"{count(len(same), 'node', 'runs')} {program.name} already, and will be restarted anyway.",)
 
 
-def check_mixed_versions(snapshot: ClusterSnapshot, program: Program) -> None:
+def check_mixed_versions(snapshot: ClusterSnapshot, program: ServerProgram) -> None:
     """Raises PlanError if the program cannot share a cluster with the current servers, even briefly."""
     if snapshot.unsharded and program.name.startswith(("redis ", "valkey ")):
         raise refusal(program.name)
@@ -116,10 +116,10 @@ def check_mixed_versions(snapshot: ClusterSnapshot, program: Program) -> None:
     )
 
 
-def upgrade_steps(upgrade: Upgrade, program: Program) -> tuple[Step, ...]:
+def upgrade_steps(upgrade: Upgrade, program: ServerProgram) -> tuple[Step, ...]:
     """A trial if ctl can start the program itself, then the restarts."""
     nodes = tuple(member.node_id for member in upgrade.members)
-    trial = [Trial(program.server, program.name, nodes)] if program.server else []
+    trial = [TrialStart(program.server, program.name, nodes)] if program.server else []
     return (
         *trial,
         *(

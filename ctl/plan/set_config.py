@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from ctl.plan.change import Configure
-from ctl.plan.steps import ArgumentError, PlanError, SilentError
+from ctl.plan.steps import ArgumentError, NoAnswerError, PlanError
 from ctl.snapshot import ClusterSnapshot
 from ctl.text import listed
 
@@ -72,7 +72,7 @@ def plan_set_config(
     """
     silent = [member.name for member in snapshot.members if not member.reachable]
     if silent:
-        raise SilentError(
+        raise NoAnswerError(
             f"{listed(silent, 'does')} not answer", "A setting is changed on all nodes or on none."
         )
     for member in snapshot.members:

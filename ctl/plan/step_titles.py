@@ -5,7 +5,7 @@ from __future__ import annotations
 from ctl.plan.change import (
     Attach,
     Configure,
-    Equip,
+    CopyUsers,
     Join,
     Leave,
     Move,
@@ -15,11 +15,11 @@ from ctl.plan.change import (
     Start,
     Step,
     Stop,
-    Trial,
+    TrialStart,
 )
 from ctl.plan.findings.finding import count
 from ctl.plan.passwords import AddPassword, AwaitLogins, DropPasswords
-from ctl.plan.repairs import Bump, Introduce, Settle
+from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.text import shortened
 
 SECRETS = ("requirepass", "masterauth", "primaryauth", "tls-key-file-pass", "tls-client-key-file-pass")
@@ -36,7 +36,7 @@ def step_title(step: Step, roster: Roster) -> str:
             return f"start a node at {step.address}"
         case Stop():
             return f"stop the node at {step.address}" + (" and remove its files" if step.remove else "")
-        case Equip():
+        case CopyUsers():
             return f"give {step.address} the ACL users of the others: {', '.join(step.users)}"
         case Join():
             return f"join {step.address}"
@@ -45,18 +45,18 @@ def step_title(step: Step, roster: Roster) -> str:
         case Attach():
             who = roster.name(step.node) if step.node else str(step.address)
             return f"make {who} a replica of {roster.name(step.primary)}"
-        case Trial(server, name, nodes):
+        case TrialStart(server, name, nodes):
             shards = {roster.primary_of(node) for node in nodes}
             return f"try {name or server[0]} with the settings and data of {count(len(shards), 'shard')}"
         case Restart():
             program = step.after or (step.server[0] if step.server else "the version installed there")
             return f"restart {roster.name(step.node)} with {program}"
-        case Settle(owner, slots, keys):
+        case AssignSlots(owner, slots, keys):
             moved = f", moving {count(keys, 'key')} there" if keys else ""
             return f"settle {count(len(slots), 'slot')} on {roster.name(owner)}{moved}: {shortened(slots, 4)}"
-        case Bump(node):
+        case BumpEpoch(node):
             return f"give {roster.name(node)} a new config epoch"
-        case Introduce(node, other):
+        case Meet(node, other):
             return f"introduce {roster.name(other)} to {roster.name(node)}"
         case AddPassword(user):
             return f"add the new password of {user} beside the old one"

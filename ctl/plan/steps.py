@@ -44,7 +44,7 @@ class Await:
 
 
 @dataclass(frozen=True, slots=True)
-class Lack:
+class UnmetCondition:
     """What one node has yet to learn: a phrase, the number of missing facts, and commands that would help."""
 
     text: str
@@ -60,7 +60,7 @@ class AwaitEach:
 
     title: str
     nodes: tuple[Address, ...]
-    lack: Callable[[NodeView], Lack | None]
+    lack: Callable[[NodeView], UnmetCondition | None]
     info_sections: tuple[str, ...] = ("replication",)
 
     def __str__(self) -> str:
@@ -98,7 +98,7 @@ class ArgumentError(PlanError):
         super().__init__(text, hint, status=EXIT_USAGE)
 
 
-class SilentError(PlanError):
+class NoAnswerError(PlanError):
     """A node that the plan needs does not answer."""
 
     def __init__(self, text: str, hint: str = "") -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from ctl.plan.change import Change
-from ctl.plan.progress import Progress
+from ctl.plan.progress import MoveProgress
 from ctl.plan.step_titles import step_title
 from ctl.render import html
 from ctl.render.change import cost
@@ -17,7 +17,7 @@ STEPS = 200
 
 
 def change_page(
-    change: Change, direction: str, after: ClusterSnapshot, took_ms: int, reports: Sequence[Progress]
+    change: Change, direction: str, after: ClusterSnapshot, took_ms: int, reports: Sequence[MoveProgress]
 ) -> str:
     """`direction` is `done` or `rolled back`; `reports` are the progress reports of the run."""
     names = {seat.node: seat.address for seat in change.roster.seats}
@@ -42,7 +42,7 @@ def change_page(
     return html.page(f"{change.verb}: {change.title}", parts)
 
 
-def _first_figures(took_ms: int, reports: Sequence[Progress]) -> Html:
+def _first_figures(took_ms: int, reports: Sequence[MoveProgress]) -> Html:
     shown = [("took", duration(took_ms))]
     if reports:
         last = reports[-1]
@@ -54,7 +54,7 @@ def _first_figures(took_ms: int, reports: Sequence[Progress]) -> Html:
     return html.figures(shown)
 
 
-def _pace(reports: Sequence[Progress]) -> Html:
+def _pace(reports: Sequence[MoveProgress]) -> Html:
     """Slots moved between two progress reports are spread evenly over that interval."""
     total_s = reports[-1].elapsed_s or 1.0
     step_s = total_s / STEPS

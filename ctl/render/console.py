@@ -33,9 +33,11 @@ def stderr() -> Console:
 
 
 def _console(terminal: bool, *, stderr: bool) -> Console:
-    from ctl.render.terminal import CleanConsole  # imports rich, which verbs that only use `say` do not need
+    from ctl.render.terminal import (
+        EscapingConsole,  # imports rich, which verbs that only use `say` do not need
+    )
 
     # The width is only an upper limit for tables. In a pipe it is huge, so that no cell is ever cut.
-    return CleanConsole(
+    return EscapingConsole(
         stderr=stderr, highlight=False, emoji=False, markup=False, width=None if terminal else PIPE_WIDTH
     )

@@ -6,8 +6,8 @@ from rich.console import Console
 from rich.text import Text
 
 from ctl.plan.change_file import step_to_json
-from ctl.plan.fix import Collision, Copy, Diagnosis
-from ctl.plan.repairs import Bump, Settle
+from ctl.plan.fix import Diagnosis, DuplicateKey, KeyVersion
+from ctl.plan.repairs import AssignSlots, BumpEpoch
 from ctl.plan.step_titles import step_title
 from ctl.render.formatting import memory
 from ctl.render.json_output import Json, ranges
@@ -22,7 +22,7 @@ def print_diagnosis(console: Console, diagnosis: Diagnosis, snapshot: ClusterSna
     change = diagnosis.change
     for number, step in enumerate(change.steps, start=1):
         console.print(Text(f"{number:>3}  {step_title(step, change.roster)}"))
-        if isinstance(step, Settle | Bump):
+        if isinstance(step, AssignSlots | BumpEpoch):
             console.print(Text(f"     {step.reason}", style="dim"))
     for risk in change.risks:
         console.print(Text("risk ", style="bold yellow").append(one_line(risk), style="not bold default"))
@@ -40,7 +40,7 @@ def print_left(console: Console, diagnosis: Diagnosis) -> None:
             console.print(Text("  → ", style="dim").append(one_line(left.action), style="not dim"))
 
 
-def _print_collision(console: Console, collision: Collision, snapshot: ClusterSnapshot) -> None:
+def _print_collision(console: Console, collision: DuplicateKey, snapshot: ClusterSnapshot) -> None:
     label = "the same" if collision.same else "two values"
     name = name_of(collision.key)
     where = f"slot {collision.slot}" + (f", database {collision.db}," if collision.db else "")
@@ -50,7 +50,7 @@ def _print_collision(console: Console, collision: Collision, snapshot: ClusterSn
         console.print(Text(f"     {member.name if member else copy.node[:8]}  {_copy(copy)}", style="dim"))
 
 
-def _copy(copy: Copy) -> str:
+def _copy(copy: KeyVersion) -> str:
     if copy.digest is None:
         return "not readable while the slot is closed there"
     parts = [f"{copy.kind} of {memory(copy.size_bytes)}", f"digest {copy.digest}"]
@@ -83,7 +83,7 @@ def document(diagnosis: Diagnosis) -> dict[str, Json]:
     }
 
 
-def _collision(collision: Collision) -> dict[str, Json]:
+def _collision(collision: DuplicateKey) -> dict[str, Json]:
     return {
         "key": collision.key.decode(errors="backslashreplace"),
         "slot": collision.slot,

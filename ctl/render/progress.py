@@ -9,7 +9,7 @@ from time import monotonic
 from rich.console import Console
 from rich.text import Text
 
-from ctl.plan.progress import ChangeEvent, OnChangeEvent, Progress
+from ctl.plan.progress import ChangeEvent, MoveProgress, OnChangeEvent
 from ctl.plan.steps import Note, StageDone, StageStarted, Waiting
 from ctl.render.console import stderr
 from ctl.render.formatting import duration, plural, rate
@@ -44,7 +44,7 @@ def progress(*, quiet: bool) -> Iterator[OnChangeEvent]:
                 console.print(done.append(f"  {duration(event.took_ms)}", style="dim"))
             elif isinstance(event, Note):
                 console.print(Text(event.text, style="yellow"))
-            elif isinstance(event, Progress):
+            elif isinstance(event, MoveProgress):
                 status.update(Text(progress_line(event), style="default"))
             elif event.may_last:
                 status.update(Text(f"{stage}\n{event.missing}", style="default"))
@@ -92,7 +92,7 @@ def bar(share: float) -> str:
     return "━" * filled + "─" * (BAR_WIDTH - filled)
 
 
-def progress_line(moved: Progress) -> str:
+def progress_line(moved: MoveProgress) -> str:
     """`━━━━━━━━────────────────  640 of 2,000 slots · 7,812 keys · 5.2 MB/s · 3 s left`."""
     share = moved.slots_done / moved.slots_total if moved.slots_total else 1.0
     parts = [

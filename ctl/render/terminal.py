@@ -12,7 +12,7 @@ from ctl.render.program_name import PROGRAM, as_typed
 from ctl.text import shown
 
 
-class CleanConsole(Console):
+class EscapingConsole(Console):
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
         if isinstance(renderable, Text):
             renderable = _as_typed(renderable)

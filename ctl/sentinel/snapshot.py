@@ -107,7 +107,7 @@ class SentinelSnapshot:
 
 
 @dataclass(frozen=True)
-class WatchedSnapshot(ClusterSnapshot):
+class DeploymentSnapshot(ClusterSnapshot):
     """Servers and sentinels as members of one snapshot, for changes that apply to all of them.
 
     A server's id is its address, so another server may have had it before. A sentinel's id never changes.
@@ -116,7 +116,7 @@ class WatchedSnapshot(ClusterSnapshot):
     watched: SentinelSnapshot = field(kw_only=True)
 
     @classmethod
-    def of(cls, snapshot: SentinelSnapshot) -> WatchedSnapshot:
+    def of(cls, snapshot: SentinelSnapshot) -> DeploymentSnapshot:
         servers = snapshot.servers
         known = {f"{snapshot.name}@{view.sentinel_id}": view.address for view in snapshot.sentinels}
         for peer in (each for view in snapshot.sentinels for each in view.peers if each.get("runid")):
@@ -157,14 +157,14 @@ def primary_address(views: Iterable[SentinelView]) -> Address:
 
 
 @dataclass(frozen=True, slots=True)
-class Suspicion:
+class DownServers:
     """Servers that some sentinels consider down, and servers that enough sentinels do."""
 
     by_some: frozenset[Address] = field(default=frozenset())
     by_enough: frozenset[Address] = field(default=frozenset())
 
     @classmethod
-    def of(cls, views: Iterable[SentinelView]) -> Suspicion:
+    def of(cls, views: Iterable[SentinelView]) -> DownServers:
         """Replicas get no quorum, so a replica counts as failed if every sentinel sees it as down."""
         views = [view for view in views if view.primary]
         down = Counter(
@@ -179,7 +179,7 @@ def servers_of(
     infos: Mapping[Address, Fields],
     unreachable: Mapping[Address, str],
     primary: Address,
-    suspicion: Suspicion,
+    suspicion: DownServers,
 ) -> ClusterSnapshot:
     """`infos` has the INFO of each server that answered. Every view lists all servers, as sentinels do."""
     lines = {at: _line(at, infos.get(at), primary, suspicion) for at in (*infos, *unreachable)}
@@ -199,7 +199,7 @@ def _own(line: NodeLine) -> NodeLine:
     return replace(line, flags=line.flags | {"myself"})
 
 
-def _line(at: Address, info: Fields | None, primary: Address, suspicion: Suspicion) -> NodeLine:
+def _line(at: Address, info: Fields | None, primary: Address, suspicion: DownServers) -> NodeLine:
     """Takes the role from the server's own INFO, or from the sentinels if the server did not answer."""
     is_primary = at == primary if info is None else info.get("role") == "master"
     follows = primary

@@ -8,7 +8,16 @@ from typing import Any
 
 import click
 
-from ctl.commands.common import Decorated, Target, Verb, is_typed, json_option, run, target, target_options
+from ctl.commands.common import (
+    ClusterTarget,
+    Decorated,
+    Verb,
+    is_typed,
+    json_option,
+    run,
+    target,
+    target_options,
+)
 from ctl.commands.report_files import html_option, require_writable, write_pages
 from ctl.errors import EXIT_FAILED, UsageError
 from ctl.execute.inspection import inspect
@@ -19,8 +28,8 @@ from ctl.render.progress import progress
 from ctl.simulate import render as simulation
 from ctl.simulate.execute.run import simulate
 from ctl.simulate.plan.directives import NODE_TIMEOUT, PERIOD_MS_MAX, parse_directives
-from ctl.simulate.plan.scenario import VERBS, Question, plan_scenario
-from ctl.simulate.plan.shape import ZONES, Shape, imagine
+from ctl.simulate.plan.scenario import VERBS, SimulationOptions, plan_scenario
+from ctl.simulate.plan.shape import ZONES, ClusterShape, imagine
 
 OF_A_SHAPE = ("replicas", "hosts", "zones", "durable")
 OF_A_CLUSTER = {
@@ -102,7 +111,7 @@ def command(html: Path | None, as_json: bool, **options: Any) -> None:
         click.get_current_context().exit(EXIT_FAILED)
 
 
-def _question(options: dict[str, Any]) -> Question:
+def _question(options: dict[str, Any]) -> SimulationOptions:
     """Raises UsageError, PlanError."""
     if math.isnan(options["duration"] or 0):
         raise UsageError("--duration is not a number")
@@ -112,7 +121,7 @@ def _question(options: dict[str, Any]) -> Question:
             raise UsageError(f"{NODE_TIMEOUT} is given twice", "--node-timeout sets it too.")
         directives[NODE_TIMEOUT] = str(options["node_timeout"])
     faults = tuple((kind, text) for kind in VERBS for text in options[kind.replace("-", "_")])
-    return Question(faults, directives, options["duration"], options["latency"], options["seed"])
+    return SimulationOptions(faults, directives, options["duration"], options["latency"], options["seed"])
 
 
 def _cluster(options: dict[str, Any]) -> Inspection:
@@ -123,7 +132,7 @@ def _cluster(options: dict[str, Any]) -> Inspection:
                 f"{typed[0]} is for a running cluster, and --nodes describes another", "Give one."
             )
         hosts = options["hosts"] or nodes
-        return imagine(Shape(nodes, options["replicas"], hosts, options["zones"], options["durable"]))
+        return imagine(ClusterShape(nodes, options["replicas"], hosts, options["zones"], options["durable"]))
     if typed := [name for name in OF_A_SHAPE if is_typed(name)]:
         raise UsageError(f"--{typed[0]} needs --nodes", "A running cluster is simulated as it is.")
     try:
@@ -133,6 +142,6 @@ def _cluster(options: dict[str, Any]) -> Inspection:
     return run(lambda: _inspect(where))
 
 
-async def _inspect(where: Target) -> Inspection:
+async def _inspect(where: ClusterTarget) -> Inspection:
     async with where.fleet() as fleet:
         return await inspect(fleet, where.seeds, count_keys=False)

@@ -15,7 +15,15 @@ from ctl.render import html, json_output
 from ctl.render.formatting import duration, memory, plural
 from ctl.render.json_output import Json
 from ctl.render.terminal import warn
-from ctl.simulate.plan.report import CAUSES, Cause, Gap, Obstacle, Report, ShardReport, Traffic
+from ctl.simulate.plan.report import (
+    CAUSES,
+    BusTraffic,
+    Cause,
+    RecoveryBlocker,
+    ShardReport,
+    SimulationReport,
+    WriteGap,
+)
 from ctl.text import listed, shortened
 from gossip.slots import SLOT_COUNT, SlotSet
 
@@ -24,7 +32,7 @@ LISTED_MAX = 5
 BAR_WIDTH = 12
 
 
-def print_report(console: Console, report: Report) -> None:
+def print_report(console: Console, report: SimulationReport) -> None:
     """The answer comes first. The timeline is left to the page and to JSON."""
     console.print(Text(_heading(report), style="bold"))
     console.print(Text(_setting(report), style="dim"))
@@ -35,7 +43,7 @@ def print_report(console: Console, report: Report) -> None:
         print_section(console, section)
 
 
-def page(report: Report) -> str:
+def page(report: SimulationReport) -> str:
     """One self-contained file."""
     answer = Section(_answer(report), sentences=(_setting(report), *_notes(report)))
     parts = section_parts(answer, "PASSED" if report.recovers else "FAILED")
@@ -59,7 +67,7 @@ def page(report: Report) -> str:
     return html.page(_heading(report), [*parts, chart, *section_parts(timeline_section(report.marks), "")])
 
 
-def document(report: Report) -> dict[str, Json]:
+def document(report: SimulationReport) -> dict[str, Json]:
     """The --json form; times in milliseconds after the fault."""
     scenario = report.scenario
     return {
@@ -91,11 +99,11 @@ def document(report: Report) -> dict[str, Json]:
     }
 
 
-def _heading(report: Report) -> str:
+def _heading(report: SimulationReport) -> str:
     return f"Simulation: {report.scenario.title}"
 
 
-def _setting(report: Report) -> str:
+def _setting(report: SimulationReport) -> str:
     """`hits 40 of 120 nodes, 20 of 60 primaries · node time-out 15000 ms · seed 1`."""
     scenario = report.scenario
     hit = [member for fault in scenario.faults for member in fault.members]
@@ -107,7 +115,7 @@ def _setting(report: Report) -> str:
     )
 
 
-def _answer(report: Report) -> str:
+def _answer(report: SimulationReport) -> str:
     if report.recovered_ms is None:
         down = _slots(shard for shard in report.shards if shard.obstacle)
         share = "all" if len(down) == SLOT_COUNT else f"{len(down):,} of"
@@ -117,7 +125,7 @@ def _answer(report: Report) -> str:
     return f"The cluster recovers: all slots are available again after {duration(report.recovered_ms)}."
 
 
-def _notes(report: Report) -> list[str]:
+def _notes(report: SimulationReport) -> list[str]:
     notes = list(report.scenario.notes)
     if losing := [shard for shard in report.shards if shard.lost_writes_ms]:
         longest = duration(max(shard.lost_writes_ms for shard in losing))
@@ -126,13 +134,13 @@ def _notes(report: Report) -> list[str]:
     return notes
 
 
-def _sections(report: Report) -> list[Section]:
+def _sections(report: SimulationReport) -> list[Section]:
     found = [_obstacles(report), _unavailable(report), milestones_section(report.milestones), _bus(report)]
     return [section for section in found if section.rows or section.sentences]
 
 
-def _obstacles(report: Report) -> Section:
-    groups: dict[Obstacle, list[ShardReport]] = {}
+def _obstacles(report: SimulationReport) -> Section:
+    groups: dict[RecoveryBlocker, list[ShardReport]] = {}
     for shard in report.shards:
         if shard.obstacle:
             groups.setdefault(shard.obstacle, []).append(shard)
@@ -145,7 +153,7 @@ def _obstacles(report: Report) -> Section:
     return Section("What cannot recover", sentences=tuple(sentences))
 
 
-def _rows(report: Report) -> list[tuple[str, Cause, Sequence[ShardReport]]]:
+def _rows(report: SimulationReport) -> list[tuple[str, Cause, Sequence[ShardReport]]]:
     """The shards with gaps, by cause and by whether they recover: a name, the cause, the shards."""
     groups: dict[tuple[Cause, bool], list[ShardReport]] = {}
     for shard in report.shards:
@@ -160,7 +168,7 @@ def _rows(report: Report) -> list[tuple[str, Cause, Sequence[ShardReport]]]:
     return rows
 
 
-def _unavailable(report: Report) -> Section:
+def _unavailable(report: SimulationReport) -> Section:
     scale_ms = report.recovered_ms or report.end_ms
     rows = [
         (name, _slots_cell(shards), _how_long(shards), _bar(shards, scale_ms), CAUSES[cause])
@@ -193,7 +201,7 @@ def _how_long(shards: Sequence[ShardReport]) -> str:
     return " to ".join(dict.fromkeys(map(duration, (min(times), max(times))))) if times else "permanently"
 
 
-def _length(gap: Gap) -> str:
+def _length(gap: WriteGap) -> str:
     return "permanently" if gap.end_ms is None else duration(gap.end_ms - gap.begin_ms)
 
 
@@ -204,10 +212,10 @@ def _bar(shards: Sequence[ShardReport], scale_ms: int) -> str:
     return "".join("█" if any(b < right and e > left for b, e in gaps) else "·" for left, right in cells)
 
 
-def _bus(report: Report) -> Section:
+def _bus(report: SimulationReport) -> Section:
     nodes = len(report.scenario.settings)
 
-    def row(name: str, traffic: Traffic) -> tuple[str, ...]:
+    def row(name: str, traffic: BusTraffic) -> tuple[str, ...]:
         messages, size = traffic.messages_per_s, traffic.bytes_per_s
         each = f"{messages / nodes:,.1f} messages/s, {memory(round(size / nodes))}/s"
         return name, each, f"{messages:,.0f} messages/s, {memory(round(size))}/s"

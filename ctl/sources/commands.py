@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 import click
 
-from ctl.backup.plan.selection import Selection, parse_databases
+from ctl.backup.plan.selection import KeySelection, parse_databases
 from ctl.commands.addresses import address
 from ctl.commands.common import option_or_url, tls_options
 from ctl.errors import UsageError
@@ -42,10 +42,10 @@ def source_options(function: F) -> F:
     return function
 
 
-def selection_of(options: dict[str, Any]) -> Selection:
+def selection_of(options: dict[str, Any]) -> KeySelection:
     """Raises UsageError."""
     patterns, excluded = (tuple(map(os.fsencode, options[name])) for name in ("match", "exclude"))
-    return Selection(patterns, excluded, parse_databases(options["db"]))
+    return KeySelection(patterns, excluded, parse_databases(options["db"]))
 
 
 def source_credentials(options: dict[str, Any]) -> Credentials:

@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from ctl.backup.plan.backup import Transfer
+from ctl.backup.plan.backup import TransferProgress
 from ctl.backup.render.report import transfer_progress
 from ctl.commands.common import ENDS, Verb, json_option, run, target, target_options
 from ctl.errors import EXIT_FAILED, UsageError
@@ -23,8 +23,8 @@ from ctl.sources.commands import (
     without_url,
 )
 from ctl.verify.execute.files import verify_path
-from ctl.verify.execute.run import Verification, verify_replicas, verify_server
-from ctl.verify.plan import Report
+from ctl.verify.execute.run import VerifyOptions, verify_replicas, verify_server
+from ctl.verify.plan import VerifyReport
 from ctl.verify.render import report_document, report_lines
 
 SECONDS = click.FloatRange(0.1, 86_400)
@@ -64,7 +64,7 @@ def command(source: str | None, as_json: bool, **options: Any) -> None:
     if source is None and any(one != other for one, other in selection.databases):
         raise UsageError("--db cannot map databases without a source", "Give --db N.")
     cluster = target(options["addr"], options["directory"], options["user"], options["password"])
-    job = Verification(
+    job = VerifyOptions(
         cluster.seeds,
         cluster.credentials,
         selection,
@@ -74,7 +74,7 @@ def command(source: str | None, as_json: bool, **options: Any) -> None:
         1000 * options["ttl_tolerance"],
     )
 
-    async def verify(on_progress: Callable[[Transfer], None]) -> Report:
+    async def verify(on_progress: Callable[[TransferProgress], None]) -> VerifyReport:
         if source is None:
             return await verify_replicas(job, on_progress)
         if is_path(source):

@@ -20,7 +20,7 @@ _PHRASES: dict[Kind, str] = {
 }
 
 
-class Content(NamedTuple):
+class ValueSummary(NamedTuple):
     """A value or a definition, independent of its encoding. `parts` has a digest for each way to differ.
 
     `inexact` is the name and digest of a part that only Shoal replicates exactly. `words` are those of a
@@ -58,7 +58,7 @@ class Difference(NamedTuple):
 
 
 @dataclass
-class Report:
+class VerifyReport:
     """`counts` counts all differences by kind, and `differences` holds the first ones.
 
     `undecided` are the keys that changed during every attempt to compare them. `tolerated` counts the values
@@ -89,7 +89,7 @@ class Report:
         self.counts[difference.kind] += 1
 
 
-def compare(source: Content | None, copy: Content | None, *, exact: bool) -> Mismatch | None:
+def compare(source: ValueSummary | None, copy: ValueSummary | None, *, exact: bool) -> Mismatch | None:
     """How the copy differs; None stands for an absent value. Inexact parts count only if `exact`."""
     if source is None:
         return None if copy is None else NOT_IN_SOURCE
@@ -129,5 +129,5 @@ def compare_expiry(source_ms: int, copy_ms: int, now_ms: int, tolerance_ms: int)
 class Definitions(NamedTuple):
     """What a node has besides keys. Unless it `is_complete`, its aliases and dictionaries are unknown."""
 
-    contents: Mapping[tuple[Subject, bytes], Content]
+    contents: Mapping[tuple[Subject, bytes], ValueSummary]
     is_complete: bool = True

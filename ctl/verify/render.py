@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from typing import Any
 
 from ctl.text import count
-from ctl.verify.plan import LISTED_MAX, Difference, Report
+from ctl.verify.plan import LISTED_MAX, Difference, VerifyReport
 
 SHOWN_MAX = 50
 
 
-def report_lines(report: Report) -> Iterator[str]:
+def report_lines(report: VerifyReport) -> Iterator[str]:
     found = sorted(report.differences, key=lambda each: (each.subject == "key", each.db, each.name))
     yield from map(str, [*found, *sorted(report.undecided)][:SHOWN_MAX])
     if (more := report.counts.total() + len(report.undecided) - SHOWN_MAX) > 0:
@@ -26,11 +26,11 @@ def report_lines(report: Report) -> Iterator[str]:
     yield f"{', '.join(compared)} compared: {_verdict(report)}"
 
 
-def _not_compared(report: Report) -> list[str]:
+def _not_compared(report: VerifyReport) -> list[str]:
     return [*report.unread, *filter(None, [report.unlisted])]
 
 
-def _verdict(report: Report) -> str:
+def _verdict(report: VerifyReport) -> str:
     parts = []
     if report.differences:
         kinds = ", ".join(f"{number:,} {kind}" for kind, number in (+report.counts).most_common())
@@ -40,13 +40,13 @@ def _verdict(report: Report) -> str:
     return ", ".join(parts) or ("equal" if report.is_equal else "equal, but the source is incomplete")
 
 
-def _notes(report: Report) -> Iterator[str]:
+def _notes(report: VerifyReport) -> Iterator[str]:
     yield from report.notes
     for part, number in sorted(report.tolerated.items()):
         yield f"{count(number, 'key', 'differs')} only in {part}, which only Shoal replicates exactly."
 
 
-def report_document(report: Report) -> dict[str, Any]:
+def report_document(report: VerifyReport) -> dict[str, Any]:
     return {
         "equal": report.is_equal,
         "keys": report.keys,

@@ -15,7 +15,7 @@ import trio
 
 from ctl.commands.common import (
     Addresses,
-    Target,
+    ClusterTarget,
     Verb,
     addresses_argument,
     json_option,
@@ -30,10 +30,10 @@ from ctl.render.cluster import print_status
 from ctl.render.console import stdout
 from ctl.text import json_text
 from ctl.watch.execute import Sampler, every
-from ctl.watch.plan.events import Happening, Sample, events
+from ctl.watch.plan.events import ClusterEvent, Sample, events
 from ctl.watch.render import Screen, document, print_event, print_start
 
-Show: TypeAlias = Callable[[Sample | None, Sample, Sequence[Happening]], None]
+Show: TypeAlias = Callable[[Sample | None, Sample, Sequence[ClusterEvent]], None]
 
 
 @click.command("watch", cls=Verb, example="ctl cluster watch --interval 0.5")
@@ -69,7 +69,7 @@ def command(
             last: list[Sample] = []
             with suppress(KeyboardInterrupt), Screen(console, interval_s=interval) as screen:
 
-                def show(before: Sample | None, now: Sample, happened: Sequence[Happening]) -> None:
+                def show(before: Sample | None, now: Sample, happened: Sequence[ClusterEvent]) -> None:
                     last[:] = [now]
                     screen.show(before, now, happened)
 
@@ -87,7 +87,7 @@ def _until_the_reader_leaves(watch: Callable[[], None]) -> None:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
-def _follow(where: Target, show: Show, interval_s: float, count: int | None) -> None:
+def _follow(where: ClusterTarget, show: Show, interval_s: float, count: int | None) -> None:
     async def follow() -> None:
         sampler = Sampler(where.credentials, where.seeds, interval_s=interval_s)
         try:
@@ -105,7 +105,7 @@ def _follow(where: Target, show: Show, interval_s: float, count: int | None) -> 
     run(follow)
 
 
-def _begun(where: Target, now: Sample) -> tuple[Finding, ...]:
+def _begun(where: ClusterTarget, now: Sample) -> tuple[Finding, ...]:
     """Findings for unfinished changes. Unreadable journals are ignored here; `status` reports them."""
     try:
         return tuple(unfinished_findings(where.local, now.snapshot))
@@ -113,11 +113,11 @@ def _begun(where: Target, now: Sample) -> tuple[Finding, ...]:
         return ()
 
 
-def _print_document(before: Sample | None, now: Sample, happened: Sequence[Happening]) -> None:
+def _print_document(before: Sample | None, now: Sample, happened: Sequence[ClusterEvent]) -> None:
     print(json_text(document(before, now, happened)), flush=True)
 
 
-def _print_changes(before: Sample | None, now: Sample, happened: Sequence[Happening]) -> None:
+def _print_changes(before: Sample | None, now: Sample, happened: Sequence[ClusterEvent]) -> None:
     console = stdout()
     if before is None:
         print_start(console, now)

@@ -15,7 +15,7 @@ from ctl.execute.gather import gather
 from ctl.execute.inspection import count_keys_in
 from ctl.inspection import SlotMigration, parse_migrations
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
-from ctl.watch.plan.events import Moving, Sample
+from ctl.watch.plan.events import OpenMove, Sample
 from ctl.watch.plan.metrics import parse_times
 from gossip.slots import SlotSet
 from node.resp.client import LinkError
@@ -62,7 +62,7 @@ class Sampler:
     async def aclose(self) -> None:
         await self._fleet.__aexit__(None, None, None)
 
-    async def _moving(self, snapshot: ClusterSnapshot) -> tuple[Moving, ...]:
+    async def _moving(self, snapshot: ClusterSnapshot) -> tuple[OpenMove, ...]:
         ways: dict[tuple[str, str], set[int]] = {}
         for member in snapshot.members:
             for slot, other in member.line.migrating.items():
@@ -73,7 +73,7 @@ class Sampler:
         for (source, target), slots in sorted(ways.items()):
             left = await self._keys(snapshot.member(source), slots)
             moved = await self._keys(snapshot.member(target), slots)
-            found.append(Moving(source, target, SlotSet(slots), left, moved))
+            found.append(OpenMove(source, target, SlotSet(slots), left, moved))
         return tuple(found)
 
     async def _keys(self, member: Member | None, slots: set[int]) -> int | None:

@@ -23,7 +23,7 @@ from ctl.render.cluster import STYLES, summary
 from ctl.render.formatting import health, memory, plural, primary_of, state_of, urgency
 from ctl.render.json_output import Json
 from ctl.snapshot import ClusterSnapshot, Member, lag_bytes
-from ctl.watch.plan.events import Happening, Moving, Sample, ops_per_s
+from ctl.watch.plan.events import ClusterEvent, OpenMove, Sample, ops_per_s
 from gossip.slots import SLOT_COUNT
 
 LETTERS = string.ascii_uppercase + string.ascii_lowercase + string.digits
@@ -42,7 +42,7 @@ class Screen:
     def __init__(self, console: Console, *, interval_s: float) -> None:
         self._console = console
         self._interval_s = interval_s
-        self._events: deque[tuple[float, Happening]] = deque(maxlen=EVENTS_KEPT)
+        self._events: deque[tuple[float, ClusterEvent]] = deque(maxlen=EVENTS_KEPT)
         self._live = Live(console=console, screen=True, auto_refresh=False, vertical_overflow="crop")
 
     def __enter__(self) -> Screen:
@@ -52,7 +52,7 @@ class Screen:
     def __exit__(self, *error: object) -> None:
         self._live.stop()
 
-    def show(self, before: Sample | None, now: Sample, happened: Sequence[Happening]) -> None:
+    def show(self, before: Sample | None, now: Sample, happened: Sequence[ClusterEvent]) -> None:
         self._events.extend((now.at_s, each) for each in happened)
         width, height = self._console.size
         page = draw(before, now, list(self._events), width, height, self._interval_s)
@@ -62,7 +62,7 @@ class Screen:
 def draw(
     before: Sample | None,
     now: Sample,
-    happened: Sequence[tuple[float, Happening]],
+    happened: Sequence[tuple[float, ClusterEvent]],
     width: int,
     height: int,
     interval_s: float,
@@ -156,7 +156,7 @@ def _colour(letters: dict[str, str], member: Member) -> str:
     return COLOURS[list(letters).index(member.node_id) % len(COLOURS)]
 
 
-def _moving(now: Sample, each: Moving) -> Text:
+def _moving(now: Sample, each: OpenMove) -> Text:
     line = Text(f"{OPEN} {len(each.slots)} open  {now.name(each.source_id)} → {now.name(each.target_id)}")
     if each.keys_left is not None and each.keys_moved is not None:
         total = each.keys_left + each.keys_moved
@@ -238,12 +238,12 @@ def _number(member: Member, field: str) -> int | None:
     return int(text) if text.isdecimal() else None
 
 
-def _event(at_s: float, each: Happening) -> Text:
+def _event(at_s: float, each: ClusterEvent) -> Text:
     line = Text(time.strftime("%H:%M:%S  ", time.localtime(at_s)), style="dim")
     return line.append(each.text, style=TONES[each.tone] or "not dim")
 
 
-def print_event(console: Console, at_s: float, each: Happening) -> None:
+def print_event(console: Console, at_s: float, each: ClusterEvent) -> None:
     """Prints an event as one line, for logs and pipes."""
     stamp = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(at_s))
     console.print(Text(f"{stamp}  {each.kind:<11}  {each.text}"), soft_wrap=True)
@@ -256,7 +256,7 @@ def print_start(console: Console, now: Sample) -> None:
     )
 
 
-def document(before: Sample | None, now: Sample, happened: Sequence[Happening]) -> dict[str, Json]:
+def document(before: Sample | None, now: Sample, happened: Sequence[ClusterEvent]) -> dict[str, Json]:
     """One sample as a JSON document."""
     nodes: list[Json] = []
     for member in now.snapshot.members:

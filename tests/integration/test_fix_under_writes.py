@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import redis
 
-from ctl.execute.repairs import Mender
+from ctl.execute.repairs import Repairer
 from shoal.testing import Cluster
 
 KEY, OTHER = "{b}1", "{b}2"
@@ -31,14 +31,14 @@ def owner(request: pytest.FixtureRequest) -> Iterator[redis.Redis]:
 
 
 def write_after(monkeypatch: pytest.MonkeyPatch, step: str, owner: redis.Redis) -> None:
-    original = getattr(Mender, step)
+    original = getattr(Repairer, step)
 
     async def with_write(*args: Any, **options: Any) -> Any:
         result = await original(*args, **options)
         owner.set(KEY, "new")
         return result
 
-    monkeypatch.setattr(Mender, step, with_write)
+    monkeypatch.setattr(Repairer, step, with_write)
 
 
 def address(client: redis.Redis) -> str:

@@ -10,7 +10,7 @@ import trio
 
 from ctl.errors import CtlError
 from ctl.execute.slots import move_step
-from ctl.execute.slots.slot_move import Mover
+from ctl.execute.slots.slot_move import KeyMover
 from gossip.slots import database_slot, key_slot
 from shoal.testing import Cluster
 
@@ -23,7 +23,7 @@ def test_a_database_moves_while_another_source_has_a_slot_open(
     ctl: Callable[..., str], monkeypatch: pytest.MonkeyPatch, then: str | None
 ) -> None:
     is_open = trio.Event()
-    carry, mover_class = Mover._carry, move_step.mover_class
+    carry, mover_class = KeyMover._carry, move_step.mover_class
 
     async def carry_or_fail(*args: Any, **options: Any) -> None:
         if then:
@@ -40,7 +40,7 @@ def test_a_database_moves_while_another_source_has_a_slot_open(
         first.call("MSET", *(f"{{b}}{number // 2}" for number in range(2 * KEYS)))
         common = ("--dir", str(cluster.directory), "--yes")
         with monkeypatch.context() as patch:
-            patch.setattr(Mover, "_carry", carry_or_fail)
+            patch.setattr(KeyMover, "_carry", carry_or_fail)
             if then != "rollback":
                 patch.setattr(move_step, "mover_class", choose_late)
             options = ("--slot", SLOTS, "--to", target.address, "--no-atomic")

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 import click
 
 from ctl.cli import cli
-from ctl.commands.common import Shared
+from ctl.commands.common import SharedOption
 from ctl.errors import EXIT_STATUSES
 from tools.docs.markup import code_block, code_list, descriptions, escape, heading_link, table
 
@@ -67,7 +67,9 @@ def _options(ctx: click.Context) -> list[click.Option]:
 
 def _common_options(verbs: list[click.Context]) -> list[tuple[str, str]]:
     """Returns the most frequent form of each shared option. A verb lists any other form as its own."""
-    counts = Counter(_row(each, ctx) for ctx in verbs for each in _options(ctx) if isinstance(each, Shared))
+    counts = Counter(
+        _row(each, ctx) for ctx in verbs for each in _options(ctx) if isinstance(each, SharedOption)
+    )
     return sorted(dict(row for row, count in reversed(counts.most_common()) if count > 1).items())
 
 

@@ -10,14 +10,14 @@ import click
 
 from ctl.backup.commands.check import check_folder, check_one, list_folder, show_one
 from ctl.backup.commands.options import keep_of, keep_options, seconds, store_of, store_options
-from ctl.backup.commands.series import Repeating
+from ctl.backup.commands.series import BackupLoop
 from ctl.backup.execute.files import check_new, remove_abandoned
 from ctl.backup.execute.schedule import RestoreTest, Schedule
 from ctl.backup.execute.series import is_folder_of_backups
-from ctl.backup.execute.store import Store
-from ctl.backup.execute.take import Ask, plan_backup, take_backup
+from ctl.backup.execute.store import ObjectStore
+from ctl.backup.execute.take import BackupRequest, plan_backup, take_backup
 from ctl.backup.plan.backup import Manifest
-from ctl.backup.plan.series import Taken
+from ctl.backup.plan.series import SavedBackup
 from ctl.backup.render import report as show
 from ctl.backup.render.page import backup_page
 from ctl.commands.common import ENDS, Verb, json_option, run, target, target_options
@@ -86,19 +86,21 @@ def command(where: Path, **options: Any) -> None:
     if options["html"] is not None:
         require_writable([options["html"]])
     cluster = target(options["addr"], options["directory"], options["user"], options["password"])
-    ask = Ask(cluster.seeds, cluster.credentials, where, options["from_replicas"], options["timeout"])
+    ask = BackupRequest(
+        cluster.seeds, cluster.credentials, where, options["from_replicas"], options["timeout"]
+    )
     if options["dry_run"]:
         _show_sources(ask, as_json=options["as_json"])
     elif repeats:
         every_s = options["every"]
         max_age_s = options["max_age"] or (2 * every_s if every_s else DAILY_S)
         schedule = Schedule(where, keep, store, test, max_age_s)
-        Repeating(ask, schedule, every_s, options["html"], options["as_json"]).run()
+        BackupLoop(ask, schedule, every_s, options["html"], options["as_json"]).run()
     else:
         _take_one(ask, test, options["html"], as_json=options["as_json"])
 
 
-def _only_look(where: Path, test: RestoreTest | None, store: Store, options: Mapping[str, Any]) -> None:
+def _only_look(where: Path, test: RestoreTest | None, store: ObjectStore, options: Mapping[str, Any]) -> None:
     """--verify and --list."""
     as_json, option = options["as_json"], "--list" if options["list_only"] else "--verify"
     if options["from_replicas"] or options["dry_run"] or options["every"] or keep_of(options):
@@ -128,7 +130,7 @@ def _write_page(html: Path | None, manifest: Manifest, where: Path, *, as_json: 
         write_pages({html: backup_page(manifest, where)}, quiet=as_json)
 
 
-def _show_sources(ask: Ask, *, as_json: bool) -> None:
+def _show_sources(ask: BackupRequest, *, as_json: bool) -> None:
     sources = run(lambda: plan_backup(ask))
     if as_json:
         say(json_output.text(show.sources_document(sources, ask.directory)))
@@ -136,14 +138,14 @@ def _show_sources(ask: Ask, *, as_json: bool) -> None:
         show.print_sources(stdout(), sources, ask.directory)
 
 
-def _take_one(ask: Ask, test: RestoreTest | None, html: Path | None, *, as_json: bool) -> None:
+def _take_one(ask: BackupRequest, test: RestoreTest | None, html: Path | None, *, as_json: bool) -> None:
     where, compared = ask.directory, None
     for path in remove_abandoned(where.parent):
         say(f"ctl: removed {path}, left over from a backup that was killed", err=True)
     with show.transfer_progress(quiet=as_json) as on_progress:
         manifest = run(lambda: take_backup(ask, on_progress), ends=ENDS)
         if test is not None:
-            taken = Taken(where.name, manifest)
+            taken = SavedBackup(where.name, manifest)
             _, compared = run(lambda: test.run(where.parent, taken, on_progress), ends=ENDS)
     show_one(manifest, where, {"done": True}, compared, as_json=as_json)
     _write_page(html, manifest, where, as_json=as_json)

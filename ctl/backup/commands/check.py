@@ -13,10 +13,10 @@ import click
 from ctl.backup.execute.files import partial_directory, read_manifest, verify
 from ctl.backup.execute.schedule import RestoreTest
 from ctl.backup.execute.series import is_here, read_all, read_record, write_record
-from ctl.backup.execute.store import Store
-from ctl.backup.execute.take import Meter
+from ctl.backup.execute.store import ObjectStore
+from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import BackupError, Manifest
-from ctl.backup.plan.series import PARTLY_REMOVED, Taken, latest_good
+from ctl.backup.plan.series import PARTLY_REMOVED, SavedBackup, latest_good
 from ctl.backup.render import report as show
 from ctl.commands.common import ENDS, run
 from ctl.errors import EXIT_FAILED
@@ -29,7 +29,7 @@ def check(where: Path, *, as_json: bool) -> Manifest:
     manifest = read_manifest(where)
 
     async def read() -> None:
-        meter = Meter(on_progress, "checking", manifest.size_bytes)
+        meter = TransferMeter(on_progress, "checking", manifest.size_bytes)
         await meter.in_thread(partial(verify, where, manifest))
 
     with show.transfer_progress(quiet=as_json) as on_progress:
@@ -68,7 +68,7 @@ def show_one(
 
 def _test(where: Path, test: RestoreTest, *, as_json: bool) -> int:
     """How many keys were compared. Raises CtlError."""
-    taken = Taken(where.name, read_manifest(where), read_record(where))
+    taken = SavedBackup(where.name, read_manifest(where), read_record(where))
     with show.transfer_progress(quiet=as_json) as on_progress:
         return run(lambda: test.run(where.parent, taken, on_progress), ends=ENDS)[1]
 
@@ -92,7 +92,7 @@ def list_folder(folder: Path, max_age_s: float | None, *, as_json: bool) -> None
 
 
 def check_folder(
-    folder: Path, store: Store, test: RestoreTest | None, max_age_s: float | None, *, as_json: bool
+    folder: Path, store: ObjectStore, test: RestoreTest | None, max_age_s: float | None, *, as_json: bool
 ) -> None:
     """Checks each backup in the folder and records any damage, so that `restore` and --keep-… skip it.
     Backups in a store are checked only if there is a command to fetch them.

@@ -8,8 +8,8 @@ from typing import Any, TypeVar
 
 import click
 
-from ctl.backup.execute.store import FILE_TIMEOUT_S, Store
-from ctl.backup.plan.series import Keep
+from ctl.backup.execute.store import FILE_TIMEOUT_S, ObjectStore
+from ctl.backup.plan.series import Retention
 from ctl.errors import UsageError
 
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
@@ -39,8 +39,8 @@ def keep_options(function: Decorated) -> Decorated:
     return function
 
 
-def keep_of(options: Mapping[str, Any]) -> Keep:
-    return Keep(*(options[f"keep_{name}"] or 0 for name in ("last", "daily", "weekly", "monthly")))
+def keep_of(options: Mapping[str, Any]) -> Retention:
+    return Retention(*(options[f"keep_{name}"] or 0 for name in ("last", "daily", "weekly", "monthly")))
 
 
 def store_options(function: Decorated) -> Decorated:
@@ -70,11 +70,11 @@ def _command(verb: str, text: str) -> Callable[[Decorated], Decorated]:
     return click.option(f"--{verb}-with", metavar="COMMAND", envvar=variable, show_envvar=True, help=text)
 
 
-def store_of(options: Mapping[str, Any]) -> Store:
+def store_of(options: Mapping[str, Any]) -> ObjectStore:
     """Raises UsageError if --test-restore is used with a store but without --fetch-with."""
     store, fetch, remove = (options.get(f"{verb}_with") or "" for verb in ("store", "fetch", "remove"))
     if store and not fetch and options.get("test_restore"):
         raise UsageError(
             "--test-restore needs to fetch the files from the store", "Give --fetch-with COMMAND."
         )
-    return Store(store, fetch, remove, options.get("store_timeout", FILE_TIMEOUT_S))
+    return ObjectStore(store, fetch, remove, options.get("store_timeout", FILE_TIMEOUT_S))

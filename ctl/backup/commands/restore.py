@@ -10,12 +10,12 @@ import click
 from ctl.backup.commands.check import check
 from ctl.backup.commands.options import fetch_option, store_of
 from ctl.backup.execute.files import partial_directory, read_manifest
-from ctl.backup.execute.restore.run import Into, look_at, restore
+from ctl.backup.execute.restore.run import RestoreTarget, look_at, restore
 from ctl.backup.execute.series import is_folder_of_backups, is_here, read_all, read_record
-from ctl.backup.execute.store import Store
+from ctl.backup.execute.store import ObjectStore
 from ctl.backup.plan.backup import BackupError
-from ctl.backup.plan.restore import Existing, Outcome, Restore
-from ctl.backup.plan.series import Taken, latest_good
+from ctl.backup.plan.restore import Existing, RestorePlan, RestoreResult
+from ctl.backup.plan.series import SavedBackup, latest_good
 from ctl.backup.render import report as show
 from ctl.commands.common import (
     ENDS,
@@ -54,7 +54,7 @@ def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **op
     as_json = options["as_json"]
     existing = existing_of(replace=replace, skip=skip_existing)
     cluster = target(options["addr"], options["directory"], options["user"], options["password"])
-    into = Into(cluster.seeds, cluster.credentials, existing, options["ignore_maxmemory"])
+    into = RestoreTarget(cluster.seeds, cluster.credentials, existing, options["ignore_maxmemory"])
     where = found(Path(where.absolute()), store_of(options))
     manifest = check(where, as_json=as_json)
     plan = run(lambda: look_at(into, manifest))
@@ -65,7 +65,7 @@ def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **op
     finish(outcome, as_json=as_json)
 
 
-def found(where: Path, store: Store) -> Path:
+def found(where: Path, store: ObjectStore) -> Path:
     """The directory with the backup's files: `where`, the latest good backup in it, or a copy fetched from
     the store. The copy is removed when ctl exits. Raises CtlError.
     """
@@ -77,7 +77,7 @@ def found(where: Path, store: Store) -> Path:
             )
         where /= taken.name
     if where.is_dir():
-        taken = Taken(where.name, read_manifest(where), read_record(where))
+        taken = SavedBackup(where.name, read_manifest(where), read_record(where))
         if not taken.record.stored or is_here(where.parent, taken):
             return where
     if not store.fetch:
@@ -90,7 +90,7 @@ def found(where: Path, store: Store) -> Path:
     return copy
 
 
-def wanted(plan: Restore, *, dry_run: bool, yes: bool, as_json: bool) -> bool:
+def wanted(plan: RestorePlan, *, dry_run: bool, yes: bool, as_json: bool) -> bool:
     """Shows the plan and asks for confirmation; False for a dry run. Raises what `confirm` raises."""
     if dry_run and as_json:
         say(json_output.text(show.restore_document(plan)))
@@ -108,7 +108,7 @@ def existing_of(*, replace: bool, skip: bool) -> Existing:
     return "replace" if replace else "skip" if skip else "refuse"
 
 
-def finish(outcome: Outcome, *, as_json: bool) -> None:
+def finish(outcome: RestoreResult, *, as_json: bool) -> None:
     """Shows the outcome. Fails if anything was not written to the cluster."""
     outcome.notes += [
         f"Not imported: {plural(number, noun)} in database {db}."

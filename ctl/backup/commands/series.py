@@ -10,7 +10,7 @@ import trio
 
 from ctl.backup.execute.schedule import Schedule, add_backup
 from ctl.backup.execute.series import read_all
-from ctl.backup.execute.take import Ask
+from ctl.backup.execute.take import BackupRequest
 from ctl.backup.render import report as show
 from ctl.backup.render.page import backup_page
 from ctl.commands.common import ENDS, run
@@ -23,10 +23,10 @@ RETRY_S = 600.0
 
 
 @dataclass(frozen=True, slots=True)
-class Repeating:
+class BackupLoop:
     """Takes one backup, or one every `every_s` seconds until Ctrl-C."""
 
-    ask: Ask
+    ask: BackupRequest
     schedule: Schedule
     every_s: float | None
     html: Path | None

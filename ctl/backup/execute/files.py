@@ -34,7 +34,7 @@ def unwritable(path: Path, error: OSError) -> CtlError:
     return CtlError(f"cannot write {path}: {reason}", "The backup was aborted and its files removed.")
 
 
-class Growing:
+class ChecksummedFile:
     """One file that is being written, with its checksum. Methods raise CtlError; call them in a thread."""
 
     def __init__(self, path: Path) -> None:
@@ -135,7 +135,7 @@ def new_directory(directory: Path) -> Iterator[tuple[Path, Callable[[Manifest], 
     with partial_directory(directory) as temporary:
 
         def commit(manifest: Manifest) -> None:
-            file = Growing(temporary / MANIFEST)
+            file = ChecksummedFile(temporary / MANIFEST)
             try:
                 file.write((json.dumps(to_json(manifest), indent=1) + "\n").encode())
                 file.finish()

@@ -20,14 +20,14 @@ import trio
 from ctl.backup.execute.files import partial_directory, remove_abandoned, verify
 from ctl.backup.execute.restore.trial import try_restore
 from ctl.backup.execute.series import drop_files, is_here, locked, read_all, remove, write_record
-from ctl.backup.execute.store import Store
-from ctl.backup.execute.take import Ask, take_backup
-from ctl.backup.plan.backup import MANIFEST, BackupError, Manifest, Transfer
+from ctl.backup.execute.store import ObjectStore
+from ctl.backup.execute.take import BackupRequest, take_backup
+from ctl.backup.plan.backup import MANIFEST, BackupError, Manifest, TransferProgress
 from ctl.backup.plan.series import (
     PARTLY_REMOVED,
-    Added,
-    Keep,
-    Taken,
+    Retention,
+    SavedBackup,
+    ScheduleResult,
     name_at,
     next_number,
     outdated,
@@ -39,7 +39,7 @@ from ctl.execute.gather import gather
 from ctl.snapshot import Address
 from node.resp.client import LinkError, ReplyError
 
-OnProgress = Callable[[Transfer], None]
+OnProgress = Callable[[TransferProgress], None]
 LEFT = "The backup is complete here, and the next run stores it. No older backup was removed."
 
 
@@ -48,9 +48,9 @@ class RestoreTest:
     """Restores a backup into nodes that run `server`. A stored backup is fetched from the store first."""
 
     server: tuple[str, ...]
-    store: Store
+    store: ObjectStore
 
-    async def run(self, folder: Path, taken: Taken, on_progress: OnProgress) -> tuple[Taken, int]:
+    async def run(self, folder: Path, taken: SavedBackup, on_progress: OnProgress) -> tuple[SavedBackup, int]:
         """Returns the backup with its new record, and the number of keys compared. Raises BackupError, which
         is also stored in the record, or another CtlError if the test could not run at all.
         """
@@ -73,7 +73,7 @@ class RestoreTest:
         write_record(folder / taken.name, record)
         return replace(taken, record=record), compared
 
-    async def _get(self, folder: Path, taken: Taken, directory: Path) -> None:
+    async def _get(self, folder: Path, taken: SavedBackup, directory: Path) -> None:
         """Raises BackupError if the store returns files that differ from the originals. If the originals are
         still here, marks them to be stored again and raises a plain CtlError instead.
         """
@@ -94,13 +94,13 @@ class Schedule:
     """After `max_age_s` without a new backup, nodes report that the last one is too old."""
 
     folder: Path
-    keep: Keep
-    store: Store
+    keep: Retention
+    store: ObjectStore
     test: RestoreTest | None
     max_age_s: float
 
 
-async def add_backup(ask: Ask, schedule: Schedule, on_progress: OnProgress) -> Added:
+async def add_backup(ask: BackupRequest, schedule: Schedule, on_progress: OnProgress) -> ScheduleResult:
     """`ask.directory` is not used. Raises CtlError."""
     folder = schedule.folder
     with locked(folder):
@@ -108,10 +108,10 @@ async def add_backup(ask: Ask, schedule: Schedule, on_progress: OnProgress) -> A
         there, damaged = read_all(folder)
         name = name_at(round(time.time() * 1000), (each.name for each in folder.iterdir()))
         ask = replace(ask, directory=folder / name, number=next_number(there))
-        added = Added(name, await take_backup(ask, on_progress))
+        added = ScheduleResult(name, await take_backup(ask, on_progress))
         added.notes += [f"Removed {path}, left by an interrupted run." for path in left]
         added.notes += [f"Damaged, and left alone: {each}." for each in damaged]
-        series = series_of([*there, Taken(name, added.manifest)], added.manifest.nodes)
+        series = series_of([*there, SavedBackup(name, added.manifest)], added.manifest.nodes)
         if schedule.store.store:
             series = [await _store(folder, each, schedule.store, on_progress) for each in series]
         if schedule.test is not None:
@@ -130,7 +130,7 @@ async def add_backup(ask: Ask, schedule: Schedule, on_progress: OnProgress) -> A
         return added
 
 
-async def _notify_nodes(ask: Ask, manifest: Manifest, max_age_s: float) -> list[str]:
+async def _notify_nodes(ask: BackupRequest, manifest: Manifest, max_age_s: float) -> list[str]:
     """Records the backup on the nodes, for `status` and metrics; other servers lack the directive.
 
     Returns a note for each node that denied permission.
@@ -153,11 +153,13 @@ async def _notify_nodes(ask: Ask, manifest: Manifest, max_age_s: float) -> list[
     return refusals
 
 
-async def _store(folder: Path, taken: Taken, store: Store, on_progress: OnProgress) -> Taken:
+async def _store(
+    folder: Path, taken: SavedBackup, store: ObjectStore, on_progress: OnProgress
+) -> SavedBackup:
     """Stores the backup unless it is stored already, and returns it updated. Raises CtlError."""
     if taken.record.stored or taken.record.failure:
         return taken
-    on_progress(Transfer(f"storing {taken.name}", 0, None, 0, 0.0))
+    on_progress(TransferProgress(f"storing {taken.name}", 0, None, 0, 0.0))
     try:
         await store.put(folder / taken.name, taken.manifest)
     except CtlError as error:
@@ -167,7 +169,7 @@ async def _store(folder: Path, taken: Taken, store: Store, on_progress: OnProgre
     return stored
 
 
-async def _remove_old(series: Sequence[Taken], schedule: Schedule, added: Added) -> None:
+async def _remove_old(series: Sequence[SavedBackup], schedule: Schedule, added: ScheduleResult) -> None:
     """Raises CtlError.
 
     Interrupted removals come last. A failure there probably means that the file is gone, but that is believed

@@ -20,7 +20,7 @@ from pathlib import Path
 
 from ctl.backup.execute.files import read_manifest, sync_directory
 from ctl.backup.plan.backup import MANIFEST, BackupError
-from ctl.backup.plan.series import RECORD, Record, Taken
+from ctl.backup.plan.series import RECORD, BackupStatus, SavedBackup
 from ctl.errors import CtlError, UsageError
 
 LOCK = ".lock"
@@ -57,7 +57,7 @@ def is_folder_of_backups(path: Path) -> bool:
     return path.is_dir() and not (path / MANIFEST).exists() and any(read_all(path))
 
 
-def read_all(folder: Path) -> tuple[list[Taken], list[str]]:
+def read_all(folder: Path) -> tuple[list[SavedBackup], list[str]]:
     """The folder's backups sorted by name, and an error message for each damaged one. Raises CtlError."""
     found, wrong = [], []
     try:
@@ -68,19 +68,19 @@ def read_all(folder: Path) -> tuple[list[Taken], list[str]]:
         if not (folder / name / MANIFEST).exists():
             continue
         try:
-            found.append(Taken(name, read_manifest(folder / name), read_record(folder / name)))
+            found.append(SavedBackup(name, read_manifest(folder / name), read_record(folder / name)))
         except BackupError as error:
             wrong.append(f"{name}: {error.text}")
     return found, wrong
 
 
-def read_record(directory: Path) -> Record:
+def read_record(directory: Path) -> BackupStatus:
     """Whether the backup was stored and tested; without a record it was neither. Raises BackupError."""
     try:
         fields = json.loads((directory / RECORD).read_bytes())
-        return Record(*(kind(fields[name]) for name, kind in _FIELDS.items()))
+        return BackupStatus(*(kind(fields[name]) for name, kind in _FIELDS.items()))
     except FileNotFoundError:
-        return Record()
+        return BackupStatus()
     except OSError as error:
         raise BackupError(f"cannot read {directory / RECORD}: {error.strerror}") from error
     except (ValueError, KeyError, TypeError) as error:
@@ -90,7 +90,7 @@ def read_record(directory: Path) -> Record:
 _FIELDS = {"stored": bool, "tested_at": str, "failure": str}
 
 
-def write_record(directory: Path, record: Record) -> None:
+def write_record(directory: Path, record: BackupStatus) -> None:
     """Writes the record atomically. Raises CtlError."""
     temporary = directory / f".{RECORD}.{secrets.token_hex(4)}"
     try:
@@ -106,12 +106,12 @@ def write_record(directory: Path, record: Record) -> None:
         raise CtlError(f"cannot write {directory / RECORD}: {reason}", "The backup itself exists.") from error
 
 
-def is_here(folder: Path, taken: Taken) -> bool:
+def is_here(folder: Path, taken: SavedBackup) -> bool:
     """Whether the backup's files are in the folder, not only in a store."""
     return all((folder / taken.name / shard.file).exists() for shard in taken.manifest.shards)
 
 
-def drop_files(folder: Path, taken: Taken) -> None:
+def drop_files(folder: Path, taken: SavedBackup) -> None:
     """Deletes all of the backup's files except the manifest and the record. Raises CtlError."""
     for shard in taken.manifest.shards:
         path = folder / taken.name / shard.file

@@ -27,7 +27,7 @@ FILE_TIMEOUT_S = 3600.0
 
 
 @dataclass(frozen=True, slots=True)
-class Store:
+class ObjectStore:
     """The commands; an empty one was not given. `timeout_s` is for each file."""
 
     store: str = ""

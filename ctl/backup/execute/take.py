@@ -21,16 +21,16 @@ from typing import TypeVar
 
 import trio
 
-from ctl.backup.execute.files import Growing, new_directory
+from ctl.backup.execute.files import ChecksummedFile, new_directory
 from ctl.backup.plan.backup import (
     KEPT_SETTINGS,
     UNSHARDED,
     Manifest,
-    Ownership,
-    Shard,
-    Source,
-    Tally,
-    Transfer,
+    OwnedKeyFilter,
+    ShardCounts,
+    ShardFile,
+    ShardSource,
+    TransferProgress,
     changed,
     choose_sources,
     cluster_of,
@@ -41,7 +41,7 @@ from ctl.errors import CtlError
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import gather
 from ctl.execute.rdb import READ_BYTES, Cutter, Entry, Library
-from ctl.execute.replication_link import Link, naming, open_link
+from ctl.execute.replication_link import ReplicationLink, link_errors, open_link
 from ctl.execute.settings import current_settings
 from ctl.execute.users import shared_users
 from ctl.inspection import user_digest
@@ -56,10 +56,10 @@ NOTHING_KEPT = "Nothing was kept. Try again when the node answers, or with --fro
 
 
 @dataclass
-class Meter:
+class TransferMeter:
     """Counts the data received from all nodes and reports it at most ten times a second."""
 
-    on_progress: Callable[[Transfer], None]
+    on_progress: Callable[[TransferProgress], None]
     title: str
     size_total: int | None = None
     size_bytes: int = 0
@@ -76,7 +76,9 @@ class Meter:
             self._shown = now
             elapsed_s = now - self.started
             self.on_progress(
-                Transfer(self.title, self.size_bytes, self.size_total, self.keys, elapsed_s, self.keys_total)
+                TransferProgress(
+                    self.title, self.size_bytes, self.size_total, self.keys, elapsed_s, self.keys_total
+                )
             )
 
     async def in_thread(self, read: Callable[[Callable[[int], None]], Read]) -> Read:
@@ -92,7 +94,7 @@ class Meter:
 
 
 @dataclass(frozen=True, slots=True)
-class Ask:
+class BackupRequest:
     """A request for a backup: of which cluster, and into which directory. `number` goes into the manifest."""
 
     seeds: tuple[Address, ...]
@@ -103,20 +105,23 @@ class Ask:
     number: int = 0
 
 
-async def plan_backup(ask: Ask) -> tuple[Source, ...]:
+async def plan_backup(ask: BackupRequest) -> tuple[ShardSource, ...]:
     """The node that would supply each shard's snapshot. Raises CtlError."""
     async with Fleet(ask.credentials) as fleet:
         return choose_sources(await gather(fleet, ask.seeds), replicas=ask.from_replicas)
 
 
-async def take_backup(ask: Ask, on_progress: Callable[[Transfer], None]) -> Manifest:
+async def take_backup(ask: BackupRequest, on_progress: Callable[[TransferProgress], None]) -> Manifest:
     """Creates the backup directory. Raises CtlError, and then leaves nothing on disk."""
     with new_directory(ask.directory) as (temporary, commit):
         return await _take(ask, temporary, commit, on_progress)
 
 
 async def _take(
-    ask: Ask, temporary: Path, commit: Callable[[Manifest], None], on_progress: Callable[[Transfer], None]
+    ask: BackupRequest,
+    temporary: Path,
+    commit: Callable[[Manifest], None],
+    on_progress: Callable[[TransferProgress], None],
 ) -> Manifest:
     started_ms, started = round(time.time() * 1000), trio.current_time()
     async with Fleet(ask.credentials) as fleet:
@@ -124,7 +129,7 @@ async def _take(
         sources = choose_sources(before, replicas=ask.from_replicas)
         settings, unreported = await _settings(fleet, before)
         users = await shared_users(fleet, [view.address for view in before.views])
-        meter = Meter(on_progress, "waiting for snapshots")
+        meter = TransferMeter(on_progress, "waiting for snapshots")
         async with AsyncExitStack() as stack:
             takers = await _open_all(fleet, sources, ask.timeout_s, stack)
             cuts = [taker.cut_at for taker in takers]
@@ -166,45 +171,45 @@ async def _settings(
 
 
 async def _open_all(
-    fleet: Fleet, sources: tuple[Source, ...], timeout_s: float, stack: AsyncExitStack
-) -> list[Taker]:
+    fleet: Fleet, sources: tuple[ShardSource, ...], timeout_s: float, stack: AsyncExitStack
+) -> list[ShardWriter]:
     """Asks all sources at once, so that their snapshots are as close in time as possible."""
-    takers: dict[int, Taker] = {}
+    takers: dict[int, ShardWriter] = {}
 
-    async def ask(number: int, source: Source) -> None:
+    async def ask(number: int, source: ShardSource) -> None:
         version = replica_version(source.giver.server)  # to get its native format
-        with naming(source.address, NOTHING_KEPT):
+        with link_errors(source.address, NOTHING_KEPT):
             link = await open_link(fleet, source.address, timeout_s=timeout_s, version=version)
         stack.push_async_callback(link.aclose)
-        takers[number] = Taker(source, link, number, trio.current_time())
+        takers[number] = ShardWriter(source, link, number, trio.current_time())
 
     await concurrently(partial(ask, number, source) for number, source in enumerate(sources))
     return [takers[number] for number in range(len(sources))]
 
 
-class Taker:
+class ShardWriter:
     """Writes one shard's snapshot into its file, and counts what is in it."""
 
-    def __init__(self, source: Source, link: Link, number: int, cut_at: float) -> None:
+    def __init__(self, source: ShardSource, link: ReplicationLink, number: int, cut_at: float) -> None:
         self.source = source
         self.cut_at = cut_at
-        self.tally = Tally()
+        self.tally = ShardCounts()
         self.libraries: set[bytes] = set()
         self._link = link
         self._file = f"shard-{number:02d}.rdb"
         self._cutter = Cutter(payloads=False)
         self._slots: SlotSet = source.primary.line.slots
         self._has_unsharded = bool(source.giver.view and source.giver.view.unsharded)
-        self._owned = Ownership(self._slots, has_unsharded=self._has_unsharded)
+        self._owned = OwnedKeyFilter(self._slots, has_unsharded=self._has_unsharded)
         self._size_bytes = 0
         self._sha256 = ""
 
-    async def take(self, directory: Path, meter: Meter) -> None:
+    async def take(self, directory: Path, meter: TransferMeter) -> None:
         """Raises CtlError."""
         address = self.source.address
-        file = Growing(directory / self._file)
+        file = ChecksummedFile(directory / self._file)
         try:
-            with naming(address, NOTHING_KEPT):
+            with link_errors(address, NOTHING_KEPT):
                 await self._link.begin()
                 if self._link.size_bytes is not None:
                     meter.size_total = (meter.size_total or 0) + self._link.size_bytes
@@ -223,7 +228,7 @@ class Taker:
             file.abandon()
         await self._link.aclose()
 
-    async def _put(self, file: Growing, data: bytes, meter: Meter) -> None:
+    async def _put(self, file: ChecksummedFile, data: bytes, meter: TransferMeter) -> None:
         def work() -> int:
             file.write(data)
             return self._count(data)
@@ -246,12 +251,12 @@ class Taker:
         tally.keys += count
         return count
 
-    def shard(self, settings: dict[str, dict[str, str]]) -> Shard:
+    def shard(self, settings: dict[str, dict[str, str]]) -> ShardFile:
         giver, tally = self.source.giver, self.tally
         info = giver.view.info if giver.view else {}
         server = info.get("server_name", "redis")
         version = info.get(f"{server}_version") or info.get("redis_version", "")
-        return Shard(
+        return ShardFile(
             file=self._file,
             primary=self.source.primary.node_id,
             slots=slots_text(self._slots),
@@ -274,7 +279,7 @@ class Taker:
         )
 
 
-def _notes(snapshot: ClusterSnapshot, takers: list[Taker]) -> list[str]:
+def _notes(snapshot: ClusterSnapshot, takers: list[ShardWriter]) -> list[str]:
     notes = []
     if len({frozenset(taker.libraries) for taker in takers}) > 1:
         notes.append("Primaries have different functions; all of them are kept, in the shards' files.")

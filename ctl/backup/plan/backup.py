@@ -16,7 +16,7 @@ from dataclasses import asdict, dataclass, field
 from typing import Any, TypeAlias
 
 from ctl.errors import CtlError
-from ctl.plan.steps import PlanError, SilentError
+from ctl.plan.steps import NoAnswerError, PlanError
 from ctl.snapshot import Address, ClusterSnapshot, Member
 from ctl.text import slots_named
 from gossip.slots import SLOT_COUNT, SlotSet, slot_in
@@ -44,7 +44,7 @@ class BackupError(CtlError):
 
 
 @dataclass(frozen=True, slots=True)
-class Shard:
+class ShardFile:
     """One file: the shard of `primary`, read from node `source` at replication offset `offset`."""
 
     file: str
@@ -76,8 +76,8 @@ class Shard:
         return self.settings.get(UNSHARDED) == "yes"
 
     @property
-    def ownership(self) -> Ownership:
-        return Ownership(self.slot_set, has_unsharded=self.has_unsharded)
+    def ownership(self) -> OwnedKeyFilter:
+        return OwnedKeyFilter(self.slot_set, has_unsharded=self.has_unsharded)
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +87,7 @@ class Manifest:
     `nodes` are the ids of all members. `number` is the backup's sequence number in a series, and 0 outside
     of one.
 
-    Older versions ignore unknown fields in the manifest, but not in a `Shard`.
+    Older versions ignore unknown fields in the manifest, but not in a `ShardFile`.
     """
 
     made_at: str
@@ -96,7 +96,7 @@ class Manifest:
     took_ms: int
     cluster: str
     current_epoch: int
-    shards: tuple[Shard, ...]
+    shards: tuple[ShardFile, ...]
     notes: tuple[str, ...] = ()
     users: dict[str, str] = field(default_factory=dict)
     nodes: tuple[str, ...] = ()
@@ -113,7 +113,7 @@ class Manifest:
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class ShardSource:
     """`giver` is the node that provides the snapshot of `primary`'s shard."""
 
     primary: Member
@@ -126,7 +126,7 @@ class Source:
 
 
 @dataclass(frozen=True, slots=True)
-class Transfer:
+class TransferProgress:
     """The progress of a transfer in either direction; `size_total` is None if unknown."""
 
     title: str
@@ -138,7 +138,7 @@ class Transfer:
 
 
 @dataclass
-class Tally:
+class ShardCounts:
     """The counts collected for one file while it is received."""
 
     keys: int = 0
@@ -148,7 +148,7 @@ class Tally:
     databases: dict[str, int] = field(default_factory=dict)
 
 
-def choose_sources(snapshot: ClusterSnapshot, *, replicas: bool) -> tuple[Source, ...]:
+def choose_sources(snapshot: ClusterSnapshot, *, replicas: bool) -> tuple[ShardSource, ...]:
     """Picks each shard's source: its primary, or with `replicas` its most advanced replica whose link is up.
 
     Raises PlanError if slots are open or have no owner, or if a shard has no usable source.
@@ -174,11 +174,11 @@ def choose_sources(snapshot: ClusterSnapshot, *, replicas: bool) -> tuple[Source
                 )
         assert giver is not None
         if not giver.reachable:
-            raise SilentError(
+            raise NoAnswerError(
                 f"{giver.name} does not answer: {giver.reason}",
                 "Its slots would be missing. --from-replicas takes the data from replicas.",
             )
-        sources.append(Source(primary, giver))
+        sources.append(ShardSource(primary, giver))
     return tuple(sources)
 
 
@@ -220,7 +220,7 @@ def slots_of(text: str) -> SlotSet:
     return SlotSet.from_ranges([(int(first), int(last or first)) for first, _, last in pairs])
 
 
-class Ownership:
+class OwnedKeyFilter:
     """Which keys of a node's snapshot are in its own `slots`."""
 
     def __init__(self, slots: SlotSet, *, has_unsharded: bool) -> None:
@@ -233,7 +233,7 @@ class Ownership:
         return bool(self._table[slot_in(db, key, has_unsharded=self._has_unsharded)])
 
 
-def format_of(shards: Iterable[Shard]) -> int:
+def format_of(shards: Iterable[ShardFile]) -> int:
     """The oldest format that can describe these shards."""
     is_needed = any(shard.has_unsharded and shard.databases.keys() - {"0"} for shard in shards)
     return UNSHARDED_FORMAT if is_needed else FORMAT
@@ -283,7 +283,7 @@ def from_json(text: str) -> Manifest:
     names = Manifest.__dataclass_fields__
     known = {name: value for name, value in document.items() if name in names}
     try:
-        shards = tuple(Shard(**shard) for shard in document["shards"])
+        shards = tuple(ShardFile(**shard) for shard in document["shards"])
         for shard in shards:
             if "/" in shard.file or shard.file in ("", ".", "..") or not shard.slot_set:
                 raise ValueError(f"shard {shard.file!r}")

@@ -13,10 +13,10 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from ctl.backup.plan.backup import Manifest
-from ctl.backup.plan.selection import Selection
+from ctl.backup.plan.selection import KeySelection
 from ctl.inspection import user_digest
 from ctl.plan.findings.finding import count
-from ctl.plan.steps import PlanError, SilentError
+from ctl.plan.steps import NoAnswerError, PlanError
 from ctl.plan.users import Users
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import slots_named
@@ -27,10 +27,10 @@ CHOOSE_DATABASE = "Choose one with --db N. The others are left out."
 
 
 @dataclass(frozen=True, slots=True)
-class Databases:
+class DatabaseMap:
     """Maps the selected databases of a source to the cluster's, of which there are `count`."""
 
-    selection: Selection
+    selection: KeySelection
     count: int = 1
 
     def goal(self, db: int) -> int | None:
@@ -47,7 +47,7 @@ class Databases:
 
 
 @dataclass(frozen=True, slots=True)
-class Restore:
+class RestorePlan:
     """The plan as shown to the user: a title, what will be done, and the risks."""
 
     title: str
@@ -56,7 +56,7 @@ class Restore:
 
 
 @dataclass
-class Outcome:
+class RestoreResult:
     """What was done; counts are of keys.
 
     `conflicts` holds the first keys that exist on both sides. `refused` says why the cluster rejected other
@@ -102,7 +102,7 @@ class Outcome:
 
     def start_over(self) -> None:
         """Forgets what a live import has done so far, since a full sync does it again."""
-        vars(self).update(vars(Outcome(users=self.users, resyncs=self.resyncs + 1)))
+        vars(self).update(vars(RestoreResult(users=self.users, resyncs=self.resyncs + 1)))
 
     def forget_refusal(self, db: int, key: bytes) -> None:
         if (db, key) in self.refused_in:
@@ -121,8 +121,8 @@ class Outcome:
 
 
 def plan_restore(
-    manifest: Manifest, snapshot: ClusterSnapshot, existing: Existing, own_keys: int, databases: Databases
-) -> Restore:
+    manifest: Manifest, snapshot: ClusterSnapshot, existing: Existing, own_keys: int, databases: DatabaseMap
+) -> RestorePlan:
     """Raises PlanError if the cluster cannot take the backup. `own_keys` counts ctl's own keys there."""
     check_databases({int(db) for shard in manifest.shards for db in shard.databases}, databases)
     keys = check_target(snapshot, existing, own_keys)
@@ -133,7 +133,7 @@ def plan_restore(
         f"{count(len(manifest.shards), 'shard')}, taken {manifest.made_at}",
         f"into {count(len(targets), 'primary')}: {', '.join(member.name for member in targets)}",
     )
-    return Restore("restore a backup", lines, tuple(risks))
+    return RestorePlan("restore a backup", lines, tuple(risks))
 
 
 def absent_users(manifest: Manifest, there: Users) -> Sequence[str]:
@@ -145,7 +145,7 @@ def absent_users(manifest: Manifest, there: Users) -> Sequence[str]:
     return [f"Backups do not contain ACL users. These are missing or different here: {', '.join(absent)}."]
 
 
-def check_databases(filled: set[int], databases: Databases) -> None:
+def check_databases(filled: set[int], databases: DatabaseMap) -> None:
     """Raises PlanError unless the cluster has all the databases in `filled`."""
     if others := sorted(db for db in filled if databases.goal(db) is None):
         raise PlanError(
@@ -162,7 +162,7 @@ def check_target(snapshot: ClusterSnapshot, existing: Existing, own_keys: int) -
         )
     for member in snapshot.primaries:
         if member.line.slots and not member.healthy:
-            raise SilentError(
+            raise NoAnswerError(
                 f"{member.name} does not answer: {member.reason or 'it is marked as failed'}",
                 "Every primary is needed. Start it again; `ctl cluster check` says what else helps.",
             )

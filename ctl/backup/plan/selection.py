@@ -11,7 +11,7 @@ from node.engine.core.glob import glob_matches
 
 
 @dataclass(frozen=True, slots=True)
-class Selection:
+class KeySelection:
     """Selects the keys that match one of `patterns` (any key, if there is none) and none of `excluded`.
 
     `databases` pairs each selected database of the source with the cluster's. Without pairs, every database
@@ -50,7 +50,7 @@ class Selection:
         return " ".join([*options, *(f"--db {source}:{target}" for source, target in self.databases)])
 
 
-EVERYTHING = Selection()
+EVERYTHING = KeySelection()
 
 
 def _any_matches(patterns: Iterable[bytes], key: bytes) -> bool:

@@ -28,7 +28,7 @@ DAY_S = 86_400.0
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
+class BackupStatus:
     """`stored`: a command has copied the files to a store, so the local files are eventually removed.
     `tested_at`: the time of the test restore. `failure` says what went wrong; empty if nothing did.
     """
@@ -43,16 +43,16 @@ class Record:
 
 
 @dataclass(frozen=True, slots=True)
-class Taken:
+class SavedBackup:
     """A complete backup in a folder."""
 
     name: str
     manifest: Manifest
-    record: Record = Record()
+    record: BackupStatus = BackupStatus()
 
 
 @dataclass(frozen=True, slots=True)
-class Keep:
+class Retention:
     """How many backups to keep: the last ones, and one for each of the last days, weeks and months. If all
     are zero, every backup is kept.
     """
@@ -67,7 +67,7 @@ class Keep:
 
 
 @dataclass
-class Added:
+class ScheduleResult:
     """The result of one run. `kept` counts the cluster's remaining backups; `removed` names deleted ones."""
 
     name: str
@@ -87,13 +87,13 @@ def name_at(started_ms: int, there: Iterable[str]) -> str:
     return numbered
 
 
-def next_number(backups: Iterable[Taken]) -> int:
+def next_number(backups: Iterable[SavedBackup]) -> int:
     return 1 + max((each.manifest.number for each in backups), default=0)
 
 
-def series_of(backups: Iterable[Taken], nodes: Iterable[str]) -> list[Taken]:
+def series_of(backups: Iterable[SavedBackup], nodes: Iterable[str]) -> list[SavedBackup]:
     """The series of backups that belongs to the cluster of these nodes, latest first."""
-    series: list[Taken] = []
+    series: list[SavedBackup] = []
     known = set(nodes)
     for each in sorted(backups, key=lambda taken: taken.manifest.number, reverse=True):
         theirs = set(each.manifest.nodes)
@@ -103,7 +103,7 @@ def series_of(backups: Iterable[Taken], nodes: Iterable[str]) -> list[Taken]:
     return series
 
 
-def outdated(series: Sequence[Taken], keep: Keep) -> list[Taken]:
+def outdated(series: Sequence[SavedBackup], keep: Retention) -> list[SavedBackup]:
     """The backups that may be removed, oldest first; `series` is latest first. The latest backup and the
     latest that passed its test are always kept. A backup that failed its test does not count towards `keep`.
     """
@@ -117,13 +117,15 @@ def outdated(series: Sequence[Taken], keep: Keep) -> list[Taken]:
     return [each for each in reversed(series) if each.name not in kept]
 
 
-def latest_good(backups: Iterable[Taken]) -> Taken | None:
+def latest_good(backups: Iterable[SavedBackup]) -> SavedBackup | None:
     """The backup that a restore from the folder uses: the latest whose test has not failed."""
     good = (each for each in backups if not each.record.failure)
     return max(good, key=lambda each: (each.manifest.number, each.manifest.started_ms), default=None)
 
 
-def _latest_of_each(series: Sequence[Taken], count: int, period_of: Callable[[Taken], str]) -> set[str]:
+def _latest_of_each(
+    series: Sequence[SavedBackup], count: int, period_of: Callable[[SavedBackup], str]
+) -> set[str]:
     """The names of the latest backups of the last `count` periods that have any."""
     latest: dict[str, str] = {}
     for each in series:
@@ -131,17 +133,17 @@ def _latest_of_each(series: Sequence[Taken], count: int, period_of: Callable[[Ta
     return set(list(latest.values())[:count])
 
 
-def _time(taken: Taken) -> datetime:
+def _time(taken: SavedBackup) -> datetime:
     return datetime.fromtimestamp(taken.manifest.started_ms / 1000, UTC)
 
 
-def _day(taken: Taken) -> str:
+def _day(taken: SavedBackup) -> str:
     return f"{_time(taken):%Y-%m-%d}"
 
 
-def _week(taken: Taken) -> str:
+def _week(taken: SavedBackup) -> str:
     return f"{_time(taken):%G-%V}"
 
 
-def _month(taken: Taken) -> str:
+def _month(taken: SavedBackup) -> str:
     return f"{_time(taken):%Y-%m}"

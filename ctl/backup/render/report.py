@@ -11,9 +11,9 @@ from pathlib import Path
 from rich.console import Console
 from rich.text import Text
 
-from ctl.backup.plan.backup import Manifest, Shard, Source, Transfer, slots_text, to_json
-from ctl.backup.plan.restore import CONFLICTS_KEPT, Outcome, Restore
-from ctl.backup.plan.series import Added, Taken
+from ctl.backup.plan.backup import Manifest, ShardFile, ShardSource, TransferProgress, slots_text, to_json
+from ctl.backup.plan.restore import CONFLICTS_KEPT, RestorePlan, RestoreResult
+from ctl.backup.plan.series import SavedBackup, ScheduleResult
 from ctl.render.cluster import print_fitting
 from ctl.render.console import stderr
 from ctl.render.formatting import duration, memory, plural, rate
@@ -27,7 +27,7 @@ SHOWN_CONFLICTS = 10
 
 
 @contextmanager
-def transfer_progress(*, quiet: bool) -> Iterator[Callable[[Transfer], None]]:
+def transfer_progress(*, quiet: bool) -> Iterator[Callable[[TransferProgress], None]]:
     """One updating line on a terminal; nothing otherwise."""
     console = stderr()
     if quiet or not console.is_terminal:
@@ -37,7 +37,7 @@ def transfer_progress(*, quiet: bool) -> Iterator[Callable[[Transfer], None]]:
         yield lambda event: status.update(Text(transfer_line(event), style="default"))
 
 
-def transfer_line(event: Transfer) -> str:
+def transfer_line(event: TransferProgress) -> str:
     """`━━━━━━────  3 shards · 88.0M of 210M · 41.0 MB/s · 402,112 keys · 3 s left`."""
     parts = [event.title]
     done = event.size_bytes
@@ -61,7 +61,7 @@ def transfer_line(event: Transfer) -> str:
     return line + " · ".join(parts)
 
 
-def print_sources(console: Console, sources: tuple[Source, ...], directory: Path) -> None:
+def print_sources(console: Console, sources: tuple[ShardSource, ...], directory: Path) -> None:
     """Prints which node would provide which slots."""
     console.print(Text(f"back up {plural(len(sources), 'shard')} to {directory}", style="bold"))
     for source in sources:
@@ -96,7 +96,7 @@ def print_manifest(console: Console, manifest: Manifest, directory: Path) -> Non
         warn(console, note)
 
 
-def _shard_line(shard: Shard) -> str:
+def _shard_line(shard: ShardFile) -> str:
     functions = f", {plural(shard.functions, 'function library')}" if shard.functions else ""
     return (
         f"{shard.file}  {memory(shard.size_bytes)}  {plural(shard.keys, 'key')}{functions}"
@@ -109,7 +109,7 @@ def tested_line(compared: int) -> str:
     return f"test restore: {plural(compared, 'key')} identical"
 
 
-def print_added(console: Console, added: Added, folder: Path) -> None:
+def print_added(console: Console, added: ScheduleResult, folder: Path) -> None:
     print_manifest(console, added.manifest, folder / added.name)
     if added.compared is not None:
         console.print(tested_line(added.compared))
@@ -120,7 +120,7 @@ def print_added(console: Console, added: Added, folder: Path) -> None:
         warn(console, note)
 
 
-def added_document(added: Added, folder: Path) -> dict[str, Json]:
+def added_document(added: ScheduleResult, folder: Path) -> dict[str, Json]:
     return {
         "done": True,
         "name": added.name,
@@ -132,7 +132,9 @@ def added_document(added: Added, folder: Path) -> dict[str, Json]:
     }
 
 
-def print_series(console: Console, backups: Sequence[Taken], wrong: Sequence[str], now_s: float) -> None:
+def print_series(
+    console: Console, backups: Sequence[SavedBackup], wrong: Sequence[str], now_s: float
+) -> None:
     """One line per backup, the latest last."""
     rows = [
         [
@@ -150,14 +152,14 @@ def print_series(console: Console, backups: Sequence[Taken], wrong: Sequence[str
         warn(console, each)
 
 
-def state_of_backup(taken: Taken) -> str:
+def state_of_backup(taken: SavedBackup) -> str:
     """`complete`, `tested`, or the failure; and whether the backup's files are in a store."""
     record = taken.record
     status = f"damaged: {record.failure}" if record.failure else "tested" if record.tested_at else "complete"
     return f"{status}, in the store" if record.stored else status
 
 
-def series_document(backups: Sequence[Taken], wrong: Sequence[str]) -> dict[str, Json]:
+def series_document(backups: Sequence[SavedBackup], wrong: Sequence[str]) -> dict[str, Json]:
     return {
         "backups": [
             {
@@ -178,7 +180,7 @@ def manifest_document(manifest: Manifest, directory: Path) -> dict[str, Json]:
     return {"directory": str(directory), **to_json(manifest)}
 
 
-def sources_document(sources: tuple[Source, ...], directory: Path) -> dict[str, Json]:
+def sources_document(sources: tuple[ShardSource, ...], directory: Path) -> dict[str, Json]:
     return {
         "directory": str(directory),
         "done": False,
@@ -195,7 +197,7 @@ def sources_document(sources: tuple[Source, ...], directory: Path) -> dict[str, 
     }
 
 
-def print_restore(console: Console, plan: Restore) -> None:
+def print_restore(console: Console, plan: RestorePlan) -> None:
     console.print(Text(plan.title, style="bold"))
     for line in plan.lines:
         console.print(f"  {line}")
@@ -203,11 +205,11 @@ def print_restore(console: Console, plan: Restore) -> None:
         warn(console, risk)
 
 
-def restore_document(plan: Restore) -> dict[str, Json]:
+def restore_document(plan: RestorePlan) -> dict[str, Json]:
     return {"title": plan.title, "plan": list(plan.lines), "risks": list(plan.risks), "done": False}
 
 
-def outcome_document(outcome: Outcome) -> dict[str, Json]:
+def outcome_document(outcome: RestoreResult) -> dict[str, Json]:
     return {
         "done": True,
         "keys": outcome.restored,
@@ -238,7 +240,7 @@ def outcome_document(outcome: Outcome) -> dict[str, Json]:
     }
 
 
-def print_outcome(console: Console, outcome: Outcome) -> None:
+def print_outcome(console: Console, outcome: RestoreResult) -> None:
     took_s = max(outcome.took_ms, 1) / 1000
     phrases = [f"{plural(outcome.restored, 'key')} written"]
     if outcome.size_bytes:
@@ -268,7 +270,7 @@ def print_outcome(console: Console, outcome: Outcome) -> None:
         warn(console, note)
 
 
-def left_out_lines(outcome: Outcome) -> list[str]:
+def left_out_lines(outcome: RestoreResult) -> list[str]:
     """Lists what was not written: keys that exist on both sides, then rejected keys and libraries with the
     reason. Only the first few of each are named.
     """
@@ -286,7 +288,7 @@ def left_out_lines(outcome: Outcome) -> list[str]:
     return lines
 
 
-def left_out(outcome: Outcome) -> tuple[str, str]:
+def left_out(outcome: RestoreResult) -> tuple[str, str]:
     """A one-line summary of `left_out_lines`, and a hint."""
     parts, hints = [], []
     if count := outcome.conflict_count:

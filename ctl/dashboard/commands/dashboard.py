@@ -19,7 +19,7 @@ import trio
 from ctl.commands.addresses import LOOPBACK
 from ctl.commands.common import (
     Addresses,
-    Target,
+    ClusterTarget,
     Verb,
     addresses_argument,
     json_option,
@@ -27,11 +27,11 @@ from ctl.commands.common import (
     target,
     target_options,
 )
-from ctl.dashboard.commands.routes import Site
+from ctl.dashboard.commands.routes import DashboardRoutes
 from ctl.dashboard.execute.access import USER, AccessControl, is_this_machine
-from ctl.dashboard.execute.changes import Changer, environment_of
-from ctl.dashboard.execute.details import CloserLooks
-from ctl.dashboard.execute.observer import Observer
+from ctl.dashboard.execute.changes import ChangeLauncher, environment_of
+from ctl.dashboard.execute.details import DetailsCollector
+from ctl.dashboard.execute.observer import ClusterObserver
 from ctl.errors import CtlError, UsageError
 from ctl.execute.tls import tls_server
 from ctl.render.console import say
@@ -100,7 +100,7 @@ def command(
         )
     if page_password and tls is None:
         raise UsageError("a password needs TLS, or others can read it", "Add --page-cert and --page-key.")
-    show = Show(where, host, port, interval, allow_changes, tls, page_password, as_json, not no_browser)
+    show = Dashboard(where, host, port, interval, allow_changes, tls, page_password, as_json, not no_browser)
     with suppress(KeyboardInterrupt):
         run(show.run)
 
@@ -112,10 +112,10 @@ def _tls(certificate: str | None, key: str | None) -> ssl.SSLContext | None:
 
 
 @dataclass(frozen=True, slots=True)
-class Show:
+class Dashboard:
     """One run of the dashboard."""
 
-    where: Target
+    where: ClusterTarget
     host: str
     port: int
     interval_s: float
@@ -131,12 +131,16 @@ class Show:
         sampler = Sampler(where.credentials, where.seeds, interval_s=self.interval_s, times=True)
         with TemporaryDirectory(prefix="shoal-dashboard-") as directory:
             async with where.fleet() as fleet, aclosing(sampler), trio.open_nursery() as nursery:
-                observer = Observer(sampler.sample, CloserLooks(fleet).look, where.local, self.interval_s)
+                observer = ClusterObserver(
+                    sampler.sample, DetailsCollector(fleet).look, where.local, self.interval_s
+                )
                 await observer.first()
                 access = AccessControl(self.password, self.tls is not None)
                 environment = environment_of(where.credentials, where.seeds, where.local)
-                changer = Changer(environment, nursery, Path(directory)) if self.allow_changes else None
-                site = Site(access, observer, changer, self.interval_s)
+                changer = (
+                    ChangeLauncher(environment, nursery, Path(directory)) if self.allow_changes else None
+                )
+                site = DashboardRoutes(access, observer, changer, self.interval_s)
                 listeners = await _listen(self.host, self.port)
                 nursery.start_soon(partial(serve, listeners, site.answer, tls=self.tls))
                 nursery.start_soon(observer.run)

@@ -8,8 +8,8 @@ from importlib.resources import files
 
 from ctl.dashboard import render as dashboard
 from ctl.dashboard.execute.access import HEADERS, AccessControl, text
-from ctl.dashboard.execute.changes import Changer
-from ctl.dashboard.execute.observer import Observer
+from ctl.dashboard.execute.changes import ChangeLauncher
+from ctl.dashboard.execute.observer import ClusterObserver
 from ctl.dashboard.render import event
 from ctl.errors import CtlError, UsageError
 from ctl.render.json_output import Json
@@ -26,11 +26,15 @@ FIRST = "index.html"
 CHANGES = "changes/"
 
 
-class Site:
+class DashboardRoutes:
     """Answers the requests that `access` admits. Without a `changer` the site is read-only."""
 
     def __init__(
-        self, access: AccessControl, observer: Observer, changer: Changer | None, interval_s: float
+        self,
+        access: AccessControl,
+        observer: ClusterObserver,
+        changer: ChangeLauncher | None,
+        interval_s: float,
     ) -> None:
         self._access = access
         self._observer = observer

@@ -42,7 +42,7 @@ VERBS: Mapping[str, Mapping[str, Form]] = {
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class CommandResult:
     """How the last command ended. `document` is what it printed with --json."""
 
     command: str
@@ -94,7 +94,7 @@ def environment_of(
     return {**others, **{name: value for name, value in ours.items() if value}}
 
 
-class Changer:
+class ChangeLauncher:
     """Runs one command at a time. `running` is the verb in progress, `stopping` says that it was asked to
     stop, and `outcome` is how the last one ended.
     """
@@ -109,9 +109,9 @@ class Changer:
         self._planned = 0
         self.running: str | None = None
         self.stopping = False
-        self.outcome: Outcome | None = None
+        self.outcome: CommandResult | None = None
 
-    async def plan(self, verb: str, values: Mapping[str, str]) -> tuple[int, Outcome]:
+    async def plan(self, verb: str, values: Mapping[str, str]) -> tuple[int, CommandResult]:
         """A plan number for `run`, and the plan as --dry-run shows it. Raises CtlError."""
         args, typed = args_of(verb, values)
         async with self._planning:
@@ -162,7 +162,7 @@ class Changer:
         finally:
             self.running, self.stopping = None, False
 
-    async def _call(self, args: list[str], command_line: str, typed: str = "") -> Outcome:
+    async def _call(self, args: list[str], command_line: str, typed: str = "") -> CommandResult:
         """Runs ctl and waits for it to exit. If cancelled, interrupts the process and still waits."""
         process = await trio.lowlevel.open_process(
             [*CTL, *args],
@@ -183,7 +183,9 @@ class Changer:
             raise
         finally:
             self._process = None
-        return Outcome(f"ctl cluster {command_line}", process.returncode or 0, document_of(bytes(printed)))
+        return CommandResult(
+            f"ctl cluster {command_line}", process.returncode or 0, document_of(bytes(printed))
+        )
 
 
 async def _type(process: trio.Process, text: str) -> None:

@@ -34,7 +34,7 @@ TRACKED_SHARE = 10
 
 
 @dataclass(frozen=True)
-class Closer:
+class ClusterDetails:
     """The findings of one inspection. `moving`: a ctl on this machine was moving slots meanwhile."""
 
     examination: Examination
@@ -43,7 +43,7 @@ class Closer:
     moving: bool = False
 
 
-class CloserLooks:
+class DetailsCollector:
     """Keeps the previous load of each slot, to compute rates, and the last sample of keys."""
 
     def __init__(self, fleet: Fleet) -> None:
@@ -53,7 +53,7 @@ class CloserLooks:
         self._scan = MemoryScan()
         self._scan_due_s = -math.inf
 
-    async def look(self, snapshot: ClusterSnapshot) -> Closer | None:
+    async def look(self, snapshot: ClusterSnapshot) -> ClusterDetails | None:
         """Inspects the cluster of `snapshot`; None if that is not possible now."""
         addresses = [member.address for member in snapshot.members if member.address]
         try:
@@ -68,7 +68,7 @@ class CloserLooks:
         now_s = trio.current_time()
         busiest = busiest_slots(found, self._loads, loads, now_s - self._loaded_s)
         self._loads, self._loaded_s = loads, now_s
-        return Closer(found, busiest, costliest(tracked, LISTED))
+        return ClusterDetails(found, busiest, costliest(tracked, LISTED))
 
     async def _examine(self, inspected: Inspection) -> Examination:
         if trio.current_time() < self._scan_due_s:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from ctl.drill.plan.timeline import Mark, marks_of
+from ctl.drill.plan.timeline import TimelineEvent, marks_of
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.log_files import read_from, tail
 
@@ -12,15 +12,15 @@ LINES = 3000
 MARKS_KEPT = 2000
 
 
-class LogMarks:
+class LogEventReader:
     """All marks so far, with times of day in milliseconds."""
 
     def __init__(self, cluster: LocalCluster) -> None:
         self._cluster = cluster
         self._sizes: dict[int, int] = {}
-        self._marks: list[Mark] = []
+        self._marks: list[TimelineEvent] = []
 
-    def read(self, names: Mapping[str, str]) -> list[Mark]:
+    def read(self, names: Mapping[str, str]) -> list[TimelineEvent]:
         """`names` gives addresses by node id."""
         for node in self._cluster.nodes:
             self._marks += marks_of(self._lines(node), str(self._cluster.address(node)), names, 0.0)

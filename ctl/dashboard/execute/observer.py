@@ -1,6 +1,6 @@
 """Polls a cluster for the dashboard: one series of polls, however many people watch.
 
-A poll (`Look`) costs each node as much as `ctl cluster watch` does. A detailed inspection, with
+A poll (`PollResult`) costs each node as much as `ctl cluster watch` does. A detailed inspection, with
 configuration, users, keys per slot and sampled keys, runs periodically and soon after an event.
 """
 
@@ -13,10 +13,10 @@ from typing import TypeAlias
 
 import trio
 
-from ctl.dashboard.execute.details import Closer
-from ctl.dashboard.execute.log_events import LogMarks
-from ctl.dashboard.plan.change_progress import Progress, UnderWay
-from ctl.dashboard.plan.failovers import Takeover, takeovers
+from ctl.dashboard.execute.details import ClusterDetails
+from ctl.dashboard.execute.log_events import LogEventReader
+from ctl.dashboard.plan.change_progress import ChangeProgress, ProgressTracker
+from ctl.dashboard.plan.failovers import FailoverTimeline, takeovers
 from ctl.drill.plan.timeline import mark_of
 from ctl.errors import CtlError
 from ctl.execute.journal import at_work, journals_of, unfinished
@@ -24,8 +24,8 @@ from ctl.execute.local.cluster import LocalCluster
 from ctl.plan.findings.unfinished import begun
 from ctl.snapshot import ClusterSnapshot
 from ctl.watch.execute import every
-from ctl.watch.plan.events import Happening, Sample, events
-from ctl.watch.plan.metrics import Figures, figures
+from ctl.watch.plan.events import ClusterEvent, Sample, events
+from ctl.watch.plan.metrics import NodeMetrics, figures
 
 EVENTS_KEPT = 200
 FIGURES_KEPT = 300
@@ -36,23 +36,23 @@ FAILOVER_EVENTS = ("role", "state", "failed", "recovered")
 """Event kinds that may mean a new fail-over to report."""
 
 TakeSample: TypeAlias = Callable[[], Awaitable[Sample]]
-LookCloser: TypeAlias = Callable[[ClusterSnapshot], Awaitable[Closer | None]]
+LookCloser: TypeAlias = Callable[[ClusterSnapshot], Awaitable[ClusterDetails | None]]
 
 
 @dataclass(frozen=True)
-class Look:
+class PollResult:
     """One poll of the cluster, with the previous sample and the events in between."""
 
     number: int
     before: Sample | None
     now: Sample
-    happened: Sequence[Happening]
-    figures: Mapping[str, Figures]
-    under_way: Sequence[UnderWay]
+    happened: Sequence[ClusterEvent]
+    figures: Mapping[str, NodeMetrics]
+    under_way: Sequence[ChangeProgress]
     trouble: str
 
 
-class Observer:
+class ClusterObserver:
     """Call `first` before `run` or anything else. On an update, `closer` and `takeovers` are replaced, never
     modified in place.
     """
@@ -65,15 +65,15 @@ class Observer:
         self._look_closer = look_closer
         self._local = local
         self.startable = local.addresses if local else []
-        self._logs = LogMarks(local) if local else None
+        self._logs = LogEventReader(local) if local else None
         self._interval_s = interval_s
-        self._progress = Progress()
+        self._progress = ProgressTracker()
         self._looked = trio.Event()
         self._stirred = trio.Event()
-        self.events: deque[tuple[float, Happening]] = deque(maxlen=EVENTS_KEPT)
-        self.figures: deque[tuple[float, Mapping[str, Figures]]] = deque(maxlen=FIGURES_KEPT)
-        self.closer: Closer | None = None
-        self.takeovers: list[Takeover] = []
+        self.events: deque[tuple[float, ClusterEvent]] = deque(maxlen=EVENTS_KEPT)
+        self.figures: deque[tuple[float, Mapping[str, NodeMetrics]]] = deque(maxlen=FIGURES_KEPT)
+        self.closer: ClusterDetails | None = None
+        self.takeovers: list[FailoverTimeline] = []
 
     async def first(self) -> None:
         """Raises UnreachableError when no node answers."""
@@ -96,7 +96,7 @@ class Observer:
                 self._looked.set()
                 self._looked = trio.Event()
 
-    async def after(self, number: int) -> Look:
+    async def after(self, number: int) -> PollResult:
         """The latest poll, as soon as there is one newer than `number`."""
         while self.look.number <= number:
             await self._looked.wait()
@@ -115,7 +115,7 @@ class Observer:
             with trio.move_on_after(CLOSER_EVERY_S - CLOSER_AFTER_S):
                 await self._stirred.wait()
 
-    def _see(self, number: int, before: Sample | None, now: Sample) -> Look:
+    def _see(self, number: int, before: Sample | None, now: Sample) -> PollResult:
         happened = events(before, now) if before else []
         self.events.extend((now.at_s, each) for each in happened)
         members = now.snapshot.members
@@ -128,9 +128,9 @@ class Observer:
                 begun(each.change, now.snapshot.program, under_way=each.working) for each in under_way
             ),
         )
-        return Look(number, before, now, happened, found, under_way, trouble)
+        return PollResult(number, before, now, happened, found, under_way, trouble)
 
-    def _under_way(self, now: Sample) -> tuple[list[UnderWay], str]:
+    def _under_way(self, now: Sample) -> tuple[list[ChangeProgress], str]:
         """The unfinished changes in this machine's journals, and an error text if they cannot be read."""
         try:
             found = unfinished(journals_of(self._local), now.snapshot)

@@ -10,7 +10,7 @@ from gossip.slots import SlotSet
 
 
 @dataclass(frozen=True, slots=True)
-class UnderWay:
+class ChangeProgress:
     """An unfinished change: a ctl is `working` on it, or it was stopped. `slots_done` of its `slots` have
     moved. During a rollback, `slots` are those that had moved, and `slots_done` have moved back. `left_s` is
     estimated from the pace since the change was first seen.
@@ -24,7 +24,7 @@ class UnderWay:
     left_s: float | None
 
 
-class Progress:
+class ProgressTracker:
     """Remembers when each change was first seen, and how far it had got by then."""
 
     def __init__(self) -> None:
@@ -32,14 +32,14 @@ class Progress:
 
     def of(
         self, name: str, change: Change, snapshot: ClusterSnapshot, at_s: float, *, working: bool, back: bool
-    ) -> UnderWay:
+    ) -> ChangeProgress:
         """`name` identifies this run of `change`; `back` is set during a rollback."""
         total, moved = change.slot_count, slots_at_target(change, snapshot)
         since_s, had = self._first.setdefault(f"{name} {back}", (at_s, moved))
         if back:
             total, had, moved = had, 0, had - moved
         left_s = (at_s - since_s) * (total - moved) / (moved - had) if working and moved > had else None
-        return UnderWay(change, working, back, total, moved, left_s)
+        return ChangeProgress(change, working, back, total, moved, left_s)
 
 
 def slots_at_target(change: Change, snapshot: ClusterSnapshot) -> int:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from ctl.drill.plan.timeline import Kind, Mark
+from ctl.drill.plan.timeline import Kind, TimelineEvent
 
 EARLIEST_MS = 60_000.0
 SERVED_WITHIN_MS = 15_000.0
@@ -17,7 +17,7 @@ _FAILED: tuple[Kind, ...] = ("fail", "fail-heard")
 
 
 @dataclass(frozen=True, slots=True)
-class Phase:
+class FailoverPhase:
     """`at_ms` is relative to the first phase; `text` is what was observed or logged."""
 
     name: str
@@ -27,12 +27,12 @@ class Phase:
 
 
 @dataclass(frozen=True, slots=True)
-class Takeover:
+class FailoverTimeline:
     """`node` was promoted; `began_at_s` is the wall-clock time of the first phase."""
 
     node: str
     began_at_s: float
-    phases: tuple[Phase, ...]
+    phases: tuple[FailoverPhase, ...]
 
     @property
     def took_ms(self) -> float:
@@ -40,7 +40,7 @@ class Takeover:
         return next(phase.at_ms for phase in self.phases if phase.name == "promoted")
 
 
-def takeovers(marks: Sequence[Mark], zero_s: float) -> list[Takeover]:
+def takeovers(marks: Sequence[TimelineEvent], zero_s: float) -> list[FailoverTimeline]:
     """All fail-overs, latest first. Times of marks are milliseconds after the wall-clock time `zero_s`."""
     ordered = sorted(marks, key=lambda mark: mark.at_ms)
     found = []
@@ -48,16 +48,18 @@ def takeovers(marks: Sequence[Mark], zero_s: float) -> list[Takeover]:
         phases = _phases(ordered, end)
         began_ms = phases[0][1].at_ms
         found.append(
-            Takeover(
+            FailoverTimeline(
                 end.node,
                 zero_s + began_ms / 1000,
-                tuple(Phase(name, mark.at_ms - began_ms, mark.node, mark.text) for name, mark in phases),
+                tuple(
+                    FailoverPhase(name, mark.at_ms - began_ms, mark.node, mark.text) for name, mark in phases
+                ),
             )
         )
     return found[::-1]
 
 
-def _phases(ordered: Sequence[Mark], end: Mark) -> list[tuple[str, Mark]]:
+def _phases(ordered: Sequence[TimelineEvent], end: TimelineEvent) -> list[tuple[str, TimelineEvent]]:
     """The phases before the promotion `end`, the promotion itself, and what followed.
 
     A link may have been lost long before, and an election may have failed. So the last event counts before
@@ -87,9 +89,13 @@ def _phases(ordered: Sequence[Mark], end: Mark) -> list[tuple[str, Mark]]:
     return sorted(((name, mark) for name, mark in named.items() if mark), key=lambda each: each[1].at_ms)
 
 
-def _first(marks: Sequence[Mark], kinds: Sequence[Kind], begin_ms: float, end_ms: float) -> Mark | None:
+def _first(
+    marks: Sequence[TimelineEvent], kinds: Sequence[Kind], begin_ms: float, end_ms: float
+) -> TimelineEvent | None:
     return next((m for m in marks if m.kind in kinds and begin_ms <= m.at_ms <= end_ms), None)
 
 
-def _last(marks: Sequence[Mark], kinds: Sequence[Kind], begin_ms: float, end_ms: float) -> Mark | None:
+def _last(
+    marks: Sequence[TimelineEvent], kinds: Sequence[Kind], begin_ms: float, end_ms: float
+) -> TimelineEvent | None:
     return _first(marks[::-1], kinds, begin_ms, end_ms)

@@ -23,9 +23,9 @@ from ctl.plan.findings.finding import SEVERITIES, Check, Finding
 from ctl.plan.sizes import size
 from ctl.snapshot import Member
 
-__all__ = ["LOOKS", "diagnose"]
+__all__ = ["CHECKLIST", "diagnose"]
 
-Look: TypeAlias = Callable[[Examination], Iterator[Finding]]
+ChecklistItem: TypeAlias = Callable[[Examination], Iterator[Finding]]
 
 SET_PASSWORD = "ctl cluster set-config --stdin requirepass"
 UNLIMITED = ["0", "0", "0"]
@@ -36,7 +36,7 @@ LOOPBACK = ("127.", "::1", "localhost")
 def diagnose(examination: Examination) -> list[Finding]:
     """All findings, most serious first."""
     found = [finding for check in CHECKS for finding in check(examination.inspection)]
-    found += [finding for look in LOOKS for finding in look(examination)]
+    found += [finding for look in CHECKLIST for finding in look(examination)]
     return sorted(found, key=lambda finding: SEVERITIES.index(finding.severity))
 
 
@@ -304,12 +304,12 @@ CHECKS: tuple[Check, ...] = (
     backups.old_backup,
     backups.no_backup,
 )
-LOOKS: tuple[Look, ...] = (
+CHECKLIST: tuple[ChecklistItem, ...] = (
     access,
     persistence,
     durability,
     memory_limit,
-    *load.LOOKS,
+    *load.CHECKLIST,
     output_limits,
     without_effect,
     versions,

@@ -326,7 +326,7 @@ def held_up_workers(examination: Examination) -> Iterator[Finding]:
         )
 
 
-LOOKS = (
+CHECKLIST = (
     memory_use,
     fragmentation,
     evictions,

@@ -8,12 +8,12 @@ from typing import Any, TypeVar
 
 import click
 
-from ctl.commands.common import Target, confirm, json_option, run, target, target_options, yes_option
+from ctl.commands.common import ClusterTarget, confirm, json_option, run, target, target_options, yes_option
 from ctl.drill.commands.output import FILE, limits_of, pages_of, report_options, show
-from ctl.drill.execute.run import Terms, run_drill
+from ctl.drill.execute.run import DrillOptions, run_drill
 from ctl.drill.plan.audit import audit
 from ctl.drill.plan.drill import Drill, Kind, plan_drill
-from ctl.drill.plan.report import Limits
+from ctl.drill.plan.report import DrillLimits
 from ctl.drill.render.report import print_plan
 from ctl.execute.durable import required_replicas
 from ctl.execute.gather import gather
@@ -28,7 +28,7 @@ from ctl.sentinel.commands.common import (
     reject_sentinel_options,
     sentinel_target,
 )
-from ctl.sentinel.execute.gather import Watch
+from ctl.sentinel.execute.gather import MonitoredPrimary
 from ctl.sentinel.plan.convergence import unmet_condition
 from ctl.sentinel.snapshot import SentinelSnapshot
 
@@ -87,25 +87,27 @@ def drill(kind: Kind, options: dict[str, Any], **planning: Any) -> None:
     pages = pages_of(options, history=options["history"])
     if watch is None:
         planned, node_timeout_ms = run(lambda: _plan(where, kind, planning))
-        terms = _terms(planned, where, options, node_timeout_ms, None)
+        opts = _opts(planned, where, options, node_timeout_ms, None)
     else:
         planned, snapshot = run(lambda: _plan_watched(watch, kind, planning))
-        terms = _terms(planned, where, options, snapshot.down_after_ms, (watch, snapshot))
+        opts = _opts(planned, where, options, snapshot.down_after_ms, (watch, snapshot))
     if not as_json:
         print_plan(stderr(), planned)
     confirm(f"Do this to {'these servers' if watch else 'the cluster'}?", yes=options["yes"], as_json=as_json)
     with progress(quiet=as_json) as on_event:
-        records, failure = run(lambda: run_drill(planned, terms, on_event))
-    show(audit(records, terms.limits), pages, as_json=as_json, failure=failure)
+        records, failure = run(lambda: run_drill(planned, opts, on_event))
+    show(audit(records, opts.limits), pages, as_json=as_json, failure=failure)
 
 
-def _watched(options: dict[str, Any]) -> tuple[Target, Watch]:
-    """The servers as a `Target`, and the `Watch` for their sentinels."""
+def _watched(options: dict[str, Any]) -> tuple[ClusterTarget, MonitoredPrimary]:
+    """The servers as a `ClusterTarget`, and the `MonitoredPrimary` for their sentinels."""
     found = sentinel_target(as_sentinel_options(options))
-    return Target(found.watch.sentinels, found.watch.server_credentials, found.local), found.watch
+    return ClusterTarget(found.watch.sentinels, found.watch.server_credentials, found.local), found.watch
 
 
-async def _plan_watched(watch: Watch, kind: Kind, planning: dict[str, Any]) -> tuple[Drill, SentinelSnapshot]:
+async def _plan_watched(
+    watch: MonitoredPrimary, kind: Kind, planning: dict[str, Any]
+) -> tuple[Drill, SentinelSnapshot]:
     async with watch.party() as party:
         snapshot = await party.look()
     if missing := unmet_condition(snapshot, len(snapshot.servers.members), snapshot.sentinel_count):
@@ -118,19 +120,19 @@ async def _plan_watched(watch: Watch, kind: Kind, planning: dict[str, Any]) -> t
     return planned, snapshot
 
 
-def _terms(
+def _opts(
     planned: Drill,
-    where: Target,
+    where: ClusterTarget,
     options: dict[str, Any],
     node_timeout_ms: int,
-    sentinels: tuple[Watch, SentinelSnapshot] | None,
-) -> Terms:
-    return Terms(
+    sentinels: tuple[MonitoredPrimary, SentinelSnapshot] | None,
+) -> DrillOptions:
+    return DrillOptions(
         credentials=where.credentials,
         cluster=where.local,
         sentinels=sentinels,
         commands=(options.get("fault_command"), options.get("heal_command")),
-        limits=limits_of(options, Limits(lost=planned.lost_max)),
+        limits=limits_of(options, DrillLimits(lost=planned.lost_max)),
         node_timeout_ms=node_timeout_ms,
         warm_up_s=options["warm_up"],
         recover_timeout_s=options["timeout"],
@@ -141,7 +143,7 @@ def _terms(
     )
 
 
-async def _plan(where: Target, kind: Kind, planning: dict[str, Any]) -> tuple[Drill, int]:
+async def _plan(where: ClusterTarget, kind: Kind, planning: dict[str, Any]) -> tuple[Drill, int]:
     async with where.fleet() as fleet:
         snapshot = await gather(fleet, where.seeds)
         node_timeout_ms = await node_timeout(fleet, [view.address for view in snapshot.views])

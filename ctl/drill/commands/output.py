@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 import click
 
 from ctl.commands.report_files import html_option, require_writable, write_pages
-from ctl.drill.plan.report import Limits, Report
+from ctl.drill.plan.report import DrillLimits, DrillReport
 from ctl.drill.render.page import drill_page
 from ctl.drill.render.report import document, page, print_report
 from ctl.errors import EXIT_FAILED, EXIT_INTERRUPTED, CtlError, UsageError
@@ -18,7 +18,7 @@ from ctl.render import json_output
 from ctl.render.console import say, stdout
 
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
-Pages = Mapping[Path, Callable[[Report, Path], str]]
+Pages = Mapping[Path, Callable[[DrillReport, Path], str]]
 
 FILE = click.Path(path_type=Path, dir_okay=False)
 
@@ -42,7 +42,7 @@ def report_options(function: Decorated) -> Decorated:
     return function
 
 
-def limits_of(options: Mapping[str, Any], defaults: Limits) -> Limits:
+def limits_of(options: Mapping[str, Any], defaults: DrillLimits) -> DrillLimits:
     given = {name: options[f"max_{name}"] for name in ("unavailable_ms", "lost", "errors")}
     return replace(defaults, **{name: most for name, most in given.items() if most is not None})
 
@@ -57,7 +57,7 @@ def pages_of(options: Mapping[str, Any], *, history: Path | None) -> Pages:
     return pages
 
 
-def show(report: Report, pages: Pages, *, as_json: bool, failure: CtlError | None = None) -> None:
+def show(report: DrillReport, pages: Pages, *, as_json: bool, failure: CtlError | None = None) -> None:
     """Prints the report and writes its files. Then raises `failure`, or exits with the verdict's status."""
     if as_json:
         say(json_output.text(document(report)))

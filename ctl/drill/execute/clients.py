@@ -18,9 +18,9 @@ from functools import partial
 
 import trio
 
-from ctl.drill.execute.discovery import Guide
-from ctl.drill.plan.history import FOREIGN, Outcome, Read, Write
-from ctl.drill.plan.records import ClientError, FinalValue, Records, Written
+from ctl.drill.execute.discovery import Discovery
+from ctl.drill.plan.history import FOREIGN, Read, Write, WriteOutcome
+from ctl.drill.plan.records import ClientError, CompletedWrite, DrillRecords, FinalValue
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.snapshot import Address
 from gossip.slots import SLOT_COUNT, SlotSet, key_slot
@@ -41,14 +41,14 @@ _NOT_DONE = frozenset(
 
 
 @dataclass(frozen=True, slots=True)
-class Shard:
+class ShardSlots:
     """The slots of one primary when the drill began; `name` is its address."""
 
     name: str
     slots: SlotSet
 
 
-class Failed(Exception):  # noqa: N818  the name says what happened
+class RequestError(Exception):
     """A failed command. `sent` means that a node may have executed it anyway."""
 
     def __init__(self, kind: str, text: str, *, sent: bool) -> None:
@@ -58,10 +58,10 @@ class Failed(Exception):  # noqa: N818  the name says what happened
         self.sent = sent
 
 
-class Group:
+class ClientGroup:
     """Clients that reach the same nodes. During a partition, `cut` holds the nodes that they cannot reach."""
 
-    def __init__(self, name: str, guide: Guide, credentials: Credentials, timeout_s: float) -> None:
+    def __init__(self, name: str, guide: Discovery, credentials: Credentials, timeout_s: float) -> None:
         self.name = name
         self.cut: frozenset[Address] = frozenset()
         self._guide = guide
@@ -96,14 +96,14 @@ class Group:
         return bool(owners)
 
     async def connect(self, node: Address) -> Client:
-        """Raises Failed, or ReplyError if the node refuses us."""
+        """Raises RequestError, or ReplyError if the node refuses us."""
         if node in self.cut:
             await trio.sleep(self._timeout_s)
-            raise Failed("no answer", f"{node}: no answer (partition)", sent=False)
+            raise RequestError("no answer", f"{node}: no answer (partition)", sent=False)
         try:
             return await self._fleet.connect(node)
         except LinkError as error:
-            raise Failed(_kind_of(error), str(error), sent=False) from error
+            raise RequestError(_kind_of(error), str(error), sent=False) from error
 
     def owner(self, slot: int) -> Address | None:
         return self._owners[slot]
@@ -112,40 +112,40 @@ class Group:
         self._owners[slot] = owner
 
 
-class Connections:
+class RoutingClient:
     """One task's connections; routes its commands to the right node."""
 
-    def __init__(self, group: Group) -> None:
+    def __init__(self, group: ClientGroup) -> None:
         self._group = group
         self._clients: dict[Address, Client] = {}
 
     async def call(self, slot: int, *args: str | bytes | int) -> tuple[Reply, Address]:
-        """The reply and the node that gave it. Raises Failed."""
+        """The reply and the node that gave it. Raises RequestError."""
         asking, owner = False, self._group.owner(slot)
         for _ in range(REDIRECTIONS_MAX):
             if owner is None:
-                raise Failed("no owner", f"no node knows the owner of slot {slot}", sent=False)
+                raise RequestError("no owner", f"no node knows the owner of slot {slot}", sent=False)
             reply = await self._ask(owner, args, asking=asking)
             if not isinstance(reply, ReplyError):
                 return reply, owner
             if reply.code not in ("MOVED", "ASK"):
                 sent = reply.code not in _NOT_DONE
-                raise Failed(reply.code, f"{owner}: {reply.text}", sent=sent)
+                raise RequestError(reply.code, f"{owner}: {reply.text}", sent=sent)
             redirect, asking = owner.redirected(reply.text), reply.code == "ASK"
             if not asking:
                 await self._group.learn()  # if one slot has moved, others have too
                 self._group.redirected(slot, redirect)
             owner = redirect
-        raise Failed("redirections", f"nodes redirect slot {slot} to each other", sent=False)
+        raise RequestError("redirections", f"nodes redirect slot {slot} to each other", sent=False)
 
     async def _ask(self, node: Address, args: Sequence[str | bytes | int], *, asking: bool) -> Reply:
         try:
             client = await self._client(node)
             return (await client.pipeline([*([("ASKING",)] if asking else []), args]))[-1]
         except ReplyError as refused:
-            raise Failed(refused.code, f"{node}: {refused.text}", sent=False) from refused
+            raise RequestError(refused.code, f"{node}: {refused.text}", sent=False) from refused
         except LinkError as error:
-            raise Failed(_kind_of(error), str(error), sent=True) from error
+            raise RequestError(_kind_of(error), str(error), sent=True) from error
 
     async def _client(self, node: Address) -> Client:
         known = self._clients.get(node)
@@ -166,7 +166,7 @@ def _kind_of(error: LinkError) -> str:
     return "connection refused" if isinstance(error, ConnectError) else "connection lost"
 
 
-def keys_for(shards: Iterable[Shard], run: str, group: str, count: int) -> Mapping[str, list[str]]:
+def keys_for(shards: Iterable[ShardSlots], run: str, group: str, count: int) -> Mapping[str, list[str]]:
     """Up to `count` keys per shard, one in each of `count` equal parts of its slots."""
     parts: dict[int, tuple[str, int]] = {}
     for shard in shards:
@@ -190,7 +190,13 @@ class Workload:
     """Writers and readers of all groups. `rate` is writes a second, for each shard and group."""
 
     def __init__(
-        self, groups: Sequence[Group], shards: Sequence[Shard], records: Records, *, rate: float, keys: int
+        self,
+        groups: Sequence[ClientGroup],
+        shards: Sequence[ShardSlots],
+        records: DrillRecords,
+        *,
+        rate: float,
+        keys: int,
     ) -> None:
         self.run_id = f"{random.getrandbits(32):08x}"
         self.records = records
@@ -224,39 +230,39 @@ class Workload:
         return {
             (each.clients, each.shard)
             for each in self.records.writes
-            if each.write.outcome is Outcome.OK and each.write.sent_ms >= since_s * 1000
+            if each.write.outcome is WriteOutcome.OK and each.write.sent_ms >= since_s * 1000
         }
 
-    async def _write(self, group: Group, shard: Shard, keys: Sequence[str]) -> None:
-        links, number = Connections(group), 0
+    async def _write(self, group: ClientGroup, shard: ShardSlots, keys: Sequence[str]) -> None:
+        links, number = RoutingClient(group), 0
         try:
             while not self._stopped.is_set():
                 key, number = keys[number % len(keys)], number + 1
                 began_s = trio.current_time()
                 write = await self._one_write(links, key, number)
-                self.records.add(Written(group.name, shard.name, write))
-                if write.outcome is not Outcome.OK:
+                self.records.add(CompletedWrite(group.name, shard.name, write))
+                if write.outcome is not WriteOutcome.OK:
                     await group.learn()
                     await trio.sleep(PAUSE_AFTER_ERROR_S)
                 await trio.sleep(max(0.0, began_s + self._pause_s - trio.current_time()))
         finally:
             await links.aclose()
 
-    async def _one_write(self, links: Connections, key: str, number: int) -> Write:
+    async def _one_write(self, links: RoutingClient, key: str, number: int) -> Write:
         sent_ms = trio.current_time() * 1000
-        outcome, replaced, node = Outcome.OK, None, ""
+        outcome, replaced, node = WriteOutcome.OK, None, ""
         try:
             value = f"{self.run_id}:{number}"
             args = ("SET", key, value, "GET", "EX", KEY_TTL_S)
             reply, owner = await links.call(key_slot(key.encode()), *args)
             replaced, node = self.number_of(reply), str(owner)
-        except Failed as failed:
-            outcome = Outcome.UNKNOWN if failed.sent else Outcome.REFUSED
+        except RequestError as failed:
+            outcome = WriteOutcome.UNKNOWN if failed.sent else WriteOutcome.REFUSED
             self._record_error(failed)
         return Write(key, number, sent_ms, trio.current_time() * 1000, outcome, replaced, node)
 
-    async def _read(self, group: Group, keys: Sequence[str]) -> None:
-        links = Connections(group)
+    async def _read(self, group: ClientGroup, keys: Sequence[str]) -> None:
+        links = RoutingClient(group)
         try:
             while not self._stopped.is_set():
                 key, sent_ms = random.choice(keys), trio.current_time() * 1000
@@ -265,14 +271,14 @@ class Workload:
                     done_ms = trio.current_time() * 1000
                     found = self.number_of(reply)
                     self.records.add(Read(key, sent_ms, done_ms, found, str(owner)))
-                except Failed as failed:
+                except RequestError as failed:
                     self._record_error(failed)
                     await group.learn()
                 await trio.sleep(self._pause_s * READ_EACH)
         finally:
             await links.aclose()
 
-    def _record_error(self, failed: Failed) -> None:
+    def _record_error(self, failed: RequestError) -> None:
         self.records.add(ClientError(trio.current_time() * 1000, failed.kind, failed.text))
 
     def number_of(self, reply: Reply) -> int | None:
@@ -286,24 +292,24 @@ class Workload:
         """Records the values of all keys that can be read within `timeout_s`."""
         await self._with_all(timeout_s, self._read_one)
 
-    async def _read_one(self, links: Connections, key: str) -> None:
+    async def _read_one(self, links: RoutingClient, key: str) -> None:
         reply, _ = await links.call(key_slot(key.encode()), "GET", key)
         self.records.add(FinalValue(key, self.number_of(reply)))
 
     async def remove_all(self, timeout_s: float) -> None:
         """Deletes the keys; unreachable ones expire within an hour."""
 
-        async def remove(links: Connections, key: str) -> None:
+        async def remove(links: RoutingClient, key: str) -> None:
             await links.call(key_slot(key.encode()), "DEL", key)
 
         await self._with_all(timeout_s, remove)
 
-    async def _with_all(self, timeout_s: float, work: Callable[[Connections, str], object]) -> None:
+    async def _with_all(self, timeout_s: float, work: Callable[[RoutingClient, str], object]) -> None:
         group = self.groups[0]
         await group.learn()
 
         async def one(keys: Sequence[str]) -> None:
-            links = Connections(group)
+            links = RoutingClient(group)
             try:
                 for key in keys:
                     await self._until_done(group, partial(work, links, key))
@@ -316,11 +322,11 @@ class Workload:
                     for keys in by_shard.values():
                         nursery.start_soon(one, keys)
 
-    async def _until_done(self, group: Group, work: Callable[[], object]) -> None:
+    async def _until_done(self, group: ClientGroup, work: Callable[[], object]) -> None:
         while True:
             try:
                 await work()  # type: ignore[misc]
                 return
-            except Failed:
+            except RequestError:
                 await group.learn()
                 await trio.sleep(PAUSE_AFTER_ERROR_S)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from ctl.execute.fleet import Credentials
-from ctl.sentinel.execute.gather import Watch
+from ctl.sentinel.execute.gather import MonitoredPrimary
 from ctl.snapshot import Address
 from gossip.slots import SLOT_COUNT
 from node.resp.client import Client
@@ -17,7 +17,7 @@ Owners: TypeAlias = Sequence[tuple[int, int, Address]]
 
 
 @dataclass(frozen=True, slots=True)
-class Guide:
+class Discovery:
     """`ask` queries one of `seeds`; its result is empty if no owner is known. It raises LinkError,
     ReplyError.
     """
@@ -27,9 +27,9 @@ class Guide:
     ask: Callable[[Client, Address], Awaitable[Owners]]
 
 
-def nodes_guide(nodes: Sequence[Address], credentials: Credentials) -> Guide:
+def nodes_guide(nodes: Sequence[Address], credentials: Credentials) -> Discovery:
     """A guide that asks any node of a cluster for the map."""
-    return Guide(tuple(nodes), credentials, _cluster_slots)
+    return Discovery(tuple(nodes), credentials, _cluster_slots)
 
 
 async def _cluster_slots(client: Client, node: Address) -> Owners:
@@ -42,7 +42,7 @@ async def _cluster_slots(client: Client, node: Address) -> Owners:
     return owners  # type: ignore[return-value]
 
 
-def sentinels_guide(watch: Watch, name: str) -> Guide:
+def sentinels_guide(watch: MonitoredPrimary, name: str) -> Discovery:
     """A guide that asks sentinels; their primary owns all slots."""
 
     async def ask(client: Client, _sentinel: Address) -> Owners:
@@ -51,4 +51,4 @@ def sentinels_guide(watch: Watch, name: str) -> Guide:
                 return [(0, SLOT_COUNT - 1, Address(host.decode(), int(port)))]
         return []
 
-    return Guide(watch.sentinels, watch.sentinel_credentials, ask)
+    return Discovery(watch.sentinels, watch.sentinel_credentials, ask)

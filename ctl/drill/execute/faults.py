@@ -18,7 +18,7 @@ from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.processes import send_signal
 from ctl.execute.local.proxy_port import leave_shared_port
-from ctl.execute.local.save_state import keep
+from ctl.execute.local.save_state import save_state
 from ctl.execute.restart import local_node, run_command, start_again
 from ctl.snapshot import Address, Member
 from node.resp.client import LinkError, ReplyError
@@ -38,7 +38,7 @@ class Fault(Protocol):
     async def heal(self) -> None: ...
 
 
-class Kill:
+class KillFault:
     """Kills a node with SIGKILL; healing restarts it."""
 
     def __init__(self, cluster: LocalCluster, member: Member, fleet: Fleet) -> None:
@@ -47,7 +47,7 @@ class Kill:
 
     async def check(self) -> None:
         node = local_node(self._cluster, self._member)
-        await keep(self._cluster, [node], self._fleet)  # so that the drill loses no ACL users
+        await save_state(self._cluster, [node], self._fleet)  # so that the drill loses no ACL users
         self._port = node.port
 
     async def inject(self) -> None:
@@ -59,7 +59,7 @@ class Kill:
         await start_again(self._cluster, [self._port], self._fleet)
 
 
-class Pause:
+class PauseFault:
     """Suspends a node with SIGSTOP; healing sends SIGCONT."""
 
     def __init__(self, cluster: LocalCluster, member: Member, fleet: Fleet) -> None:
@@ -86,7 +86,7 @@ class Pause:
         send_signal(process, number)
 
 
-class Commands:
+class ShellFault:
     """Runs the operator's commands in a shell, once per victim. The variables DRILL_NODE (host:port),
     DRILL_HOST, DRILL_PORT and DRILL_NODE_ID identify the victim.
     """
@@ -109,7 +109,7 @@ class Commands:
             await run_command(self._heal, member)
 
 
-class Switch:
+class DebugFault:
     """Runs DEBUG FAULT on nodes that allow it; `args` has the arguments for each node."""
 
     def __init__(self, args: dict[Address, tuple[str | int, ...]], fleet: Fleet) -> None:
@@ -147,7 +147,7 @@ class Switch:
             raise UnreachableError(str(error)) from error
 
 
-def partition(drill: Drill, fleet: Fleet) -> Switch:
+def partition(drill: Drill, fleet: Fleet) -> DebugFault:
     """A fault that cuts every node off from the nodes on all other sides."""
     for_ms = round(drill.duration_s * 1000) + LONGER_MS
     args: dict[Address, tuple[str | int, ...]] = {}
@@ -157,14 +157,14 @@ def partition(drill: Drill, fleet: Fleet) -> Switch:
         for member in side:
             assert member.address is not None, "a drill is of nodes that answer"
             args[member.address] = ("CUT-OFF", for_ms, *peers)
-    return Switch(args, fleet)
+    return DebugFault(args, fleet)
 
 
-def slow_disk(drill: Drill, fleet: Fleet) -> Switch:
+def slow_disk(drill: Drill, fleet: Fleet) -> DebugFault:
     """A fault that delays every disk sync on the victims."""
     for_ms = round(drill.duration_s * 1000) + LONGER_MS
     args = ("SLOW-SYNC", drill.sync_delay_ms, for_ms)
-    return Switch({member.address: args for member in drill.victims if member.address}, fleet)
+    return DebugFault({member.address: args for member in drill.victims if member.address}, fleet)
 
 
 def fault_for(
@@ -180,7 +180,7 @@ def fault_for(
             "--fault-command and --heal-command must be given together", "A drill has to undo its fault."
         )
     if fault_command is not None and heal_command is not None:
-        return Commands(drill, fault_command, heal_command)
+        return ShellFault(drill, fault_command, heal_command)
     if drill.kind == "partition":
         return partition(drill, fleet)
     if drill.kind == "slow-disk":
@@ -190,4 +190,4 @@ def fault_for(
             f"ctl did not start these nodes, so it cannot run {drill.kind} by itself",
             "Give --fault-command and --heal-command; they find the node in $DRILL_NODE.",
         )
-    return (Kill if drill.kind == "kill" else Pause)(cluster, drill.victims[0], fleet)
+    return (KillFault if drill.kind == "kill" else PauseFault)(cluster, drill.victims[0], fleet)

@@ -4,7 +4,7 @@ The file is a stream of MessagePack values. After the signature, every second va
 records so far:
 
     "shoal-drill-history" 1                 the signature and the version of the format
-    {"drill": {…}, "limits": {…}, …}  crc   the `Setup`
+    {"drill": {…}, "limits": {…}, …}  crc   the `DrillSetup`
     ["write", "clients", …]  crc            a record: its kind, then the fields of its class in their order
 
 Each record is handed to the kernel at once, so it survives a killed ctl. A file that ends in the middle of a
@@ -21,21 +21,21 @@ from typing import Any
 import crcmod
 import msgpack
 
-from ctl.drill.plan.drill import Outline
-from ctl.drill.plan.history import Outcome, Read, Write
+from ctl.drill.plan.drill import DrillSummary
+from ctl.drill.plan.history import Read, Write, WriteOutcome
 from ctl.drill.plan.records import (
     ClientError,
+    CompletedWrite,
+    DrillRecords,
+    DrillSetup,
     FinalValue,
-    Note,
-    Reached,
     Record,
-    Records,
-    Setup,
+    StageReached,
+    VerdictNote,
     Writer,
-    Written,
 )
-from ctl.drill.plan.report import Limits
-from ctl.drill.plan.timeline import Mark
+from ctl.drill.plan.report import DrillLimits
+from ctl.drill.plan.timeline import TimelineEvent
 from ctl.errors import CtlError
 
 SIGNATURE: bytes = msgpack.packb("shoal-drill-history")
@@ -47,10 +47,10 @@ crc64: Callable[[bytes, int], int] = crcmod.mkCrcFun(0x1AD93D23594C935A9, initCr
 _CLASSES: dict[str, type[Record]] = {
     "read": Read,
     "error": ClientError,
-    "mark": Mark,
+    "mark": TimelineEvent,
     "final": FinalValue,
-    "note": Note,
-    "reached": Reached,
+    "note": VerdictNote,
+    "reached": StageReached,
 }
 _KINDS = {kind: name for name, kind in _CLASSES.items()}
 
@@ -60,7 +60,7 @@ class HistoryFile:
     `append` raises nothing: it stops writing and sets `failure`.
     """
 
-    def __init__(self, path: Path, setup: Setup) -> None:
+    def __init__(self, path: Path, setup: DrillSetup) -> None:
         """Raises CtlError."""
         self.failure: CtlError | None = None
         self._path = path
@@ -96,7 +96,7 @@ class HistoryFile:
 
 
 def _encoded(record: Record) -> list[object]:
-    if isinstance(record, Written):
+    if isinstance(record, CompletedWrite):
         w = record.write
         of_write = [w.key, w.number, w.sent_ms, w.done_ms, w.outcome.value, w.replaced, w.node]
         return ["write", record.clients, record.shard, *of_write]
@@ -106,20 +106,22 @@ def _encoded(record: Record) -> list[object]:
 def _decoded(kind: str, *values: Any) -> Record:
     if kind == "write":
         clients, shard, key, number, sent_ms, done_ms, outcome, replaced, node = values
-        return Written(clients, shard, Write(key, number, sent_ms, done_ms, Outcome(outcome), replaced, node))
+        return CompletedWrite(
+            clients, shard, Write(key, number, sent_ms, done_ms, WriteOutcome(outcome), replaced, node)
+        )
     return _CLASSES[kind](*values)
 
 
-def _setup(found: dict[str, Any]) -> Setup:
+def _setup(found: dict[str, Any]) -> DrillSetup:
     parts = {
-        "drill": Outline(**found["drill"]),
+        "drill": DrillSummary(**found["drill"]),
         "writers": tuple(Writer(**each) for each in found["writers"]),
-        "limits": Limits(**found["limits"]),
+        "limits": DrillLimits(**found["limits"]),
     }
-    return Setup(**found | parts)
+    return DrillSetup(**found | parts)
 
 
-def read_history(path: Path) -> Records:
+def read_history(path: Path) -> DrillRecords:
     """All complete records of a file. Raises CtlError."""
     try:
         with path.open("rb") as file:
@@ -140,7 +142,7 @@ def read_history(path: Path) -> Records:
     try:
         if (first := next(values, None)) is None:
             raise CtlError(f"{path} ends within its header", "There is nothing to report.")
-        records, valid_bytes = Records(_setup(first)), 1
+        records, valid_bytes = DrillRecords(_setup(first)), 1
         for value in values:
             records.add(_decoded(*value))
             valid_bytes += 1

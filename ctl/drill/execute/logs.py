@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from functools import partial
 
-from ctl.drill.plan.timeline import Mark, marks_of
+from ctl.drill.plan.timeline import TimelineEvent, marks_of
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.local.cluster import LocalCluster
 from ctl.snapshot import Address
 from node.resp.client import LinkError, ReplyError
 
 
-class Logs:
+class LogCollector:
     """Reads the log lines written from now on. Suspected failures are only logged at level debug, so the
     nodes use that level until `restore`.
     """
@@ -33,9 +33,9 @@ class Logs:
         """Restores the previous log levels; a restarted node is already back at its own."""
         await concurrently(partial(self._set, node, level) for node, level in self._levels.items())
 
-    def marks(self, names: Mapping[str, str], fault_at_s: float) -> list[Mark]:
+    def marks(self, names: Mapping[str, str], fault_at_s: float) -> list[TimelineEvent]:
         """The marks in the complete lines that were logged since the last call."""
-        found: list[Mark] = []
+        found: list[TimelineEvent] = []
         for node in self._cluster.nodes:
             with self._cluster.log_path(node).open("rb") as file:
                 file.seek(self._sizes[node.port])

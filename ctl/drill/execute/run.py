@@ -19,23 +19,23 @@ from typing import TypeVar
 
 import trio
 
-from ctl.drill.execute.clients import Group, Shard, Workload
-from ctl.drill.execute.discovery import Guide, nodes_guide, sentinels_guide
+from ctl.drill.execute.clients import ClientGroup, ShardSlots, Workload
+from ctl.drill.execute.discovery import Discovery, nodes_guide, sentinels_guide
 from ctl.drill.execute.faults import Fault, fault_for
 from ctl.drill.execute.history_file import HistoryFile
-from ctl.drill.execute.logs import Logs
+from ctl.drill.execute.logs import LogCollector
 from ctl.drill.plan.drill import Drill
-from ctl.drill.plan.records import Note, Reached, Records, Setup, Stage, Writer
-from ctl.drill.plan.report import Limits
-from ctl.drill.plan.timeline import Mark, mark_of, sentinel_marks
+from ctl.drill.plan.records import DrillRecords, DrillSetup, Stage, StageReached, VerdictNote, Writer
+from ctl.drill.plan.report import DrillLimits
+from ctl.drill.plan.timeline import TimelineEvent, mark_of, sentinel_marks
 from ctl.errors import CtlError
 from ctl.execute.fleet import Credentials, Fleet, primary_exception
 from ctl.execute.local.cluster import LocalCluster
-from ctl.execute.restart import OperatorCommands, OwnProcesses, Restarter
-from ctl.execute.rolling import Rolling, until_well
+from ctl.execute.restart import LocalRestarter, Restarter, StopStartCommands
+from ctl.execute.rolling import RollingRestart, until_well
 from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting
 from ctl.sentinel.execute.convergence import wait_for_convergence
-from ctl.sentinel.execute.gather import Watch
+from ctl.sentinel.execute.gather import MonitoredPrimary
 from ctl.sentinel.snapshot import SentinelSnapshot
 from ctl.snapshot import Member
 from ctl.watch.execute import Sampler
@@ -53,14 +53,14 @@ T = TypeVar("T")
 
 
 @dataclass(frozen=True)
-class Terms:
+class DrillOptions:
     """The settings that apply to every kind of drill."""
 
     credentials: Credentials
     cluster: LocalCluster | None
-    sentinels: tuple[Watch, SentinelSnapshot] | None  # for a primary outside cluster mode
+    sentinels: tuple[MonitoredPrimary, SentinelSnapshot] | None  # for a primary outside cluster mode
     commands: tuple[str | None, str | None]
-    limits: Limits
+    limits: DrillLimits
     node_timeout_ms: int
     warm_up_s: float = 2.0
     recover_timeout_s: float = 60.0
@@ -70,30 +70,34 @@ class Terms:
     history: Path | None = None  # the file for the records
 
 
-class Run:
+class DrillRunner:
     """One drill."""
 
-    def __init__(self, drill: Drill, terms: Terms, records: Records, fleet: Fleet, on_event: OnEvent) -> None:
-        self._drill, self._terms, self._fleet, self._on_event = drill, terms, fleet, on_event
+    def __init__(
+        self, drill: Drill, opts: DrillOptions, records: DrillRecords, fleet: Fleet, on_event: OnEvent
+    ) -> None:
+        self._drill, self._opts, self._fleet, self._on_event = drill, opts, fleet, on_event
         self._records = records
         self._interrupted = trio.Event()
         self._fault_at_s = 0.0  # Unix time, as in logs
         members = [member for side in drill.sides for member in side]
         self._addresses = [member.address for member in members if member.address]
         self._names = {member.node_id: member.name for member in members}
-        if terms.sentinels is not None:
-            self._names |= {view.sentinel_id: str(view.address) for view in terms.sentinels[1].sentinels}
-        self._shards = [Shard(m.name, m.line.slots) for m in members if m.line.slots]
-        timeout_s = terms.client_timeout_ms / 1000
-        self._groups = [Group(name, self._guide(), terms.credentials, timeout_s) for name in _groups(drill)]
-        self._workload = Workload(self._groups, self._shards, records, rate=terms.rate, keys=terms.keys)
-        self._logs = Logs(terms.cluster, fleet) if terms.cluster is not None else None
+        if opts.sentinels is not None:
+            self._names |= {view.sentinel_id: str(view.address) for view in opts.sentinels[1].sentinels}
+        self._shards = [ShardSlots(m.name, m.line.slots) for m in members if m.line.slots]
+        timeout_s = opts.client_timeout_ms / 1000
+        self._groups = [
+            ClientGroup(name, self._guide(), opts.credentials, timeout_s) for name in _groups(drill)
+        ]
+        self._workload = Workload(self._groups, self._shards, records, rate=opts.rate, keys=opts.keys)
+        self._logs = LogCollector(opts.cluster, fleet) if opts.cluster is not None else None
         self._fault = self._make_fault()
 
-    def _guide(self) -> Guide:
-        if self._terms.sentinels is None:
-            return nodes_guide(self._addresses, self._terms.credentials)
-        watch, snapshot = self._terms.sentinels
+    def _guide(self) -> Discovery:
+        if self._opts.sentinels is None:
+            return nodes_guide(self._addresses, self._opts.credentials)
+        watch, snapshot = self._opts.sentinels
         return sentinels_guide(watch, snapshot.name)
 
     async def check(self) -> None:
@@ -136,7 +140,7 @@ class Run:
         self._reach("end")
 
     async def _stages(self) -> None:
-        terms = self._terms
+        opts = self._opts
         await self._stage("clients write to all shards", self._warm_up())
         if self._interrupted.is_set():
             raise KeyboardInterrupt
@@ -148,11 +152,11 @@ class Run:
             with trio.CancelScope(shield=True), trio.move_on_after(HEAL_TIMEOUT_S):
                 await self._heal()
         try:
-            await self._stage("all is well again", self._recover(terms.recover_timeout_s))
+            await self._stage("all is well again", self._recover(opts.recover_timeout_s))
             self._reach("recovered")
         except CtlError as error:
-            self._records.add(Note(error.text))
-        with trio.move_on_after(min(1.0, terms.warm_up_s)):
+            self._records.add(VerdictNote(error.text))
+        with trio.move_on_after(min(1.0, opts.warm_up_s)):
             await self._interrupted.wait()
         self._reach("stopped")
 
@@ -173,7 +177,7 @@ class Run:
             errors = self._records.errors
             why = f": {errors[-1].text}" if errors else ""
             raise CtlError(f"the clients could not write to all shards{why}", "No fault was injected.")
-        with trio.move_on_after(self._terms.warm_up_s):
+        with trio.move_on_after(self._opts.warm_up_s):
             await self._interrupted.wait()
 
     async def _break_it(self) -> None:
@@ -190,13 +194,13 @@ class Run:
 
     async def _heal(self) -> None:
         if self._drill.kind != "restart-rolling":
-            self._records.add(Mark(_now_ms(), "", "step", "healing starts", "ctl"))
+            self._records.add(TimelineEvent(_now_ms(), "", "step", "healing starts", "ctl"))
         for group in self._groups:
             group.cut = frozenset()
         try:
             await self._stage("heal", self._fault.heal())
         except CtlError as error:
-            self._records.add(Note(f"healing failed: {error.text}"))
+            self._records.add(VerdictNote(f"healing failed: {error.text}"))
         self._reach("healed")
 
     async def _recover(self, timeout_s: float) -> None:
@@ -211,10 +215,10 @@ class Run:
         raise CtlError("some clients still cannot write")
 
     async def _until_well(self, timeout_s: float) -> None:
-        if self._terms.sentinels is None:
+        if self._opts.sentinels is None:
             await until_well(self._fleet, self._addresses, len(self._addresses), timeout_s)
             return
-        watch, before = self._terms.sentinels
+        watch, before = self._opts.sentinels
         servers, sentinels = len(self._addresses), len(before.sentinels)
         async with watch.party() as party:
             await wait_for_convergence(
@@ -245,10 +249,10 @@ class Run:
 
     async def _poll(self, clients: trio.CancelScope) -> None:
         """Polls the nodes until the clients stop; used when their logs are not available."""
-        if self._terms.sentinels is not None:
-            await self._poll_sentinels(*self._terms.sentinels, clients)
+        if self._opts.sentinels is not None:
+            await self._poll_sentinels(*self._opts.sentinels, clients)
             return
-        sampler = Sampler(self._terms.credentials, self._addresses, interval_s=POLL_EVERY_S)
+        sampler = Sampler(self._opts.credentials, self._addresses, interval_s=POLL_EVERY_S)
         before: Sample | None = None
         try:
             while not self._workload.stopped and not clients.cancel_called:
@@ -261,7 +265,7 @@ class Run:
             await sampler.aclose()
 
     async def _poll_sentinels(
-        self, watch: Watch, before: SentinelSnapshot, clients: trio.CancelScope
+        self, watch: MonitoredPrimary, before: SentinelSnapshot, clients: trio.CancelScope
     ) -> None:
         async with watch.party() as party:
             known = before.sentinels
@@ -277,28 +281,28 @@ class Run:
                 await trio.sleep(POLL_EVERY_S)
 
     def _make_fault(self) -> Fault:
-        terms = self._terms
-        stop, start = terms.commands
+        opts = self._opts
+        stop, start = opts.commands
         if self._drill.kind != "restart-rolling":
-            return fault_for(self._drill, terms.cluster, self._fleet, stop, start)
+            return fault_for(self._drill, opts.cluster, self._fleet, stop, start)
         restarter: Restarter
         if stop is not None and start is not None:
-            restarter = OperatorCommands(stop, start)
-        elif terms.cluster is not None:
-            restarter = OwnProcesses(terms.cluster, self._fleet)
+            restarter = StopStartCommands(stop, start)
+        elif opts.cluster is not None:
+            restarter = LocalRestarter(opts.cluster, self._fleet)
         else:
             # Raises the UsageError that says which options are missing.
             return fault_for(self._drill, None, self._fleet, stop, start)
-        return Rolling(
+        return RollingRestart(
             self._drill.victims, self._addresses, restarter, self._fleet, self._record_step, self._interrupted
         )
 
     def _record_step(self, node: str, text: str) -> None:
-        self._records.add(Mark(_now_ms(), node, "step", text, "ctl"))
+        self._records.add(TimelineEvent(_now_ms(), node, "step", text, "ctl"))
         self._on_event(Waiting(text))
 
     def _reach(self, stage: Stage) -> None:
-        self._records.add(Reached(stage, _now_ms()))
+        self._records.add(StageReached(stage, _now_ms()))
 
 
 def _now_ms() -> float:
@@ -310,7 +314,7 @@ def _groups(drill: Drill) -> list[str]:
     return ["clients"] if len(drill.sides) == 1 else [f"side-{at + 1}" for at in range(len(drill.sides))]
 
 
-def _setup(drill: Drill, terms: Terms) -> Setup:
+def _setup(drill: Drill, opts: DrillOptions) -> DrillSetup:
     members = [member for side in drill.sides for member in side]
 
     def may_be_served(at: int, primary: Member) -> bool:
@@ -318,42 +322,44 @@ def _setup(drill: Drill, terms: Terms) -> Setup:
         has_copy = any(m is primary or m.line.primary_id == primary.node_id for m in drill.sides[at])
         return len(drill.sides) == 1 or (at == drill.majority and has_copy)
 
-    return Setup(
+    return DrillSetup(
         drill=drill.outline,
         began_at_s=time.time(),
         servers=tuple(sorted({member.server for member in members if member.server})),
-        node_timeout_ms=terms.node_timeout_ms,
-        client_timeout_ms=terms.client_timeout_ms,
+        node_timeout_ms=opts.node_timeout_ms,
+        client_timeout_ms=opts.client_timeout_ms,
         writers=tuple(
             Writer(clients, member.name, may_be_served(at, member))
             for at, clients in enumerate(_groups(drill))
             for member in members
             if member.line.slots
         ),
-        limits=terms.limits,
+        limits=opts.limits,
         settings=(
             ("duration", f"{drill.duration_s:g} s"),
-            ("writes a second, to each shard", f"{terms.rate:g}"),
-            ("keys for each shard", str(terms.keys)),
-            ("warm-up", f"{terms.warm_up_s:g} s"),
-            ("time allowed for recovery", f"{terms.recover_timeout_s:g} s"),
+            ("writes a second, to each shard", f"{opts.rate:g}"),
+            ("keys for each shard", str(opts.keys)),
+            ("warm-up", f"{opts.warm_up_s:g} s"),
+            ("time allowed for recovery", f"{opts.recover_timeout_s:g} s"),
         ),
     )
 
 
-async def run_drill(drill: Drill, terms: Terms, on_event: OnEvent) -> tuple[Records, CtlError | None]:
+async def run_drill(
+    drill: Drill, opts: DrillOptions, on_event: OnEvent
+) -> tuple[DrillRecords, CtlError | None]:
     """The drill's records, and the error if their file could not be written to the end.
 
     Raises CtlError; KeyboardInterrupt when it was interrupted before the fault, or twice.
     """
-    records = Records(_setup(drill, terms))
-    async with Fleet(terms.credentials) as fleet:
-        run = Run(drill, terms, records, fleet, on_event)
+    records = DrillRecords(_setup(drill, opts))
+    async with Fleet(opts.credentials) as fleet:
+        run = DrillRunner(drill, opts, records, fleet, on_event)
         await run.check()
-        if terms.history is None:
+        if opts.history is None:
             await run.run()
             return records, None
-        with closing(HistoryFile(terms.history, records.setup)) as file:
+        with closing(HistoryFile(opts.history, records.setup)) as file:
             records.on_add = file.append
             await run.run()
         return records, file.failure

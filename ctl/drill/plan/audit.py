@@ -9,16 +9,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from ctl.drill.plan.history import History, Outcome, Read, Write, check
+from ctl.drill.plan.history import History, Read, Write, WriteOutcome, check
 from ctl.drill.plan.outage import Outage, outage
-from ctl.drill.plan.records import Records
-from ctl.drill.plan.report import Limits, Report, grouped, judge
+from ctl.drill.plan.records import DrillRecords
+from ctl.drill.plan.report import DrillLimits, DrillReport, grouped, judge
 from ctl.drill.plan.throughput import pace
-from ctl.drill.plan.timeline import Mark, condensed, milestones, write_marks
+from ctl.drill.plan.timeline import TimelineEvent, condensed, milestones, write_marks
 from ctl.errors import CtlError
 
 
-def audit(records: Records, limits: Limits) -> Report:
+def audit(records: DrillRecords, limits: DrillLimits) -> DrillReport:
     """Raises CtlError if the records end before the fault."""
     setup, reached = records.setup, records.reached_ms
     if "fault" not in reached:
@@ -41,7 +41,7 @@ def audit(records: Records, limits: Limits) -> Report:
     errors = grouped([(each.at_ms - zero_ms, each.kind, each.text) for each in records.errors])
     marks = _marks(records, outages)
     begin_ms = min(write.sent_ms for write in writes)
-    return Report(
+    return DrillReport(
         drill=setup.drill,
         began_at_s=setup.began_at_s,
         servers=setup.servers,
@@ -65,7 +65,7 @@ def audit(records: Records, limits: Limits) -> Report:
     )
 
 
-def _writes_by_writer(records: Records, zero_ms: float) -> dict[tuple[str, str], list[Write]]:
+def _writes_by_writer(records: DrillRecords, zero_ms: float) -> dict[tuple[str, str], list[Write]]:
     """Each writer's writes, with times after the fault."""
     found: dict[tuple[str, str], list[Write]] = {(w.clients, w.shard): [] for w in records.setup.writers}
     for each in records.writes:
@@ -80,18 +80,18 @@ def _without_pending(reads: Sequence[Read], writes: Sequence[Write]) -> list[Rea
     """Leaves out reads of values newer than the key's last acknowledged write. That write was still under way
     when the records ended, or nothing shows whether it was kept.
     """
-    last = {write.key: write.number for write in writes if write.outcome is Outcome.OK}
+    last = {write.key: write.number for write in writes if write.outcome is WriteOutcome.OK}
     return [read for read in reads if (read.found or 0) <= last.get(read.key, 0)]
 
 
-def _marks(records: Records, outages: Sequence[Outage]) -> list[Mark]:
+def _marks(records: DrillRecords, outages: Sequence[Outage]) -> list[TimelineEvent]:
     drill, reached = records.setup.drill, records.reached_ms
-    marks = [Mark(reached["fault"], "", "fault", drill.title, "ctl")]
+    marks = [TimelineEvent(reached["fault"], "", "fault", drill.title, "ctl")]
     if "healed" in reached and drill.kind != "restart-rolling":
-        marks.append(Mark(reached["healed"], "", "healed", "healed", "ctl"))
+        marks.append(TimelineEvent(reached["healed"], "", "healed", "healed", "ctl"))
     marks += records.marks
     if "recovered" in reached:
-        marks.append(Mark(reached["recovered"], "", "well", "all is well again", "ctl"))
+        marks.append(TimelineEvent(reached["recovered"], "", "well", "all is well again", "ctl"))
     after_fault = [replace(mark, at_ms=mark.at_ms - reached["fault"]) for mark in marks]
     return condensed([*after_fault, *write_marks(outages, drill.out_of_reach)])
 
@@ -101,7 +101,7 @@ def _cut_short(end_ms: float, *, healed: bool) -> str:
     return text if healed else f"{text} The fault had not been healed by then."
 
 
-def _limits(limits: Limits) -> list[tuple[str, str]]:
+def _limits(limits: DrillLimits) -> list[tuple[str, str]]:
     allowed = (
         ("longest time without a write allowed", limits.unavailable_ms, " ms"),
         ("lost writes allowed", limits.lost, ""),

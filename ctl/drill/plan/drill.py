@@ -14,7 +14,7 @@ from ctl.errors import UsageError
 from ctl.plan.durable import is_durable
 from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import names
-from ctl.plan.rolling import demand_health, outages, restart_order, without_replica
+from ctl.plan.rolling import outages, require_health, restart_order, without_replica
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import count
 
@@ -25,7 +25,7 @@ SLOW_DISK_S = 10.0
 
 
 @dataclass(frozen=True)
-class Outline:
+class DrillSummary:
     """What a report needs of a `Drill`, with nodes by name."""
 
     kind: Kind
@@ -77,11 +77,11 @@ class Drill:
         return frozenset()
 
     @property
-    def outline(self) -> Outline:
+    def outline(self) -> DrillSummary:
         victims = tuple(member.name for member in self.victims)
         sides = tuple(tuple(member.name for member in side) for side in self.sides)
         out_of_reach = tuple(sorted(self.out_of_reach))
-        return Outline(self.kind, self.title, victims, sides, self.patience, self.majority, out_of_reach)
+        return DrillSummary(self.kind, self.title, victims, sides, self.patience, self.majority, out_of_reach)
 
 
 def plan_drill(
@@ -96,8 +96,8 @@ def plan_drill(
     by_sentinels: bool = False,
 ) -> Drill:
     """`nodes` names the victims; without it they are chosen automatically. Raises PlanError, UsageError."""
-    terms = duration_s, node_timeout_ms, sync_delay_ms
-    drill = _plan(snapshot, kind, nodes, sides, *terms, by_sentinels=by_sentinels)
+    opts = duration_s, node_timeout_ms, sync_delay_ms
+    drill = _plan(snapshot, kind, nodes, sides, *opts, by_sentinels=by_sentinels)
     return replace(drill, lost_max=0) if is_durable(snapshot) and not by_sentinels else drill
 
 
@@ -112,7 +112,7 @@ def _plan(
     *,
     by_sentinels: bool,
 ) -> Drill:
-    demand_health(snapshot, "A drill needs a healthy cluster")
+    require_health(snapshot, "A drill needs a healthy cluster")
     lasts_s = duration_s if duration_s is not None else max(SHORTEST_S, TIMEOUTS * node_timeout_ms / 1000)
     named = [find_one(snapshot, name) for name in nodes]
     everybody = (snapshot.members,)

@@ -25,7 +25,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 
 
-class Outcome(Enum):
+class WriteOutcome(Enum):
     """How a write ended for the client that sent it."""
 
     OK = "ok"
@@ -46,7 +46,7 @@ class Write:
     number: int
     sent_ms: float
     done_ms: float
-    outcome: Outcome
+    outcome: WriteOutcome
     replaced: int | None = None
     node: str = ""
 
@@ -72,7 +72,7 @@ class History:
 
 
 @dataclass(frozen=True, slots=True)
-class Lost:
+class LostWrite:
     """An acknowledged write that the cluster did not keep."""
 
     key: str
@@ -82,7 +82,7 @@ class Lost:
 
 
 @dataclass(frozen=True, slots=True)
-class Odd:
+class Anomaly:
     """A value that a client should not have seen. `at_ms` is None if it was seen after the drill. `expected`
     is the value that the key should have had then, if known.
     """
@@ -95,7 +95,7 @@ class Odd:
 
 
 @dataclass
-class Findings:
+class HistoryFindings:
     """The results for all keys. `unread` counts keys that could not be read at the end; their chain starts at
     the last acknowledged write instead.
     """
@@ -108,16 +108,16 @@ class Findings:
     keys: int = 0
     unread: int = 0
     undecided: int = 0
-    lost: list[Lost] = field(default_factory=list)
-    stale: list[Odd] = field(default_factory=list)
-    vanished: list[Odd] = field(default_factory=list)
-    phantoms: list[Odd] = field(default_factory=list)
-    replayed: list[Odd] = field(default_factory=list)
+    lost: list[LostWrite] = field(default_factory=list)
+    stale: list[Anomaly] = field(default_factory=list)
+    vanished: list[Anomaly] = field(default_factory=list)
+    phantoms: list[Anomaly] = field(default_factory=list)
+    replayed: list[Anomaly] = field(default_factory=list)
 
 
-def check(history: History) -> Findings:
+def check(history: History) -> HistoryFindings:
     """Raises ValueError if a number was used twice for one key."""
-    findings = Findings(writes=len(history.writes), reads=len(history.reads))
+    findings = HistoryFindings(writes=len(history.writes), reads=len(history.reads))
     writes: dict[str, list[Write]] = {}
     reads: dict[str, list[Read]] = {}
     for write in history.writes:
@@ -125,25 +125,25 @@ def check(history: History) -> Findings:
     for read in history.reads:
         reads.setdefault(read.key, []).append(read)
     for key in sorted(writes.keys() | reads.keys() | history.final.keys()):
-        _Key(key, writes.get(key, []), findings).check(history, reads.get(key, []))
+        _KeyHistory(key, writes.get(key, []), findings).check(history, reads.get(key, []))
     findings.lost.sort(key=lambda lost: lost.acked_ms)
     return findings
 
 
-class _Key:
+class _KeyHistory:
     """One key's part of the history."""
 
-    def __init__(self, key: str, writes: list[Write], findings: Findings) -> None:
+    def __init__(self, key: str, writes: list[Write], findings: HistoryFindings) -> None:
         self._key = key
         self._findings = findings
         self._writes = {write.number: write for write in writes}
         if len(self._writes) != len(writes):
             raise ValueError(f"a number was used twice for {key}")
-        self._acked = sorted(write.number for write in writes if write.outcome is Outcome.OK)
+        self._acked = sorted(write.number for write in writes if write.outcome is WriteOutcome.OK)
         findings.keys += 1
         findings.acked += len(self._acked)
-        findings.refused += sum(write.outcome is Outcome.REFUSED for write in writes)
-        findings.unknown += sum(write.outcome is Outcome.UNKNOWN for write in writes)
+        findings.refused += sum(write.outcome is WriteOutcome.REFUSED for write in writes)
+        findings.unknown += sum(write.outcome is WriteOutcome.UNKNOWN for write in writes)
 
     def check(self, history: History, reads: Iterable[Read]) -> None:
         last = self._acked[-1] if self._acked else None
@@ -157,7 +157,7 @@ class _Key:
         for number in self._acked:
             if number not in chain:
                 write = self._writes[number]
-                self._findings.lost.append(Lost(self._key, number, write.done_ms, write.node))
+                self._findings.lost.append(LostWrite(self._key, number, write.done_ms, write.node))
         self._check_reads(reads, chain)
 
     def _chain(self, end: int | None) -> set[int]:
@@ -166,10 +166,10 @@ class _Key:
         at = end
         while at is not None and (write := self._writes.get(at)) is not None:
             if at in chain:
-                self._findings.replayed.append(Odd(self._key, at, None, write.done_ms, write.node))
+                self._findings.replayed.append(Anomaly(self._key, at, None, write.done_ms, write.node))
                 break
             chain.add(at)
-            if write.outcome is Outcome.OK:
+            if write.outcome is WriteOutcome.OK:
                 at = write.replaced
                 self._judge_value(at, write.done_ms, None, write.node)
             else:
@@ -180,12 +180,12 @@ class _Key:
 
     def _check_reads(self, reads: Iterable[Read], chain: set[int]) -> None:
         kept = [self._writes[number] for number in sorted(chain)]
-        acked = [write for write in kept if write.outcome is Outcome.OK]
+        acked = [write for write in kept if write.outcome is WriteOutcome.OK]
         done = [write.done_ms for write in acked]
         for read in reads:
             index = bisect_left(done, read.sent_ms)
             expected = acked[index - 1].number if index else None
-            odd = Odd(self._key, read.found, expected, read.done_ms, read.node)
+            odd = Anomaly(self._key, read.found, expected, read.done_ms, read.node)
             if self._judge_value(read.found, read.done_ms, expected, read.node):
                 continue
             if read.found is not None and read.found not in chain:
@@ -199,7 +199,7 @@ class _Key:
             return False
         write = self._writes.get(found)
         early = write is not None and seen_ms is not None and write.sent_ms > seen_ms
-        if write is None or write.outcome is Outcome.REFUSED or early:
-            self._findings.phantoms.append(Odd(self._key, found, expected, seen_ms, node))
+        if write is None or write.outcome is WriteOutcome.REFUSED or early:
+            self._findings.phantoms.append(Anomaly(self._key, found, expected, seen_ms, node))
             return True
         return False

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
-from ctl.drill.plan.history import Outcome, Write
+from ctl.drill.plan.history import Write, WriteOutcome
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,12 +47,12 @@ def outage(
     """`writes` are that group's writes to the shard; `end_ms` is when its writer stopped. Raises ValueError
     if no write was acknowledged before the fault.
     """
-    done = sorted(write.done_ms for write in writes if write.outcome is Outcome.OK)
+    done = sorted(write.done_ms for write in writes if write.outcome is WriteOutcome.OK)
     first = bisect_left(done, fault_ms)
     if not first:
         raise ValueError(f"no write to {shard} before the fault")
     before, after = done[:first], done[first - 1 :]
-    over = all(write.done_ms <= after[-1] for write in writes if write.outcome is not Outcome.OK)
+    over = all(write.done_ms <= after[-1] for write in writes if write.outcome is not WriteOutcome.OK)
     edges = after if over and len(after) > 1 else [*after, end_ms]
     resumed = _resumed(writes, fault_ms)
     gaps = [(late - early, early, late) for early, late in pairwise(edges)]
@@ -75,5 +75,5 @@ def outage(
 
 def _resumed(writes: Sequence[Write], fault_ms: float) -> Write | None:
     later = sorted((write for write in writes if write.done_ms >= fault_ms), key=lambda write: write.done_ms)
-    failed = next((at for at, write in enumerate(later) if write.outcome is not Outcome.OK), len(later))
-    return next((write for write in later[failed:] if write.outcome is Outcome.OK), None)
+    failed = next((at for at, write in enumerate(later) if write.outcome is not WriteOutcome.OK), len(later))
+    return next((write for write in later[failed:] if write.outcome is WriteOutcome.OK), None)

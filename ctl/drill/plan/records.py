@@ -10,10 +10,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Literal, assert_never
 
-from ctl.drill.plan.drill import Outline
+from ctl.drill.plan.drill import DrillSummary
 from ctl.drill.plan.history import Read, Write
-from ctl.drill.plan.report import Limits
-from ctl.drill.plan.timeline import Mark
+from ctl.drill.plan.report import DrillLimits
+from ctl.drill.plan.timeline import TimelineEvent
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,21 +26,21 @@ class Writer:
 
 
 @dataclass(frozen=True)
-class Setup:
+class DrillSetup:
     """What is known before the first write. `began_at_s` is Unix time; `settings` are for the report."""
 
-    drill: Outline
+    drill: DrillSummary
     began_at_s: float
     servers: tuple[str, ...]
     node_timeout_ms: int
     client_timeout_ms: int
     writers: tuple[Writer, ...]
-    limits: Limits
+    limits: DrillLimits
     settings: tuple[tuple[str, str], ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Written:
+class CompletedWrite:
     """A write that has ended, with its writer."""
 
     clients: str
@@ -64,7 +64,7 @@ class FinalValue:
 
 
 @dataclass(frozen=True, slots=True)
-class Note:
+class VerdictNote:
     """A sentence for the verdict."""
 
     text: str
@@ -75,43 +75,43 @@ Stage = Literal["fault", "interrupted", "healed", "recovered", "stopped", "end"]
 
 
 @dataclass(frozen=True, slots=True)
-class Reached:
+class StageReached:
     stage: Stage
     at_ms: float
 
 
-Record = Written | Read | ClientError | Mark | FinalValue | Note | Reached
+Record = CompletedWrite | Read | ClientError | TimelineEvent | FinalValue | VerdictNote | StageReached
 
 
 @dataclass
-class Records:
+class DrillRecords:
     """The records so far, by kind. `on_add` gets each new one."""
 
-    setup: Setup
+    setup: DrillSetup
     on_add: Callable[[Record], None] | None = None
-    writes: list[Written] = field(default_factory=list)
+    writes: list[CompletedWrite] = field(default_factory=list)
     reads: list[Read] = field(default_factory=list)
     errors: list[ClientError] = field(default_factory=list)
-    marks: list[Mark] = field(default_factory=list)
+    marks: list[TimelineEvent] = field(default_factory=list)
     final: dict[str, int | None] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
     reached_ms: dict[Stage, float] = field(default_factory=dict)
 
     def add(self, record: Record) -> None:
         match record:
-            case Written():
+            case CompletedWrite():
                 self.writes.append(record)
             case Read():
                 self.reads.append(record)
             case ClientError():
                 self.errors.append(record)
-            case Mark():
+            case TimelineEvent():
                 self.marks.append(record)
             case FinalValue():
                 self.final[record.key] = record.number
-            case Note():
+            case VerdictNote():
                 self.notes.append(record.text)
-            case Reached():
+            case StageReached():
                 self.reached_ms[record.stage] = record.at_ms
             case _:
                 assert_never(record)

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from ctl.drill.plan.drill import Outline
-from ctl.drill.plan.history import Findings
+from ctl.drill.plan.drill import DrillSummary
+from ctl.drill.plan.history import HistoryFindings
 from ctl.drill.plan.outage import Outage
-from ctl.drill.plan.throughput import Pace
-from ctl.drill.plan.timeline import Mark, Milestone
+from ctl.drill.plan.throughput import Throughput
+from ctl.drill.plan.timeline import Milestone, TimelineEvent
 
 
 @dataclass(frozen=True, slots=True)
-class Limits:
+class DrillLimits:
     """The most that is allowed; None means no limit."""
 
     unavailable_ms: float | None = None
@@ -33,7 +33,7 @@ class ClientErrors:
 
 
 @dataclass(frozen=True, slots=True)
-class Judgement:
+class LimitCheck:
     """One limit: what was allowed, what was found."""
 
     what: str
@@ -43,28 +43,28 @@ class Judgement:
 
 
 @dataclass(frozen=True)
-class Report:
+class DrillReport:
     """`recovered_ms` is when, after the healing, all nodes agreed and every replica was replicating again;
     None if that did not happen in time. `interrupted` means that Ctrl-C healed the fault early. The report is
     not `complete` if the drill's records stop before its end.
     """
 
-    drill: Outline
+    drill: DrillSummary
     began_at_s: float
     servers: tuple[str, ...]
     node_timeout_ms: int
     client_timeout_ms: int
     writers: int
-    marks: tuple[Mark, ...]
+    marks: tuple[TimelineEvent, ...]
     milestones: tuple[Milestone, ...]
     outages: tuple[Outage, ...]
-    findings: Findings
+    findings: HistoryFindings
     errors: tuple[ClientErrors, ...]
     recovered_ms: float | None
     interrupted: bool
     notes: tuple[str, ...]
-    verdict: tuple[Judgement, ...] = field(default=())
-    paces: tuple[Pace, ...] = ()
+    verdict: tuple[LimitCheck, ...] = field(default=())
+    paces: tuple[Throughput, ...] = ()
     settings: tuple[tuple[str, str], ...] = ()
     complete: bool = True
 
@@ -74,22 +74,22 @@ class Report:
 
 
 def judge(
-    limits: Limits,
+    limits: DrillLimits,
     outages: Sequence[Outage],
-    findings: Findings,
+    findings: HistoryFindings,
     errors: Sequence[ClientErrors],
     *,
     recovered: bool,
     complete: bool = True,
-) -> tuple[Judgement, ...]:
+) -> tuple[LimitCheck, ...]:
     """The unconditional checks come first: the cluster has recovered, and no value is corrupt."""
     wrong = len(findings.phantoms) + len(findings.replayed)
     healthy = "yes" if recovered else "no" if complete else "unknown"
-    verdict = [] if complete else [Judgement("the drill ran to its end", "yes", "no", passed=False)]
+    verdict = [] if complete else [LimitCheck("the drill ran to its end", "yes", "no", passed=False)]
     verdict += [
-        Judgement("the cluster is healthy again", "yes", healthy, recovered),
-        Judgement("corrupted or resurrected values", "0", str(wrong), not wrong),
-        Judgement("keys that could not be read at the end", "0", str(findings.unread), not findings.unread),
+        LimitCheck("the cluster is healthy again", "yes", healthy, recovered),
+        LimitCheck("corrupted or resurrected values", "0", str(wrong), not wrong),
+        LimitCheck("keys that could not be read at the end", "0", str(findings.unread), not findings.unread),
     ]
     if limits.unavailable_ms is not None:
         counted = [each for each in outages if each.expected]
@@ -98,16 +98,18 @@ def judge(
         found = f"{worst:.0f} ms" + (", still ongoing" if endless else "")
         passed = worst <= limits.unavailable_ms and not endless
         verdict.append(
-            Judgement("longest time without a write", f"{limits.unavailable_ms:g} ms", found, passed)
+            LimitCheck("longest time without a write", f"{limits.unavailable_ms:g} ms", found, passed)
         )
     if limits.lost is not None:
         lost = len(findings.lost)
         verdict.append(
-            Judgement("acknowledged writes lost", str(limits.lost), str(lost), lost <= limits.lost)
+            LimitCheck("acknowledged writes lost", str(limits.lost), str(lost), lost <= limits.lost)
         )
     if limits.errors is not None:
         count = sum(each.count for each in errors)
-        verdict.append(Judgement("errors of clients", str(limits.errors), str(count), count <= limits.errors))
+        verdict.append(
+            LimitCheck("errors of clients", str(limits.errors), str(count), count <= limits.errors)
+        )
     return tuple(verdict)
 
 

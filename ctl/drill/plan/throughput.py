@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from ctl.drill.plan.history import Outcome, Write
+from ctl.drill.plan.history import Write, WriteOutcome
 
 STEPS_MAX = 250
 STEP_LENGTHS_MS = (100, 200, 500, 1000, 2000, 5000, 10_000, 30_000, 60_000)
 
 
 @dataclass(frozen=True, slots=True)
-class Pace:
+class Throughput:
     """One shard as seen by one group of clients. The first step starts `begin_ms` after the fault.
 
     `acked` counts the writes acknowledged in each step, and `slowest_ms` is the slowest one's latency.
@@ -33,7 +33,7 @@ class Pace:
         return tuple(count * 1000 / self.step_ms for count in self.acked)
 
 
-def pace(shard: str, clients: str, writes: Iterable[Write], begin_ms: float, end_ms: float) -> Pace:
+def pace(shard: str, clients: str, writes: Iterable[Write], begin_ms: float, end_ms: float) -> Throughput:
     """The pace of one group's writes to a shard, from `begin_ms` to `end_ms` after the fault."""
     lasts_ms = end_ms - begin_ms
     step_ms = next((each for each in STEP_LENGTHS_MS if lasts_ms / each <= STEPS_MAX), STEP_LENGTHS_MS[-1])
@@ -41,7 +41,7 @@ def pace(shard: str, clients: str, writes: Iterable[Write], begin_ms: float, end
     acked, slowest = [0] * steps, [0.0] * steps
     took: list[float] = []
     for write in writes:
-        if write.outcome is Outcome.OK:
+        if write.outcome is WriteOutcome.OK:
             took_ms = write.done_ms - write.sent_ms
             took.append(took_ms)
             at = int((write.done_ms - begin_ms) // step_ms)
@@ -50,4 +50,4 @@ def pace(shard: str, clients: str, writes: Iterable[Write], begin_ms: float, end
                 slowest[at] = max(slowest[at], took_ms)
     took.sort()
     half, most = (took[int(len(took) * share)] if took else 0.0 for share in (0.5, 0.99))
-    return Pace(shard, clients, begin_ms, step_ms, tuple(acked), tuple(slowest), half, most)
+    return Throughput(shard, clients, begin_ms, step_ms, tuple(acked), tuple(slowest), half, most)

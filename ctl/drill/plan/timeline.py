@@ -1,7 +1,7 @@
 """A drill's timeline, built from the nodes' log lines, which read the same in Shoal, Redis and Valkey.
 
-A `Mark` is one event that a node logged or that was observed about it. Its time is on the drill's clock,
-where 0 is the moment of the fault. Node ids are replaced by addresses for readability.
+A `TimelineEvent` is one event that a node logged or that was observed about it. Its time is on the drill's
+clock, where 0 is the moment of the fault. Node ids are replaced by addresses for readability.
 
 Source: the cluster, replication and sentinel log lines of redis-server 7.
 """
@@ -16,7 +16,7 @@ from typing import Literal
 from ctl.drill.plan.outage import Outage
 from ctl.plan.log_lines import parse_line
 from ctl.sentinel.snapshot import SentinelView, address_of, flags_of
-from ctl.watch.plan.events import Happening
+from ctl.watch.plan.events import ClusterEvent
 
 Kind = Literal[
     "fault", "healed", "step", "pfail", "report", "fail", "fail-heard", "delay", "election", "vote", "denied",
@@ -69,7 +69,7 @@ _OF_OTHERS: frozenset[Kind] = frozenset(("pfail", "fail", "fail-heard"))
 
 
 @dataclass(frozen=True, slots=True)
-class Mark:
+class TimelineEvent:
     """`node` is an address; empty for what clients or ctl observed. `source`: log, poll, clients or ctl."""
 
     at_ms: float
@@ -79,13 +79,17 @@ class Mark:
     source: Literal["log", "poll", "clients", "ctl"] = "log"
 
 
-def marks_of(lines: Iterable[str], node: str, names: Mapping[str, str], fault_at_s: float) -> list[Mark]:
+def marks_of(
+    lines: Iterable[str], node: str, names: Mapping[str, str], fault_at_s: float
+) -> list[TimelineEvent]:
     """The marks in one node's log. `names` gives addresses by node id, `fault_at_s` is Unix time."""
     found = []
     for text in lines:
         if (kind := kind_of(text)) is None or (line := parse_line(text)) is None:
             continue
-        found.append(Mark((line.at_s - fault_at_s) * 1000, node, kind, readable(line.message, names)))
+        found.append(
+            TimelineEvent((line.at_s - fault_at_s) * 1000, node, kind, readable(line.message, names))
+        )
     return found
 
 
@@ -94,27 +98,29 @@ def readable(message: str, names: Mapping[str, str]) -> str:
     return _NODE_ID.sub(lambda found: names.get(found[0][:40], found[0][:8]), message).strip("* ").rstrip(".")
 
 
-def mark_of(happening: Happening, names: Mapping[str, str], at_ms: float) -> Mark:
+def mark_of(happening: ClusterEvent, names: Mapping[str, str], at_ms: float) -> TimelineEvent:
     """A mark for an event seen by polling, for nodes whose logs cannot be read."""
     node = names.get(happening.nodes[0], "") if happening.nodes else ""
     kind = _SEEN.get(happening.kind, "seen")
     if happening.kind == "role" and "primary" in happening.text:
         kind = "promoted"
-    return Mark(at_ms, node, kind, happening.text, "poll")
+    return TimelineEvent(at_ms, node, kind, happening.text, "poll")
 
 
-def sentinel_marks(before: Sequence[SentinelView], now: Sequence[SentinelView]) -> Iterator[Mark]:
+def sentinel_marks(before: Sequence[SentinelView], now: Sequence[SentinelView]) -> Iterator[TimelineEvent]:
     """Marks for the changes in the primary's state that its sentinels report between two polls."""
     for flag, kind, text in _FLAGS:
         saying = {view.address for view in before if flag in flags_of(view.primary)}
         for view in now:
             if flag in flags_of(view.primary) and view.address not in saying:
-                yield Mark(0.0, str(view.address), kind, text, "poll")
+                yield TimelineEvent(0.0, str(view.address), kind, text, "poll")
     named = {view.address: address_of(view.primary) for view in before if view.primary}
     for view in now:
         old = named.get(view.address)
         if old and view.primary and (new := address_of(view.primary)) != old:
-            yield Mark(0.0, str(view.address), "named", f"reports {new} as primary instead of {old}", "poll")
+            yield TimelineEvent(
+                0.0, str(view.address), "named", f"reports {new} as primary instead of {old}", "poll"
+            )
 
 
 def kind_of(text: str) -> Kind | None:
@@ -147,7 +153,7 @@ _MILESTONES: tuple[tuple[str, tuple[Kind, ...]], ...] = (
 )
 
 
-def milestones(marks: Sequence[Mark], out_of_reach: Collection[str] = ()) -> list[Milestone]:
+def milestones(marks: Sequence[TimelineEvent], out_of_reach: Collection[str] = ()) -> list[Milestone]:
     """The milestones that were reached, in fail-over order. `marks` may be in any order.
 
     If nodes were made `out_of_reach`, only the other nodes' failure reports about them count. Their own
@@ -168,13 +174,13 @@ def milestones(marks: Sequence[Mark], out_of_reach: Collection[str] = ()) -> lis
     return found
 
 
-def _concerns(mark: Mark, out_of_reach: Collection[str]) -> bool:
+def _concerns(mark: TimelineEvent, out_of_reach: Collection[str]) -> bool:
     if mark.source == "poll":
         return mark.node in out_of_reach
     return mark.node not in out_of_reach and any(name in mark.text for name in out_of_reach)
 
 
-def write_marks(outages: Iterable[Outage], out_of_reach: Collection[str]) -> Iterator[Mark]:
+def write_marks(outages: Iterable[Outage], out_of_reach: Collection[str]) -> Iterator[TimelineEvent]:
     """Marks when the shards of unreachable nodes accepted writes again, and when the longest gap ended. The
     two differ if a shard stalled again later. Only clients that can be served count.
     """
@@ -182,16 +188,16 @@ def write_marks(outages: Iterable[Outage], out_of_reach: Collection[str]) -> Ite
     for each in served:
         if each.resumed_ms is not None and each.shard in out_of_reach:
             text = f"{each.shard} accepts writes again"
-            yield Mark(each.resumed_ms, each.resumed_by, "write", text, "clients")
+            yield TimelineEvent(each.resumed_ms, each.resumed_by, "write", text, "clients")
     worst = max(served, key=lambda each: each.longest_ms, default=None)
     if worst is not None and worst.over:
         text = f"the longest time without a write ends: {worst.longest_ms:.0f} ms, to {worst.shard}"
-        yield Mark(worst.end_ms, "", "gap", text, "clients")
+        yield TimelineEvent(worst.end_ms, "", "gap", text, "clients")
 
 
-def condensed(marks: Iterable[Mark]) -> list[Mark]:
+def condensed(marks: Iterable[TimelineEvent]) -> list[TimelineEvent]:
     """Sorts marks by time and drops a node's repeats, such as elections that it cannot start."""
-    kept: list[Mark] = []
+    kept: list[TimelineEvent] = []
     last: dict[tuple[str, str], str] = {}
     for mark in sorted(marks, key=lambda mark: mark.at_ms):
         if last.get((mark.node, mark.kind)) == mark.text and mark.kind in (

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from ctl.drill.plan.outage import Outage
-from ctl.drill.plan.report import Report
-from ctl.drill.plan.throughput import Pace
+from ctl.drill.plan.report import DrillReport
+from ctl.drill.plan.throughput import Throughput
 from ctl.drill.plan.timeline import Milestone
 from ctl.drill.render.tables import LISTED_MAX, Section, heading, sections, verdict_label
 from ctl.render import html
@@ -17,7 +17,7 @@ HEALED = "healed"
 _APART = (HEALED, "all is well again")
 
 
-def drill_page(report: Report) -> str:
+def drill_page(report: DrillReport) -> str:
     """One self-contained file."""
     verdict, *rest = sections(report)
     parts = [*section_parts(verdict, verdict_label(report)), _first_figures(report)]
@@ -36,7 +36,7 @@ def drill_page(report: Report) -> str:
     return html.page(heading(report), parts)
 
 
-def _first_figures(report: Report) -> Html:
+def _first_figures(report: DrillReport) -> Html:
     worst = max((each.longest_ms for each in report.outages if each.expected), default=0.0)
     found = report.findings
     missing = "not in time" if report.complete else "unknown"
@@ -63,7 +63,7 @@ def phases(milestones: Sequence[Milestone]) -> Html:
     return html.phases(spans)
 
 
-def _shards(report: Report) -> Iterator[Html]:
+def _shards(report: DrillReport) -> Iterator[Html]:
     """All shards use the same scales, so that they can be compared."""
     most = max(value for pace in report.paces for value in pace.per_s)
     slowest = max(value for pace in report.paces for value in pace.slowest_ms)
@@ -72,7 +72,7 @@ def _shards(report: Report) -> Iterator[Html]:
         yield _shard(report, pace, outages.get((pace.shard, pace.clients)), most, slowest)
 
 
-def _shard(report: Report, pace: Pace, outage: Outage | None, most: float, slowest: float) -> Html:
+def _shard(report: DrillReport, pace: Throughput, outage: Outage | None, most: float, slowest: float) -> Html:
     lasts_ms = len(pace.acked) * pace.step_ms
 
     def share(at_ms: float) -> float:

@@ -10,7 +10,7 @@ from rich.table import Table
 from rich.text import Text
 
 from ctl.drill.plan.drill import Drill
-from ctl.drill.plan.report import Report
+from ctl.drill.plan.report import DrillReport
 from ctl.drill.render.page import drill_page
 from ctl.drill.render.tables import Section, heading, sections, verdict_label
 from ctl.render.json_output import Json
@@ -24,7 +24,7 @@ def print_plan(console: Console, drill: Drill) -> None:
         warn(console, risk)
 
 
-def print_report(console: Console, report: Report) -> None:
+def print_report(console: Console, report: DrillReport) -> None:
     """Prints the verdict last, since a terminal shows the end of the output."""
     console.print(Text(heading(report), style="bold"))
     for section in reversed(sections(report)):
@@ -45,7 +45,7 @@ def print_section(console: Console, section: Section) -> None:
         console.print(table)
 
 
-def document(report: Report) -> dict[str, Json]:
+def document(report: DrillReport) -> dict[str, Json]:
     """The --json form; times in milliseconds after the fault."""
     found = report.findings
     lists = ("lost", "stale", "vanished", "phantoms", "replayed")
@@ -79,7 +79,7 @@ def document(report: Report) -> dict[str, Json]:
     }
 
 
-def page(report: Report, path: Path) -> str:
+def page(report: DrillReport, path: Path) -> str:
     """The report as HTML if `path` ends in .html or .htm, otherwise as Markdown."""
     if path.suffix.lower() in (".html", ".htm"):
         return drill_page(report)

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
-from ctl.drill.plan.report import Report
-from ctl.drill.plan.timeline import Mark, Milestone
+from ctl.drill.plan.report import DrillReport
+from ctl.drill.plan.timeline import Milestone, TimelineEvent
 from ctl.render.formatting import plural
 
 LISTED_MAX = 20
@@ -28,11 +28,11 @@ class Section:
     sentences: tuple[str, ...] = ()
 
 
-def verdict_label(report: Report) -> str:
+def verdict_label(report: DrillReport) -> str:
     return "PASSED" if report.passed else "FAILED"
 
 
-def sections(report: Report) -> list[Section]:
+def sections(report: DrillReport) -> list[Section]:
     """In the order of a reader's questions: how did it end, what happened, who was affected."""
     rolling = report.drill.kind == "restart-rolling"
     return [
@@ -45,11 +45,11 @@ def sections(report: Report) -> list[Section]:
     ]
 
 
-def heading(report: Report) -> str:
+def heading(report: DrillReport) -> str:
     return f"Drill {report.drill.kind}: {report.drill.title}"
 
 
-def _verdict(report: Report) -> Section:
+def _verdict(report: DrillReport) -> Section:
     rows = [
         (each.what, each.allowed, each.found, "ok" if each.passed else "FAILED") for each in report.verdict
     ]
@@ -78,7 +78,7 @@ def milestones_section(milestones: Sequence[Milestone]) -> Section:
     return Section("Milestones", ("ms", "what", "where"), tuple(rows))
 
 
-def _outages(report: Report) -> Section:
+def _outages(report: DrillReport) -> Section:
     rows = [
         (
             each.shard,
@@ -95,7 +95,7 @@ def _outages(report: Report) -> Section:
     return Section("Longest time without an acknowledged write", headings, tuple(rows))
 
 
-def _writes(report: Report) -> Section:
+def _writes(report: DrillReport) -> Section:
     found = report.findings
     sentences = [
         f"{plural(found.writes, 'write')} of {plural(found.keys, 'key')}: {found.acked:,} acknowledged, "
@@ -119,7 +119,7 @@ def _writes(report: Report) -> Section:
     return Section("Writes", ("what", "key", "number", "ms", "node"), tuple(rows), tuple(sentences))
 
 
-def _errors(report: Report) -> Sequence[Section]:
+def _errors(report: DrillReport) -> Sequence[Section]:
     rows = [
         (each.kind, str(each.count), f"{_ms(each.first_ms)} to {_ms(each.last_ms)}", each.example)
         for each in report.errors
@@ -131,7 +131,7 @@ def _errors(report: Report) -> Sequence[Section]:
     )
 
 
-def timeline_section(timeline: Sequence[Mark], *, rolling: bool = False) -> Section:
+def timeline_section(timeline: Sequence[TimelineEvent], *, rolling: bool = False) -> Section:
     marks = [
         mark
         for mark in timeline

@@ -26,7 +26,7 @@ SUFFIX = ".adopted"
 
 
 @dataclass(frozen=True, slots=True)
-class Adopted:
+class AdoptedNode:
     """A node with its new id; `location` is its address, or its path if ctl does not start the node."""
 
     location: str
@@ -34,7 +34,7 @@ class Adopted:
     former_id: str
 
 
-def adopt_folders(paths: Sequence[Path], name: str | None) -> list[Adopted]:
+def adopt_folders(paths: Sequence[Path], name: str | None) -> list[AdoptedNode]:
     """Adopts nodes that ctl does not start. Each path is a nodes.conf or the directory that contains one.
 
     The nodes lose all addresses and find each other again once they are introduced. If the files of one
@@ -45,10 +45,12 @@ def adopt_folders(paths: Sequence[Path], name: str | None) -> list[Adopted]:
     with _held(files) as texts:
         _replace_all((file, renew(text, name, {})) for file, text in texts.items())
         ids = [own_id(texts[file]) for file in files]
-    return [Adopted(str(path), new_id(old, name), old) for path, old in zip(paths, ids, strict=True)]
+    return [AdoptedNode(str(path), new_id(old, name), old) for path, old in zip(paths, ids, strict=True)]
 
 
-def adopt_local(cluster: LocalCluster, host: str, ports: Sequence[int]) -> tuple[LocalCluster, list[Adopted]]:
+def adopt_local(
+    cluster: LocalCluster, host: str, ports: Sequence[int]
+) -> tuple[LocalCluster, list[AdoptedNode]]:
     """Adopts a cluster directory that ctl created; the nodes get `ports`. Raises CtlError."""
     name = secrets.token_hex(20)
     nodes = tuple(
@@ -72,7 +74,7 @@ def adopt_local(cluster: LocalCluster, host: str, ports: Sequence[int]) -> tuple
         _rename(cluster, made)
     shutil.rmtree(cluster.directory / JOURNALS, ignore_errors=True)  # they belong to the original
     local.save(made)
-    return made, [Adopted(str(made.address(new)), new_id(ids[old], name), ids[old]) for old, new in pairs]
+    return made, [AdoptedNode(str(made.address(new)), new_id(ids[old], name), ids[old]) for old, new in pairs]
 
 
 def without_data(cluster: LocalCluster) -> list[LocalNode]:

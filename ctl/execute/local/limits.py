@@ -6,16 +6,16 @@ import math
 import resource
 from pathlib import Path
 
-from ctl.plan.footprint import Limits
+from ctl.plan.footprint import MachineLimits
 from node.base.free_memory import free_bytes
 
 FILE_COUNTS = Path("/proc/sys/fs/file-nr")
 
 
-def read_limits() -> Limits:
+def read_limits() -> MachineLimits:
     """The hard limit on open files counts, since a node raises its own soft limit."""
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    return Limits(
+    return MachineLimits(
         descriptors_per_process=math.inf if hard == resource.RLIM_INFINITY else hard,
         descriptors=_descriptors_left(),
         memory_bytes=free_bytes() or math.inf,

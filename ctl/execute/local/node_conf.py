@@ -143,7 +143,7 @@ def render_server(
 
 
 @dataclass(frozen=True, slots=True)
-class Watching:
+class MonitorConfig:
     """A sentinel's settings for one primary."""
 
     name: str
@@ -158,7 +158,7 @@ def render_sentinel(
     host: str,
     port: int,
     directory: Path,
-    watching: Watching,
+    watching: MonitorConfig,
     given: Credentials,
     own_password: str | None = None,
 ) -> str:

@@ -22,7 +22,7 @@ BASE_PORT_MIN = 1024
 
 
 @dataclass(frozen=True, slots=True)
-class Use:
+class PortKind:
     """The purpose of a port range. It starts at `default` unless the option `option` is given."""
 
     default: int
@@ -34,9 +34,9 @@ class Use:
         return PORT_MAX if self.has_bus else PORT_MAX + BUS_OFFSET
 
 
-CLUSTER = Use(7000, "--base-port", has_bus=True)
-SERVERS = Use(6379, "--base-port", has_bus=False)
-SENTINELS = Use(26379, "--sentinel-port", has_bus=False)
+CLUSTER = PortKind(7000, "--base-port", has_bus=True)
+SERVERS = PortKind(6379, "--base-port", has_bus=False)
+SENTINELS = PortKind(26379, "--sentinel-port", has_bus=False)
 
 
 def is_free(host: str, port: int) -> bool:
@@ -73,7 +73,7 @@ def require_free(host: str, ports: Iterable[int]) -> None:
             raise CtlError(f"port {port} is already in use by another process", "Stop what listens there.")
 
 
-def choose_base_port(host: str, wanted: int | None, count: int, use: Use) -> tuple[int, list[int]]:
+def choose_base_port(host: str, wanted: int | None, count: int, use: PortKind) -> tuple[int, list[int]]:
     """The first port of a free range of `count` ports, and the busy ports that block the default range.
 
     With `wanted`, only that range will do. Raises UsageError if it is out of bounds, CtlError if it is taken.

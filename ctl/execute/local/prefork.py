@@ -19,14 +19,14 @@ _STARTING = {"cluster create": 1, "sentinel create": 2}
 _OTHERWISE = {"--help", "-h", "--server"}
 
 
-class Forking(NamedTuple):
+class PreforkProcess(NamedTuple):
     """The forking process, and the descriptor of the file that holds its standard error."""
 
     process: Popen[bytes]
     complaints: int
 
 
-_begun: list[Forking] = []
+_begun: list[PreforkProcess] = []
 
 
 def begin_for(args: Sequence[str]) -> None:
@@ -36,10 +36,10 @@ def begin_for(args: Sequence[str]) -> None:
         _begun.extend(begin(_FORKING) for _ in range(_STARTING.get(" ".join(args[:2]), 0)))
 
 
-def begin(command: Sequence[str]) -> Forking:
+def begin(command: Sequence[str]) -> PreforkProcess:
     """Raises OSError."""
     complaints = _unnamed_file()
-    return Forking(
+    return PreforkProcess(
         Popen(command, 0, stdin=PIPE, stdout=PIPE, stderr=complaints, start_new_session=True), complaints
     )
 
@@ -54,6 +54,6 @@ def _unnamed_file() -> int:
         return os.dup(file.fileno())
 
 
-def begun() -> Forking:
+def begun() -> PreforkProcess:
     """A process that was started early, or else a new one. Raises OSError."""
     return _begun.pop() if _begun else begin(_FORKING)

@@ -18,7 +18,7 @@ from subprocess import DEVNULL, Popen
 
 import trio
 
-from ctl.execute.local.prefork import Forking
+from ctl.execute.local.prefork import PreforkProcess
 from node.base.platform import birth_of
 
 LOOK_EVERY_S = 0.02
@@ -40,7 +40,9 @@ def spawn(command: Sequence[str], log: Path) -> Process:
 
 
 @contextmanager
-def spawn_forks(forking: Forking, nodes: Sequence[Sequence[str]], log: Path) -> Iterator[list[Process]]:
+def spawn_forks(
+    forking: PreforkProcess, nodes: Sequence[Sequence[str]], log: Path
+) -> Iterator[list[Process]]:
     """Makes `forking` fork one process for each node's arguments; see node.app.forkserver.
 
     The nodes start when the block ends. They exit instead if the block raises or this process dies, so no

@@ -25,7 +25,7 @@ from ctl.snapshot import parse_info
 from node.resp.client import LinkError, ReplyError
 
 
-async def keep(cluster: LocalCluster, nodes: Iterable[LocalNode], fleet: Fleet) -> list[str]:
+async def save_state(cluster: LocalCluster, nodes: Iterable[LocalNode], fleet: Fleet) -> list[str]:
     """Returns notes on what could not be saved, and on edits that overrode a node's own values."""
     notes: dict[int, list[str]] = {}
     writing: defaultdict[Path, trio.Lock] = defaultdict(trio.Lock)  # nodes may share a file of users

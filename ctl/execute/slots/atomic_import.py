@@ -19,13 +19,13 @@ from ctl.execute.gather import refused
 from ctl.execute.slots.atomic_move import (
     LOOK_EVERY_S,
     AtomicMover,
-    Job,
+    MigrationJob,
     fields_of,
     knows_atomic,
     slots_of,
     with_cause,
 )
-from ctl.execute.slots.slot_move import Route
+from ctl.execute.slots.slot_move import MoveRoute
 from ctl.snapshot import Address
 from gossip.slots import SlotSet
 from node.resp.client import LinkError, ReplyError
@@ -44,13 +44,13 @@ async def mover_class(fleet: Fleet, nodes: Sequence[Address]) -> type[AtomicMove
     return ImportMover if await knows_atomic(fleet, nodes, IMPORT) else None
 
 
-async def tasks(fleet: Fleet, node: Address, *which: str, operation: str = "import") -> list[Job]:
+async def tasks(fleet: Fleet, node: Address, *which: str, operation: str = "import") -> list[MigrationJob]:
     """The "import" or "migrate" tasks of `node`. Raises ReplyError, LinkError."""
     reply = await fleet.call(node, "CLUSTER", "MIGRATION", "STATUS", *(which or ("ALL",)))
     assert isinstance(reply, list), reply
     parsed = [fields_of(entry) for entry in reply]
     return [
-        Job(
+        MigrationJob(
             fields["id"],
             fields["dest"],
             slots_of(fields["slots"]),
@@ -74,7 +74,7 @@ class ImportMover(AtomicMover):
                 await self._cancel(target, job)
             await trio.sleep(LOOK_EVERY_S)
 
-    async def _running(self, target: Address, slots: SlotSet) -> list[Job]:
+    async def _running(self, target: Address, slots: SlotSet) -> list[MigrationJob]:
         """The imports of `slots` that have not ended. Failed ones are cancelled, or they might be retried for
         ever. One that cannot be cancelled was started by its source, and has ended.
         """
@@ -83,16 +83,16 @@ class ImportMover(AtomicMover):
         ]
         return [job for job in jobs if job.state != "failed" or await self._cancel(target, job)]
 
-    async def _cancel(self, target: Address, job: Job) -> bool:
+    async def _cancel(self, target: Address, job: MigrationJob) -> bool:
         self._check_lock()
         return bool(await self._fleet.call(target, "CLUSTER", "MIGRATION", "CANCEL", "ID", job.name))
 
-    async def _run(self, route: Route, slots: SlotSet) -> Job:
+    async def _run(self, route: MoveRoute, slots: SlotSet) -> MigrationJob:
         if running := await self._running(route.target, slots):
             return await self._ended(route, running[0].name)
         return await self._ended(route, await self._begin(route, slots))
 
-    async def _begin(self, route: Route, slots: SlotSet) -> str:
+    async def _begin(self, route: MoveRoute, slots: SlotSet) -> str:
         bounds: Sequence[int] = [number for pair in slots.ranges() for number in pair]
         while True:
             self._check_lock()
@@ -106,8 +106,8 @@ class ImportMover(AtomicMover):
             assert isinstance(name, bytes), name
             return name.decode()
 
-    async def _ended(self, route: Route, name: str) -> Job:
-        given_up: Job | None = None  # cancelling a task replaces its message
+    async def _ended(self, route: MoveRoute, name: str) -> MigrationJob:
+        given_up: MigrationJob | None = None  # cancelling a task replaces its message
         while True:
             matches = await tasks(self._fleet, route.target, "ID", name)
             if not matches:
@@ -124,7 +124,7 @@ class ImportMover(AtomicMover):
                     await self._cancel(route.target, job)
             await trio.sleep(LOOK_EVERY_S)
 
-    async def _explained(self, route: Route, job: Job) -> Job:
+    async def _explained(self, route: MoveRoute, job: MigrationJob) -> MigrationJob:
         with suppress(LinkError, ReplyError):
             for export in await tasks(self._fleet, route.source, "ID", job.name, operation="migrate"):
                 return with_cause(job, route.source, export.message)

@@ -21,7 +21,7 @@ from ctl.errors import CtlError, UnreachableError
 from ctl.execute.databases import require_databases
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import ask, refused
-from ctl.execute.slots.slot_move import Moved, Route
+from ctl.execute.slots.slot_move import MovedKeys, MoveRoute
 from ctl.plan.capacity import REMEDY
 from ctl.snapshot import Address
 from ctl.text import slots_named
@@ -39,7 +39,7 @@ _LINK_LOST = ("Connection lost", "Main channel", "RDB channel")
 PAUSE_FIELDS = ("pause_ms", "pause_duration_ms", "handover_pause_ms")
 
 
-class Job(NamedTuple):
+class MigrationJob(NamedTuple):
     """A migration as a node reports it. `pause_ms` is None if the node does not report it."""
 
     name: str
@@ -71,7 +71,7 @@ async def knows_atomic(fleet: Fleet, nodes: Sequence[Address], name: str = MIGRA
     return True
 
 
-async def exports(fleet: Fleet, source: Address) -> list[Job]:
+async def exports(fleet: Fleet, source: Address) -> list[MigrationJob]:
     """The export jobs of `source`. Raises ReplyError, LinkError."""
     jobs = await _listed(fleet, source)
     return [_job(fields) for fields in jobs if fields.get("operation", "").upper() == "EXPORT"]
@@ -83,7 +83,7 @@ async def _listed(fleet: Fleet, node: Address) -> list[dict[str, str]]:
     return [fields_of(entry) for entry in reply]
 
 
-def with_cause(job: Job, other_end: Address, message: str) -> Job:
+def with_cause(job: MigrationJob, other_end: Address, message: str) -> MigrationJob:
     """A failed job, with what the other end reports about it. An end that has only seen its link break has
     nothing to add.
     """
@@ -106,9 +106,9 @@ def slots_of(text: str) -> SlotSet:
     return SlotSet.from_ranges([(int(first), int(last or first)) for first, _, last in pairs])
 
 
-def _job(fields: dict[str, str]) -> Job:
+def _job(fields: dict[str, str]) -> MigrationJob:
     pause = next((fields[name] for name in PAUSE_FIELDS if name in fields), None)
-    return Job(
+    return MigrationJob(
         fields["name"],
         fields["target_node"],
         slots_of(fields["slot_ranges"]),
@@ -124,7 +124,7 @@ class AtomicMover:
     def __init__(
         self,
         fleet: Fleet,
-        on_moved: Callable[[Moved], None] = lambda _: None,
+        on_moved: Callable[[MovedKeys], None] = lambda _: None,
         *,
         check_lock: Callable[[], None],
     ) -> None:
@@ -132,7 +132,7 @@ class AtomicMover:
         self._on_moved = on_moved
         self._check_lock = check_lock
 
-    async def move(self, route: Route, slots: Sequence[int]) -> None:
+    async def move(self, route: MoveRoute, slots: Sequence[int]) -> None:
         """Moves `slots`, atomically for clients. Raises CtlError if the nodes give up, UnreachableError.
 
         Slots that the target owns already are left alone.
@@ -144,7 +144,7 @@ class AtomicMover:
             while left := wanted & (await ask(self._fleet, route.source)).myself.slots:
                 job = await self._run(route, left)
                 if job.state == "success":
-                    self._on_moved(Moved(pause_ms=job.pause_ms))
+                    self._on_moved(MovedKeys(pause_ms=job.pause_ms))
                     await trio.sleep(LOOK_EVERY_S)
                     continue
                 failures += 1
@@ -158,7 +158,7 @@ class AtomicMover:
             raise UnreachableError(
                 str(error), "Run `ctl cluster resume` when the node or its replica answers."
             ) from error
-        self._on_moved(Moved(slots=len(wanted)))
+        self._on_moved(MovedKeys(slots=len(wanted)))
 
     async def finish(self, source: Address, slots: SlotSet, *, cancel: bool) -> None:
         """Returns once `source` is no longer exporting any of `slots`.
@@ -173,7 +173,7 @@ class AtomicMover:
         while any(not job.ended and job.slots & slots for job in await exports(self._fleet, source)):
             await trio.sleep(LOOK_EVERY_S)
 
-    async def _run(self, route: Route, slots: SlotSet) -> Job:
+    async def _run(self, route: MoveRoute, slots: SlotSet) -> MigrationJob:
         """Waits for one job for `slots` to end: one that is already running, or else a new one."""
         jobs = await exports(self._fleet, route.source)
         running = [job for job in jobs if not job.ended and job.slots & slots]
@@ -203,7 +203,7 @@ class AtomicMover:
             raise CtlError(f"{route.source} does not list the migration that it started")
         return await self._ended(route, started[0].name)
 
-    async def _ended(self, route: Route, name: str) -> Job:
+    async def _ended(self, route: MoveRoute, name: str) -> MigrationJob:
         while True:
             jobs = {job.name: job for job in await exports(self._fleet, route.source)}
             if name not in jobs:
@@ -214,7 +214,7 @@ class AtomicMover:
                 )
             await trio.sleep(LOOK_EVERY_S)
 
-    async def _explained(self, route: Route, job: Job) -> Job:
+    async def _explained(self, route: MoveRoute, job: MigrationJob) -> MigrationJob:
         """The failed job, with the other end's account if that end answers."""
         with suppress(LinkError, ReplyError):
             for fields in await _listed(self._fleet, route.target):

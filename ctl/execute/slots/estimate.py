@@ -35,14 +35,14 @@ Loads = dict[int, dict[str, int]]
 
 
 @dataclass(frozen=True, slots=True)
-class Costs:
+class MoveCosts:
     """`moves` with their costs; `atomic` if every pair of nodes supports atomic migration."""
 
     moves: tuple[Move, ...]
     atomic: bool
 
 
-async def costs_of(fleet: Fleet, snapshot: ClusterSnapshot, moves: Sequence[Move]) -> Costs:
+async def costs_of(fleet: Fleet, snapshot: ClusterSnapshot, moves: Sequence[Move]) -> MoveCosts:
     """Raises CtlError when a source does not answer."""
     found: dict[int, Move] = {}
 
@@ -59,7 +59,7 @@ async def costs_of(fleet: Fleet, snapshot: ClusterSnapshot, moves: Sequence[Move
         atomic = bool(moves) and await mover_class(fleet, sorted(ends)) is not None
     except LinkError as error:
         raise UnreachableError(str(error)) from error
-    return Costs(tuple(found[index] for index in range(len(moves))), atomic)
+    return MoveCosts(tuple(found[index] for index in range(len(moves))), atomic)
 
 
 def _address(snapshot: ClusterSnapshot, node: str) -> Address:

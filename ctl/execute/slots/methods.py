@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 
 import trio
 
-from ctl.execute.slots.slot_move import Route
+from ctl.execute.slots.slot_move import MoveRoute
 
 
 class MethodLock:
@@ -19,7 +19,7 @@ class MethodLock:
         self._released = trio.Event()
 
     @asynccontextmanager
-    async def held(self, route: Route, *, atomic: bool) -> AsyncIterator[None]:
+    async def held(self, route: MoveRoute, *, atomic: bool) -> AsyncIterator[None]:
         """Waits until neither end of the route is in a move by the other method."""
         ends = (route.source_id, route.target_id)
         await trio.lowlevel.checkpoint()

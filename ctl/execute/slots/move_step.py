@@ -19,17 +19,25 @@ from functools import partial
 import trio
 
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.context import Site, addresses, primary_addresses
+from ctl.execute.context import ChangeContext, addresses, primary_addresses
 from ctl.execute.fleet import concurrently
 from ctl.execute.gather import gather_only
 from ctl.execute.slots.atomic_import import IMPORT, ImportMover, mover_class
 from ctl.execute.slots.atomic_move import AtomicMover, knows_atomic
 from ctl.execute.slots.estimate import count_keys
 from ctl.execute.slots.methods import MethodLock
-from ctl.execute.slots.slot_move import GROUP_SLOTS, Moved, Mover, Route, agreed, groups, route_between
+from ctl.execute.slots.slot_move import (
+    GROUP_SLOTS,
+    KeyMover,
+    MovedKeys,
+    MoveRoute,
+    agreed,
+    groups,
+    route_between,
+)
 from ctl.plan.capacity import may_evict
 from ctl.plan.change import Move
-from ctl.plan.progress import Progress
+from ctl.plan.progress import MoveProgress
 from ctl.plan.unsharded import databases_in
 from ctl.snapshot import ClusterSnapshot
 from ctl.text import count
@@ -46,7 +54,7 @@ MOVES_PER_TARGET_MAX = 4
 OnGroup = Callable[[Sequence[int]], None]
 
 
-class Meter:
+class MoveMeter:
     """Adds up what was moved, and reports progress periodically."""
 
     def __init__(
@@ -54,7 +62,7 @@ class Meter:
         slots: int,
         keys: int | None,
         size_bytes: int | None,
-        on_progress: Callable[[Progress], None],
+        on_progress: Callable[[MoveProgress], None],
     ) -> None:
         self._totals = (slots, keys, size_bytes)
         self._started = trio.current_time()
@@ -73,7 +81,7 @@ class Meter:
         """`120 of 2,000 slots`."""
         return f"{self.slots:,} of {count(max(self._totals[0], self.slots), 'slot')}"
 
-    def add(self, moved: Moved) -> None:
+    def add(self, moved: MovedKeys) -> None:
         self.slots += moved.slots
         self.keys += moved.keys
         self.size_bytes += moved.size_bytes
@@ -84,9 +92,9 @@ class Meter:
             self._reported_at = now
             self._on_progress(self.progress())
 
-    def progress(self) -> Progress:
+    def progress(self) -> MoveProgress:
         slots, keys, size_bytes = self._totals
-        return Progress(
+        return MoveProgress(
             slots_done=self.slots,
             slots_total=max(slots, self.slots),
             keys_done=self.keys,
@@ -99,21 +107,21 @@ class Meter:
 
 
 @dataclass(frozen=True, slots=True)
-class Numbered:
+class NumberedMove:
     """A move and its number in the plan."""
 
     number: int
     move: Move
 
 
-class Movers:
+class MoverSelector:
     """Moves slots by a method that both source and target support.
 
     `resumed`: a ctl was stopped in the middle of these moves. `backward`: the moves are being undone.
     """
 
-    def __init__(self, site: Site, meter: Meter, *, resumed: bool, backward: bool) -> None:
-        self._site = site
+    def __init__(self, context: ChangeContext, meter: MoveMeter, *, resumed: bool, backward: bool) -> None:
+        self._context = context
         self._meter = meter
         self._resumed = resumed
         self._backward = backward
@@ -122,34 +130,36 @@ class Movers:
 
     async def run(
         self,
-        moves: Sequence[Numbered],
+        moves: Sequence[NumberedMove],
         on_group: Callable[[int, Sequence[int]], None],
         on_done: Callable[[int], None],
     ) -> None:
         """Runs all moves, concurrently for different sources. Raises CtlError."""
-        self._at_start = await self._site.look()
+        self._at_start = await self._context.look()
         primaries = primary_addresses(self._at_start)
 
-        def mover_for(on_moved: Callable[[Moved], None]) -> Mover:
-            site = self._site
-            return Mover(site.fleet, primaries, site.credentials, on_moved, check_lock=site.check_lock)
+        def mover_for(on_moved: Callable[[MovedKeys], None]) -> KeyMover:
+            context = self._context
+            return KeyMover(
+                context.fleet, primaries, context.credentials, on_moved, check_lock=context.check_lock
+            )
 
         mover = mover_for(self._meter.add)
         # In a rollback, a half-moved slot is first moved completely, and only the move back is counted.
         completer = mover_for(lambda _: None) if self._backward else mover
-        by_giver: dict[str, list[Numbered]] = {}
+        by_giver: dict[str, list[NumberedMove]] = {}
         for each in moves:
             by_giver.setdefault(each.move.target if self._backward else each.move.source, []).append(each)
 
         running = trio.Semaphore(MOVES_MAX)
         taking: defaultdict[str, trio.Semaphore] = defaultdict(lambda: trio.Semaphore(MOVES_PER_TARGET_MAX))
 
-        async def recover(queue: list[Numbered]) -> None:
+        async def recover(queue: list[NumberedMove]) -> None:
             for each in queue:
                 async with running:
                     await self._recover(completer, each.move, partial(on_group, each.number))
 
-        async def in_turn(queue: list[Numbered]) -> None:
+        async def in_turn(queue: list[NumberedMove]) -> None:
             for each in queue:
                 async with taking[each.move.source if self._backward else each.move.target], running:
                     await self._one(mover, each.move, partial(on_group, each.number))
@@ -159,23 +169,25 @@ class Movers:
             await concurrently(partial(recover, queue) for queue in by_giver.values())
         await concurrently(partial(in_turn, queue) for queue in by_giver.values())
 
-    async def _recover(self, completer: Mover, move: Move, on_group: OnGroup) -> None:
+    async def _recover(self, completer: KeyMover, move: Move, on_group: OnGroup) -> None:
         snapshot = await self._look_at(move)
         unfinished = self._left(snapshot, move)
         completed = await self._complete(snapshot, completer, move, on_group)
         by_nodes = unfinished - self._left(await self._look_at(move), move) - completed
-        self._meter.add(Moved(slots=len(by_nodes)))
+        self._meter.add(MovedKeys(slots=len(by_nodes)))
 
-    async def _one(self, mover: Mover, move: Move, on_group: OnGroup) -> None:
+    async def _one(self, mover: KeyMover, move: Move, on_group: OnGroup) -> None:
         snapshot = await self._look_at(move)
         giver, taker = (move.target, move.source) if self._backward else (move.source, move.target)
-        owner = self._site.primary(snapshot, taker).node_id
+        owner = self._context.primary(snapshot, taker).node_id
         if left := self._left(snapshot, move):
-            route = route_between(snapshot, self._site.primary(snapshot, giver).node_id, owner)
+            route = route_between(snapshot, self._context.primary(snapshot, giver).node_id, owner)
             ends = (route.source, route.target)
             # An atomic import fails rather than evict, so a cache that is meant to evict gets single keys.
-            evicts = self._site.ignore_maxmemory and may_evict(snapshot, owner)
-            atomic = await mover_class(self._site.fleet, ends) if self._site.atomic and not evicts else None
+            evicts = self._context.ignore_maxmemory and may_evict(snapshot, owner)
+            atomic = (
+                await mover_class(self._context.fleet, ends) if self._context.atomic and not evicts else None
+            )
             if atomic is not None:
                 await self._atomically(atomic, route, left, on_group, move.key_bytes)
             else:
@@ -183,15 +195,17 @@ class Movers:
                 if whole:
                     await self._move_databases(route, whole, on_group, move.key_bytes)
                 await self._by_migrate(route, mover, left - whole, on_group, move.key_bytes)
-        await agreed(self._site.fleet, addresses(snapshot), dict.fromkeys(move.slots, owner), self._site.say)
+        await agreed(
+            self._context.fleet, addresses(snapshot), dict.fromkeys(move.slots, owner), self._context.say
+        )
 
     async def _look_at(self, move: Move) -> ClusterSnapshot:
         """The views of all nodes; in a large cluster, only those of the move's two shards."""
         if not self._at_start.is_large:
-            return await self._site.look()
-        ids = self._site.roster.shard_of(move.source) | self._site.roster.shard_of(move.target)
+            return await self._context.look()
+        ids = self._context.roster.shard_of(move.source) | self._context.roster.shard_of(move.target)
         nodes = [m.address for m in self._at_start.members if m.node_id in ids and m.address]
-        return await gather_only(self._site.fleet, nodes)
+        return await gather_only(self._context.fleet, nodes)
 
     def left(self, snapshot: ClusterSnapshot, moves: Iterable[Move]) -> int:
         """How many slots are still to be moved."""
@@ -202,37 +216,37 @@ class Movers:
         found = []
         for move in moves:
             with suppress(UnreachableError):  # as in `_left`; a node that is down fails the move itself
-                ends = [self._site.primary(snapshot, node).node_id for node in (move.source, move.target)]
+                ends = [self._context.primary(snapshot, node).node_id for node in (move.source, move.target)]
                 giver, taker = reversed(ends) if self._backward else ends
                 found.append(Move(giver, taker, self._left(snapshot, move)))
         return found
 
     def _left(self, snapshot: ClusterSnapshot, move: Move) -> SlotSet:
         try:
-            owner = self._site.primary(snapshot, move.source if self._backward else move.target)
+            owner = self._context.primary(snapshot, move.source if self._backward else move.target)
         except UnreachableError:  # it has not joined yet, or became a replica when it had no slot left
             return move.slots
         return move.slots - stable_slots(snapshot, move.slots, owner.node_id)
 
     async def _complete(
-        self, snapshot: ClusterSnapshot, mover: Mover, move: Move, on_group: OnGroup
+        self, snapshot: ClusterSnapshot, mover: KeyMover, move: Move, on_group: OnGroup
     ) -> SlotSet:
         """Finishes the running jobs and open slots that a stopped ctl left. Returns the slots that `mover`
         has moved.
         """
         source, target = snapshot.member(move.source), snapshot.member(move.target)
         if target is not None and target.view is not None:
-            imports = ImportMover(self._site.fleet, check_lock=self._site.check_lock)
-            if await knows_atomic(self._site.fleet, (target.view.address,), IMPORT):
+            imports = ImportMover(self._context.fleet, check_lock=self._context.check_lock)
+            if await knows_atomic(self._context.fleet, (target.view.address,), IMPORT):
                 await imports.finish(target.view.address, move.slots, cancel=self._backward)
         if source is not None and source.view is not None:
-            atomic = AtomicMover(self._site.fleet, check_lock=self._site.check_lock)
-            if await knows_atomic(self._site.fleet, (source.view.address,)):
+            atomic = AtomicMover(self._context.fleet, check_lock=self._context.check_lock)
+            if await knows_atomic(self._context.fleet, (source.view.address,)):
                 await atomic.finish(source.view.address, move.slots, cancel=self._backward)
         opened = move.slots & open_slots(snapshot)
         if not opened:
             return opened
-        ends = [self._site.primary(snapshot, node).node_id for node in (move.source, move.target)]
+        ends = [self._context.primary(snapshot, node).node_id for node in (move.source, move.target)]
         route = route_between(snapshot, ends[0], ends[1])
         for group in groups(opened):
             await trio.lowlevel.checkpoint()
@@ -242,10 +256,10 @@ class Movers:
         return opened
 
     async def _move_databases(
-        self, route: Route, slots: SlotSet, on_group: OnGroup, key_bytes: float
+        self, route: MoveRoute, slots: SlotSet, on_group: OnGroup, key_bytes: float
     ) -> None:
         """Unsharded databases never move key by key: their scripts and transactions would fail meanwhile."""
-        atomic = await mover_class(self._site.fleet, (route.source, route.target))
+        atomic = await mover_class(self._context.fleet, (route.source, route.target))
         if atomic is None:
             raise CtlError(
                 f"{route.source} cannot move slots atomically, as the unsharded databases in {slots} need",
@@ -254,9 +268,9 @@ class Movers:
         await self._atomically(atomic, route, slots, on_group, key_bytes)
 
     async def _by_migrate(
-        self, route: Route, mover: Mover, slots: SlotSet, on_group: OnGroup, key_bytes: float
+        self, route: MoveRoute, mover: KeyMover, slots: SlotSet, on_group: OnGroup, key_bytes: float
     ) -> None:
-        counts = await count_keys(self._site.fleet, route.source, slots)
+        counts = await count_keys(self._context.fleet, route.source, slots)
         for group in grouped(slots, counts, GROUP_SLOTS, GROUP_KEYS):
             async with self._method_lock.held(route, atomic=False):
                 with trio.CancelScope(shield=True):
@@ -264,10 +278,10 @@ class Movers:
                     await mover.move(route, group, key_bytes=key_bytes)
 
     async def _atomically(
-        self, way: type[AtomicMover], route: Route, slots: SlotSet, on_group: OnGroup, key_bytes: float
+        self, way: type[AtomicMover], route: MoveRoute, slots: SlotSet, on_group: OnGroup, key_bytes: float
     ) -> None:
-        counts = await count_keys(self._site.fleet, route.source, slots)
-        mover = way(self._site.fleet, self._meter.add, check_lock=self._site.check_lock)
+        counts = await count_keys(self._context.fleet, route.source, slots)
+        mover = way(self._context.fleet, self._meter.add, check_lock=self._context.check_lock)
         for group in grouped(slots, counts, ATOMIC_GROUP_SLOTS, ATOMIC_GROUP_KEYS):
             async with self._method_lock.held(route, atomic=True):
                 with trio.CancelScope(shield=True):
@@ -276,7 +290,7 @@ class Movers:
             self._meter.atomic_slots += len(group)
             # The nodes moved the keys themselves, so report the earlier count and the estimated size.
             keys = sum(counts[slot] for slot in group)
-            self._meter.add(Moved(keys=keys, size_bytes=round(keys * key_bytes)))
+            self._meter.add(MovedKeys(keys=keys, size_bytes=round(keys * key_bytes)))
 
 
 def stable_slots(snapshot: ClusterSnapshot, slots: SlotSet, owner: str) -> SlotSet:

@@ -12,7 +12,7 @@ A few slots at a time (a group) go through four states, in the order that Redis'
     agree    every node knows the new owner; see `agreed`.
 
 Every step is idempotent and based on what the two nodes report, so moving an interrupted group again finishes
-it: `Mover.move` is also how an open slot is completed. For a key that is on both sides, see `_collided`.
+it: `KeyMover.move` is also how an open slot is completed. For a key that is on both sides, see `_collided`.
 
 Groups make it fast. Moved singly, each slot costs about ten round trips and a write of the source's
 nodes.conf; here the same command for all slots of a group goes in one pipeline. A redis-server blocks while
@@ -69,7 +69,7 @@ Command: TypeAlias = tuple[str | int | bytes, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Route:
+class MoveRoute:
     """From which primary to which. `reach` is the target's address as the source knows it."""
 
     source_id: str
@@ -80,7 +80,7 @@ class Route:
 
 
 @dataclass(frozen=True, slots=True)
-class Moved:
+class MovedKeys:
     """A progress report: the keys and bytes that have just arrived, and the slots that have changed owner.
 
     `pause_ms` is how long clients had to wait during an atomic hand-over, if the node reports it.
@@ -93,7 +93,7 @@ class Moved:
 
 
 @dataclass(slots=True)
-class Batch:
+class MigrateBatch:
     """Keys of one slot and database for one MIGRATE. If the keys were not measured, `size_bytes` is an
     estimate or 0.
     """
@@ -108,10 +108,10 @@ Listed: TypeAlias = dict[tuple[int, int], list[bytes]]
 """Keys by database and slot."""
 
 
-class BothSidesError(CtlError):
+class KeyConflictError(CtlError):
     """A key exists on both source and target with different values, for an unknown reason."""
 
-    def __init__(self, route: Route, slot: int, key: bytes, db: int) -> None:
+    def __init__(self, route: MoveRoute, slot: int, key: bytes, db: int) -> None:
         super().__init__(
             f"key {key!r} of slot {slot}{of_database(db)} is on {route.source} and on {route.target}, "
             "with different values",
@@ -126,7 +126,7 @@ def of_database(db: int) -> str:
     return f" of database {db}" if db else ""
 
 
-def route_between(snapshot: ClusterSnapshot, source_id: str, target_id: str) -> Route:
+def route_between(snapshot: ClusterSnapshot, source_id: str, target_id: str) -> MoveRoute:
     """The route between two members. Raises UnreachableError if either does not answer."""
     source, target = snapshot.member(source_id), snapshot.member(target_id)
     for node_id, member in ((source_id, source), (target_id, target)):
@@ -141,7 +141,7 @@ def route_between(snapshot: ClusterSnapshot, source_id: str, target_id: str) -> 
     known = next((line.address for line in source.view.lines if line.node_id == target_id), None)
     if known is None:
         raise CtlError(f"{source.name} does not know {target.name}", "`ctl cluster check` says more.")
-    return Route(source_id, source.view.address, target_id, target.view.address, known)
+    return MoveRoute(source_id, source.view.address, target_id, target.view.address, known)
 
 
 def groups(slots: Iterable[int], size: int = GROUP_SLOTS) -> Iterator[list[int]]:
@@ -151,8 +151,8 @@ def groups(slots: Iterable[int], size: int = GROUP_SLOTS) -> Iterator[list[int]]
         yield ordered[start : start + size]
 
 
-class Mover:
-    """Moves groups of slots. One `Mover` may move along several routes at the same time.
+class KeyMover:
+    """Moves groups of slots. One `KeyMover` may move along several routes at the same time.
 
     `primaries` are all primaries that must learn the new owner. `on_moved` receives progress reports.
     `check_lock` is called before every change and raises if ctl must stop (its lock is lost).
@@ -163,7 +163,7 @@ class Mover:
         fleet: Fleet,
         primaries: Sequence[Address],
         credentials: Credentials,
-        on_moved: Callable[[Moved], None] = lambda _: None,
+        on_moved: Callable[[MovedKeys], None] = lambda _: None,
         *,
         check_lock: Callable[[], None],
     ) -> None:
@@ -179,12 +179,12 @@ class Mover:
         self._waits_if_asked: set[Address] = set()  # those on which it does so only with a TIMEOUT
 
     async def move(
-        self, route: Route, slots: Sequence[int], *, resumed: bool = False, key_bytes: float = 0
+        self, route: MoveRoute, slots: Sequence[int], *, resumed: bool = False, key_bytes: float = 0
     ) -> None:
         """Moves `slots` (a few dozen) completely. `resumed`: an earlier move of them by ctl was interrupted.
 
         `key_bytes` is the assumed size of keys that are not measured. Slots that the target already owns are
-        only announced to the other nodes. Raises CtlError, BothSidesError or UnreachableError; the slots in
+        only announced to the other nodes. Raises CtlError, KeyConflictError or UnreachableError; the slots in
         progress then stay open, and moving them again finishes them.
         """
         try:
@@ -198,9 +198,9 @@ class Mover:
             raise UnreachableError(
                 str(error), "Run `ctl cluster resume` when the node or its replica answers."
             ) from error
-        self._on_moved(Moved(slots=len(slots)))
+        self._on_moved(MovedKeys(slots=len(slots)))
 
-    async def _sort(self, route: Route, slots: Sequence[int]) -> tuple[list[int], list[int]]:
+    async def _sort(self, route: MoveRoute, slots: Sequence[int]) -> tuple[list[int], list[int]]:
         """The slots that the source still owns and those that the target already owns, by their own views."""
         source, target = await self._acquainted(route)
         if source.info.get("server_name") == "shoal":
@@ -221,7 +221,7 @@ class Mover:
             )
         return ours, done
 
-    async def _acquainted(self, route: Route) -> tuple[NodeView, NodeView]:
+    async def _acquainted(self, route: MoveRoute) -> tuple[NodeView, NodeView]:
         """The views of source and target, as soon as the target knows the source's config epoch.
 
         The target must take the slots under a greater epoch. With equal epochs, the collision might be
@@ -240,11 +240,13 @@ class Mover:
             "`ctl cluster check` says what the nodes disagree on.",
         )
 
-    async def _open(self, route: Route, slots: Sequence[int]) -> None:
+    async def _open(self, route: MoveRoute, slots: Sequence[int]) -> None:
         await self._setslot(route.target, [(slot, "IMPORTING", route.source_id) for slot in slots])
         await self._setslot(route.source, [(slot, "MIGRATING", route.target_id) for slot in slots])
 
-    async def _carry(self, route: Route, slots: Sequence[int], *, resumed: bool, key_bytes: float) -> None:
+    async def _carry(
+        self, route: MoveRoute, slots: Sequence[int], *, resumed: bool, key_bytes: float
+    ) -> None:
         """Migrates keys until the source has none in `slots`."""
         left = list(slots)
         fruitless = 0
@@ -282,7 +284,7 @@ class Mover:
                     listed[db, slot] = keys
         return listed
 
-    async def _batches(self, source: Address, listed: Listed, key_bytes: float) -> list[Batch]:
+    async def _batches(self, source: Address, listed: Listed, key_bytes: float) -> list[MigrateBatch]:
         sizes: dict[tuple[int, bytes], int] = {}
         for db in {db for db, _ in listed} if source not in self._in_slices else ():
             some = [key for (of, _), keys in listed.items() if of == db for key in keys]
@@ -290,13 +292,13 @@ class Mover:
         taken_for = 0 if sizes else round(key_bytes)
         batches = []
         for (db, slot), keys in listed.items():
-            batch = Batch(db, slot)
+            batch = MigrateBatch(db, slot)
             for key in keys:
                 size_bytes = sizes.get((db, key), taken_for)
                 full = len(batch.keys) >= BATCH_KEYS or batch.size_bytes + size_bytes > BATCH_BYTES
                 if full and batch.keys:
                     batches.append(batch)
-                    batch = Batch(db, slot)
+                    batch = MigrateBatch(db, slot)
                 batch.keys.append(key)
                 batch.size_bytes += size_bytes
             batches.append(batch)
@@ -316,14 +318,14 @@ class Mover:
         return sizes
 
     async def _send(
-        self, route: Route, batches: Sequence[Batch], own_copies: bool
+        self, route: MoveRoute, batches: Sequence[MigrateBatch], own_copies: bool
     ) -> tuple[list[ReplyError], int]:
         """Sends all batches; returns the transient errors and the number of keys moved."""
         errors: list[ReplyError] = []
         failures: list[CtlError | LinkError] = []
         count = 0
 
-        async def one(lane: int, some: Sequence[Batch]) -> None:
+        async def one(lane: int, some: Sequence[MigrateBatch]) -> None:
             nonlocal count
             try:
                 for pipeline in _pipelines(some):
@@ -343,7 +345,7 @@ class Mover:
         return errors, count
 
     async def _send_pipeline(
-        self, route: Route, pipeline: Sequence[Batch], own_copies: bool, lane: int
+        self, route: MoveRoute, pipeline: Sequence[MigrateBatch], own_copies: bool, lane: int
     ) -> tuple[list[ReplyError], int]:
         self._check_lock()
         replies = await self._fleet.pipeline(
@@ -362,14 +364,14 @@ class Mover:
                 errors.append(_passing(route, reply))
                 continue
             count += len(batch.keys)
-            self._on_moved(Moved(keys=len(batch.keys), size_bytes=batch.size_bytes))
+            self._on_moved(MovedKeys(keys=len(batch.keys), size_bytes=batch.size_bytes))
         return errors, count
 
-    def _migrate(self, route: Route, batch: Batch, *options: str) -> Command:
+    def _migrate(self, route: MoveRoute, batch: MigrateBatch, *options: str) -> Command:
         where = (route.reach.host, route.reach.port, "", batch.db, MIGRATE_TIMEOUT_MS)
         return ("MIGRATE", *where, *options, *self._auth, "KEYS", *batch.keys)
 
-    async def _collided(self, route: Route, batch: Batch, *, own_copies: bool) -> None:
+    async def _collided(self, route: MoveRoute, batch: MigrateBatch, *, own_copies: bool) -> None:
         """Handles a batch of which the target already has some keys.
 
         The source serves a key for as long as it has it. So a copy on the target should be the leftover of a
@@ -379,7 +381,7 @@ class Mover:
         if not own_copies:
             for key in batch.keys:
                 if await self._differs(route, key, batch.db):
-                    raise BothSidesError(route, batch.slot, key, batch.db)
+                    raise KeyConflictError(route, batch.slot, key, batch.db)
         self._check_lock()
         try:
             await self._fleet.call(
@@ -391,7 +393,7 @@ class Mover:
         except ReplyError as error:
             _passing(route, error)
 
-    async def _differs(self, route: Route, key: bytes, db: int) -> bool:
+    async def _differs(self, route: MoveRoute, key: bytes, db: int) -> bool:
         here = await self._fleet.call(route.source, "DUMP", key, db=db)
         # ASKING applies only to the connection's next command.
         _, there = await self._fleet.pipeline(route.target, [("ASKING",), ("DUMP", key)], db=db)
@@ -399,7 +401,7 @@ class Mover:
             raise refused(route.target, "DUMP", there)
         return there is not None and here is not None and here != there
 
-    async def _close(self, route: Route, slots: Sequence[int]) -> None:
+    async def _close(self, route: MoveRoute, slots: Sequence[int]) -> None:
         """SETSLOT NODE on target, source, others. One route at a time, or two targets take the same epoch."""
         wanted: list[Command] = [(slot, "NODE", route.target_id) for slot in slots]
         async with self._closing:
@@ -472,9 +474,9 @@ class Mover:
         return failed
 
 
-def _pipelines(batches: Sequence[Batch]) -> Iterator[list[Batch]]:
+def _pipelines(batches: Sequence[MigrateBatch]) -> Iterator[list[MigrateBatch]]:
     """Groups batches into pipelines, each for one database; a batch that is large by itself goes alone."""
-    pipeline: list[Batch] = []
+    pipeline: list[MigrateBatch] = []
     keys = size_bytes = 0
     for batch in batches:
         over = keys + len(batch.keys) > PIPELINE_KEYS or size_bytes + batch.size_bytes > PIPELINE_BYTES
@@ -488,7 +490,7 @@ def _pipelines(batches: Sequence[Batch]) -> Iterator[list[Batch]]:
         yield pipeline
 
 
-def _passing(route: Route, error: ReplyError) -> ReplyError:
+def _passing(route: MoveRoute, error: ReplyError) -> ReplyError:
     """Returns the error if it is transient. Raises CtlError for any other.
 
     MIGRATE wraps what the target answered: `ERR Target instance replied with error: LOADING …`.

@@ -15,13 +15,13 @@ from dataclasses import dataclass, field
 
 import hiredis
 
-from ctl.backup.execute.restore.load import Functions
-from ctl.backup.plan.restore import CHOOSE_DATABASE, Databases, Outcome
+from ctl.backup.execute.restore.load import FunctionLoader
+from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, RestoreResult
 from ctl.errors import CtlError
 from ctl.execute.lock import KEY
 from ctl.importing.execute.journal import ImportJournal
 from ctl.importing.execute.target import DatabaseReplacedError, LiveTarget, ResyncError
-from ctl.sources.execute.keys import Keys
+from ctl.sources.execute.keys import KeyFinder
 from ctl.sources.plan import stream as rules
 from ctl.sources.plan.stream import Argv, CommandInfo, title_of
 from node.resp.client import Reply, ReplyError
@@ -30,7 +30,7 @@ _FATAL_ERRORS = ("OOM", "NOPERM", "NOREPLICAS", "MISCONF")
 
 
 @dataclass(slots=True)
-class Queue:
+class CommandQueue:
     """Commands, and for each the key that gives its slot."""
 
     keys: list[bytes] = field(default_factory=list)
@@ -45,48 +45,48 @@ class Queue:
 
 
 @dataclass(slots=True)
-class Batch:
+class CommandBatch:
     """The unsent commands of one database. A push of a list move needs the reply to its pop, so it waits in
     `second`, and so do later commands on its key (`deferred`). `moves` pairs the positions of pops and
     pushes. `derived` are the keys that commands with several keys write.
     """
 
-    first: Queue = field(default_factory=Queue)
-    second: Queue = field(default_factory=Queue)
+    first: CommandQueue = field(default_factory=CommandQueue)
+    second: CommandQueue = field(default_factory=CommandQueue)
     deferred: set[bytes] = field(default_factory=set)
     moves: list[tuple[int, int]] = field(default_factory=list)
     derived: set[bytes] = field(default_factory=set)
 
 
 @dataclass(slots=True)
-class Database:
+class SourceDatabase:
     """A selected database of the source. `goal` is its number in the cluster."""
 
     goal: int
     own_keys: set[bytes]
     stale: set[bytes] = field(default_factory=set)
-    batch: Batch = field(default_factory=Batch)
+    batch: CommandBatch = field(default_factory=CommandBatch)
 
 
 @dataclass(frozen=True, slots=True)
-class Destination:
+class ApplyContext:
     """What the appliers of all sources share."""
 
     target: LiveTarget
     table: Mapping[bytes, CommandInfo]
-    databases: Databases
+    databases: DatabaseMap
     journal: ImportJournal
-    functions: Functions
-    outcome: Outcome
+    functions: FunctionLoader
+    outcome: RestoreResult
 
 
-class Applier:
+class StreamApplier:
     """Applies the stream of one source. `databases` has the stale keys, by the source's numbers."""
 
     def __init__(
-        self, into: Destination, find_keys: Callable[[Sequence[Argv]], Awaitable[list[Keys]]]
+        self, into: ApplyContext, find_keys: Callable[[Sequence[Argv]], Awaitable[list[KeyFinder]]]
     ) -> None:
-        self.databases: dict[int, Database] = {}
+        self.databases: dict[int, SourceDatabase] = {}
         self._into = into
         self._target = into.target
         self._find_keys = find_keys
@@ -102,9 +102,9 @@ class Applier:
     def select(self, db: int) -> None:
         self._selected, self._database = db, self._database_of(db)
 
-    def _database_of(self, db: int) -> Database | None:
+    def _database_of(self, db: int) -> SourceDatabase | None:
         if db not in self.databases and (goal := self._into.databases.goal(db)) is not None:
-            self.databases[db] = Database(goal, self._target.own_keys[goal])
+            self.databases[db] = SourceDatabase(goal, self._target.own_keys[goal])
         return self.databases.get(db)
 
     def mark_stale(self, db: int, keys: Iterable[bytes]) -> None:
@@ -140,14 +140,14 @@ class Applier:
     def _is_wanted(self, key: bytes) -> bool:
         return key != KEY and (not self._is_filtered or self._selection.matches(key))
 
-    def _is_current(self, database: Database, key: bytes) -> bool:
+    def _is_current(self, database: SourceDatabase, key: bytes) -> bool:
         """Whether the cluster has the key as the source had it at this point of the stream."""
         if key in database.stale or key in database.own_keys:
             return False
         refused = self._into.outcome.refused_in
         return not (refused and (database.goal, key) in refused)
 
-    def _add(self, database: Database, argv: Argv, key: bytes | None = None) -> bool:
+    def _add(self, database: SourceDatabase, argv: Argv, key: bytes | None = None) -> bool:
         """Queues a command with one key, by default its first argument. False if the key is left out."""
         key, batch = argv[1] if key is None else key, database.batch
         if not self._is_wanted(key):
@@ -158,7 +158,7 @@ class Applier:
             database.stale.add(key)
         return True
 
-    async def _take(self, name: bytes, argv: Argv, keys: Keys | None) -> None:
+    async def _take(self, name: bytes, argv: Argv, keys: KeyFinder | None) -> None:
         if name == b"select":
             self.select(rules.database(argv[1]))
         elif rules.moves_slots(name):
@@ -185,7 +185,7 @@ class Applier:
             return False
         return True
 
-    async def _write(self, name: bytes, argv: Argv, keys: Keys | None) -> None:
+    async def _write(self, name: bytes, argv: Argv, keys: KeyFinder | None) -> None:
         if name in rules.FLUSHING or name == b"swapdb":  # the command would hit the cluster's own keys too
             raise DatabaseReplacedError(f"the source received {title_of(name)}")
         if name in (b"move", b"copy"):
@@ -210,23 +210,23 @@ class Applier:
         else:
             await self._derive(database, argv, keys)
 
-    def _check_scores(self, database: Database, key: bytes) -> None:
+    def _check_scores(self, database: SourceDatabase, key: bytes) -> None:
         """A range of members is defined only if all scores are equal. Otherwise servers differ."""
         if self._may_read(database, key):
             queue = database.batch.second if key in database.batch.deferred else database.batch.first
             queue.score_checks.append(queue.add(key, (b"ZRANGE", key, b"0", b"0", b"WITHSCORES")))
             queue.add(key, (b"ZRANGE", key, b"-1", b"-1", b"WITHSCORES"))
 
-    def _check_entries_read(self, database: Database, key: bytes, number: int) -> None:
+    def _check_entries_read(self, database: SourceDatabase, key: bytes, number: int) -> None:
         """Redis may lower a number that exceeds the stream's entries, and still propagates the higher one."""
         if number and self._may_read(database, key):
             queue = database.batch.second if key in database.batch.deferred else database.batch.first
             queue.entries_read[queue.add(key, (b"XINFO", b"STREAM", key))] = number
 
-    def _may_read(self, database: Database, key: bytes) -> bool:
+    def _may_read(self, database: SourceDatabase, key: bytes) -> bool:
         return self._is_wanted(key) and self._is_current(database, key)
 
-    async def _derive(self, database: Database, argv: Argv, keys: Keys) -> None:
+    async def _derive(self, database: SourceDatabase, argv: Argv, keys: KeyFinder) -> None:
         """Queues a command with several keys, if one node can run it on the same data as the source did."""
         if not database.batch.deferred.isdisjoint(keys.used):
             await self._flush(database)
@@ -241,7 +241,7 @@ class Applier:
         else:
             self.mark_stale(self._selected, keys.written)
 
-    async def _move(self, database: Database, argv: Argv) -> None:
+    async def _move(self, database: SourceDatabase, argv: Argv) -> None:
         origin, goal = argv[1:3]
         if origin == goal:  # a pop could delete the key, with its expiry time
             self._add(database, argv)
@@ -262,8 +262,8 @@ class Applier:
         for database in list(self.databases.values()):
             await self._flush(database)
 
-    async def _flush(self, database: Database) -> None:
-        batch, database.batch = database.batch, Batch()
+    async def _flush(self, database: SourceDatabase) -> None:
+        batch, database.batch = database.batch, CommandBatch()
         self._into.journal.record_keys(database.goal, [*batch.first.keys, *batch.derived])
         replies = await self._send(database, batch.first, batch.derived)
         for pop, push in batch.moves:
@@ -271,7 +271,9 @@ class Applier:
                 batch.second.commands[push] += (element,)
         await self._send(database, batch.second, ())
 
-    async def _send(self, database: Database, queue: Queue, derived: Iterable[bytes]) -> list[Reply]:
+    async def _send(
+        self, database: SourceDatabase, queue: CommandQueue, derived: Iterable[bytes]
+    ) -> list[Reply]:
         """After a failure, the `derived` keys may have been made from wrong data."""
         if not queue.keys:
             return []

@@ -13,25 +13,25 @@ from functools import partial
 
 import trio
 
-from ctl.backup.execute.restore.indexes import Indexes
-from ctl.backup.execute.restore.load import Functions, Loader, Reading
+from ctl.backup.execute.restore.indexes import IndexLoader
+from ctl.backup.execute.restore.load import FunctionLoader, KeyLoader, RdbFeeder
 from ctl.backup.execute.restore.run import databases_of, pieces_of
 from ctl.backup.execute.restore.trial import start_temporary_node, temporary_home
-from ctl.backup.execute.take import Meter
-from ctl.backup.plan.backup import Transfer
-from ctl.backup.plan.restore import Existing, Outcome, check_target
+from ctl.backup.execute.take import TransferMeter
+from ctl.backup.plan.backup import TransferProgress
+from ctl.backup.plan.restore import Existing, RestoreResult, check_target
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather
 from ctl.execute.rdb import Entry
-from ctl.execute.routes import CALL_TIMEOUT_S, Answer, Routes
-from ctl.importing.execute.footprint import Footprint
-from ctl.importing.execute.run import Order, read_servers, require_commands
+from ctl.execute.routes import CALL_TIMEOUT_S, RoutedReply, SlotRouter
+from ctl.importing.execute.footprint import MemoryEstimate
+from ctl.importing.execute.run import ImportOptions, read_servers, require_commands
 from ctl.importing.execute.users import copy_users, give_user
 from ctl.plan.optional_types import command_for
 from ctl.snapshot import Address
 from ctl.sources.execute.keys import commands_of
-from ctl.sources.plan.origin import Origin
+from ctl.sources.plan.origin import DataSource
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.foreign import CODES
 from node.formats.rdb.search import Argv
@@ -43,7 +43,7 @@ from node.resp.client import Reply, ReplyError
 class Prediction:
     """`outcome` has what would be left out, and `shortages` the nodes that would run out of memory."""
 
-    outcome: Outcome = field(default_factory=Outcome)
+    outcome: RestoreResult = field(default_factory=RestoreResult)
     shortages: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
 
@@ -74,42 +74,49 @@ class _TemporaryNode:
 
 
 @dataclass(frozen=True, slots=True)
-class _Target:
-    routes: Routes
+class _DryRunTarget:
+    routes: SlotRouter
     commands: Collection[bytes]
     stand_in: _TemporaryNode
-    footprint: Footprint
+    footprint: MemoryEstimate
     warn: Callable[[str], None]
     is_shoal: bool
     has_keys: bool
 
 
-async def predict(order: Order, origin: Origin, on_progress: Callable[[Transfer], None]) -> Prediction:
+async def predict(
+    order: ImportOptions, origin: DataSource, on_progress: Callable[[TransferProgress], None]
+) -> Prediction:
     """Returns how an import would end now. Raises CtlError."""
-    prediction, meter = Prediction(), Meter(on_progress, f"reading {origin.title}")
+    prediction, meter = Prediction(), TransferMeter(on_progress, f"reading {origin.title}")
     outcome, existing = prediction.outcome, order.into.existing
     async with Fleet(order.into.credentials) as fleet, AsyncExitStack() as stack:
         snapshot = await gather(fleet, order.into.seeds)
-        routes = Routes(fleet, snapshot, lambda: None)
-        target = _Target(
+        routes = SlotRouter(fleet, snapshot, lambda: None)
+        target = _DryRunTarget(
             routes,
             await commands_of(fleet, routes.owner(0)),
             _TemporaryNode(stack),
-            Footprint(snapshot, order.into),
+            MemoryEstimate(snapshot, order.into),
             prediction.warn,
             is_shoal=all(view.info.get("server_name") == "shoal" for view in snapshot.views),
             has_keys=check_target(snapshot, "skip", 0) > 0,
         )
         databases = await databases_of(fleet, snapshot, order.selection)
-        loader, functions = _Loader(target, existing, outcome, meter), _Functions(target, existing, outcome)
-        functions.indexes = _Indexes(target, existing, outcome)
+        loader, functions = (
+            _DryRunLoader(target, existing, outcome, meter),
+            _DryRunFunctions(target, existing, outcome),
+        )
+        functions.indexes = _DryRunIndexes(target, existing, outcome)
         if (contents := origin.contents) is None:
             source = await stack.enter_async_context(Fleet(order.credentials))
             await read_servers(source, order, origin, loader, functions, databases, meter)
-            await copy_users(order.users, source, origin, routes, existing, outcome, _Users(target).refusal)
+            await copy_users(
+                order.users, source, origin, routes, existing, outcome, _DryRunUsers(target).refusal
+            )
         else:
             if contents.snapshot:
-                reading = Reading(loader, functions, databases)
+                reading = RdbFeeder(loader, functions, databases)
                 await loader.run(partial(reading.feed, pieces_of(contents.snapshot, meter)))
             outcome.torn = contents.torn
             outcome.skipped |= contents.skipped
@@ -121,17 +128,19 @@ async def predict(order: Order, origin: Origin, on_progress: Callable[[Transfer]
     return prediction
 
 
-class _Loader(Loader):
-    def __init__(self, target: _Target, existing: Existing, outcome: Outcome, meter: Meter) -> None:
+class _DryRunLoader(KeyLoader):
+    def __init__(
+        self, target: _DryRunTarget, existing: Existing, outcome: RestoreResult, meter: TransferMeter
+    ) -> None:
         super().__init__(target.routes, existing, outcome, lambda _, keys: meter.add(0, keys))
         self._target = target
 
-    async def _send(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[Answer]:
-        found = [Answer(0, again=False)] * len(entries)
+    async def _send(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
+        found = [RoutedReply(0, again=False)] * len(entries)
         if self._target.has_keys and self._existing != "replace":
             found = await self.routes.send(slots, [("EXISTS", entry.key) for entry in entries], db=db)
         answers = [
-            Answer(None if exists.reply == 1 else exists.reply or self._reply_to(entry), again=False)
+            RoutedReply(None if exists.reply == 1 else exists.reply or self._reply_to(entry), again=False)
             for entry, exists in zip(entries, found, strict=True)
         ]
         for slot, entry, answer in zip(slots, entries, answers, strict=True):
@@ -152,10 +161,10 @@ class _Loader(Loader):
         return b"OK"
 
 
-class _Functions(Functions):
+class _DryRunFunctions(FunctionLoader):
     """Loads each library beside those that a primary would have by then, since function names may collide."""
 
-    def __init__(self, target: _Target, existing: Existing, outcome: Outcome) -> None:
+    def __init__(self, target: _DryRunTarget, existing: Existing, outcome: RestoreResult) -> None:
         super().__init__(target.routes, existing, outcome)
         self._target = target
         self._dumps: dict[Address, bytes] | None = None
@@ -208,8 +217,8 @@ class _Functions(Functions):
         ]
 
 
-class _Users:
-    def __init__(self, target: _Target) -> None:
+class _DryRunUsers:
+    def __init__(self, target: _DryRunTarget) -> None:
         self._target = target
         self._can_check: bool | None = None
 
@@ -228,8 +237,8 @@ class _Users:
         return await give_user(fleet, {address: "shoal"}, name, f"{rules} off")  # nobody may log in there
 
 
-class _Indexes(Indexes):
-    def __init__(self, target: _Target, existing: Existing, outcome: Outcome) -> None:
+class _DryRunIndexes(IndexLoader):
+    def __init__(self, target: _DryRunTarget, existing: Existing, outcome: RestoreResult) -> None:
         super().__init__(target.routes, existing, outcome, lambda _command: None)
         self._target = target
 

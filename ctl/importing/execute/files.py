@@ -7,24 +7,28 @@ from functools import partial
 
 import trio
 
-from ctl.backup.execute.restore.load import Functions, Loader, Reading
+from ctl.backup.execute.restore.load import FunctionLoader, KeyLoader, RdbFeeder
 from ctl.backup.execute.restore.run import databases_of, pieces_of, stoppable, target_of
-from ctl.backup.execute.take import Meter
-from ctl.backup.plan.backup import Transfer
-from ctl.backup.plan.restore import Outcome
-from ctl.importing.execute.run import GO_ON, Order
-from ctl.sources.plan.origin import Origin
+from ctl.backup.execute.take import TransferMeter
+from ctl.backup.plan.backup import TransferProgress
+from ctl.backup.plan.restore import RestoreResult
+from ctl.importing.execute.run import GO_ON, ImportOptions
+from ctl.sources.plan.origin import DataSource
 
 
-async def import_files(order: Order, origin: Origin, on_progress: Callable[[Transfer], None]) -> Outcome:
+async def import_files(
+    order: ImportOptions, origin: DataSource, on_progress: Callable[[TransferProgress], None]
+) -> RestoreResult:
     """Raises CtlError with a hint on how to continue."""
-    contents, outcome = origin.contents, Outcome()
+    contents, outcome = origin.contents, RestoreResult()
     assert contents is not None
     async with target_of(order.into, "import") as (routes, target):
         databases = await databases_of(routes.fleet, target, order.selection)
-        meter = Meter(on_progress, origin.title, contents.snapshot.stat().st_size if contents.snapshot else 0)
-        loader = Loader(routes, order.into.existing, outcome, lambda _, keys: meter.add(0, keys))
-        reading = Reading(loader, Functions(routes, order.into.existing, outcome), databases)
+        meter = TransferMeter(
+            on_progress, origin.title, contents.snapshot.stat().st_size if contents.snapshot else 0
+        )
+        loader = KeyLoader(routes, order.into.existing, outcome, lambda _, keys: meter.add(0, keys))
+        reading = RdbFeeder(loader, FunctionLoader(routes, order.into.existing, outcome), databases)
 
         async def work() -> None:
             if contents.snapshot:

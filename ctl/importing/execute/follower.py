@@ -21,17 +21,17 @@ from functools import partial
 import trio
 
 from ctl.backup.execute.restore.compaction_rules import is_series
-from ctl.backup.execute.restore.load import BATCH_KEYS, Loader, Reading
-from ctl.backup.execute.take import Meter
-from ctl.backup.plan.restore import Outcome
+from ctl.backup.execute.restore.load import BATCH_KEYS, KeyLoader, RdbFeeder
+from ctl.backup.execute.take import TransferMeter
+from ctl.backup.plan.restore import RestoreResult
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import refused
 from ctl.execute.rdb import READ_BYTES, Entry
-from ctl.execute.replication_link import CAPABILITIES, naming, open_link
+from ctl.execute.replication_link import CAPABILITIES, link_errors, open_link
 from ctl.execute.slots.slot_move import Command
-from ctl.importing.execute.apply import Applier, Database, Destination
-from ctl.importing.execute.run import Order, knows_deadlines
+from ctl.importing.execute.apply import ApplyContext, SourceDatabase, StreamApplier
+from ctl.importing.execute.run import ImportOptions, knows_deadlines
 from ctl.importing.execute.target import CHANGING, LiveLoader, ResyncError, delete_keys
 from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.snapshot import Address, parse_info
@@ -50,16 +50,16 @@ SILENCE_MIN_S = 30.0
 """An idle source pings its replicas only every ten seconds."""
 
 
-class Follower(AsyncExitStack):
+class SourceFollower(AsyncExitStack):
     """`received` and `settled` are offsets in the stream: the cluster has all writes up to `settled`."""
 
     def __init__(
-        self, fleet: Fleet, node: Address, order: Order, into: Destination, *, is_clustered: bool
+        self, fleet: Fleet, node: Address, order: ImportOptions, into: ApplyContext, *, is_clustered: bool
     ) -> None:
         super().__init__()
         self.node = node
         target = (into.target.fleet, into.target.owner(0))
-        self.applier = Applier(into, partial(find_keys, target=target, source=(fleet, node)))
+        self.applier = StreamApplier(into, partial(find_keys, target=target, source=(fleet, node)))
         self.has_snapshot = trio.Event()
         self.may_reconnect = True
         self.received = self.settled = self._applied = 0
@@ -76,9 +76,9 @@ class Follower(AsyncExitStack):
 
     # Reading
 
-    async def read(self, meter: Meter) -> None:
+    async def read(self, meter: TransferMeter) -> None:
         """Reads until cancelled. Raises CtlError."""
-        with naming(self.node, ""):
+        with link_errors(self.node, ""):
             timeout_s = self._order.timeout_s
             link = await open_link(
                 self._fleet, self.node, timeout_s=timeout_s, snapshot_only=False, version=SHOAL_AS_REPLICA
@@ -142,10 +142,10 @@ class Follower(AsyncExitStack):
 
     # Applying
 
-    async def load(self, loader: Loader) -> None:
+    async def load(self, loader: KeyLoader) -> None:
         """Loads the snapshot into the cluster."""
-        reading = Reading(loader, self._into.functions, self._into.databases)
-        with naming(self.node, ""):
+        reading = RdbFeeder(loader, self._into.functions, self._into.databases)
+        with link_errors(self.node, ""):
             await reading.feed(self._spool_pieces())
         self._spool.close()
         self.applier.select(reading.cutter.stream_db)
@@ -197,7 +197,7 @@ class Follower(AsyncExitStack):
 
     # Stale keys
 
-    async def _refresh(self, db: int, database: Database, keys: Sequence[bytes]) -> None:
+    async def _refresh(self, db: int, database: SourceDatabase, keys: Sequence[bytes]) -> None:
         into, outcome = self._into, self._into.outcome
         for offset, entries in sorted((await self._fetch(db, database.goal, keys)).items()):
             if offset < self._applied:
@@ -208,7 +208,7 @@ class Follower(AsyncExitStack):
             for key in names:
                 outcome.forget_refusal(database.goal, key)
             await delete_keys(into.target, database.goal, [k for k in names if k not in database.own_keys])
-            result = Outcome(refused=outcome.refused, refused_in=outcome.refused_in)
+            result = RestoreResult(refused=outcome.refused, refused_in=outcome.refused_in)
             loader = LiveLoader(into.target, into.journal, self._order.into.existing, result)
             await loader.run(partial(loader.add, [entry for entry in entries if entry.payload]))
             for key in set(result.conflicts).difference(outcome.conflicts):

@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from ctl.backup.execute.restore.run import Into
+from ctl.backup.execute.restore.run import RestoreTarget
 from ctl.backup.execute.restore.trial import KEY_BYTES
 from ctl.execute.rdb import Entry
 from ctl.plan.capacity import Capacity, limited_nodes
@@ -21,7 +21,7 @@ LASTING_S = 3600  # a key with a shorter TTL may expire during the import
 
 
 @dataclass(slots=True)
-class _Shard:
+class _ShardEstimate:
     limited: Sequence[Capacity]
     may_free_memory: bool
     estimated_bytes: int = 0
@@ -29,12 +29,12 @@ class _Shard:
     largest_bytes: int = 0
 
 
-class Footprint:
-    def __init__(self, snapshot: ClusterSnapshot, into: Into) -> None:
+class MemoryEstimate:
+    def __init__(self, snapshot: ClusterSnapshot, into: RestoreTarget) -> None:
         self._may_evict = into.ignore_maxmemory
         self._lasting_ms = (time.time() + LASTING_S) * 1000
         self._shards = {
-            member.address: _Shard(limited, into.existing == "replace" and member.view.key_count > 0)
+            member.address: _ShardEstimate(limited, into.existing == "replace" and member.view.key_count > 0)
             for member in snapshot.primaries
             if member.view and (limited := limited_nodes(snapshot, member.node_id))
         }

@@ -21,11 +21,11 @@ from typing import Any
 
 import msgpack
 
-from ctl.backup.plan.selection import Selection
+from ctl.backup.plan.selection import KeySelection
 from ctl.errors import CtlError
 from ctl.execute.journal import state_directory
 from ctl.snapshot import ClusterSnapshot
-from ctl.sources.plan.origin import Origin
+from ctl.sources.plan.origin import DataSource
 
 FORMAT = 1
 SUFFIX = ".import"
@@ -36,7 +36,7 @@ REMEMBERED_KEYS = 250_000
 class ImportJournal:
     """Finds the journal of an earlier run, if there is one. All methods raise CtlError."""
 
-    def __init__(self, origin: Origin, target: ClusterSnapshot, selection: Selection) -> None:
+    def __init__(self, origin: DataSource, target: ClusterSnapshot, selection: KeySelection) -> None:
         self._sources = {str(node) for node in (*origin.nodes, *origin.replicas)}
         self._targets = {member.node_id for member in target.members}
         self._selection = str(selection)

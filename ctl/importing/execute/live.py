@@ -19,32 +19,32 @@ from functools import partial
 
 import trio
 
-from ctl.backup.execute.restore.load import Functions
+from ctl.backup.execute.restore.load import FunctionLoader
 from ctl.backup.execute.restore.run import databases_of, stoppable
-from ctl.backup.execute.take import Meter
-from ctl.backup.plan.backup import Transfer, changed, opened
-from ctl.backup.plan.restore import Outcome, check_target
+from ctl.backup.execute.take import TransferMeter
+from ctl.backup.plan.backup import TransferProgress, changed, opened
+from ctl.backup.plan.restore import RestoreResult, check_target
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.context import primary_addresses
 from ctl.execute.fleet import Fleet, as_ctl_errors, concurrently
 from ctl.execute.gather import gather
 from ctl.execute.lock import LockLostError, locked
-from ctl.importing.execute.apply import Destination
+from ctl.importing.execute.apply import ApplyContext
 from ctl.importing.execute.cutover import SourceWrites
-from ctl.importing.execute.follower import Follower
+from ctl.importing.execute.follower import SourceFollower
 from ctl.importing.execute.journal import ImportJournal
-from ctl.importing.execute.run import Order, look_at_server, offsets_of
+from ctl.importing.execute.run import ImportOptions, inspect_server, offsets_of
 from ctl.importing.execute.target import DatabaseReplacedError, LiveLoader, LiveTarget, ResyncError
 from ctl.importing.execute.users import copy_users
 from ctl.importing.plan import RESUME
 from ctl.plan.findings.imports import EXPIRY_ON
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.sources.execute.keys import commands_of
-from ctl.sources.plan.origin import Origin
+from ctl.sources.plan.origin import DataSource
 from ctl.text import count, listed, name_of
 from ctl.verify.execute.comparison import Comparison
-from ctl.verify.execute.run import Verification, comparing
-from ctl.verify.plan import Difference, Report
+from ctl.verify.execute.run import VerifyOptions, comparing
+from ctl.verify.plan import Difference, VerifyReport
 
 LOOK_EVERY_S = 1.0
 POLL_S = 0.005
@@ -64,17 +64,17 @@ SETTLE_S = 0.4
 class LiveImport:
     """What outlasts a sync. It `is_stopped` once the cluster has caught up after Ctrl-C."""
 
-    order: Order
-    origin: Origin
-    on_progress: Callable[[Transfer], None]
+    order: ImportOptions
+    origin: DataSource
+    on_progress: Callable[[TransferProgress], None]
     on_notice: Callable[[str], None]
-    outcome: Outcome = field(default_factory=Outcome)
+    outcome: RestoreResult = field(default_factory=RestoreResult)
     uninterruptible: trio.CancelScope = field(default_factory=trio.CancelScope)
     writes: SourceWrites | None = None
     is_stopped: bool = False
     resynced_for: set[Difference] = field(default_factory=set)
 
-    async def run(self) -> Outcome:
+    async def run(self) -> RestoreResult:
         """Raises CtlError with a hint on how to resume."""
         started, outcome = trio.current_time(), self.outcome
         with self.uninterruptible:
@@ -98,7 +98,7 @@ class LiveImport:
     async def _sync_until_done(self) -> None:
         failures = 0
         while True:
-            sync = Sync(self)
+            sync = SyncSession(self)
             try:
                 await sync.run()
                 return
@@ -130,7 +130,7 @@ class LiveImport:
             await trio.sleep(STABLE_S)
         return False
 
-    def _follow(self, origin: Origin, cause: CtlError) -> None:
+    def _follow(self, origin: DataSource, cause: CtlError) -> None:
         has_written = self.outcome.restored or self.outcome.commands
         if has_written and not origin.databases and not isinstance(cause, DatabaseReplacedError):
             raise CtlError(
@@ -139,10 +139,10 @@ class LiveImport:
             )
         self.origin = origin
 
-    async def _find_source(self) -> Origin | None:
+    async def _find_source(self) -> DataSource | None:
         for node in (*self.origin.nodes, *self.origin.replicas):
             with suppress(CtlError):
-                found = await look_at_server(self.order, node)
+                found = await inspect_server(self.order, node)
                 if self.origin.is_replica or not found.is_replica:
                     return found
         return None
@@ -180,7 +180,7 @@ class LiveImport:
         ]
 
 
-class Sync:
+class SyncSession:
     """One full sync, and the replication after it. Once it `is_ending`, a failure ends the import."""
 
     def __init__(self, job: LiveImport) -> None:
@@ -189,8 +189,8 @@ class Sync:
         self._job = job
         self._order, self._origin, self._outcome = job.order, job.origin, job.outcome
         self._source = Fleet(job.order.credentials)
-        self._meter = Meter(job.on_progress, job.origin.title)
-        self._followers: list[Follower] = []
+        self._meter = TransferMeter(job.on_progress, job.origin.title)
+        self._followers: list[SourceFollower] = []
         self._is_verifying = False
         self._background = trio.CancelScope(shield=True)
 
@@ -217,16 +217,16 @@ class Sync:
         stack.push_async_callback(self._close_target)
         await target.open(stop_expiry=not into.ignore_maxmemory)  # import-mode would stop eviction too
         self._journal = journal = ImportJournal(origin, self._snapshot, order.selection)
-        destination = Destination(
+        destination = ApplyContext(
             target,
             await commands_of(fleet, target.owner(0)),
             await databases_of(fleet, self._snapshot, order.selection),
             journal,
-            Functions(target, into.existing, self._outcome, journal.record_removal),
+            FunctionLoader(target, into.existing, self._outcome, journal.record_removal),
             self._outcome,
         )
         for node in origin.nodes:
-            follower = Follower(
+            follower = SourceFollower(
                 self._source, node, order, destination, is_clustered=origin.snapshot is not None
             )
             self._followers.append(await stack.enter_async_context(follower))
@@ -348,7 +348,7 @@ class Sync:
         """
         order, node = self._job.order, self._origin.nodes[0]
         is_shared = any(self._target.own_keys.values())
-        job = Verification(
+        job = VerifyOptions(
             order.into.seeds, order.into.credentials, order.selection, is_shared, order.timeout_s
         )
         self._is_verifying = True
@@ -459,6 +459,6 @@ class Sync:
         return []
 
 
-def _differences(report: Report) -> list[Difference]:
+def _differences(report: VerifyReport) -> list[Difference]:
     """The cluster may have libraries and search definitions of its own."""
     return [each for each in report.differences if each.subject == "key" or each.kind != "extra"]

@@ -12,7 +12,7 @@ from functools import partial
 import trio
 
 from ctl.execute.fleet import Fleet, concurrently
-from ctl.plan.optional_types import EXPIRING_FIELDS, TYPES, Rare
+from ctl.plan.optional_types import EXPIRING_FIELDS, TYPES, TypeCount
 from ctl.snapshot import Address
 from node.resp.client import ReplyError
 
@@ -24,16 +24,16 @@ _COUNTS = ("subexpiry", "keys_with_volatile_items")
 
 async def rare_at(
     fleet: Fleet, node: Address, infos: Iterable[Mapping[str, str]], db: int
-) -> dict[str, Rare]:
+) -> dict[str, TypeCount]:
     """The rare types that may exist, by the INFO of all nodes and the commands of one. Raises LinkError."""
     hashes = sum(_expiring_hashes(info, db) for info in infos)
-    found = {EXPIRING_FIELDS: Rare(hashes)} if hashes else {}
+    found = {EXPIRING_FIELDS: TypeCount(hashes)} if hashes else {}
     try:
         reply = await fleet.call(node, "COMMAND", "INFO", *TYPES.values())
     except ReplyError:
         return found  # a user without that permission finds out after the import
     assert isinstance(reply, list), reply
-    return found | {f"type {name}": Rare(0) for name, entry in zip(TYPES, reply, strict=True) if entry}
+    return found | {f"type {name}": TypeCount(0) for name, entry in zip(TYPES, reply, strict=True) if entry}
 
 
 def _expiring_hashes(info: Mapping[str, str], db: int) -> int:
@@ -43,9 +43,9 @@ def _expiring_hashes(info: Mapping[str, str], db: int) -> int:
 
 async def count_rare(
     fleet: Fleet, nodes: Sequence[Address], kinds: Iterable[str], db: int
-) -> dict[str, Rare]:
+) -> dict[str, TypeCount]:
     """Counts the values of these types. Raises LinkError."""
-    found = dict.fromkeys(kinds, Rare(0))
+    found = dict.fromkeys(kinds, TypeCount(0))
 
     async def look(node: Address) -> None:
         async with await fleet.connect(node) as client:
@@ -57,11 +57,11 @@ async def count_rare(
                     args = ("SCAN", cursor or b"0", "COUNT", SCAN_KEYS, "TYPE", kind.rpartition(" ")[2])
                     match await client.call(*args):
                         case [bytes(cursor), [bytes(first), *others]]:
-                            found[kind] += Rare(1 + len(others), first)
+                            found[kind] += TypeCount(1 + len(others), first)
                         case [bytes(cursor), _]:
                             pass
                     if trio.current_time() > end:
-                        found[kind] += Rare(0, more=cursor != b"0")
+                        found[kind] += TypeCount(0, more=cursor != b"0")
                         break
 
     try:

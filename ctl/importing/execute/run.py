@@ -19,19 +19,19 @@ from functools import partial
 
 import trio
 
-from ctl.backup.execute.restore.load import Functions, Loader, Reading, libraries_in
-from ctl.backup.execute.restore.run import Into, databases_of, stoppable, target_of
-from ctl.backup.execute.take import Meter
-from ctl.backup.plan.backup import Transfer, changed, choose_sources
-from ctl.backup.plan.restore import Databases, Outcome, Restore
-from ctl.backup.plan.selection import Selection
+from ctl.backup.execute.restore.load import FunctionLoader, KeyLoader, RdbFeeder, libraries_in
+from ctl.backup.execute.restore.run import RestoreTarget, databases_of, stoppable, target_of
+from ctl.backup.execute.take import TransferMeter
+from ctl.backup.plan.backup import TransferProgress, changed, choose_sources
+from ctl.backup.plan.restore import DatabaseMap, RestorePlan, RestoreResult
+from ctl.backup.plan.selection import KeySelection
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.call import call_each
 from ctl.execute.context import primary_addresses
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import gather, hint_for, refused
 from ctl.execute.rdb import Entry, Library, kind_in
-from ctl.execute.replication_link import naming, open_link
+from ctl.execute.replication_link import link_errors, open_link
 from ctl.importing.execute.cutover import SourceWrites, refusing, replicas_of
 from ctl.importing.execute.journal import ImportJournal
 from ctl.importing.execute.optional_types import count_rare, rare_at
@@ -43,7 +43,7 @@ from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
 from ctl.sources.execute.defaults import check_defaults
 from ctl.sources.execute.keys import commands_of
-from ctl.sources.plan.origin import Origin
+from ctl.sources.plan.origin import DataSource
 from ctl.sources.plan.stream import CommandInfo
 from ctl.text import count, name_of
 from node.resp.client import Client, LinkError, Reply, ReplyError
@@ -71,13 +71,13 @@ _REFUSAL = re.compile("unknown command|no permissions to run").search
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
+class ImportOptions:
     """The options of an import. With `users`, ACL users are copied too."""
 
-    into: Into
+    into: RestoreTarget
     credentials: Credentials
     mode: Mode
-    selection: Selection
+    selection: KeySelection
     timeout_s: float
     pause_s: float = 30.0
     users: bool = False
@@ -91,7 +91,7 @@ class Order:
         return min((db for db, _ in self.selection.databases), default=0)
 
 
-async def look_at_server(order: Order, node: Address) -> Origin:
+async def inspect_server(order: ImportOptions, node: Address) -> DataSource:
     """Describes the source: a standalone server, or the cluster that it belongs to. Raises CtlError."""
     async with Fleet(order.credentials) as fleet:
         try:
@@ -118,7 +118,7 @@ async def look_at_server(order: Order, node: Address) -> Origin:
     counts = keys_by_database(info)
     keys = sum(keys for db, keys in counts.items() if order.selection.target_db(db) is not None)
     watched = isinstance(listening, list) and listening[1:] not in ([], [0])
-    return Origin(
+    return DataSource(
         str(node),
         node,
         (node,),
@@ -132,9 +132,9 @@ async def look_at_server(order: Order, node: Address) -> Origin:
     )
 
 
-def _cluster(node: Address, snapshot: ClusterSnapshot, *, closed: bool) -> Origin:
+def _cluster(node: Address, snapshot: ClusterSnapshot, *, closed: bool) -> DataSource:
     sources = choose_sources(snapshot, replicas=False)
-    return Origin(
+    return DataSource(
         f"the cluster of {node} ({count(len(sources), 'primary')})",
         node,
         tuple(source.address for source in sources),
@@ -159,7 +159,7 @@ async def _refuses(fleet: Fleet, node: Address) -> bool:
         return False
 
 
-async def look_at_target(order: Order, origin: Origin) -> Restore:
+async def inspect_target(order: ImportOptions, origin: DataSource) -> RestorePlan:
     """Plans the import. Raises CtlError if it is not possible."""
     async with Fleet(order.into.credentials) as fleet:
         snapshot = await gather(fleet, order.into.seeds)
@@ -191,7 +191,7 @@ async def look_at_target(order: Order, origin: Origin) -> Restore:
     return plan
 
 
-async def _check_source(order: Order, origin: Origin) -> None:
+async def _check_source(order: ImportOptions, origin: DataSource) -> None:
     """Raises CtlError for what the source would refuse later."""
     async with Fleet(order.credentials) as fleet:
         for node in origin.nodes:
@@ -226,7 +226,7 @@ async def require_commands(fleet: Fleet, node: Address, lines: Sequence[str]) ->
         raise UnreachableError(str(error), hint_for(error.reason)) from error
 
 
-async def offsets_of(fleet: Fleet, origin: Origin) -> dict[Address, int]:
+async def offsets_of(fleet: Fleet, origin: DataSource) -> dict[Address, int]:
     """The replication offset of each source. Raises UnreachableError if one is lost, or has failed over."""
     offsets = {}
     for answer in await call_each(fleet, origin.nodes, ("INFO", "replication")):
@@ -241,7 +241,9 @@ async def offsets_of(fleet: Fleet, origin: Origin) -> dict[Address, int]:
     return offsets
 
 
-async def _counted(order: Order, origin: Origin, table: Mapping[bytes, CommandInfo]) -> Origin:
+async def _counted(
+    order: ImportOptions, origin: DataSource, table: Mapping[bytes, CommandInfo]
+) -> DataSource:
     """`origin` with counts of its values of types that the cluster lacks. Raises CtlError."""
     kinds = [kind for kind, rare in origin.rare.items() if not rare.number and command_for(kind) not in table]
     if not kinds:
@@ -254,14 +256,16 @@ async def _counted(order: Order, origin: Origin, table: Mapping[bytes, CommandIn
     return replace(origin, rare={**origin.rare, **counted})
 
 
-async def run_import(order: Order, origin: Origin, on_progress: Callable[[Transfer], None]) -> Outcome:
+async def run_import(
+    order: ImportOptions, origin: DataSource, on_progress: Callable[[TransferProgress], None]
+) -> RestoreResult:
     """Copies once, in mode `copy` or `scan`. Raises CtlError with a hint on how to continue."""
-    outcome = Outcome()
+    outcome = RestoreResult()
     async with target_of(order.into, "import") as (routes, target), Fleet(order.credentials) as fleet:
         databases = await databases_of(routes.fleet, target, order.selection)
-        meter = Meter(on_progress, origin.title)
-        loader = Loader(routes, order.into.existing, outcome, lambda _, keys: meter.add(0, keys))
-        functions = Functions(routes, order.into.existing, outcome)
+        meter = TransferMeter(on_progress, origin.title)
+        loader = KeyLoader(routes, order.into.existing, outcome, lambda _, keys: meter.add(0, keys))
+        functions = FunctionLoader(routes, order.into.existing, outcome)
 
         async def work() -> None:
             await read_servers(fleet, order, origin, loader, functions, databases, meter)
@@ -275,12 +279,12 @@ async def run_import(order: Order, origin: Origin, on_progress: Callable[[Transf
 
 async def read_servers(
     fleet: Fleet,
-    order: Order,
-    origin: Origin,
-    loader: Loader,
-    functions: Functions,
-    databases: Databases,
-    meter: Meter,
+    order: ImportOptions,
+    origin: DataSource,
+    loader: KeyLoader,
+    functions: FunctionLoader,
+    databases: DatabaseMap,
+    meter: TransferMeter,
 ) -> None:
     """Passes the data of all sources to `loader` and `functions`. Raises CtlError."""
 
@@ -288,18 +292,18 @@ async def read_servers(
         if order.mode == "scan":
             await _scan(fleet, node, loader, functions, order, databases, meter)
             return
-        with naming(node, ""):
+        with link_errors(node, ""):
             link = await open_link(fleet, node, timeout_s=order.timeout_s, version=SHOAL_AS_REPLICA)
             try:
                 await link.begin()
-                await Reading(loader, functions, databases).feed(_metered(link.snapshot(), meter))
+                await RdbFeeder(loader, functions, databases).feed(_metered(link.snapshot(), meter))
             finally:
                 await link.aclose()
 
     await loader.run(partial(concurrently, [partial(one, node) for node in origin.nodes]))
 
 
-async def unmoved(fleet: Fleet, origin: Origin) -> None:
+async def unmoved(fleet: Fleet, origin: DataSource) -> None:
     """Raises CtlError if slots of a source cluster have changed owner meanwhile."""
     if origin.snapshot is None:
         return
@@ -310,7 +314,7 @@ async def unmoved(fleet: Fleet, origin: Origin) -> None:
         )
 
 
-async def _metered(pieces: AsyncIterator[bytes], meter: Meter) -> AsyncIterator[bytes]:
+async def _metered(pieces: AsyncIterator[bytes], meter: TransferMeter) -> AsyncIterator[bytes]:
     async for piece in pieces:
         meter.add(len(piece))
         yield piece
@@ -319,14 +323,14 @@ async def _metered(pieces: AsyncIterator[bytes], meter: Meter) -> AsyncIterator[
 async def _scan(
     fleet: Fleet,
     node: Address,
-    loader: Loader,
-    functions: Functions,
-    order: Order,
-    databases: Databases,
-    meter: Meter,
+    loader: KeyLoader,
+    functions: FunctionLoader,
+    order: ImportOptions,
+    databases: DatabaseMap,
+    meter: TransferMeter,
 ) -> None:
     """Copies the functions, and exactly once each key that exists throughout the scan."""
-    with naming(node, ""):
+    with link_errors(node, ""):
         keyspace = parse_info(_bulk(await fleet.call(node, "INFO", "keyspace")).decode())
         for db, keys in keys_by_database(keyspace).items():
             if (goal := databases.goal(db)) is not None:
@@ -347,7 +351,9 @@ async def _scan(
                     loader.outcome.notes.append(f"{NO_INDEXES}.")
 
 
-async def _scan_database(client: Client, loader: Loader, order: Order, goal: int, meter: Meter) -> None:
+async def _scan_database(
+    client: Client, loader: KeyLoader, order: ImportOptions, goal: int, meter: TransferMeter
+) -> None:
     """Copies the database that `client` has selected."""
     absolute = await knows_deadlines(client)
     cursor: Reply = b"0"
@@ -395,7 +401,7 @@ async def knows_deadlines(client: Client) -> bool:
 
 
 async def _dumped(
-    client: Client, keys: list[bytes], order: Order, goal: int, *, absolute: bool
+    client: Client, keys: list[bytes], order: ImportOptions, goal: int, *, absolute: bool
 ) -> list[Entry]:
     """The keys with their values; keys that no longer exist are left out. Raises ReplyError."""
     if not keys:

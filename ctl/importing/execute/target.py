@@ -17,17 +17,17 @@ from functools import partial
 
 import trio
 
-from ctl.backup.execute.restore.load import BATCH_KEYS, Loader, refused_key
-from ctl.backup.plan.backup import Ownership
-from ctl.backup.plan.restore import Existing, Outcome
-from ctl.backup.plan.selection import Selection
+from ctl.backup.execute.restore.load import BATCH_KEYS, KeyLoader, refused_key
+from ctl.backup.plan.backup import OwnedKeyFilter
+from ctl.backup.plan.restore import Existing, RestoreResult
+from ctl.backup.plan.selection import KeySelection
 from ctl.errors import UnreachableError
 from ctl.execute.call import call_each
 from ctl.execute.databases import filled_databases
 from ctl.execute.fleet import PASSING_ERRORS, Fleet, concurrently
 from ctl.execute.lock import KEY
 from ctl.execute.rdb import Entry
-from ctl.execute.routes import CALL_TIMEOUT_S, Answer, Routes
+from ctl.execute.routes import CALL_TIMEOUT_S, RoutedReply, SlotRouter
 from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.journal import ImportJournal
 from ctl.snapshot import Address, ClusterSnapshot
@@ -48,7 +48,7 @@ class DatabaseReplacedError(ResyncError):
     """The source was told to flush or swap a database, so it may be empty on purpose."""
 
 
-class LiveTarget(Routes):
+class LiveTarget(SlotRouter):
     """`own_keys` has, by database, the keys of the cluster that did not come from the source."""
 
     def __init__(
@@ -139,8 +139,10 @@ class LiveTarget(Routes):
         await concurrently(partial(one, *each) for each in by_node.items())
         return replies
 
-    async def send(self, slots: Sequence[int], commands: Sequence[Command], *, db: int = 0) -> list[Answer]:
-        return [Answer(reply, again=False) for reply in await self.run(db, slots, commands)]
+    async def send(
+        self, slots: Sequence[int], commands: Sequence[Command], *, db: int = 0
+    ) -> list[RoutedReply]:
+        return [RoutedReply(reply, again=False) for reply in await self.run(db, slots, commands)]
 
     async def remove_imported(self, journal: ImportJournal) -> None:
         """Removes all that the journal lists. What is gone already does not matter."""
@@ -151,7 +153,7 @@ class LiveTarget(Routes):
             for node in self.primaries if arguments[0] == b"FUNCTION" else (self.owner(0),):
                 await self.pipeline(node, 0, [tuple(arguments)])
 
-    async def find_own_keys(self, selection: Selection) -> None:
+    async def find_own_keys(self, selection: KeySelection) -> None:
         async def one(node: Address) -> None:
             for db in await filled_databases(self.fleet, node):
                 cursor = b""
@@ -166,7 +168,7 @@ class LiveTarget(Routes):
         await concurrently(partial(one, node) for node in self.primaries)
 
 
-async def delete_keys(routes: Routes, db: int, keys: Sequence[bytes]) -> None:
+async def delete_keys(routes: SlotRouter, db: int, keys: Sequence[bytes]) -> None:
     """Raises CtlError."""
     for at in range(0, len(keys), 4 * BATCH_KEYS):
         some = keys[at : at + 4 * BATCH_KEYS]
@@ -177,7 +179,7 @@ async def delete_keys(routes: Routes, db: int, keys: Sequence[bytes]) -> None:
                 raise refused_key(key, answer.reply)
 
 
-class LiveLoader(Loader):
+class LiveLoader(KeyLoader):
     """Records keys in the journal before it writes them. `existing` applies to the cluster's own keys."""
 
     def __init__(
@@ -185,7 +187,7 @@ class LiveLoader(Loader):
         target: LiveTarget,
         journal: ImportJournal,
         existing: Existing,
-        outcome: Outcome,
+        outcome: RestoreResult,
         on_written: Callable[[int, int], None] = lambda _bytes, _keys: None,
     ) -> None:
         super().__init__(target, "replace", outcome, on_written)
@@ -194,7 +196,7 @@ class LiveLoader(Loader):
         self._journal = journal
         self._replaces_own = existing == "replace"
 
-    async def add(self, entries: Iterable[Entry], owned: Ownership | None = None) -> None:
+    async def add(self, entries: Iterable[Entry], owned: OwnedKeyFilter | None = None) -> None:
         by_db: dict[int, list[Entry]] = defaultdict(list)
         for entry in entries:
             if entry.key in self._own_keys[entry.db] and not self._replaces_own:

@@ -7,20 +7,22 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
 
-from ctl.backup.plan.restore import Existing, Outcome
+from ctl.backup.plan.restore import Existing, RestoreResult
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather, some_are_silent
-from ctl.execute.routes import Routes
+from ctl.execute.routes import SlotRouter
 from ctl.execute.users import give_users, save, users_of
 from ctl.inspection import user_digest
 from ctl.plan.users import shared
 from ctl.snapshot import Address, server_name
-from ctl.sources.plan.origin import Origin
+from ctl.sources.plan.origin import DataSource
 from ctl.text import listed
 
 
-async def source_users(fleet: Fleet, origin: Origin, *, are_wanted: bool) -> tuple[dict[str, str], list[str]]:
+async def source_users(
+    fleet: Fleet, origin: DataSource, *, are_wanted: bool
+) -> tuple[dict[str, str], list[str]]:
     """The users that all primaries share, and the names of the others. Raises CtlError."""
     found = []
     for node in origin.nodes:
@@ -36,10 +38,10 @@ async def source_users(fleet: Fleet, origin: Origin, *, are_wanted: bool) -> tup
 async def copy_users(
     are_wanted: bool,
     source: Fleet,
-    origin: Origin,
-    routes: Routes,
+    origin: DataSource,
+    routes: SlotRouter,
     existing: Existing,
-    outcome: Outcome,
+    outcome: RestoreResult,
     dry_run: Callable[[str, str], Awaitable[str]] | None = None,
 ) -> None:
     """Unless they `are_wanted`, only notes the users that the cluster lacks. Raises CtlError.

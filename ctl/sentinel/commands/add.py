@@ -15,7 +15,7 @@ from ctl.render.progress import progress
 from ctl.sentinel.commands.common import SentinelTarget, sentinel_target, watch_options
 from ctl.sentinel.commands.status import look
 from ctl.sentinel.execute.membership import start_one_more, take_in, until_joined
-from ctl.sentinel.plan.membership import AlreadyThereError
+from ctl.sentinel.plan.membership import AlreadyMemberError
 from ctl.sentinel.render import show
 from ctl.sentinel.snapshot import SentinelSnapshot
 from ctl.snapshot import Address
@@ -48,7 +48,7 @@ def command(
     try:
         with progress(quiet=as_json) as on_event:
             added, snapshot = run(lambda: _add(target, before, where, sentinel, on_event, timeout))
-    except AlreadyThereError as already:
+    except AlreadyMemberError as already:
         if as_json:
             show(before, as_json=True, added=None)
         else:

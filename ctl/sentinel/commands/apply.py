@@ -10,7 +10,7 @@ import click
 from ctl.commands.apply import read_plan
 from ctl.commands.change import ask_and_run
 from ctl.commands.common import Verb
-from ctl.sentinel.commands.change import SentinelTerms, watched_run_options
+from ctl.sentinel.commands.change import SentinelChangeOptions, watched_run_options
 
 
 @click.command("apply", cls=Verb, example="ctl sentinel apply plan.json")
@@ -22,4 +22,4 @@ def command(plan: Path, **options: Any) -> None:
     The plan is refused, and nothing changed, if it was made for other sentinels, if servers, sentinels or
     roles have changed since, or if the file is damaged or of another version.
     """
-    ask_and_run(read_plan(plan), SentinelTerms.of(options))
+    ask_and_run(read_plan(plan), SentinelChangeOptions.of(options))

@@ -4,32 +4,32 @@ from __future__ import annotations
 
 from typing import Any
 
-from ctl.commands.change import Decorated, Terms, plan_options, timeout_option
-from ctl.commands.common import Target, json_option, yes_option
+from ctl.commands.change import ChangeOptions, Decorated, plan_options, timeout_option
+from ctl.commands.common import ClusterTarget, json_option, yes_option
 from ctl.commands.report_files import html_option
 from ctl.render.json_output import Json
 from ctl.sentinel import render
 from ctl.sentinel.commands.common import sentinel_target, watch_options
-from ctl.sentinel.execute.deployment import WatchedDeployment
-from ctl.sentinel.snapshot import WatchedSnapshot
+from ctl.sentinel.execute.deployment import SentinelDeployment
+from ctl.sentinel.snapshot import DeploymentSnapshot
 from ctl.snapshot import ClusterSnapshot
 
 
-class SentinelTerms(Terms):
+class SentinelChangeOptions(ChangeOptions):
     """The settings of a change to servers and their sentinels."""
 
-    program = WatchedDeployment.program
+    program = SentinelDeployment.program
     has_sentinels = True
 
     @classmethod
-    def of(cls, options: dict[str, Any]) -> Terms:
+    def of(cls, options: dict[str, Any]) -> ChangeOptions:
         """Reads `watched_change_options`. Raises UsageError if there are no sentinels."""
         found = sentinel_target(options)
-        where = Target(found.watch.sentinels, found.watch.server_credentials, found.local)
-        return cls._of(options, where, lambda: WatchedDeployment(found.watch.party()))
+        where = ClusterTarget(found.watch.sentinels, found.watch.server_credentials, found.local)
+        return cls._of(options, where, lambda: SentinelDeployment(found.watch.party()))
 
     def document(self, snapshot: ClusterSnapshot) -> dict[str, Json]:
-        assert isinstance(snapshot, WatchedSnapshot)
+        assert isinstance(snapshot, DeploymentSnapshot)
         return render.document(snapshot.watched)
 
 

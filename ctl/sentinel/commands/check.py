@@ -12,10 +12,10 @@ from ctl.commands.unfinished import unfinished_findings
 from ctl.execute.inspection import inspection_of
 from ctl.inspection import Inspection
 from ctl.sentinel.commands.common import sentinel_target, watch_options
-from ctl.sentinel.execute.gather import Watch
+from ctl.sentinel.execute.gather import MonitoredPrimary
 from ctl.sentinel.plan.check import check
 from ctl.sentinel.render import document, summary
-from ctl.sentinel.snapshot import SentinelSnapshot, WatchedSnapshot
+from ctl.sentinel.snapshot import DeploymentSnapshot, SentinelSnapshot
 
 
 @click.command("check", cls=Verb, example="ctl sentinel check 10.0.0.1:26379")
@@ -31,11 +31,14 @@ def command(fail_on: str, as_json: bool, **options: Any) -> None:
     """
     where = sentinel_target(options)
     snapshot, inspection = run(lambda: _inspect(where.watch))
-    findings = [*check(snapshot, inspection), *unfinished_findings(where.local, WatchedSnapshot.of(snapshot))]
+    findings = [
+        *check(snapshot, inspection),
+        *unfinished_findings(where.local, DeploymentSnapshot.of(snapshot)),
+    ]
     report_findings(summary(snapshot), findings, fail_on=fail_on, as_json=as_json, facts=document(snapshot))
 
 
-async def _inspect(watch: Watch) -> tuple[SentinelSnapshot, Inspection]:
+async def _inspect(watch: MonitoredPrimary) -> tuple[SentinelSnapshot, Inspection]:
     async with watch.party() as party:
         snapshot = await party.look()
         return snapshot, await inspection_of(party.servers, snapshot.servers, count_keys=False)

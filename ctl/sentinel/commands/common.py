@@ -12,7 +12,7 @@ import click
 
 from ctl.commands.addresses import addresses, login_in_urls
 from ctl.commands.common import (
-    Shared,
+    SharedOption,
     credentials,
     credentials_options,
     directory_of,
@@ -22,7 +22,7 @@ from ctl.commands.common import (
 )
 from ctl.errors import UsageError
 from ctl.execute.local.cluster import LocalCluster, load, require_original
-from ctl.sentinel.execute.gather import Watch
+from ctl.sentinel.execute.gather import MonitoredPrimary
 from ctl.sentinel.execute.local import watch_of
 
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
@@ -36,7 +36,7 @@ ADDRESS_VARIABLE = "SHOAL_SENTINELS"
 class SentinelTarget:
     """The primary that a verb acts on. `local` is set if ctl started it on this machine."""
 
-    watch: Watch
+    watch: MonitoredPrimary
     local: LocalCluster | None
 
 
@@ -49,7 +49,7 @@ def watch_options(function: Decorated) -> Decorated:
     """Adds the options that `sentinel_target` reads: --addr, --name, --dir and the credentials."""
     addr = click.option(
         "--addr",
-        cls=Shared,
+        cls=SharedOption,
         type=addresses,
         metavar="HOST:PORT[,…]",
         envvar=ADDRESS_VARIABLE,
@@ -61,10 +61,12 @@ def watch_options(function: Decorated) -> Decorated:
 
 def own_options(function: Decorated) -> Decorated:
     """Adds the options that apply only to sentinels, not to clusters."""
-    name = click.option("--name", cls=Shared, help="Name of the primary, if the sentinels watch several.")
+    name = click.option(
+        "--name", cls=SharedOption, help="Name of the primary, if the sentinels watch several."
+    )
     password = click.option(
         "--sentinel-password",
-        cls=Shared,
+        cls=SharedOption,
         envvar="SHOAL_SENTINEL_PASSWORD",
         show_envvar=True,
         help="Password of the sentinels, if not that of the servers; '' for none.",
@@ -111,7 +113,7 @@ def sentinel_target(options: dict[str, Any]) -> SentinelTarget:
         # A sentinel without a password rejects AUTH with one argument, but accepts it with a user name.
         own = replace(own, user="default")
     if seeds:
-        return SentinelTarget(Watch(seeds, options["name"], given, own), None)
+        return SentinelTarget(MonitoredPrimary(seeds, options["name"], given, own), None)
     cluster = local_sentinels(options["directory"])
     require_created(cluster)
     if options["name"] not in (None, cluster.watched):

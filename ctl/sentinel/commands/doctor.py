@@ -14,7 +14,7 @@ from ctl.doctor.plan.facts import Examination
 from ctl.execute.inspection import inspection_of
 from ctl.memory.render import coverage, sample_document
 from ctl.sentinel.commands.common import sentinel_target, watch_options
-from ctl.sentinel.execute.gather import Watch
+from ctl.sentinel.execute.gather import MonitoredPrimary
 from ctl.sentinel.plan.check import diagnose
 from ctl.sentinel.render import document, summary
 from ctl.sentinel.snapshot import SentinelSnapshot
@@ -45,7 +45,7 @@ def command(fail_on: str, sample: int | None, as_json: bool, **options: Any) -> 
     )
 
 
-async def _examine(watch: Watch, sample: int | None) -> tuple[SentinelSnapshot, Examination]:
+async def _examine(watch: MonitoredPrimary, sample: int | None) -> tuple[SentinelSnapshot, Examination]:
     async with watch.party() as party:
         snapshot = await party.look()
         inspected = await inspection_of(party.servers, snapshot.servers, count_keys=False)

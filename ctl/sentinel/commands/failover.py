@@ -15,7 +15,7 @@ from ctl.render.progress import progress
 from ctl.sentinel.commands.common import sentinel_target, watch_options
 from ctl.sentinel.commands.status import look
 from ctl.sentinel.execute.failover import Promotion, best_leader, fail_over, hands_over
-from ctl.sentinel.execute.gather import Watch
+from ctl.sentinel.execute.gather import MonitoredPrimary
 from ctl.sentinel.snapshot import SentinelSnapshot
 
 
@@ -44,7 +44,7 @@ def command(timeout: float, yes: bool, as_json: bool, **options: Any) -> None:
 
 
 async def _carry_out(
-    watch: Watch, snapshot: SentinelSnapshot, on_event: OnEvent, timeout_s: float
+    watch: MonitoredPrimary, snapshot: SentinelSnapshot, on_event: OnEvent, timeout_s: float
 ) -> Promotion:
     async with watch.party() as party:
         return await fail_over(party, snapshot, on_event, timeout_s=timeout_s)

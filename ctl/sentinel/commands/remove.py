@@ -15,7 +15,7 @@ from ctl.render.progress import progress
 from ctl.sentinel.commands.common import SentinelTarget, sentinel_target, watch_options
 from ctl.sentinel.commands.status import look
 from ctl.sentinel.execute.membership import end_local, forget
-from ctl.sentinel.plan.membership import Leaver, plan_removal
+from ctl.sentinel.plan.membership import Removal, plan_removal
 from ctl.sentinel.render import show
 from ctl.sentinel.snapshot import SentinelSnapshot
 
@@ -50,7 +50,7 @@ def command(node: str, timeout: float, yes: bool, as_json: bool, **options: Any)
 
 
 async def _remove(
-    target: SentinelTarget, before: SentinelSnapshot, leaver: Leaver, on_event: OnEvent, timeout_s: float
+    target: SentinelTarget, before: SentinelSnapshot, leaver: Removal, on_event: OnEvent, timeout_s: float
 ) -> SentinelSnapshot:
     if target.local is not None:
         await end_local(target.local, leaver)

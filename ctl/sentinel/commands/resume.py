@@ -7,8 +7,8 @@ from typing import Any
 import click
 
 from ctl.commands.common import Verb
-from ctl.commands.resume import go_on
-from ctl.sentinel.commands.change import SentinelTerms, watched_run_options
+from ctl.commands.resume import resume_change
+from ctl.sentinel.commands.change import SentinelChangeOptions, watched_run_options
 
 
 @click.command("resume", cls=Verb, example="ctl sentinel resume")
@@ -18,4 +18,4 @@ def command(**options: Any) -> None:
 
     Follows the journal of the ctl that started the change.
     """
-    go_on(SentinelTerms.of(options))
+    resume_change(SentinelChangeOptions.of(options))

@@ -8,7 +8,7 @@ import click
 
 from ctl.commands.common import Verb
 from ctl.commands.rollback import undo
-from ctl.sentinel.commands.change import SentinelTerms, watched_run_options
+from ctl.sentinel.commands.change import SentinelChangeOptions, watched_run_options
 
 
 @click.command("rollback", cls=Verb, example="ctl sentinel rollback")
@@ -18,4 +18,4 @@ def command(**options: Any) -> None:
 
     Steps are undone in reverse order.
     """
-    undo(SentinelTerms.of(options))
+    undo(SentinelChangeOptions.of(options))

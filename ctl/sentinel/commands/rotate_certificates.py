@@ -8,7 +8,7 @@ import click
 
 from ctl.commands.common import Verb
 from ctl.commands.rotate_certificates import certificate_options, rotate
-from ctl.sentinel.commands.change import SentinelTerms, watched_change_options
+from ctl.sentinel.commands.change import SentinelChangeOptions, watched_change_options
 
 
 @click.command(
@@ -35,4 +35,4 @@ def command(
 
     The files must be on the machines of servers and sentinels, at the same paths on all of them.
     """
-    rotate(SentinelTerms.of(options), (certificate, key), authority, both, sentinels=only is None)
+    rotate(SentinelChangeOptions.of(options), (certificate, key), authority, both, sentinels=only is None)

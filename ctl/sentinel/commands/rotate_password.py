@@ -10,7 +10,7 @@ import click
 from ctl.commands.common import Verb
 from ctl.commands.rotate_password import rotate, rotation_options
 from ctl.plan.passwords import NODES, SENTINELS
-from ctl.sentinel.commands.change import SentinelTerms, watched_change_options
+from ctl.sentinel.commands.change import SentinelChangeOptions, watched_change_options
 
 ONLY = {"servers": NODES, "sentinels": SENTINELS}
 
@@ -36,4 +36,4 @@ def command(
     Ctrl-C stops the waiting, and both passwords work. `ctl sentinel resume` continues, `ctl sentinel
     rollback` returns to the old password in the same way.
     """
-    rotate(SentinelTerms.of(options), whose, file, quiet_s, wait_s, ONLY.get(only or ""))
+    rotate(SentinelChangeOptions.of(options), whose, file, quiet_s, wait_s, ONLY.get(only or ""))

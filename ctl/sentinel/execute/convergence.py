@@ -6,7 +6,7 @@ import trio
 
 from ctl.errors import CtlError, UnreachableError
 from ctl.plan.steps import OnEvent, Waiting
-from ctl.sentinel.execute.gather import Party
+from ctl.sentinel.execute.gather import SentinelConnections
 from ctl.sentinel.plan.convergence import unmet_condition
 from ctl.sentinel.snapshot import SentinelSnapshot
 
@@ -14,7 +14,7 @@ LOOK_EVERY_S = 0.1
 
 
 async def wait_for_convergence(
-    party: Party, on_event: OnEvent, *, servers: int, sentinels: int, timeout_s: float
+    party: SentinelConnections, on_event: OnEvent, *, servers: int, sentinels: int, timeout_s: float
 ) -> SentinelSnapshot:
     """Waits until `servers` servers replicate, and `sentinels` sentinels know each other, the servers and
     which one is the primary.

@@ -14,8 +14,8 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.gather import refused
 from ctl.inspection import text_of
 from ctl.plan.passwords import NODES, SENTINELS, hash_of
-from ctl.sentinel.execute.gather import PROGRAM, Party, ask_sentinel
-from ctl.sentinel.snapshot import WatchedSnapshot, flags_of
+from ctl.sentinel.execute.gather import PROGRAM, SentinelConnections, ask_sentinel
+from ctl.sentinel.snapshot import DeploymentSnapshot, flags_of
 from ctl.snapshot import Address, ClusterSnapshot
 from node.resp.client import LinkError, ReplyError
 
@@ -25,12 +25,12 @@ NO_ACL_FILE = "not configured to use an ACL file"
 _NAMED = re.compile(r" name=sentinel-([0-9a-f]{8})-.* user=(\S+)")
 
 
-class WatchedDeployment(Deployment):
+class SentinelDeployment(Deployment):
     """`party` has the connections to both servers and sentinels."""
 
     program = PROGRAM
 
-    def __init__(self, party: Party) -> None:
+    def __init__(self, party: SentinelConnections) -> None:
         super().__init__(party.servers)
         self._party = party
         self._sentinels: frozenset[Address] = frozenset()
@@ -43,13 +43,13 @@ class WatchedDeployment(Deployment):
     def fleet_of(self, node: Address) -> Fleet:
         return self._party.sentinels if node in self._sentinels else self._party.servers
 
-    async def look(self, _seeds: Iterable[Address], *, patience_s: float | None = None) -> WatchedSnapshot:  # noqa: ARG002
+    async def look(self, _seeds: Iterable[Address], *, patience_s: float | None = None) -> DeploymentSnapshot:  # noqa: ARG002
         """A snapshot of everything that the sentinels know. Raises CtlError."""
         snapshot = await self._party.look()
         self._sentinels |= {view.address for view in snapshot.sentinels}
         # Remember all sentinels: the one that the user named may go away.
         self._party.watch = replace(self._party.watch, sentinels=tuple(sorted(self._sentinels)))
-        return WatchedSnapshot.of(snapshot)
+        return DeploymentSnapshot.of(snapshot)
 
     def config_command(self, node: Address) -> tuple[str, ...]:
         return ("SENTINEL", "CONFIG") if node in self._sentinels else super().config_command(node)
@@ -76,7 +76,7 @@ class WatchedDeployment(Deployment):
 
     def lockable(self, snapshot: ClusterSnapshot) -> tuple[Address, ...]:
         """Includes the replicas, since one of them may become the primary."""
-        assert isinstance(snapshot, WatchedSnapshot)
+        assert isinstance(snapshot, DeploymentSnapshot)
         servers = snapshot.watched.servers.members
         return tuple(member.view.address for member in servers if member.view)
 
@@ -88,7 +88,7 @@ class WatchedDeployment(Deployment):
         """Updates one sentinel at a time. Each drops its connections to log in again, and meanwhile may think
         that the primary is down. So the next waits until the previous one has reached the primary again.
         """
-        assert isinstance(snapshot, WatchedSnapshot)
+        assert isinstance(snapshot, DeploymentSnapshot)
         name = snapshot.watched.name
         logins: dict[str, str] = {}
         for view in snapshot.watched.sentinels:
@@ -140,7 +140,7 @@ class WatchedDeployment(Deployment):
                 await trio.sleep(LOOK_EVERY_S)
         return False
 
-    async def _logins(self, snapshot: WatchedSnapshot) -> dict[str, str]:
+    async def _logins(self, snapshot: DeploymentSnapshot) -> dict[str, str]:
         """The user that each sentinel is logged in as on the servers, by the prefix of the sentinel's id."""
         found: dict[str, str] = {}
         for server in snapshot.watched.servers.views:

@@ -7,12 +7,12 @@ from dataclasses import dataclass
 import trio
 
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.failover import PROBE_START_S, FailoverReport, Probe
+from ctl.execute.failover import PROBE_START_S, FailoverReport, WriteProbe
 from ctl.execute.fleet import primary_exception
 from ctl.execute.gather import refused
 from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting
 from ctl.sentinel.execute.convergence import LOOK_EVERY_S, wait_for_convergence
-from ctl.sentinel.execute.gather import Party
+from ctl.sentinel.execute.gather import SentinelConnections
 from ctl.sentinel.snapshot import SentinelSnapshot, SentinelView
 from ctl.snapshot import Address
 from node.resp.client import LinkError, ReplyError
@@ -43,14 +43,14 @@ def hands_over(view: SentinelView) -> bool:
 
 
 async def fail_over(
-    party: Party, snapshot: SentinelSnapshot, on_event: OnEvent, *, timeout_s: float
+    party: SentinelConnections, snapshot: SentinelSnapshot, on_event: OnEvent, *, timeout_s: float
 ) -> Promotion:
     """Returns once all sentinels and servers agree on the new primary and writes succeed.
 
     Raises CtlError if the sentinel refuses or on a timeout.
     """
     members = (snapshot.primary, *(each for each in snapshot.replicas if each.reachable))
-    probe = Probe(party.servers, members)
+    probe = WriteProbe(party.servers, members)
     promotions: list[Promotion] = []
     try:
         async with trio.open_nursery() as nursery:
@@ -66,7 +66,11 @@ async def fail_over(
 
 
 async def _promote(
-    party: Party, snapshot: SentinelSnapshot, probe: Probe, on_event: OnEvent, timeout_s: float
+    party: SentinelConnections,
+    snapshot: SentinelSnapshot,
+    probe: WriteProbe,
+    on_event: OnEvent,
+    timeout_s: float,
 ) -> Promotion:
     if snapshot.primary.healthy:
         with trio.move_on_after(PROBE_START_S):
@@ -105,7 +109,7 @@ async def _promote(
 
 
 async def _until_replaced(
-    party: Party,
+    party: SentinelConnections,
     snapshot: SentinelSnapshot,
     leader: Address,
     on_event: OnEvent,

@@ -12,10 +12,10 @@ from ctl.errors import CtlError, UnreachableError, UsageError
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import hint_for, nobody_answers
 from ctl.sentinel.snapshot import (
+    DownServers,
     Fields,
     SentinelSnapshot,
     SentinelView,
-    Suspicion,
     address_of,
     primary_address,
     servers_of,
@@ -28,7 +28,7 @@ NOT_ONE = "is not a sentinel"
 
 
 @dataclass(frozen=True, slots=True)
-class Watch:
+class MonitoredPrimary:
     """A primary and its sentinels. `name` may be None if they monitor only one primary."""
 
     sentinels: tuple[Address, ...]
@@ -36,15 +36,15 @@ class Watch:
     server_credentials: Credentials
     sentinel_credentials: Credentials
 
-    def party(self) -> Party:
-        return Party(self, Fleet(self.server_credentials), Fleet(self.sentinel_credentials))
+    def party(self) -> SentinelConnections:
+        return SentinelConnections(self, Fleet(self.server_credentials), Fleet(self.sentinel_credentials))
 
 
 @dataclass
-class Party:
+class SentinelConnections:
     """Connections to servers and sentinels, open while a verb runs, including sentinels discovered later."""
 
-    watch: Watch
+    watch: MonitoredPrimary
     servers: Fleet
     sentinels: Fleet
     _name: str = field(default="", init=False)
@@ -73,7 +73,7 @@ class Party:
         infos, unreachable = await self._ask_servers(views)
         if not infos:
             raise nobody_answers(unreachable, PROGRAM)
-        servers = servers_of(infos, unreachable, primary_address(views), Suspicion.of(views))
+        servers = servers_of(infos, unreachable, primary_address(views), DownServers.of(views))
         return SentinelSnapshot(self._name, views, silent, servers)
 
     async def look_at_sentinels(self) -> tuple[tuple[SentinelView, ...], dict[Address, str]]:

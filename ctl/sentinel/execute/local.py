@@ -15,12 +15,12 @@ from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.local import cluster as local
 from ctl.execute.local import ports
 from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.node_conf import Directive, Watching, render_sentinel, render_server
+from ctl.execute.local.node_conf import Directive, MonitorConfig, render_sentinel, render_server
 from ctl.execute.local.reservations import reserved_directory, reserved_ports
 from ctl.execute.local.versions import record_versions
 from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting
 from ctl.sentinel.execute.convergence import LOOK_EVERY_S, wait_for_convergence
-from ctl.sentinel.execute.gather import Watch
+from ctl.sentinel.execute.gather import MonitoredPrimary
 from ctl.sentinel.snapshot import SentinelSnapshot
 from ctl.snapshot import Address, parse_info
 from node.resp.client import LinkError, ReplyError
@@ -45,10 +45,10 @@ class SentinelSpec:
     credentials: Credentials
 
 
-def watch_of(cluster: LocalCluster) -> Watch:
-    """The `Watch` for the primary in a local record."""
+def watch_of(cluster: LocalCluster) -> MonitoredPrimary:
+    """The `MonitoredPrimary` for the primary in a local record."""
     seeds = tuple(cluster.address(node) for node in cluster.sentinels)
-    return Watch(seeds, cluster.watched, cluster.credentials, cluster.sentinel_credentials)
+    return MonitoredPrimary(seeds, cluster.watched, cluster.credentials, cluster.sentinel_credentials)
 
 
 async def create_watched(
@@ -98,7 +98,7 @@ def _conf(cluster: LocalCluster, spec: SentinelSpec, node: LocalNode) -> str:
     home, given = cluster.node_directory(node), cluster.credentials
     primary = cluster.address(cluster.servers[0])
     if node.is_sentinel:
-        watching = Watching(
+        watching = MonitorConfig(
             spec.name, primary, spec.quorum, spec.down_after_ms, spec.failover_timeout_ms, parallel_syncs=1
         )
         return render_sentinel(cluster.host, node.port, home, watching, given)

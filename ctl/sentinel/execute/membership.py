@@ -10,13 +10,13 @@ from ctl.execute.gather import refused
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.membership import common_directives, copy_users, end_node, next_port, pattern
-from ctl.execute.local.node_conf import Watching, quoted, render_sentinel, render_server
-from ctl.execute.local.save_state import keep
+from ctl.execute.local.node_conf import MonitorConfig, quoted, render_sentinel, render_server
+from ctl.execute.local.save_state import save_state
 from ctl.execute.users import give_users, shared_users
 from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting
 from ctl.sentinel.execute.convergence import wait_for_convergence
-from ctl.sentinel.execute.gather import NOT_ONE, Party, ask_sentinel, reason_of
-from ctl.sentinel.plan.membership import AlreadyThereError, Leaver, require_unused
+from ctl.sentinel.execute.gather import NOT_ONE, SentinelConnections, ask_sentinel, reason_of
+from ctl.sentinel.plan.membership import AlreadyMemberError, Removal, require_unused
 from ctl.sentinel.snapshot import SentinelSnapshot
 from ctl.snapshot import Address, parse_info, server_name
 from ctl.text import count
@@ -26,11 +26,11 @@ LOOK_EVERY_S = 0.1
 TAKEN = "Duplicate master name"
 
 
-def watching_of(snapshot: SentinelSnapshot) -> Watching:
+def watching_of(snapshot: SentinelSnapshot) -> MonitorConfig:
     """The existing sentinels' settings for the primary, to give to a new sentinel."""
     reported = next(view.primary for view in snapshot.sentinels if view.primary)
     assert snapshot.primary.address is not None, "sentinels know where it is"
-    return Watching(
+    return MonitorConfig(
         snapshot.name,
         snapshot.primary.address,
         snapshot.quorum,
@@ -48,7 +48,7 @@ async def start_one_more(
     home, given = cluster.node_directory(node), cluster.credentials
     if not is_sentinel:
         async with Fleet(given) as fleet:
-            await keep(cluster, [pattern(cluster)], fleet)
+            await save_state(cluster, [pattern(cluster)], fleet)
     watching = watching_of(snapshot)
     if is_sentinel:
         own = cluster.sentinel_credentials.password
@@ -68,7 +68,9 @@ async def start_one_more(
     return cluster, cluster.address(node)
 
 
-async def take_in(party: Party, snapshot: SentinelSnapshot, address: Address, *, is_sentinel: bool) -> None:
+async def take_in(
+    party: SentinelConnections, snapshot: SentinelSnapshot, address: Address, *, is_sentinel: bool
+) -> None:
     """Adds a replica or sentinel that is already running. Raises CtlError if it refuses or has data."""
     watching = watching_of(snapshot)
     if is_sentinel:
@@ -99,11 +101,13 @@ async def take_in(party: Party, snapshot: SentinelSnapshot, address: Address, *,
         await fleet.pipeline(address, [("CONFIG", "REWRITE")])
 
 
-async def _already_monitoring(party: Party, snapshot: SentinelSnapshot, address: Address) -> CtlError:
+async def _already_monitoring(
+    party: SentinelConnections, snapshot: SentinelSnapshot, address: Address
+) -> CtlError:
     """The error for a sentinel that already monitors a primary of this name."""
     there = await ask_sentinel(party.sentinels, address, snapshot.name)
     if there.sentinel_id in {view.sentinel_id for view in snapshot.sentinels}:
-        return AlreadyThereError(f"{address} already watches {snapshot.name}")
+        return AlreadyMemberError(f"{address} already watches {snapshot.name}")
     return CtlError(
         f"{address} already watches a different primary named {snapshot.name}",
         f"`redis-cli -h {address.host} -p {address.port} SENTINEL REMOVE {snapshot.name}` removes it.",
@@ -129,7 +133,7 @@ async def _info(fleet: Fleet, address: Address) -> str:
     return reply.decode(errors="replace") if isinstance(reply, bytes) else ""
 
 
-def _watch_commands(watching: Watching, password: str | None) -> list[tuple[str, ...]]:
+def _watch_commands(watching: MonitorConfig, password: str | None) -> list[tuple[str, ...]]:
     name, primary = watching.name, watching.primary
     settings = {
         "down-after-milliseconds": str(watching.down_after_ms),
@@ -142,7 +146,12 @@ def _watch_commands(watching: Watching, password: str | None) -> list[tuple[str,
 
 
 async def until_joined(
-    party: Party, before: SentinelSnapshot, on_event: OnEvent, *, is_sentinel: bool, timeout_s: float
+    party: SentinelConnections,
+    before: SentinelSnapshot,
+    on_event: OnEvent,
+    *,
+    is_sentinel: bool,
+    timeout_s: float,
 ) -> SentinelSnapshot:
     """Returns once all know the new replica or sentinel. Sentinels look for replicas every ten seconds."""
     title = "wait until all sentinels know it"
@@ -159,7 +168,7 @@ async def until_joined(
     return snapshot
 
 
-async def end_local(cluster: LocalCluster, leaver: Leaver) -> bool:
+async def end_local(cluster: LocalCluster, leaver: Removal) -> bool:
     """Stops the leaver's process and removes its files; False if ctl did not start it. Raises CtlError."""
     if leaver.address not in cluster.addresses:
         return False
@@ -168,7 +177,12 @@ async def end_local(cluster: LocalCluster, leaver: Leaver) -> bool:
 
 
 async def forget(
-    party: Party, snapshot: SentinelSnapshot, leaver: Leaver, on_event: OnEvent, *, timeout_s: float
+    party: SentinelConnections,
+    snapshot: SentinelSnapshot,
+    leaver: Removal,
+    on_event: OnEvent,
+    *,
+    timeout_s: float,
 ) -> None:
     """Makes the sentinels forget a removed replica or sentinel, which they never do by themselves.
 
@@ -193,7 +207,7 @@ async def forget(
 
 
 async def _until_it_knows(
-    party: Party,
+    party: SentinelConnections,
     address: Address,
     replicas: int,
     others: int,

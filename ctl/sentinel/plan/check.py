@@ -13,7 +13,7 @@ from dataclasses import replace
 from itertools import chain
 from typing import TypeAlias
 
-from ctl.doctor.plan.checklist import LOOKS, SET_PASSWORD, full_coverage
+from ctl.doctor.plan.checklist import CHECKLIST, SET_PASSWORD, full_coverage
 from ctl.doctor.plan.facts import Examination
 from ctl.inspection import Inspection
 from ctl.plan.findings import logins, replication, streams
@@ -21,7 +21,7 @@ from ctl.plan.findings.finding import SEVERITIES, Finding, count
 from ctl.sentinel.snapshot import SentinelSnapshot, address_of
 from ctl.snapshot import Member
 
-Look: TypeAlias = Callable[[SentinelSnapshot], Iterator[Finding]]
+SentinelCheck: TypeAlias = Callable[[SentinelSnapshot], Iterator[Finding]]
 
 # The settings that affect a sentinel's decisions, named as in SENTINEL MASTER and SENTINEL SET.
 SETTINGS = ("quorum", "down-after-milliseconds", "failover-timeout", "parallel-syncs")
@@ -39,7 +39,7 @@ def check(snapshot: SentinelSnapshot, inspection: Inspection | None = None) -> l
 
 def diagnose(snapshot: SentinelSnapshot, examination: Examination) -> list[Finding]:
     """The production checklist: the servers' settings and load, and whether they would survive a failure."""
-    looks = (look for look in LOOKS if look is not full_coverage)
+    looks = (look for look in CHECKLIST if look is not full_coverage)
     of_servers = (for_standalone(each) for look in looks for each in look(examination))
     return _sorted([*check(snapshot, examination.inspection), *of_servers])
 
@@ -311,7 +311,7 @@ def _names(addresses: Sequence[object]) -> str:
     return ", ".join(map(str, addresses))
 
 
-CHECKS: tuple[Look, ...] = (
+CHECKS: tuple[SentinelCheck, ...] = (
     primary_down,
     wrong_roles,
     quorum,

@@ -11,7 +11,7 @@ from ctl.text import count
 
 
 @dataclass(frozen=True, slots=True)
-class Leaver:
+class Removal:
     """A server or sentinel to remove. `answers`: its process is still running."""
 
     address: Address
@@ -19,11 +19,11 @@ class Leaver:
     answers: bool
 
 
-class AlreadyThereError(PlanError):
+class AlreadyMemberError(PlanError):
     """The server or sentinel to add has already joined."""
 
 
-def plan_removal(snapshot: SentinelSnapshot, name: str) -> Leaver:
+def plan_removal(snapshot: SentinelSnapshot, name: str) -> Removal:
     """`name` is an address or a port. Raises PlanError if it is unknown or still needed."""
     leaver = _find(snapshot, name)
     if not leaver.is_sentinel:
@@ -43,15 +43,15 @@ def plan_removal(snapshot: SentinelSnapshot, name: str) -> Leaver:
     return leaver
 
 
-def _find(snapshot: SentinelSnapshot, name: str) -> Leaver:
+def _find(snapshot: SentinelSnapshot, name: str) -> Removal:
     known = [
         *(
-            Leaver(member.address, False, member.reachable)
+            Removal(member.address, False, member.reachable)
             for member in snapshot.servers.members
             if member.address
         ),
-        *(Leaver(view.address, True, answers=True) for view in snapshot.sentinels),
-        *(Leaver(address, True, answers=False) for address in snapshot.silent),
+        *(Removal(view.address, True, answers=True) for view in snapshot.sentinels),
+        *(Removal(address, True, answers=False) for address in snapshot.silent),
     ]
     found = [each for each in known if each.address.is_called(name)]
     if not found:
@@ -78,7 +78,7 @@ def require_unused(snapshot: SentinelSnapshot, address: Address, info: str) -> N
     if fields.get("redis_mode") == "sentinel":
         raise ArgumentError(f"{address} is a sentinel", "Add --sentinel.")
     if fields.get("run_id") in known:
-        raise AlreadyThereError(f"{address} is already one of the servers")
+        raise AlreadyMemberError(f"{address} is already one of the servers")
     if fields.get("cluster_enabled") == "1":
         why = "is a node of a cluster"
     elif fields.get("role") == "slave":

@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from ctl.drill.plan.timeline import Kind, Mark, kind_of, readable
-from ctl.simulate.plan.report import Cause, Standing
+from ctl.drill.plan.timeline import Kind, TimelineEvent, kind_of, readable
+from ctl.simulate.plan.report import Cause, ShardState
 from ctl.simulate.plan.scenario import Scenario
 from ctl.snapshot import Member
 from gossip import nodes_conf
@@ -23,7 +23,7 @@ _SAID_BY_MANY: frozenset[Kind] = frozenset(("pfail", "fail", "vote", "denied", "
 _LEFT_OUT: frozenset[Kind] = frozenset(("fail-heard", "unable"))
 
 
-class Simulated(Cluster):
+class SimulatedCluster(Cluster):
     """`changed` is set whenever a node's routes or state may have changed. `hindrances` has each replica's
     last reason for not taking over, by name. `away` are the members that clients cannot reach now.
     """
@@ -37,7 +37,7 @@ class Simulated(Cluster):
         self._names = {member.node_id: member.name for member in scenario.members}
         self._shard_of = {member.line.slots: at for at, member in enumerate(scenario.inspection.voters)}
         self._fault_ms: int | None = None
-        self._marks: list[Mark] = []
+        self._marks: list[TimelineEvent] = []
         self._first_said: dict[tuple[str, bool], int] = {}  # indexes into `_marks`
         self._repeats: Counter[int] = Counter()
         self.away = scenario.absent
@@ -132,12 +132,12 @@ class Simulated(Cluster):
             return
         if kind in _SAID_BY_MANY:
             self._first_said[said] = len(self._marks)
-        self._marks.append(Mark(self.since_fault_ms, member.name, kind, readable(text, self._names)))
+        self._marks.append(TimelineEvent(self.since_fault_ms, member.name, kind, readable(text, self._names)))
 
     def mark(self, node: str, kind: Kind, text: str) -> None:
-        self._marks.append(Mark(self.since_fault_ms, node, kind, text, "ctl"))
+        self._marks.append(TimelineEvent(self.since_fault_ms, node, kind, text, "ctl"))
 
-    def timeline(self) -> tuple[Mark, ...]:
+    def timeline(self) -> tuple[TimelineEvent, ...]:
         """What many nodes log alike is there once, for the first of them."""
         return tuple(
             replace(mark, text=f"{mark.text} (logged by {more + 1:,} nodes)")
@@ -155,7 +155,7 @@ class Simulated(Cluster):
             node.life for m, node in zip(members, self.nodes, strict=True) if node.life and m not in self.away
         ]
 
-    def standings(self) -> list[Standing]:
+    def standings(self) -> list[ShardState]:
         """The shards in the order of their first primaries, as clients find them now."""
         primaries: list[list[Life]] = [[] for _ in self._shard_of]
         replicas: list[list[Life]] = [[] for _ in self._shard_of]
@@ -165,14 +165,16 @@ class Simulated(Cluster):
                 (primaries if me.is_primary else replicas)[shard].append(life)
         return [self._standing(*shard) for shard in zip(primaries, replicas, strict=True)]
 
-    def _standing(self, primaries: list[Life], replicas: list[Life]) -> Standing:
+    def _standing(self, primaries: list[Life], replicas: list[Life]) -> ShardState:
         candidates = sum(not life.core.settings.replica_no_failover for life in replicas)
         # A primary that has come back claims its slots until it hears of its successor.
         primary = max(primaries, key=lambda life: life.core.state.me.config_epoch, default=None)
         if primary is None:
-            return Standing("no-primary", "", len(replicas), candidates, 0)
+            return ShardState("no-primary", "", len(replicas), candidates, 0)
         name = self._member_of(primary).name
-        return Standing(_refusal(primary, replicas), name, len(replicas), candidates, _confirmations(primary))
+        return ShardState(
+            _refusal(primary, replicas), name, len(replicas), candidates, _confirmations(primary)
+        )
 
     def accepts_writes(self, member: Member) -> bool:
         """Whether this node would acknowledge a write from a client next to it, without any replica."""

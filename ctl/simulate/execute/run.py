@@ -17,15 +17,15 @@ from time import monotonic
 from ctl.drill.plan.timeline import milestones
 from ctl.errors import CtlError
 from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting
-from ctl.simulate.execute.cluster import Simulated
+from ctl.simulate.execute.cluster import SimulatedCluster
 from ctl.simulate.plan.report import (
     FULL_COVERAGE,
-    Gap,
-    Obstacle,
-    Report,
+    BusTraffic,
+    RecoveryBlocker,
     ShardReport,
-    Standing,
-    Traffic,
+    ShardState,
+    SimulationReport,
+    WriteGap,
     obstacles,
 )
 from ctl.simulate.plan.scenario import Scenario
@@ -45,7 +45,7 @@ MIGRATION_MS = replica_migration.DELAY_MS + 3 * replica_migration.CHECK_PERIOD_M
 """A spare replica needs this long to move to a primary that lacks one."""
 
 
-def simulate(scenario: Scenario, on_event: OnEvent) -> Report:
+def simulate(scenario: Scenario, on_event: OnEvent) -> SimulationReport:
     """The same scenario always gives the same report. Raises CtlError if memory is short."""
     needed, free = PAIR_BYTES * len(scenario.members) ** 2, free_bytes()
     if free is not None and needed > free:
@@ -54,25 +54,25 @@ def simulate(scenario: Scenario, on_event: OnEvent) -> Report:
             f" {free / 1e6:,.0f} MB are available",
             "Simulate fewer nodes: memory grows with the square of their number.",
         )
-    return _Run(scenario, on_event).report()
+    return _ScenarioRunner(scenario, on_event).report()
 
 
-class _Run:
+class _ScenarioRunner:
     def __init__(self, scenario: Scenario, on_event: OnEvent) -> None:
         self._scenario = scenario
         self._on_event = on_event
-        self._cluster = Simulated(scenario)
+        self._cluster = SimulatedCluster(scenario)
         self._shards = scenario.inspection.voters
         self._limit_ms = max(LIMIT_TIMEOUTS * scenario.node_timeout_ms, LIMIT_MIN_MS)
         self._started_s = self._shown_s = monotonic()
-        self._standings: list[Standing] = []
-        self._gaps: list[list[Gap]] = [[] for _ in self._shards]
+        self._standings: list[ShardState] = []
+        self._gaps: list[list[WriteGap]] = [[] for _ in self._shards]
         self._changed_ms = 0
         self._writing = [member for member in self._shards if member in scenario.out_of_reach]
         self._wrote_until_ms: dict[str, int] = {}
-        self._traffic: list[Traffic] = []
+        self._traffic: list[BusTraffic] = []
 
-    def report(self) -> Report:
+    def report(self) -> SimulationReport:
         scenario, cluster = self._scenario, self._cluster
         with self._stage(f"start {count(len(scenario.members), 'simulated node')}"):
             self._start()
@@ -82,7 +82,7 @@ class _Run:
             self._fault()
         marks = cluster.timeline()
         reached = milestones(marks, {member.name for member in scenario.out_of_reach})
-        return Report(
+        return SimulationReport(
             scenario,
             tuple(self._shard_reports()),
             marks,
@@ -123,7 +123,7 @@ class _Run:
             "Give a longer --node-timeout, or a shorter --latency.",
         )
 
-    def _idle(self) -> Traffic:
+    def _idle(self) -> BusTraffic:
         """Measures whole heartbeat periods. The seed decides where in a period the fault comes."""
         cluster = self._cluster
         period_ms = max(each.heartbeat_ms for each in self._scenario.settings.values())
@@ -133,10 +133,10 @@ class _Run:
         self._advance(for_ms, "")
         return self._count(for_ms)
 
-    def _count(self, for_ms: int) -> Traffic:
+    def _count(self, for_ms: int) -> BusTraffic:
         """The traffic since the last count, which was `for_ms` ago."""
         cluster = self._cluster
-        traffic = Traffic(cluster.messages * 1000 / for_ms, cluster.sent_bytes * 1000 / for_ms)
+        traffic = BusTraffic(cluster.messages * 1000 / for_ms, cluster.sent_bytes * 1000 / for_ms)
         cluster.messages = cluster.sent_bytes = 0
         return traffic
 
@@ -183,7 +183,7 @@ class _Run:
         for first, standing, gaps in zip(self._shards, standings, self._gaps, strict=True):
             is_open = bool(gaps) and gaps[-1].end_ms is None
             if standing.cause and not is_open:
-                gaps.append(Gap(now_ms, None, standing.cause))
+                gaps.append(WriteGap(now_ms, None, standing.cause))
             elif is_open and not standing.cause:
                 gaps[-1] = replace(gaps[-1], end_ms=now_ms)
                 if gaps[-1].cause == "no-primary":
@@ -202,7 +202,7 @@ class _Run:
         return self._cluster.all_have_noticed()
 
     def _shard_reports(self) -> Iterator[ShardReport]:
-        found: Sequence[Obstacle | None] = obstacles(self._standings)
+        found: Sequence[RecoveryBlocker | None] = obstacles(self._standings)
         for first, standing, gaps, obstacle in zip(
             self._shards, self._standings, self._gaps, found, strict=True
         ):
@@ -216,11 +216,11 @@ class _Run:
                 self._wrote_until_ms.get(first.name, 0) if is_replaced else 0,
             )
 
-    def _stalled(self, first_id: str, standing: Standing) -> Obstacle:
+    def _stalled(self, first_id: str, standing: ShardState) -> RecoveryBlocker:
         """The obstacle of a shard that was still down at the limit, with the reason that a replica logs."""
         if standing.cause == "coverage":
             return FULL_COVERAGE
         replicas = self._scenario.inspection.snapshot.replicas_of(first_id)
         said = [text for each in replicas if (text := self._cluster.hindrances.get(each.name))]
         text = f"nothing changed for {self._limit_ms / 1000:g} s"
-        return Obstacle("stalled", f"{text}; a replica logs: {said[0]}" if said else text)
+        return RecoveryBlocker("stalled", f"{text}; a replica logs: {said[0]}" if said else text)

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
-from ctl.drill.plan.timeline import Mark, Milestone
+from ctl.drill.plan.timeline import Milestone, TimelineEvent
 from ctl.simulate.plan.scenario import Scenario
 from ctl.text import count
 from gossip.slots import SlotSet
@@ -27,7 +27,7 @@ CAUSES: Mapping[Cause, str] = {
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class ShardState:
     """A shard at one moment, as far as clients reach it. `cause` is None while it is available. `primary` is
     empty if they reach none. Of its `replicas`, `candidates` may stand for election.
     """
@@ -40,7 +40,7 @@ class Standing:
 
 
 @dataclass(frozen=True, slots=True)
-class Obstacle:
+class RecoveryBlocker:
     """Why a shard cannot recover. `code` is stable, for scripts; `remedy` is a sentence, or empty."""
 
     code: str
@@ -48,48 +48,48 @@ class Obstacle:
     remedy: str = ""
 
 
-NO_REPLICA = Obstacle(
+NO_REPLICA = RecoveryBlocker(
     "no-replica",
     "neither the primary nor a replica is left",
     "Place a replica on another host or in another zone.",
 )
-NO_FAILOVER = Obstacle(
+NO_FAILOVER = RecoveryBlocker(
     "no-failover",
     "the replicas have cluster-replica-no-failover set",
     "`ctl cluster failover REPLICA --force` promotes one.",
 )
-FULL_COVERAGE = Obstacle(
+FULL_COVERAGE = RecoveryBlocker(
     "full-coverage",
     "their primaries work, but refuse clients while other slots are down",
     "With cluster-require-full-coverage no, they would serve.",
 )
-TOO_FEW_REPLICAS = Obstacle(
+TOO_FEW_REPLICAS = RecoveryBlocker(
     "too-few-replicas",
     "too few replicas are left to confirm writes; reads work",
     "Add replicas, or set min-replicas-policy degrade.",
 )
 
 
-def obstacles(standings: Sequence[Standing]) -> list[Obstacle | None]:
+def obstacles(standings: Sequence[ShardState]) -> list[RecoveryBlocker | None]:
     """For each shard, what waiting cannot cure; None if it is available or may yet recover."""
     voters, quorum = sum(bool(each.primary) for each in standings), len(standings) // 2 + 1
     no_majority = None
     if voters < quorum:
-        no_majority = Obstacle(
+        no_majority = RecoveryBlocker(
             "no-majority",
             f"clients reach {voters} of {count(len(standings), 'primary')}, and a majority is {quorum}",
             "Spread the primaries over three places or more. `ctl cluster failover REPLICA --takeover` needs"
             " no majority.",
         )
 
-    def of_orphan(shard: Standing) -> Obstacle | None:
+    def of_orphan(shard: ShardState) -> RecoveryBlocker | None:
         return (
             NO_REPLICA if not shard.replicas else no_majority or (None if shard.candidates else NO_FAILOVER)
         )
 
     is_uncovered = any(of_orphan(shard) for shard in standings if not shard.primary)
 
-    def of(shard: Standing) -> Obstacle | None:
+    def of(shard: ShardState) -> RecoveryBlocker | None:
         if shard.cause == "no-primary":
             return of_orphan(shard)
         if shard.cause == "coverage" and is_uncovered:
@@ -102,7 +102,7 @@ def obstacles(standings: Sequence[Standing]) -> list[Obstacle | None]:
 
 
 @dataclass(frozen=True, slots=True)
-class Gap:
+class WriteGap:
     """A time without writes, and why it began. `end_ms` is None if it never ends."""
 
     begin_ms: int
@@ -119,8 +119,8 @@ class ShardReport:
     shard: str
     slots: SlotSet
     primary: str
-    gaps: tuple[Gap, ...]
-    obstacle: Obstacle | None
+    gaps: tuple[WriteGap, ...]
+    obstacle: RecoveryBlocker | None
     lost_writes_ms: int
 
     @property
@@ -130,7 +130,7 @@ class ShardReport:
 
 
 @dataclass(frozen=True, slots=True)
-class Traffic:
+class BusTraffic:
     """What all nodes together send on the bus in a second, without TCP's overhead."""
 
     messages_per_s: float
@@ -138,15 +138,15 @@ class Traffic:
 
 
 @dataclass(frozen=True, slots=True)
-class Report:
+class SimulationReport:
     """`idle` is the traffic before the fault, `traffic` that of each second after it, until `end_ms`."""
 
     scenario: Scenario
     shards: tuple[ShardReport, ...]
-    marks: tuple[Mark, ...]
+    marks: tuple[TimelineEvent, ...]
     milestones: tuple[Milestone, ...]
-    idle: Traffic
-    traffic: tuple[Traffic, ...]
+    idle: BusTraffic
+    traffic: tuple[BusTraffic, ...]
     end_ms: int
 
     @property
@@ -160,5 +160,5 @@ class Report:
         return max(ends, default=0) if self.recovers else None
 
     @property
-    def peak(self) -> Traffic:
+    def peak(self) -> BusTraffic:
         return max(self.traffic, key=lambda second: second.bytes_per_s)

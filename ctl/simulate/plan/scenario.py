@@ -27,7 +27,7 @@ TARGETS = "A target is a node, host:HOST, zone:ZONE, primaries:N or primaries:N%
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class SimulationOptions:
     """`faults` are kinds with their comma-separated targets. `directives` override those of all nodes.
     Without `duration_s` the faults are never healed.
     """
@@ -40,7 +40,7 @@ class Question:
 
 
 @dataclass(frozen=True, slots=True)
-class Fault:
+class SimulatedFault:
     """`target` is a phrase. The nodes of one cut-off still reach each other."""
 
     kind: Kind
@@ -53,10 +53,10 @@ class Scenario:
     """`settings` are by node id. The `absent` members are down from the start, and stay down."""
 
     inspection: Inspection
-    question: Question
+    question: SimulationOptions
     settings: Mapping[str, Settings]
     absent: frozenset[Member]
-    faults: tuple[Fault, ...]
+    faults: tuple[SimulatedFault, ...]
     notes: tuple[str, ...]
 
     @property
@@ -85,7 +85,7 @@ class Scenario:
         return frozenset(everybody - (main - stopped))
 
 
-def plan_scenario(inspection: Inspection, question: Question) -> Scenario:
+def plan_scenario(inspection: Inspection, question: SimulationOptions) -> Scenario:
     """Without faults, the first zone loses power; without zones, a primary is killed. Raises PlanError."""
     snapshot = inspection.snapshot
     absent = frozenset(m for m in snapshot.members if not m.healthy or m.link_state not in ("", "up"))
@@ -96,7 +96,7 @@ def plan_scenario(inspection: Inspection, question: Question) -> Scenario:
         if member not in absent
     }
     rng = Random(question.seed)
-    faults: list[Fault] = []
+    faults: list[SimulatedFault] = []
     hit: set[Member] = set()
     asked = question.faults or (_usual_fault(inspection),)
     parts = [part.strip() for _, text in asked for part in text.split(",")]
@@ -113,7 +113,7 @@ def plan_scenario(inspection: Inspection, question: Question) -> Scenario:
         if twice := [member for member in members if member in hit]:
             raise ArgumentError(f"{names(twice, 'is')} hit by two faults", "Name each node once.")
         hit.update(members)
-        faults.append(Fault(kind, listed(phrase for phrase, _ in targets), members))
+        faults.append(SimulatedFault(kind, listed(phrase for phrase, _ in targets), members))
     scenario = Scenario(inspection, question, settings, absent, tuple(faults), (*_notes(inspection, absent),))
     if not scenario.out_of_reach - absent:
         raise ArgumentError("no node is left on the other side of the cut", "Name fewer nodes.")

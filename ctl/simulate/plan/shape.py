@@ -27,7 +27,7 @@ HOSTS_PER_SUBNET = 250
 
 
 @dataclass(frozen=True, slots=True)
-class Shape:
+class ClusterShape:
     """`replicas` is per primary. With one zone, nodes report none."""
 
     nodes: int
@@ -37,7 +37,7 @@ class Shape:
     durable: bool
 
 
-def imagine(shape: Shape) -> Inspection:
+def imagine(shape: ClusterShape) -> Inspection:
     """A healthy cluster of this shape, in which each view has only the node's own line. Raises PlanError."""
     if shape.hosts > shape.nodes or shape.zones > shape.hosts:
         raise ArgumentError(

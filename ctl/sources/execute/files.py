@@ -21,15 +21,15 @@ from typing import IO
 
 from ctl.backup.execute.restore.run import unreadable
 from ctl.backup.execute.restore.trial import temporary_home
-from ctl.backup.execute.take import Meter
-from ctl.backup.plan.backup import MANIFEST, Transfer
-from ctl.backup.plan.selection import Selection
+from ctl.backup.execute.take import TransferMeter
+from ctl.backup.plan.backup import MANIFEST, TransferProgress
+from ctl.backup.plan.selection import KeySelection
 from ctl.errors import CtlError, UsageError
 from ctl.execute.rdb import READ_BYTES, Cutter, Entry, Item
 from ctl.plan.findings.finding import count
-from ctl.plan.optional_types import Rare
+from ctl.plan.optional_types import TypeCount
 from ctl.sources.execute.replay import replay
-from ctl.sources.plan.origin import Contents, Origin
+from ctl.sources.plan.origin import DataSource, FileContents
 from ctl.sources.plan.stream import IGNORED, Argv, database, databases
 from node.formats.aof_manifest import Manifest, ManifestError, parse
 from node.formats.aof_scan import AofFormatError, Batch, Scanner, ends_in_zeros
@@ -104,14 +104,14 @@ def _read(path: Path) -> Manifest:
         raise unreadable(path, error) from error
 
 
-async def look_at_files(
+async def inspect_files(
     title: str,
     files: Sequence[Path],
-    selection: Selection,
+    selection: KeySelection,
     scratch: Path,
-    on_progress: Callable[[Transfer], None],
+    on_progress: Callable[[TransferProgress], None],
     defaults: Callable[[], Awaitable[dict[str, str]]],
-) -> Origin:
+) -> DataSource:
     """Reads everything, and replays any commands. The result refers to new files in the folder `scratch`.
 
     Raises CtlError.
@@ -121,17 +121,19 @@ async def look_at_files(
         async with temporary_home() as home:
             aof = home / "commands.aof"
             with aof.open("wb") as commands:
-                survey = _Survey(commands)
-                await Meter(on_progress, "checking", size_bytes).in_thread(partial(read_files, survey, files))
+                survey = _FileChecker(commands)
+                await TransferMeter(on_progress, "checking", size_bytes).in_thread(
+                    partial(read_files, survey, files)
+                )
             tally = survey.base
-            contents = Contents(survey.snapshot, len(files), tally.keys.total(), torn=survey.torn)
+            contents = FileContents(survey.snapshot, len(files), tally.keys.total(), torn=survey.torn)
             if survey.commands:
-                Meter(on_progress, "replaying").add(0)
+                TransferMeter(on_progress, "replaying").add(0)
                 result, skipped = await replay(
                     title, aof, survey.commands, 1 + max(survey.databases), await defaults()
                 )
-                snapshot, tally = Path(shutil.move(result, scratch)), _Tally()
-                await Meter(on_progress, "counting").in_thread(partial(tally.read, snapshot))
+                snapshot, tally = Path(shutil.move(result, scratch)), _KeyCounter()
+                await TransferMeter(on_progress, "counting").in_thread(partial(tally.read, snapshot))
                 number = survey.commands.total()
                 contents = replace(contents, snapshot=snapshot, commands=number, skipped=skipped)
     except OSError as error:
@@ -141,7 +143,7 @@ async def look_at_files(
             f"cannot prepare {title} in {scratch.parent}: {error.strerror}", "TMPDIR names another place."
         ) from error
     wanted = [db for db in sorted(tally.keys) if selection.target_db(db) is not None]
-    return Origin(
+    return DataSource(
         title,
         keys=sum(tally.keys[db] for db in wanted),
         size_bytes=size_bytes,
@@ -151,7 +153,7 @@ async def look_at_files(
     )
 
 
-def read_files(survey: _Survey, files: Sequence[Path], on_bytes: Callable[[int], None]) -> None:
+def read_files(survey: _FileChecker, files: Sequence[Path], on_bytes: Callable[[int], None]) -> None:
     for file in files:
         survey.read(file, on_bytes, last=file == files[-1])
 
@@ -164,13 +166,13 @@ def _pieces(path: Path, start: int, on_bytes: Callable[[int], None]) -> Iterator
             yield piece
 
 
-class _Tally:
+class _KeyCounter:
     """Counts the keys of a snapshot, by database."""
 
     def __init__(self) -> None:
         self.keys: Counter[int] = Counter()
         self.size_bytes = 0
-        self._rare: dict[int, dict[str, Rare]] = defaultdict(dict)
+        self._rare: dict[int, dict[str, TypeCount]] = defaultdict(dict)
 
     def read(self, path: Path, on_bytes: Callable[[int], None]) -> None:
         """Reads the snapshot at the start of a file. Raises CtlError for damage, OSError."""
@@ -192,22 +194,22 @@ class _Tally:
                 self.keys[item.db] += 1
                 if item.kind:
                     rare = self._rare[item.db]
-                    rare[item.kind] = rare.get(item.kind, Rare(0)) + Rare(1, item.key)
+                    rare[item.kind] = rare.get(item.kind, TypeCount(0)) + TypeCount(1, item.key)
 
-    def rare_in(self, wanted: Sequence[int]) -> dict[str, Rare]:
-        found: dict[str, Rare] = {}
+    def rare_in(self, wanted: Sequence[int]) -> dict[str, TypeCount]:
+        found: dict[str, TypeCount] = {}
         for db in wanted:
             for kind, rare in self._rare[db].items():
-                found[kind] = found.get(kind, Rare(0)) + rare
+                found[kind] = found.get(kind, TypeCount(0)) + rare
         return found
 
 
-class _Survey:
+class _FileChecker:
     """Checks a sequence of files. If they have commands, it joins their intact parts in `aof`."""
 
     def __init__(self, aof: IO[bytes]) -> None:
         self.snapshot: Path | None = None
-        self.base = _Tally()
+        self.base = _KeyCounter()
         self.commands: Counter[bytes] = Counter()
         self.databases = {0}
         self.torn = ""

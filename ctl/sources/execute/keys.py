@@ -15,7 +15,7 @@ from node.resp.client import Reply, ReplyError
 TIMEOUT_S = 30.0
 
 
-class Keys(NamedTuple):
+class KeyFinder(NamedTuple):
     used: list[bytes]
     written: list[bytes]
 
@@ -32,7 +32,7 @@ async def commands_of(fleet: Fleet, node: Address) -> dict[bytes, CommandInfo]:
 
 async def find_keys(
     commands: Sequence[Argv], target: tuple[Fleet, Address], source: tuple[Fleet, Address]
-) -> list[Keys]:
+) -> list[KeyFinder]:
     """The keys of each command. The source is asked about those that the target does not understand; all
     their keys count as written. Raises CtlError for a command without keys, LinkError.
     """
@@ -49,8 +49,8 @@ async def find_keys(
     return found
 
 
-def _parsed(reply: Reply) -> Keys:
-    keys = Keys([], [])
+def _parsed(reply: Reply) -> KeyFinder:
+    keys = KeyFinder([], [])
     for item in reply if isinstance(reply, list) else ():
         match item:
             case [bytes(key), list(flags)] if b"RO" in flags:

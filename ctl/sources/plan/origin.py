@@ -6,13 +6,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from ctl.plan.optional_types import Rare
+from ctl.plan.optional_types import TypeCount
 from ctl.snapshot import Address, ClusterSnapshot
 from gossip.slots import slot_in
 
 
 @dataclass(frozen=True, slots=True)
-class Contents:
+class FileContents:
     """What the source's files hold: `base_keys` keys, and then a number of `commands`.
 
     `snapshot` is an RDB file with the result; None if the files are empty. `torn` says what is truncated,
@@ -28,7 +28,7 @@ class Contents:
 
 
 @dataclass(frozen=True, slots=True)
-class Origin:
+class DataSource:
     """Where keys come from: one server, the primaries of a cluster (`snapshot`), or files. `node` is the
     address that the user gave.
     """
@@ -38,11 +38,11 @@ class Origin:
     nodes: tuple[Address, ...] = ()
     replicas: tuple[Address, ...] = ()
     snapshot: ClusterSnapshot | None = None
-    contents: Contents | None = None
+    contents: FileContents | None = None
     keys: int | None = None
     size_bytes: int | None = None
     databases: frozenset[int] = field(default_factory=frozenset)
-    rare: Mapping[str, Rare] = field(default_factory=dict)  # by kind
+    rare: Mapping[str, TypeCount] = field(default_factory=dict)  # by kind
     watched: bool = False  # by sentinels
     closed: bool = False  # refuses writes because of a cut-over
     is_replica: bool = False

@@ -21,16 +21,16 @@ from functools import partial
 
 import trio
 
-from ctl.backup.execute.take import Meter
-from ctl.backup.plan.backup import Transfer
-from ctl.backup.plan.selection import EVERYTHING, Selection
+from ctl.backup.execute.take import TransferMeter
+from ctl.backup.plan.backup import TransferProgress
+from ctl.backup.plan.selection import EVERYTHING, KeySelection
 from ctl.errors import CtlError
 from ctl.execute.lock import KEY as LOCK_KEY
 from ctl.snapshot import keys_by_database
 from ctl.verify.execute.content import content_of
 from ctl.verify.execute.reading import BATCH_BYTES, State, ask_keys, in_batches, read_definitions, read_states
-from ctl.verify.execute.side import Server
-from ctl.verify.plan import Content, Difference, Mismatch, Report, compare, compare_expiry
+from ctl.verify.execute.side import ServerReader
+from ctl.verify.plan import Difference, Mismatch, ValueSummary, VerifyReport, compare, compare_expiry
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.primitives import Reader
 from node.formats.rdb.value import FOOTER_BYTES, TYPE_NAMES
@@ -55,7 +55,7 @@ Location = tuple[int, bytes]
 
 
 @dataclass(slots=True)
-class _Suspect:
+class _SuspectKey:
     """A key that is not known to be equal. `seen` identifies the two values that gave the `mismatch`."""
 
     rounds: int = 0
@@ -74,26 +74,28 @@ class Comparison:
     `allows_extra`, the copy may have keys and definitions of its own. `node` names the copy in differences.
     """
 
-    source: Server
-    copy: Server
+    source: ServerReader
+    copy: ServerReader
     caught_up: Callable[[], Awaitable[None]]
-    selection: Selection = EVERYTHING
+    selection: KeySelection = EVERYTHING
     allows_extra: bool = False
     ttl_tolerance_ms: int = 0
     ignores: Callable[[int, bytes], bool] | None = None
     node: str = ""
-    report: Report = field(default_factory=Report)
+    report: VerifyReport = field(default_factory=VerifyReport)
     _is_idle: bool = field(default=True, init=False)
     _chunk: list[Location] = field(default_factory=list, init=False)
-    _suspects: dict[Location, _Suspect] = field(default_factory=dict, init=False)
+    _suspects: dict[Location, _SuspectKey] = field(default_factory=dict, init=False)
     _undecided: dict[Location, Difference] = field(default_factory=dict, init=False)
 
-    async def run(self, on_progress: Callable[[Transfer], None], title: str = "verifying") -> Report:
+    async def run(
+        self, on_progress: Callable[[TransferProgress], None], title: str = "verifying"
+    ) -> VerifyReport:
         await self._scan(
-            self.source, self.selection.target_db, self._on_source_keys, Meter(on_progress, title)
+            self.source, self.selection.target_db, self._on_source_keys, TransferMeter(on_progress, title)
         )
         if not self.allows_extra:
-            meter = Meter(on_progress, f"{title}: extra keys")
+            meter = TransferMeter(on_progress, f"{title}: extra keys")
             await self._scan(self.copy, self.selection.source_db, self._on_copy_keys, meter)
         await self._recheck()
         await self._compare_definitions()
@@ -104,10 +106,10 @@ class Comparison:
     def is_settled(self) -> bool:
         return not self._undecided
 
-    async def settle(self) -> Report:
+    async def settle(self) -> VerifyReport:
         """Compares the undecided keys again. It reads nothing else."""
         ours = set(self._undecided.values())
-        self._suspects = {location: _Suspect() for location in self._undecided}
+        self._suspects = {location: _SuspectKey() for location in self._undecided}
         self._undecided, self._is_idle = {}, True
         await self._recheck()
         others = [each for each in self.report.undecided if each not in ours]
@@ -118,10 +120,10 @@ class Comparison:
 
     async def _scan(
         self,
-        side: Server,
+        side: ServerReader,
         counterpart: Callable[[int], int | None],
         on_keys: Callable[[int, list[bytes]], Awaitable[None]],
-        meter: Meter,
+        meter: TransferMeter,
     ) -> None:
         def wants(db: int) -> bool:
             return counterpart(db) is not None
@@ -187,7 +189,7 @@ class Comparison:
                 "Try again when there are fewer writes.",
             )
 
-    async def _round(self, locations: list[Location]) -> dict[Location, _Suspect]:
+    async def _round(self, locations: list[Location]) -> dict[Location, _SuspectKey]:
         """Returns the keys that were not found equal."""
         batches = []
         for db in {db for db, _ in locations}:
@@ -197,7 +199,7 @@ class Comparison:
             was_idle, writes = self._is_idle, await self._writes()
             first_reads = [None if was_idle else await self._fingerprints(*batch) for batch in batches]
             await self.caught_up()
-            suspects: dict[Location, _Suspect] = {}
+            suspects: dict[Location, _SuspectKey] = {}
             tolerated: list[str] = []
             for batch, first_read in zip(batches, first_reads, strict=True):
                 suspects |= await self._compare_batch(*batch, first_read, tolerated)
@@ -225,7 +227,7 @@ class Comparison:
 
     async def _compare_batch(
         self, db: int, keys: list[bytes], first_read: list[int] | None, tolerated: list[str]
-    ) -> dict[Location, _Suspect]:
+    ) -> dict[Location, _SuspectKey]:
         copies = await read_states(self.copy, self.selection.target_db(db) or 0, keys)
         originals = await read_states(self.source, db, keys)
         suspects = {}
@@ -233,8 +235,8 @@ class Comparison:
             is_stable = first_read is None or first_read[at] == self._fingerprint(original)
             if is_stable and original[1] == copy[1] and _same_bytes(original[0], copy[0]):
                 continue
-            before = self._suspects.get((db, keys[at])) or _Suspect()
-            suspect = _Suspect(before.rounds + 1, is_huge=len(original[0] or b"") > BATCH_BYTES)
+            before = self._suspects.get((db, keys[at])) or _SuspectKey()
+            suspect = _SuspectKey(before.rounds + 1, is_huge=len(original[0] or b"") > BATCH_BYTES)
             if is_stable:
                 suspect.mismatch = await self._mismatch(original, copy, tolerated)
                 if suspect.mismatch is None:
@@ -318,7 +320,7 @@ def _same_bytes(one: object, other: object) -> bool:
         return False
 
 
-async def _content(state: State, now_ms: int) -> Content | None:
+async def _content(state: State, now_ms: int) -> ValueSummary | None:
     value, expiry_ms = state
     if expiry_ms != -1 and expiry_ms <= now_ms:
         return None

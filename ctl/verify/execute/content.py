@@ -12,7 +12,7 @@ import json
 from collections.abc import Iterable, Iterator
 from itertools import chain
 
-from ctl.verify.plan import Content
+from ctl.verify.plan import ValueSummary
 from node.engine.arrays.object import Array
 from node.engine.files.module_values import ModuleValue
 from node.engine.hashes.object import Hash
@@ -35,14 +35,14 @@ def digest(elements: Iterable[object]) -> int:
     return sum(map(hash, map(repr, elements)))
 
 
-def content_of(payload: bytes, now_ms: int) -> Content | None:
+def content_of(payload: bytes, now_ms: int) -> ValueSummary | None:
     """None for a hash whose fields have all expired. A value that cannot be decoded is taken as it is."""
     try:
         value = load_payload(payload, relaxed=True)
     except RdbEmptyError:
         return None
     except RdbError:
-        return Content("unknown", (("value", hash(payload[:-FOOTER_BYTES])),))
+        return ValueSummary("unknown", (("value", hash(payload[:-FOOTER_BYTES])),))
     elements: Iterable[object]
     match value:
         case Hash():
@@ -62,17 +62,17 @@ def content_of(payload: bytes, now_ms: int) -> Content | None:
         case _:
             text = b"%d" % value if isinstance(value, int) else value
             assert isinstance(text, bytes), text
-            return Content("string", (("value", hash(_registers(text) or text)),), len(text))
-    return Content(value.type_name.decode(), (("value", digest(elements)),), len(value))
+            return ValueSummary("string", (("value", hash(_registers(text) or text)),), len(text))
+    return ValueSummary(value.type_name.decode(), (("value", digest(elements)),), len(value))
 
 
-def _hash(value: Hash, now_ms: int) -> Content | None:
+def _hash(value: Hash, now_ms: int) -> ValueSummary | None:
     length = values = expiries = 0
     for fields in value.steps(now_ms):
         length += len(fields)
         values += digest([each[:2] for each in fields])
         expiries += digest([each[::2] for each in fields if each[2]])
-    return Content("hash", (("value", values), ("field-ttl", expiries)), length) if length else None
+    return ValueSummary("hash", (("value", values), ("field-ttl", expiries)), length) if length else None
 
 
 def _registers(text: bytes) -> tuple[bytes] | None:
@@ -100,7 +100,7 @@ def _entries(stream: Stream) -> Iterator[StreamEntry]:
         low = entries[-1].id + 1
 
 
-def _stream(stream: Stream, now_ms: int) -> Content:
+def _stream(stream: Stream, now_ms: int) -> ValueSummary:
     """Redis propagates neither that a consumer has read its pending entries again nor, depending on the
     version, a group's read counter or a consumer that has received nothing. So these are inexact.
     """
@@ -118,28 +118,28 @@ def _stream(stream: Stream, now_ms: int) -> Content:
         )
     entries = digest(chain(_entries(stream), [stream.last_id]))
     inexact = "stream counters or idle consumers", counters
-    return Content("stream", (("value", entries), ("groups", groups)), len(stream), inexact)
+    return ValueSummary("stream", (("value", entries), ("groups", groups)), len(stream), inexact)
 
 
-def _module_value(value: ModuleValue) -> Content:
+def _module_value(value: ModuleValue) -> ValueSummary:
     """Works on the value as the node writes it, which is one layout for all versions that it reads."""
     name = value.type_name.decode()
     body = dump_payload(value, compress=False)[MODULE_HEAD_BYTES:-FOOTER_BYTES]
     items = ModuleItems(body)
     if name == "ReJSON-RL":
         document = json.loads(items.string().decode(errors="surrogateescape"))
-        return Content(name, (("value", hash(json.dumps(document, sort_keys=True))),))
+        return ValueSummary(name, (("value", hash(json.dumps(document, sort_keys=True))),))
     if name == "vectorset":
-        return Content(name, (("value", digest(_vectors(items))),), len(value))
+        return ValueSummary(name, (("value", digest(_vectors(items))),), len(value))
     if name == "TopK-TYPE":  # its counters decay at random
         settings = items.integers(3), items.double()
-        return Content(name, (("value", digest([settings])),), inexact=("top-k estimates", hash(body)))
+        return ValueSummary(name, (("value", digest([settings])),), inexact=("top-k estimates", hash(body)))
     if name == "TDIS-TYPE":  # each server merges centroids at other times
         limits, _, weight = [items.double() for _ in range(3)], items.integers(4), items.double()
-        return Content(
+        return ValueSummary(
             name, (("value", digest([limits, weight])),), inexact=("t-digest centroids", hash(body))
         )
-    return Content(name, (("value", hash(body)),))
+    return ValueSummary(name, (("value", hash(body)),))
 
 
 def _vectors(items: ModuleItems) -> Iterator[object]:

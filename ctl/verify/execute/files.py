@@ -15,36 +15,38 @@ from trio.lowlevel import checkpoint
 
 from ctl.backup.execute import files as backup
 from ctl.backup.execute.restore.trial import KEY_BYTES, start_temporary_node, temporary_home
-from ctl.backup.execute.take import Meter
-from ctl.backup.plan.backup import MANIFEST, Ownership, Transfer
+from ctl.backup.execute.take import TransferMeter
+from ctl.backup.plan.backup import MANIFEST, OwnedKeyFilter, TransferProgress
 from ctl.backup.plan.selection import EVERYTHING
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
 from ctl.sources.execute.defaults import defaults_of
-from ctl.sources.execute.files import files_of, look_at_files
+from ctl.sources.execute.files import files_of, inspect_files
 from ctl.verify.execute.reading import read_definitions
-from ctl.verify.execute.run import Verification
-from ctl.verify.execute.side import Cluster, Server, open_cluster, open_server
-from ctl.verify.plan import NOT_IN_SOURCE, Report, Subject
+from ctl.verify.execute.run import VerifyOptions
+from ctl.verify.execute.side import ClusterReader, ServerReader, open_cluster, open_server
+from ctl.verify.plan import NOT_IN_SOURCE, Subject, VerifyReport
 from node.base.free_memory import free_bytes
 
-OnProgress = Callable[[Transfer], None]
+OnProgress = Callable[[TransferProgress], None]
 
 
-async def verify_path(job: Verification, path: Path, on_progress: OnProgress) -> Report:
+async def verify_path(job: VerifyOptions, path: Path, on_progress: OnProgress) -> VerifyReport:
     async with Fleet(job.credentials) as fleet:
         cluster = await open_cluster(fleet, job.seeds, job.timeout_s)
         verify = _verify_backup if (path / MANIFEST).is_file() else _verify_files
         return await verify(job, cluster, path, on_progress)
 
 
-async def _verify_files(job: Verification, cluster: Cluster, path: Path, on_progress: OnProgress) -> Report:
+async def _verify_files(
+    job: VerifyOptions, cluster: ClusterReader, path: Path, on_progress: OnProgress
+) -> VerifyReport:
     async with temporary_home() as scratch:
         defaults = partial(defaults_of, job.seeds, job.credentials)
-        origin = await look_at_files(str(path), files_of(path), EVERYTHING, scratch, on_progress, defaults)
+        origin = await inspect_files(str(path), files_of(path), EVERYTHING, scratch, on_progress, defaults)
         contents = origin.contents
         assert contents is not None
-        Meter(on_progress, "loading").add(0)
+        TransferMeter(on_progress, "loading").add(0)
         async with _loaded(job, path, contents.snapshot, origin.keys or 0, origin.databases) as source:
             report = await job.comparison(source, cluster, checkpoint).run(on_progress)
     report.unread += [contents.torn] if contents.torn else []
@@ -52,9 +54,11 @@ async def _verify_files(job: Verification, cluster: Cluster, path: Path, on_prog
     return report
 
 
-async def _verify_backup(job: Verification, cluster: Cluster, path: Path, on_progress: OnProgress) -> Report:
-    manifest, report = backup.read_manifest(path), Report()
-    await Meter(on_progress, "checking", manifest.size_bytes).in_thread(
+async def _verify_backup(
+    job: VerifyOptions, cluster: ClusterReader, path: Path, on_progress: OnProgress
+) -> VerifyReport:
+    manifest, report = backup.read_manifest(path), VerifyReport()
+    await TransferMeter(on_progress, "checking", manifest.size_bytes).in_thread(
         partial(backup.verify, path, manifest)
     )
     defined: set[tuple[Subject, bytes]] = set()
@@ -62,7 +66,7 @@ async def _verify_backup(job: Verification, cluster: Cluster, path: Path, on_pro
         title, file = f"shard {number} of {len(manifest.shards)}", path / shard.file
         if not shard.has_unsharded and not cluster.snapshot.unsharded:
             cluster.slots = shard.slot_set  # keys have the same slots on both sides
-        Meter(on_progress, f"loading {title}").add(0)
+        TransferMeter(on_progress, f"loading {title}").add(0)
         async with _loaded(job, file, file, shard.keys, map(int, shard.databases)) as source:
             comparison = job.comparison(source, cluster, checkpoint)
             comparison.ignores, comparison.report = partial(_is_elsewhere, shard.ownership), report
@@ -76,14 +80,14 @@ async def _verify_backup(job: Verification, cluster: Cluster, path: Path, on_pro
     return report
 
 
-def _is_elsewhere(owned: Ownership, db: int, key: bytes) -> bool:
+def _is_elsewhere(owned: OwnedKeyFilter, db: int, key: bytes) -> bool:
     return not owned.has(db, key)
 
 
 @asynccontextmanager
 async def _loaded(
-    job: Verification, name: Path, rdb: Path | None, keys: int, databases: Iterable[int]
-) -> AsyncIterator[Server]:
+    job: VerifyOptions, name: Path, rdb: Path | None, keys: int, databases: Iterable[int]
+) -> AsyncIterator[ServerReader]:
     needed, free = KEY_BYTES * keys + (rdb.stat().st_size if rdb else 0), free_bytes()
     if free is not None and needed > free:
         raise CtlError(

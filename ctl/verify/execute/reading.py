@@ -7,8 +7,8 @@ from typing import Any
 
 from ctl.snapshot import Address
 from ctl.verify.execute.content import MODULE_HEAD_BYTES, digest
-from ctl.verify.execute.side import Command, Server, errors_in, refusal
-from ctl.verify.plan import Content, Definitions, Subject
+from ctl.verify.execute.side import Command, ServerReader, errors_in, refusal
+from ctl.verify.plan import Definitions, Subject, ValueSummary
 from node.formats.rdb.foreign import MODULE, kind_of
 from node.formats.rdb.primitives import Reader
 from node.resp.client import ReplyError
@@ -21,13 +21,15 @@ _SERIES_SETTINGS = (b"retentionTime", b"sourceKey")
 _INDEX_SETTINGS = (b"key_type", b"filter")
 _FIELD_SETTINGS = (b"identifier", b"attribute", b"type")
 
-State = tuple[bytes | Content | None, int]
+State = tuple[bytes | ValueSummary | None, int]
 """A key's DUMP payload or content, and the reply of PEXPIRETIME."""
 ABSENT: State = (None, -2)
 
 
-async def ask_keys(side: Server, db: int, names: Sequence[str], keys: Sequence[bytes]) -> list[list[Any]]:
-    """Like `Server.for_keys`, but an error reply is raised."""
+async def ask_keys(
+    side: ServerReader, db: int, names: Sequence[str], keys: Sequence[bytes]
+) -> list[list[Any]]:
+    """Like `ServerReader.for_keys`, but an error reply is raised."""
     columns = await side.for_keys(db, names, keys)
     for name, column in zip(names, columns, strict=True):
         if errors := errors_in(column):
@@ -35,7 +37,7 @@ async def ask_keys(side: Server, db: int, names: Sequence[str], keys: Sequence[b
     return columns
 
 
-async def in_batches(side: Server, db: int, keys: list[bytes]) -> list[list[bytes]]:
+async def in_batches(side: ServerReader, db: int, keys: list[bytes]) -> list[list[bytes]]:
     """Splits keys so that a batch's values strain neither ctl's memory nor the server's output buffer."""
     batches: list[list[bytes]] = []
     has_database = await side.has_database(db)
@@ -52,7 +54,7 @@ async def in_batches(side: Server, db: int, keys: list[bytes]) -> list[list[byte
     return batches
 
 
-async def read_states(side: Server, db: int, keys: Sequence[bytes]) -> list[State]:
+async def read_states(side: ServerReader, db: int, keys: Sequence[bytes]) -> list[State]:
     if not await side.has_database(db):
         return [ABSENT] * len(keys)
     values, expiries = await ask_keys(
@@ -73,7 +75,7 @@ def _is_series(payload: bytes) -> bool:
     return kind_of(Reader(payload[1:MODULE_HEAD_BYTES])).endswith("TSDB-TYPE")
 
 
-async def _read_series(side: Server, db: int, keys: list[bytes]) -> dict[bytes, Content]:
+async def _read_series(side: ServerReader, db: int, keys: list[bytes]) -> dict[bytes, ValueSummary]:
     """Reads time series by commands: Redis's payloads lack the rules, and chunks depend on history."""
 
     async def ask(commands: dict[bytes, Command]) -> dict[bytes, Any]:
@@ -97,7 +99,7 @@ async def _read_series(side: Server, db: int, keys: list[bytes]) -> dict[bytes, 
             digests[key] += digest((time_ms, float(value)) for time_ms, value in page)
             lengths[key] += len(page)
     return {
-        key: Content(
+        key: ValueSummary(
             "TSDB-TYPE", (("value", digests[key]), ("definition", _series_settings(info))), lengths[key]
         )
         for key, info in infos.items()
@@ -114,7 +116,7 @@ def _pairs(reply: list[Any]) -> dict[bytes, Any]:
     return {name: value for name, value in zip(reply[::2], reply[1::2], strict=False) if type(name) is bytes}
 
 
-async def read_definitions(side: Server, node: Address, *, indexes: bool) -> Definitions:
+async def read_definitions(side: ServerReader, node: Address, *, indexes: bool) -> Definitions:
     async def listing(*command: str | bytes) -> list[Any]:
         """Empty if the server lacks the feature, or the index has just been dropped."""
         [reply] = await side.ask(node, [command])
@@ -124,10 +126,10 @@ async def read_definitions(side: Server, node: Address, *, indexes: bool) -> Def
             return []
         raise refusal(node, str(command[0]), reply)
 
-    found: dict[tuple[Subject, bytes], Content] = {}
+    found: dict[tuple[Subject, bytes], ValueSummary] = {}
     for library in map(_pairs, await listing("FUNCTION", "LIST", "WITHCODE")):
         code = hash(library[b"library_code"])
-        found["library", library[b"library_name"]] = Content("library", (("definition", code),))
+        found["library", library[b"library_name"]] = ValueSummary("library", (("definition", code),))
     if not indexes:
         return Definitions(found)
     for name in await listing("FT._LIST"):
@@ -141,14 +143,14 @@ async def read_definitions(side: Server, node: Address, *, indexes: bool) -> Def
         return Definitions(found, is_complete=lacks_search)
     aliases, dictionaries = names
     for alias, index in aliases:
-        found["alias", alias] = Content("alias", (("definition", hash(index)),))
+        found["alias", alias] = ValueSummary("alias", (("definition", hash(index)),))
     for name in dictionaries:
         if words := frozenset(await side.call(node, "FT.DICTDUMP", name)):
-            found["dictionary", name] = Content("dictionary", (), words=words)
+            found["dictionary", name] = ValueSummary("dictionary", (), words=words)
     return Definitions(found)
 
 
-def _index(info: dict[bytes, Any], synonyms: dict[bytes, Any]) -> Content:
+def _index(info: dict[bytes, Any], synonyms: dict[bytes, Any]) -> ValueSummary:
     """Servers and their versions list different options in FT.INFO, so the options are inexact."""
     definition = _pairs(info[b"index_definition"])
     parts = (
@@ -158,4 +160,4 @@ def _index(info: dict[bytes, Any], synonyms: dict[bytes, Any]) -> Content:
         digest(info.get(b"stopwords_list", ())),
     )
     options = digest([definition, info[b"attributes"], info.get(b"index_options")])
-    return Content("index", (("definition", digest([parts])),), inexact=("index options", options))
+    return ValueSummary("index", (("definition", digest([parts])),), inexact=("index options", options))

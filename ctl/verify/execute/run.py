@@ -9,8 +9,8 @@ from functools import partial
 
 import trio
 
-from ctl.backup.plan.backup import Transfer, changed, opened
-from ctl.backup.plan.selection import EVERYTHING, Selection
+from ctl.backup.plan.backup import TransferProgress, changed, opened
+from ctl.backup.plan.selection import EVERYTHING, KeySelection
 from ctl.errors import CtlError, UsageError
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather, some_are_silent
@@ -18,36 +18,36 @@ from ctl.snapshot import Address
 from ctl.sources.execute.hints import at_source
 from ctl.text import listed
 from ctl.verify.execute.comparison import Comparison
-from ctl.verify.execute.side import Cluster, Info, Server, open_cluster, open_server, open_source
-from ctl.verify.plan import Report
+from ctl.verify.execute.side import ClusterReader, Info, ServerReader, open_cluster, open_server, open_source
+from ctl.verify.plan import VerifyReport
 
 POLL_S = 0.005
 UNPAUSE_S = 5.0
 
 
 @dataclass(frozen=True, slots=True)
-class Verification:
+class VerifyOptions:
     """The cluster to verify, and how. With `allows_extra` it may have more than the source. `pause_s` is how
     long the source's writes may be paused to compare the keys that keep changing.
     """
 
     seeds: tuple[Address, ...]
     credentials: Credentials
-    selection: Selection = EVERYTHING
+    selection: KeySelection = EVERYTHING
     allows_extra: bool = False
     timeout_s: float = 60.0
     pause_s: float | None = None
     ttl_tolerance_ms: int = 0
 
     def comparison(
-        self, source: Server, copy: Server, caught_up: Callable[[], Awaitable[None]]
+        self, source: ServerReader, copy: ServerReader, caught_up: Callable[[], Awaitable[None]]
     ) -> Comparison:
         return Comparison(source, copy, caught_up, self.selection, self.allows_extra, self.ttl_tolerance_ms)
 
 
 @asynccontextmanager
 async def comparing(
-    job: Verification,
+    job: VerifyOptions,
     node: Address,
     credentials: Credentials,
     caught_up: Callable[[], Awaitable[None]] | None = None,
@@ -65,7 +65,7 @@ async def comparing(
         with at_source(credentials):
             source = await open_source(theirs, node, job.timeout_s)
         cluster = await open_cluster(ours, job.seeds, job.timeout_s)
-        if isinstance(source, Cluster) and set(source.nodes) & set(cluster.nodes):
+        if isinstance(source, ClusterReader) and set(source.nodes) & set(cluster.nodes):
             raise UsageError(
                 "source and target are the same cluster",
                 "Name the target with --addr or --dir. Leave the source out to verify replicas.",
@@ -75,8 +75,11 @@ async def comparing(
 
 
 async def verify_server(
-    job: Verification, node: Address, credentials: Credentials, on_progress: Callable[[Transfer], None]
-) -> Report:
+    job: VerifyOptions,
+    node: Address,
+    credentials: Credentials,
+    on_progress: Callable[[TransferProgress], None],
+) -> VerifyReport:
     """Raises CtlError."""
     async with comparing(job, node, credentials) as comparison:
         await comparison.run(on_progress)
@@ -84,9 +87,11 @@ async def verify_server(
         return comparison.report
 
 
-async def verify_replicas(job: Verification, on_progress: Callable[[Transfer], None]) -> Report:
+async def verify_replicas(
+    job: VerifyOptions, on_progress: Callable[[TransferProgress], None]
+) -> VerifyReport:
     """Raises CtlError, also if a replica cannot be compared."""
-    report = Report()
+    report = VerifyReport()
     async with Fleet(job.credentials) as fleet:
         snapshot = await gather(fleet, job.seeds)
         if snapshot.unreachable:
@@ -131,12 +136,12 @@ async def _settle(comparison: Comparison, pause_s: float | None) -> None:
             await source.on_each(lambda node: source.ask(node, [("CLIENT", "UNPAUSE")]))
 
 
-async def _replica_caught_up(primary: Server, replica: Server) -> None:
+async def _replica_caught_up(primary: ServerReader, replica: ServerReader) -> None:
     [goal] = (await primary.infos("replication")).values()
     await _wait(replica, lambda _, info: _offset(info) >= _offset(goal), f"the replica {replica.nodes[0]}")
 
 
-async def _imports_caught_up(source: Server) -> None:
+async def _imports_caught_up(source: ServerReader) -> None:
     """Waits for the imports that other ctl processes run. The source lists them as replicas on port 0."""
     goals = await source.infos("replication")
 
@@ -152,7 +157,7 @@ def _offset(info: Info) -> int:
     return int(info.get("master_repl_offset", 0))
 
 
-async def _wait(side: Server, is_done: Callable[[Address, Info], bool], who: str) -> None:
+async def _wait(side: ServerReader, is_done: Callable[[Address, Info], bool], who: str) -> None:
     deadline = trio.current_time() + side.timeout_s
     while not all(is_done(*each) for each in (await side.infos("replication")).items()):
         if trio.current_time() > deadline:

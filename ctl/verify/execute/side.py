@@ -14,7 +14,7 @@ import trio
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import PASSING_ERRORS, Fleet, concurrently
 from ctl.execute.gather import gather, hint_for, refused
-from ctl.execute.routes import Routes
+from ctl.execute.routes import SlotRouter
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info, server_name
 from ctl.text import slots_named
 from gossip.slots import SLOT_COUNT, SlotSet
@@ -35,7 +35,7 @@ class NodeLostError(UnreachableError):
     """A node does not answer, or cannot serve just now. In a cluster, another one may take over."""
 
 
-class Server:
+class ServerReader:
     """A single server, or one node of a cluster by itself. All methods raise CtlError."""
 
     def __init__(self, fleet: Fleet, node: Address, timeout_s: float) -> None:
@@ -144,7 +144,7 @@ class Server:
                 await on_keys(db, keys)
 
 
-class Cluster(Server):
+class ClusterReader(ServerReader):
     """The primaries of a cluster, through fail-overs and slot migrations. `scan` covers at least `slots`."""
 
     def __init__(self, fleet: Fleet, snapshot: ClusterSnapshot, timeout_s: float) -> None:
@@ -154,7 +154,7 @@ class Cluster(Server):
 
     def _learn(self, snapshot: ClusterSnapshot) -> None:
         self.snapshot = snapshot
-        self._routes = Routes(self._fleet, snapshot, lambda: None, patience_s=self.timeout_s)
+        self._routes = SlotRouter(self._fleet, snapshot, lambda: None, patience_s=self.timeout_s)
         owners = (member for member in snapshot.primaries if member.line.slots)
         self.nodes = tuple(member.address for member in owners if member.address) or self.nodes
 
@@ -258,20 +258,20 @@ def refusal(node: Address, command: str, error: ReplyError) -> CtlError:
     return refused(node, command, error)
 
 
-async def open_server(fleet: Fleet, node: Address, timeout_s: float) -> Server:
-    server = Server(fleet, node, timeout_s)
+async def open_server(fleet: Fleet, node: Address, timeout_s: float) -> ServerReader:
+    server = ServerReader(fleet, node, timeout_s)
     await server.open()
     return server
 
 
-async def open_cluster(fleet: Fleet, seeds: Iterable[Address], timeout_s: float) -> Cluster:
-    cluster = Cluster(fleet, await gather(fleet, seeds), timeout_s)
+async def open_cluster(fleet: Fleet, seeds: Iterable[Address], timeout_s: float) -> ClusterReader:
+    cluster = ClusterReader(fleet, await gather(fleet, seeds), timeout_s)
     await cluster.open()
     return cluster
 
 
-async def open_source(fleet: Fleet, node: Address, timeout_s: float) -> Server:
+async def open_source(fleet: Fleet, node: Address, timeout_s: float) -> ServerReader:
     """The server at `node`, or the cluster that it belongs to."""
-    if (await Server(fleet, node, timeout_s).infos())[node].get("cluster_enabled") == "1":
+    if (await ServerReader(fleet, node, timeout_s).infos())[node].get("cluster_enabled") == "1":
         return await open_cluster(fleet, [node], timeout_s)
     return await open_server(fleet, node, timeout_s)

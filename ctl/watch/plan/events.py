@@ -27,7 +27,7 @@ PERIOD_MAX_S = 10.0
 
 
 @dataclass(frozen=True, slots=True)
-class Moving:
+class OpenMove:
     """The slots open between two nodes, and their key counts on each; None if a node could not be asked."""
 
     source_id: str
@@ -48,7 +48,7 @@ class Sample:
     at_s: float
     clock_s: float
     snapshot: ClusterSnapshot
-    moving: tuple[Moving, ...] = ()
+    moving: tuple[OpenMove, ...] = ()
     migrations: tuple[SlotMigration, ...] = ()
     silent: str = ""
     times: Mapping[str, Mapping[int, int]] = field(default_factory=dict)
@@ -65,7 +65,7 @@ class Sample:
 
 
 @dataclass(frozen=True, slots=True)
-class Happening:
+class ClusterEvent:
     """An event; `text` is a sentence without a full stop, and `nodes` are ids."""
 
     kind: Kind
@@ -89,10 +89,10 @@ def ops_per_s(before: Sample | None, now: Sample, member: Member) -> float | Non
     return max(0.0, (counts[1] - counts[0]) / elapsed_s) if elapsed_s > 0 else None
 
 
-def events(before: Sample, now: Sample) -> list[Happening]:
+def events(before: Sample, now: Sample) -> list[ClusterEvent]:
     """The events between two samples, in reading order: the cluster, its members, their slots."""
     if now.silent:
-        return [] if before.silent else [Happening("unreachable", f"no node answers: {now.silent}")]
+        return [] if before.silent else [ClusterEvent("unreachable", f"no node answers: {now.silent}")]
     found = [*_cluster(before, now), *_membership(before, now)]
     for member in now.snapshot.members:
         earlier = before.snapshot.member(member.node_id)
@@ -102,62 +102,62 @@ def events(before: Sample, now: Sample) -> list[Happening]:
     return [*found, *_owners(before, now), *_moves(before, now)]
 
 
-def _cluster(before: Sample, now: Sample) -> Iterator[Happening]:
+def _cluster(before: Sample, now: Sample) -> Iterator[ClusterEvent]:
     if before.silent:
-        yield Happening("reachable", "nodes answer again")
+        yield ClusterEvent("reachable", "nodes answer again")
     was, is_ = (
         "ok" if all(view.state_ok for view in sample.snapshot.views) else "fail" for sample in (before, now)
     )
     if was != is_:
-        yield Happening("state", f"cluster_state is {is_} now")
+        yield ClusterEvent("state", f"cluster_state is {is_} now")
 
 
-def _membership(before: Sample, now: Sample) -> Iterator[Happening]:
+def _membership(before: Sample, now: Sample) -> Iterator[ClusterEvent]:
     old = {member.node_id: member for member in before.snapshot.members}
     new = {member.node_id: member for member in now.snapshot.members}
     for node_id in new.keys() - old.keys():
-        yield Happening("joined", f"{new[node_id].name} joined as a {role(new[node_id])}", (node_id,))
+        yield ClusterEvent("joined", f"{new[node_id].name} joined as a {role(new[node_id])}", (node_id,))
     for node_id in old.keys() - new.keys():
-        yield Happening("left", f"{old[node_id].name} is no longer a member", (node_id,))
+        yield ClusterEvent("left", f"{old[node_id].name} is no longer a member", (node_id,))
 
 
-def _health(now: Sample, earlier: Member, member: Member) -> Iterator[Happening]:
+def _health(now: Sample, earlier: Member, member: Member) -> Iterator[ClusterEvent]:
     ids, name = (member.node_id,), member.name
     if earlier.reachable != member.reachable:
         if member.reachable:
-            yield Happening("reachable", f"{name} answers again", ids)
+            yield ClusterEvent("reachable", f"{name} answers again", ids)
         else:
-            yield Happening("unreachable", f"{name} does not answer: {member.reason}", ids)
+            yield ClusterEvent("unreachable", f"{name} does not answer: {member.reason}", ids)
     elif earlier.view and member.view and earlier.view.info.get("run_id") != member.view.info.get("run_id"):
-        yield Happening("restarted", f"{name} was restarted", ids)
+        yield ClusterEvent("restarted", f"{name} was restarted", ids)
     if member.failed_by and not earlier.failed_by:
-        yield Happening("failed", f"{name} is FAIL according to {_who(now, member.failed_by)}", ids)
+        yield ClusterEvent("failed", f"{name} is FAIL according to {_who(now, member.failed_by)}", ids)
     elif len(member.suspected_by) > len(earlier.suspected_by) and not member.failed_by:
-        yield Happening("suspected", f"{name} is PFAIL according to {_who(now, member.suspected_by)}", ids)
+        yield ClusterEvent("suspected", f"{name} is PFAIL according to {_who(now, member.suspected_by)}", ids)
     elif (earlier.failed_by or earlier.suspected_by) and not (member.failed_by or member.suspected_by):
-        yield Happening("recovered", f"no node considers {name} failed any more", ids)
+        yield ClusterEvent("recovered", f"no node considers {name} failed any more", ids)
     if earlier.link_state and member.link_state and earlier.link_state != member.link_state:
-        yield Happening("link", f"{name}'s link to its primary is {member.link_state}", ids)
+        yield ClusterEvent("link", f"{name}'s link to its primary is {member.link_state}", ids)
 
 
 def _who(now: Sample, ids: frozenset[str]) -> str:
     return f"{len(ids)} nodes" if len(ids) > 2 else ", ".join(sorted(map(now.name, ids)))
 
 
-def _role(now: Sample, earlier: Member, member: Member) -> Iterator[Happening]:
+def _role(now: Sample, earlier: Member, member: Member) -> Iterator[ClusterEvent]:
     ids = (member.node_id,)
     if earlier.is_primary != member.is_primary:
         whose = "" if member.is_primary else f" of {now.name(member.line.primary_id or '')}"
-        yield Happening("role", f"{member.name} is a {role(member)}{whose} now", ids)
+        yield ClusterEvent("role", f"{member.name} is a {role(member)}{whose} now", ids)
     elif not member.is_primary and earlier.line.primary_id != member.line.primary_id:
         primary = now.name(member.line.primary_id or "")
-        yield Happening("role", f"{member.name} follows {primary} now", ids)
+        yield ClusterEvent("role", f"{member.name} follows {primary} now", ids)
     if member.is_primary and earlier.line.config_epoch != member.line.config_epoch:
         epochs = f"{earlier.line.config_epoch} → {member.line.config_epoch}"
-        yield Happening("epoch", f"{member.name} has a new config epoch: {epochs}", ids)
+        yield ClusterEvent("epoch", f"{member.name} has a new config epoch: {epochs}", ids)
 
 
-def _owners(before: Sample, now: Sample) -> Iterator[Happening]:
+def _owners(before: Sample, now: Sample) -> Iterator[ClusterEvent]:
     """Slots that changed owner: one event for each pair of old and new owner."""
     earlier = owners(before.snapshot)
     for new, slots in owners(now.snapshot).items():
@@ -170,27 +170,27 @@ def _owners(before: Sample, now: Sample) -> Iterator[Happening]:
                     text = f"{now.name(new)} took over from its primary {now.name(old)} and serves its {many}"
                 else:
                     text = f"{many} moved from {now.name(old)} to {now.name(new)}"
-                yield Happening("slots", f"{text}: {shortened(moved, 3)}", (old, new))
+                yield ClusterEvent("slots", f"{text}: {shortened(moved, 3)}", (old, new))
         if gained:
             text = f"{now.name(new)} has taken {count(len(gained), 'slot')}: {shortened(gained, 3)}"
-            yield Happening("slots", text, (new,))
+            yield ClusterEvent("slots", text, (new,))
     if lost := now.snapshot.uncovered - before.snapshot.uncovered:
-        yield Happening("slots", f"{count(len(lost), 'slot')} without owner: {shortened(lost, 3)}")
+        yield ClusterEvent("slots", f"{count(len(lost), 'slot')} without owner: {shortened(lost, 3)}")
 
 
-def _moves(before: Sample, now: Sample) -> Iterator[Happening]:
+def _moves(before: Sample, now: Sample) -> Iterator[ClusterEvent]:
     old = {(each.source_id, each.target_id): each for each in before.moving}
     for each in now.moving:
         known = old.pop((each.source_id, each.target_id), None)
         ends = f"{now.name(each.source_id)} → {now.name(each.target_id)}"
         if known is None:
             text = f"{count(len(each.slots), 'slot')} open, {ends}: {shortened(each.slots, 3)}"
-            yield Happening("move", text, (each.source_id, each.target_id))
+            yield ClusterEvent("move", text, (each.source_id, each.target_id))
     for each in old.values():
         ends = f"{now.name(each.source_id)} → {now.name(each.target_id)}"
-        yield Happening("move", f"no slot is open any more, {ends}", (each.source_id, each.target_id))
+        yield ClusterEvent("move", f"no slot is open any more, {ends}", (each.source_id, each.target_id))
     states: Mapping[str, str] = {job.name: job.state for job in before.migrations}
     for job in now.migrations:
         if states.get(job.name) != job.state and not (job.name not in states and job.ended):
             ends = f"{now.name(job.source_id)} → {now.name(job.target_id)}"
-            yield Happening("move", f"migration of slots {job.slots}, {ends}: {job.state}")
+            yield ClusterEvent("move", f"migration of slots {job.slots}, {ends}: {job.state}")

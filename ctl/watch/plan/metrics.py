@@ -22,7 +22,7 @@ OWN_QUESTIONS = (
 
 
 @dataclass(frozen=True, slots=True)
-class Figures:
+class NodeMetrics:
     """A field is None if the node does not report it, or had no calls or no reads to compute it from.
     `ops_per_s` excludes the commands of tools if the node counts commands by name.
     """
@@ -70,16 +70,16 @@ def percentile(calls: Mapping[int, int], share: float) -> float | None:
     return None
 
 
-def figures(before: Sample | None, now: Sample, member: Member) -> Figures:
+def figures(before: Sample | None, now: Sample, member: Member) -> NodeMetrics:
     """The figures for `member` between the two samples."""
     if member.view is None or now.silent:
-        return Figures()
+        return NodeMetrics()
     memory = _number(member, "used_memory")
     limit = _number(member, "maxmemory") or None
     rate = ops_per_s(before, now, member)
     earlier = before.snapshot.member(member.node_id) if before else None
     if before is None or earlier is None or rate is None:
-        return Figures(memory_bytes=memory, memory_max_bytes=limit)
+        return NodeMetrics(memory_bytes=memory, memory_max_bytes=limit)
     hits, misses, evicted = (
         max(0, (_number(member, name) or 0) - (_number(earlier, name) or 0))
         for name in ("keyspace_hits", "keyspace_misses", "evicted_keys")
@@ -87,7 +87,7 @@ def figures(before: Sample | None, now: Sample, member: Member) -> Figures:
     elapsed_s = now.clock_s - before.clock_s
     counted = _between(before.times.get(member.node_id), now.times.get(member.node_id))
     calls = counted or {}
-    return Figures(
+    return NodeMetrics(
         ops_per_s=rate if counted is None else sum(counted.values()) / elapsed_s,
         p50_us=percentile(calls, 0.5),
         p99_us=percentile(calls, 0.99),

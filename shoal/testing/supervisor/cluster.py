@@ -181,7 +181,7 @@ class ClusterRig(Rig):
 
     async def reshard(self, slots: Sequence[int], port: int) -> None:
         # Imported late: a start does not need them.
-        from ctl.execute.change import Where, run_change
+        from ctl.execute.change import ChangeTarget, run_change
         from ctl.plan.change import Change, Roster
         from ctl.plan.reshard import plan_reshard
 
@@ -191,7 +191,7 @@ class ClusterRig(Rig):
         await self.settle(TIMEOUT_S)
         snapshot = await self._look()
         if moves := plan_reshard(snapshot, (), f"{HOST}:{port}", None, SlotSet(slots)):
-            where = Where(tuple(self._intact()), self._record().credentials, self._record(), TIMEOUT_S)
+            where = ChangeTarget(tuple(self._intact()), self._record().credentials, self._record(), TIMEOUT_S)
             await run_change(where, Change("reshard", "move slots", Roster.of(snapshot), moves, ()), ignore)
 
     @property

@@ -7,7 +7,7 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.local.prefork import OWN_SERVER
 from ctl.sentinel.execute.convergence import wait_for_convergence
 from ctl.sentinel.execute.failover import fail_over
-from ctl.sentinel.execute.gather import Party, ask_sentinel
+from ctl.sentinel.execute.gather import SentinelConnections, ask_sentinel
 from ctl.sentinel.execute.local import SentinelSpec, create_watched, watch_of
 from ctl.sentinel.snapshot import SentinelSnapshot, SentinelView, primary_address
 from shoal.testing.setups import HOST, PRIMARY_NAME, TIMEOUT_S
@@ -66,7 +66,7 @@ class SentinelRig(Rig):
             )
         return self._port(done.promoted)
 
-    async def _converged(self, party: Party, timeout_s: float) -> SentinelSnapshot:
+    async def _converged(self, party: SentinelConnections, timeout_s: float) -> SentinelSnapshot:
         servers, sentinels = len(self._responsive()), len(self._responsive(sentinels=True))
         return await wait_for_convergence(
             party, ignore, servers=servers, sentinels=sentinels, timeout_s=timeout_s
@@ -75,8 +75,10 @@ class SentinelRig(Rig):
     async def _views(self, fleet: Fleet) -> list[SentinelView]:
         return [await ask_sentinel(fleet, each, PRIMARY_NAME) for each in self._responsive(sentinels=True)]
 
-    def _party(self) -> Party:
+    def _party(self) -> SentinelConnections:
         timeout_s = GLANCE_S if self._paused else TIMEOUT_S
         record = self._record()
         servers = Fleet(record.credentials, timeout_s=timeout_s)
-        return Party(watch_of(record), servers, Fleet(record.sentinel_credentials, timeout_s=timeout_s))
+        return SentinelConnections(
+            watch_of(record), servers, Fleet(record.sentinel_credentials, timeout_s=timeout_s)
+        )

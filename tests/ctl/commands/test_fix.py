@@ -26,7 +26,7 @@ from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.inspection import inspect
 from ctl.inspection import Inspection
 from ctl.plan.check import check
-from ctl.plan.fix import Wishes, plan_fix
+from ctl.plan.fix import FixOptions, plan_fix
 from ctl.snapshot import ClusterSnapshot, NodeLine
 from gossip.slots import key_slot
 from waiting import wait_until
@@ -323,8 +323,8 @@ def test_epoch_collisions_are_resolved(broken: Broken) -> None:
             )
             collided = Inspection(ClusterSnapshot(views), looked.facts)
             assert "epoch-collision" in {finding.code for finding in check(collided)}
-            change = plan_fix(collided, [], Wishes()).change
-            assert [type(step).__name__ for step in change.steps] == ["Bump"]
+            change = plan_fix(collided, [], FixOptions()).change
+            assert [type(step).__name__ for step in change.steps] == ["BumpEpoch"]
             await carry_out(change, fleet, Credentials(), seeds, lambda _: None, timeout_s=10)
             after = (await inspect(fleet, seeds)).snapshot
             bumped = after.member(change.steps[0].node)  # type: ignore[union-attr]

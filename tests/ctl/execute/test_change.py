@@ -16,13 +16,13 @@ import trio
 from ctl.errors import CtlError
 from ctl.execute import change as change_module
 from ctl.execute import lock
-from ctl.execute.change import Where, leftover, resume, rollback, run_change
+from ctl.execute.change import ChangeTarget, leftover, resume, rollback, run_change
 from ctl.execute.fleet import Credentials, Fleet, primary_exception
-from ctl.execute.journal import Unfinished, unfinished
+from ctl.execute.journal import UnfinishedChange, unfinished
 from ctl.execute.slots import move_step
 from ctl.execute.slots.move_step import open_slots
 from ctl.plan.change import Change, Move, Roster
-from ctl.plan.progress import Progress
+from ctl.plan.progress import MoveProgress
 from ctl.plan.steps import PlanError
 from gossip.slots import SlotSet, key_slot
 
@@ -86,7 +86,7 @@ class Scene:
 
     def __init__(self, three: Any) -> None:
         self.three = three
-        self.where = Where((three.addresses[0],), Credentials(), None, 20)
+        self.where = ChangeTarget((three.addresses[0],), Credentials(), None, 20)
         self.slots = SlotSet([6001, 6002, 6003])
 
     async def prepare(self) -> Change:
@@ -107,7 +107,7 @@ class Scene:
     def _move(self, giver: Any, taker: Any) -> Move:
         return Move(giver.node_id, taker.node_id, self.slots, 3 * KEYS, None)
 
-    async def found(self) -> Unfinished | None:
+    async def found(self) -> UnfinishedChange | None:
         snapshot = await self.three.look()
         found = unfinished(self.where.journals, snapshot)
         assert len(found) <= 1
@@ -176,7 +176,7 @@ async def killed_everywhere(three: Any, fuse: Fuse, go_on: Callable[..., Any]) -
             events: list[Any] = []
             result = await go_on(scene.where, found, events.append)
             assert result.slots == left, "what was there already was not moved, and nothing was moved twice"
-            moving = [event for event in events if isinstance(event, Progress)]
+            moving = [event for event in events if isinstance(event, MoveProgress)]
             assert not moving or (moving[-1].slots_done, moving[-1].slots_total) == (left, left)
             await scene.verify(goal)
     raise AssertionError("it never came to its end")

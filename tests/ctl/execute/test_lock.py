@@ -10,7 +10,7 @@ import trio
 
 from ctl.errors import CtlError
 from ctl.execute.fleet import Credentials
-from ctl.execute.lock import KEY, LockedError, LockLostError, Owner, locked
+from ctl.execute.lock import KEY, LockedError, LockLostError, LockOwner, locked
 from gossip.slots import key_slot
 from waiting import wait_until_async
 
@@ -77,7 +77,7 @@ async def test_the_lease_is_prolonged_for_as_long_as_the_work_takes(three: Any) 
 
 
 async def test_the_lock_of_a_ctl_that_was_killed_ends_by_itself(three: Any) -> None:
-    value = Owner.me("dead").value()
+    value = LockOwner.me("dead").value()
     node = next(m.address for m in (await three.look()).primaries if key_slot(KEY) in m.line.slots)
     await three.call(node, "SET", KEY, value, "PX", 1500)
     waited: list[str] = []
@@ -107,7 +107,7 @@ async def test_it_waits_while_the_cluster_is_down_for_a_moment(three: Any) -> No
 async def test_a_holder_that_lost_the_lock_must_stop(three: Any) -> None:
     node = next(m.address for m in (await three.look()).primaries if key_slot(KEY) in m.line.slots)
     async with taking(three) as lock:
-        await three.call(node, "SET", KEY, Owner.me("rebalance").value())
+        await three.call(node, "SET", KEY, LockOwner.me("rebalance").value())
         await wait_until_async(lambda: lock.lost, "the loss is noticed")
         with pytest.raises(LockLostError, match=r"lost its lock: .* took it"):
             lock.check()
@@ -144,7 +144,7 @@ async def test_a_stalled_holder_regains_the_lock(three: Any) -> None:
 
 async def test_a_lock_that_another_has_taken_is_not_taken_back(three: Any) -> None:
     async with taking(three) as lock:
-        await three.call((await _keeper(three)), "SET", KEY, Owner.me("rebalance").value())
+        await three.call((await _keeper(three)), "SET", KEY, LockOwner.me("rebalance").value())
         with pytest.raises(LockLostError, match=r"lost its lock: .* took it"):
             await lock.regain()
         await three.call((await _keeper(three)), "DEL", KEY)

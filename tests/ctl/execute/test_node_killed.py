@@ -20,7 +20,7 @@ import trio
 from ctl.errors import CtlError
 from ctl.execute import change as change_module
 from ctl.execute import lock
-from ctl.execute.change import Where, leftover, resume, run_change
+from ctl.execute.change import ChangeTarget, leftover, resume, run_change
 from ctl.execute.create import LocalSpec, create_local
 from ctl.execute.fleet import Credentials, Fleet, concurrently, primary_exception
 from ctl.execute.gather import gather
@@ -100,7 +100,7 @@ class Scene:
     def __init__(self, cluster: LocalCluster, replicas: int) -> None:
         self.cluster = cluster
         self.replicas = replicas
-        self.where = Where((cluster.addresses[2],), Credentials(), None, 30, atomic=False)
+        self.where = ChangeTarget((cluster.addresses[2],), Credentials(), None, 30, atomic=False)
 
     async def look(self) -> ClusterSnapshot:
         async with Fleet(Credentials()) as fleet:

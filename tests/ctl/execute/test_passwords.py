@@ -14,7 +14,7 @@ import pytest
 import trio
 
 from ctl.errors import RevertedError
-from ctl.execute.passwords import Rotation
+from ctl.execute.passwords import PasswordRotator
 from ctl.plan.passwords import AddPassword, DropPasswords
 from ctl.snapshot import Address
 from node.resp.client import LinkError
@@ -29,9 +29,9 @@ async def test_an_old_client_is_still_awaited_after_a_step_of_the_clock(
         return [9, OLD_CLIENT.encode()]
 
     fleet = SimpleNamespace(pipeline=pipeline)
-    site: Any = SimpleNamespace(marks={}, deployment=SimpleNamespace(fleet_of=lambda _: fleet))
+    context: Any = SimpleNamespace(marks={}, deployment=SimpleNamespace(fleet_of=lambda _: fleet))
     monkeypatch.setattr(time, "time", lambda: 1010.0)
-    rotation = Rotation(site, AddPassword("app", "new", {}, "old", 0.0, None, since_s=1000.0))
+    rotation = PasswordRotator(context, AddPassword("app", "new", {}, "old", 0.0, None, since_s=1000.0))
     monkeypatch.setattr(time, "time", lambda: 1010.0 + 86_400)
     assert await rotation._connected_before(Address("127.0.0.1", 1), frozenset({"old"})) == [OLD_CLIENT]
 
@@ -68,7 +68,7 @@ class FakeNode:
         await trio.sleep(self.save_s)
 
 
-def dropping(node: FakeNode, clusters: Any) -> Rotation:
+def dropping(node: FakeNode, clusters: Any) -> PasswordRotator:
     """The last step of a rotation on `node`, with a quiet period of 3 s."""
     snapshot = clusters.build(clusters.node("a", slots="0-16383"))
     fleet = SimpleNamespace(
@@ -81,8 +81,8 @@ def dropping(node: FakeNode, clusters: Any) -> Rotation:
         renew_logins=AsyncMock(return_value=""),
         program="ctl cluster",
     )
-    site = Mock(deployment=deployment, secrets=(), look=AsyncMock(return_value=snapshot), hold=AsyncMock())
-    return Rotation(site, DropPasswords("app", "new", {"a": ["old"]}, "", 3.0, None, since_s=0.0))
+    context = Mock(deployment=deployment, secrets=(), look=AsyncMock(return_value=snapshot), hold=AsyncMock())
+    return PasswordRotator(context, DropPasswords("app", "new", {"a": ["old"]}, "", 3.0, None, since_s=0.0))
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from ctl.execute.fleet import Credentials, Fleet
-from ctl.execute.replication_link import Link, RefusedError, open_link
+from ctl.execute.replication_link import ReplicationLink, SyncRefusedError, open_link
 from ctl.snapshot import Address
 from node.resp.client import ConnectionLost, TimedOut
 
@@ -56,7 +56,7 @@ async def node(
         nursery.cancel_scope.cancel()
 
 
-async def read_snapshot(address: Address, timeout_s: float = 5.0) -> tuple[bytes, Link]:
+async def read_snapshot(address: Address, timeout_s: float = 5.0) -> tuple[bytes, ReplicationLink]:
     async with Fleet(Credentials()) as fleet:
         link = await open_link(fleet, address, timeout_s=timeout_s)
         try:
@@ -91,7 +91,7 @@ async def test_a_premature_end_of_stream_is_an_error() -> None:
             with pytest.raises(ConnectionLost):
                 await read_snapshot(address)
         async with node(ANSWER, *pieces, stays=False) as (address, _):
-            with pytest.raises(RefusedError, match="it aborted the transfer; its log says why"):
+            with pytest.raises(SyncRefusedError, match="it aborted the transfer; its log says why"):
                 await read_snapshot(address)
 
 
@@ -111,6 +111,6 @@ async def test_a_timeout_is_an_error() -> None:
 )
 async def test_a_refusal_is_reported(answer: bytes, passing: bool) -> None:
     async with node(answer) as (address, _):
-        with pytest.raises(RefusedError) as caught:
+        with pytest.raises(SyncRefusedError) as caught:
             await read_snapshot(address)
     assert caught.value.passing == passing

@@ -10,7 +10,7 @@ import trio
 
 from ctl.errors import UnreachableError
 from ctl.execute import routes as restore_routes
-from ctl.execute.routes import Routes
+from ctl.execute.routes import SlotRouter
 from ctl.snapshot import Address
 from node.resp.client import ConnectionLost, Reply, ReplyError
 
@@ -31,10 +31,10 @@ class Nodes:
 
 
 @pytest.fixture
-def made(clusters: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[[Answering], tuple[Routes, Nodes]]:
+def made(clusters: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[[Answering], tuple[SlotRouter, Nodes]]:
     """Routes of three primaries on ports 7000, 7001 and 7002; a new look finds what there was."""
 
-    def make(answer: Answering) -> tuple[Routes, Nodes]:
+    def make(answer: Answering) -> tuple[SlotRouter, Nodes]:
         snapshot = clusters.build(*clusters.three_shards())
 
         async def gather(*_: Any) -> Any:
@@ -44,7 +44,7 @@ def made(clusters: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[[Answering]
         monkeypatch.setattr(restore_routes, "gather", gather)
         nodes = Nodes(answer)
         fleet: Any = nodes
-        return Routes(fleet, snapshot, lambda: None, patience_s=10), nodes
+        return SlotRouter(fleet, snapshot, lambda: None, patience_s=10), nodes
 
     return make
 

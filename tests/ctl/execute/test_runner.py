@@ -16,7 +16,18 @@ from ctl.errors import UnreachableError
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather, gather_only, nobody_answers
 from ctl.execute.runner import SAMPLE_NODES, PlanStoppedError, run
-from ctl.plan.steps import Await, AwaitEach, Event, Lack, Plan, Send, Stage, StageDone, StageStarted, Waiting
+from ctl.plan.steps import (
+    Await,
+    AwaitEach,
+    Event,
+    Plan,
+    Send,
+    Stage,
+    StageDone,
+    StageStarted,
+    UnmetCondition,
+    Waiting,
+)
 from ctl.snapshot import Address, NodeView
 from node.resp.client import ReplyError
 
@@ -180,9 +191,9 @@ class Learning:
         return self.views[address]
 
     async def wait(self, missing: Callable[[float], int]) -> None:
-        def lack(view: NodeView) -> Lack | None:
+        def lack(view: NodeView) -> UnmetCondition | None:
             count = missing(trio.current_time()) if view.address == self.slow else 0
-            return Lack(f"lacks {count}", count, (Send(self.slow, ("PING",)),)) if count else None
+            return UnmetCondition(f"lacks {count}", count, (Send(self.slow, ("PING",)),)) if count else None
 
         plan = plan_of(AwaitEach("it", tuple(self.views), lack))
         await run(plan, self.fleet, lambda _: None, timeout_s=math.inf, stall_s=3)

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from ctl.importing.execute.live import Sync
+from ctl.importing.execute.live import SyncSession
 from gossip.slots import key_slot
 from live_imports import SYNC_AT_ONCE, Import, Side, compare_sides, started
 from programs import program
@@ -230,13 +230,13 @@ def test_a_cutover_verifies_first(
     key: str, source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A wrong key is copied again. One that another client has created is not ours to delete."""
-    cut_over = Sync.cut_over
+    cut_over = SyncSession.cut_over
 
     async def after_damage(*args: Any) -> None:
         target.call("SET", key, "wrong")
         await cut_over(*args)
 
-    monkeypatch.setattr(Sync, "cut_over", after_damage)
+    monkeypatch.setattr(SyncSession, "cut_over", after_damage)
     run(source, "SET a 1")
     said = ctl(
         "import", source.address, "--addr", target.address, "--cutover", "--yes", status=int(key != "a")

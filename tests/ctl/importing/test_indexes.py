@@ -85,7 +85,7 @@ def test_a_server_and_its_aof_bring_their_indexes(target: Any, call: Caller, sou
 def test_a_live_import_follows_definitions(
     target: Any, call: Caller, start: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    source, cut_over = start("shoal", "--repl-diskless-sync-delay", "0"), live.Sync.cut_over
+    source, cut_over = start("shoal", "--repl-diskless-sync-delay", "0"), live.SyncSession.cut_over
     source.execute_command("FT.CREATE", "gone", "SCHEMA", "t", "TEXT")
 
     async def after_writes(*args: Any) -> None:
@@ -94,7 +94,7 @@ def test_a_live_import_follows_definitions(
         fill(source.execute_command)
         await cut_over(*args)
 
-    monkeypatch.setattr(live.Sync, "cut_over", after_writes)
+    monkeypatch.setattr(live.SyncSession, "cut_over", after_writes)
     target("import", source.address, "--cutover", "--yes")
     assert call("FT._LIST") == [b"notes"]
     check(call)

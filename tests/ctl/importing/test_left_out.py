@@ -96,7 +96,7 @@ def test_other_databases_are_counted_when_one_was_chosen(
     source = start("valkey-9/valkey-server")
     with Redis(port=source.port, db=3) as three:
         three.set("three", 3)
-    cut_over = import_live.Sync.cut_over
+    cut_over = import_live.SyncSession.cut_over
 
     async def late(*args: Any) -> None:
         """Writes while ctl follows."""
@@ -105,7 +105,7 @@ def test_other_databases_are_counted_when_one_was_chosen(
         source.set("a", 1)
         await cut_over(*args)
 
-    monkeypatch.setattr(import_live.Sync, "cut_over", late)
+    monkeypatch.setattr(import_live.SyncSession, "cut_over", late)
     done = target.json("import", source.address, "--cutover", "--yes", "--db", "0")
     assert {"Not imported: 1 key in database 3.", "Not imported: 1 command in database 3."} <= set(
         done["notes"]

@@ -6,14 +6,14 @@ from typing import Any
 
 import pytest
 
-from ctl.backup.plan.restore import Databases
-from ctl.backup.plan.selection import EVERYTHING, Selection
+from ctl.backup.plan.restore import DatabaseMap
+from ctl.backup.plan.selection import EVERYTHING, KeySelection
 from ctl.importing.plan import plan_import
 from ctl.plan.steps import PlanError
-from ctl.sources.plan.origin import Origin
+from ctl.sources.plan.origin import DataSource
 from ctl.sources.plan.stream import CommandInfo, check_commands, command_table, databases, pop_and_push, split
 
-THREE = Selection(databases=((3, 0),))
+THREE = KeySelection(databases=((3, 0),))
 
 
 def test_the_table_says_which_commands_have_one_key() -> None:
@@ -59,17 +59,19 @@ def test_a_command_may_touch_other_databases(command_line: bytes, touched: set[i
     assert databases(command_line.split(), 3) == touched
 
 
-def planned(clusters: Any, origin: Origin, selection: Selection = EVERYTHING, mode: Any = "copy") -> Any:
+def planned(
+    clusters: Any, origin: DataSource, selection: KeySelection = EVERYTHING, mode: Any = "copy"
+) -> Any:
     snapshot = clusters.build(*clusters.three_shards())
-    return plan_import(snapshot, origin, "refuse", Databases(selection), mode, ())
+    return plan_import(snapshot, origin, "refuse", DatabaseMap(selection), mode, ())
 
 
 def test_other_databases_have_to_be_chosen(clusters: Any) -> None:
-    origin = Origin("there", keys=5, databases=frozenset({0, 3}))
+    origin = DataSource("there", keys=5, databases=frozenset({0, 3}))
     with pytest.raises(PlanError, match="database 3"):
         planned(clusters, origin)
-    assert [Databases(EVERYTHING, 4).goal(db) for db in (-1, 0, 3, 4)] == [None, 0, 3, None]
-    assert [Databases(THREE, 4).goal(db) for db in (0, 3)] == [None, 0]
+    assert [DatabaseMap(EVERYTHING, 4).goal(db) for db in (-1, 0, 3, 4)] == [None, 0, 3, None]
+    assert [DatabaseMap(THREE, 4).goal(db) for db in (0, 3)] == [None, 0]
     plan = planned(clusters, origin, THREE)
     assert "5 keys" in plan.lines[0]
     assert plan.risks == ("Left out: 1 other database (0).",)
@@ -86,7 +88,7 @@ def test_commands_of_files_have_to_be_known_and_harmless() -> None:
 
 def test_a_pause_long_enough_for_a_sentinel_failover_gives_a_warning(clusters: Any) -> None:
     def risks(mode: Any, *, watched: bool) -> str:
-        origin = Origin("there", keys=5, databases=frozenset({0}), watched=watched)
+        origin = DataSource("there", keys=5, databases=frozenset({0}), watched=watched)
         return " ".join(planned(clusters, origin, mode=mode).risks)
 
     assert "Give a shorter --pause" in risks("cutover", watched=True)

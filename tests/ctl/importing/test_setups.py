@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from ctl.importing.execute.live import Sync
+from ctl.importing.execute.live import SyncSession
 from live_imports import SYNC_AT_ONCE, Import, started
 from shoal import testing
 
@@ -29,14 +29,14 @@ def test_every_mode_works_with_tls_and_durable_writes(
 ) -> None:
     tls = testing.Tls(*(str(certificates / name) for name in ("ca.crt", "node.crt", "node.key")))
     one, two = (testing.Cluster(shards=1, replicas=1, tls=tls, config=DURABLE) for _ in range(2))
-    cut_over = Sync.cut_over
+    cut_over = SyncSession.cut_over
 
     async def after_writes(*args: Any) -> None:
         for line in ("INCR {a}1", "COPY {a}1 {a}2", "CLIENT KILL TYPE replica"):
             source.call(*line.split())
         await cut_over(*args)
 
-    monkeypatch.setattr(Sync, "cut_over", after_writes)
+    monkeypatch.setattr(SyncSession, "cut_over", after_writes)
     with one, two:
         source, target = one.primaries[0], two.primaries[0]
         files = ("--cacert", tls.ca_cert, "--cert", tls.cert, "--key", tls.key)

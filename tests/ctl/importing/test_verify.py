@@ -18,7 +18,7 @@ from redis import Redis
 from ctl.execute.fleet import Credentials
 from ctl.snapshot import Address
 from ctl.verify.execute import comparison, reading, side
-from ctl.verify.execute.run import Verification, comparing
+from ctl.verify.execute.run import VerifyOptions, comparing
 from every_type import FAR_MS, fill
 from shoal.testing import Cluster, Node, Server
 
@@ -267,8 +267,8 @@ def test_replicas_are_compared_under_writes(verify: Verify, cluster: Cluster) ->
         assert f"key 'hot' on {replica.address}: " in verify("--pause", "30", status=1)
 
 
-def job_for(cluster: Cluster) -> Verification:
-    return Verification((Address.parse(cluster.nodes[0].address),), Credentials())
+def job_for(cluster: Cluster) -> VerifyOptions:
+    return VerifyOptions((Address.parse(cluster.nodes[0].address),), Credentials())
 
 
 @pytest.mark.parametrize("surplus", [0, 1])

@@ -167,7 +167,7 @@ def test_the_page_reuses_its_sample(
 
     async def look_twice() -> list[int]:
         async with Fleet(pair.cluster.credentials) as fleet:
-            looks, snapshot = details.CloserLooks(fleet), await gather(fleet, pair.cluster.addresses)
+            looks, snapshot = details.DetailsCollector(fleet), await gather(fleet, pair.cluster.addresses)
             first = await looks.look(snapshot)
             fill(nodes[0], 20)
             return [each.examination.scan.total.keys for each in (first, await looks.look(snapshot)) if each]

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from ctl.memory.plan import MemoryScan, NodeScan, Prefixes, ScannedKey, Usage
+from ctl.memory.plan import MemoryScan, NodeScan, PrefixCounter, ScannedKey, Usage
 
 
 def begun(clusters: Any, scan: MemoryScan, **info: str) -> list[NodeScan]:
@@ -32,14 +32,14 @@ def begun(clusters: Any, scan: MemoryScan, **info: str) -> list[NodeScan]:
     ],
 )
 def test_the_prefix_of_a_name(name: bytes, separator: bytes, depth: int, prefix: bytes) -> None:
-    prefixes = Prefixes(separator, depth)
+    prefixes = PrefixCounter(separator, depth)
     prefixes.usage_of(name).add(1, None)
     assert [found for found, _ in prefixes.largest(5)] == [prefix]
 
 
 def test_a_large_prefix_is_found_among_too_many_and_its_error_is_bounded() -> None:
     """Even if it comes late, and each of its keys is smaller than all others."""
-    random, prefixes = Random(1), Prefixes(capacity=100)
+    random, prefixes = Random(1), PrefixCounter(capacity=100)
     exact: Counter[bytes] = Counter()
     for number in range(20_000):
         thin = number > 5000 and number % 2
@@ -53,7 +53,7 @@ def test_a_large_prefix_is_found_among_too_many_and_its_error_is_bounded() -> No
 
 
 def test_memory_does_not_grow_with_the_keys(clusters: Any) -> None:
-    scan = MemoryScan(prefixes=Prefixes(capacity=100))
+    scan = MemoryScan(prefixes=PrefixCounter(capacity=100))
     node, *_ = begun(clusters, scan)
     tracemalloc.start()
     try:

@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ctl.plan.add_remove import filled, is_needed_there, neediest, plan_add, plan_remove
-from ctl.plan.change import Attach, Equip, Join, Leave, Move, Start, Stop
-from ctl.plan.copy_users import Equipment
+from ctl.plan.change import Attach, CopyUsers, Join, Leave, Move, Start, Stop
+from ctl.plan.copy_users import UsersToCopy
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address
 
@@ -37,13 +37,13 @@ def test_among_equals_it_goes_away_from_hosts_and_zones(clusters: Any) -> None:
 def test_steps_of_an_addition(clusters: Any) -> None:
     snapshot = clusters.build(*clusters.three_shards())
     at = Address("10.0.0.9", 7009)
-    unsure = Equipment((), (), ("bob",), ())
+    unsure = UsersToCopy((), (), ("bob",), ())
     assert plan_add(snapshot, at, None, None, unsure) == (Start(at, ("bob",)), Join("", at))
     primary = snapshot.member(clusters.node_id("b"))
     [new] = clusters.build(clusters.node("new")).views
-    users = Equipment(("alice", "default"), ("alice",), (), ())
+    users = UsersToCopy(("alice", "default"), ("alice",), (), ())
     assert plan_add(snapshot, at, new, primary, users) == (
-        Equip(at, ("alice", "default"), ("alice",)),
+        CopyUsers(at, ("alice", "default"), ("alice",)),
         Join(clusters.node_id("new"), at),
         Attach(clusters.node_id("new"), at, clusters.node_id("b"), None),
     )

@@ -11,7 +11,7 @@ from ctl.plan.change import (
     Attach,
     Change,
     Configure,
-    Equip,
+    CopyUsers,
     Join,
     Leave,
     Move,
@@ -19,7 +19,7 @@ from ctl.plan.change import (
     Roster,
     Start,
     Stop,
-    Trial,
+    TrialStart,
     check_current,
     undo_of,
 )
@@ -31,8 +31,8 @@ from gossip.slots import SlotSet
 AT = Address("10.0.0.1", 7000)
 STEPS = (
     Start(AT, ("bob",)),
-    Equip(AT, ("al", "eve"), ("al",)),
-    Trial(("redis-server",), "redis 8.8.0", ("a" * 40,)),
+    CopyUsers(AT, ("al", "eve"), ("al",)),
+    TrialStart(("redis-server",), "redis 8.8.0", ("a" * 40,)),
     Restart("a" * 40, ("redis-server",), ("python", "-m", "node"), "", "shoal 0.1.0", "redis 8.8.0"),
     Join("", AT),
     Move("a" * 40, "b" * 40, SlotSet([1, 2, 9]), 12, None),

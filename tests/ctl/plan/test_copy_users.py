@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from ctl.inspection import Inspection, NodeFacts
-from ctl.plan.copy_users import plan_equipment
+from ctl.plan.copy_users import plan_user_copy
 
 
 def facts(**users: str) -> NodeFacts:
@@ -14,7 +14,7 @@ def facts(**users: str) -> NodeFacts:
 
 def test_a_joining_node_gets_what_all_members_share(clusters: Any) -> None:
     snapshot = clusters.build(*(clusters.node(name) for name in ("a", "b", "new")))
-    found = plan_equipment(
+    found = plan_user_copy(
         Inspection(
             snapshot,
             {

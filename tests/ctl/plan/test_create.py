@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from ctl.plan.create import disagreement, plan_create, plan_layout, require_empty, unsynchronised
-from ctl.plan.steps import Await, AwaitEach, Lack, PlanError, Send
+from ctl.plan.steps import Await, AwaitEach, PlanError, Send, UnmetCondition
 from ctl.snapshot import NodeView
 
 
@@ -119,7 +119,9 @@ def test_agreement_needs_every_view(clusters: Any) -> None:
 
 def test_synchronised_means_that_every_link_is_up(clusters: Any) -> None:
     replica = clusters.node("x", primary="a", info={"master_link_status": "down"})
-    assert unsynchronised(clusters.build(replica).views[0]) == Lack("10.0.0.1:7000 is still synchronising")
+    assert unsynchronised(clusters.build(replica).views[0]) == UnmetCondition(
+        "10.0.0.1:7000 is still synchronising"
+    )
     assert unsynchronised(clusters.build(clusters.node("x", primary="a")).views[0]) is None
 
 

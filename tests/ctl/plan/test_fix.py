@@ -10,8 +10,8 @@ from ctl.inspection import Inspection, NodeFacts
 from ctl.plan.change import Leave
 from ctl.plan.change_file import change_of, to_json
 from ctl.plan.check import check
-from ctl.plan.fix import Collision, Copy, Diagnosis, Wishes, plan_fix, same
-from ctl.plan.repairs import Bump, Introduce, Settle
+from ctl.plan.fix import Diagnosis, DuplicateKey, FixOptions, KeyVersion, plan_fix, same
+from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.plan.step_titles import step_title
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot
@@ -20,8 +20,8 @@ from ctl.snapshot import Address, ClusterSnapshot
 def diagnose(
     clusters: Any,
     snapshot: ClusterSnapshot,
-    *collisions: Collision,
-    wishes: Wishes = Wishes(),  # noqa: B008
+    *collisions: DuplicateKey,
+    wishes: FixOptions = FixOptions(),  # noqa: B008
     **held: dict[int, int],
 ) -> Diagnosis:
     facts = {clusters.node_id(name): NodeFacts(slot_keys=by_slot) for name, by_slot in held.items()}
@@ -41,7 +41,7 @@ def opened(clusters: Any, *, source: bool, target: bool, slot: int = 7) -> Clust
 
 def settled(diagnosis: Diagnosis) -> list[tuple[str, str, int]]:
     """(owner, slots, keys to move) of each Settle."""
-    steps = [step for step in diagnosis.change.steps if isinstance(step, Settle)]
+    steps = [step for step in diagnosis.change.steps if isinstance(step, AssignSlots)]
     return [(bytes.fromhex(step.owner[:2]).decode(), str(step.slots), step.keys) for step in steps]
 
 
@@ -107,10 +107,10 @@ def test_an_open_slot_whose_other_end_is_no_member_goes_back(clusters: Any) -> N
     assert settled(diagnosis) == [("a", "7", 0)]
 
 
-def collision(clusters: Any, slot: int, *digests: str | None) -> Collision:
+def collision(clusters: Any, slot: int, *digests: str | None) -> DuplicateKey:
     names = ("a", "b")
-    copies = (Copy(clusters.node_id(n), "string", d, 10) for n, d in zip(names, digests, strict=True))
-    return Collision(slot, b"k", tuple(copies))
+    copies = (KeyVersion(clusters.node_id(n), "string", d, 10) for n, d in zip(names, digests, strict=True))
+    return DuplicateKey(slot, b"k", tuple(copies))
 
 
 def test_a_key_with_two_values_keeps_its_slot_open_until_one_is_chosen(clusters: Any) -> None:
@@ -121,7 +121,7 @@ def test_a_key_with_two_values_keeps_its_slot_open_until_one_is_chosen(clusters:
     [left] = diagnosis.left
     assert left.text == ("1 key of slot 7 is on 10.0.0.1:7000 and on 10.0.0.2:7001 with different values")
     assert left.action == "--keep source | target | newer, where target is 10.0.0.2:7001"
-    decided = diagnose(clusters, snapshot, two, wishes=Wishes(keep="target"), a={7: 1}, b={7: 1})
+    decided = diagnose(clusters, snapshot, two, wishes=FixOptions(keep="target"), a={7: 1}, b={7: 1})
     assert settled(decided) == [("b", "7", 1)]
     assert decided.change.risks == (
         "1 key may have two values: the copy on the owner survives, the other is deleted.",
@@ -135,15 +135,17 @@ def test_identical_copies_are_not_a_conflict(clusters: Any) -> None:
 
 
 def test_copies_are_the_same_with_nearly_the_same_time_to_live() -> None:
-    assert same(Copy("a", "string", "1", 1, 5000), Copy("b", "string", "1", 1, 4500))
-    assert not same(Copy("a", "string", "1", 1, 5000), Copy("b", "string", "1", 1, 1000))
-    assert not same(Copy("a", "string", "1", 1, 5000), Copy("b", "string", "1", 1, None))
-    assert not same(Copy("a"), Copy("b"))
+    assert same(KeyVersion("a", "string", "1", 1, 5000), KeyVersion("b", "string", "1", 1, 4500))
+    assert not same(KeyVersion("a", "string", "1", 1, 5000), KeyVersion("b", "string", "1", 1, 1000))
+    assert not same(KeyVersion("a", "string", "1", 1, 5000), KeyVersion("b", "string", "1", 1, None))
+    assert not same(KeyVersion("a"), KeyVersion("b"))
 
 
 def test_foreign_keys_go_to_their_owner_and_those_on_both_sides_are_named(clusters: Any) -> None:
     snapshot = clusters.build(*clusters.three_shards())
-    unread = Collision(7, b"k", (Copy(clusters.node_id("a"), "string", "1", 1), Copy(clusters.node_id("b"))))
+    unread = DuplicateKey(
+        7, b"k", (KeyVersion(clusters.node_id("a"), "string", "1", 1), KeyVersion(clusters.node_id("b")))
+    )
     diagnosis = diagnose(clusters, snapshot, unread, a={7: 4}, b={7: 2, 8: 1})
     assert settled(diagnosis) == [("a", "7-8", 3)]
     [left] = diagnosis.left
@@ -161,7 +163,7 @@ def test_uncovered_slots_are_left_unless_asked_for(clusters: Any) -> None:
 def test_uncovered_slots_go_where_their_keys_are_and_else_to_the_smallest(clusters: Any) -> None:
     specs = clusters.three_shards()
     specs[1].slots = "5461-10000"
-    wishes = Wishes(cover_uncovered=True)
+    wishes = FixOptions(cover_uncovered=True)
     diagnosis = diagnose(clusters, clusters.build(*specs), wishes=wishes, c={10001: 5}, a={10001: 1})
     assert ("c", "10001", 1) in settled(diagnosis)
     rest = {(owner, slots) for owner, slots, _ in settled(diagnosis)} - {("c", "10001")}
@@ -173,7 +175,7 @@ def test_colliding_epochs_are_bumped_but_for_one(clusters: Any) -> None:
     specs = clusters.three_shards()
     specs[1].epoch = specs[2].epoch = 1
     steps = diagnose(clusters, clusters.build(*specs)).change.steps
-    assert [step.node for step in steps if isinstance(step, Bump)] == [
+    assert [step.node for step in steps if isinstance(step, BumpEpoch)] == [
         clusters.node_id("b"),
         clusters.node_id("c"),
     ]
@@ -182,7 +184,7 @@ def test_colliding_epochs_are_bumped_but_for_one(clusters: Any) -> None:
 def test_a_claim_that_others_do_not_believe_gets_a_new_epoch(clusters: Any) -> None:
     edit = {("z", "b"): {"slots": clusters.slots("5461-10900")}}
     [step] = diagnose(clusters, clusters.build(*clusters.three_shards(), edit=edit)).change.steps
-    assert step == Bump(clusters.node_id("b"), "other nodes reject its claim to slots 10901-10922")
+    assert step == BumpEpoch(clusters.node_id("b"), "other nodes reject its claim to slots 10901-10922")
 
 
 def test_a_slot_that_two_claim_goes_to_the_larger_epoch_only_if_the_other_has_no_keys(clusters: Any) -> None:
@@ -190,7 +192,7 @@ def test_a_slot_that_two_claim_goes_to_the_larger_epoch_only_if_the_other_has_no
     specs[0].slots = "0-5461"  # 5461 is b's as well, with the larger epoch
     snapshot = clusters.build(*specs)
     [step] = diagnose(clusters, snapshot, b={5461: 1}).change.steps
-    assert isinstance(step, Bump)
+    assert isinstance(step, BumpEpoch)
     assert step.node == clusters.node_id("b")
     diagnosis = diagnose(clusters, snapshot, a={5461: 1}, b={5461: 1})
     assert diagnosis.change.steps == ()
@@ -203,7 +205,7 @@ def test_unacquainted_nodes_are_introduced_once(clusters: Any) -> None:
     alone = clusters.build(*specs[:1], specs[5])
     views = (without_z.views[0], *complete.views[1:5], alone.views[1])
     steps = diagnose(clusters, ClusterSnapshot(views)).change.steps
-    pairs = [{step.node, step.other} for step in steps if isinstance(step, Introduce)]
+    pairs = [{step.node, step.other} for step in steps if isinstance(step, Meet)]
     assert {clusters.node_id("a"), clusters.node_id("z")} in pairs
     assert len(pairs) == len({frozenset(pair) for pair in pairs})
 
@@ -219,7 +221,7 @@ def dead_shard(clusters: Any) -> ClusterSnapshot:
 
 def test_dead_nodes_are_forgotten_only_where_named(clusters: Any) -> None:
     assert not diagnose(clusters, dead_shard(clusters)).change.steps
-    wishes = Wishes(forget=("10.0.0.1:7000", "7003"))
+    wishes = FixOptions(forget=("10.0.0.1:7000", "7003"))
     diagnosis = diagnose(clusters, dead_shard(clusters), wishes=wishes)
     assert [step.node for step in diagnosis.change.steps if isinstance(step, Leave)] == [
         clusters.node_id("a"),
@@ -227,18 +229,18 @@ def test_dead_nodes_are_forgotten_only_where_named(clusters: Any) -> None:
     ]
     assert "the keys of its slots 0-5460 are lost" in diagnosis.change.risks[0]
     assert [left.code for left in diagnosis.left] == ["uncovered-slots"]
-    wishes = Wishes(forget=wishes.forget, cover_uncovered=True)
+    wishes = FixOptions(forget=wishes.forget, cover_uncovered=True)
     owners = {owner for owner, _, _ in settled(diagnose(clusters, dead_shard(clusters), wishes=wishes))}
     assert owners == {"b", "c"}
 
 
 def test_a_node_that_answers_or_has_a_successor_is_not_forgotten(clusters: Any) -> None:
     with pytest.raises(PlanError, match="a live node cannot be forgotten"):
-        diagnose(clusters, dead_shard(clusters), wishes=Wishes(forget=("7001",)))
+        diagnose(clusters, dead_shard(clusters), wishes=FixOptions(forget=("7001",)))
     specs = clusters.three_shards()
     specs[0].answers = False
     with pytest.raises(PlanError, match="has a replica with its data"):
-        diagnose(clusters, clusters.build(*specs), wishes=Wishes(forget=("7000",)))
+        diagnose(clusters, clusters.build(*specs), wishes=FixOptions(forget=("7000",)))
 
 
 def test_a_plan_can_be_written_and_read_back(clusters: Any) -> None:
@@ -261,6 +263,6 @@ def test_nodes_that_have_moved_are_introduced_again(clusters: Any) -> None:
     }
     snapshot = clusters.build(*clusters.three_shards(), edit=edit)
     steps = diagnose(clusters, snapshot).change.steps
-    pairs = [{step.node, step.other} for step in steps if isinstance(step, Introduce)]
+    pairs = [{step.node, step.other} for step in steps if isinstance(step, Meet)]
     assert pairs == [{clusters.node_id("a"), clusters.node_id("b")}]
     assert "moved" in {finding.code for finding in check(snapshot)}

@@ -7,19 +7,21 @@ from math import inf
 
 import pytest
 
-from ctl.plan.footprint import Limits, require_room
+from ctl.plan.footprint import MachineLimits, require_room
 from ctl.plan.steps import PlanError
 
 
 @pytest.mark.parametrize(
     ("limits", "text"),
     [
-        (Limits(1024, inf, inf), "each needs 2,046 open files, and the limit is 1,024"),
-        (Limits(inf, 100_000, inf), "they need 2,046,000 open files, and the system has 100,000 left"),
-        (Limits(inf, inf, 2e9), "MB of memory, and 2,000 MB are available"),
+        (MachineLimits(1024, inf, inf), "each needs 2,046 open files, and the limit is 1,024"),
+        (MachineLimits(inf, 100_000, inf), "they need 2,046,000 open files, and the system has 100,000 left"),
+        (MachineLimits(inf, inf, 2e9), "MB of memory, and 2,000 MB are available"),
     ],
 )
-def test_a_refusal_names_the_shortage_and_the_largest_cluster_that_fits(limits: Limits, text: str) -> None:
+def test_a_refusal_names_the_shortage_and_the_largest_cluster_that_fits(
+    limits: MachineLimits, text: str
+) -> None:
     with pytest.raises(PlanError, match=f"cannot hold 1,000 nodes: .*{text}") as caught:
         require_room(1000, limits, is_shoal=True)
     [most] = map(int, re.findall(r"room for (\d+)", caught.value.hint))

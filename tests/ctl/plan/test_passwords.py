@@ -10,13 +10,13 @@ import pytest
 from ctl.plan.change import Change, Roster
 from ctl.plan.change_file import parse, to_json
 from ctl.plan.passwords import (
-    Holding,
-    Logins,
-    Who,
+    ClientIdentity,
+    PasswordUse,
+    UserState,
     hash_of,
     is_before,
     named_clients,
-    parse_holding,
+    parse_user_state,
     plan_rotation,
     risks_of_rotation,
 )
@@ -24,12 +24,12 @@ from ctl.plan.steps import PlanError
 from ctl.text import json_text
 
 OLD, NEW = hash_of("old"), hash_of("new")
-HOLDING = Holding((OLD,), False, "default", "old", "old", ())
+HOLDING = UserState((OLD,), False, "default", "old", "old", ())
 TERMS = {"quiet_s": 5.0, "wait_s": None, "since_s": 1e9}
 LINE = "id=3 addr=10.0.0.5:4{0} name=billing age={1} flags={2} user=app lib-name=redis-py"
 
 
-def holdings(clusters: Any, **of: Holding) -> dict[str, Holding]:
+def holdings(clusters: Any, **of: UserState) -> dict[str, UserState]:
     return {clusters.node_id(name): holding for name, holding in of.items()}
 
 
@@ -46,11 +46,11 @@ def test_a_nodes_reply_about_a_user_is_parsed() -> None:
     ]
     user = [b"flags", [b"on"], b"passwords", [OLD.encode()], b"logins", [logins]]
     own = [[b"masteruser", b""], [b"masterauth", b"old"], [b"requirepass", b"old"]]
-    parsed = parse_holding(user, *own, [b"1002", b"500000"])
-    assert parsed == replace(HOLDING, logins=(Logins(OLD, (3, 4), 2.0, "id=4"),))
+    parsed = parse_user_state(user, *own, [b"1002", b"500000"])
+    assert parsed == replace(HOLDING, logins=(PasswordUse(OLD, (3, 4), 2.0, "id=4"),))
     assert [parsed.logins[0].was_within(seconds) for seconds in (1.9, 2.1)] == [False, True]  # type: ignore[index]
-    assert parse_holding(user[:4], *own, [b"1002", b"500000"]).logins is None
-    assert parse_holding(None, *own, [b"1002", b"500000"]).passwords is None
+    assert parse_user_state(user[:4], *own, [b"1002", b"500000"]).logins is None
+    assert parse_user_state(None, *own, [b"1002", b"500000"]).passwords is None
 
 
 def test_a_plan_holds_no_password_unless_no_node_would_keep_it(clusters: Any) -> None:
@@ -97,7 +97,7 @@ def test_clients_are_listed_by_name_and_address() -> None:
     assert named_clients(lines) == "billing at 10.0.0.5 (2 connections), jedis at 10.0.0.6:77"
     assert named_clients(lines[:1]) == "billing at 10.0.0.5:41"
     assert named_clients(f"addr=h{n}:1" for n in range(10)).endswith(" and 2 others")
-    assert Who.of("addr=[::1]:5") == ("a client", "[::1]")
+    assert ClientIdentity.of("addr=[::1]:5") == ("a client", "[::1]")
 
 
 def test_replicas_and_later_connections_are_not_old_clients() -> None:

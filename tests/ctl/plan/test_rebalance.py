@@ -11,16 +11,23 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ctl.plan.rebalance import Share, plan_rebalance, rebalance_load, rebalance_slots, shares_of, targets
+from ctl.plan.rebalance import (
+    WeightedPrimary,
+    plan_rebalance,
+    rebalance_load,
+    rebalance_slots,
+    shares_of,
+    targets,
+)
 from ctl.plan.steps import PlanError
 from gossip.slots import SlotSet
 
 
-def dealt(sizes: list[int], weights: list[float]) -> list[Share]:
+def dealt(sizes: list[int], weights: list[float]) -> list[WeightedPrimary]:
     """Nodes n0, n1, … with so many slots each, from 0 upwards."""
     shares, first = [], 0
     for number, (size, weight) in enumerate(zip(sizes, weights, strict=True)):
-        shares.append(Share(f"n{number}", SlotSet(range(first, first + size)), weight))
+        shares.append(WeightedPrimary(f"n{number}", SlotSet(range(first, first + size)), weight))
         first += size
     return shares
 
@@ -83,13 +90,17 @@ def test_rebalancing_by_load_worsens_no_node_and_loses_no_slot(
 
 def test_by_load_heavy_slots_move_first() -> None:
     """100 at one node, 0 at the other: 50 of it is one slot or fifty."""
-    shares = [Share("a", SlotSet(range(51)), 1), Share("b", SlotSet([99]), 1)]
+    shares = [WeightedPrimary("a", SlotSet(range(51)), 1), WeightedPrimary("b", SlotSet([99]), 1)]
     load = {0: 50.0, **dict.fromkeys(range(1, 51), 1.0)}
     assert rebalance_load(shares, load) == {0: "b"}
 
 
 def test_a_weight_of_zero_gives_even_empty_slots_away() -> None:
-    shares = [Share("a", SlotSet(range(4)), 0), Share("b", SlotSet([9]), 1), Share("c", SlotSet([10]), 1)]
+    shares = [
+        WeightedPrimary("a", SlotSet(range(4)), 0),
+        WeightedPrimary("b", SlotSet([9]), 1),
+        WeightedPrimary("c", SlotSet([10]), 1),
+    ]
     assert set(rebalance_load(shares, {0: 5.0, 9: 1.0})) == {0, 1, 2, 3}
     assert set(rebalance_slots(shares)) == {0, 1, 2, 3}
 

@@ -9,7 +9,7 @@ import pytest
 from rich.console import Console
 
 from ctl.plan.change import Attach, Change, Configure, Join, Leave, Move, Roster, Start, Stop
-from ctl.plan.progress import Progress
+from ctl.plan.progress import MoveProgress
 from ctl.render.change import cost, outcome_line, plan_document, print_plan
 from ctl.render.progress import progress, progress_line
 from ctl.render.terminal import warn
@@ -61,8 +61,8 @@ def test_a_long_risk_wraps_with_a_hanging_indent(clusters: Any) -> None:
 
 
 def test_no_eta_is_shown_before_a_rate_is_known() -> None:
-    assert Progress(0, 3000, 3, 11_000, 0, None, 1.0, None).left_s is None
-    assert Progress(0, 3000, 5_500, 11_000, 0, None, 2.0, None).left_s == 2.0
+    assert MoveProgress(0, 3000, 3, 11_000, 0, None, 1.0, None).left_s is None
+    assert MoveProgress(0, 3000, 5_500, 11_000, 0, None, 2.0, None).left_s == 2.0
 
 
 def test_costs() -> None:
@@ -71,10 +71,10 @@ def test_costs() -> None:
 
 
 def test_progress_shows_slots_keys_rate_and_remainder() -> None:
-    line = progress_line(Progress(640, 2000, 7812, 24_412, 10_000_000, None, 2.0, 12.4))
+    line = progress_line(MoveProgress(640, 2000, 7812, 24_412, 10_000_000, None, 2.0, 12.4))
     assert line.endswith("  640 of 2,000 slots · 7,812 keys · 5.0 MB/s · 4 s left · longest pause 12 ms")
     assert line.count("━") == 8
-    assert progress_line(Progress(0, 10, 0, 0, 0, 0, 0.0, None)).endswith("0 of 10 slots · 0 keys")
+    assert progress_line(MoveProgress(0, 10, 0, 0, 0, 0, 0.0, None)).endswith("0 of 10 slots · 0 keys")
 
 
 def test_the_outcome_is_one_line() -> None:
@@ -90,5 +90,5 @@ def test_the_outcome_is_one_line() -> None:
 
 def test_nothing_is_drawn_where_there_is_no_terminal(capsys: pytest.CaptureFixture[str]) -> None:
     with progress(quiet=False) as on_event:
-        on_event(Progress(1, 2, 0, 0, 0, 0, 1.0, None))
+        on_event(MoveProgress(1, 2, 0, 0, 0, 0, 1.0, None))
     assert capsys.readouterr() == ("", "")

@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
 
-from ctl.backup.plan.backup import Manifest, Shard
+from ctl.backup.plan.backup import Manifest, ShardFile
 from ctl.backup.render.page import backup_page
 from ctl.plan.change import Change, Move, Roster
-from ctl.plan.progress import Progress
+from ctl.plan.progress import MoveProgress
 from ctl.render import html
 from ctl.render.change_page import change_page
 
@@ -39,7 +39,10 @@ def test_a_reshard_shows_the_slots_before_and_after(clusters: Any) -> None:
     move = Move(clusters.node_id("a"), clusters.node_id("b"), clusters.slots("0-99"), 5, 500)
     change = Change("reshard", "move 100 slots", Roster.of(before), (move,), ("Writes pause.",))
     specs[0].slots, specs[1].slots = "100-5460", "0-99 5461-10922"
-    reports = [Progress(50, 100, 2, 5, 200, 500, 1.0, 3.0), Progress(100, 100, 5, 5, 500, 500, 2.0, 4.0)]
+    reports = [
+        MoveProgress(50, 100, 2, 5, 200, 500, 1.0, 3.0),
+        MoveProgress(100, 100, 5, 5, 500, 500, 2.0, 4.0),
+    ]
     text = well_formed(change_page(change, "done", clusters.build(*specs), 2100, reports))
     for expected in (
         "5,461 slots",
@@ -59,7 +62,7 @@ def test_a_change_without_moves_has_no_map(clusters: Any) -> None:
 
 
 def test_a_backup_shows_its_shards() -> None:
-    shard = Shard(
+    shard = ShardFile(
         "shard-00.rdb", "a" * 40, "0-16383", "b" * 40, "10.0.0.1:7000", "replica", "shoal 0.1.0", "c" * 40, 7,
         11, 2_000_000, "d" * 64, 1234, 0, 0, {"0": 1234}, 0, 100, {},
     )  # fmt: skip

@@ -9,13 +9,13 @@ import pytest
 from rich.text import Text
 
 from ctl.render.console import say
-from ctl.render.terminal import CleanConsole
+from ctl.render.terminal import EscapingConsole
 
 
 @pytest.mark.parametrize("name", ["shoal", "ctl"])
 def test_hints_keep_their_styles(name: str) -> None:
     output = io.StringIO()
-    console = CleanConsole(file=output, force_terminal=True, color_system="standard")
+    console = EscapingConsole(file=output, force_terminal=True, color_system="standard")
     with click.Context(click.Command(name), info_name=name):
         console.print(Text("ctl cluster fix").append(" or ", "bold").append("ctl drill kill", "dim"))
     assert output.getvalue() == f"{name} cluster fix\x1b[1m or \x1b[0m\x1b[2m{name} drill kill\x1b[0m\n"

@@ -9,13 +9,13 @@ import pytest
 from rich.console import Console
 
 from ctl.snapshot import ClusterSnapshot
-from ctl.watch.plan.events import Happening, Moving, Sample
+from ctl.watch.plan.events import ClusterEvent, OpenMove, Sample
 from ctl.watch.render import document, draw, slot_bar
 from gossip.slots import SlotSet
 
 
 def page(sample: Sample, width: int, height: int, happened: int = 0) -> list[str]:
-    events = [(sample.at_s, Happening("role", f"event {n} " + "x" * 100)) for n in range(happened)]
+    events = [(sample.at_s, ClusterEvent("role", f"event {n} " + "x" * 100)) for n in range(happened)]
     output = io.StringIO()
     console = Console(file=output, width=width, height=height, highlight=False, color_system=None)
     console.print(draw(None, sample, events, width, height, 1.0))
@@ -31,7 +31,7 @@ def sample(snapshot: ClusterSnapshot, **more: Any) -> Sample:
 def test_a_page_fits(clusters: Any, width: int, height: int, happened: int) -> None:
     specs = clusters.three_shards()
     specs[1].answers = False
-    moving = (Moving(clusters.node_id("a"), clusters.node_id("b"), SlotSet([7]), 30, 10),)
+    moving = (OpenMove(clusters.node_id("a"), clusters.node_id("b"), SlotSet([7]), 30, 10),)
     lines = page(sample(clusters.build(*specs), moving=moving), width, height, happened)
     assert len(lines) <= height
     assert all(len(line) <= width for line in lines)
@@ -76,7 +76,7 @@ def test_when_nobody_answers_the_last_known_nodes_stay(clusters: Any) -> None:
 
 def test_one_document_per_sample(clusters: Any) -> None:
     now = sample(clusters.build(*clusters.three_shards()))
-    result = document(None, now, [Happening("epoch", "text", ("id",))])
+    result = document(None, now, [ClusterEvent("epoch", "text", ("id",))])
     assert result["time"] == "2023-11-14T22:13:20.000Z"
     assert result["events"] == [{"kind": "epoch", "text": "text", "nodes": ("id",)}]
     nodes = result["nodes"]

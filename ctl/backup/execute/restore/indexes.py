@@ -13,9 +13,9 @@ from itertools import groupby
 import msgpack
 import trio
 
-from ctl.backup.plan.restore import Existing, Outcome
+from ctl.backup.plan.restore import Existing, RestoreResult
 from ctl.execute.rdb import Catalog
-from ctl.execute.routes import CALL_TIMEOUT_S, Routes
+from ctl.execute.routes import CALL_TIMEOUT_S, SlotRouter
 from node.base.errors import CommandError
 from node.formats.rdb.foreign import ModuleAux
 from node.formats.rdb.search import Argv, Definitions, read_definitions, shown
@@ -26,11 +26,15 @@ TERMS_PER_COMMAND = 1000
 _CATALOG_FORMAT = 1
 
 
-class Indexes:
+class IndexLoader:
     """An existing index is replaced, or else kept with a note. The methods raise LinkError."""
 
     def __init__(
-        self, routes: Routes, existing: Existing, outcome: Outcome, on_created: Callable[[Argv], None]
+        self,
+        routes: SlotRouter,
+        existing: Existing,
+        outcome: RestoreResult,
+        on_created: Callable[[Argv], None],
     ) -> None:
         self._on_created = on_created
         self._routes = routes
@@ -154,8 +158,8 @@ class Indexes:
         await self._routes.fleet.call(self._routes.owner(0), *argv, timeout_s=CALL_TIMEOUT_S)
 
 
-def _with_terms(head: Argv, terms: Argv) -> Iterator[Argv]:
-    return ([*head, *terms[at : at + TERMS_PER_COMMAND]] for at in range(0, len(terms), TERMS_PER_COMMAND))
+def _with_terms(head: Argv, opts: Argv) -> Iterator[Argv]:
+    return ([*head, *opts[at : at + TERMS_PER_COMMAND]] for at in range(0, len(opts), TERMS_PER_COMMAND))
 
 
 def _commands_of(found: Definitions) -> Iterator[Argv]:

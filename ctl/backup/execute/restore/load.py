@@ -21,16 +21,16 @@ from dataclasses import dataclass, field
 import trio
 
 from ctl.backup.execute.restore.compaction_rules import NEEDS_ONE_SLOT, SERIES, source_of
-from ctl.backup.execute.restore.indexes import Indexes
-from ctl.backup.execute.restore.reencode import WAYS, Refits, is_unreadable, rewritten
-from ctl.backup.plan.backup import Ownership
-from ctl.backup.plan.restore import CHOOSE_DATABASE, Databases, Existing, Outcome
+from ctl.backup.execute.restore.indexes import IndexLoader
+from ctl.backup.execute.restore.reencode import WAYS, Reencoder, is_unreadable, rewritten
+from ctl.backup.plan.backup import OwnedKeyFilter
+from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, Existing, RestoreResult
 from ctl.errors import CtlError
 from ctl.execute.call import call_each
 from ctl.execute.fleet import primary_exception
 from ctl.execute.lock import KEY
 from ctl.execute.rdb import Catalog, Cutter, Entry, Item, Library, functions_payload
-from ctl.execute.routes import Answer, Routes
+from ctl.execute.routes import RoutedReply, SlotRouter
 from ctl.execute.slots.slot_move import Command
 from ctl.snapshot import Address
 from ctl.text import name_of
@@ -46,21 +46,21 @@ FOOTER_BYTES = 10
 
 
 @dataclass(slots=True)
-class Batch:
+class KeyBatch:
     db: int
     slots: list[int] = field(default_factory=list)
     entries: list[Entry] = field(default_factory=list)
     size_bytes: int = 0
 
 
-class Loader:
+class KeyLoader:
     """Any number of tasks may `add` keys inside `run`; all are written when `run` returns."""
 
     def __init__(
         self,
-        routes: Routes,
+        routes: SlotRouter,
         existing: Existing,
-        outcome: Outcome,
+        outcome: RestoreResult,
         on_written: Callable[[int, int], None] = lambda _bytes, _keys: None,
     ) -> None:
         self.routes = routes
@@ -69,9 +69,9 @@ class Loader:
         self.keeps_expired = False
         self._existing = existing
         self._on_written = on_written
-        self._refits = Refits()
-        self._batches: dict[tuple[Address, int], Batch] = {}
-        self._queues: dict[Address, trio.MemorySendChannel[Batch]] = {}
+        self._refits = Reencoder()
+        self._batches: dict[tuple[Address, int], KeyBatch] = {}
+        self._queues: dict[Address, trio.MemorySendChannel[KeyBatch]] = {}
 
     async def run(self, fill: Callable[[], Awaitable[None]]) -> None:
         """Runs `fill`, which adds keys, and the workers until all is written. Raises CtlError."""
@@ -89,7 +89,7 @@ class Loader:
         for queue in self._queues.values():
             await queue.aclose()
 
-    async def add(self, entries: Iterable[Entry], owned: Ownership | None = None) -> None:
+    async def add(self, entries: Iterable[Entry], owned: OwnedKeyFilter | None = None) -> None:
         """Queues the entries, and waits while too many are pending. Each key goes into the database that its
         entry names. It is skipped if it is not among the `owned`.
         """
@@ -112,7 +112,7 @@ class Loader:
             address = self.routes.owner(slot)
             batch = self._batches.get((address, entry.db))
             if batch is None:
-                batch = self._batches[address, entry.db] = Batch(entry.db)
+                batch = self._batches[address, entry.db] = KeyBatch(entry.db)
             batch.slots.append(slot)
             batch.entries.append(entry)
             batch.size_bytes += _size_bytes(entry)
@@ -123,12 +123,12 @@ class Loader:
         batch = self._batches.pop((address, db))
         queue = self._queues.get(address)
         if queue is None:
-            queue, receiver = trio.open_memory_channel[Batch](QUEUED_BATCHES)
+            queue, receiver = trio.open_memory_channel[KeyBatch](QUEUED_BATCHES)
             self._queues[address] = queue
             self._nursery.start_soon(self._work, receiver)
         await queue.send(batch)
 
-    async def _work(self, receiver: trio.MemoryReceiveChannel[Batch]) -> None:
+    async def _work(self, receiver: trio.MemoryReceiveChannel[KeyBatch]) -> None:
         async for batch in receiver:
             owners = [self.routes.owner(slot) for slot in batch.slots]
             fit = await self._refits.fit(owners, batch.entries)
@@ -146,11 +146,11 @@ class Loader:
                 self.outcome.size_bytes += _size_bytes(entry)
             self._on_written(batch.size_bytes, len(batch.entries))
 
-    async def _send(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[Answer]:
+    async def _send(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
         commands = [restore_command(entry, replace=self._existing == "replace") for entry in entries]
         return await self.routes.send(slots, commands, db=db)
 
-    async def _send_anew(self, batch: Batch, answers: list[Answer], way: FieldExpiry) -> None:
+    async def _send_anew(self, batch: KeyBatch, answers: list[RoutedReply], way: FieldExpiry) -> None:
         """Resends the unreadable entries encoded in `way`; their new answers replace the old ones."""
         numbers = [number for number, answer in enumerate(answers) if is_unreadable(answer.reply)]
         old = [batch.entries[number] for number in numbers]
@@ -215,7 +215,7 @@ def refused_key(key: bytes, reply: ReplyError) -> CtlError:
     return CtlError(f"key {key.decode(errors='backslashreplace')!r:.100} was refused: {reply.text}", hint)
 
 
-class Functions:
+class FunctionLoader:
     """Loads function libraries, each once, on every primary. `indexes` loads what else belongs to no key.
 
     `on_created` gets the command that would remove each new library or definition.
@@ -223,9 +223,9 @@ class Functions:
 
     def __init__(
         self,
-        routes: Routes,
+        routes: SlotRouter,
         existing: Existing,
-        outcome: Outcome,
+        outcome: RestoreResult,
         on_created: Callable[[Sequence[bytes]], None] = lambda _command: None,
     ) -> None:
         self._on_created = on_created
@@ -233,7 +233,7 @@ class Functions:
         self._routes = routes
         self._existing = existing
         self._outcome = outcome
-        self.indexes = Indexes(routes, existing, outcome, on_created)
+        self.indexes = IndexLoader(routes, existing, outcome, on_created)
         self._known: set[bytes] = set()
         self._lock = trio.Lock()
 
@@ -325,23 +325,23 @@ def libraries_in(dump: bytes) -> list[Library]:
 _LIBRARY_NAME = re.compile(rb"#!\S+[^\n]*?\sname=([^\s]+)").match
 
 
-class Reading:
+class RdbFeeder:
     """Reads an RDB file into a loader; `databases` says where its keys go."""
 
-    def __init__(self, loader: Loader, functions: Functions, databases: Databases) -> None:
+    def __init__(self, loader: KeyLoader, functions: FunctionLoader, databases: DatabaseMap) -> None:
         self.cutter = Cutter()
         self._loader = loader
         self._functions = functions
         self._databases = databases
         self._has_catalog = False
 
-    async def feed(self, pieces: AsyncIterator[bytes], owned: Ownership | None = None) -> None:
+    async def feed(self, pieces: AsyncIterator[bytes], owned: OwnedKeyFilter | None = None) -> None:
         """Reads the whole file. Raises RdbError if it is damaged or truncated; also CtlError."""
         async for piece in pieces:
             await self._take(list(self.cutter.feed(piece)), owned)
         await self._take(list(self.cutter.close()), owned)
 
-    async def _take(self, items: list[Item], owned: Ownership | None) -> None:
+    async def _take(self, items: list[Item], owned: OwnedKeyFilter | None) -> None:
         entries, selection = [], self._databases.selection
         is_filtered = selection.filters_keys
         for item in items:

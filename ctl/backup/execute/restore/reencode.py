@@ -37,7 +37,7 @@ def rewritten(entry: Entry, way: FieldExpiry) -> Entry:
     return entry._replace(payload=dump_payload(value, field_expiry=way))
 
 
-class Refits:
+class Reencoder:
     """Remembers which format each node accepted for each type."""
 
     def __init__(self) -> None:

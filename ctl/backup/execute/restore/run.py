@@ -15,11 +15,18 @@ from pathlib import Path
 
 import trio
 
-from ctl.backup.execute.restore.load import Functions, Loader, Reading
-from ctl.backup.execute.take import Meter
-from ctl.backup.plan.backup import BackupError, Manifest, Ownership, Transfer
-from ctl.backup.plan.restore import Databases, Existing, Outcome, Restore, absent_users, plan_restore
-from ctl.backup.plan.selection import EVERYTHING, Selection
+from ctl.backup.execute.restore.load import FunctionLoader, KeyLoader, RdbFeeder
+from ctl.backup.execute.take import TransferMeter
+from ctl.backup.plan.backup import BackupError, Manifest, OwnedKeyFilter, TransferProgress
+from ctl.backup.plan.restore import (
+    DatabaseMap,
+    Existing,
+    RestorePlan,
+    RestoreResult,
+    absent_users,
+    plan_restore,
+)
+from ctl.backup.plan.selection import EVERYTHING, KeySelection
 from ctl.errors import CtlError, StoppedByUserError, UnreachableError
 from ctl.execute.context import primary_addresses
 from ctl.execute.databases import database_count
@@ -27,7 +34,7 @@ from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import gather
 from ctl.execute.lock import locked
 from ctl.execute.rdb import READ_BYTES
-from ctl.execute.routes import Routes
+from ctl.execute.routes import SlotRouter
 from ctl.execute.users import shared_users
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count
@@ -39,7 +46,7 @@ LOCK_KEYS = 1
 
 
 @dataclass(frozen=True, slots=True)
-class Into:
+class RestoreTarget:
     """The target cluster, and what to do with keys that already exist in it. With `ignore_maxmemory`, its
     nodes may evict keys to make room.
     """
@@ -50,7 +57,7 @@ class Into:
     ignore_maxmemory: bool = False
 
 
-async def look_at(into: Into, manifest: Manifest) -> Restore:
+async def look_at(into: RestoreTarget, manifest: Manifest) -> RestorePlan:
     """Plans the restore. Raises CtlError if it is not possible."""
     async with Fleet(into.credentials) as fleet:
         snapshot = await gather(fleet, into.seeds)
@@ -61,24 +68,24 @@ async def look_at(into: Into, manifest: Manifest) -> Restore:
 
 
 async def restore(
-    into: Into, directory: Path, manifest: Manifest, on_progress: Callable[[Transfer], None]
-) -> Outcome:
+    into: RestoreTarget, directory: Path, manifest: Manifest, on_progress: Callable[[TransferProgress], None]
+) -> RestoreResult:
     """Raises CtlError with a hint on how to continue. `verify` must have checked the files first."""
-    outcome = Outcome()
+    outcome = RestoreResult()
     async with target_of(into, "restore") as (routes, snapshot):
         databases = await databases_of(routes.fleet, snapshot, EVERYTHING)
         plan_restore(manifest, snapshot, into.existing, LOCK_KEYS, databases)
-        meter = Meter(on_progress, count(len(manifest.shards), "shard"), manifest.size_bytes)
-        loader = Loader(routes, into.existing, outcome, lambda _, keys: meter.add(0, keys))
+        meter = TransferMeter(on_progress, count(len(manifest.shards), "shard"), manifest.size_bytes)
+        loader = KeyLoader(routes, into.existing, outcome, lambda _, keys: meter.add(0, keys))
 
-        functions = Functions(routes, into.existing, outcome)
+        functions = FunctionLoader(routes, into.existing, outcome)
 
         async def read_all() -> None:
             await concurrently(
                 partial(
                     _read,
                     directory / shard.file,
-                    Reading(loader, functions, databases),
+                    RdbFeeder(loader, functions, databases),
                     shard.ownership,
                     meter,
                 )
@@ -95,26 +102,26 @@ async def restore(
     return outcome
 
 
-async def databases_of(fleet: Fleet, snapshot: ClusterSnapshot, selection: Selection) -> Databases:
+async def databases_of(fleet: Fleet, snapshot: ClusterSnapshot, selection: KeySelection) -> DatabaseMap:
     """Maps source databases to this cluster's. Raises CtlError."""
     try:
-        return Databases(selection, await database_count(fleet, primary_addresses(snapshot)))
+        return DatabaseMap(selection, await database_count(fleet, primary_addresses(snapshot)))
     except LinkError as error:
         raise UnreachableError(str(error)) from error
 
 
 @asynccontextmanager
-async def target_of(into: Into, verb: str) -> AsyncIterator[tuple[Routes, ClusterSnapshot]]:
+async def target_of(into: RestoreTarget, verb: str) -> AsyncIterator[tuple[SlotRouter, ClusterSnapshot]]:
     """Takes ctl's lock on the target cluster and yields its routes and snapshot."""
     async with Fleet(into.credentials) as fleet:
         first = await gather(fleet, into.seeds)
         primaries = tuple(primary_addresses(first))
         async with locked(into.credentials, primaries, verb, node_count=len(first.views)) as lock:
             snapshot = await gather(fleet, into.seeds)
-            yield Routes(fleet, snapshot, lock.check, may_evict=into.ignore_maxmemory), snapshot
+            yield SlotRouter(fleet, snapshot, lock.check, may_evict=into.ignore_maxmemory), snapshot
 
 
-async def stoppable(work: Callable[[], Awaitable[None]], outcome: Outcome, hint: str) -> None:
+async def stoppable(work: Callable[[], Awaitable[None]], outcome: RestoreResult, hint: str) -> None:
     """Runs `work`. If it is stopped, raises a CtlError that says how far it got and how to continue."""
     try:
         await work()
@@ -128,7 +135,7 @@ async def stoppable(work: Callable[[], Awaitable[None]], outcome: Outcome, hint:
         raise
 
 
-async def _read(path: Path, reading: Reading, owned: Ownership, meter: Meter) -> None:
+async def _read(path: Path, reading: RdbFeeder, owned: OwnedKeyFilter, meter: TransferMeter) -> None:
     try:
         await reading.feed(pieces_of(path, meter), owned)
     except RdbError as error:
@@ -136,7 +143,7 @@ async def _read(path: Path, reading: Reading, owned: Ownership, meter: Meter) ->
 
 
 async def pieces_of(
-    path: Path, meter: Meter, start: int = 0, end: int | None = None
+    path: Path, meter: TransferMeter, start: int = 0, end: int | None = None
 ) -> AsyncGenerator[bytes, None]:
     """A file's bytes, or those from `start` to `end`. Raises CtlError where it cannot be read."""
     try:
@@ -155,7 +162,7 @@ def unreadable(path: Path | str, error: OSError) -> CtlError:
     return CtlError(f"cannot read {path}: {(error.strerror or str(error)).lower()}")
 
 
-async def verify_counts(into: Into, loader: Loader, meter: Meter) -> None:
+async def verify_counts(into: RestoreTarget, loader: KeyLoader, meter: TransferMeter) -> None:
     """Checks that a formerly empty cluster has as many keys as were written. Raises CtlError if not.
 
     Keys with an expiry may be gone by now, or no longer counted.

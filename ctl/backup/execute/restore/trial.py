@@ -25,9 +25,9 @@ from pathlib import Path
 
 import trio
 
-from ctl.backup.execute.restore.run import Into, pieces_of, restore
-from ctl.backup.execute.take import Meter
-from ctl.backup.plan.backup import BackupError, Manifest, Shard, Transfer
+from ctl.backup.execute.restore.run import RestoreTarget, pieces_of, restore
+from ctl.backup.execute.take import TransferMeter
+from ctl.backup.plan.backup import BackupError, Manifest, ShardFile, TransferProgress
 from ctl.errors import CtlError, StoppedByUserError, UnreachableError
 from ctl.execute.fleet import Credentials, Fleet, concurrently, primary_exception
 from ctl.execute.local import cluster as local
@@ -58,7 +58,7 @@ KEY_BYTES = 60
 
 
 @dataclass(frozen=True, slots=True)
-class Pair:
+class TrialNodes:
     """`loaded` is the node that loaded the file itself; `restored` is the target of the restore."""
 
     loaded: Address
@@ -67,7 +67,10 @@ class Pair:
 
 
 async def try_restore(
-    directory: Path, manifest: Manifest, server: tuple[str, ...], on_progress: Callable[[Transfer], None]
+    directory: Path,
+    manifest: Manifest,
+    server: tuple[str, ...],
+    on_progress: Callable[[TransferProgress], None],
 ) -> int:
     """Returns the number of keys compared. Raises BackupError if the backup is at fault, or another CtlError
     if the test cannot run here.
@@ -81,17 +84,17 @@ async def try_restore(
             with reserved(HOST, 2, FIRST_PORT) as port:
                 pair = await _start(home, port, directory / shard.file, shard, server)
             await _restore(pair, directory, part, _titled(on_progress, f"testing {shard_of}"))
-            meter = Meter(on_progress, f"comparing {shard_of}", shard.size_bytes)
+            meter = TransferMeter(on_progress, f"comparing {shard_of}", shard.size_bytes)
             compared += await _compare(directory / shard.file, shard, pair, meter)
     return compared
 
 
 async def _restore(
-    pair: Pair, directory: Path, part: Manifest, on_progress: Callable[[Transfer], None]
+    pair: TrialNodes, directory: Path, part: Manifest, on_progress: Callable[[TransferProgress], None]
 ) -> None:
     """Restores as `ctl cluster restore` does. Raises BackupError unless everything was restored."""
     [shard] = part.shards
-    into = Into((pair.restored,), pair.credentials, "refuse")
+    into = RestoreTarget((pair.restored,), pair.credentials, "refuse")
     try:
         try:
             outcome = await restore(into, directory, part, on_progress)
@@ -109,7 +112,9 @@ async def _restore(
         raise BackupError(f"{shard.file} cannot be restored: {definition[0]}: {definition[1]}")
 
 
-def _titled(on_progress: Callable[[Transfer], None], title: str) -> Callable[[Transfer], None]:
+def _titled(
+    on_progress: Callable[[TransferProgress], None], title: str
+) -> Callable[[TransferProgress], None]:
     return lambda transfer: on_progress(replace(transfer, title=title))
 
 
@@ -185,7 +190,7 @@ async def _end(home: Path) -> None:
     shutil.rmtree(home, ignore_errors=True)
 
 
-async def _start(home: Path, port: int, file: Path, shard: Shard, server: tuple[str, ...]) -> Pair:
+async def _start(home: Path, port: int, file: Path, shard: ShardFile, server: tuple[str, ...]) -> TrialNodes:
     """Raises BackupError when the file cannot be loaded."""
     password = secrets.token_hex(16)
     credentials = Credentials(None, password)
@@ -209,7 +214,7 @@ async def _start(home: Path, port: int, file: Path, shard: Shard, server: tuple[
         except CtlError as error:
             why = error.text.rpartition("cannot be loaded: ")[2].partition(". ")[0]
             raise BackupError(f"{shard.file} cannot be loaded: {why}") from error
-    return Pair(loaded, restored, credentials)
+    return TrialNodes(loaded, restored, credentials)
 
 
 def _directives(password: str) -> list[Directive]:
@@ -244,7 +249,7 @@ def _bytes(reply: Reply) -> bytes:
     return reply if isinstance(reply, bytes) else b""
 
 
-async def _compare(path: Path, shard: Shard, pair: Pair, meter: Meter) -> int:
+async def _compare(path: Path, shard: ShardFile, pair: TrialNodes, meter: TransferMeter) -> int:
     """Compares the shard's keys on both nodes and returns their count. Raises BackupError if one differs."""
     owned, compared = shard.ownership, 0
     cutter = Cutter(payloads=True)
@@ -268,7 +273,7 @@ async def _compare(path: Path, shard: Shard, pair: Pair, meter: Meter) -> int:
     return compared
 
 
-async def _compare_batch(fleet: Fleet, pair: Pair, entries: Sequence[Entry]) -> None:
+async def _compare_batch(fleet: Fleet, pair: TrialNodes, entries: Sequence[Entry]) -> None:
     deadline = trio.current_time() + EXPIRY_GRACE_S
     while entries := await _different(fleet, pair, entries):
         if trio.current_time() > deadline:
@@ -278,7 +283,7 @@ async def _compare_batch(fleet: Fleet, pair: Pair, entries: Sequence[Entry]) -> 
         await trio.sleep(local.READY_EVERY_S)
 
 
-async def _different(fleet: Fleet, pair: Pair, entries: Sequence[Entry]) -> list[Entry]:
+async def _different(fleet: Fleet, pair: TrialNodes, entries: Sequence[Entry]) -> list[Entry]:
     """The entries that differ between the two nodes, except expired ones."""
     different: list[Entry] = []
     for db in {entry.db for entry in entries}:
@@ -292,7 +297,7 @@ async def _different(fleet: Fleet, pair: Pair, entries: Sequence[Entry]) -> list
 
 
 async def _unlike(
-    ask: Callable[[Address], Awaitable[Sequence[Reply]]], pair: Pair, entries: Sequence[Entry]
+    ask: Callable[[Address], Awaitable[Sequence[Reply]]], pair: TrialNodes, entries: Sequence[Entry]
 ) -> list[Entry]:
     if not entries:
         return []

@@ -20,8 +20,8 @@ from redis.exceptions import ResponseError
 
 from ctl.backup.execute.restore import load as restore_load
 from ctl.errors import UnreachableError
-from ctl.execute.replication_link import Link
-from ctl.execute.routes import Routes
+from ctl.execute.replication_link import ReplicationLink
+from ctl.execute.routes import SlotRouter
 from ctl.importing.execute import live as import_live
 from gossip.slots import key_slot
 from programs import program
@@ -236,9 +236,9 @@ def test_an_interrupted_restore_is_resumed(
 ) -> None:
     where = str(tmp_path / "b")
     keys = source.json("backup", where)["keys"]
-    send, sent = Routes.send, []
+    send, sent = SlotRouter.send, []
 
-    async def fail_late(routes: Routes, slots: Any, commands: Any, **more: Any) -> Any:
+    async def fail_late(routes: SlotRouter, slots: Any, commands: Any, **more: Any) -> Any:
         sent.append(len(commands))
         if sum(sent) > keys / 2:
             raise UnreachableError("127.0.0.1:1: closed the connection")
@@ -246,7 +246,7 @@ def test_an_interrupted_restore_is_resumed(
 
     with monkeypatch.context() as patch:
         patch.setattr(restore_load, "BATCH_KEYS", 10)
-        patch.setattr(Routes, "send", fail_late)
+        patch.setattr(SlotRouter, "send", fail_late)
         said = target("restore", where, "--yes", status=3)
     assert "keys were written before" in said
     assert "run the same restore again with --skip-existing" in said
@@ -316,13 +316,13 @@ def test_slots_that_move_meanwhile_are_noticed(
         for client in (second, first, third) if owner == ids[1] else (first, second, third):
             client.cluster("SETSLOT", slot, "NODE", owner)
 
-    begin = Link.begin
+    begin = ReplicationLink.begin
 
-    async def move_then_begin(link: Link) -> None:
+    async def move_then_begin(link: ReplicationLink) -> None:
         give(ids[1])
         await begin(link)
 
-    monkeypatch.setattr(Link, "begin", move_then_begin)
+    monkeypatch.setattr(ReplicationLink, "begin", move_then_begin)
     try:
         assert "the slot map changed while the backup was taken" in source(
             "backup", str(tmp_path / "b"), status=1
@@ -440,7 +440,7 @@ def test_writes_are_followed_until_the_cut_over(
     """INCR would show a command that is lost or done twice; the others have keys in several slots."""
     ended = threading.Event()
     followed = threading.Event()
-    cut_over = import_live.Sync.cut_over
+    cut_over = import_live.SyncSession.cut_over
 
     async def cut_over_late(*args: Any) -> None:
         """Only when commands of each kind were written while ctl followed."""
@@ -448,7 +448,7 @@ def test_writes_are_followed_until_the_cut_over(
         await wait_until_async(lambda: ended.is_set() or not writer.is_alive() or written.is_set())
         await cut_over(*args)
 
-    monkeypatch.setattr(import_live.Sync, "cut_over", cut_over_late)
+    monkeypatch.setattr(import_live.SyncSession, "cut_over", cut_over_late)
     written = threading.Event()
     port = server.connection_pool.connection_kwargs["port"]
 

@@ -11,8 +11,8 @@ import pytest
 from ctl.backup.plan.backup import (
     BackupError,
     Manifest,
-    Ownership,
-    Shard,
+    OwnedKeyFilter,
+    ShardFile,
     changed,
     choose_sources,
     from_json,
@@ -20,14 +20,14 @@ from ctl.backup.plan.backup import (
     slots_text,
     to_json,
 )
-from ctl.backup.plan.restore import CONFLICTS_KEPT, Databases, Outcome, plan_restore
+from ctl.backup.plan.restore import CONFLICTS_KEPT, DatabaseMap, RestoreResult, plan_restore
 from ctl.backup.plan.selection import EVERYTHING
 from ctl.plan.steps import PlanError
 from gossip.slots import key_slot
 
 
-def shard(**overrides: Any) -> Shard:
-    return Shard(
+def shard(**overrides: Any) -> ShardFile:
+    return ShardFile(
         **{
             "file": "shard-00.rdb",
             "primary": "a",
@@ -108,7 +108,7 @@ def test_slots_as_text_and_as_a_table() -> None:
     slots = slots_of("0-3,7,100-101")
     assert slots_text(slots) == "0-3,7,100-101"
     keys = {key_slot(key): key for number in range(150_000) if key_slot(key := b"%d" % number) < 103}
-    owned = Ownership(slots, has_unsharded=False)
+    owned = OwnedKeyFilter(slots, has_unsharded=False)
     assert [slot for slot in range(103) if owned.has(0, keys[slot])] == [0, 1, 2, 3, 7, 100, 101]
 
 
@@ -147,24 +147,24 @@ def test_a_nonempty_cluster_needs_a_conflict_policy(clusters: Any) -> None:
     specs[0].info["db0"] = "keys=5,expires=0,avg_ttl=0"
     snapshot = clusters.build(*specs)
     assert "it has 4 keys" in refusal(
-        lambda: plan_restore(manifest(), snapshot, "refuse", 1, Databases(EVERYTHING))
+        lambda: plan_restore(manifest(), snapshot, "refuse", 1, DatabaseMap(EVERYTHING))
     )
-    assert plan_restore(manifest(), snapshot, "refuse", 5, Databases(EVERYTHING)).risks == ("a note",)
-    assert "replaced" in plan_restore(manifest(), snapshot, "replace", 0, Databases(EVERYTHING)).risks[-1]
-    assert "are kept" in plan_restore(manifest(), snapshot, "skip", 0, Databases(EVERYTHING)).risks[-1]
+    assert plan_restore(manifest(), snapshot, "refuse", 5, DatabaseMap(EVERYTHING)).risks == ("a note",)
+    assert "replaced" in plan_restore(manifest(), snapshot, "replace", 0, DatabaseMap(EVERYTHING)).risks[-1]
+    assert "are kept" in plan_restore(manifest(), snapshot, "skip", 0, DatabaseMap(EVERYTHING)).risks[-1]
 
 
 def test_other_databases_are_refused(clusters: Any) -> None:
     snapshot = clusters.build(*clusters.three_shards())
     said = refusal(
         lambda: plan_restore(
-            manifest(databases={"0": 1, "3": 2}), snapshot, "refuse", 0, Databases(EVERYTHING)
+            manifest(databases={"0": 1, "3": 2}), snapshot, "refuse", 0, DatabaseMap(EVERYTHING)
         )
     )
     assert "database 3, and a cluster has only database 0" in said
     there = manifest(databases={"0": 1, "3": 2})
-    assert plan_restore(there, snapshot, "replace", 0, Databases(EVERYTHING, 4)).risks
-    said = refusal(lambda: plan_restore(there, snapshot, "replace", 0, Databases(EVERYTHING, 3)))
+    assert plan_restore(there, snapshot, "replace", 0, DatabaseMap(EVERYTHING, 4)).risks
+    said = refusal(lambda: plan_restore(there, snapshot, "replace", 0, DatabaseMap(EVERYTHING, 3)))
     assert "database 3, and the cluster has 3" in said
 
 
@@ -172,12 +172,12 @@ def test_an_unhealthy_cluster_is_refused(clusters: Any) -> None:
     specs = clusters.three_shards()
     specs[2].answers = False
     assert "does not answer" in refusal(
-        lambda: plan_restore(manifest(), clusters.build(*specs), "refuse", 0, Databases(EVERYTHING))
+        lambda: plan_restore(manifest(), clusters.build(*specs), "refuse", 0, DatabaseMap(EVERYTHING))
     )
 
 
 def test_conflicts_are_counted_and_the_first_are_kept() -> None:
-    outcome = Outcome()
+    outcome = RestoreResult()
     for number in range(CONFLICTS_KEPT + 5):
         outcome.conflict(b"%d" % number)
     assert outcome.conflict_count == CONFLICTS_KEPT + 5

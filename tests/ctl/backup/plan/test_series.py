@@ -6,9 +6,9 @@ from datetime import UTC, datetime, timedelta
 
 from ctl.backup.plan.backup import Manifest
 from ctl.backup.plan.series import (
-    Keep,
-    Record,
-    Taken,
+    BackupStatus,
+    Retention,
+    SavedBackup,
     latest_good,
     name_at,
     next_number,
@@ -20,49 +20,49 @@ START = datetime(2026, 1, 1, 3, tzinfo=UTC)  # a Thursday
 NODES = ("a", "b", "c", "d")
 
 
-def taken(number: int, at: datetime, nodes: tuple[str, ...] = NODES, **record: object) -> Taken:
+def taken(number: int, at: datetime, nodes: tuple[str, ...] = NODES, **record: object) -> SavedBackup:
     manifest = Manifest("", round(at.timestamp() * 1000), 0, 0, "c", 1, (), nodes=nodes, number=number)
-    return Taken(f"{number:03}", manifest, Record(**record))  # type: ignore[arg-type]
+    return SavedBackup(f"{number:03}", manifest, BackupStatus(**record))  # type: ignore[arg-type]
 
 
-def daily(count: int) -> list[Taken]:
+def daily(count: int) -> list[SavedBackup]:
     """The latest first, as `series_of` has them."""
     return [taken(n + 1, START + timedelta(days=n)) for n in reversed(range(count))]
 
 
-def kept(series: list[Taken], keep: Keep) -> list[int]:
+def kept(series: list[SavedBackup], keep: Retention) -> list[int]:
     gone = {each.name for each in outdated(series, keep)}
     return [each.manifest.number for each in series if each.name not in gone]
 
 
 def test_the_most_recent_backups_are_kept() -> None:
-    assert kept(daily(10), Keep(last=3)) == [10, 9, 8]
-    assert [each.manifest.number for each in outdated(daily(5), Keep(last=2))] == [1, 2, 3]
+    assert kept(daily(10), Retention(last=3)) == [10, 9, 8]
+    assert [each.manifest.number for each in outdated(daily(5), Retention(last=2))] == [1, 2, 3]
 
 
 def test_the_latest_of_each_day_week_and_month_stays() -> None:
     hourly = [taken(n + 1, START + timedelta(hours=n)) for n in reversed(range(72))]
-    assert kept(hourly, Keep(daily=2)) == [72, 69]  # of the fourth day that began, and of the third
-    assert kept(daily(60), Keep(weekly=3)) == [60, 53, 46]  # all Sundays
-    assert kept(daily(60), Keep(monthly=12)) == [60, 59, 31]
-    assert kept(daily(60), Keep(last=1, daily=3, weekly=2)) == [60, 59, 58, 53]
+    assert kept(hourly, Retention(daily=2)) == [72, 69]  # of the fourth day that began, and of the third
+    assert kept(daily(60), Retention(weekly=3)) == [60, 53, 46]  # all Sundays
+    assert kept(daily(60), Retention(monthly=12)) == [60, 59, 31]
+    assert kept(daily(60), Retention(last=1, daily=3, weekly=2)) == [60, 59, 58, 53]
 
 
 def test_without_a_rule_all_stay() -> None:
-    assert outdated(daily(9), Keep()) == []
+    assert outdated(daily(9), Retention()) == []
 
 
 def test_days_without_a_backup_do_not_count() -> None:
     """After a long pause the old ones are still there."""
     series = [taken(4, START + timedelta(days=400)), *daily(3)]
-    assert kept(series, Keep(daily=3)) == [4, 3, 2]
+    assert kept(series, Retention(daily=3)) == [4, 3, 2]
 
 
 def test_the_latest_tested_backup_is_kept_and_failed_ones_do_not_count() -> None:
     series = daily(6)
     series[4] = taken(2, START, tested_at="then")
     series[1] = taken(5, START, failure="a checksum")
-    assert kept(series, Keep(last=2)) == [6, 4, 2]
+    assert kept(series, Retention(last=2)) == [6, 4, 2]
     assert latest_good(series) == series[0]
     assert latest_good(series[1:]) == series[2]
     assert latest_good([]) is None
@@ -70,8 +70,8 @@ def test_the_latest_tested_backup_is_kept_and_failed_ones_do_not_count() -> None
 
 def test_a_clock_that_jumped_back_makes_no_new_backup_old() -> None:
     series = [taken(11, START - timedelta(days=900)), *daily(10)]
-    assert kept(series, Keep(last=2)) == [11, 10]
-    assert kept(series, Keep(daily=2)) == [11, 10]
+    assert kept(series, Retention(last=2)) == [11, 10]
+    assert kept(series, Retention(daily=2)) == [11, 10]
     assert latest_good(series) == series[0]
 
 

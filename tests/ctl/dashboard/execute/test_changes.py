@@ -11,7 +11,7 @@ import pytest
 import trio
 
 from ctl.dashboard.execute import changes as module
-from ctl.dashboard.execute.changes import Changer, args_of, environment_of
+from ctl.dashboard.execute.changes import ChangeLauncher, args_of, environment_of
 from ctl.errors import CtlError, UsageError
 from ctl.execute.fleet import Credentials
 from ctl.execute.tls import TlsOptions
@@ -93,7 +93,7 @@ def test_credentials_are_hidden_from_other_users(monkeypatch: pytest.MonkeyPatch
 
 @pytest.mark.usefixtures("stand_in")
 async def test_a_plan_is_run_by_its_number_and_stopped(nursery: trio.Nursery, tmp_path: Path) -> None:
-    changer = Changer({}, nursery, tmp_path)
+    changer = ChangeLauncher({}, nursery, tmp_path)
     first, _ = await changer.plan("reshard", {"slots": "1", "to": "a:1"})
     number, planned = await changer.plan("remove-node", {"node": "a b"})
     assert planned.document == {"args": ["remove-node", "--dry-run", "--json", "--", "a b"], "typed": ""}
@@ -118,7 +118,7 @@ async def test_a_plan_is_run_by_its_number_and_stopped(nursery: trio.Nursery, tm
 
 @pytest.mark.usefixtures("stand_in")
 async def test_a_change_that_exits_without_output_is_reported(nursery: trio.Nursery, tmp_path: Path) -> None:
-    changer = Changer({}, nursery, tmp_path)
+    changer = ChangeLauncher({}, nursery, tmp_path)
     changer.rollback()
     with trio.fail_after(60):
         while changer.running:
@@ -130,7 +130,7 @@ async def test_a_change_that_exits_without_output_is_reported(nursery: trio.Nurs
 @pytest.mark.usefixtures("stand_in")
 async def test_the_end_of_the_dashboard_stops_a_change_and_waits_for_it(tmp_path: Path) -> None:
     async with trio.open_nursery() as nursery:
-        changer = Changer({}, nursery, tmp_path)
+        changer = ChangeLauncher({}, nursery, tmp_path)
         number, _ = await changer.plan("rebalance", {})
         changer.run(number)
         with trio.fail_after(60):

@@ -11,17 +11,17 @@ from typing import Any
 import pytest
 import trio
 
-from ctl.dashboard.commands.routes import Site
+from ctl.dashboard.commands.routes import DashboardRoutes
 from ctl.dashboard.execute.access import AccessControl
-from ctl.dashboard.execute.details import Closer
-from ctl.dashboard.execute.observer import Observer
+from ctl.dashboard.execute.details import ClusterDetails
+from ctl.dashboard.execute.observer import ClusterObserver
 from ctl.doctor.plan.facts import Examination, NodeVitals, SlowCommand
 from ctl.hot_keys.plan import CostlyKey
 from ctl.inspection import Inspection, NodeFacts
 from ctl.memory.plan import MemoryScan, ScannedKey
 from ctl.snapshot import ClusterSnapshot
 from ctl.watch.plan.events import Sample
-from ctl.watch.plan.metrics import Figures
+from ctl.watch.plan.metrics import NodeMetrics
 from gossip.slots import SLOT_COUNT
 from node.base.http_server import port_of, serve
 
@@ -77,17 +77,17 @@ class MadeUp:
         }  # fmt: skip
         return {name: str(value) for name, value in fields.items()}
 
-    def past(self, until_s: float) -> Iterator[tuple[float, dict[str, Figures]]]:
+    def past(self, until_s: float) -> Iterator[tuple[float, dict[str, NodeMetrics]]]:
         """Five minutes of figures, the latest first."""
         usual = {view.myself.node_id: self._random.randrange(100, 1000) for view in self._views}
         for age_s in range(1, 300):
             figures = {
-                node_id: Figures(*(value + self._random.randrange(value // 5) for _ in range(7)))
+                node_id: NodeMetrics(*(value + self._random.randrange(value // 5) for _ in range(7)))
                 for node_id, value in usual.items()
             }
             yield until_s - age_s, figures
 
-    async def closer(self, snapshot: ClusterSnapshot) -> Closer:
+    async def closer(self, snapshot: ClusterSnapshot) -> ClusterDetails:
         keys = (ScannedKey(f"{MARKUP}:1".encode(), 5000, 200), ScannedKey(b"plain", 300, 3))
         scan = MemoryScan()
         scan.add(scan.begin(snapshot.members[0]), keys)
@@ -95,7 +95,7 @@ class MadeUp:
         facts = {first: NodeFacts(config={"availability-zone": MARKUP}, slot_keys={7: 12})}
         tracked = (CostlyKey(first, MARKUP.encode(), 12.5, 900.0), CostlyKey(first, b"sent a lot", None, 9e6))
         vitals = {first: NodeVitals(slow=(SlowCommand(MARKUP, 20_000, 5),))}
-        return Closer(Examination(Inspection(snapshot, facts), vitals, scan), (), tracked)
+        return ClusterDetails(Examination(Inspection(snapshot, facts), vitals, scan), (), tracked)
 
 
 @pytest.fixture
@@ -109,7 +109,10 @@ def made_up(clusters: Any) -> Iterator[Callable[..., str]]:
 
         async def run() -> None:
             cluster = MadeUp(clusters, shards, cut_off)
-            observer, access = Observer(cluster.sample, cluster.closer, None, 1.0), AccessControl(None, False)
+            observer, access = (
+                ClusterObserver(cluster.sample, cluster.closer, None, 1.0),
+                AccessControl(None, False),
+            )
             await observer.first()
             observer.figures.extendleft(cluster.past(observer.look.now.at_s))
             listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
@@ -117,7 +120,7 @@ def made_up(clusters: Any) -> Iterator[Callable[..., str]]:
             async with trio.open_nursery() as nursery:
                 token = trio.lowlevel.current_trio_token()
                 ends.append(lambda: token.run_sync_soon(nursery.cancel_scope.cancel))
-                nursery.start_soon(serve, listeners, Site(access, observer, None, 1.0).answer)
+                nursery.start_soon(serve, listeners, DashboardRoutes(access, observer, None, 1.0).answer)
                 nursery.start_soon(observer.run)
                 served.set()
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from ctl.dashboard.plan.change_progress import Progress
+from ctl.dashboard.plan.change_progress import ProgressTracker
 from ctl.plan.change import Change, Move, Roster
 
 
@@ -14,7 +14,7 @@ def test_progress_is_derived_from_slot_ownership(clusters: Any) -> None:
     a, b = clusters.node_id("a"), clusters.node_id("b")
     move = Move(a, b, clusters.slots("0-99"))
     change = Change("reshard", "move 100 slots", Roster.of(first), (move,))
-    progress = Progress()
+    progress = ProgressTracker()
     seen = progress.of("j", change, first, 10.0, working=True, back=False)
     assert (seen.slots_done, seen.left_s) == (0, None)
     specs[0].slots, specs[1].slots = "25-5460", "0-24 5461-10922"

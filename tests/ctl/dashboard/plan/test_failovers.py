@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from ctl.dashboard.plan.failovers import Takeover, takeovers
-from ctl.drill.plan.timeline import Mark, marks_of
+from ctl.dashboard.plan.failovers import FailoverTimeline, takeovers
+from ctl.drill.plan.timeline import TimelineEvent, marks_of
 
 SUCCESSOR, WITNESS = "10.0.0.1:7003", "10.0.0.1:7002"
 KILLED = """
@@ -28,7 +28,7 @@ ASKED = """
 ASKED_SOON = [line.replace("17:40:0", "17:38:4") for line in ASKED]
 
 
-def timeline(found: Takeover) -> list[tuple[str, int]]:
+def timeline(found: FailoverTimeline) -> list[tuple[str, int]]:
     return [(phase.name, round(phase.at_ms)) for phase in found.phases]
 
 
@@ -67,9 +67,9 @@ def test_a_manual_failover_may_follow_the_loss_of_the_primary() -> None:
 
 def test_polling_gives_less_detail_than_logs() -> None:
     marks = [
-        Mark(2000, "a", "pfail", "a is PFAIL according to b", "poll"),
-        Mark(3000, "a", "fail", "a is FAIL according to b", "poll"),
-        Mark(3000, "x", "promoted", "x is a primary now", "poll"),
+        TimelineEvent(2000, "a", "pfail", "a is PFAIL according to b", "poll"),
+        TimelineEvent(3000, "a", "fail", "a is FAIL according to b", "poll"),
+        TimelineEvent(3000, "x", "promoted", "x is a primary now", "poll"),
     ]
     [found] = takeovers(marks, 5)
     assert found.began_at_s == 7

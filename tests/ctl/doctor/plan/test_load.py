@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from ctl.doctor.plan.facts import Examination, LargeCommand, NodeVitals, SlowCommand
-from ctl.doctor.plan.load import LOOKS
+from ctl.doctor.plan.load import CHECKLIST
 from ctl.inspection import Inspection
 from ctl.memory.plan import MemoryScan, ScannedKey
 from ctl.plan.check import Finding
@@ -23,7 +23,7 @@ def look(
     snapshot, scan = clusters.build(*specs), MemoryScan()
     scan.add(scan.begin(snapshot.member(clusters.node_id("a"))), keys)
     examination = Examination(Inspection(snapshot), {clusters.node_id("a"): NodeVitals(**vitals)}, scan)
-    return [finding for each in LOOKS for finding in each(examination)]
+    return [finding for each in CHECKLIST for finding in each(examination)]
 
 
 def findings_of(clusters: Any, info: dict[str, str] | None = None, **vitals: Any) -> list[tuple[str, str]]:

@@ -15,49 +15,58 @@ from click.testing import CliRunner
 from ctl.cli import cli
 from ctl.drill.execute.history_file import SIGNATURE, HistoryFile, read_history
 from ctl.drill.plan.audit import audit
-from ctl.drill.plan.drill import Outline
-from ctl.drill.plan.history import Outcome, Read, Write
-from ctl.drill.plan.records import ClientError, FinalValue, Note, Reached, Record, Setup, Writer, Written
-from ctl.drill.plan.report import Limits
-from ctl.drill.plan.timeline import Mark
+from ctl.drill.plan.drill import DrillSummary
+from ctl.drill.plan.history import Read, Write, WriteOutcome
+from ctl.drill.plan.records import (
+    ClientError,
+    CompletedWrite,
+    DrillSetup,
+    FinalValue,
+    Record,
+    StageReached,
+    VerdictNote,
+    Writer,
+)
+from ctl.drill.plan.report import DrillLimits
+from ctl.drill.plan.timeline import TimelineEvent
 from ctl.errors import CtlError
 
 FORMAT_1 = Path(__file__).parents[3] / "fixtures" / "drills" / "format-1.history"
 OLD, NEW = "10.0.0.1:7000", "10.0.0.2:7000"
-SETUP = Setup(
-    drill=Outline("kill", f"kill {OLD}", (OLD,), ((OLD, NEW),), "node time-out", 0, (OLD,)),
+SETUP = DrillSetup(
+    drill=DrillSummary("kill", f"kill {OLD}", (OLD,), ((OLD, NEW),), "node time-out", 0, (OLD,)),
     began_at_s=1_800_000_000.0,
     servers=("shoal 0.2.0",),
     node_timeout_ms=2000,
     client_timeout_ms=500,
     writers=(Writer("clients", OLD, expected=True),),
-    limits=Limits(lost=1),
+    limits=DrillLimits(lost=1),
     settings=(("duration", "1 s"),),
 )
 
 
-def written(number: int, done_ms: float, replaced: int | None, node: str) -> Written:
-    outcome = Outcome.OK if node else Outcome.UNKNOWN
-    return Written("clients", OLD, Write("k", number, done_ms - 5, done_ms, outcome, replaced, node))
+def written(number: int, done_ms: float, replaced: int | None, node: str) -> CompletedWrite:
+    outcome = WriteOutcome.OK if node else WriteOutcome.UNKNOWN
+    return CompletedWrite("clients", OLD, Write("k", number, done_ms - 5, done_ms, outcome, replaced, node))
 
 
 # The second write is lost in the fail-over, and the fifth is read before its reply arrives.
 RECORDS: list[Record] = [
     written(1, 900, None, OLD),
     written(2, 990, 1, OLD),
-    Reached("fault", 1000),
+    StageReached("fault", 1000),
     ClientError(1010, "connection lost", f"{OLD}: closed"),
     written(3, 1010, None, ""),
-    Mark(1200, NEW, "promoted", "Failover election won"),
+    TimelineEvent(1200, NEW, "promoted", "Failover election won"),
     written(4, 1290, 1, NEW),
     Read("k", 1396, 1398, 5, NEW),
     written(5, 1400, 4, NEW),
-    Note("a note"),
-    Reached("healed", 2000),
-    Reached("recovered", 2100),
-    Reached("stopped", 2200),
+    VerdictNote("a note"),
+    StageReached("healed", 2000),
+    StageReached("recovered", 2100),
+    StageReached("stopped", 2200),
     FinalValue("k", 5),
-    Reached("end", 2300),
+    StageReached("end", 2300),
 ]
 
 
@@ -100,7 +109,7 @@ def test_other_limits_give_another_verdict(tmp_path: Path) -> None:
 
 
 def test_an_interrupted_drill_keeps_its_exit_status(tmp_path: Path) -> None:
-    path = record(tmp_path / "history", [Reached("interrupted", 1500), *RECORDS])
+    path = record(tmp_path / "history", [StageReached("interrupted", 1500), *RECORDS])
     assert "Interrupted: the fault was healed early." in report(path, status=130)
 
 
@@ -139,7 +148,7 @@ def test_a_damaged_file_never_passes(tmp_path: Path) -> None:
     for at in range(len(intact)):
         path.write_bytes(intact[:at] + bytes([intact[at] ^ 0x41]) + intact[at + 1 :])
         try:
-            passed = audit(read_history(path), Limits()).passed
+            passed = audit(read_history(path), DrillLimits()).passed
         except CtlError:
             passed = False
         assert not passed, at

@@ -6,12 +6,12 @@ from collections.abc import Sequence
 
 import pytest
 
-from ctl.drill.plan.history import FOREIGN, Findings, History, Outcome, Read, Write, check
+from ctl.drill.plan.history import FOREIGN, History, HistoryFindings, Read, Write, WriteOutcome, check
 
-OK, REFUSED, UNKNOWN = Outcome.OK, Outcome.REFUSED, Outcome.UNKNOWN
+OK, REFUSED, UNKNOWN = WriteOutcome.OK, WriteOutcome.REFUSED, WriteOutcome.UNKNOWN
 
 
-def write(number: int, replaced: int | None, outcome: Outcome = OK, key: str = "k") -> Write:
+def write(number: int, replaced: int | None, outcome: WriteOutcome = OK, key: str = "k") -> Write:
     """Sent at ten times its number, done five milliseconds later."""
     return Write(key, number, number * 10.0, number * 10.0 + 5, outcome, replaced, "node")
 
@@ -20,15 +20,15 @@ def read(found: int | None, at_ms: float) -> Read:
     return Read("k", at_ms, at_ms + 1, found, "node")
 
 
-def judged(writes: Sequence[Write], final: int | None, reads: Sequence[Read] = ()) -> Findings:
+def judged(writes: Sequence[Write], final: int | None, reads: Sequence[Read] = ()) -> HistoryFindings:
     return check(History(tuple(writes), tuple(reads), {"k": final}))
 
 
-def lost(findings: Findings) -> list[int]:
+def lost(findings: HistoryFindings) -> list[int]:
     return [each.number for each in findings.lost]
 
 
-def nothing_wrong(findings: Findings) -> bool:
+def nothing_wrong(findings: HistoryFindings) -> bool:
     return not any((findings.lost, findings.stale, findings.vanished, findings.phantoms, findings.replayed))
 
 

@@ -6,14 +6,14 @@ from collections.abc import Sequence
 
 import pytest
 
-from ctl.drill.plan.history import Outcome, Write
+from ctl.drill.plan.history import Write, WriteOutcome
 from ctl.drill.plan.outage import Outage, outage
 
 
 def of(done_ms: Sequence[float], failed_ms: Sequence[float] = (), end_ms: float = 100.0) -> Outage:
     writes = [
         Write("k", at, ms - 1, ms, outcome)
-        for outcome, times in ((Outcome.OK, done_ms), (Outcome.REFUSED, failed_ms))
+        for outcome, times in ((WriteOutcome.OK, done_ms), (WriteOutcome.REFUSED, failed_ms))
         for at, ms in enumerate(times)
     ]
     return outage("s", "clients", writes, 0.0, end_ms, expected=True)

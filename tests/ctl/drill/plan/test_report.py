@@ -4,46 +4,46 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from ctl.drill.plan.history import Findings, Lost, Odd
+from ctl.drill.plan.history import Anomaly, HistoryFindings, LostWrite
 from ctl.drill.plan.outage import Outage
-from ctl.drill.plan.report import ClientErrors, Limits, grouped, judge
+from ctl.drill.plan.report import ClientErrors, DrillLimits, grouped, judge
 
 OUTAGE = Outage("s", "clients", 400, 0, 400, True, 10, 9, 8)
 ERRORS = (ClientErrors("CLUSTERDOWN", 3, 1, 2, "…"),)
-LOST = Findings(lost=[Lost("k", 1, 5, "n")])
+LOST = HistoryFindings(lost=[LostWrite("k", 1, 5, "n")])
 
 
 def passed(
-    limits: Limits, outage: Outage = OUTAGE, findings: Findings = LOST, recovered: bool = True
+    limits: DrillLimits, outage: Outage = OUTAGE, findings: HistoryFindings = LOST, recovered: bool = True
 ) -> bool:
     return all(each.passed for each in judge(limits, [outage], findings, ERRORS, recovered=recovered))
 
 
 def test_without_limits_losses_and_outages_are_only_reported() -> None:
-    assert passed(Limits())
+    assert passed(DrillLimits())
 
 
 def test_a_cluster_must_recover_without_phantom_values() -> None:
-    odd = Odd("k", 1, None, 5, "n")
-    assert not passed(Limits(), recovered=False)
-    assert not passed(Limits(), findings=Findings(phantoms=[odd]))
-    assert not passed(Limits(), findings=Findings(replayed=[odd]))
-    assert not passed(Limits(), findings=Findings(unread=1))
+    odd = Anomaly("k", 1, None, 5, "n")
+    assert not passed(DrillLimits(), recovered=False)
+    assert not passed(DrillLimits(), findings=HistoryFindings(phantoms=[odd]))
+    assert not passed(DrillLimits(), findings=HistoryFindings(replayed=[odd]))
+    assert not passed(DrillLimits(), findings=HistoryFindings(unread=1))
 
 
 def test_limits_are_inclusive() -> None:
-    assert passed(Limits(unavailable_ms=400, lost=1, errors=3))
-    assert not passed(Limits(unavailable_ms=399))
-    assert not passed(Limits(lost=0))
-    assert not passed(Limits(errors=2))
+    assert passed(DrillLimits(unavailable_ms=400, lost=1, errors=3))
+    assert not passed(DrillLimits(unavailable_ms=399))
+    assert not passed(DrillLimits(lost=0))
+    assert not passed(DrillLimits(errors=2))
 
 
 def test_an_outage_that_is_not_over_breaks_every_limit() -> None:
-    assert not passed(Limits(unavailable_ms=10_000), replace(OUTAGE, over=False))
+    assert not passed(DrillLimits(unavailable_ms=10_000), replace(OUTAGE, over=False))
 
 
 def test_clients_beside_a_minority_are_not_counted() -> None:
-    assert passed(Limits(unavailable_ms=1), replace(OUTAGE, expected=False))
+    assert passed(DrillLimits(unavailable_ms=1), replace(OUTAGE, expected=False))
 
 
 def test_errors_are_counted_by_kind() -> None:

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from ctl.drill.plan.history import Outcome, Write
+from ctl.drill.plan.history import Write, WriteOutcome
 from ctl.drill.plan.throughput import STEPS_MAX, pace
 
 
-def write(number: int, sent_ms: float, took_ms: float, outcome: Outcome = Outcome.OK) -> Write:
+def write(number: int, sent_ms: float, took_ms: float, outcome: WriteOutcome = WriteOutcome.OK) -> Write:
     return Write("k", number, sent_ms, sent_ms + took_ms, outcome)
 
 
 def test_writes_are_counted_where_they_were_acknowledged() -> None:
-    writes = [write(0, -100, 10), write(1, -5, 7), write(2, 10, 150), write(3, 20, 5, Outcome.UNKNOWN)]
+    writes = [write(0, -100, 10), write(1, -5, 7), write(2, 10, 150), write(3, 20, 5, WriteOutcome.UNKNOWN)]
     found = pace("a:1", "clients", writes, -100, 250)
     assert (found.begin_ms, found.step_ms) == (-100, 100)
     assert found.acked == (1, 1, 1)

@@ -10,19 +10,19 @@ import pytest
 from rich.console import Console
 
 from ctl.drill.plan.drill import plan_drill
-from ctl.drill.plan.history import Findings, Lost
+from ctl.drill.plan.history import HistoryFindings, LostWrite
 from ctl.drill.plan.outage import Outage
-from ctl.drill.plan.report import ClientErrors, Judgement, Report
-from ctl.drill.plan.throughput import Pace
-from ctl.drill.plan.timeline import Mark, milestones
+from ctl.drill.plan.report import ClientErrors, DrillReport, LimitCheck
+from ctl.drill.plan.throughput import Throughput
+from ctl.drill.plan.timeline import TimelineEvent, milestones
 from ctl.drill.render.report import document, page, print_report
 
 
 @pytest.fixture
-def report(clusters: Any) -> Report:
+def report(clusters: Any) -> DrillReport:
     drill = plan_drill(clusters.build(*clusters.three_shards()), "kill", node_timeout_ms=2000)
-    marks = (Mark(0, "", "fault", "kill <it>", "ctl"), Mark(812.4, "n", "pfail", "a | b"))
-    return Report(
+    marks = (TimelineEvent(0, "", "fault", "kill <it>", "ctl"), TimelineEvent(812.4, "n", "pfail", "a | b"))
+    return DrillReport(
         drill=drill.outline,
         began_at_s=1_800_000_000,
         servers=("shoal 0.1.0",),
@@ -32,18 +32,22 @@ def report(clusters: Any) -> Report:
         marks=marks,
         milestones=tuple(milestones(marks)),
         outages=(Outage("s", "clients", 1234.5, -3, 1231.5, False, 10, 9, 8),),
-        findings=Findings(keys=3, writes=9, acked=8, lost=[Lost(f"k{at}", at, 5.0, "n") for at in range(30)]),
+        findings=HistoryFindings(
+            keys=3, writes=9, acked=8, lost=[LostWrite(f"k{at}", at, 5.0, "n") for at in range(30)]
+        ),
         errors=(ClientErrors("CLUSTERDOWN", 3, 1, 2, "down"),),
         recovered_ms=None,
         interrupted=True,
         notes=("healing failed: no",),
-        verdict=(Judgement("acknowledged writes lost", "0", "30", False),),
-        paces=(Pace("s", "clients", -200, 100, (9, 8, 0, 0, 9), (1.0, 1.5, 0.0, 0.0, 90.0), 1.0, 80.0),),
+        verdict=(LimitCheck("acknowledged writes lost", "0", "30", False),),
+        paces=(
+            Throughput("s", "clients", -200, 100, (9, 8, 0, 0, 9), (1.0, 1.5, 0.0, 0.0, 90.0), 1.0, 80.0),
+        ),
         settings=(("keys for each shard", "<128>"),),
     )
 
 
-def test_the_terminal_shows_verdict_losses_and_outages(report: Report) -> None:
+def test_the_terminal_shows_verdict_losses_and_outages(report: DrillReport) -> None:
     console = Console(width=200, record=True, file=open("/dev/null", "w"))  # noqa: SIM115
     print_report(console, report)
     console.file.close()
@@ -58,7 +62,7 @@ def test_the_terminal_shows_verdict_losses_and_outages(report: Report) -> None:
     assert "CLUSTERDOWN" in text
 
 
-def test_the_document_has_everything_and_is_json(report: Report) -> None:
+def test_the_document_has_everything_and_is_json(report: DrillReport) -> None:
     parsed = json.loads(json.dumps(document(report)))
     assert (parsed["drill"], parsed["verdict"], parsed["interrupted"]) == ("kill", "failed", True)
     assert len(parsed["lost"]) == parsed["counts"]["lost"] == 30
@@ -67,14 +71,14 @@ def test_the_document_has_everything_and_is_json(report: Report) -> None:
     assert parsed["victims"] == ["10.0.0.1:7000"]
 
 
-def test_a_page_of_markdown_escapes_its_tables(report: Report) -> None:
+def test_a_page_of_markdown_escapes_its_tables(report: DrillReport) -> None:
     text = page(report, Path("x.md"))
     assert text.startswith("# Drill kill: kill 10.0.0.1:7000")
     assert "\n## Verdict: FAILED\n" in text
     assert "| 812 | n | a \\| b |" in text
 
 
-def test_an_html_page_is_complete_and_escaped(report: Report) -> None:
+def test_an_html_page_is_complete_and_escaped(report: DrillReport) -> None:
     text = page(report, Path("x.HTML"))
     assert text.startswith("<!doctype html>")
     assert '<h2 class="FAILED">Verdict: FAILED</h2>' in text

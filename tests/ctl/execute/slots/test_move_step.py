@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import trio
 
-from ctl.execute.slots.move_step import Meter, Movers, Numbered
+from ctl.execute.slots.move_step import MoveMeter, MoverSelector, NumberedMove
 from ctl.plan.change import Move
 from ctl.snapshot import ClusterSnapshot
 from gossip.slots import SlotSet
@@ -22,12 +22,12 @@ async def test_only_a_few_of_many_moves_run_at_once(
         await trio.lowlevel.checkpoint()
         return ClusterSnapshot(())
 
-    monkeypatch.setattr(Movers, "_one", lambda *_: trio.sleep(1))
-    monkeypatch.setattr("ctl.execute.slots.move_step.Mover", lambda *_, **__: None)
-    site: Any = SimpleNamespace(look=look, fleet=None, credentials=None, check_lock=None)
-    moves = [Numbered(n, Move(f"source {n}", f"target {n % targets}", SlotSet([n]))) for n in range(40)]
+    monkeypatch.setattr(MoverSelector, "_one", lambda *_: trio.sleep(1))
+    monkeypatch.setattr("ctl.execute.slots.move_step.KeyMover", lambda *_, **__: None)
+    context: Any = SimpleNamespace(look=look, fleet=None, credentials=None, check_lock=None)
+    moves = [NumberedMove(n, Move(f"source {n}", f"target {n % targets}", SlotSet([n]))) for n in range(40)]
     done: list[int] = []
-    movers = Movers(site, Meter(40, None, None, lambda _: None), resumed=False, backward=False)
+    movers = MoverSelector(context, MoveMeter(40, None, None, lambda _: None), resumed=False, backward=False)
     await movers.run(moves, lambda *_: None, done.append)
     assert sorted(done) == list(range(40))
     assert trio.current_time() == 40 / at_once

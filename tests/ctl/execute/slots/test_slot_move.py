@@ -10,11 +10,11 @@ from ctl.errors import CtlError
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.slots import slot_move
 from ctl.execute.slots.slot_move import (
-    Batch,
-    BothSidesError,
-    Moved,
-    Mover,
-    Route,
+    KeyConflictError,
+    KeyMover,
+    MigrateBatch,
+    MovedKeys,
+    MoveRoute,
     agreed,
     groups,
     route_between,
@@ -36,12 +36,12 @@ def test_groups_are_ascending_and_bounded() -> None:
 def test_pipelines_are_bounded_and_a_large_batch_goes_alone(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(slot_move, "PIPELINE_KEYS", 4)
     monkeypatch.setattr(slot_move, "PIPELINE_BYTES", 100)
-    small = [Batch(0, 1, [b"k"] * 2, 10) for _ in range(3)]
-    large = Batch(0, 2, [b"big"], 5000)
+    small = [MigrateBatch(0, 1, [b"k"] * 2, 10) for _ in range(3)]
+    large = MigrateBatch(0, 2, [b"big"], 5000)
     assert list(slot_move._pipelines([*small[:2], large, small[2]])) == [small[:2], [large], [small[2]]]
 
 
-async def ends(three: Any) -> tuple[Route, list[Address]]:
+async def ends(three: Any) -> tuple[MoveRoute, list[Address]]:
     snapshot = await three.look()
     owner = {slot: m for m in snapshot.primaries for slot in m.line.slots}
     source = owner[SLOTS[0]]
@@ -54,9 +54,9 @@ async def test_all_keys_arrive_and_all_nodes_agree(three: Any) -> None:
     keys = {}
     for slot in SLOTS:
         keys.update(await three.put(route.source, slot, 450))
-    reports: list[Moved] = []
+    reports: list[MovedKeys] = []
     async with Fleet(Credentials()) as fleet:
-        await Mover(fleet, nodes, Credentials(), reports.append, check_lock=unlocked).move(route, SLOTS)
+        await KeyMover(fleet, nodes, Credentials(), reports.append, check_lock=unlocked).move(route, SLOTS)
         await agreed(fleet, nodes, dict.fromkeys(SLOTS, route.target_id))
     assert await three.values(route.target, keys) == keys
     assert [await three.call(route.source, "CLUSTER", "COUNTKEYSINSLOT", slot) for slot in SLOTS] == [0] * 3
@@ -68,7 +68,7 @@ async def test_all_keys_arrive_and_all_nodes_agree(three: Any) -> None:
 async def test_moving_again_is_harmless(three: Any) -> None:
     route, nodes = await ends(three)
     async with Fleet(Credentials()) as fleet:
-        mover = Mover(fleet, nodes, Credentials(), check_lock=unlocked)
+        mover = KeyMover(fleet, nodes, Credentials(), check_lock=unlocked)
         await mover.move(route, SLOTS)
         await mover.move(route, SLOTS)
         await agreed(fleet, nodes, dict.fromkeys(SLOTS, route.target_id))
@@ -81,7 +81,7 @@ async def test_a_slot_of_a_third_node_is_not_touched(three: Any) -> None:
     theirs = next(iter(third.line.slots))
     async with Fleet(Credentials()) as fleet:
         with pytest.raises(CtlError, match=f"slot {theirs} is owned neither by"):
-            await Mover(fleet, nodes, Credentials(), check_lock=unlocked).move(route, [theirs])
+            await KeyMover(fleet, nodes, Credentials(), check_lock=unlocked).move(route, [theirs])
 
 
 async def test_a_large_key_is_a_batch_of_its_own(three: Any, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -90,9 +90,9 @@ async def test_a_large_key_is_a_batch_of_its_own(three: Any, monkeypatch: pytest
     large = next(iter(keys))
     await three.call(route.source, "SET", large, b"x" * 200_000)
     monkeypatch.setattr(slot_move, "BATCH_BYTES", 10_000)
-    reports: list[Moved] = []
+    reports: list[MovedKeys] = []
     async with Fleet(Credentials()) as fleet:
-        await Mover(fleet, nodes, Credentials(), reports.append, check_lock=unlocked).move(route, SLOTS)
+        await KeyMover(fleet, nodes, Credentials(), reports.append, check_lock=unlocked).move(route, SLOTS)
     assert [each.keys for each in reports if each.size_bytes > 200_000] == [1]
 
 
@@ -109,8 +109,8 @@ async def test_a_copy_left_by_an_interrupted_move_is_replaced_on_resume(three: A
     await three.call(route.source, "SET", second, "newer")
     keys[second] = b"newer"
     async with Fleet(Credentials()) as fleet:
-        mover = Mover(fleet, nodes, Credentials(), check_lock=unlocked)
-        with pytest.raises(BothSidesError, match="with different values") as caught:
+        mover = KeyMover(fleet, nodes, Credentials(), check_lock=unlocked)
+        with pytest.raises(KeyConflictError, match="with different values") as caught:
             await mover.move(route, [slot])
         assert caught.value.key == second
         # Neither was changed.
@@ -121,12 +121,12 @@ async def test_a_copy_left_by_an_interrupted_move_is_replaced_on_resume(three: A
 
 async def test_an_unresponsive_node_stops_the_move(three: Any, free_port: Any) -> None:
     route, nodes = await ends(three)
-    gone = Route(
+    gone = MoveRoute(
         route.source_id, route.source, route.target_id, Address("127.0.0.1", free_port()), route.reach
     )
     async with Fleet(Credentials()) as fleet:
         with pytest.raises(CtlError, match="connection refused") as caught:
-            await Mover(fleet, nodes, Credentials(), check_lock=unlocked).move(gone, SLOTS)
+            await KeyMover(fleet, nodes, Credentials(), check_lock=unlocked).move(gone, SLOTS)
     assert caught.value.status == 3
 
 
@@ -138,7 +138,7 @@ async def test_the_lock_is_checked_before_any_change(three: Any) -> None:
 
     async with Fleet(Credentials()) as fleet:
         with pytest.raises(CtlError, match="the lock is lost"):
-            await Mover(fleet, nodes, Credentials(), check_lock=refuse).move(route, SLOTS)
+            await KeyMover(fleet, nodes, Credentials(), check_lock=refuse).move(route, SLOTS)
     for node in nodes:
         nodes_text = await three.call(node, "CLUSTER", "NODES")
         assert b"[" not in nodes_text
@@ -173,10 +173,10 @@ class Recorder(Fleet):
 async def test_a_shoal_source_is_not_measured_and_migrates_on_several_lanes(ours: bool) -> None:
     """MIGRATE stops a redis-server, so its keys are sent in batches of known size, one after another."""
     node = Address("127.0.0.1", 7000)
-    route = Route("a" * 40, node, "b" * 40, Address("127.0.0.1", 7001), Address("127.0.0.1", 7001))
-    reports: list[Moved] = []
+    route = MoveRoute("a" * 40, node, "b" * 40, Address("127.0.0.1", 7001), Address("127.0.0.1", 7001))
+    reports: list[MovedKeys] = []
     fleet = Recorder()
-    mover = Mover(fleet, [node], Credentials(), reports.append, check_lock=unlocked)
+    mover = KeyMover(fleet, [node], Credentials(), reports.append, check_lock=unlocked)
     if ours:
         mover._in_slices.add(node)
     listed = {
@@ -207,6 +207,6 @@ class Forgetful(Fleet):
 async def test_a_replica_that_dies_while_slots_are_opened_does_not_end_the_move() -> None:
     node = Address("127.0.0.1", 7000)
     stable = [(slot, "STABLE") for slot in SLOTS]
-    await Mover(Forgetful(2), [node], Credentials(), check_lock=unlocked)._setslot(node, stable)
+    await KeyMover(Forgetful(2), [node], Credentials(), check_lock=unlocked)._setslot(node, stable)
     with pytest.raises(CtlError, match="refused CLUSTER SETSLOT 101 STABLE: NOREPLICAS"):
-        await Mover(Forgetful(3), [node], Credentials(), check_lock=unlocked)._setslot(node, stable)
+        await KeyMover(Forgetful(3), [node], Credentials(), check_lock=unlocked)._setslot(node, stable)

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from ctl.sentinel.snapshot import SentinelSnapshot, SentinelView, Suspicion, primary_address, servers_of
+from ctl.sentinel.snapshot import DownServers, SentinelSnapshot, SentinelView, primary_address, servers_of
 from ctl.snapshot import Address
 
 SERVERS = [Address(f"10.0.0.{number}", 6379) for number in (1, 2, 3)]
@@ -47,7 +47,7 @@ class Watched:
             if (info := self._info(number)) is not None
         }
         unreachable = {server: "connection refused" for server in self.servers if server not in infos}
-        servers = servers_of(infos, unreachable, primary_address(views), Suspicion.of(views))
+        servers = servers_of(infos, unreachable, primary_address(views), DownServers.of(views))
         return SentinelSnapshot("mymaster", tuple(views), silent, servers)
 
     def _view(self, number: int) -> SentinelView | None:

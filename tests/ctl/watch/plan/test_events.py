@@ -6,7 +6,7 @@ from typing import Any
 
 from ctl.inspection import SlotMigration
 from ctl.snapshot import ClusterSnapshot, lag_bytes
-from ctl.watch.plan.events import Moving, Sample, events, ops_per_s
+from ctl.watch.plan.events import OpenMove, Sample, events, ops_per_s
 from gossip.slots import SlotSet
 
 
@@ -76,7 +76,7 @@ def test_links_states_and_restarts(clusters: Any) -> None:
 def test_moves_begin_and_end(clusters: Any) -> None:
     snapshot = clusters.build(*clusters.three_shards())
     a, b = clusters.node_id("a"), clusters.node_id("b")
-    moving = (Moving(a, b, SlotSet([7, 8]), 3, 1),)
+    moving = (OpenMove(a, b, SlotSet([7, 8]), 3, 1),)
     [begun] = events(at(0, snapshot), at(1, snapshot, moving=moving))
     assert (begun.kind, begun.text) == ("move", "2 slots open, 10.0.0.1:7000 → 10.0.0.2:7001: 7-8")
     [ended] = events(at(0, snapshot, moving=moving), at(1, snapshot))

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from ctl.watch.plan.events import Sample
-from ctl.watch.plan.metrics import Figures, figures, parse_times, percentile
+from ctl.watch.plan.metrics import NodeMetrics, figures, parse_times, percentile
 
 
 def reply(**commands: list[int]) -> list[Any]:
@@ -59,12 +59,12 @@ def test_figures_cover_the_interval_between_two_samples(clusters: Any) -> None:
         evicted_keys=7,
     )
     [member] = now.snapshot.members
-    expected = Figures(
+    expected = NodeMetrics(
         ops_per_s=20, p50_us=3.0, p99_us=pytest.approx(3.98), memory_bytes=9, memory_max_bytes=20,
         hit_percent=75, evicted_per_s=2,
     )  # fmt: skip
     assert figures(before, now, member) == expected
-    assert figures(None, now, member) == Figures(memory_bytes=9, memory_max_bytes=20)
+    assert figures(None, now, member) == NodeMetrics(memory_bytes=9, memory_max_bytes=20)
 
 
 def test_without_per_command_counts_the_total_is_reported(clusters: Any) -> None:
