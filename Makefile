@@ -34,6 +34,7 @@ help:
 	@echo "make peers        install the newest Redis and Valkey into build/peers, for tests beside them (micromamba)"
 	@echo "make check        ruff, cython-lint, mypy --strict and the rules on which package may import which"
 	@echo "make format       let ruff format the code"
+	@echo "make docs         build the manual as a searchable site in build/site; fails on a broken link"
 	@echo "make bench        one node beside Valkey and Redis: rates, latency, memory, the CPU of every state and command;"
 	@echo "                  then clusters of up to 250 real and 1,000 simulated nodes"
 	@echo "make package      build an sdist and from it a wheel, install that elsewhere, and use it, also with Celery, RQ,"
@@ -177,6 +178,23 @@ check: $(VENV)/installed-for-tests
 format: $(VENV)/installed-for-tests
 	@$(BIN)/ruff check --fix --quiet . ; $(BIN)/ruff format --quiet .
 
+# MkDocs has its own environment and pins, so that it constrains neither the tests nor the applications of make package.
+DOCS_VENV := $(VENV)/docs
+DOCS_PINS := tools/docs/constraints.txt
+DOCS_EXTRA := import tomllib; print(*tomllib.load(open("pyproject.toml", "rb"))["project"]["optional-dependencies"]["docs"])
+
+$(DOCS_VENV)/installed: pyproject.toml $(DOCS_PINS) | $(VENV)/bin/python
+	@echo "Installing MkDocs into $(DOCS_VENV) ..."
+	@$(BIN)/python -m venv --without-pip $(DOCS_VENV)
+	@$(DOCS_VENV)/bin/python tools/build/install --no-compile $(if $(VERSIONS),--constraint $(DOCS_PINS)) \
+	  $$($(BIN)/python -c '$(DOCS_EXTRA)')
+	@touch $@
+
+.PHONY: docs
+docs: $(DOCS_VENV)/installed
+	@$(DOCS_VENV)/bin/mkdocs build
+	@echo "To read and search it: $(PYTHON) -m http.server --bind 127.0.0.1 --directory build/site"
+
 bench: $(VENV)/installed-for-tests
 	@$(BIN)/python tests/bench/bench.py
 	@$(BIN)/python tests/bench/states.py --cpu 0
@@ -216,7 +234,7 @@ wheel: $(VENV)/installed
 NEWEST := build/newest
 newest:
 	@rm -rf $(NEWEST)
-	@$(MAKE) --no-print-directory test extended VENV=$(NEWEST) VERSIONS=
+	@$(MAKE) --no-print-directory test extended docs VENV=$(NEWEST) VERSIONS=
 	@touch $(NEWEST)/tested
 
 # The other end: the lowest versions of what Shoal itself needs, beside the tested versions of the test tools.
@@ -231,6 +249,9 @@ constraints:
 	@{ echo "# The versions that were tested: make up, make test and the image install these."; \
 	   echo "# Written by make constraints."; \
 	   $(NEWEST)/bin/python -m pip --disable-pip-version-check freeze --exclude-editable; } > constraints.txt
+	@{ echo "# The versions that make docs installs, in an environment of its own."; \
+	   echo "# Written by make constraints."; \
+	   $(NEWEST)/docs/bin/python -m pip --disable-pip-version-check freeze; } > $(DOCS_PINS)
 
 clean:
 	@rm -rf $(VENV) build $(shell find node -name '*.so') *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
