@@ -8,18 +8,15 @@ replica's data at the moment of its election.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from gossip.settings import StreamState
+from gossip.testing._views import ProcessView
 from gossip.testing.checkers import InvariantError
-
-if TYPE_CHECKING:
-    from gossip.testing.cluster import Life
 
 SAMPLE_MS = 20
 
 
-def confirming(life: Life, running: list[Life]) -> int:
+def confirming(life: ProcessView, running: list[ProcessView]) -> int:
     """How many replicas have this primary's data and may confirm it."""
     return sum(
         other.replication_source() is life.host and other.host.stream() is StreamState.UP
@@ -35,7 +32,7 @@ class Confirmations:
         self._wanted = wanted
         self.last: dict[str, tuple[int, int]] = {}
 
-    def look(self, lives: Iterable[Life]) -> None:
+    def look(self, lives: Iterable[ProcessView]) -> None:
         running = [life for life in lives if not (life.paused or life.dead)]
         for life in running:
             me = life.core.state.me
@@ -44,7 +41,7 @@ class Confirmations:
             if confirming(life, running) >= self._wanted:
                 self.last[me.shard_id] = (life.host.history(), life.host.offset())
 
-    def elected(self, life: Life) -> None:
+    def elected(self, life: ProcessView) -> None:
         """Raises InvariantError if the elected node lacks a confirmed write."""
         shard_id = life.core.state.me.shard_id
         if shard_id in self.last and not life.host.has(*self.last[shard_id]):

@@ -12,14 +12,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from random import Random
-from typing import TYPE_CHECKING
 
 from gossip.slots import SLOT_COUNT, SlotSet
+from gossip.testing._views import ClusterView, ProcessView
 from gossip.testing.checkers import InvariantError
 from gossip.testing.confirmations import confirming
-
-if TYPE_CHECKING:
-    from gossip.testing.cluster import Cluster, Life
 
 WRITE_MS = 100
 SLOT_STEP = 512  # only every SLOT_STEP-th slot has keys
@@ -30,7 +27,7 @@ STOP_SHARE = 0.02
 class Keys:
     """`safe` holds the safe keys by slot. A written or moved key is safe once `wanted` replicas have it."""
 
-    def __init__(self, cluster: Cluster, wanted: int, rng: Random) -> None:
+    def __init__(self, cluster: ClusterView, wanted: int, rng: Random) -> None:
         self._cluster = cluster
         self._wanted = wanted
         self._rng = rng
@@ -73,11 +70,11 @@ class Keys:
                 return False  # the tool that moves them has died
         return True
 
-    def _may_take(self, taker: Life, slot: int) -> bool:
+    def _may_take(self, taker: ProcessView, slot: int) -> bool:
         able = slot in taker.core.state.importing and not taker.host.holds_writes
         return able and confirming(taker, self._running()) >= self._wanted
 
-    def compare(self, life: Life, slots: SlotSet) -> None:
+    def compare(self, life: ProcessView, slots: SlotSet) -> None:
         """Handle stale keys found in a node's files: delete those that the slot's owner has."""
         state = life.core.state
         if life.dead or not state.me.is_primary:
@@ -105,6 +102,6 @@ class Keys:
             if lost := safe - found:
                 raise InvariantError(f"{len(lost)} of {len(safe)} keys of slot {slot} are gone")
 
-    def _running(self) -> list[Life]:
+    def _running(self) -> list[ProcessView]:
         lives = [node.life for node in self._cluster.nodes]
         return [life for life in lives if life is not None and not life.paused]

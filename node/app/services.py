@@ -99,8 +99,8 @@ from node.tls.contexts import Tls
 if TYPE_CHECKING:
     import trio
 
-    from node.proxy.commands.survey import ServerDeps
     from node.proxy.service import Proxy
+    from node.proxy.sessions.base import ServerDeps
     from node.proxy.shared_state import SharedState
     from node.search.catalog.exchange import Exchange
     from node.sentinel.service import Sentinels
@@ -498,7 +498,7 @@ class Services:
         return shared
 
     def _make_server_deps(self) -> ServerDeps:
-        from node.proxy.commands.survey import ServerDeps
+        from node.proxy.sessions.base import ServerDeps
 
         assert self.cluster is not None
         return ServerDeps(

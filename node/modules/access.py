@@ -15,11 +15,13 @@ from node.base.integers import INT64_MAX, INT64_MIN
 from node.client.client import Client
 from node.dataset.database import Database, Value
 from node.engine.hashes.common import expire_fields
+from node.engine.permissions import PermissionCache
 from node.modules.collection import Collection, Home
-from node.modules.legacy import LegacyDatabase, Session
+from node.modules.legacy import LegacyDatabase, Transport
 from node.modules.strings import as_bytes
 from node.modules.values import BY_TYPE_NAME, Hash, Opaque
 from node.modules.writes import WRITES
+from node.resp.encode import RESP2, RESP3, Encoder
 
 
 class ModuleDatabase(LegacyDatabase):
@@ -232,3 +234,52 @@ class ModuleCall:
     def remove(self, key: bytes) -> Value | None:
         """Removes any key of the request and returns its value."""
         return self.db.remove(key, self.db.key_slot(key))
+
+
+class Session:
+    """`call.session` of earlier releases: forwards to the client. Sessions of the same client are equal."""
+
+    call: ModuleCall
+    _client: Client
+
+    def __init__(self, call: ModuleCall) -> None:
+        vars(self).update(call=call, _client=call.client)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._client, name)
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        setattr(self._client, name, value)
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Session) and other._client is self._client
+
+    def __hash__(self) -> int:
+        return self._client.id
+
+    @property
+    def database(self) -> ModuleDatabase:
+        return self.call.db
+
+    @property
+    def transport(self) -> Transport:
+        return Transport(self._client)
+
+    @property
+    def speaks(self) -> Encoder:
+        return RESP3 if self._client.protocol == 3 else RESP2
+
+    @property
+    def rights(self) -> PermissionCache | None:
+        return self._client.permissions
+
+    @property
+    def restricted(self) -> bool:
+        return self._client.permissions is not None
+
+    @property
+    def deny_blocking(self) -> bool:
+        return self._client.in_unit
+
+    def update_guard(self) -> None:
+        """Does nothing: a changed attribute takes effect by itself."""

@@ -4,20 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from gossip.slots import SLOT_COUNT
 from node.client.client import Client
 from node.dataset.database import Database
 from node.engine.keyspace.field_expiry import FieldExpiries
 from node.engine.keyspace.key_expiry import KeyExpiries
-from node.engine.permissions import PermissionCache
 from node.modules.collection import random_keys
 from node.modules.writes import WRITES
-from node.resp.encode import RESP2, RESP3, Encoder
-
-if TYPE_CHECKING:
-    from node.modules.access import ModuleCall, ModuleDatabase
 
 _PROBES = 100
 
@@ -43,55 +38,6 @@ class Transport:
     def send_paced(self, chunks: list[bytes]) -> None:
         for chunk in chunks:
             self._client.send(chunk)
-
-
-class Session:
-    """`call.session`: reads and sets the client's attributes. Sessions of the same client are equal."""
-
-    call: ModuleCall
-    _client: Client
-
-    def __init__(self, call: ModuleCall) -> None:
-        vars(self).update(call=call, _client=call.client)
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._client, name)
-
-    def __setattr__(self, name: str, value: Any) -> None:
-        setattr(self._client, name, value)
-
-    def __eq__(self, other: object) -> bool:
-        return isinstance(other, Session) and other._client is self._client
-
-    def __hash__(self) -> int:
-        return self._client.id
-
-    @property
-    def database(self) -> ModuleDatabase:
-        return self.call.db
-
-    @property
-    def transport(self) -> Transport:
-        return Transport(self._client)
-
-    @property
-    def speaks(self) -> Encoder:
-        return RESP3 if self._client.protocol == 3 else RESP2
-
-    @property
-    def rights(self) -> PermissionCache | None:
-        return self._client.permissions
-
-    @property
-    def restricted(self) -> bool:
-        return self._client.permissions is not None
-
-    @property
-    def deny_blocking(self) -> bool:
-        return self._client.in_unit
-
-    def update_guard(self) -> None:
-        """Does nothing: a changed attribute takes effect by itself."""
 
 
 class Deadlines:

@@ -15,13 +15,14 @@ from node.config.config import Config
 from node.net.loop import EventLoop
 from node.observe.info import Of, Size, Sources
 from node.proxy.commands import load_handlers
-from node.proxy.commands.survey import ServerDeps
 from node.proxy.peers.acceptor import Acceptor
-from node.proxy.peers.pool import Links, Login, Pool, PoolLink
+from node.proxy.peers.login import Login
+from node.proxy.peers.pool import Links, Pool, PoolLink
 from node.proxy.peers.requests import Requests
 from node.proxy.peers.topology import Topology
+from node.proxy.sessions.base import ServerDeps, SessionDeps
 from node.proxy.sessions.lineages import Lineages
-from node.proxy.sessions.session import LEAVING, Session, SessionDeps
+from node.proxy.sessions.session import LEAVING, Session
 from node.proxy.sessions.topology_watchers import Followers
 from node.proxy.shared_port import Absence, SharedPort
 from node.registry.registry import Table

@@ -53,3 +53,12 @@ def test_downward_cimports_comments_and_docstrings_pass(tmp_path: Path) -> None:
     source = '"""Never\nfrom house.high.roof cimport Beam\n"""\n# cimport house.high.roof\n'
     result = check(tmp_path, "cellar.pyx", source)
     assert result.returncode == 0, result.stdout
+
+
+@pytest.mark.parametrize(("suffix", "verb"), [("py", "import"), ("pyx", "import"), ("pxd", "cimport")])
+def test_a_cycle_within_a_layer_fails_the_check(tmp_path: Path, suffix: str, verb: str) -> None:
+    (tmp_path / "house/low").mkdir(parents=True)
+    (tmp_path / f"house/low/stairs.{suffix}").write_text(f"from house.low {verb} cellar\n")
+    result = check(tmp_path, f"cellar.{suffix}", f"from house.low.stairs {verb} Step\n")
+    assert result.returncode == 1
+    assert f"house/low/cellar.{suffix} -> house/low/stairs.{suffix}" in result.stderr

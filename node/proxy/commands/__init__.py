@@ -6,14 +6,13 @@ from functools import cache
 from importlib import import_module
 from pkgutil import iter_modules
 
-from node.proxy.sessions.handlers import HANDLERS
+from node.proxy.sessions.session import HANDLERS
 from node.registry.spec import DECLARED, Route
 
 
 @cache
 def load_handlers() -> None:
     """Imports every file of this package. Raises LookupError if the handlers do not match the routes."""
-    import_module("node.proxy.sessions.session")
     for module in iter_modules(__path__, f"{__name__}."):
         import_module(module.name)
     if unmatched := HANDLERS.keys() ^ {spec.name for spec in DECLARED if spec.route == Route.SESSION}:

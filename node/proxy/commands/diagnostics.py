@@ -1,4 +1,4 @@
-"""SLOWLOG, COMMANDLOG, LATENCY, ACL LOG, MEMORY and LASTSAVE for the whole cluster.
+"""SLOWLOG, COMMANDLOG, LATENCY, ACL LOG, MEMORY, LASTSAVE and ROLE for the whole cluster.
 
 Logs come from all nodes, since a replica has clients too, and may have been a primary. Figures about the data
 come from the primaries.
@@ -172,3 +172,8 @@ def _added(encoder: Encoder, maps: list[bytes]) -> dict[bytes, bytes]:
 @gathers(b"LASTSAVE")
 async def _oldest_save(cluster: Cluster, argv: list[bytes]) -> bytes:
     return least_of(await cluster.ask_shards(argv))
+
+
+@gathers(b"ROLE")
+async def _role(_cluster: Cluster, _argv: list[bytes]) -> bytes:
+    return array([bulk(b"master"), integer(0), array([])])

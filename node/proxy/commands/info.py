@@ -11,7 +11,6 @@ import re
 import time
 from collections import defaultdict
 from functools import partial
-from typing import TYPE_CHECKING
 
 import trio
 
@@ -25,12 +24,10 @@ from node.proxy.commands.survey import Answer, Survey, call, work_of
 from node.proxy.forwarding.frames import text
 from node.proxy.forwarding.reply_order import Place
 from node.proxy.peers.pool import PoolLink
-from node.proxy.sessions.handlers import Plan, Work, serves
+from node.proxy.sessions.handlers import serves
+from node.proxy.sessions.session import Plan, Session, Work
 from node.proxy.shared_counters import Counts
 from node.registry.command import Command
-
-if TYPE_CHECKING:
-    from node.proxy.sessions.session import Session
 
 BURST, INTERVAL_S = 20, 0.1
 _OF_ALL_NODES = ("clients", "threads", "stats", "cpu", "commandstats", "errorstats")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 import trio
 
@@ -11,12 +10,10 @@ from node.base.errors import CommandError
 from node.proxy.commands.keyspace import change_every_shard
 from node.proxy.peers.retries import Parcel
 from node.proxy.sessions.gathering import Cluster, Gather, PartFailedError, least_of
-from node.proxy.sessions.handlers import Plan, gathers, serves
+from node.proxy.sessions.handlers import gathers, serves
+from node.proxy.sessions.session import Plan, Session
 from node.registry.command import Command
 from node.resp.encode import OK, command, error
-
-if TYPE_CHECKING:
-    from node.proxy.sessions.session import Session
 
 SLOTLESS_TIMEOUT_S = 2.0
 _NOT_FOUND = b"-ERR Library not found\r\n"

@@ -6,51 +6,26 @@ has no clients and no logs, and is left out. One that is up but does not answer 
 
 from __future__ import annotations
 
-import math
 from collections.abc import Awaitable, Callable, Iterable
-from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import trio
 
 from gossip.member import Member
-from gossip.state import ClusterState
 from node.base.errors import CommandError
 from node.client.client import Client
-from node.client.registry import Clients
-from node.config.config import Config
-from node.observe.info import Info
 from node.proxy.peers.pool import NoLinkError, PoolLink
+from node.proxy.sessions.base import ServerDeps
 from node.proxy.sessions.gathering import Cluster, PartFailedError, checked
-from node.proxy.sessions.handlers import Plan, Work, serves
-from node.proxy.shared_state import SharedState
+from node.proxy.sessions.handlers import serves
+from node.proxy.sessions.session import Plan, Session, Work
 from node.registry.command import Command
 from node.resp.encode import command, error
-from node.scripting.supervision import Runs
-
-if TYPE_CHECKING:
-    from node.proxy.commands.info import Gathering
-    from node.proxy.sessions.session import Session
 
 TIMEOUT_S = 5.0
 BRIEF_TIMEOUT_S = 1.0  # for requests that can do without a node
 SILENT_S, SILENT_TIMEOUT_S = 5.0, 0.1  # for so long after a node has timed out, such requests wait even less
-
-
-@dataclass
-class ServerDeps:
-    """What these commands need of their node."""
-
-    config: Config
-    clients: Clients
-    state: ClusterState
-    info: Info
-    shared: SharedState
-    runs: Runs
-    silent_until_s: dict[str, float] = field(default_factory=dict)  # by node ID
-    last_info: Gathering | None = None  # for INFO without arguments, like the next
-    info_due_s: float = -math.inf  # when the gatherings so far would end at the permitted rate
 
 
 class Answer(NamedTuple):

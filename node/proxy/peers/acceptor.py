@@ -26,11 +26,11 @@ from node.config.config import Config
 from node.net.accepting import Admission
 from node.net.loop import EventLoop
 from node.net.streams import CloseCode, Stream, Trunk
+from node.proxy.peers.login import Login
 from node.resp.encode import OK, RESP3
 
 if TYPE_CHECKING:
     from node.cluster.service import Cluster
-    from node.proxy.peers.pool import Login
 
 LINKS = b"SHOAL-LINKS"
 """The option of HELLO, and the beginning of each challenge."""

@@ -19,7 +19,6 @@ import trio
 from node.acl.user import DEFAULT
 from node.base.errors import CommandError
 from node.client.client import Client
-from node.client.lines import LINK_NAME
 from node.client.registry import Clients
 from node.cluster.service import Cluster
 from node.config import table as directives
@@ -29,6 +28,7 @@ from node.net.streams import CloseCode, Stream, Trunk
 from node.proxy.forwarding.link import Link
 from node.proxy.forwarding.routing import NumberedLinks
 from node.proxy.peers.acceptor import LINKS, Acceptor, challenge_prefix
+from node.proxy.peers.login import Login
 from node.proxy.peers.refusals import UNPROVEN_LOGIN
 from node.proxy.peers.requests import Requests
 from node.proxy.peers.topology import SELF, Address, Topology
@@ -54,46 +54,6 @@ class NoLinkError(Exception):
     def __init__(self, reply: bytes | None = None) -> None:
         super().__init__(reply)
         self.reply = reply
-
-
-class Login(NamedTuple):
-    """The state of a connection that affects its requests. `tracking` is for CLIENT TRACKING."""
-
-    user: bytes
-    secret: bytes | None
-    protocol: int
-    database: int = 0
-    no_touch: bool = False
-    no_evict: bool = False
-    tracking: tuple[bytes, ...] = ()
-
-    @classmethod
-    def of(cls, client: Client) -> Login:
-        tracked, tracking = client.tracked, []
-        if tracked is not None:
-            tracking = [b"ON", *[b"NOLOOP"] * tracked.no_loop, *[b"BCAST"] * tracked.broadcasts]
-            tracking += [b"OPTOUT"] * (tracked.opts_in or tracked.opts_out)
-            tracking += [arg for prefix in tracked.prefixes if prefix for arg in (b"PREFIX", prefix)]
-        flags = client.no_touch, client.no_evict
-        return cls(client.user, client.secret, client.protocol, client.db.index, *flags, tuple(tracking))
-
-    def is_like(self, other: Login) -> bool:
-        """Whether a client may have links for both at once."""
-        return (self.user, self.protocol, self.tracking) == (other.user, other.protocol, other.tracking)
-
-    def requests(self, *, is_native: bool) -> list[list[bytes]]:
-        """The requests that bring a new link into this state."""
-        requests = []
-        if not is_native:
-            auth = [] if self.secret is None else [b"AUTH", self.user, self.secret]
-            requests.append([b"HELLO", b"%d" % self.protocol, *auth, b"SETNAME", LINK_NAME])
-            if self.database:
-                requests.append([b"SELECT", b"%d" % self.database])
-            if self.no_touch:
-                requests.append([b"CLIENT", b"NO-TOUCH", b"ON"])
-        if self.tracking:
-            requests.append([b"CLIENT", b"TRACKING", *self.tracking])
-        return requests
 
 
 class PoolLink(Link):

@@ -14,8 +14,7 @@ from node.proxy.forwarding.frames import elements
 from node.proxy.peers.pool import Pool
 from node.proxy.peers.retries import Courier, Parcel
 from node.proxy.peers.topology import Topology
-from node.proxy.sessions.handlers import gathers
-from node.resp.encode import Encoder, array, bulk, command, integer
+from node.resp.encode import Encoder, array, command
 
 
 class Cluster(NamedTuple):
@@ -71,15 +70,6 @@ def _number(reply: bytes) -> int:
     return int(reply[1:])
 
 
-@gathers(
-    b"FT.CREATE", b"FT.ALTER", b"FT.DROPINDEX", b"FT.DROP", b"FT.ALIASADD", b"FT.ALIASUPDATE", b"FT.ALIASDEL",
-    b"FT.SYNUPDATE", b"FT.DICTADD", b"FT.DICTDEL",
-)  # fmt: skip
-async def _change_index(cluster: Cluster, argv: list[bytes]) -> bytes:
-    """Any primary passes a change of an index on to the others, but this node may be a replica."""
-    return (await cluster.ask_slots({0: argv}))[0]
-
-
 def union_of(replies: list[bytes]) -> bytes:
     return array(list(dict.fromkeys([name for reply in replies for name in elements(reply)])))
 
@@ -89,8 +79,3 @@ def least_of(replies: list[bytes]) -> bytes:
     if replies[0].startswith(b":"):
         return min(replies, key=_number)
     return array([min(numbers, key=_number) for numbers in zip(*map(elements, replies), strict=True)])
-
-
-@gathers(b"ROLE")
-async def _role(_cluster: Cluster, _argv: list[bytes]) -> bytes:
-    return array([bulk(b"master"), integer(0), array([])])

@@ -17,7 +17,6 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING
 
 import trio
 
@@ -27,11 +26,10 @@ from node.config import table as directives
 from node.engine.core.crc16 import key_slot
 from node.proxy.forwarding.frames import elements, text
 from node.proxy.forwarding.reply_order import Place
-from node.proxy.peers.pool import Listener, Login, NoLinkError, Pool, PoolLink
+from node.proxy.peers.login import Login
+from node.proxy.peers.pool import Listener, NoLinkError, Pool, PoolLink
 from node.proxy.peers.topology import SELF, Address
-
-if TYPE_CHECKING:
-    from node.proxy.sessions.session import SessionDeps
+from node.proxy.sessions.base import SessionDeps
 
 Subscription = tuple[Kind, bytes]
 

@@ -9,49 +9,40 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from operator import attrgetter
-from typing import NamedTuple
 
 from node.base.errors import CommandError
 from node.client.client import Client
-from node.client.registry import Clients
 from node.client.table import INTERNAL_ERROR
-from node.config import table as directives
-from node.config.config import Config
-from node.proxy.commands.survey import ServerDeps
 from node.proxy.forwarding.link import Forwarded
 from node.proxy.forwarding.reply_order import Place
-from node.proxy.forwarding.routing import Routing
-from node.proxy.peers.pool import Links, Login, Pool, PoolLink
+from node.proxy.peers.login import Login
+from node.proxy.peers.pool import Pool, PoolLink
 from node.proxy.peers.refusals import Refusal, outcome, refusal_in
 from node.proxy.peers.retries import UNKNOWN, Courier, Parcel
-from node.proxy.sessions import handlers, transactions
+from node.proxy.sessions import errors, transactions
+from node.proxy.sessions.base import BaseSession, ServerDeps, SessionDeps
 from node.proxy.sessions.gathering import Cluster, Gather, PartFailedError
-from node.proxy.sessions.handlers import Plan, Work, serves
-from node.proxy.sessions.lineages import Lineages
 from node.proxy.sessions.pending_writes import PendingWrites
 from node.proxy.sessions.relay import Relays
 from node.proxy.sessions.scatter import plan_split
-from node.proxy.sessions.topology_watchers import Followers
 from node.proxy.sessions.tracking import Tracker
 from node.registry.command import Command
 from node.registry.spec import Flag, Route
 from node.resp.encode import OK
 
+Work = Callable[[], Awaitable[bytes]]
+Plan = tuple[Work | None, bool]
+"""The work that the reply waits for, and whether the command runs at this node first."""
+Serve = Callable[["Session", Command, list[bytes]], Plan]
+
+HANDLERS: dict[bytes, Serve] = {}  # filled by handlers.py
+IN_TRANSACTION: set[bytes] = set()  # the commands whose handlers also get requests that are to be queued
+SPLIT = (Route.SPLIT_VALUES, Route.SPLIT_COUNTS, Route.SPLIT_PAIRS)
 LEAVING = "the node has left the proxy port"
 _OVERTAKEN = b"-TRYAGAIN The request was not executed, and a later one for its key already has been\r\n"
 
 
-class SessionDeps(NamedTuple):
-    config: Config
-    clients: Clients
-    links: Links
-    start: Callable[[Callable[[], Awaitable[None]]], None]  # a task
-    followers: Followers
-    lineages: Lineages
-
-
-class Session(Routing):
-    pool: Pool
+class Session(BaseSession):
     written: PendingWrites
     server: ServerDeps
     place: Place  # of the latest work
@@ -92,7 +83,7 @@ class Session(Routing):
             return Pool(self.deps.links, login, client=self.client)
         if self.tracker is not None:
             return self.tracker.another_pool(login)
-        self.tracker = Tracker(self, login)
+        self.tracker = Tracker(self, login, self.choose_pool)
         return self.tracker.pool
 
     def _close_pools(self) -> None:
@@ -193,21 +184,16 @@ class Session(Routing):
         """Plans a request that compiled code cannot route. Raises CommandError."""
         self.is_stale = True
         if cmd.route in (Route.ONE_NODE, Route.CLUSTER_ONLY):
-            raise handlers.refused(cmd)
+            raise errors.refused(cmd)
         has_handler, keys = cmd.route == Route.SESSION, _keys_of(cmd, argv)
-        is_queued = self.client.in_transaction and cmd.is_queued and cmd.name not in handlers.IN_TRANSACTION
+        is_queued = self.client.in_transaction and cmd.is_queued and cmd.name not in IN_TRANSACTION
         if is_queued and (cmd.route >= Route.SESSION or len(keys) < 2):
-            raise handlers.refused_in_transaction(cmd)
+            raise errors.refused_in_transaction(cmd)
         if not has_handler:
-            raise handlers.across_slots(keys, needs_directive=cmd.route in handlers.SPLIT)
+            raise errors.across_slots(keys, needs_directive=cmd.route in SPLIT)
         if self.server.runs.is_busy and not cmd.flags & Flag.ALLOW_BUSY:  # no task runs until the script ends
             raise CommandError(self.server.runs.busy_text())
-        return handlers.HANDLERS[cmd.name](self, cmd, argv)
-
-    @serves(b"RESET")
-    def _serve_reset(self, _cmd: Command, _argv: list[bytes]) -> Plan:
-        self.relays.close()
-        return None if self.tracker is None else self.apply_tracking, True
+        return HANDLERS[cmd.name](self, cmd, argv)
 
     async def apply_tracking(self) -> bytes:
         """Brings the links in line with a change of the client's tracking."""
@@ -215,13 +201,6 @@ class Session(Routing):
         if self.tracker is not None:
             await self.tracker.connect()
         return b""
-
-    @serves(b"WAIT", b"WAITAOF")
-    def _serve_wait(self, cmd: Command, argv: list[bytes]) -> Plan:
-        self.client.blocks_remotely = True
-        patience_s = self.deps.config[directives.CLUSTER_PROXY_TIMEOUT] / 1000
-        wait = partial(self.written.wait, patience_s, self.client.db.only_slot)
-        return partial(self.gather, wait, cmd, argv), False
 
     async def gather(self, gather: Gather, cmd: Command, argv: list[bytes]) -> bytes:
         """Runs `gather` with this client's links."""

@@ -9,36 +9,23 @@ Whenever an invalidation may have been missed, the client is told to empty its c
 from __future__ import annotations
 
 from collections import Counter
-from itertools import pairwise
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 import trio
 
-from node.base.errors import CommandError
-from node.proxy.peers.pool import Listener, Login, Pool, PoolLink
+from node.proxy.peers.login import Login
+from node.proxy.peers.pool import Listener, Pool, PoolLink
 from node.proxy.peers.topology import SELF, Address
-from node.proxy.sessions.handlers import Plan, serves
-from node.registry.command import Command
-
-if TYPE_CHECKING:
-    from node.proxy.sessions.session import Session
+from node.proxy.sessions.base import BaseSession
 
 _FORGET_ALL = b">2\r\n$10\r\ninvalidate\r\n_\r\n"
-_NEEDS_RESP3 = b"ERR On a proxy port, tracking needs RESP3 (HELLO 3) and takes no REDIRECT"
-
-
-@serves(b"CLIENT|TRACKING")
-def _tracking(session: Session, _cmd: Command, argv: list[bytes]) -> Plan:
-    options = [arg.upper() for before, arg in pairwise(argv) if before.upper() != b"PREFIX"]
-    if argv[2].upper() == b"ON" and (session.client.protocol == 2 or b"REDIRECT" in options):
-        raise CommandError(_NEEDS_RESP3)
-    return session.apply_tracking, True
 
 
 class Tracker:
     """Serves a client that tracks. In BCAST mode only its first `pool` tracks, at every primary."""
 
-    def __init__(self, session: Session, login: Login) -> None:
+    def __init__(self, session: BaseSession, login: Login, choose_pool: Callable[[], None]) -> None:
+        self._choose_pool = choose_pool
         self._session = session
         self._client = client = session.client
         self._deps = deps = session.deps
@@ -66,7 +53,7 @@ class Tracker:
         if self.pool.login.protocol == 2:  # such links bring nothing, and HELLO 3 does not replace them
             self._deps.followers.retry(self)
             if self._client.protocol == 3:
-                self._session.choose_pool()
+                self._choose_pool()
         elif self._is_connecting:
             self._deps.followers.retry(self)
         else:

@@ -10,18 +10,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import partial
-from typing import TYPE_CHECKING
 
 from node.config import table as directives
 from node.proxy.forwarding.rounds import send
 from node.proxy.forwarding.splitting import Part, Pieces
 from node.proxy.peers.pool import PoolLink
 from node.proxy.peers.topology import Address
-from node.proxy.sessions.handlers import across_slots
+from node.proxy.sessions.base import BaseSession
+from node.proxy.sessions.errors import across_slots
 from node.proxy.sessions.scatter import Scatter
-
-if TYPE_CHECKING:
-    from node.proxy.sessions.session import Session
 
 _NO_SLOT = -1
 
@@ -45,12 +42,12 @@ class Watch:
             send(link, link.pool.requests.multi + link.pool.requests.exec, 2)
 
 
-def spans_slots(session: Session) -> bool:
+def spans_slots(session: BaseSession) -> bool:
     """Whether the client's transactions may."""
     return session.deps.config[directives.CLUSTER_PROXY_TRANSACTIONS] and session.requests.can_reserve
 
 
-def plan_watch(session: Session, pieces: Pieces) -> Iterator[object]:
+def plan_watch(session: BaseSession, pieces: Pieces) -> Iterator[object]:
     """Returns the rounds that serve WATCH. Raises CommandError."""
     watch, keys = session.watch or Watch(), pieces.keys()
     if not spans_slots(session) and len({*watch.links, *keys.values()}) > 1:
@@ -60,7 +57,7 @@ def plan_watch(session: Session, pieces: Pieces) -> Iterator[object]:
     return scatter.command()
 
 
-def _record(session: Session, watch: Watch, part: Part, has_asked: bool) -> None:
+def _record(session: BaseSession, watch: Watch, part: Part, has_asked: bool) -> None:
     session.watch, session.client.watches_remotely = watch, True
     watch.used.add(part.link)
     for key, slot in part.keys().items():
@@ -73,7 +70,7 @@ def _record(session: Session, watch: Watch, part: Part, has_asked: bool) -> None
             watch.redirects[slot] = part.link.node
 
 
-def plan_exec(session: Session, pieces: Pieces, slot: int | None, is_write: bool) -> Iterator[object]:
+def plan_exec(session: BaseSession, pieces: Pieces, slot: int | None, is_write: bool) -> Iterator[object]:
     """Returns the rounds that serve EXEC. Raises CommandError.
 
     `slot` is that of the queued requests: None if they have several, -1 if none.

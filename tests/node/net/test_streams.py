@@ -7,7 +7,7 @@ import struct
 import pytest
 
 from node.net.streams import CloseCode
-from node.proxy.peers.pool import Login
+from node.proxy.peers.login import Login
 from peers import Peer
 
 OPEN, DATA, CREDIT, END, CLOSE = range(5)

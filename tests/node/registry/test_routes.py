@@ -10,7 +10,7 @@ import pytest
 
 from node import commands
 from node.proxy.commands import load_handlers
-from node.proxy.sessions.handlers import HANDLERS
+from node.proxy.sessions.session import HANDLERS
 from node.registry.spec import DECLARED, Route
 
 commands.load_all()

@@ -1,0 +1,36 @@
+"""CLIENT TRACKING, RESET, WAIT and WAITAOF, which concern the state of the session."""
+
+from __future__ import annotations
+
+from functools import partial
+from itertools import pairwise
+
+from node.base.errors import CommandError
+from node.config import table as directives
+from node.proxy.sessions.handlers import serves
+from node.proxy.sessions.session import Plan, Session
+from node.registry.command import Command
+
+_NEEDS_RESP3 = b"ERR On a proxy port, tracking needs RESP3 (HELLO 3) and takes no REDIRECT"
+
+
+@serves(b"CLIENT|TRACKING")
+def _tracking(session: Session, _cmd: Command, argv: list[bytes]) -> Plan:
+    options = [arg.upper() for before, arg in pairwise(argv) if before.upper() != b"PREFIX"]
+    if argv[2].upper() == b"ON" and (session.client.protocol == 2 or b"REDIRECT" in options):
+        raise CommandError(_NEEDS_RESP3)
+    return session.apply_tracking, True
+
+
+@serves(b"RESET")
+def _reset(session: Session, _cmd: Command, _argv: list[bytes]) -> Plan:
+    session.relays.close()
+    return None if session.tracker is None else session.apply_tracking, True
+
+
+@serves(b"WAIT", b"WAITAOF")
+def _wait(session: Session, cmd: Command, argv: list[bytes]) -> Plan:
+    session.client.blocks_remotely = True
+    patience_s = session.deps.config[directives.CLUSTER_PROXY_TIMEOUT] / 1000
+    wait = partial(session.written.wait, patience_s, session.client.db.only_slot)
+    return partial(session.gather, wait, cmd, argv), False

@@ -1,0 +1,48 @@
+"""The state of a client's connection that its links must have too."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from node.client.client import Client
+from node.client.lines import LINK_NAME
+
+
+class Login(NamedTuple):
+    """The state of a connection that affects its requests. `tracking` is for CLIENT TRACKING."""
+
+    user: bytes
+    secret: bytes | None
+    protocol: int
+    database: int = 0
+    no_touch: bool = False
+    no_evict: bool = False
+    tracking: tuple[bytes, ...] = ()
+
+    @classmethod
+    def of(cls, client: Client) -> Login:
+        tracked, tracking = client.tracked, []
+        if tracked is not None:
+            tracking = [b"ON", *[b"NOLOOP"] * tracked.no_loop, *[b"BCAST"] * tracked.broadcasts]
+            tracking += [b"OPTOUT"] * (tracked.opts_in or tracked.opts_out)
+            tracking += [arg for prefix in tracked.prefixes if prefix for arg in (b"PREFIX", prefix)]
+        flags = client.no_touch, client.no_evict
+        return cls(client.user, client.secret, client.protocol, client.db.index, *flags, tuple(tracking))
+
+    def is_like(self, other: Login) -> bool:
+        """Whether a client may have links for both at once."""
+        return (self.user, self.protocol, self.tracking) == (other.user, other.protocol, other.tracking)
+
+    def requests(self, *, is_native: bool) -> list[list[bytes]]:
+        """The requests that bring a new link into this state."""
+        requests = []
+        if not is_native:
+            auth = [] if self.secret is None else [b"AUTH", self.user, self.secret]
+            requests.append([b"HELLO", b"%d" % self.protocol, *auth, b"SETNAME", LINK_NAME])
+            if self.database:
+                requests.append([b"SELECT", b"%d" % self.database])
+            if self.no_touch:
+                requests.append([b"CLIENT", b"NO-TOUCH", b"ON"])
+        if self.tracking:
+            requests.append([b"CLIENT", b"TRACKING", *self.tracking])
+        return requests

@@ -1,0 +1,65 @@
+"""The state of a session that its components share, and what sessions need of their node."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from typing import NamedTuple, Protocol
+
+import trio
+
+from gossip.state import ClusterState
+from node.client.registry import Clients
+from node.config.config import Config
+from node.observe.info import Info
+from node.proxy.forwarding.routing import Routing
+from node.proxy.peers.pool import Links, Pool
+from node.proxy.peers.requests import Requests
+from node.proxy.peers.retries import Courier
+from node.proxy.sessions.lineages import Lineages
+from node.proxy.sessions.topology_watchers import Followers
+from node.proxy.shared_state import SharedState
+from node.scripting.supervision import Runs
+
+
+class SessionDeps(NamedTuple):
+    config: Config
+    clients: Clients
+    links: Links
+    start: Callable[[Callable[[], Awaitable[None]]], None]  # a task
+    followers: Followers
+    lineages: Lineages
+
+
+class SharedInfo(Protocol):
+    """The result of an INFO request, which other clients may reuse."""
+
+    ended: trio.Event
+    is_reusable: bool
+
+    def text(self) -> bytes: ...
+
+
+@dataclass
+class ServerDeps:
+    """What the commands about the server (INFO, CONFIG, CLIENT) need of their node."""
+
+    config: Config
+    clients: Clients
+    state: ClusterState
+    info: Info
+    shared: SharedState
+    runs: Runs
+    silent_until_s: dict[str, float] = field(default_factory=dict)  # by node ID
+    last_info: SharedInfo | None = None  # for INFO without arguments, like the next
+    info_due_s: float = -math.inf  # when the gatherings so far would end at the permitted rate
+
+
+class BaseSession(Routing):
+    """What transactions and tracking use of a `Session`."""
+
+    deps: SessionDeps
+    requests: Requests
+    courier: Courier
+    pool: Pool

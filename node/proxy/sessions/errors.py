@@ -1,0 +1,46 @@
+"""The errors for requests that a proxy port cannot serve."""
+
+from __future__ import annotations
+
+from node.base.errors import CommandError
+from node.engine.core.crc16 import key_slot
+from node.registry.command import Command
+from node.registry.spec import Route
+
+_SHOWN_BYTES = 64
+
+
+def refused(command: Command) -> CommandError:
+    """Clients that probe for a cluster get the answer of a single server."""
+    if command.spec.lacks_route:
+        return CommandError(
+            b"ERR '%b' has no keys, so a proxy port cannot tell where to run it. "
+            b"Declare its route in the module, or use a node's own port." % command.title
+        )
+    if command.route == Route.CLUSTER_ONLY:
+        return CommandError(b"ERR This instance has cluster support disabled")
+    return CommandError(
+        b"ERR '%b' concerns a single node, and is not available on a proxy port. "
+        b"Use ctl, or the node's own port." % command.title
+    )
+
+
+def refused_in_transaction(command: Command) -> CommandError:
+    hint = b", or use an unsharded database (SELECT 1)" if command.uses_database else b""
+    return CommandError(
+        b"ERR '%b' is not allowed in a transaction on a proxy port. Send it outside MULTI%b."
+        % (command.title, hint)
+    )
+
+
+def across_slots(keys: list[bytes], *, needs_directive: bool) -> CommandError:
+    """For keys of several slots. `needs_directive`: cluster-proxy-transactions would allow the request."""
+    other = next((key for key in keys if key_slot(key) != key_slot(keys[0])), None)
+    if other is None:
+        return CommandError(b"CROSSSLOT The request needs two databases, which are in different slots")
+    remedy = b"Set cluster-proxy-transactions to yes, give" if needs_directive else b"Give"
+    return CommandError(
+        b"CROSSSLOT '%b' and '%b' are in different slots, so nothing was done. "
+        b"%b the keys the same hash tag, as in {user1}:name and {user1}:mail, "
+        b"or use an unsharded database (SELECT 1)." % (keys[0][:_SHOWN_BYTES], other[:_SHOWN_BYTES], remedy)
+    )
