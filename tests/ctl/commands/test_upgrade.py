@@ -20,7 +20,7 @@ from redis.exceptions import RedisError
 
 from ctl.execute.local import versions
 from programs import program
-from waiting import PACE_S, wait_until
+from waiting import PACE_S
 
 pytestmark = pytest.mark.extended
 
@@ -201,10 +201,9 @@ def test_a_ctl_that_is_killed_with_a_node_down(
     port = free_run(6)
     ctl("create", "--base-port", str(port), "--server", redis_server_path)
     with counting(port):
-        with running(ctl, "--server", "shoal") as upgrade:
-            wait_until(lambda: servers(ctl)["shoal"] >= 2, "two are upgraded", timeout_s=180)
-            wait_until(lambda: len(ctl.cluster.running) < 6, "the next is down")
-            upgrade.kill()
+        killed = signalled_upgrade(ctl, signal.SIGKILL, upgraded=2)
+        assert killed.returncode == -signal.SIGKILL, killed.stderr
+        assert len(ctl.cluster.running) == 5
         done = ctl.json(way, "--yes")
     assert servers(ctl) == ({"shoal": 6} if way == "resume" else {"redis": 6})
     assert len(done["upgraded"]) >= 2
@@ -215,25 +214,40 @@ def test_ctrl_c_waits_for_the_node_being_restarted(
 ) -> None:
     port = free_run(6)
     ctl("create", "--base-port", str(port), "--server", redis_server_path)
-    with running(ctl, "--server", "shoal") as upgrade:
-        wait_until(lambda: len(ctl.cluster.running) < 6, "the first is down")
-        upgrade.send_signal(signal.SIGINT)
-        _, said = upgrade.communicate()
-    assert upgrade.returncode == 130
-    done = servers(ctl)["shoal"]
-    assert 1 <= done < 6
-    assert f"stopped; {done} of 6 nodes are upgraded" in said
+    stopped = signalled_upgrade(ctl, signal.SIGINT, upgraded=1)
+    assert stopped.returncode == 130, stopped.stderr
+    assert "stopped; 2 of 6 nodes are upgraded" in stopped.stderr
+    assert servers(ctl) == {"shoal": 2, "redis": 4}
     assert len(ctl.cluster.running) == 6
-    assert len(ctl.json("rollback", "--yes")["upgraded"]) == done
+    assert len(ctl.json("rollback", "--yes")["upgraded"]) == 2
 
 
-@contextmanager
-def running(ctl: Any, *args: str) -> Iterator[subprocess.Popen[str]]:
-    """An upgrade by a ctl of its own."""
-    command = [sys.executable, "-m", "ctl.cli", "cluster", "upgrade", "--yes", *args]
-    env = {**os.environ, "SHOAL_DIR": str(ctl.directory), "XDG_STATE_HOME": str(ctl.directory.parent)}
-    with subprocess.Popen(command, env=env, stderr=subprocess.PIPE, text=True) as process:
-        yield process
+SIGNALLED_UPGRADE = """
+import itertools, os, pathlib, signal, sys
+from ctl.cli import cli
+
+number, upgraded = map(int, sys.argv[1:])
+starts, directory = itertools.count(), pathlib.Path(os.environ["SHOAL_DIR"])
+
+def signal_before_start(event, details):
+    if event == "subprocess.Popen" and pathlib.Path(details[1][-1]).parent.parent == directory:
+        if next(starts) == upgraded:
+            signal.raise_signal(number)
+
+sys.addaudithook(signal_before_start)
+cli(["cluster", "upgrade", "--yes", "--server", "shoal"])
+"""
+
+
+def signalled_upgrade(ctl: Any, number: int, *, upgraded: int) -> subprocess.CompletedProcess[str]:
+    """Runs a ctl that gets a signal after `upgraded` nodes, between the stop and the start of the next.
+
+    It signals itself, since a node is down too briefly for another process to see that.
+    """
+    command = [sys.executable, "-c", SIGNALLED_UPGRADE, str(number), str(upgraded)]
+    return subprocess.run(
+        command, env=os.environ | ctl.environment, capture_output=True, text=True, check=False
+    )
 
 
 @pytest.mark.needs("redis-8/redis-server", "valkey-9/valkey-server")
