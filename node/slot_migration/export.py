@@ -576,12 +576,17 @@ class Export:
             )
 
     async def _find_out(self) -> None:
-        """Finds out who owns the slots, when the target got the grant and has not responded."""
+        """Finds out who owns the slots, when the target got the grant and has not responded.
+
+        A late DECLINED ends the inquiry, and another pause follows.
+        """
         left_ms = self._granted_ms + self._good_ms - self._node.now_ms()
         await self._until(lambda: False, max(0.0, left_ms) / 1000)
         while not self.job.ended:
             theirs = await self._owned_by_target()
-            if theirs is False and not self.job.ended:
+            if self.job.state is not State.GRANTED:
+                return
+            if theirs is False:
                 self.end(State.FAILED, "The target did not take over the slots that it was granted")
             elif theirs is None and await self._node.is_alone_owner(self):
                 self.end(State.FAILED, "The target failed before any node saw it take over the slots")

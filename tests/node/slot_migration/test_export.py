@@ -376,6 +376,24 @@ async def test_a_declined_grant_is_followed_by_another_pause(source: Source, aut
     assert source.held[:3] == ["hold writes", "hold all", "release"]
 
 
+async def test_a_grant_that_is_declined_late_is_followed_by_another_pause(
+    source: Source, autojump_clock: Any
+) -> None:
+    """The source has begun to ask the target, which was only stalled."""
+
+    async def target(peer: Peer) -> None:
+        await peer.be_granted()
+        await trio.sleep(0.5)
+        await peer.say(b"DECLINED", b"1")
+        source.fake.theirs = [False]
+        await peer.expect(b"RESUMED", b"1")
+        await peer.expect(b"PAUSED", b"2")
+        source.export.end(State.CANCELLED)
+
+    await source.play(target)
+    assert source.job.state is State.CANCELLED
+
+
 async def test_a_silent_target_with_a_grant_is_asked_whose_the_slots_are(
     source: Source, autojump_clock: Any
 ) -> None:
